@@ -1,5 +1,5 @@
 //! Accumulators for the aggregate functions that DataFusion lacks or computes differently from Spark. The table of all
-//! aggregate functions is in `resolve::aggregates`.
+//! aggregate functions is in the resolver.
 
 pub mod collect;
 mod distinct;
@@ -19,14 +19,14 @@ use datafusion::common::{Result, ScalarValue, internal_datafusion_err};
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature, Volatility};
 
-/// An aggregate function whose arguments already have the types that it needs.
+/// An aggregate function whose arguments have already been coerced.
 pub trait Aggregator: Debug + Clone + Eq + Hash + Send + Sync + 'static {
     fn name(&self) -> &str;
     fn returns(&self) -> DataType;
     fn state(&self) -> Vec<DataType>;
     fn accumulator(&self) -> Result<Box<dyn Accumulator>>;
 
-    /// One accumulator for all groups, which is faster than one for each.
+    /// A vectorized accumulator for all groups, which is faster than one accumulator per group.
     fn grouped(&self) -> Option<Box<dyn GroupsAccumulator>> {
         None
     }

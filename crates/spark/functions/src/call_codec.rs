@@ -1,5 +1,5 @@
-//! Encodes the functions of a plan's calls, so that another process can rebuild them: a kernel's id and its parameters
-//! as JSON, within the protobuf form that DataFusion has for expressions.
+//! Serialises the functions in a plan, so that another process can rebuild them. A kernel's id and parameters are
+//! stored as JSON inside DataFusion's protobuf form of expressions.
 
 #[cfg(test)]
 mod tests;
@@ -55,10 +55,10 @@ struct EncodedLambda {
 
 /// The codec of scalar and aggregate functions. Encoded calls contain the credentials of their schema registries.
 pub struct CallCodec {
-    /// Has DataFusion's own functions, which are encoded by name.
+    /// Provides DataFusion's built-in functions, which are encoded by name.
     context: Arc<TaskContext>,
     clients: RegistryClients,
-    /// Has the files that Python functions need.
+    /// Provides the files that Python functions need.
     user_code: UserCode,
 }
 

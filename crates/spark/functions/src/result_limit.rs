@@ -1,6 +1,6 @@
-//! Limits the size of one function's result for one batch. A failed allocation would end the process, so functions
-//! whose result can be much larger than their arguments check its size first. DataFusion gives functions no context, so
-//! the limit is the thread's.
+//! Limits the size of one function's result for one batch. A failed allocation would abort the process, so functions
+//! whose result can be much larger than their arguments check its size first. DataFusion passes no context to
+//! functions, so the limit is thread-local.
 
 use std::cell::Cell;
 
@@ -17,7 +17,7 @@ thread_local! {
     static ALLOWANCE: Cell<Allowance> = const { Cell::new(Allowance { bytes: RESULT_BYTES_MAX, is_exceeded: false }) };
 }
 
-/// Fails if a function's result must not have this size.
+/// Fails if a result of this size exceeds the limit.
 pub(crate) fn check_result_size(bytes: usize) -> Result<(), SparkError> {
     let allowance = ALLOWANCE.get();
     if bytes <= allowance.bytes {

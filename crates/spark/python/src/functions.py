@@ -1,8 +1,8 @@
 """Runs the functions of `udf`, `pandas_udf` and `udtf` for Andiron, in the user's own Python.
 
-It is started with `python -c` and speaks over its standard input and output: a request is a line of JSON, followed by the pickled
-function if the line says so and by Arrow streams of the arguments and of the result's type; an answer is a status, a length and
-either an Arrow stream or a text. What functions print goes to standard error.
+The server starts it with `python -c` and communicates over its standard input and output. A request is a line of JSON,
+followed by the pickled function if it is new, and by Arrow streams of the arguments and of the result type. A response
+is a status, a length, and either an Arrow stream or a traceback. The functions' own output goes to standard error.
 """
 
 from __future__ import annotations
@@ -33,12 +33,12 @@ try:
 except ImportError:
     sys.exit(traceback.format_exc())
 
-#: From 4.1 on Spark hands bytes over as `bytes`.
+#: Since 4.1, Spark passes binary values as `bytes`.
 BYTES: Callable[[bytes], Any] = bytes if tuple(int(n) for n in pyspark.__version__.split(".")[:2]) >= (4, 1) else bytearray
 
 
-def zone_of(name: str) -> datetime.tzinfo:
-    """The session's time zone."""
+def parse_zone(name: str) -> datetime.tzinfo:
+    """Parses the session time zone."""
     import zoneinfo
 
     try:
@@ -50,14 +50,14 @@ def zone_of(name: str) -> datetime.tzinfo:
 
 
 def each(convert: Convert) -> Convert:
-    """The same conversion for a list."""
+    """Applies a conversion to every element of a list."""
     return None if convert is None else lambda values: None if values is None else [convert(value) for value in values]
 
 
 def reader(of: pa.DataType) -> Convert:
-    """What makes of Arrow's Python values those that Spark gives its functions."""
+    """Returns the conversion from Arrow's Python values to those that Spark passes to functions, if one is needed."""
     if pa.types.is_timestamp(of) and of.tz is not None:
-        # In the session's zone already.
+        # The value is already in the session time zone.
         return lambda value: None if value is None else value.replace(tzinfo=None)
     if pa.types.is_binary(of):
         return None if BYTES is bytes else lambda value: None if value is None else BYTES(value)
@@ -74,21 +74,21 @@ def reader(of: pa.DataType) -> Convert:
     return None
 
 
-def text_of(value: Any) -> str:
-    """A value as Java writes it."""
+def to_text(value: Any) -> str:
+    """Formats a value as Java does."""
     if isinstance(value, bool):
         return "true" if value else "false"
     return value if isinstance(value, str) else str(value)
 
 
-def number(low: int, high: int) -> Callable[[Any], Any]:
-    """Whole numbers of a width; anything else is null, as in Spark."""
+def integer_writer(low: int, high: int) -> Callable[[Any], Any]:
+    """Returns a conversion that wraps integers into a range. As in Spark, other values become null."""
     width = high - low + 1
     return lambda value: (value - low) % width + low if isinstance(value, int) and not isinstance(value, bool) else None
 
 
-def decimal_of(precision: int, scale: int) -> Callable[[Any], Any]:
-    """Numbers with so many digits."""
+def decimal_writer(precision: int, scale: int) -> Callable[[Any], Any]:
+    """Returns a conversion to a decimal type. Values that do not fit become null."""
     unit = decimal.Decimal(1).scaleb(-scale)
     context = decimal.Context(prec=76, rounding=decimal.ROUND_HALF_UP)
 
@@ -101,8 +101,8 @@ def decimal_of(precision: int, scale: int) -> Callable[[Any], Any]:
     return convert
 
 
-def struct_of(of: pa.DataType, zone: datetime.tzinfo, is_strict: bool) -> Callable[[Any], Any]:
-    """Rows, tuples, dictionaries and objects as structs."""
+def struct_writer(of: pa.DataType, zone: datetime.tzinfo, is_strict: bool) -> Callable[[Any], Any]:
+    """Returns a conversion from rows, tuples, dictionaries and objects to a struct."""
     names = [of.field(i).name for i in range(of.num_fields)]
     fields = [writer(of.field(i).type, zone, is_strict) for i in range(of.num_fields)]
 
@@ -124,26 +124,29 @@ def struct_of(of: pa.DataType, zone: datetime.tzinfo, is_strict: bool) -> Callab
 
 
 def writer(of: pa.DataType, zone: datetime.tzinfo, is_strict: bool) -> Callable[[Any], Any]:
-    """What makes of a function's results values that Arrow takes for a type. Where Spark pickles results, a value of another type
-    is null; where it uses Arrow (not `is_strict`), numbers are converted."""
+    """Returns the conversion from a function's results to values that Arrow accepts for a type.
+
+    Where Spark pickles results (`is_strict`), a value of another type becomes null. Where it uses Arrow, numbers are
+    converted.
+    """
     convert = plain_writer(of, zone, is_strict)
     return lambda value: None if value is None else convert(value)
 
 
 def plain_writer(of: pa.DataType, zone: datetime.tzinfo, is_strict: bool) -> Callable[[Any], Any]:
-    """`writer` for values that are there."""
+    """`writer` for non-null values."""
     if pa.types.is_string(of):
-        return text_of
+        return to_text
     if pa.types.is_integer(of) and is_strict:
-        return number(-(2 ** (of.bit_width - 1)), 2 ** (of.bit_width - 1) - 1)
+        return integer_writer(-(2 ** (of.bit_width - 1)), 2 ** (of.bit_width - 1) - 1)
     if pa.types.is_floating(of) and is_strict:
         return lambda value: value if isinstance(value, float) else None
     if pa.types.is_boolean(of) and is_strict:
         return lambda value: value if isinstance(value, bool) else None
     if pa.types.is_decimal(of):
-        return decimal_of(of.precision, of.scale)
+        return decimal_writer(of.precision, of.scale)
     if pa.types.is_binary(of):
-        return lambda value: bytes(value) if isinstance(value, (bytes, bytearray, memoryview)) else text_of(value).encode()
+        return lambda value: bytes(value) if isinstance(value, (bytes, bytearray, memoryview)) else to_text(value).encode()
     if pa.types.is_timestamp(of) and of.tz is not None:
         return lambda value: value if value.tzinfo else value.replace(tzinfo=zone)
     if pa.types.is_timestamp(of):
@@ -155,12 +158,12 @@ def plain_writer(of: pa.DataType, zone: datetime.tzinfo, is_strict: bool) -> Cal
         key, item = writer(of.key_type, zone, is_strict), writer(of.item_type, zone, is_strict)
         return lambda values: [(key(k), item(v)) for k, v in values.items()]
     if pa.types.is_struct(of):
-        return struct_of(of, zone, is_strict)
+        return struct_writer(of, zone, is_strict)
     return lambda value: value
 
 
 def with_names(function: Callable[..., Any], names: list[str | None]) -> Callable[..., Any]:
-    """The function, taking by position the arguments that the call gave by name."""
+    """Wraps a function so that its trailing positional arguments are passed as keywords."""
     keys = [name for name in names if name is not None]
     if not keys:
         return function
@@ -168,7 +171,7 @@ def with_names(function: Callable[..., Any], names: list[str | None]) -> Callabl
 
 
 def rows(function: Callable[..., Any], names: list[str | None], columns: list[pa.Array], count: int) -> Iterator[Any]:
-    """The function's result for one row after the other."""
+    """Calls the function for each row."""
     converted = []
     for column in columns:
         values, convert = column.to_pylist(), reader(column.type)
@@ -178,8 +181,8 @@ def rows(function: Callable[..., Any], names: list[str | None], columns: list[pa
     return map(with_names(function, names), *converted)
 
 
-def analyzed(handler: Any, names: list[str | None], columns: list[pa.Array]) -> Any:
-    """The result of a table function's `analyze`. The last column says which of the others are constant."""
+def analyze(handler: Any, names: list[str | None], columns: list[pa.Array]) -> Any:
+    """The result of a table function's `analyze`. The last column flags the constant arguments."""
     from pyspark.sql.pandas.types import from_arrow_type
 
     describe = importlib.import_module("pyspark.sql.udtf").AnalyzeArgument
@@ -191,8 +194,8 @@ def analyzed(handler: Any, names: list[str | None], columns: list[pa.Array]) -> 
     return with_names(handler.analyze, names)(*arguments)
 
 
-def tables(handler: Any, kind: int, names: list[str | None], columns: list[pa.Array]) -> list[list[Any]]:
-    """The rows that a table function yields for each input row. Those of `terminate` belong to the last."""
+def call_table_function(handler: Any, kind: int, names: list[str | None], columns: list[pa.Array]) -> list[list[Any]]:
+    """The rows that a table function yields for each input row. Those of `terminate` are added to the last."""
 
     def listed(results: Any) -> list[Any]:
         if kind == ARROW_UDTF:
@@ -205,8 +208,9 @@ def tables(handler: Any, kind: int, names: list[str | None], columns: list[pa.Ar
     arguments, count = columns[:-1], len(columns[-1])
     if not count:
         return []
+
     takes_analysis = hasattr(handler, "analyze") and inspect.signature(handler).parameters
-    instance = handler(analyzed(handler, names, columns)) if takes_analysis else handler()
+    instance = handler(analyze(handler, names, columns)) if takes_analysis else handler()
     try:
         if kind == ARROW_UDTF:
             evaluate = with_names(instance.eval, names)
@@ -222,7 +226,7 @@ def tables(handler: Any, kind: int, names: list[str | None], columns: list[pa.Ar
 
 
 def to_pandas(column: pa.Array) -> Any:
-    """A series, or a frame for a column of structs, as `pandas_udf` has it."""
+    """Converts a column to the argument of a `pandas_udf`: a Series, or a DataFrame for structs."""
     import pandas
 
     if pa.types.is_struct(column.type):
@@ -239,7 +243,7 @@ def to_pandas(column: pa.Array) -> Any:
 
 
 def from_pandas(result: Any, of: pa.DataType, zone: datetime.tzinfo) -> pa.Array:
-    """A column from what a `pandas_udf` returned."""
+    """Converts the result of a `pandas_udf` to a column."""
     import pandas
 
     if pa.types.is_struct(of):
@@ -250,6 +254,7 @@ def from_pandas(result: Any, of: pa.DataType, zone: datetime.tzinfo) -> pa.Array
         series = [result[field.name] if by_name else result.iloc[:, i] for i, field in enumerate(fields)]
         columns = [from_pandas(one, field.type, zone) for one, field in zip(series, fields)]
         return pa.StructArray.from_arrays(columns, fields=fields)
+
     if isinstance(result, pandas.DataFrame) or not hasattr(result, "__len__"):
         raise TypeError(f"Return type of the user-defined function should be pandas.Series, but is {type(result)}")
     series = result if isinstance(result, pandas.Series) else pandas.Series(result)
@@ -257,15 +262,16 @@ def from_pandas(result: Any, of: pa.DataType, zone: datetime.tzinfo) -> pa.Array
         series = pandas.to_datetime(series)
         if series.dt.tz is None:
             series = series.dt.tz_localize(zone, ambiguous=False, nonexistent="shift_forward")
+
     if pa.types.is_nested(of) or pa.types.is_decimal(of):
         convert = writer(of, zone, False)
         missing = [value is None or (pandas.api.types.is_scalar(value) and pandas.isna(value)) for value in series]
-        return pa.array([None if gone else convert(value) for value, gone in zip(series, missing)], type=of)
+        return pa.array([None if is_null else convert(value) for value, is_null in zip(series, missing)], type=of)
     return pa.Array.from_pandas(series, type=of, safe=True)
 
 
-def vectors(function: Callable[..., Any], kind: int, columns: list[pa.Array], of: pa.DataType, zone: datetime.tzinfo) -> pa.Array:
-    """The result of a function that takes whole columns."""
+def call_vectorized(function: Callable[..., Any], kind: int, columns: list[pa.Array], of: pa.DataType, zone: datetime.tzinfo) -> pa.Array:
+    """Calls a vectorized function."""
     args = [to_pandas(column) for column in columns] if kind in (PANDAS, PANDAS_ITER) else columns
     if kind in (PANDAS_ITER, ARROW_ITER):
         results = list(function(iter([args[0] if len(args) == 1 else tuple(args)])))
@@ -281,7 +287,7 @@ def vectors(function: Callable[..., Any], kind: int, columns: list[pa.Array], of
 
 
 def session_files(folder: str | None) -> list[str]:
-    """What can be imported of the files that the session was given; `SparkFiles` finds the others."""
+    """Returns the import paths of the session's files, and points `SparkFiles` to the other files."""
     if folder is None:
         return []
     try:
@@ -297,22 +303,21 @@ def session_files(folder: str | None) -> list[str]:
 
 
 class Worker:
-    """Answers one request after the other."""
+    """Serves requests one at a time."""
 
-    def __init__(self, requests: BinaryIO, answers: BinaryIO) -> None:
-        """Takes the two ends."""
-        self.requests, self.answers = requests, answers
+    def __init__(self, requests: BinaryIO, responses: BinaryIO) -> None:
+        self.requests, self.responses = requests, responses
         self.functions: dict[str, Callable[..., Any]] = {}
 
     def take(self, count: int) -> bytes:
-        """So many bytes of a request."""
+        """Reads `count` bytes of a request, or exits at the end of the input."""
         taken = self.requests.read(count)
         if len(taken) < count:
             sys.exit(0)
         return taken
 
     def function(self, request: dict[str, Any], command: bytes) -> Callable[..., Any]:
-        """The function that a request means."""
+        """Returns a request's function, unpickling and caching it if it is new."""
         key = request["key"]
         if command:
             own = ".".join(map(str, sys.version_info[:2]))
@@ -322,6 +327,7 @@ class Worker:
                     f"[PYTHON_VERSION_MISMATCH] Python in worker has different version: {own} than that in driver: {wanted}, "
                     "PySpark cannot run with different minor versions. Set PYSPARK_PYTHON for the server to the client's Python."
                 )
+
             from pyspark.serializers import CloudPickleSerializer
 
             for folder in [*request["includes"], *session_files(request["files"])]:
@@ -334,18 +340,19 @@ class Worker:
         return self.functions[key]
 
     def run(self, request: dict[str, Any], command: bytes, arguments: bytes, result: bytes) -> bytes:
-        """An Arrow stream with the column of results."""
+        """Evaluates a request and returns the result column as an Arrow stream."""
         function = self.function(request, command)
         of = pa.ipc.open_stream(result).schema.field(0).type
         batches = pa.ipc.open_stream(arguments).read_all().combine_chunks()
         columns = [column.combine_chunks() if isinstance(column, pa.ChunkedArray) else column for column in batches.columns]
         columns = [column.chunk(0) if isinstance(column, pa.ChunkedArray) else column for column in columns]
-        kind, count, zone = request["kind"], request["rows"], zone_of(request["zone"])
+        kind, count, zone = request["kind"], request["rows"], parse_zone(request["zone"])
+
         if kind >= TABLE and pa.types.is_string(of):
-            column = pa.array([analyzed(function, request["names"], columns).schema.json()])
+            column = pa.array([analyze(function, request["names"], columns).schema.json()])
         elif kind >= TABLE:
             convert = writer(of, zone, kind == TABLE)
-            column = pa.array([convert(table) for table in tables(function, kind, request["names"], columns)], type=of)
+            column = pa.array([convert(table) for table in call_table_function(function, kind, request["names"], columns)], type=of)
         elif kind in (BATCHED, ARROW_BATCHED):
             convert = writer(of, zone, kind == BATCHED)
             values = [convert(value) for value in rows(function, request["names"], columns, count)]
@@ -356,42 +363,42 @@ class Worker:
                     raise
                 column = pa.array(values).cast(of)
         else:
-            column = vectors(with_names(function, request["names"]), kind, columns, of, zone)
+            column = call_vectorized(with_names(function, request["names"]), kind, columns, of, zone)
         if len(column) != count:
             raise ValueError(f"Result vector from the function was not the required length: expected {count}, got {len(column)}")
+
         out = io.BytesIO()
         batch = pa.RecordBatch.from_arrays([column], schema=pa.schema([pa.field("result", of, nullable=True)]))
         with pa.ipc.new_stream(out, batch.schema) as stream:
             stream.write_batch(batch)
         return out.getvalue()
 
-    def answer(self, status: int, content: bytes) -> None:
-        """Sends an answer."""
-        self.answers.write(struct.pack("!iQ", status, len(content)))
-        self.answers.write(content)
-        self.answers.flush()
+    def respond(self, status: int, content: bytes) -> None:
+        self.responses.write(struct.pack("!iQ", status, len(content)))
+        self.responses.write(content)
+        self.responses.flush()
 
     def serve(self) -> None:
-        """Goes on until there are no more requests."""
+        """Serves requests until the end of the input."""
         while line := self.requests.readline():
             request = json.loads(line)
             command, arguments, result = (self.take(length) for length in request["lengths"])
             try:
                 content = self.run(request, command, arguments, result)
             except Exception:
-                self.answer(-2, traceback.format_exc().encode())
+                self.respond(-2, traceback.format_exc().encode())
             else:
-                self.answer(0, content)
+                self.respond(0, content)
 
 
 def main() -> None:
-    """Keeps the standard output for answers: whatever a function prints must not get between them."""
-    answers = os.fdopen(os.dup(1), "wb")
+    """Reserves the standard output for responses, so that the output of functions cannot corrupt them."""
+    responses = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)
     sys.stdout = sys.stderr
     requests = os.fdopen(os.dup(0), "rb")
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
-    Worker(requests, answers).serve()
+    Worker(requests, responses).serve()
 
 
 if __name__ == "__main__":

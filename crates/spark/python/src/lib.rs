@@ -1,6 +1,6 @@
-//! The user's Python. A foreachBatch query has a worker process of its own, spoken to over a socket as PySpark's own
-//! workers are; functions of columns share some. They are pickled by the client's Python, so the workers should be the
-//! same minor version: `PYSPARK_PYTHON`, else `python3`.
+//! Worker processes that run the user's Python code. A foreachBatch query has a worker of its own, which uses PySpark's
+//! socket protocol; UDFs share a pool. The client pickles the functions, so the workers' interpreter (`PYSPARK_PYTHON`,
+//! else `python3`) should have the client's minor version.
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests prepare and inspect files"))]
 
 mod scalar;

@@ -1,5 +1,5 @@
-//! Functions of `udf` and `pandas_udf` over columns: a worker process takes Arrow and gives Arrow. Workers are kept for
-//! a while and used again, each by one partition at a time.
+//! Scalar Python functions (`udf` and `pandas_udf`). Arguments and results are exchanged with a worker process as Arrow
+//! streams. Idle workers are pooled; each serves one partition at a time.
 
 use std::collections::HashSet;
 use std::ffi::OsString;
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use andiron_codecs::kernel::BoundKernel;
 use andiron_plan::spec::PythonUdf;
-use andiron_values::limits::{WORKER_ANSWER_BYTES_MAX, WORKER_FUNCTIONS_MAX, WORKERS_IDLE_MAX, WORKERS_IDLE_SECONDS};
+use andiron_values::limits::{WORKER_FUNCTIONS_MAX, WORKER_RESPONSE_BYTES_MAX, WORKERS_IDLE_MAX, WORKERS_IDLE_SECONDS};
 use andiron_values::{Exception, SparkError, types};
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
@@ -27,17 +27,17 @@ use tempfile::TempDir;
 use super::UserCode;
 use super::worker::{Tail, python};
 
-const WORKER: &str = include_str!("functions.py");
+const WORKER_SCRIPT: &str = include_str!("functions.py");
 
-/// PySpark's numbers for functions of rows, series and arrays.
-const SCALAR: [i32; 6] = [100, 101, 200, 204, 250, 251];
+/// PySpark's `PythonEvalType` values for scalar functions of rows, pandas series and Arrow arrays.
+const SCALAR_EVAL_TYPES: [i32; 6] = [100, 101, 200, 204, 250, 251];
 
 /// A call of a Python function as the client defined it.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct PythonSpec {
     name: String,
     deterministic: bool,
-    /// PySpark's number for the kind of function.
+    /// PySpark's `PythonEvalType`.
     eval_type: i32,
     /// The pickled function.
     #[serde(serialize_with = "to_base64", deserialize_with = "from_base64")]
@@ -45,14 +45,14 @@ pub struct PythonSpec {
     python_version: String,
     additional_includes: Vec<String>,
     returns: DataType,
-    /// The names of the arguments that were given by name.
+    /// The keyword of each argument; `None` for positional arguments.
     names: Vec<Option<String>>,
     zone: String,
 }
 
 impl PythonSpec {
     pub fn new(udf: &PythonUdf, names: Vec<Option<String>>, zone: String) -> Result<Self, SparkError> {
-        if !SCALAR.contains(&udf.eval_type) && !udf.is_table_function() {
+        if !SCALAR_EVAL_TYPES.contains(&udf.eval_type) && !udf.is_table_function() {
             return Err(SparkError::unsupported(format!(
                 "the Python function {} of the kind {} in a select list: only functions of rows, series and arrays are",
                 udf.name, udf.eval_type
@@ -84,14 +84,14 @@ fn from_base64<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::E
     BASE64_STANDARD.decode(String::deserialize(deserializer)?).map(Bytes::from).map_err(serde::de::Error::custom)
 }
 
-/// One call of a Python function.
+/// The kernel of one Python function call.
 pub struct PythonFunction {
     spec: PythonSpec,
-    /// An Arrow stream that says nothing but the type of the result.
-    result: Vec<u8>,
+    /// An Arrow stream without batches, whose schema gives the result type.
+    result_schema: Vec<u8>,
     files: Option<Arc<TempDir>>,
-    /// What the function is known by to its workers.
-    code: String,
+    /// Identifies the pickled function in the workers' caches.
+    function_id: String,
     key: String,
 }
 
@@ -102,33 +102,35 @@ impl PythonFunction {
 
         let mut hasher = DefaultHasher::new();
         (command, &spec.additional_includes).hash(&mut hasher);
-        let code = format!("{:x}-{}", hasher.finish(), command.len());
-        let key = format!("{name} {code} {names:?} {zone} {returns} {eval_type} {deterministic}");
-        Ok(Self { result: stream(&schema, None)?, spec, files: user_code.folder(), code, key })
+        let function_id = format!("{:x}-{}", hasher.finish(), command.len());
+        let key = format!("{name} {function_id} {names:?} {zone} {returns} {eval_type} {deterministic}");
+        Ok(Self { result_schema: to_ipc_stream(&schema, None)?, spec, files: user_code.folder(), function_id, key })
     }
 
-    /// The type of the result.
     pub fn returns(&self) -> &DataType {
         &self.spec.returns
     }
 
     fn call(&self, python: OsString, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SparkError> {
-        let fields = args.iter().enumerate().map(|(at, arg)| Field::new(at.to_string(), arg.data_type().clone(), true));
+        let fields =
+            args.iter().enumerate().map(|(index, arg)| Field::new(index.to_string(), arg.data_type().clone(), true));
         let fields: Vec<Field> = fields.collect();
         let schema = client_schema(fields.clone(), &self.spec.zone);
         let options = RecordBatchOptions::new().with_row_count(Some(rows));
         let batch = RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), args.to_vec(), &options)?;
-        let arguments = stream(&schema, Some(&types::to_client(&batch, &schema)?))?;
-        let place = Place { python, files: self.files.as_ref().map(|files| files.path().to_owned()) };
-        let mut worker = Worker::take(place)?;
-        let answer = worker.ask(self, rows, &arguments)?;
-        // A worker that did not answer has ended; one that did is ready for the next call.
-        worker.give_back();
-        let answer = answer.map_err(|traceback| SparkError::plain(Exception::Python, traceback))?;
-        let mut batches = StreamReader::try_new(answer.as_slice(), None)?;
+        let arguments = to_ipc_stream(&schema, Some(&types::to_client(&batch, &schema)?))?;
+
+        let environment = Environment { python, files: self.files.as_ref().map(|files| files.path().to_owned()) };
+        let mut worker = Worker::acquire(environment)?;
+        let response = worker.evaluate(self, rows, &arguments)?;
+        // A worker that did not respond has exited; one that did is ready for the next call.
+        worker.release();
+        let response = response.map_err(|traceback| SparkError::plain(Exception::Python, traceback))?;
+
+        let mut batches = StreamReader::try_new(response.as_slice(), None)?;
         let column = match batches.next() {
             Some(batch) => Arc::clone(batch?.column(0)),
-            None => return Err(SparkError::internal("the Python worker's answer has no column")),
+            None => return Err(SparkError::internal("the Python worker's response has no column")),
         };
         types::conform(&column, &Field::new("result", self.spec.returns.clone(), true))
     }
@@ -138,7 +140,7 @@ fn client_schema(fields: Vec<Field>, zone: &str) -> SchemaRef {
     types::client_schema(&Schema::new(fields), zone)
 }
 
-fn stream(schema: &SchemaRef, batch: Option<&RecordBatch>) -> Result<Vec<u8>, SparkError> {
+fn to_ipc_stream(schema: &SchemaRef, batch: Option<&RecordBatch>) -> Result<Vec<u8>, SparkError> {
     let mut writer = StreamWriter::try_new(Vec::new(), schema)?;
     if let Some(batch) = batch {
         writer.write(batch)?;
@@ -156,7 +158,7 @@ impl BoundKernel for PythonFunction {
     }
 
     fn run(&self, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SparkError> {
-        // The function may take its time: others use this thread's queue meanwhile.
+        // The function may block for a long time, so let other threads take over this thread's tasks.
         let flavor = tokio::runtime::Handle::try_current().map(|handle| handle.runtime_flavor());
         if matches!(flavor, Ok(tokio::runtime::RuntimeFlavor::MultiThread)) {
             return tokio::task::block_in_place(|| self.call(python(), args, rows));
@@ -173,56 +175,55 @@ impl BoundKernel for PythonFunction {
     }
 }
 
-/// Which workers can stand in for one another.
+/// Workers with the same environment are interchangeable.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Place {
+struct Environment {
     python: OsString,
     files: Option<PathBuf>,
 }
 
 struct Worker {
-    place: Place,
+    environment: Environment,
     child: Child,
     requests: ChildStdin,
-    answers: BufReader<ChildStdout>,
-    /// The functions that it has.
-    known: HashSet<String>,
+    responses: BufReader<ChildStdout>,
+    /// The ids of the functions that the worker has already received.
+    cached_functions: HashSet<String>,
     stderr: Arc<Mutex<Tail>>,
 }
 
-/// Workers without work.
 #[derive(Default)]
-struct Idle {
-    /// The last one used is at the end.
+struct IdlePool {
+    /// The most recently used worker is last.
     workers: Vec<(Worker, Instant)>,
-    /// Whether a thread ends the unused ones.
+    /// Whether the eviction thread is running.
     is_watched: bool,
 }
 
-static IDLE: LazyLock<Mutex<Idle>> = LazyLock::new(Mutex::default);
+static IDLE: LazyLock<Mutex<IdlePool>> = LazyLock::new(Mutex::default);
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        // Errors mean that it has ended already.
+        // An error means that the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
 impl Worker {
-    fn take(place: Place) -> Result<Self, SparkError> {
+    fn acquire(environment: Environment) -> Result<Self, SparkError> {
         let mut idle = IDLE.lock();
-        if let Some(at) = idle.workers.iter().rposition(|(worker, _)| worker.place == place) {
-            return Ok(idle.workers.remove(at).0);
+        if let Some(index) = idle.workers.iter().rposition(|(worker, _)| worker.environment == environment) {
+            return Ok(idle.workers.remove(index).0);
         }
         drop(idle);
-        Self::start(place)
+        Self::start(environment)
     }
 
-    fn give_back(self) {
+    fn release(self) {
         let mut idle = IDLE.lock();
         if !std::mem::replace(&mut idle.is_watched, true) {
-            std::thread::spawn(retire);
+            std::thread::spawn(evict_idle_workers);
         }
         idle.workers.push((self, Instant::now()));
         let oldest = (idle.workers.len() > WORKERS_IDLE_MAX).then(|| idle.workers.remove(0));
@@ -230,22 +231,23 @@ impl Worker {
         drop(oldest);
     }
 
-    fn start(place: Place) -> Result<Self, SparkError> {
-        let failed = |why: String| {
+    fn start(environment: Environment) -> Result<Self, SparkError> {
+        let failed = |reason: String| {
             SparkError::plain(
                 Exception::Spark,
                 format!(
-                    "cannot run {} (set PYSPARK_PYTHON to a Python that has pyspark): {why}",
-                    place.python.display()
+                    "cannot run {} (set PYSPARK_PYTHON to a Python that has pyspark): {reason}",
+                    environment.python.display()
                 ),
             )
         };
-        let mut command = Command::new(&place.python);
-        if let Some(files) = &place.files {
+
+        let mut command = Command::new(&environment.python);
+        if let Some(files) = &environment.files {
             command.current_dir(files.join("files"));
         }
         let mut child = command
-            .args(["-c", WORKER])
+            .args(["-c", WORKER_SCRIPT])
             .env("PYTHONHASHSEED", "0")
             .env("SPARK_PYTHON_RUNTIME", "PYTHON_WORKER")
             .env_remove("SPARK_REMOTE")
@@ -254,46 +256,49 @@ impl Worker {
             .stderr(Stdio::piped())
             .spawn()
             .map_err(|error| failed(error.to_string()))?;
+
         let stderr = Arc::new(Mutex::new(Tail::default()));
-        let (Some(requests), Some(answers), Some(mut errors)) =
+        let (Some(requests), Some(responses), Some(mut errors)) =
             (child.stdin.take(), child.stdout.take(), child.stderr.take())
         else {
-            return Err(SparkError::internal("a worker without its pipes"));
+            return Err(SparkError::internal("the Python worker has no pipes"));
         };
-        let kept = Arc::clone(&stderr);
+        let tail = Arc::clone(&stderr);
         std::thread::spawn(move || {
             let mut buffer = vec![0; 8192];
             while let Ok(count @ 1..) = errors.read(&mut buffer) {
-                kept.lock().add(&buffer[..count]);
-                // What functions print.
+                tail.lock().add(&buffer[..count]);
+                // Forward the function's printed output.
                 let _ = std::io::stderr().write_all(&buffer[..count]);
             }
         });
-        let answers = BufReader::new(answers);
-        Ok(Self { place, child, requests, answers, known: HashSet::new(), stderr })
+
+        let responses = BufReader::new(responses);
+        Ok(Self { environment, child, requests, responses, cached_functions: HashSet::new(), stderr })
     }
 
-    /// The Arrow stream of the results, or the traceback of what went wrong in the function.
-    fn ask(
+    /// Returns the results as an Arrow stream, or the traceback if the function raised an exception.
+    fn evaluate(
         &mut self,
         function: &PythonFunction,
         rows: usize,
         arguments: &[u8],
     ) -> Result<Result<Vec<u8>, String>, SparkError> {
-        let is_full = self.known.len() >= WORKER_FUNCTIONS_MAX;
+        let is_full = self.cached_functions.len() >= WORKER_FUNCTIONS_MAX;
         if is_full {
-            self.known.clear();
+            self.cached_functions.clear();
         }
-        let is_new = self.known.insert(function.code.clone());
+        let is_new = self.cached_functions.insert(function.function_id.clone());
+
         match self.exchange(function, is_new, is_full, rows, arguments) {
-            Ok(answer) => {
-                if answer.is_err() {
-                    // It may be that the function could not be read.
-                    self.known.remove(&function.code);
+            Ok(response) => {
+                if response.is_err() {
+                    // Unpickling may have failed, so send the function again next time.
+                    self.cached_functions.remove(&function.function_id);
                 }
-                Ok(answer)
+                Ok(response)
             }
-            Err(error) => Err(self.died(&error)),
+            Err(error) => Err(self.crash_error(&error)),
         }
     }
 
@@ -301,38 +306,41 @@ impl Worker {
         &mut self,
         function: &PythonFunction,
         is_new: bool,
-        forgets: bool,
+        clears_cache: bool,
         rows: usize,
         arguments: &[u8],
     ) -> std::io::Result<Result<Vec<u8>, String>> {
         let command: &[u8] = if is_new { &function.spec.command } else { &[] };
         let request = serde_json::json!({
-            "key": function.code,
-            "forget": forgets,
+            "key": function.function_id,
+            "forget": clears_cache,
             "python": function.spec.python_version,
             "includes": function.spec.additional_includes,
-            "files": self.place.files,
+            "files": self.environment.files,
             "kind": function.spec.eval_type,
             "rows": rows,
             "zone": function.spec.zone,
             "names": function.spec.names,
-            "lengths": [command.len(), arguments.len(), function.result.len()],
+            "lengths": [command.len(), arguments.len(), function.result_schema.len()],
         });
+
         writeln!(self.requests, "{request}")?;
         self.requests.write_all(command)?;
         self.requests.write_all(arguments)?;
-        self.requests.write_all(&function.result)?;
+        self.requests.write_all(&function.result_schema)?;
         self.requests.flush()?;
+
         let (mut status, mut length) = ([0; 4], [0; 8]);
-        self.answers.read_exact(&mut status)?;
-        self.answers.read_exact(&mut length)?;
+        self.responses.read_exact(&mut status)?;
+        self.responses.read_exact(&mut length)?;
         let length = u64::from_be_bytes(length);
-        if length > WORKER_ANSWER_BYTES_MAX {
-            let why = format!("{length} bytes from the worker for one batch");
-            return Err(std::io::Error::new(std::io::ErrorKind::InvalidData, why));
+        if length > WORKER_RESPONSE_BYTES_MAX {
+            let reason = format!("{length} bytes from the worker for one batch");
+            return Err(std::io::Error::new(std::io::ErrorKind::InvalidData, reason));
         }
+
         let mut content = Vec::new();
-        let read = (&mut self.answers).take(length).read_to_end(&mut content)?;
+        let read = (&mut self.responses).take(length).read_to_end(&mut content)?;
         if u64::try_from(read) != Ok(length) {
             return Err(std::io::ErrorKind::UnexpectedEof.into());
         }
@@ -342,8 +350,8 @@ impl Worker {
         })
     }
 
-    fn died(&mut self, error: &std::io::Error) -> SparkError {
-        // The pipe's last bytes come with the process's end.
+    fn crash_error(&mut self, error: &std::io::Error) -> SparkError {
+        // Sleep once more after the exit, so that the stderr thread can read the last bytes.
         let mut status = None;
         for _ in 0..40 {
             status = self.child.try_wait().ok().flatten();
@@ -352,6 +360,7 @@ impl Worker {
                 break;
             }
         }
+
         let status = status.map_or_else(|| error.to_string(), |status| status.to_string());
         let output = self.stderr.lock().text();
         let hint = if output.contains("ImportError") || output.contains("ModuleNotFoundError") {
@@ -366,11 +375,12 @@ impl Worker {
     }
 }
 
-/// Ends workers that were idle for a while; returns when there are none.
-fn retire() {
+/// Stops workers that have been idle for too long. Returns when the pool is empty.
+fn evict_idle_workers() {
     let limit = Duration::from_secs(WORKERS_IDLE_SECONDS);
     loop {
         std::thread::sleep(limit / 4);
+
         let mut idle = IDLE.lock();
         let all = std::mem::take(&mut idle.workers);
         let (old, kept): (Vec<_>, Vec<_>) = all.into_iter().partition(|(_, since)| since.elapsed() > limit);
@@ -387,8 +397,6 @@ fn retire() {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use std::os::unix::fs::PermissionsExt;
 
     use arrow::array::{AsArray, Int32Array};
@@ -396,11 +404,10 @@ mod tests {
 
     use super::*;
 
-    /// Speaks as our worker does, in a Python that needs no packages: the "function" says what becomes of the
-    /// arguments.
+    /// Implements the worker protocol without any Python packages. The "pickled function" selects the response.
     const STAND_IN: &str = r#"
 import json, struct, sys
-requests, answers = sys.stdin.buffer, sys.stdout.buffer
+requests, responses = sys.stdin.buffer, sys.stdout.buffer
 known = {}
 for line in iter(requests.readline, b""):
     request = json.loads(line)
@@ -411,8 +418,8 @@ for line in iter(requests.readline, b""):
     if command == b"die":
         sys.exit("out of ideas")
     status, content = (-2, b"Traceback: no") if command == b"fail" else (0, arguments)
-    answers.write(struct.pack("!iQ", status, len(content)) + content)
-    answers.flush()
+    responses.write(struct.pack("!iQ", status, len(content)) + content)
+    responses.flush()
 "#;
 
     fn function(command: &'static str) -> PythonFunction {
@@ -431,7 +438,7 @@ for line in iter(requests.readline, b""):
     }
 
     #[test]
-    fn workers_take_columns_and_give_columns() {
+    fn a_worker_returns_its_result_or_the_reason_of_its_failure() {
         let folder = tempfile::tempdir().unwrap();
         let python = folder.path().join("python");
         std::fs::write(folder.path().join("stand_in.py"), STAND_IN).unwrap();
@@ -439,18 +446,20 @@ for line in iter(requests.readline, b""):
         std::fs::write(&python, script).unwrap();
         std::fs::set_permissions(&python, std::fs::Permissions::from_mode(0o755)).unwrap();
         let python = OsString::from(python);
+
         let column: ArrayRef = Arc::new(Int32Array::from(vec![Some(1), None, Some(3)]));
-        let ask = |command| function(command).call(python.clone(), &[Arc::clone(&column)], 3);
+        let evaluate = |command| function(command).call(python.clone(), &[Arc::clone(&column)], 3);
         for _ in 0..2 {
-            let values = ask("return").unwrap();
+            let values = evaluate("return").unwrap();
             assert_eq!(values.as_primitive::<Int32Type>().iter().collect::<Vec<_>>(), [Some(1), None, Some(3)]);
         }
-        let failed = ask("fail").unwrap_err();
+
+        let failed = evaluate("fail").unwrap_err();
         assert_eq!((failed.exception(), failed.message()), (Exception::Python, "Traceback: no"));
-        let died = ask("die").unwrap_err().to_string();
+        let crashed = evaluate("die").unwrap_err().to_string();
         assert!(
-            died.starts_with("Python worker exited unexpectedly (crashed)") && died.contains("out of ideas"),
-            "{died}"
+            crashed.starts_with("Python worker exited unexpectedly (crashed)") && crashed.contains("out of ideas"),
+            "{crashed}"
         );
         let missing = function("return").call("/no/python".into(), &[column], 3).unwrap_err().to_string();
         assert!(missing.contains("PYSPARK_PYTHON"), "{missing}");

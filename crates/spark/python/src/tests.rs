@@ -1,14 +1,14 @@
-//! The worker's protocol, spoken with a Python that has no PySpark: a stand-in package takes the worker's place.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+//! Tests of the foreachBatch worker protocol, with a stub package in place of PySpark.
 
 use std::ffi::OsString;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use bytes::Bytes;
 
 use super::worker::{BatchWorker, WorkerSetup};
 
-/// Speaks as PySpark's worker does; the "pickled function" is Python source for its body.
+/// Implements the protocol of PySpark's worker. The "pickled function" is Python source code.
 const STAND_IN: &str = r#"
 import os, socket, struct, sys, traceback
 s = socket.create_connection(("127.0.0.1", int(os.environ["PYTHON_WORKER_FACTORY_PORT"])))
@@ -38,19 +38,18 @@ while True:
 fn install(folder: &Path, version: &str) -> OsString {
     let package = folder.join("pyspark/sql/connect/streaming/worker");
     std::fs::create_dir_all(&package).unwrap();
-    for (depth, parent) in package.ancestors().take(5).enumerate() {
-        if depth < 5 {
-            std::fs::write(parent.join("__init__.py"), "").unwrap();
-        }
+    for parent in package.ancestors().take(5) {
+        std::fs::write(parent.join("__init__.py"), "").unwrap();
     }
     std::fs::write(folder.join("pyspark/version.py"), format!("__version__: str = \"{version}\"\n")).unwrap();
+
     let numbers: Vec<&str> = version.split('.').take(2).collect();
     let stand_in = format!("VERSION = ({}, {})\n{STAND_IN}", numbers[0], numbers[1]);
     std::fs::write(package.join("foreach_batch_worker.py"), stand_in).unwrap();
-    // The interpreter that the environment would name, with the stand-in before anything that is installed.
+
+    // A wrapper of the interpreter that finds the stub before any installed PySpark.
     let python = folder.join("python");
     std::fs::write(&python, format!("#!/bin/sh\nPYTHONPATH={} exec python3 \"$@\"\n", folder.display())).unwrap();
-    use std::os::unix::fs::PermissionsExt;
     std::fs::set_permissions(&python, std::fs::Permissions::from_mode(0o755)).unwrap();
     python.into()
 }
@@ -66,7 +65,7 @@ fn setup(command: &str, python_version: &str) -> WorkerSetup {
 }
 
 #[tokio::test]
-async fn frames_go_in_the_workers_own_dialect() {
+async fn batches_are_sent_in_the_protocol_of_the_installed_pyspark() {
     for (version, copies) in [("3.5.9", false), ("4.2.0", false), ("4.3.0", true), ("5.0.0.dev1", true)] {
         let folder = tempfile::tempdir().unwrap();
         let python = install(folder.path(), version);
@@ -75,42 +74,44 @@ async fn frames_go_in_the_workers_own_dialect() {
             "open({:?}, 'a').write(f'{{session}} {{frame}} {{batch}} {{copy}} {{os.environ[\"SPARK_CONNECT_LOCAL_URL\"]}}\\n')",
             seen.display().to_string()
         );
+
         let mut worker = BatchWorker::start_with(python, setup(&body, "3.11")).await.unwrap();
         assert_eq!(worker.wants_session_copy(), copies, "{version}");
         assert!(worker.pid() > 0);
         for batch in [0, 1] {
             worker.call("frame", batch, copies.then_some("a-copy")).await.unwrap();
         }
+
         let copy = if copies { "a-copy" } else { "None" };
         let url = "sc://localhost:1/;user_id=me";
-        let wanted = format!("the-session frame 0 {copy} {url}\nthe-session frame 1 {copy} {url}\n");
-        assert_eq!(std::fs::read_to_string(&seen).unwrap(), wanted, "{version}");
+        let expected = format!("the-session frame 0 {copy} {url}\nthe-session frame 1 {copy} {url}\n");
+        assert_eq!(std::fs::read_to_string(&seen).unwrap(), expected, "{version}");
         worker.kill().await;
     }
 }
 
 #[tokio::test]
-async fn an_exception_comes_back_with_its_traceback_from_either_generation() {
+async fn exceptions_have_their_traceback_in_pyspark_3_and_4() {
     for version in ["3.5.9", "4.1.0"] {
         let folder = tempfile::tempdir().unwrap();
         let python = install(folder.path(), version);
         let mut worker =
             BatchWorker::start_with(python, setup("raise ValueError('no such order')", "3.11")).await.unwrap();
-        let said = worker.call("frame", 0, None).await.unwrap_err().to_string();
-        assert!(said.starts_with("Found error inside foreachBatch Python process: Traceback"), "{said}");
-        assert!(said.ends_with("ValueError: no such order"), "{said}");
+        let message = worker.call("frame", 0, None).await.unwrap_err().to_string();
+        assert!(message.starts_with("Found error inside foreachBatch Python process: Traceback"), "{message}");
+        assert!(message.ends_with("ValueError: no such order"), "{message}");
     }
 }
 
 #[tokio::test]
-async fn a_worker_that_dies_or_never_starts_is_named() {
+async fn crashes_and_failed_starts_are_reported() {
     let folder = tempfile::tempdir().unwrap();
     let python = install(folder.path(), "4.1.0");
     let mut worker = BatchWorker::start_with(python.clone(), setup("os._exit(7)", "3.11")).await.unwrap();
-    let said = worker.call("frame", 0, None).await.unwrap_err().to_string();
-    assert!(said.starts_with("Python worker exited unexpectedly (crashed)") && said.contains('7'), "{said}");
-    let said = BatchWorker::start_with(python, setup("", "3.99")).await.err().unwrap().to_string();
-    assert!(said.contains("Python versions differ"), "{said}");
-    let said = BatchWorker::start_with("/no/python".into(), setup("", "3.11")).await.err().unwrap().to_string();
-    assert!(said.contains("PYSPARK_PYTHON"), "{said}");
+    let message = worker.call("frame", 0, None).await.unwrap_err().to_string();
+    assert!(message.starts_with("Python worker exited unexpectedly (crashed)") && message.contains('7'), "{message}");
+    let message = BatchWorker::start_with(python, setup("", "3.99")).await.err().unwrap().to_string();
+    assert!(message.contains("Python versions differ"), "{message}");
+    let message = BatchWorker::start_with("/no/python".into(), setup("", "3.11")).await.err().unwrap().to_string();
+    assert!(message.contains("PYSPARK_PYTHON"), "{message}");
 }

@@ -1,4 +1,4 @@
-//! What a session's programs gave the server to run later: functions by name, and files that functions need.
+//! The Python functions that a session has registered, and the files that it has uploaded for them.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -9,7 +9,7 @@ use andiron_values::SparkError;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 
-/// Functions and files of a session; a copy shares them.
+/// Clones share the functions and files.
 #[derive(Debug, Clone, Default)]
 pub struct UserCode {
     functions: Arc<Mutex<HashMap<String, PythonUdf>>>,
@@ -18,7 +18,7 @@ pub struct UserCode {
 }
 
 impl UserCode {
-    /// `spark.udf.register`: SQL finds the function by its name from now on.
+    /// Implements `spark.udf.register`: makes the function callable by name from SQL.
     pub fn register(&self, function: PythonUdf) {
         let functions = if function.is_table_function() { &self.table_functions } else { &self.functions };
         functions.lock().insert(function.name.to_lowercase(), function);
@@ -28,41 +28,38 @@ impl UserCode {
         !self.functions.lock().is_empty() || !self.table_functions.lock().is_empty()
     }
 
-    /// The registered function of a name.
     pub fn function(&self, name: &str) -> Option<PythonUdf> {
         self.functions.lock().get(name).cloned()
     }
 
-    /// The registered table function of a name.
     pub fn table_function(&self, name: &str) -> Option<PythonUdf> {
         self.table_functions.lock().get(name).cloned()
     }
 
-    /// Keeps a file of `spark.addArtifact` where functions find it: `pyfiles/…` can be imported, `files/…` is in
-    /// their working directory. The name must not lead out of its folder.
-    ///
-    /// # Errors
-    /// When the file cannot be written.
+    /// Stores a file of `spark.addArtifact`: `pyfiles/…` can be imported by functions, and `files/…` is in their
+    /// working directory. The caller must ensure that `name` does not escape the folder.
     #[expect(clippy::disallowed_methods, reason = "temporary files for Python workers")]
     pub fn add_file(&self, name: &str, content: &[u8]) -> Result<(), SparkError> {
         if !["pyfiles/", "files/"].iter().any(|kind| name.starts_with(kind)) {
             return Ok(());
         }
+
         let mut folder = self.folder.lock();
-        let within = match &*folder {
-            Some(within) => Arc::clone(within),
+        let root = match &*folder {
+            Some(root) => Arc::clone(root),
             None => {
-                let made = tempfile::Builder::new().prefix("andiron-files-").tempdir()?;
-                std::fs::create_dir(made.path().join("files"))?;
-                Arc::clone(folder.insert(Arc::new(made)))
+                let created = tempfile::Builder::new().prefix("andiron-files-").tempdir()?;
+                std::fs::create_dir(created.path().join("files"))?;
+                Arc::clone(folder.insert(Arc::new(created)))
             }
         };
-        let path = within.path().join(name);
+
+        let path = root.path().join(name);
         std::fs::create_dir_all(path.parent().unwrap_or(Path::new("/")))?;
         Ok(std::fs::write(path, content)?)
     }
 
-    /// The folder of the files, if there are any.
+    /// The folder of the uploaded files, if there are any.
     pub fn folder(&self) -> Option<Arc<TempDir>> {
         self.folder.lock().clone()
     }

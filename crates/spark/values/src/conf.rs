@@ -1,4 +1,4 @@
-//! A session's settings, `spark.conf`: text by key, and the few of them that the engine itself reads.
+//! A session's settings (`spark.conf`): strings by key, and typed accessors for those that the engine reads.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,8 +10,8 @@ use crate::datetime::{ParserPolicy, TimeSettings, Zone};
 use crate::options::OptionUse::{Harmless, Honoured, Only};
 use crate::options::{OptionTable, refuse};
 
-/// Spark's settings that change the rows of a query or what is written, each with what is done with it. What a setting of
-/// Delta's or of a format changes is looked at where it is used; settings that are nowhere change how fast something is done.
+/// Spark's settings that change a query's rows or its output, and how far each is supported. Settings of Delta and of
+/// file formats are checked where they are used. Settings that are listed nowhere affect only performance.
 pub const SETTINGS: &OptionTable = &[
     ("spark.sql.ansi.doubleQuotedIdentifiers", Only("false")),
     ("spark.sql.ansi.enabled", Honoured),
@@ -74,26 +74,25 @@ pub const SETTINGS: &OptionTable = &[
     ("spark.sql.timestampType", Only("TIMESTAMP_LTZ")),
 ];
 
-/// Refuses by name a setting that would change results and is not done.
+/// Fails for an unsupported setting that would change results.
 pub fn check_setting(key: &str, value: &str) -> Result<(), SparkError> {
     refuse("setting", key, value, "a session", SETTINGS)
 }
 
-/// Which release of Spark a session behaves as: the one its client belongs to.
+/// The Spark release that a session emulates, which is that of its client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SparkVersion {
     /// 3 or 4.
     pub major: u16,
-    /// The number behind the first point.
     pub minor: u16,
 }
 
 impl SparkVersion {
-    /// Spark 3.5, the oldest one whose clients speak Spark Connect in full.
+    /// Spark 3.5, the oldest release whose clients support all of Spark Connect.
     pub const V3_5: Self = Self { major: 3, minor: 5 };
 }
 
-/// The settings that change results, as a view or a read keeps them.
+/// A snapshot of the settings that change results, as stored with a view or a read.
 pub type Settings = BTreeMap<String, String>;
 
 /// Settings of one session.
@@ -124,22 +123,20 @@ impl Clone for Conf {
 }
 
 impl Conf {
-    /// The value that was set, if one was; defaults are the caller's matter.
+    /// Returns the value if it was set. The caller applies defaults.
     pub fn get(&self, key: &str) -> Option<String> {
         self.values.read().get(key).cloned()
     }
 
-    /// Sets a value.
     pub fn set(&self, key: impl Into<String>, value: impl Into<String>) {
         self.values.write().insert(key.into(), value.into());
     }
 
-    /// Forgets a value.
     pub fn unset(&self, key: &str) {
         self.values.write().remove(key);
     }
 
-    /// Everything that was set, by key.
+    /// All settings that were set explicitly.
     pub fn all(&self) -> BTreeMap<String, String> {
         self.values.read().clone()
     }
@@ -153,7 +150,7 @@ impl Conf {
         settings
     }
 
-    /// A copy in which the settings that change results are these.
+    /// Returns a copy in which the settings that change results are replaced with `settings`.
     pub fn with_settings(&self, settings: &Settings) -> Self {
         let mut values = self.all();
         values.retain(|key, _| !changes_results(key));
@@ -161,37 +158,33 @@ impl Conf {
         Self { values: RwLock::new(values), version: RwLock::new(self.version()) }
     }
 
-    /// Refuses by name a setting that was set and that the table does not have done, where it would change the result.
+    /// Fails if a setting has a value that `known` does not support. `what` names the operation in the error.
     pub fn check(&self, what: &str, known: &OptionTable) -> Result<(), SparkError> {
         self.values.read().iter().try_for_each(|(key, value)| refuse("setting", key, value, what, known))
     }
 
-    /// Which release the session behaves as.
     pub fn version(&self) -> SparkVersion {
         *self.version.read()
     }
 
-    /// Says which release the client belongs to.
     pub fn set_version(&self, version: SparkVersion) {
         *self.version.write() = version;
     }
 
-    /// A setting that is true or false.
     pub fn bool(&self, key: &str, default: bool) -> bool {
         self.get(key).map_or(default, |text| text.trim().eq_ignore_ascii_case("true"))
     }
 
-    /// Whether wrong values are errors (Spark 4's default) or null (Spark 3's).
+    /// Whether invalid values are errors (Spark 4's default) or null (Spark 3's).
     pub fn ansi(&self) -> bool {
         self.bool("spark.sql.ansi.enabled", self.version().major >= 4)
     }
 
-    /// Whether names are compared with regard to case.
     pub fn case_sensitive(&self) -> bool {
         self.bool("spark.sql.caseSensitive", false)
     }
 
-    /// The session's time zone as it was set, else that of the machine.
+    /// The configured session time zone, or else the machine's.
     pub fn time_zone_name(&self) -> String {
         self.get("spark.sql.session.timeZone").unwrap_or_else(machine_time_zone)
     }
@@ -206,34 +199,37 @@ impl Conf {
         }
     }
 
-    /// The zone and the parser policy.
     pub fn time_settings(&self) -> Result<TimeSettings, SparkError> {
         Ok(TimeSettings { zone: Zone::of_session(&self.time_zone_name())?, policy: self.parser_policy() })
     }
 
-    /// The format of reads and writes that name none.
+    /// The format of reads and writes that specify none.
     pub fn default_format(&self) -> String {
         self.get("spark.sql.sources.default").unwrap_or_else(|| "parquet".to_owned())
     }
 }
 
-/// The value of a setting as it may be shown.
+/// Returns the value of a setting, or a placeholder if it may be a secret.
 pub fn redacted<'a>(key: &str, value: &'a str) -> &'a str {
-    // Spark's default patterns, which it looks for in the key and in the value.
-    const OF_SPARK: [&str; 6] = ["secret", "password", "token", "access.key", "accesskey", "url"];
-    // The secrets of object stores that those miss.
-    const OF_STORES: [&str; 6] =
+    // Spark's default redaction patterns, which apply to both the key and the value.
+    const SPARK_PATTERNS: [&str; 6] = ["secret", "password", "token", "access.key", "accesskey", "url"];
+    // Object store secrets that Spark's patterns miss.
+    const STORE_PATTERNS: [&str; 6] =
         ["account.key", "azure.sas.", "private.key", "encryption.key", "encryption-key", "provided-key"];
 
     let has = |text: &str, words: &[&str]| words.iter().any(|word| text.to_ascii_lowercase().contains(word));
-    if has(key, &OF_SPARK) || has(value, &OF_SPARK) || has(key, &OF_STORES) { "*********(redacted)" } else { value }
+    if has(key, &SPARK_PATTERNS) || has(value, &SPARK_PATTERNS) || has(key, &STORE_PATTERNS) {
+        "*********(redacted)"
+    } else {
+        value
+    }
 }
 
 fn changes_results(key: &str) -> bool {
     SETTINGS.iter().any(|(known, _)| *known == key)
 }
 
-/// The machine's zone by name: `TZ`, else where `/etc/localtime` points to, else UTC.
+/// The name of the machine's time zone: `TZ`, else the target of `/etc/localtime`, else UTC.
 #[expect(clippy::disallowed_methods, reason = "the machine's time zone is not user data")]
 pub fn machine_time_zone() -> String {
     let known = |name: &str| name.parse::<chrono_tz::Tz>().is_ok();

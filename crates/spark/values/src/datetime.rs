@@ -1,5 +1,5 @@
-//! Dates and timestamps as Spark reads and prints them: ISO 8601 with everything optional behind the year, either `T` or a
-//! blank before the time, any zone form behind it.
+//! Parses and prints dates and timestamps as Spark does: ISO 8601 in which everything after the year is optional, `T`
+//! or a space precedes the time, and any form of time zone may follow it.
 
 mod formats;
 mod pattern;
@@ -15,12 +15,10 @@ pub use pattern::ParserPolicy;
 pub use pattern::{Pattern, Purpose, Temporal};
 pub use zone::Zone;
 
-/// Microseconds of a second.
 pub const SECOND_US: i64 = 1_000_000;
-/// Microseconds of a day.
 pub const DAY_US: i64 = 86_400 * SECOND_US;
 
-/// Days since 1970-01-01 of a date in the Gregorian calendar.
+/// Converts a date in the proleptic Gregorian calendar to days since 1970-01-01. Returns `None` if it is invalid.
 pub fn days_of(year: i32, month: u32, day: u32) -> Option<i32> {
     if !(1..=12).contains(&month) || day == 0 {
         return None;
@@ -34,6 +32,7 @@ pub fn days_of(year: i32, month: u32, day: u32) -> Option<i32> {
     if day > length {
         return None;
     }
+
     let y = i64::from(year) - i64::from(month <= 2);
     let era = y.div_euclid(400);
     let year_of_era = y.rem_euclid(400);
@@ -43,7 +42,7 @@ pub fn days_of(year: i32, month: u32, day: u32) -> Option<i32> {
     i32::try_from(era * 146_097 + day_of_era - 719_468).ok()
 }
 
-/// Year, month and day of a number of days since 1970-01-01.
+/// Converts days since 1970-01-01 to year, month and day.
 pub fn civil(days: i64) -> (i64, u32, u32) {
     let z = days + 719_468;
     let era = z.div_euclid(146_097);
@@ -62,7 +61,7 @@ pub fn weekday(days: i64) -> i64 {
     (days + 3).rem_euclid(7)
 }
 
-/// The first day of a month.
+/// The first day of a month, in days since 1970-01-01.
 pub fn first_of(year: i64, month: u32) -> i64 {
     i32::try_from(year).ok().and_then(|year| days_of(year, month, 1)).map_or(0, i64::from)
 }
@@ -72,7 +71,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// A number of `min` to `max` digits.
+    /// Parses a number of `min` to `max` digits.
     fn digits(&mut self, min: usize, max: usize) -> Option<u32> {
         let mut value = 0u32;
         let mut n = 0;
@@ -95,7 +94,7 @@ impl Reader<'_> {
         found
     }
 
-    /// `[+-]yyyy[-m[m][-d[d]]]`; says whether the day was there.
+    /// Parses `[+-]yyyy[-m[m][-d[d]]]`. Also returns whether the day was present.
     fn date(&mut self) -> Option<(i32, bool)> {
         let negative = self.take(b'-');
         if !negative {
@@ -135,7 +134,7 @@ impl Reader<'_> {
         Some(us)
     }
 
-    /// Digits behind the point, cut after the sixth.
+    /// Parses a fraction of a second, truncated to microseconds.
     fn fraction(&mut self) -> i64 {
         let mut us = 0;
         let mut unit = 100_000;
@@ -148,43 +147,46 @@ impl Reader<'_> {
     }
 }
 
-/// Days since 1970-01-01 of text that Spark casts to a date: what follows `T` or a blank does not matter.
+/// Casts a string to a date, in days since 1970-01-01. Anything after `T` or a space is ignored.
 pub fn parse_date(text: &str) -> Option<i32> {
     let mut reader = Reader { rest: text.trim().as_bytes() };
-    let (days, whole) = reader.date()?;
-    let ended = reader.rest.is_empty() || (whole && matches!(reader.rest[0], b' ' | b'T'));
-    ended.then_some(days)
+    let (days, has_day) = reader.date()?;
+    let is_complete = reader.rest.is_empty() || (has_day && matches!(reader.rest[0], b' ' | b'T'));
+    is_complete.then_some(days)
 }
 
-/// A timestamp's wall-clock time and, if the text has one, its zone.
+/// Parses a timestamp into its local time and its optional time zone.
 pub fn parse_parts(text: &str) -> Option<(i64, Option<Zone>)> {
     let mut reader = Reader { rest: text.trim().as_bytes() };
-    let (days, whole) = reader.date()?;
+    let (days, has_day) = reader.date()?;
     let mut us = i64::from(days).checked_mul(DAY_US)?;
+
     if reader.rest.is_empty() {
         return Some((us, None));
     }
-    if !whole || !(reader.take(b'T') || reader.take(b' ')) {
+    if !has_day || !(reader.take(b'T') || reader.take(b' ')) {
         return None;
     }
+
     let time = reader.rest;
     us = us.checked_add(reader.time()?)?;
     // A zone can only follow seconds.
     if !reader.rest.is_empty() && time[..time.len() - reader.rest.len()].split(|b| *b == b':').count() < 3 {
         return None;
     }
+
     let rest = std::str::from_utf8(reader.rest).ok()?.trim();
     let zone = if rest.is_empty() { None } else { Some(Zone::parse(rest)?) };
     Some((us, zone))
 }
 
-/// Microseconds since the epoch of text that Spark casts to a timestamp. A time alone is one of today.
+/// Casts a string to a timestamp, in microseconds since the epoch. A time without a date refers to today.
 pub fn parse_timestamp(text: &str, zone: Zone) -> Option<i64> {
-    if let Some((local, own)) = parse_parts(text) {
-        return Some(own.unwrap_or(zone).to_utc(local));
+    if let Some((local, parsed_zone)) = parse_parts(text) {
+        return Some(parsed_zone.unwrap_or(zone).to_utc(local));
     }
-    let (time, own) = parse_time(text)?;
-    let zone = own.unwrap_or(zone);
+    let (time, parsed_zone) = parse_time(text)?;
+    let zone = parsed_zone.unwrap_or(zone);
     let now = zone.to_local(Utc::now().timestamp_micros());
     Some(zone.to_utc(now - now.rem_euclid(DAY_US) + time))
 }
@@ -202,10 +204,10 @@ fn parse_time(text: &str) -> Option<(i64, Option<Zone>)> {
     Some((time, zone))
 }
 
-/// A timestamp without a zone; one with a zone is refused.
+/// Parses a TIMESTAMP_NTZ. A string with a time zone is rejected.
 pub fn parse_timestamp_ntz(text: &str) -> Option<i64> {
-    let (local, own) = parse_parts(text)?;
-    own.is_none().then_some(local)
+    let (local, parsed_zone) = parse_parts(text)?;
+    parsed_zone.is_none().then_some(local)
 }
 
 /// Appends `2024-01-31`.
@@ -219,9 +221,10 @@ pub fn write_date(out: &mut String, days: i64) {
     };
 }
 
-/// Appends `2024-01-31 01:02:03.5` of a wall-clock time: no fraction if it is zero, and no zeros at its end.
+/// Appends a local time as `2024-01-31 01:02:03.5`, without trailing zeros in the fraction.
 pub fn write_local_timestamp(out: &mut String, local_us: i64) {
     write_date(out, local_us.div_euclid(DAY_US));
+
     let us = local_us.rem_euclid(DAY_US);
     let seconds = us / SECOND_US;
     let _ = write!(out, " {:02}:{:02}:{:02}", seconds / 3600, seconds / 60 % 60, seconds % 60);
@@ -233,7 +236,7 @@ pub fn write_local_timestamp(out: &mut String, local_us: i64) {
     }
 }
 
-/// Appends JSON's form, `2024-01-31T01:02:03.123Z` or `+02:00` in place of `Z`; without a zone nothing follows.
+/// Appends a timestamp as in JSON: `2024-01-31T01:02:03.123`, followed by `Z` or an offset if there is a zone.
 pub fn write_json_timestamp(out: &mut String, utc_us: i64, zone: Option<Zone>) {
     let offset = zone.map(|zone| zone.offset_at(utc_us));
     let local = utc_us + i64::from(offset.unwrap_or(0)) * SECOND_US;
@@ -242,6 +245,7 @@ pub fn write_json_timestamp(out: &mut String, utc_us: i64, zone: Option<Zone>) {
     let seconds = us / SECOND_US;
     let millis = us % SECOND_US / 1000;
     let _ = write!(out, "T{:02}:{:02}:{:02}.{millis:03}", seconds / 3600, seconds / 60 % 60, seconds % 60);
+
     match offset {
         None => {}
         Some(0) => out.push('Z'),

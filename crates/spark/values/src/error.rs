@@ -1,135 +1,108 @@
-//! One error for everything that goes back to a Spark program: its class, its text and its place among Java's exceptions.
-//! Clients choose the Python exception by the Java class names, and programs match on the error class, so both are data here.
+//! The error type of everything that is returned to a Spark client: its error class, message and Java exception.
+//!
+//! Clients choose the Python exception by the Java class names, and programs match on the error class, so both are data
+//! here.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use datafusion::common::DataFusionError;
 
-/// Which of Spark's exceptions the client raises.
+/// The Spark exception that the client raises.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Exception {
-    /// The plan cannot be resolved: unknown columns, tables, functions, types that do not fit.
+    /// The plan cannot be resolved: unknown columns, tables or functions, or mismatched types.
     Analysis,
-    /// Text that is not SQL, not a schema, not JSON.
+    /// Invalid SQL, schema text or JSON.
     Parse,
-    /// A wrong option or argument.
+    /// An invalid option or argument.
     IllegalArgument,
     /// Division by zero, overflow.
     Arithmetic,
-    /// Text that is not a number, in ANSI mode.
+    /// A malformed number, in ANSI mode.
     NumberFormat,
-    /// Text that is not a date or a timestamp, in ANSI mode.
+    /// A malformed date or timestamp, in ANSI mode.
     DateTime,
     /// A value that made the running query fail.
     Runtime,
-    /// An index outside an array, in ANSI mode.
+    /// An array index out of bounds, in ANSI mode.
     ArrayIndex,
-    /// A key or a setting that is not there.
+    /// A missing key or setting.
     NoSuchElement,
-    /// Something that is not offered.
+    /// An unsupported feature.
     Unsupported,
-    /// A value that Spark 2 read otherwise.
+    /// A value that Spark 2 interpreted differently.
     Upgrade,
-    /// The protobuf plan is not one Spark would make.
+    /// A protobuf plan that no Spark client would send.
     InvalidPlan,
     /// A streaming query ended with an error.
     StreamingQuery,
     /// The user's Python function failed.
     Python,
-    /// Everything else, the storage and Kafka included.
+    /// Any other error, including those of storage and Kafka.
     Spark,
 }
 
 impl Exception {
     /// Java's class names, the most specific one first, as Spark sends them.
     pub fn java_classes(self) -> &'static [&'static str] {
-        const END: [&str; 3] = ["java.lang.Exception", "java.lang.Throwable", "java.lang.Object"];
+        macro_rules! hierarchy {
+($($class:literal),*) => {
+&[$($class,)* "java.lang.Exception", "java.lang.Throwable", "java.lang.Object"]
+};
+}
+
         match self {
-            Self::Analysis => &["org.apache.spark.sql.AnalysisException", END[0], END[1], END[2]],
-            Self::Parse => &[
+            Self::Analysis => hierarchy!["org.apache.spark.sql.AnalysisException"],
+            Self::Parse => hierarchy![
                 "org.apache.spark.sql.catalyst.parser.ParseException",
-                "org.apache.spark.sql.AnalysisException",
-                END[0],
-                END[1],
-                END[2],
+                "org.apache.spark.sql.AnalysisException"
             ],
-            Self::IllegalArgument => &[
+            Self::IllegalArgument => hierarchy![
                 "org.apache.spark.SparkIllegalArgumentException",
                 "java.lang.IllegalArgumentException",
-                "java.lang.RuntimeException",
-                END[0],
-                END[1],
-                END[2],
+                "java.lang.RuntimeException"
             ],
-            Self::Arithmetic => &[
+            Self::Arithmetic => hierarchy![
                 "org.apache.spark.SparkArithmeticException",
                 "java.lang.ArithmeticException",
-                "java.lang.RuntimeException",
-                END[0],
-                END[1],
-                END[2],
+                "java.lang.RuntimeException"
             ],
-            Self::NumberFormat => &[
+            Self::NumberFormat => hierarchy![
                 "org.apache.spark.SparkNumberFormatException",
                 "java.lang.NumberFormatException",
                 "java.lang.IllegalArgumentException",
-                "java.lang.RuntimeException",
-                END[0],
-                END[1],
-                END[2],
+                "java.lang.RuntimeException"
             ],
-            Self::DateTime => &[
+            Self::DateTime => hierarchy![
                 "org.apache.spark.SparkDateTimeException",
                 "java.time.DateTimeException",
-                "java.lang.RuntimeException",
-                END[0],
-                END[1],
-                END[2],
+                "java.lang.RuntimeException"
             ],
-            Self::Runtime => {
-                &["org.apache.spark.SparkRuntimeException", "java.lang.RuntimeException", END[0], END[1], END[2]]
-            }
-            Self::ArrayIndex => &[
+            Self::Runtime => hierarchy!["org.apache.spark.SparkRuntimeException", "java.lang.RuntimeException"],
+            Self::ArrayIndex => hierarchy![
                 "org.apache.spark.SparkArrayIndexOutOfBoundsException",
                 "java.lang.ArrayIndexOutOfBoundsException",
                 "java.lang.IndexOutOfBoundsException",
-                "java.lang.RuntimeException",
-                END[0],
-                END[1],
-                END[2],
+                "java.lang.RuntimeException"
             ],
-            Self::NoSuchElement => &[
+            Self::NoSuchElement => hierarchy![
                 "org.apache.spark.SparkNoSuchElementException",
                 "java.util.NoSuchElementException",
-                "java.lang.RuntimeException",
-                END[0],
-                END[1],
-                END[2],
+                "java.lang.RuntimeException"
             ],
-            Self::Unsupported => &[
+            Self::Unsupported => hierarchy![
                 "org.apache.spark.SparkUnsupportedOperationException",
                 "java.lang.UnsupportedOperationException",
-                "java.lang.RuntimeException",
-                END[0],
-                END[1],
-                END[2],
+                "java.lang.RuntimeException"
             ],
-            Self::Upgrade => {
-                &["org.apache.spark.SparkUpgradeException", "java.lang.RuntimeException", END[0], END[1], END[2]]
+            Self::Upgrade => hierarchy!["org.apache.spark.SparkUpgradeException", "java.lang.RuntimeException"],
+            Self::InvalidPlan => {
+                hierarchy!["org.apache.spark.sql.connect.common.InvalidPlanInput", "java.lang.RuntimeException"]
             }
-            Self::InvalidPlan => &[
-                "org.apache.spark.sql.connect.common.InvalidPlanInput",
-                "java.lang.RuntimeException",
-                END[0],
-                END[1],
-                END[2],
-            ],
-            Self::StreamingQuery => &["org.apache.spark.sql.streaming.StreamingQueryException", END[0], END[1], END[2]],
-            Self::Python => {
-                &["org.apache.spark.api.python.PythonException", "java.lang.RuntimeException", END[0], END[1], END[2]]
-            }
-            Self::Spark => &["org.apache.spark.SparkException", END[0], END[1], END[2]],
+            Self::StreamingQuery => hierarchy!["org.apache.spark.sql.streaming.StreamingQueryException"],
+            Self::Python => hierarchy!["org.apache.spark.api.python.PythonException", "java.lang.RuntimeException"],
+            Self::Spark => hierarchy!["org.apache.spark.SparkException"],
         }
     }
 }
@@ -145,7 +118,7 @@ pub struct SparkError {
 }
 
 impl SparkError {
-    /// An error with an error class, for instance `TABLE_OR_VIEW_NOT_FOUND`, and its state.
+    /// An error with an error class, such as `TABLE_OR_VIEW_NOT_FOUND`, and its SQLSTATE.
     pub fn new(exception: Exception, class: &str, sql_state: &'static str, message: impl Into<String>) -> Self {
         Self {
             exception,
@@ -166,12 +139,12 @@ impl SparkError {
         Self::new(Exception::Analysis, class, sql_state, message)
     }
 
-    /// A wrong option or argument, in Java's words an `IllegalArgumentException`.
+    /// An invalid option or argument: Java's `IllegalArgumentException`.
     pub fn illegal_argument(message: impl Into<String>) -> Self {
         Self::plain(Exception::IllegalArgument, message)
     }
 
-    /// Something that Spark has and Andiron does not have yet; `what` names it.
+    /// A Spark feature that Andiron does not support; `what` names it.
     pub fn unsupported(what: impl fmt::Display) -> Self {
         Self::new(
             Exception::Unsupported,
@@ -181,7 +154,7 @@ impl SparkError {
         )
     }
 
-    /// A fault of ours; `what` says what was being done.
+    /// A bug in Andiron; `what` describes the failed operation.
     pub fn internal(what: impl fmt::Display) -> Self {
         Self::new(Exception::Spark, "INTERNAL_ERROR", "XX000", what.to_string())
     }
@@ -193,14 +166,13 @@ impl SparkError {
         self
     }
 
-    /// The same error with one more line of text.
+    /// Appends a line to the message.
     #[must_use]
     pub fn with_note(mut self, note: &str) -> Self {
         self.message = format!("{}\n{note}", self.message);
         self
     }
 
-    /// Which exception the client raises.
     pub fn exception(&self) -> Exception {
         self.exception
     }
@@ -210,7 +182,7 @@ impl SparkError {
         self.class.as_deref()
     }
 
-    /// The text without class and state.
+    /// The message without the error class and SQLSTATE.
     pub fn message(&self) -> &str {
         &self.message
     }
@@ -230,7 +202,7 @@ impl SparkError {
         self.exception.java_classes()
     }
 
-    /// Wraps the error so that it passes through DataFusion and comes out again by [`SparkError::from`].
+    /// Wraps the error so that it passes through DataFusion and [`SparkError::from`] recovers it.
     pub fn into_datafusion(self) -> DataFusionError {
         DataFusionError::External(Box::new(self))
     }
@@ -251,21 +223,24 @@ impl fmt::Display for SparkError {
 
 impl std::error::Error for SparkError {}
 
-/// Looks for an error of ours inside DataFusion's wrappings.
-fn carried<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a SparkError> {
+/// Finds a `SparkError` that DataFusion or Arrow has wrapped.
+fn find_spark_error<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a SparkError> {
     let mut next = Some(error);
     while let Some(error) = next {
-        if let Some(ours) = error.downcast_ref::<SparkError>() {
-            return Some(ours);
+        if let Some(spark_error) = error.downcast_ref::<SparkError>() {
+            return Some(spark_error);
         }
-        // The boxes are looked into by hand: `source()` of a wrapper may already be the source of what it wraps.
+
+        // Unwrap the boxes explicitly, because a wrapper's `source()` may skip the error that it wraps.
         let inner = match error.downcast_ref::<DataFusionError>() {
-            Some(DataFusionError::External(inner)) => carried(inner.as_ref()),
-            Some(DataFusionError::ArrowError(inner, _)) => carried(inner.as_ref()),
-            Some(DataFusionError::Shared(inner)) => carried(inner.as_ref()),
-            Some(DataFusionError::Context(_, inner) | DataFusionError::Diagnostic(_, inner)) => carried(inner.as_ref()),
+            Some(DataFusionError::External(inner)) => find_spark_error(inner.as_ref()),
+            Some(DataFusionError::ArrowError(inner, _)) => find_spark_error(inner.as_ref()),
+            Some(DataFusionError::Shared(inner)) => find_spark_error(inner.as_ref()),
+            Some(DataFusionError::Context(_, inner) | DataFusionError::Diagnostic(_, inner)) => {
+                find_spark_error(inner.as_ref())
+            }
             _ => match error.downcast_ref::<arrow::error::ArrowError>() {
-                Some(arrow::error::ArrowError::ExternalError(inner)) => carried(inner.as_ref()),
+                Some(arrow::error::ArrowError::ExternalError(inner)) => find_spark_error(inner.as_ref()),
                 _ => None,
             },
         };
@@ -279,8 +254,8 @@ fn carried<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a Spark
 
 impl From<DataFusionError> for SparkError {
     fn from(error: DataFusionError) -> Self {
-        if let Some(ours) = carried(&error) {
-            return ours.clone();
+        if let Some(spark_error) = find_spark_error(&error) {
+            return spark_error.clone();
         }
         match error.find_root() {
             DataFusionError::ArrowError(inner, _) if matches!(**inner, arrow::error::ArrowError::DivideByZero) => {
@@ -314,9 +289,9 @@ impl From<std::io::Error> for SparkError {
     }
 }
 
-/// The errors that more than one room of the engine reports, in Spark's words.
+/// The errors that several layers of the engine report, with Spark's messages.
 impl SparkError {
-    /// A name that no column has; `known` are the names in reach, best guess first.
+    /// An unknown column. `known` are the columns in scope, best suggestion first.
     pub fn unresolved_column(name: &str, known: &[String]) -> Self {
         let quoted = quote_name(name);
         if known.is_empty() {
@@ -327,6 +302,7 @@ impl SparkError {
             )
             .with("objectName", quoted);
         }
+
         let proposal = known.iter().take(5).map(|k| quote_name(k)).collect::<Vec<_>>().join(", ");
         Self::analysis(
             "UNRESOLVED_COLUMN.WITH_SUGGESTION",
@@ -340,7 +316,6 @@ impl SparkError {
         .with("proposal", proposal)
     }
 
-    /// A field that a struct has not.
     pub fn field_not_found(field: &str, fields: &[String]) -> Self {
         let quoted = fields.iter().map(|k| format!("`{k}`")).collect::<Vec<_>>().join(", ");
         Self::analysis("FIELD_NOT_FOUND", "42704", format!("No such struct field `{field}` in {quoted}."))
@@ -348,7 +323,6 @@ impl SparkError {
             .with("fields", quoted)
     }
 
-    /// More than one column has the name.
     pub fn ambiguous_reference(name: &str, candidates: &[String]) -> Self {
         let quoted = quote_name(name);
         let candidates = candidates.iter().map(|c| quote_name(c)).collect::<Vec<_>>().join(", ");
@@ -361,7 +335,6 @@ impl SparkError {
         .with("referenceNames", format!("[{candidates}]"))
     }
 
-    /// A table or view that is not there.
     pub fn table_not_found(name: &str) -> Self {
         let quoted = quote_name(name);
         Self::analysis(
@@ -388,7 +361,7 @@ impl SparkError {
         .with("searchPath", "[`system`.`builtin`, `system`.`session`, `spark_catalog`.`default`]")
     }
 
-    /// A function called with a number of arguments that it does not take.
+    /// A call with the wrong number of arguments.
     pub fn wrong_num_args(name: &str, expected: &str, actual: usize) -> Self {
         Self::analysis(
             "WRONG_NUM_ARGS.WITHOUT_SUGGESTION",
@@ -400,7 +373,7 @@ impl SparkError {
         .with("actualNum", actual.to_string())
     }
 
-    /// An argument whose type the expression does not take.
+    /// An argument of the wrong type.
     pub fn unexpected_input_type(sql: &str, ordinal: &str, required: &str, input_sql: &str, input: &str) -> Self {
         Self::analysis(
             "DATATYPE_MISMATCH.UNEXPECTED_INPUT_TYPE",
@@ -417,12 +390,10 @@ impl SparkError {
         .with("inputType", format!("\"{input}\""))
     }
 
-    /// A path that holds nothing.
     pub fn path_not_found(path: &str) -> Self {
         Self::analysis("PATH_NOT_FOUND", "42K03", format!("Path does not exist: {path}.")).with("path", path)
     }
 
-    /// A format that is not registered.
     pub fn data_source_not_found(name: &str) -> Self {
         Self::new(
             Exception::Analysis,
@@ -445,7 +416,7 @@ impl SparkError {
         .with("config", "\"spark.sql.ansi.enabled\"")
     }
 
-    /// A value that a cast cannot take, in ANSI mode.
+    /// A malformed value in a cast, in ANSI mode.
     pub fn cast_invalid_input(value: &str, from: &str, to: &str) -> Self {
         let exception = match to {
             "DATE" | "TIMESTAMP" | "TIMESTAMP_NTZ" => Exception::DateTime,
@@ -487,8 +458,9 @@ impl From<andiron_plan::PlanError> for SparkError {
                 Exception::Analysis
             }
         };
+
         let class = error.error_class();
-        // `Display` of a plan's error carries class and state, which are fields here.
+        // The `Display` form of a plan error includes the class and SQLSTATE, which are separate fields here.
         let text = error.to_string();
         let text = text.strip_prefix(&format!("[{class}] ")).unwrap_or(&text);
         let message = text.replace(&format!(" SQLSTATE: {}", error.sql_state()), "");

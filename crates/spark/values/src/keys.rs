@@ -8,7 +8,7 @@ use arrow::datatypes::{DataType, Float32Type, Float64Type};
 
 use crate::SparkError;
 
-/// Whether a type passes a test, or one within its arrays and structs does.
+/// Whether `test` holds for a type or for any type nested in its arrays and structs.
 pub fn contains(data_type: &DataType, test: fn(&DataType) -> bool) -> bool {
     match data_type {
         DataType::List(element) => contains(element.data_type(), test),
@@ -21,7 +21,7 @@ pub fn has_map(data_type: &DataType) -> bool {
     contains(data_type, |data_type| matches!(data_type, DataType::Map(..)))
 }
 
-/// The values with one zero and one NaN. Spark takes both zeros and all NaNs as equal, while Arrow compares their bits.
+/// Normalizes -0.0 and NaN. Spark treats both zeros and all NaNs as equal, while Arrow compares their bits.
 pub fn normalized(values: &ArrayRef) -> Result<ArrayRef, SparkError> {
     Ok(match values.data_type() {
         DataType::Float64 => Arc::new(
@@ -44,20 +44,21 @@ pub fn normalized(values: &ArrayRef) -> Result<ArrayRef, SparkError> {
     })
 }
 
-/// Arrays or structs as bytes in the same order. Within them null is the least value, wherever the sort puts null rows.
+/// Encodes arrays or structs as bytes with the same order. Nested nulls are least, wherever the sort puts null rows.
 pub fn sortable(values: &ArrayRef) -> Result<ArrayRef, SparkError> {
     let converter = arrow::row::RowConverter::new(vec![arrow::row::SortField::new(values.data_type().clone())])?;
     let (offsets, bytes, _) = converter.convert_columns(std::slice::from_ref(values))?.try_into_binary()?.into_parts();
     Ok(Arc::new(arrow::array::BinaryArray::try_new(offsets, bytes, values.logical_nulls())?))
 }
 
-/// A cast in which a date, timestamp or interval is the number of its units.
+/// A cast that treats dates, timestamps and intervals as their underlying integers.
 pub fn reinterpreted(values: &ArrayRef, to: &DataType) -> Result<ArrayRef, SparkError> {
     if let (Some(lists), DataType::List(field)) = (values.as_list_opt::<i32>(), to) {
         let (_, offsets, elements, nulls) = lists.clone().into_parts();
         let elements = reinterpreted(&elements, field.data_type())?;
         return Ok(Arc::new(arrow::array::ListArray::try_new(Arc::clone(field), offsets, elements, nulls)?));
     }
+
     let stored = |data_type: &DataType| match data_type.primitive_width() {
         Some(4) if data_type.is_temporal() => DataType::Int32,
         Some(8) if data_type.is_temporal() => DataType::Int64,

@@ -1,27 +1,28 @@
-//! Every bound of the engine by name.
+//! The engine's limits and sizes.
 
-/// Rows of a batch between operators. Measured on flights: 8,192 keeps parsed columns in the second-level cache.
+/// The rows of a batch between operators. In the flights benchmark, 8,192 keeps parsed columns in the L2 cache.
 pub const BATCH_ROWS: usize = 8192;
 
 /// A batch is closed at this size, however few rows it has.
 pub const BATCH_BYTES: usize = 8 << 20;
 
-/// Above this size of a function's result, a projection or filter evaluates its batch again in [`RESULT_SLICES`] slices.
+/// If a function's result exceeds this size, a projection or filter evaluates its batch again in [`RESULT_SLICES`]
+/// slices.
 pub const RESULT_BYTES_SLICED: usize = 2 * BATCH_BYTES;
 
 /// See [`RESULT_BYTES_SLICED`].
 pub const RESULT_SLICES: usize = 8;
 
-/// A function's result for one row, or for a batch that cannot be sliced.
+/// The size of a function's result for one row, or for a batch that cannot be sliced.
 pub const RESULT_BYTES_MAX: usize = 1 << 30;
 
-/// A line of a file, or a file that is read as a whole. Spark's limit is that of a Java array.
+/// The size of a line, or of a file that is read as one value. Spark's limit is that of a Java array.
 pub const TEXT_BYTES_MAX: usize = i32::MAX as usize;
 
 /// Files of a parquet scan whose footers are read to estimate the size of a row.
 pub const PARQUET_FOOTERS_SAMPLED: usize = 4;
 
-/// Relations nested in one plan; a chain of `withColumn` calls makes one level each.
+/// The nesting of relations in one plan. Each `withColumn` call adds a level.
 pub const PLAN_DEPTH_MAX: usize = 2_000;
 
 /// Operators of a plan after its views, CTEs and subqueries are expanded.
@@ -30,10 +31,10 @@ pub const PLAN_NODES_MAX: usize = 20_000;
 /// Columns of a select list.
 pub const COLUMNS_MAX: usize = 30_000;
 
-/// The name of a computed column.
+/// The length of a computed column's name.
 pub const COLUMN_NAME_BYTES_MAX: usize = 16 << 20;
 
-/// Where the name of a column repeats an operand, as for BETWEEN, a longer operand is left out.
+/// If a column's name repeats an operand, as for BETWEEN, an operand longer than this is omitted.
 pub const REPEATED_NAME_BYTES_MAX: usize = 16 << 10;
 
 /// Fields of a computed column's type, at all depths together.
@@ -51,13 +52,13 @@ pub const INLINED_CONDITION_NODES_MAX: usize = 128;
 /// Depth of an expression beyond which its projection is not merged into the next one.
 pub const MERGED_EXPRESSION_DEPTH_MAX: usize = 32;
 
-/// Levels of JSON nesting that the reader follows, as Jackson does.
+/// The nesting depth of JSON that the reader accepts, as in Jackson.
 pub const JSON_DEPTH_MAX: usize = 1_000;
 
-/// Rows that `show` may ask for.
+/// The rows that `show` may request.
 pub const SHOW_ROWS_MAX: usize = 1_000_000;
 
-/// Times a Delta commit is tried again after another writer came first; the default of `maxCommitAttempts`.
+/// The retries of a Delta commit that lost to another writer; the default of `maxCommitAttempts`.
 pub const DELTA_COMMIT_RETRIES_DEFAULT: u32 = 10_000_000;
 
 /// Milliseconds between two attempts of a Delta commit.
@@ -69,10 +70,10 @@ pub const DELTA_CHECKPOINT_INTERVAL_DEFAULT: u64 = 100;
 /// Bytes of a Delta log on an object store that a statement or a streaming sink keeps in memory.
 pub const DELTA_LOG_CACHE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
-/// Files of a Delta table on an object store that one task writes, or whose commit times it reads, at a time.
+/// The concurrent requests of one task to an object store, when it writes Delta files or reads commit times.
 pub const DELTA_REQUESTS_CONCURRENT_MAX: usize = 8;
 
-/// Damaged checkpoints that are passed over when a Delta table is loaded; Delta's `snapshotLoading.maxRetries`.
+/// The damaged checkpoints that are skipped when a Delta table is loaded; Delta's `snapshotLoading.maxRetries`.
 pub const DELTA_DAMAGED_CHECKPOINTS_MAX: usize = 2;
 
 /// Files and directories that one commit syncs at a time, each on a thread.
@@ -87,110 +88,111 @@ pub const SESSION_RELATIONS_MAX: usize = 10_000;
 /// Kafka clients kept for other queries and batches; one for each set of `kafka.*` options.
 pub const KAFKA_CLIENTS_MAX: usize = 64;
 
-/// Compressed record batches are unpacked into one buffer until it has this size.
+/// Compressed record batches are decompressed into one buffer until it reaches this size.
 pub const UNPACKED_BLOCK_BYTES: usize = 1 << 20;
 
 /// Streaming queries that run in one session at a time.
 pub const SESSION_QUERIES_MAX: usize = 1_000;
 
-/// Ended streaming queries whose progress and exception a session still knows, as Spark Connect keeps them.
+/// The terminated streaming queries whose progress and exception a session retains, as Spark Connect does.
 pub const ENDED_QUERIES_MAX: usize = 100;
 
-/// Events that wait for a streaming listener before they are dropped.
+/// The events queued for a streaming listener before events are dropped.
 pub const LISTENER_EVENTS_MAX: usize = 1_000;
 
-/// What the memory sink of one query holds.
+/// The size of one query's memory sink.
 pub const MEMORY_SINK_BYTES_MAX: usize = 1 << 30;
 
-/// What the console sink keeps of a batch to show it.
+/// The size of the rows that the console sink buffers to print a batch.
 pub const CONSOLE_BYTES_MAX: usize = 64 << 20;
 
-/// The end of a Python worker's error output that is kept for messages.
+/// The tail of a Python worker's stderr that is kept for error messages.
 pub const WORKER_STDERR_BYTES_MAX: usize = 64 << 10;
 
-/// A text from a Python worker, such as a traceback.
+/// The length of a string from a Python worker, such as a traceback.
 pub const WORKER_TEXT_BYTES_MAX: usize = 16 << 20;
 
 /// How long a Python worker may take to start: it imports PySpark and pandas, on a machine that may be busy.
 pub const WORKER_START_SECONDS_MAX: u64 = 120;
 
-/// A Python worker's results for one batch.
-pub const WORKER_ANSWER_BYTES_MAX: u64 = 2 << 30;
+/// The size of a Python worker's results for one batch.
+pub const WORKER_RESPONSE_BYTES_MAX: u64 = 2 << 30;
 
-/// Functions that one worker keeps before it forgets them all.
+/// The functions that a Python worker caches before its cache is cleared.
 pub const WORKER_FUNCTIONS_MAX: usize = 1_000;
 
-/// Workers for Python functions that are kept for the next call.
+/// The idle Python workers that are kept for later calls.
 pub const WORKERS_IDLE_MAX: usize = 8;
 
-/// How long they are kept.
+/// How long an idle Python worker is kept.
 pub const WORKERS_IDLE_SECONDS: u64 = 60;
 
-/// Rows of a foreachBatch frame that are kept for its second action; a larger frame is recomputed each time.
+/// The size up to which a foreachBatch DataFrame is cached for its second action. A larger one is recomputed.
 pub const FOREACH_BATCH_KEPT_BYTES_MAX: usize = 96 << 20;
 
-/// Bytes of encoded rows after which a Delta file is closed and the next one begun; a file is built in memory.
+/// The encoded size at which a Delta file is closed and the next one started. Files are built in memory.
 pub const DELTA_FILE_BYTES_TARGET: usize = 128 * 1024 * 1024;
 
-/// Rows of a MERGE's source that are kept in memory; a larger source is written to a spill file.
+/// The size up to which a MERGE's source is kept in memory. A larger one is spilled.
 pub const MERGE_SOURCE_KEPT_BYTES_MAX: usize = 128 << 20;
 
 /// Files of different partition values that one writing task keeps open.
 pub const DELTA_PARTITIONS_OPEN_MAX: usize = 64;
 
-/// About how large, in bytes, one Arrow message to a client becomes: Spark's own bound, well under gRPC's 4 MiB.
+/// The target size of an Arrow message to a client. This is Spark's limit, well below gRPC's 4 MiB.
 pub const CLIENT_CHUNK_BYTES: usize = 2 * 1024 * 1024;
 
-/// The most rows of one Arrow message to a client.
+/// The rows of an Arrow message to a client.
 pub const CLIENT_CHUNK_ROWS_MAX: usize = 100_000;
 
-/// Rows that several partitions may have ready, in bytes, while they are taken one after another.
+/// The bytes that partitions may buffer ahead while they are consumed one after another.
 pub const CONCATENATE_AHEAD_BYTES: usize = 64 << 20;
 
-/// Rows that may be ready for a writer that is the only one at work, in bytes.
+/// The bytes that may be buffered ahead of a single writer.
 pub const WRITE_AHEAD_BYTES: usize = 16 << 20;
 
-/// Batches of one partition that may wait there, however small.
+/// The batches that one partition may buffer ahead, however small they are.
 pub const CONCATENATE_AHEAD_BATCHES: usize = 1_000;
 
-/// Up to this size one side of a join is given to every partition of the other: Spark's `autoBroadcastJoinThreshold`.
+/// The size up to which a join input is broadcast: Spark's `autoBroadcastJoinThreshold`.
 pub const BROADCAST_BYTES_MAX: usize = 10 << 20;
 
-/// The same for a side of which only the number of rows is known.
+/// The same limit for an input of which only the row count is known.
 pub const BROADCAST_ROWS_MAX: usize = 256 * 1024;
 
-/// Parts into which both sides of a join are split when one does not fit into memory.
+/// The spill partitions into which both sides of a join are split if the build side does not fit in memory.
 pub const JOIN_PARTS: usize = 16;
 
-/// How often a part is split again before its rows are taken for those of one key.
+/// How often a spill partition is split again before its rows are assumed to have a single key.
 pub const JOIN_LEVELS_MAX: u32 = 3;
 
-/// Rows of a batch that is written to a part; there are as many unfinished ones as parts.
+/// The rows of a batch that is written to a spill partition. Each partition buffers one such batch.
 pub const JOIN_PART_BATCH_ROWS: usize = 2048;
 
-/// What a sort keeps free so that it can merge when memory ends, in bytes: a part of what queries share, between these.
+/// The lower bound of the memory that a sort reserves for merging, which is a fraction of the queries' pool.
 pub const SORT_MERGE_BYTES_MIN: usize = 1 << 20;
 
-/// See [`SORT_MERGE_BYTES_MIN`].
+/// The upper bound of that reservation.
 pub const SORT_MERGE_BYTES_MAX: usize = 10 << 20;
 
-/// The fewest and the most sorted files that are merged at a time.
+/// The minimum and maximum number of sorted files that are merged at a time.
 pub const SORT_MERGE_FILES: (usize, usize) = (8, 64);
 
-/// Spilled rows are written and read in pieces of this size.
+/// Spilled rows are written and read in chunks of this size.
 pub const SPILL_CHUNK_BYTES: usize = 256 << 10;
 
-/// How much of a spilled file is written between two looks at the room on its disk.
+/// The bytes written to a spill file between two checks of the free disk space.
 pub const SPILL_DISK_CHECK_BYTES: u64 = 64 << 20;
 
-/// A query that spills stops when less is free on the disk, or less than a twentieth of a small one: a broker may need it.
+/// A spilling query fails if less than this is free on the disk, or less than a twentieth of a small disk, because a
+/// broker may need the space.
 pub const SPILL_DISK_FREE_BYTES_MIN: u64 = 1 << 30;
 
-/// What the unfinished row group of a parquet file may hold before it is written.
+/// The size at which a Parquet row group is flushed.
 pub const PARQUET_GROUP_BYTES_MAX: usize = 128 << 20;
 
-/// Rows of a batch that is sorted; the sorted batches are merged.
+/// The rows that are sorted at a time. The sorted batches are then merged.
 pub const SORT_BATCH_ROWS: usize = 65_536;
 
-/// The same in bytes, for long rows.
+/// The same limit in bytes, for wide rows.
 pub const SORT_BATCH_BYTES: usize = 4 << 20;

@@ -1,42 +1,43 @@
-//! Numbers as Java prints them: Spark's text of a double is Java's, and programs compare it.
+//! Formats, parses and rounds numbers as Java does. Spark prints doubles in Java's format, and programs compare that
+//! text.
 
 use std::fmt::Write;
 
-/// Appends what `Double.toString` prints.
+/// Appends a double as `Double.toString` prints it.
 pub fn write_double(out: &mut String, value: f64) {
     if value.is_finite() {
-        let size = value.abs();
-        if size == 0.0 || (1e-3..1e7).contains(&size) {
-            plain(out, |out| write!(out, "{value}"));
-        } else if size.to_bits() < 10 {
-            // Java prints at least two digits, which only here can be closer than one.
-            scientific(out, &format!("{value:.1e}"));
+        let magnitude = value.abs();
+        if magnitude == 0.0 || (1e-3..1e7).contains(&magnitude) {
+            write_plain(out, |out| write!(out, "{value}"));
+        } else if magnitude.to_bits() < 10 {
+            // Java prints at least two digits. Only for these tiny values can two be closer than one.
+            write_scientific(out, &format!("{value:.1e}"));
         } else {
-            scientific(out, &format!("{value:e}"));
+            write_scientific(out, &format!("{value:e}"));
         }
     } else {
-        out.push_str(not_finite(value));
+        out.push_str(non_finite_text(value));
     }
 }
 
-/// Appends what `Float.toString` prints.
+/// Appends a float as `Float.toString` prints it.
 pub fn write_float(out: &mut String, value: f32) {
     if value.is_finite() {
-        let size = value.abs();
-        if size == 0.0 || (1e-3..1e7).contains(&size) {
-            plain(out, |out| write!(out, "{value}"));
-        } else if size.to_bits() < 10 {
-            // Java prints at least two digits, which only here can be closer than one.
-            scientific(out, &format!("{value:.1e}"));
+        let magnitude = value.abs();
+        if magnitude == 0.0 || (1e-3..1e7).contains(&magnitude) {
+            write_plain(out, |out| write!(out, "{value}"));
+        } else if magnitude.to_bits() < 10 {
+            // Java prints at least two digits. Only for these tiny values can two be closer than one.
+            write_scientific(out, &format!("{value:.1e}"));
         } else {
-            scientific(out, &format!("{value:e}"));
+            write_scientific(out, &format!("{value:e}"));
         }
     } else {
-        out.push_str(not_finite(f64::from(value)));
+        out.push_str(non_finite_text(f64::from(value)));
     }
 }
 
-fn not_finite(value: f64) -> &'static str {
+fn non_finite_text(value: f64) -> &'static str {
     if value.is_nan() {
         "NaN"
     } else if value > 0.0 {
@@ -46,7 +47,7 @@ fn not_finite(value: f64) -> &'static str {
     }
 }
 
-fn plain(out: &mut String, write: impl FnOnce(&mut String) -> std::fmt::Result) {
+fn write_plain(out: &mut String, write: impl FnOnce(&mut String) -> std::fmt::Result) {
     let from = out.len();
     // Writing to a String cannot fail.
     let _ = write(out);
@@ -56,7 +57,7 @@ fn plain(out: &mut String, write: impl FnOnce(&mut String) -> std::fmt::Result) 
 }
 
 /// Turns Rust's `1.5e10` or `1e10` into Java's `1.5E10` and `1.0E10`.
-fn scientific(out: &mut String, text: &str) {
+fn write_scientific(out: &mut String, text: &str) {
     let (digits, exponent) = text.split_once('e').unwrap_or((text, "0"));
     out.push_str(digits);
     if !digits.contains('.') {
@@ -66,7 +67,7 @@ fn scientific(out: &mut String, text: &str) {
     out.push_str(exponent);
 }
 
-/// Appends an unscaled decimal with its point in place, never in scientific form.
+/// Appends a decimal in plain notation.
 pub fn write_decimal(out: &mut String, unscaled: i128, scale: i8) {
     if unscaled < 0 {
         out.push('-');
@@ -93,7 +94,8 @@ pub fn write_decimal(out: &mut String, unscaled: i128, scale: i8) {
     }
 }
 
-/// Reads decimal text (`-12.50`, `1e3`) as an unscaled number of the given type, rounding half up behind the scale.
+/// Parses a decimal such as `-12.50` or `1e3` to its unscaled value, rounding half up. Returns `None` if it is
+/// malformed or exceeds the precision.
 pub fn parse_decimal(text: &str, precision: u8, scale: i8) -> Option<i128> {
     let bytes = text.trim_ascii().as_bytes();
     let (negative, mut rest) = match bytes.first()? {
@@ -101,36 +103,39 @@ pub fn parse_decimal(text: &str, precision: u8, scale: i8) -> Option<i128> {
         b'+' => (false, &bytes[1..]),
         _ => (false, bytes),
     };
+
     let mut exponent = 0i64;
-    if let Some(at) = rest.iter().position(|b| matches!(b, b'e' | b'E')) {
-        exponent = std::str::from_utf8(&rest[at + 1..]).ok()?.parse::<i64>().ok()?;
-        rest = &rest[..at];
+    if let Some(index) = rest.iter().position(|b| matches!(b, b'e' | b'E')) {
+        exponent = std::str::from_utf8(&rest[index + 1..]).ok()?.parse::<i64>().ok()?;
+        rest = &rest[..index];
     }
-    let (whole, fraction) = match rest.iter().position(|&b| b == b'.') {
-        Some(at) => (&rest[..at], &rest[at + 1..]),
+    let (integral, fraction) = match rest.iter().position(|&b| b == b'.') {
+        Some(index) => (&rest[..index], &rest[index + 1..]),
         None => (rest, &rest[rest.len()..]),
     };
-    if whole.is_empty() && fraction.is_empty() {
+    if integral.is_empty() && fraction.is_empty() {
         return None;
     }
-    if !whole.iter().chain(fraction).all(u8::is_ascii_digit) {
+    if !integral.iter().chain(fraction).all(u8::is_ascii_digit) {
         return None;
     }
-    // How many of all digits are kept: those down to 10^-scale.
-    let keep = i64::try_from(whole.len()).ok()?.checked_add(exponent)?.checked_add(i64::from(scale))?;
+
+    // The number of digits to keep: those down to 10^-scale.
+    let keep = i64::try_from(integral.len()).ok()?.checked_add(exponent)?.checked_add(i64::from(scale))?;
     let mut value = 0i128;
-    let mut digits = whole.iter().chain(fraction).map(|b| i128::from(b - b'0'));
+    let mut digits = integral.iter().chain(fraction).map(|b| i128::from(b - b'0'));
     if keep < 0 {
         return Some(0);
     }
-    for place in 0..keep {
+    for position in 0..keep {
         match digits.next() {
             Some(digit) => value = value.checked_mul(10)?.checked_add(digit)?,
             None if value == 0 => break,
-            None if place > 100 => return None,
+            None if position > 100 => return None,
             None => value = value.checked_mul(10)?,
         }
     }
+
     if digits.next().is_some_and(|digit| digit >= 5) {
         value = value.checked_add(1)?;
     }
@@ -138,15 +143,15 @@ pub fn parse_decimal(text: &str, precision: u8, scale: i8) -> Option<i128> {
     (value < limit).then_some(if negative { -value } else { value })
 }
 
-/// How a number that stands between two is rounded.
+/// The rounding of ties.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Half {
     Up,
     Even,
 }
 
-/// A finite number as its shortest decimal digits, with so many of them before the point: what Java's `BigDecimal` makes of
-/// `Double.toString`.
+/// A finite number as its shortest decimal digits, of which `point` precede the decimal point. Equivalent to Java's
+/// `BigDecimal` of `Double.toString`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Digits {
     pub negative: bool,
@@ -162,14 +167,18 @@ impl Digits {
         Self { negative: value.is_sign_negative(), digits, point: exponent.parse::<i32>().unwrap_or(0) + 1 }
     }
 
-    /// The digits of `-12.50`.
+    /// Parses plain notation, such as `-12.50`.
     pub fn of_plain(text: &str) -> Self {
-        let size = text.trim_start_matches('-');
-        let digits = size.bytes().filter(u8::is_ascii_digit).map(|b| b - b'0').collect();
-        Self { negative: size.len() < text.len(), digits, point: size.find('.').unwrap_or(size.len()) as i32 }
+        let magnitude = text.trim_start_matches('-');
+        let digits = magnitude.bytes().filter(u8::is_ascii_digit).map(|b| b - b'0').collect();
+        Self {
+            negative: magnitude.len() < text.len(),
+            digits,
+            point: magnitude.find('.').unwrap_or(magnitude.len()) as i32,
+        }
     }
 
-    /// Cuts off what lies behind so many places after the point.
+    /// Rounds to `scale` decimal places.
     pub fn round(&mut self, scale: i32, half: Half) {
         let keep = i64::from(self.point) + i64::from(scale);
         let Ok(keep) = usize::try_from(keep) else {
@@ -179,6 +188,7 @@ impl Digits {
         if keep >= self.digits.len() {
             return;
         }
+
         let odd = keep.checked_sub(1).is_some_and(|last| self.digits[last] % 2 == 1);
         let exact_half = self.digits[keep] == 5 && self.digits[keep + 1..].iter().all(|d| *d == 0);
         let up = self.digits[keep] >= 5 && (half == Half::Up || !exact_half || odd);
@@ -186,6 +196,7 @@ impl Digits {
         if !up {
             return;
         }
+
         for digit in self.digits.iter_mut().rev() {
             if *digit < 9 {
                 *digit += 1;
@@ -197,30 +208,34 @@ impl Digits {
         self.point += 1;
     }
 
-    /// The number as an unscaled decimal, half rounded up; none if it has more than 38 digits.
+    /// Returns the unscaled value, rounded half up, or `None` if it has more than 38 digits.
     pub fn unscaled(mut self, scale: i32) -> Option<i128> {
         self.round(scale, Half::Up);
         let digits = i32::try_from(self.digits.len()).ok()?;
-        let size = self.digits.iter().try_fold(0i128, |size, d| size.checked_mul(10)?.checked_add(i128::from(*d)))?;
-        if size == 0 {
+        let magnitude = self
+            .digits
+            .iter()
+            .try_fold(0i128, |magnitude, d| magnitude.checked_mul(10)?.checked_add(i128::from(*d)))?;
+        if magnitude == 0 {
             return Some(0);
         }
-        let size = size.checked_mul(10i128.checked_pow(u32::try_from(self.point + scale - digits).ok()?)?)?;
-        Some(if self.negative { -size } else { size })
+        let magnitude = magnitude.checked_mul(10i128.checked_pow(u32::try_from(self.point + scale - digits).ok()?)?)?;
+        Some(if self.negative { -magnitude } else { magnitude })
     }
 
-    /// The digits before the point and those of `scale` places behind it.
+    /// Returns the integral digits and `scale` fractional digits.
     pub fn parts(&self, scale: usize) -> (String, String) {
-        let at =
-            |place: i32| usize::try_from(place).ok().and_then(|place| self.digits.get(place)).copied().unwrap_or(0);
-        let digit = |place: i32| char::from(b'0' + at(place));
-        let whole = if self.point <= 0 { "0".to_owned() } else { (0..self.point).map(digit).collect() };
+        let digit_at = |position: i32| {
+            usize::try_from(position).ok().and_then(|position| self.digits.get(position)).copied().unwrap_or(0)
+        };
+        let digit = |position: i32| char::from(b'0' + digit_at(position));
+        let integral = if self.point <= 0 { "0".to_owned() } else { (0..self.point).map(digit).collect() };
         let fraction = (0..i32::try_from(scale).unwrap_or(0)).map(|i| digit(self.point + i)).collect();
-        (whole, fraction)
+        (integral, fraction)
     }
 }
 
-/// A number rounded to so many places after the point, before it if negative.
+/// Rounds to `scale` decimal places. A negative scale rounds to tens, hundreds and so on.
 pub fn round_double(value: f64, scale: i32, half: Half) -> f64 {
     if !value.is_finite() {
         return value;
@@ -229,11 +244,12 @@ pub fn round_double(value: f64, scale: i32, half: Half) -> f64 {
     digits.round(scale, half);
     let text: String = digits.digits.iter().map(|d| char::from(b'0' + d)).collect();
     let exponent = digits.point - i32::try_from(digits.digits.len()).unwrap_or(0);
-    let size: f64 = if text.is_empty() { 0.0 } else { format!("{text}e{exponent}").parse().unwrap_or(value.abs()) };
-    if digits.negative && size != 0.0 { -size } else { size }
+    let magnitude: f64 =
+        if text.is_empty() { 0.0 } else { format!("{text}e{exponent}").parse().unwrap_or(value.abs()) };
+    if digits.negative && magnitude != 0.0 { -magnitude } else { magnitude }
 }
 
-/// Puts a comma before every three digits from the end.
+/// Inserts thousands separators.
 pub fn grouped(digits: &str) -> String {
     let mut out = String::with_capacity(digits.len() * 4 / 3);
     for (i, c) in digits.chars().enumerate() {
@@ -245,7 +261,7 @@ pub fn grouped(digits: &str) -> String {
     out
 }
 
-/// An unscaled decimal brought to another scale.
+/// Converts an unscaled decimal to another scale. Returns `None` on overflow.
 pub fn rescale(unscaled: i128, from: i32, to: i32, half: Half) -> Option<i128> {
     if to >= from {
         return unscaled.checked_mul(10i128.checked_pow(u32::try_from(to - from).ok()?)?);
@@ -253,8 +269,9 @@ pub fn rescale(unscaled: i128, from: i32, to: i32, half: Half) -> Option<i128> {
     let Some(unit) = u32::try_from(from - to).ok().and_then(|places| 10i128.checked_pow(places)) else {
         return Some(0);
     };
+
     let (quotient, rest) = (unscaled / unit, (unscaled % unit).abs());
-    // The unit is at most 10^38, its double within an i128 only below that.
+    // Compare with the difference, because twice the remainder could overflow.
     let up = match rest.cmp(&(unit - rest)) {
         std::cmp::Ordering::Less => false,
         std::cmp::Ordering::Greater => true,
@@ -263,11 +280,11 @@ pub fn rescale(unscaled: i128, from: i32, to: i32, half: Half) -> Option<i128> {
     Some(if up { quotient + unscaled.signum() } else { quotient })
 }
 
-/// Appends what `BigDecimal.toString` prints: scientific notation below 0.000001.
+/// Appends a decimal as `BigDecimal.toString` prints it, in scientific notation below 0.000001.
 pub fn write_java_decimal(out: &mut String, unscaled: i128, scale: i8) {
-    let places = unscaled.unsigned_abs().checked_ilog10().unwrap_or(0) as i8;
-    let exponent = i32::from(places) - i32::from(scale);
-    write_decimal(out, unscaled, if exponent < -6 { places } else { scale });
+    let leading_exponent = unscaled.unsigned_abs().checked_ilog10().unwrap_or(0) as i8;
+    let exponent = i32::from(leading_exponent) - i32::from(scale);
+    write_decimal(out, unscaled, if exponent < -6 { leading_exponent } else { scale });
     if exponent < -6 {
         out.push_str(&format!("E{exponent}"));
     }

@@ -1,4 +1,4 @@
-//! Reader and writer options: Spark compares their keys without regard to case and keeps their values as text.
+//! Reader and writer options. As in Spark, keys are case-insensitive and values are strings.
 
 use std::collections::BTreeMap;
 
@@ -14,16 +14,16 @@ pub struct Options {
     by_key: BTreeMap<String, (String, String)>,
 }
 
-/// Passwords are not shown: what holds options may be printed.
+/// Hides secrets, because values that contain options may be logged.
 impl std::fmt::Debug for Options {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let shown = |(key, value)| (key, if is_secret(key) { HIDDEN } else { value });
-        f.debug_map().entries(self.iter().map(shown)).finish()
+        let redact = |(key, value)| (key, if is_secret(key) { HIDDEN } else { value });
+        f.debug_map().entries(self.iter().map(redact)).finish()
     }
 }
 
 impl Options {
-    /// Options from pairs; the last one of a key wins.
+    /// If a key is repeated, the last value wins.
     pub fn new<K: Into<String>, V: Into<String>>(pairs: impl IntoIterator<Item = (K, V)>) -> Self {
         let mut options = Self::default();
         for (key, value) in pairs {
@@ -32,23 +32,21 @@ impl Options {
         options
     }
 
-    /// Sets one option.
     pub fn set(&mut self, key: impl Into<String>, value: impl Into<String>) {
         let key = key.into();
         self.by_key.insert(key.to_lowercase(), (key, value.into()));
     }
 
-    /// The value of a key in any case.
     pub fn get(&self, key: &str) -> Option<&str> {
         self.by_key.get(&key.to_lowercase()).map(|(_, value)| value.as_str())
     }
 
-    /// Keys as they were given, with their values, in the order of their lower-case form.
+    /// Iterates over the keys in their original case and their values, ordered by lower-case key.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.by_key.values().map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
-    /// `true`, `True`, `FALSE` and so on; anything else is refused by name.
+    /// Parses `true` or `false`, ignoring case. The error for any other value names the option.
     pub fn bool(&self, key: &str) -> Result<Option<bool>, SparkError> {
         match self.get(key).map(|text| (text, text.to_ascii_lowercase())) {
             None => Ok(None),
@@ -60,7 +58,7 @@ impl Options {
         }
     }
 
-    /// A whole number; anything else is refused by name.
+    /// Parses an integer. The error for any other value names the option.
     pub fn integer(&self, key: &str) -> Result<Option<i64>, SparkError> {
         self.get(key)
             .map(|text| {
@@ -74,31 +72,31 @@ impl Options {
     }
 }
 
-/// What a format does with an option that Spark documents.
+/// How far an option that Spark documents is supported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OptionUse {
-    /// The format does what it says.
+    /// Implemented.
     Honoured,
-    /// It may change how fast something is done or how files are laid out, never the result: nothing is done with it.
+    /// Ignored, because it affects only performance or file layout, never the result.
     Harmless,
-    /// Only this value, which is also what happens without the option.
+    /// Only this value is supported, which is also the default.
     Only(&'static str),
-    /// Spark has it and Andiron does not.
+    /// Not supported.
     Refused,
 }
 
-/// The options that Spark documents for reading or writing a format, each with what is done with it.
+/// The options that Spark documents for reading or writing a format, and how far each is supported.
 pub type OptionTable = [(&'static str, OptionUse)];
 
 impl Options {
-    /// Refuses by name what the table does not have done. An option that Spark does not know either is ignored, as Spark
-    /// does. `what` says whose options these are, for example `reading delta`.
+    /// Fails for an option or value that `known` does not support. Options that Spark does not know are ignored, as in
+    /// Spark. `what` names the operation in the error, for example `reading delta`.
     pub fn check(&self, what: &str, known: &OptionTable) -> Result<(), SparkError> {
         self.iter().try_for_each(|(key, value)| refuse("option", key, value, what, known))
     }
 }
 
-/// Refuses an option or setting that the table does not have done; `kind` says which of the two it is.
+/// Fails if `known` does not support this key or value. `kind` is `option` or `setting`.
 pub fn refuse(kind: &str, key: &str, value: &str, what: &str, known: &OptionTable) -> Result<(), SparkError> {
     match known.iter().find(|(name, _)| name.eq_ignore_ascii_case(key)).map(|(_, usage)| usage) {
         Some(OptionUse::Refused) => Err(SparkError::unsupported(format!("the {kind} `{key}` for {what}"))),
@@ -111,12 +109,10 @@ pub fn refuse(kind: &str, key: &str, value: &str, what: &str, known: &OptionTabl
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
     use super::{OptionTable, OptionUse, Options};
 
     #[test]
-    fn what_is_not_done_is_refused_by_name() {
+    fn unsupported_options_and_values_are_named_in_the_error() {
         let known: &OptionTable = &[
             ("mergeSchema", OptionUse::Honoured),
             ("maxRecordsPerFile", OptionUse::Harmless),

@@ -1,5 +1,6 @@
-//! Values as text: what `CAST(.. AS STRING)` gives and what `show` prints.
+//! Formats values as text, for `CAST(.. AS STRING)` and `show`.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use andiron_plan::spec::DataType as SparkType;
@@ -18,7 +19,7 @@ use crate::datetime::{DAY_US, SECOND_US, Zone, write_date, write_local_timestamp
 use crate::number::{write_decimal, write_double, write_float};
 use crate::types::{IntervalFields, is_bytes, is_text, with_interval_fields};
 
-/// Any column as text, as `CAST(.. AS STRING)` prints it.
+/// Formats a column as `CAST(.. AS STRING)` does.
 pub fn to_text(input: &ArrayRef, zone: Zone) -> Result<StringViewArray, SparkError> {
     if is_bytes(input.data_type()) {
         return bytes_to_text(input);
@@ -26,6 +27,7 @@ pub fn to_text(input: &ArrayRef, zone: Zone) -> Result<StringViewArray, SparkErr
     if is_text(input.data_type()) {
         return Ok(compute::cast(input, &DataType::Utf8View)?.as_string_view().clone());
     }
+
     let printer = Printer::new(input, zone, false)?;
     let mut out = StringViewBuilder::with_capacity(input.len());
     let mut text = String::new();
@@ -41,8 +43,8 @@ pub fn to_text(input: &ArrayRef, zone: Zone) -> Result<StringViewArray, SparkErr
     Ok(out.finish())
 }
 
-/// Bytes as text. Spark keeps bytes that are not UTF-8 as they are; Arrow's text cannot, so they become replacement characters.
-/// Valid text, which is nearly always all of it, is not copied.
+/// Decodes bytes as UTF-8. Spark keeps invalid bytes, but Arrow's strings cannot, so they become replacement
+/// characters. A column that is entirely valid is not copied.
 fn bytes_to_text(input: &ArrayRef) -> Result<StringViewArray, SparkError> {
     let views = compute::cast(input, &DataType::BinaryView)?;
     let views = views.as_binary_view();
@@ -52,19 +54,20 @@ fn bytes_to_text(input: &ArrayRef) -> Result<StringViewArray, SparkError> {
     Ok(views.iter().map(|v| v.map(String::from_utf8_lossy)).collect())
 }
 
-/// `1 years 2 months 3 days 4 hours 5.5 seconds`: every unit that is not zero.
+/// Appends the non-zero units of a calendar interval: `1 years 2 months 3 days 4 hours 5.5 seconds`.
 fn write_interval(out: &mut String, value: IntervalMonthDayNano) {
     let us = value.nanoseconds / 1000;
     let (hours, minutes, rest) = (us / (3600 * SECOND_US), us / (60 * SECOND_US) % 60, us % (60 * SECOND_US));
     let mut parts = Vec::new();
-    let whole = [
+    let counts = [
         (i64::from(value.months / 12), "years"),
         (i64::from(value.months % 12), "months"),
         (i64::from(value.days), "days"),
         (hours, "hours"),
         (minutes, "minutes"),
     ];
-    parts.extend(whole.iter().filter(|(count, _)| *count != 0).map(|(count, unit)| format!("{count} {unit}")));
+    parts.extend(counts.iter().filter(|(count, _)| *count != 0).map(|(count, unit)| format!("{count} {unit}")));
+
     if rest != 0 {
         let fraction = format!("{:06}", (rest % SECOND_US).abs());
         let fraction = fraction.trim_end_matches('0');
@@ -75,7 +78,7 @@ fn write_interval(out: &mut String, value: IntervalMonthDayNano) {
     out.push_str(&if parts.is_empty() { "0 seconds".to_owned() } else { parts.join(" ") });
 }
 
-/// Prints the values of a column; also what `show` uses, whose nested nulls read `NULL`.
+/// Prints the values of a column, for casts and for `show`.
 pub struct Printer {
     kind: Kind,
     zone: Zone,
@@ -86,7 +89,7 @@ pub struct Printer {
 enum Kind {
     Null,
     Boolean(BooleanArray),
-    Whole(PrimitiveArray<Int64Type>),
+    Integer(PrimitiveArray<Int64Type>),
     Float(PrimitiveArray<Float32Type>),
     Double(PrimitiveArray<Float64Type>),
     Decimal(PrimitiveArray<Decimal128Type>, i8),
@@ -97,7 +100,7 @@ enum Kind {
     List(ListArray, Box<Printer>),
     Map(MapArray, Box<Printer>, Box<Printer>),
     Struct(StructArray, Vec<Printer>),
-    /// Of days to seconds; or of days alone.
+    /// A day-time interval in microseconds, and whether its type has only days.
     Duration(PrimitiveArray<Int64Type>, bool),
     Months(PrimitiveArray<IntervalYearMonthType>),
     Interval(PrimitiveArray<IntervalMonthDayNanoType>),
@@ -105,13 +108,13 @@ enum Kind {
 }
 
 impl Printer {
-    /// A printer; for `show`, bytes are printed in hexadecimal and nested nulls in capitals.
+    /// With `for_show`, bytes are printed in hexadecimal and nested nulls as `NULL`.
     pub fn new(input: &ArrayRef, zone: Zone, for_show: bool) -> Result<Self, SparkError> {
         let child = |array: &ArrayRef| Self::new(array, zone, for_show);
         let kind = match input.data_type() {
             DataType::Null => Kind::Null,
             DataType::Boolean => Kind::Boolean(input.as_boolean().clone()),
-            t if t.is_integer() => Kind::Whole(compute::cast(input, &DataType::Int64)?.as_primitive().clone()),
+            t if t.is_integer() => Kind::Integer(compute::cast(input, &DataType::Int64)?.as_primitive().clone()),
             DataType::Float32 => Kind::Float(input.as_primitive().clone()),
             DataType::Float64 => Kind::Double(input.as_primitive().clone()),
             DataType::Decimal128(_, scale) => Kind::Decimal(input.as_primitive().clone(), *scale),
@@ -121,9 +124,9 @@ impl Printer {
             }
             t if is_bytes(t) => Kind::Text(bytes_to_text(input)?),
             DataType::Date32 => Kind::Date(input.as_primitive().clone()),
-            DataType::Timestamp(_, own) => {
-                let has_zone = own.is_some();
-                let micros = compute::cast(input, &DataType::Timestamp(TimeUnit::Microsecond, own.clone()))?;
+            DataType::Timestamp(_, time_zone) => {
+                let has_zone = time_zone.is_some();
+                let micros = compute::cast(input, &DataType::Timestamp(TimeUnit::Microsecond, time_zone.clone()))?;
                 Kind::Timestamp(micros.as_primitive().clone(), has_zone)
             }
             DataType::List(_) => {
@@ -156,6 +159,7 @@ impl Printer {
             DataType::Dictionary(_, value) => return Self::new(&compute::cast(input, value)?, zone, for_show),
             _ => Kind::Other(Arc::clone(input)),
         };
+
         Ok(Self { kind, zone, interval_fields: None, null: if for_show { "NULL" } else { "null" } })
     }
 
@@ -168,7 +172,7 @@ impl Printer {
         Ok(Self { interval_fields, ..Self::new(input, zone, true)? })
     }
 
-    /// The same with another word for null.
+    /// Sets the text that is printed for null.
     pub fn with_null(self, null: &'static str) -> Self {
         let inner = |printer: Box<Self>| Box::new(printer.with_null(null));
         let kind = match self.kind {
@@ -186,7 +190,7 @@ impl Printer {
         match &self.kind {
             Kind::Null => true,
             Kind::Boolean(a) => a.is_null(row),
-            Kind::Whole(a) => a.is_null(row),
+            Kind::Integer(a) => a.is_null(row),
             Kind::Float(a) => a.is_null(row),
             Kind::Double(a) => a.is_null(row),
             Kind::Decimal(a, _) => a.is_null(row),
@@ -204,7 +208,7 @@ impl Printer {
         }
     }
 
-    /// Appends a value, or the word for null.
+    /// Appends a value, or the text for null.
     pub fn write_or_null(&self, row: usize, out: &mut String) {
         if self.is_null(row) {
             out.push_str(self.null);
@@ -218,12 +222,14 @@ impl Printer {
 
     fn write(&self, row: usize, out: &mut String) {
         use std::fmt::Write;
-        let range = |from: i32, to: i32| usize::try_from(from).unwrap_or(0)..usize::try_from(to).unwrap_or(0);
+        let offset = |value: i32| usize::try_from(value).unwrap_or(0);
+        let elements = |offsets: &[i32]| offset(offsets[row])..offset(offsets[row + 1]);
+
         match &self.kind {
             Kind::Null => out.push_str(self.null),
             Kind::Boolean(a) => out.push_str(if a.value(row) { "true" } else { "false" }),
             // Writing to a String cannot fail.
-            Kind::Whole(a) => {
+            Kind::Integer(a) => {
                 let _ = write!(out, "{}", a.value(row));
             }
             Kind::Float(a) => write_float(out, a.value(row)),
@@ -243,46 +249,24 @@ impl Printer {
                 write_local_timestamp(out, if *has_zone { self.zone.to_local(us) } else { us });
             }
             Kind::List(a, child) => {
-                out.push('[');
-                let range = range(a.value_offsets()[row], a.value_offsets()[row + 1]);
-                for i in range.clone() {
-                    if i > range.start {
-                        out.push_str(", ");
-                    }
-                    child.write_or_null(i, out);
-                }
-                out.push(']');
+                write_enclosed(out, ['[', ']'], elements(a.value_offsets()), |i, out| child.write_or_null(i, out));
             }
-            Kind::Map(a, keys, values) => {
-                out.push('{');
-                let range = range(a.value_offsets()[row], a.value_offsets()[row + 1]);
-                for i in range.clone() {
-                    if i > range.start {
-                        out.push_str(", ");
-                    }
-                    keys.write_or_null(i, out);
-                    out.push_str(" -> ");
-                    values.write_or_null(i, out);
-                }
-                out.push('}');
-            }
+            Kind::Map(a, keys, values) => write_enclosed(out, ['{', '}'], elements(a.value_offsets()), |i, out| {
+                keys.write_or_null(i, out);
+                out.push_str(" -> ");
+                values.write_or_null(i, out);
+            }),
             Kind::Struct(_, children) => {
-                out.push('{');
-                for (i, child) in children.iter().enumerate() {
-                    if i > 0 {
-                        out.push_str(", ");
-                    }
-                    child.write_or_null(row, out);
-                }
-                out.push('}');
+                write_enclosed(out, ['{', '}'], 0..children.len(), |i, out| children[i].write_or_null(row, out));
             }
             Kind::Duration(a, days_only) => {
-                let of = SparkType::DayTimeInterval { start: 0, end: if *days_only { 0 } else { 3 } };
-                out.push_str(&interval_text(a.value(row), &with_interval_fields(of, self.interval_fields)));
+                let spark_type = SparkType::DayTimeInterval { start: 0, end: if *days_only { 0 } else { 3 } };
+                out.push_str(&interval_text(a.value(row), &with_interval_fields(spark_type, self.interval_fields)));
             }
             Kind::Months(a) => {
-                let of = with_interval_fields(SparkType::YearMonthInterval { start: 0, end: 1 }, self.interval_fields);
-                out.push_str(&interval_text(a.value(row).into(), &of));
+                let spark_type =
+                    with_interval_fields(SparkType::YearMonthInterval { start: 0, end: 1 }, self.interval_fields);
+                out.push_str(&interval_text(a.value(row).into(), &spark_type));
             }
             Kind::Interval(a) => write_interval(out, a.value(row)),
             Kind::Other(a) => {
@@ -294,7 +278,19 @@ impl Printer {
     }
 }
 
-/// The name, the size in months or microseconds, and the separator before it.
+/// Appends comma-separated items between two brackets.
+fn write_enclosed(out: &mut String, [open, close]: [char; 2], items: Range<usize>, write: impl Fn(usize, &mut String)) {
+    out.push(open);
+    for item in items.clone() {
+        if item > items.start {
+            out.push_str(", ");
+        }
+        write(item, out);
+    }
+    out.push(close);
+}
+
+/// An interval field: its name, its size in months or microseconds, and the separator before it.
 type Unit = (&'static str, i64, char);
 const MONTH_FIELDS: &[Unit] = &[("YEAR", 12, ' '), ("MONTH", 1, '-')];
 const TIME_FIELDS: &[Unit] = &[
@@ -304,18 +300,18 @@ const TIME_FIELDS: &[Unit] = &[
     ("SECOND", SECOND_US, ':'),
 ];
 
-pub fn interval_units(of: &SparkType) -> &'static [Unit] {
-    let (all, start, end) = match *of {
+pub fn interval_units(spark_type: &SparkType) -> &'static [Unit] {
+    let (all, start, end) = match *spark_type {
         SparkType::YearMonthInterval { start, end } => (MONTH_FIELDS, start, end),
         SparkType::DayTimeInterval { start, end } => (TIME_FIELDS, start, end),
         _ => return TIME_FIELDS,
     };
-    all.get(usize::from(start)..=usize::from(end)).filter(|own| !own.is_empty()).unwrap_or(all)
+    all.get(usize::from(start)..=usize::from(end)).filter(|units| !units.is_empty()).unwrap_or(all)
 }
 
-/// `INTERVAL '1 02:03' DAY TO MINUTE` of months or microseconds.
-pub fn interval_text(amount: i64, of: &SparkType) -> String {
-    let fields = interval_units(of);
+/// Formats months or microseconds as an interval literal, such as `INTERVAL '1 02:03' DAY TO MINUTE`.
+pub fn interval_text(amount: i64, spark_type: &SparkType) -> String {
+    let fields = interval_units(spark_type);
     let (mut text, mut rest) = (String::from(if amount < 0 { "-" } else { "" }), amount.unsigned_abs());
     for (i, (name, size, separator)) in fields.iter().enumerate() {
         let digits = if matches!(*name, "HOUR" | "MINUTE" | "SECOND") { 2 } else { 1 };
@@ -326,6 +322,7 @@ pub fn interval_text(amount: i64, of: &SparkType) -> String {
             text += format!(".{rest:06}").trim_end_matches('0');
         }
     }
+
     match fields {
         [first, .., last] => format!("INTERVAL '{text}' {} TO {}", first.0, last.0),
         _ => format!("INTERVAL '{text}' {}", fields[0].0),

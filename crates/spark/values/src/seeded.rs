@@ -1,4 +1,4 @@
-//! Random choices of tests that a seed reproduces.
+//! Seeded random choices for tests.
 #![allow(clippy::unwrap_used, reason = "only tests call this")]
 
 use std::ops::Range;

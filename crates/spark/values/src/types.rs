@@ -1,7 +1,8 @@
-//! Spark's types and Arrow's: which stands for which inside the engine, and what clients are sent.
+//! The mapping between Spark's types and Arrow's, inside the engine and towards clients.
 //!
-//! Text is `Utf8View` and bytes are `BinaryView` where the engine makes them, so that Kafka's records and parsed fields need
-//! not be copied; timestamps are microseconds in UTC. Whatever DataFusion's functions return (`Utf8`, `LargeUtf8`) is text too.
+//! The engine produces strings as `Utf8View` and binary values as `BinaryView`, so that Kafka records and parsed fields
+//! need not be copied. The `Utf8` and `LargeUtf8` results of DataFusion's functions are strings too. Timestamps are
+//! microseconds in UTC.
 
 use std::sync::Arc;
 
@@ -11,10 +12,10 @@ use arrow::datatypes::{DataType, Field, FieldRef, Fields, IntervalUnit, Schema, 
 
 use crate::SparkError;
 
-/// The zone under which the engine keeps every timestamp.
+/// The time zone of the Arrow type of every TIMESTAMP in the engine.
 pub const UTC: &str = "UTC";
 
-/// The type with nulls allowed at every depth: that of parsed text, and of a table that is created from rows.
+/// Makes a type nullable at every depth, as for parsed text and for a table that is created from rows.
 pub fn nullable(data_type: &SparkType) -> SparkType {
     match data_type {
         SparkType::Array { element, .. } => SparkType::array(nullable(element), true),
@@ -37,13 +38,14 @@ pub fn position_by_name<'a>(
     name: &str,
     case_sensitive: bool,
 ) -> Result<Option<usize>, SparkError> {
-    let exact = names.clone().position(|own| own == name);
+    let exact = names.clone().position(|candidate| candidate == name);
     if exact.is_some() || case_sensitive {
         return Ok(exact);
     }
 
     let lower = name.to_lowercase();
-    let (indexes, found): (Vec<_>, Vec<_>) = names.enumerate().filter(|(_, own)| own.to_lowercase() == lower).unzip();
+    let (indexes, found): (Vec<_>, Vec<_>) =
+        names.enumerate().filter(|(_, candidate)| candidate.to_lowercase() == lower).unzip();
     if found.len() > 1 {
         let message = format!("Found duplicate field(s) \"{name}\": [{}] in case-insensitive mode.", found.join(", "));
         return Err(SparkError::plain(crate::Exception::Runtime, message));
@@ -51,27 +53,26 @@ pub fn position_by_name<'a>(
     Ok(indexes.first().copied())
 }
 
-/// The numbers of the first and last field of an interval's type.
+/// The ordinals of an interval type's start and end fields.
 pub type IntervalFields = [u8; 2];
 
 /// The fields of a type, if it is a year-month or day-time interval.
-pub fn interval_fields(of: &SparkType) -> Option<IntervalFields> {
-    match *of {
+pub fn interval_fields(data_type: &SparkType) -> Option<IntervalFields> {
+    match *data_type {
         SparkType::YearMonthInterval { start, end } | SparkType::DayTimeInterval { start, end } => Some([start, end]),
         _ => None,
     }
 }
 
-/// An interval's type with these fields; any other type as it is.
-pub fn with_interval_fields(of: SparkType, fields: Option<IntervalFields>) -> SparkType {
-    match (of, fields) {
+/// Sets the fields of an interval type. Other types are returned unchanged.
+pub fn with_interval_fields(data_type: SparkType, fields: Option<IntervalFields>) -> SparkType {
+    match (data_type, fields) {
         (SparkType::YearMonthInterval { .. }, Some([start, end])) => SparkType::YearMonthInterval { start, end },
         (SparkType::DayTimeInterval { .. }, Some([start, end])) => SparkType::DayTimeInterval { start, end },
         (other, _) => other,
     }
 }
 
-/// Arrow's type for a Spark type.
 pub fn to_arrow(data_type: &SparkType) -> Result<DataType, SparkError> {
     Ok(match data_type {
         SparkType::Null => DataType::Null,
@@ -91,7 +92,7 @@ pub fn to_arrow(data_type: &SparkType) -> Result<DataType, SparkError> {
         SparkType::Time { .. } => DataType::Time64(TimeUnit::Nanosecond),
         SparkType::CalendarInterval => DataType::Interval(IntervalUnit::MonthDayNano),
         SparkType::YearMonthInterval { .. } => DataType::Interval(IntervalUnit::YearMonth),
-        // Intervals of whole days are told from others by their unit.
+        // The unit distinguishes intervals of whole days from other day-time intervals.
         SparkType::DayTimeInterval { start: 0, end: 0 } => DataType::Duration(TimeUnit::Second),
         SparkType::DayTimeInterval { .. } => DataType::Duration(TimeUnit::Microsecond),
         SparkType::Array { element, contains_null } => {
@@ -110,22 +111,18 @@ pub fn to_arrow(data_type: &SparkType) -> Result<DataType, SparkError> {
     })
 }
 
-/// Arrow's fields for the fields of a struct.
 pub fn arrow_fields(fields: &StructType) -> Result<Fields, SparkError> {
     fields.fields.iter().map(|f| Ok(Arc::new(Field::new(&f.name, to_arrow(&f.data_type)?, f.nullable)))).collect()
 }
 
-/// Arrow's schema for a Spark schema.
 pub fn arrow_schema(schema: &StructType) -> Result<SchemaRef, SparkError> {
     Ok(Arc::new(Schema::new(arrow_fields(schema)?)))
 }
 
-/// Spark's type for the type of an Arrow field.
 pub fn from_arrow(field: &Field) -> Result<SparkType, SparkError> {
     from_arrow_type(field.data_type())
 }
 
-/// Spark's type for an Arrow type.
 pub fn from_arrow_type(data_type: &DataType) -> Result<SparkType, SparkError> {
     Ok(match data_type {
         DataType::Null => SparkType::Null,
@@ -172,16 +169,15 @@ pub fn from_arrow_type(data_type: &DataType) -> Result<SparkType, SparkError> {
     })
 }
 
-/// Spark's struct for Arrow's fields.
 pub fn struct_from_arrow(fields: &Fields) -> Result<StructType, SparkError> {
     let fields = fields.iter().map(|f| Ok(StructField::new(f.name(), from_arrow(f)?, f.is_nullable())));
     Ok(StructType { fields: fields.collect::<Result<_, SparkError>>()? })
 }
 
-/// Puts other names on a batch's columns; the columns keep the types they came with.
+/// Renames a batch's columns, keeping their types.
 pub fn under_names(batch: &RecordBatch, names: &Schema) -> Result<RecordBatch, SparkError> {
-    let came = batch.schema();
-    let fields = came
+    let original = batch.schema();
+    let fields = original
         .fields()
         .iter()
         .zip(names.fields())
@@ -191,7 +187,8 @@ pub fn under_names(batch: &RecordBatch, names: &Schema) -> Result<RecordBatch, S
     Ok(RecordBatch::try_new_with_options(schema, batch.columns().to_vec(), &options)?)
 }
 
-/// The Arrow schema that Spark's clients expect: plain text and bytes, timestamps under the session's zone.
+/// The Arrow schema that Spark's clients expect: `Utf8` and `Binary` instead of views, and timestamps in the session
+/// time zone.
 pub fn client_schema(engine: &Schema, time_zone: &str) -> SchemaRef {
     let fields = engine.fields().iter().map(|f| client_field(f, time_zone));
     Arc::new(Schema::new(fields.collect::<Vec<_>>()))
@@ -226,14 +223,14 @@ fn client_type(data_type: &DataType, time_zone: &str) -> DataType {
     }
 }
 
-/// Turns a batch's columns into the types of [`client_schema`].
+/// Casts a batch's columns to the types of [`client_schema`].
 pub fn to_client(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch, SparkError> {
     let columns = batch.columns().iter().zip(schema.fields()).map(|(column, field)| conform(column, field));
     let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
     Ok(RecordBatch::try_new_with_options(Arc::clone(schema), columns.collect::<Result<_, SparkError>>()?, &options)?)
 }
 
-/// A column in a type that holds the same values.
+/// Casts a column to the type of `field`, which must be able to hold its values.
 pub fn conform(column: &ArrayRef, field: &Field) -> Result<ArrayRef, SparkError> {
     if column.data_type() == field.data_type() {
         return Ok(Arc::clone(column));

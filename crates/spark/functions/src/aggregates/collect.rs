@@ -1,5 +1,5 @@
-//! `collect_list` and `collect_set`: the values that are not null. Unlike DataFusion's `array_agg`, they give an empty
-//! list for a group without any.
+//! `collect_list` and `collect_set`, which skip nulls. Unlike DataFusion's `array_agg`, they return an empty list for a
+//! group without values.
 
 use std::sync::Arc;
 
@@ -53,7 +53,7 @@ impl AggregateUDFImpl for Collect {
             true => Box::new(DistinctArrayAggAccumulator::try_new(&element, None, true)?),
             false => Box::new(ArrayAggAccumulator::try_new(&element, true)?),
         };
-        Ok(Box::new(Collected { values, element }))
+        Ok(Box::new(CollectAccumulator { values, element }))
     }
 }
 
@@ -62,12 +62,12 @@ fn empty_list(element: &DataType) -> ScalarValue {
 }
 
 #[derive(Debug)]
-struct Collected {
+struct CollectAccumulator {
     values: Box<dyn Accumulator>,
     element: DataType,
 }
 
-impl Accumulator for Collected {
+impl Accumulator for CollectAccumulator {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
         self.values.update_batch(values)
     }

@@ -8,7 +8,7 @@ use datafusion::logical_expr::Accumulator;
 
 use super::Aggregator;
 
-/// The value at the greatest or least key. Of equal keys the last one counts; null keys do not.
+/// The value with the greatest or least key. The last of equal keys wins, and null keys are ignored.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Extreme {
     pub(super) is_max: bool,

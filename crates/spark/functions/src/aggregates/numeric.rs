@@ -13,7 +13,7 @@ use datafusion::logical_expr::{Accumulator, EmitTo, GroupsAccumulator};
 
 use super::Aggregator;
 
-/// How a state of `N` numbers takes in a row, and another state. The first number counts the rows.
+/// Updates and merges a state of `N` numbers, the first of which is the row count.
 pub trait Fold<const N: usize>: Debug + Copy + Send + Sync + 'static {
     fn update(self, state: [f64; N], x: f64, y: f64) -> [f64; N];
     /// Neither state is empty.
@@ -130,54 +130,54 @@ impl<F: Fold<N>, const N: usize> Aggregator for Statistic<F, N> {
     }
 
     fn accumulator(&self) -> Result<Box<dyn Accumulator>> {
-        Ok(Box::new(Groups { of: self.clone(), states: vec![[0.0; N]] }))
+        Ok(Box::new(Groups { statistic: self.clone(), states: vec![[0.0; N]] }))
     }
 
     fn grouped(&self) -> Option<Box<dyn GroupsAccumulator>> {
-        Some(Box::new(Groups { of: self.clone(), states: Vec::new() }))
+        Some(Box::new(Groups { statistic: self.clone(), states: Vec::new() }))
     }
 }
 
 #[derive(Debug)]
 struct Groups<F, const N: usize> {
-    of: Statistic<F, N>,
+    statistic: Statistic<F, N>,
     states: Vec<[f64; N]>,
 }
 
 impl<F: Fold<N>, const N: usize> Groups<F, N> {
     fn update(&mut self, values: &[ArrayRef], filter: Option<&BooleanArray>, group: impl Fn(usize) -> usize) {
-        let [x, y] = [0, values.len() - 1].map(|at| values[at].as_primitive::<Float64Type>());
-        let mut used = NullBuffer::union(x.nulls(), y.nulls());
+        let [x, y] = [0, values.len() - 1].map(|index| values[index].as_primitive::<Float64Type>());
+        let mut selected = NullBuffer::union(x.nulls(), y.nulls());
         if let Some(filter) = filter {
-            used = NullBuffer::union(used.as_ref(), filter.nulls());
-            used = NullBuffer::union(used.as_ref(), Some(&NullBuffer::new(filter.values().clone())));
+            selected = NullBuffer::union(selected.as_ref(), filter.nulls());
+            selected = NullBuffer::union(selected.as_ref(), Some(&NullBuffer::new(filter.values().clone())));
         }
         let add = |row: usize| {
             let state = &mut self.states[group(row)];
-            *state = self.of.fold.update(*state, x.value(row), y.value(row));
+            *state = self.statistic.fold.update(*state, x.value(row), y.value(row));
         };
-        match &used {
-            Some(used) => used.valid_indices().for_each(add),
+        match &selected {
+            Some(selected) => selected.valid_indices().for_each(add),
             None => (0..x.len()).for_each(add),
         }
     }
 
     fn merge(&mut self, states: &[ArrayRef], group: impl Fn(usize) -> usize) {
-        let columns: [&Float64Array; N] = std::array::from_fn(|at| states[at].as_primitive());
+        let columns: [&Float64Array; N] = std::array::from_fn(|index| states[index].as_primitive());
         for row in (0..columns[0].len()).filter(|row| columns[0].value(*row) > 0.0) {
             let (state, other) = (&mut self.states[group(row)], columns.map(|column| column.value(row)));
-            *state = if state[0] == 0.0 { other } else { self.of.fold.merge(*state, other) };
+            *state = if state[0] == 0.0 { other } else { self.statistic.fold.merge(*state, other) };
         }
     }
 
     fn result(&self, state: [f64; N]) -> Option<f64> {
-        let result = if state[0] == 0.0 { None } else { (self.of.finish)(state) };
+        let result = if state[0] == 0.0 { None } else { (self.statistic.finish)(state) };
         result.map(|value| if value.is_nan() { f64::NAN } else { value })
     }
 }
 
 fn columns<const N: usize>(states: &[[f64; N]]) -> Vec<ArrayRef> {
-    (0..N).map(|at| Arc::new(Float64Array::from_iter_values(states.iter().map(|s| s[at]))) as ArrayRef).collect()
+    (0..N).map(|index| Arc::new(Float64Array::from_iter_values(states.iter().map(|s| s[index]))) as ArrayRef).collect()
 }
 
 impl<F: Fold<N>, const N: usize> Accumulator for Groups<F, N> {
@@ -224,7 +224,7 @@ impl<F: Fold<N>, const N: usize> GroupsAccumulator for Groups<F, N> {
     }
 
     fn convert_to_state(&self, values: &[ArrayRef], filter: Option<&BooleanArray>) -> Result<Vec<ArrayRef>> {
-        let mut single = Self { of: self.of.clone(), states: vec![[0.0; N]; values[0].len()] };
+        let mut single = Self { statistic: self.statistic.clone(), states: vec![[0.0; N]; values[0].len()] };
         single.update(values, filter, |row| row);
         Ok(columns(&single.states))
     }
@@ -250,14 +250,14 @@ mod tests {
     fn check<const N: usize>(fold: impl Fold<N>) {
         let rows = [(3.0, 1.0), (-2.5, 7.0), (10.0, 0.5), (4.0, 4.0), (0.25, -9.0)];
         let state = |rows: &[(f64, f64)]| rows.iter().fold([0.0; N], |state, (x, y)| fold.update(state, *x, *y));
-        for at in 1..rows.len() {
-            let merged = fold.merge(state(&rows[..at]), state(&rows[at..]));
-            assert!(merged.iter().zip(state(&rows)).all(|(a, b)| (a - b).abs() < 1e-9), "{fold:?} split at {at}");
+        for index in 1..rows.len() {
+            let merged = fold.merge(state(&rows[..index]), state(&rows[index..]));
+            assert!(merged.iter().zip(state(&rows)).all(|(a, b)| (a - b).abs() < 1e-9), "{fold:?} split at {index}");
         }
     }
 
     #[test]
-    fn merged_partitions_give_the_state_of_all_rows() {
+    fn merging_partitions_equals_aggregating_all_rows() {
         [Reduction::Sum, Reduction::Product, Reduction::Min, Reduction::Max].into_iter().for_each(check);
         check(Moments);
         check(CoMoments);

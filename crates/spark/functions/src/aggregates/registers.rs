@@ -13,9 +13,9 @@ const BITMAP_BYTES: usize = 4096;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum RegisterKind {
-    /// Takes hashes, of which this many leading bits choose a register.
+    /// Aggregates hashes. The parameter is the number of leading bits that select a register.
     HyperLogLog(u32),
-    /// Takes the positions of bits.
+    /// Aggregates bit positions.
     Bitmap,
     BitmapOr,
     BitmapAnd,
@@ -60,7 +60,7 @@ struct Registers {
 }
 
 impl Registers {
-    /// Linear counting up to 2.5 values for each register, and HyperLogLog's estimate beyond.
+    /// Uses linear counting up to 2.5 values per register, and the HyperLogLog estimate above that.
     fn estimate(&self) -> f64 {
         let m = self.bytes.len() as f64;
         let alpha = match self.bytes.len() {

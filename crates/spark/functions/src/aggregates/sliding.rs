@@ -1,5 +1,5 @@
-//! Aggregates over sliding frames, computed again for each frame as in Spark. Subtracting from a sum of doubles would
-//! leave rounding errors behind, and most functions cannot remove a value.
+//! Aggregates over sliding window frames, recomputed for each frame as in Spark. Retracting from a sum of doubles would
+//! accumulate rounding errors, and most functions cannot retract a value.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Signature};
 use datafusion::physical_expr::{PhysicalExpr, PhysicalSortExpr};
 
-/// An aggregate function that can be asked for the values of any rows one after the other.
+/// Wraps an aggregate function so that it supports sliding frames.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Sliding(pub Arc<AggregateUDF>);
 
@@ -54,7 +54,7 @@ impl AggregateUDFImpl for Sliding {
     }
 
     fn create_sliding_accumulator(&self, args: AccumulatorArgs<'_>) -> Result<Box<dyn Accumulator>> {
-        Ok(Box::new(Rows {
+        Ok(Box::new(FrameAccumulator {
             function: Arc::clone(&self.0),
             return_field: args.return_field,
             schema: args.schema.clone(),
@@ -65,14 +65,14 @@ impl AggregateUDFImpl for Sliding {
             is_distinct: args.is_distinct,
             exprs: args.exprs.to_vec(),
             expr_fields: args.expr_fields.to_vec(),
-            held: VecDeque::new(),
+            frame: VecDeque::new(),
         }))
     }
 }
 
-/// The rows of a window, and all that makes an accumulator.
+/// The rows of the current frame, and the arguments needed to create an accumulator.
 #[derive(Debug)]
-struct Rows {
+struct FrameAccumulator {
     function: Arc<AggregateUDF>,
     return_field: FieldRef,
     schema: Schema,
@@ -83,11 +83,11 @@ struct Rows {
     is_distinct: bool,
     exprs: Vec<Arc<dyn PhysicalExpr>>,
     expr_fields: Vec<FieldRef>,
-    held: VecDeque<Vec<ArrayRef>>,
+    frame: VecDeque<Vec<ArrayRef>>,
 }
 
-impl Rows {
-    fn made(&mut self) -> Result<Box<dyn Accumulator>> {
+impl FrameAccumulator {
+    fn accumulate(&mut self) -> Result<Box<dyn Accumulator>> {
         let mut accumulator = self.function.accumulator(AccumulatorArgs {
             return_field: Arc::clone(&self.return_field),
             schema: &self.schema,
@@ -99,39 +99,41 @@ impl Rows {
             exprs: &self.exprs,
             expr_fields: &self.expr_fields,
         })?;
-        if self.held.len() > 1 {
-            let columns = self.held.front().map_or(0, Vec::len);
-            let whole = (0..columns)
-                .map(|i| Ok(concat(&self.held.iter().map(|rows| rows[i].as_ref()).collect::<Vec<_>>())?))
+
+        if self.frame.len() > 1 {
+            let columns = self.frame.front().map_or(0, Vec::len);
+            let concatenated = (0..columns)
+                .map(|i| Ok(concat(&self.frame.iter().map(|rows| rows[i].as_ref()).collect::<Vec<_>>())?))
                 .collect::<Result<Vec<_>>>()?;
-            self.held = VecDeque::from([whole]);
+            self.frame = VecDeque::from([concatenated]);
         }
-        if let Some(rows) = self.held.front() {
+
+        if let Some(rows) = self.frame.front() {
             accumulator.update_batch(rows)?;
         }
         Ok(accumulator)
     }
 }
 
-impl Accumulator for Rows {
+impl Accumulator for FrameAccumulator {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
         if values.first().is_some_and(|column| !column.is_empty()) {
-            self.held.push_back(values.to_vec());
+            self.frame.push_back(values.to_vec());
         }
         Ok(())
     }
 
-    /// Rows leave in the order in which they came.
+    /// Rows are retracted in the order in which they were added.
     fn retract_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        let mut left = values.first().map_or(0, |column| column.len());
-        while left > 0 {
-            let Some(first) = self.held.pop_front() else { break };
+        let mut remaining = values.first().map_or(0, |column| column.len());
+        while remaining > 0 {
+            let Some(first) = self.frame.pop_front() else { break };
             let rows = first.first().map_or(0, |column| column.len());
-            if rows > left {
-                self.held.push_front(first.iter().map(|column| column.slice(left, rows - left)).collect());
+            if rows > remaining {
+                self.frame.push_front(first.iter().map(|column| column.slice(remaining, rows - remaining)).collect());
                 break;
             }
-            left -= rows;
+            remaining -= rows;
         }
         Ok(())
     }
@@ -141,19 +143,19 @@ impl Accumulator for Rows {
     }
 
     fn evaluate(&mut self) -> Result<ScalarValue> {
-        self.made()?.evaluate()
+        self.accumulate()?.evaluate()
     }
 
     fn size(&self) -> usize {
-        let held = self.held.iter().flatten().map(|column| column.get_array_memory_size()).sum::<usize>();
-        size_of_val(self) + held
+        let bytes = self.frame.iter().flatten().map(|column| column.get_array_memory_size()).sum::<usize>();
+        size_of_val(self) + bytes
     }
 
     fn state(&mut self) -> Result<Vec<ScalarValue>> {
-        self.made()?.state()
+        self.accumulate()?.state()
     }
 
     fn merge_batch(&mut self, _: &[ArrayRef]) -> Result<()> {
-        datafusion::common::not_impl_err!("windows have no parts to merge")
+        datafusion::common::not_impl_err!("merging the states of a sliding window")
     }
 }

@@ -1,4 +1,4 @@
-//! Aggregate functions as data.
+//! The serialisable form of aggregate functions.
 
 use std::sync::Arc;
 

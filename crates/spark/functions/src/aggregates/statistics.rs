@@ -1,4 +1,4 @@
-//! The aggregates of doubles by name: which state each keeps, and its result from that state.
+//! The statistical aggregates of doubles: the state of each, and the formula of its result.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ fn of<const N: usize>(name: &str, fold: impl Fold<N>, finish: fn([f64; N]) -> Op
     Statistic { name: name.into(), fold, finish }.function()
 }
 
-/// The statistic of a name, which is its id in plans.
+/// Looks up a statistic by name. Plans use the name as its id.
 pub fn statistic(name: &str) -> Option<Arc<AggregateUDF>> {
     Some(match name {
         "sum" | "try_sum" => of(name, Reduction::Sum, |[_, sum]| Some(sum)),
@@ -42,7 +42,7 @@ pub fn statistic(name: &str) -> Option<Arc<AggregateUDF>> {
         "regr_sxy" => of(name, CoMoments, |[_, _, _, xy, ..]| Some(xy)),
         "regr_mean_x" => of(name, CoMoments, |[_, x, ..]| Some(x)),
         "regr_mean_y" => of(name, CoMoments, |[_, _, y, ..]| Some(y)),
-        // Its first argument is y.
+        // The first argument is y.
         "regr_r2" => of(name, CoMoments, |[.., xy, yy, xx]| {
             (xx != 0.0).then(|| ratio(xy, (xx * yy).sqrt()).map_or(1.0, |r| r * r))
         }),

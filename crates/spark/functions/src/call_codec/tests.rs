@@ -1,4 +1,4 @@
-//! Round trips of the calls that the golden corpus does not have: those of binary records and of Python.
+//! Round trips of the calls that the golden corpus lacks: Avro, Protobuf, framed JSON and Python functions.
 
 use std::net::TcpListener;
 

@@ -1,5 +1,5 @@
-//! Arithmetic with Spark's results: a zero divisor gives null, decimals are rounded to the type that the operands'
-//! types make, and what does not fit is an error, null or wrapped around, as the session's mode has it.
+//! Arithmetic with Spark's semantics. Decimals are rounded to the result type. The mode decides whether overflow and
+//! division by zero give an error, null or a wrapped value.
 
 use std::sync::Arc;
 
@@ -14,33 +14,32 @@ use serde::{Deserialize, Serialize};
 
 use super::table::nulls_of;
 
-/// An operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Operator {
     Add,
     Subtract,
     Multiply,
     Divide,
-    /// `div`: the whole part of the quotient, a BIGINT.
+    /// `div`: the integral part of the quotient, as BIGINT.
     Whole,
     Remainder,
-    /// The remainder that is never negative for a positive divisor.
+    /// `pmod`: the remainder, which is never negative for a positive divisor.
     Modulus,
 }
 
-/// What becomes of a number that does not fit and of a zero divisor.
+/// The handling of overflow and division by zero; Spark's `EvalMode`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Mode {
-    /// Whole numbers wrap around; the rest is null.
+    /// Integer overflow wraps around; other failures give null.
     Legacy,
-    /// Errors.
+    /// Failures are errors.
     Ansi,
-    /// Null: `try_add` and its kin.
+    /// Failures give null, as in `try_add`.
     Try,
 }
 
 impl Mode {
-    /// The mode of a function in a session.
+    /// The mode of `function` in a session with or without ANSI mode.
     pub fn of(function: &str, ansi: bool) -> Self {
         match ansi {
             _ if function.starts_with("try_") => Self::Try,
@@ -62,7 +61,7 @@ impl Operator {
         }
     }
 
-    /// Applies the operator to columns of one kind of number.
+    /// Applies the operator to two columns of the same numeric kind.
     pub fn run(
         self,
         mode: Mode,
@@ -70,7 +69,7 @@ impl Operator {
         right: &ArrayRef,
         returns: &DataType,
     ) -> Result<ArrayRef, SparkError> {
-        // Arrow's kernels are faster, and the same unless they overflow.
+        // Arrow's kernels are faster, and give the same result unless they overflow.
         let vectorized = match self {
             _ if matches!(returns, DataType::Decimal128(..)) => None,
             Self::Add => numeric::add(left, right).ok(),
@@ -81,11 +80,12 @@ impl Operator {
         if let Some(result) = vectorized {
             return Ok(result);
         }
+
         Ok(match left.data_type() {
-            DataType::Int8 => Arc::new(self.whole::<Int8Type>(mode, left, right)?),
-            DataType::Int16 => Arc::new(self.whole::<Int16Type>(mode, left, right)?),
-            DataType::Int32 => Arc::new(self.whole::<Int32Type>(mode, left, right)?),
-            DataType::Int64 => Arc::new(self.whole::<Int64Type>(mode, left, right)?),
+            DataType::Int8 => Arc::new(self.integer::<Int8Type>(mode, left, right)?),
+            DataType::Int16 => Arc::new(self.integer::<Int16Type>(mode, left, right)?),
+            DataType::Int32 => Arc::new(self.integer::<Int32Type>(mode, left, right)?),
+            DataType::Int64 => Arc::new(self.integer::<Int64Type>(mode, left, right)?),
             DataType::Float32 => Arc::new(self.floating::<Float32Type>(mode, left, right)?),
             DataType::Float64 => Arc::new(self.floating::<Float64Type>(mode, left, right)?),
             DataType::Decimal128(..) => self.decimal(mode, left, right, returns)?,
@@ -93,44 +93,50 @@ impl Operator {
         })
     }
 
-    fn each<T: ArrowPrimitiveType, R: ArrowPrimitiveType>(
+    fn map_pairs<T: ArrowPrimitiveType, R: ArrowPrimitiveType>(
         left: &ArrayRef,
         right: &ArrayRef,
-        mut make: impl FnMut(T::Native, T::Native) -> Result<Option<R::Native>, SparkError>,
+        mut apply: impl FnMut(T::Native, T::Native) -> Result<Option<R::Native>, SparkError>,
     ) -> Result<PrimitiveArray<R>, SparkError> {
         let nulls = nulls_of(&[Arc::clone(left), Arc::clone(right)]);
         let (left, right) = (left.as_primitive::<T>(), right.as_primitive::<T>());
         let mut out = PrimitiveArray::<R>::builder(left.len());
         for row in 0..left.len() {
             let valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
-            out.append_option(if valid { make(left.value(row), right.value(row))? } else { None });
+            out.append_option(if valid { apply(left.value(row), right.value(row))? } else { None });
         }
         Ok(out.finish())
     }
 
-    fn whole<T: ArrowPrimitiveType>(
+    fn integer<T: ArrowPrimitiveType>(
         self,
         mode: Mode,
         left: &ArrayRef,
         right: &ArrayRef,
     ) -> Result<PrimitiveArray<T>, SparkError> {
         let overflow = || self.overflow(&T::DATA_TYPE);
-        Self::each::<T, T>(left, right, |a, b| {
+        Self::map_pairs::<T, T>(left, right, |a, b| {
             if matches!(self, Self::Divide | Self::Whole | Self::Remainder | Self::Modulus) && b.is_zero() {
                 return self.zero_divisor(mode);
             }
+
             let exact = match self {
                 Self::Add => a.add_checked(b),
                 Self::Subtract => a.sub_checked(b),
                 Self::Multiply => a.mul_checked(b),
                 Self::Divide | Self::Whole => a.div_checked(b),
-                // The smallest number has a remainder of 0 by -1, which the checked form takes for an overflow.
+                // `MIN % -1` is 0, but the checked operation reports an overflow.
                 Self::Remainder => Ok(a.mod_wrapping(b)),
                 Self::Modulus => {
-                    let rest = a.mod_wrapping(b);
-                    Ok(if rest.is_lt(T::Native::ZERO) { rest.add_wrapping(b).mod_wrapping(b) } else { rest })
+                    let remainder = a.mod_wrapping(b);
+                    Ok(if remainder.is_lt(T::Native::ZERO) {
+                        remainder.add_wrapping(b).mod_wrapping(b)
+                    } else {
+                        remainder
+                    })
                 }
             };
+
             match (exact, mode) {
                 (Ok(value), _) => Ok(Some(value)),
                 (Err(_), Mode::Ansi) => Err(overflow()),
@@ -151,7 +157,7 @@ impl Operator {
         left: &ArrayRef,
         right: &ArrayRef,
     ) -> Result<PrimitiveArray<T>, SparkError> {
-        Self::each::<T, T>(left, right, |a, b| {
+        Self::map_pairs::<T, T>(left, right, |a, b| {
             if !matches!(self, Self::Add | Self::Subtract | Self::Multiply) && b.is_zero() {
                 return self.zero_divisor(mode);
             }
@@ -162,8 +168,8 @@ impl Operator {
                 Self::Divide | Self::Whole => a.div_wrapping(b),
                 Self::Remainder => a.mod_wrapping(b),
                 Self::Modulus => {
-                    let rest = a.mod_wrapping(b);
-                    if rest < T::Native::ZERO { rest.add_wrapping(b).mod_wrapping(b) } else { rest }
+                    let remainder = a.mod_wrapping(b);
+                    if remainder < T::Native::ZERO { remainder.add_wrapping(b).mod_wrapping(b) } else { remainder }
                 }
             }))
         })
@@ -181,8 +187,9 @@ impl Operator {
             _ => 0,
         };
         let (s1, s2) = (scale_of(left), scale_of(right));
+
         if self == Self::Whole {
-            let quotient = Self::each::<Decimal128Type, Int64Type>(left, right, |a, b| {
+            let quotient = Self::map_pairs::<Decimal128Type, Int64Type>(left, right, |a, b| {
                 if b == 0 {
                     return self.zero_divisor(mode);
                 }
@@ -190,16 +197,17 @@ impl Operator {
                 if quotient.is_none() && mode == Mode::Ansi {
                     return Err(out_of_range(38, 0));
                 }
-                #[allow(clippy::cast_possible_truncation, reason = "Java cuts the upper bits off")]
+                #[allow(clippy::cast_possible_truncation, reason = "Java discards the upper bits")]
                 Ok(quotient.map(|quotient| quotient as i64))
             })?;
             return Ok(Arc::new(quotient));
         }
+
         let DataType::Decimal128(precision, scale) = returns else {
-            return Err(SparkError::internal("decimals make no decimal"));
+            return Err(SparkError::internal("decimal arithmetic must return a decimal"));
         };
         let limit = 10i128.pow(u32::from(*precision));
-        let values = Self::each::<Decimal128Type, Decimal128Type>(left, right, |a, b| {
+        let values = Self::map_pairs::<Decimal128Type, Decimal128Type>(left, right, |a, b| {
             if !matches!(self, Self::Add | Self::Subtract | Self::Multiply) && b == 0 {
                 return self.zero_divisor(mode);
             }
@@ -212,33 +220,33 @@ impl Operator {
         Ok(Arc::new(values.with_data_type(returns.clone())))
     }
 
-    /// The result at the scale that is asked for, half rounded up; none if not even 256 bits hold it.
+    /// Computes the result at `scale`, rounded half up. Returns `None` if it overflows 256 bits.
     fn exact(self, (a, s1): (i128, i32), (b, s2): (i128, i32), scale: i32) -> Option<i256> {
         let (a, b) = (i256::from_i128(a), i256::from_i128(b));
         let common = s1.max(s2);
-        let up = |value: i256, places: i32| value.checked_mul(power(places)?);
+        let scale_up = |value: i256, digits: i32| value.checked_mul(power_of_ten(digits)?);
         match self {
-            Self::Multiply => rounded(a.checked_mul(b)?, s1 + s2 - scale),
-            Self::Divide => divided(a, b, scale - s1 + s2),
-            Self::Whole => up(a, common - s1)?.checked_div(up(b, common - s2)?),
+            Self::Multiply => round_half_up(a.checked_mul(b)?, s1 + s2 - scale),
+            Self::Divide => divide_half_up(a, b, scale - s1 + s2),
+            Self::Whole => scale_up(a, common - s1)?.checked_div(scale_up(b, common - s2)?),
             _ => {
-                let (a, b) = (up(a, common - s1)?, up(b, common - s2)?);
+                let (a, b) = (scale_up(a, common - s1)?, scale_up(b, common - s2)?);
                 let value = match self {
                     Self::Add => a.checked_add(b)?,
                     Self::Subtract => a.checked_sub(b)?,
                     Self::Remainder => a.checked_rem(b)?,
                     _ => {
-                        let rest = a.checked_rem(b)?;
-                        if rest.is_negative() { rest.checked_add(b)?.checked_rem(b)? } else { rest }
+                        let remainder = a.checked_rem(b)?;
+                        if remainder.is_negative() { remainder.checked_add(b)?.checked_rem(b)? } else { remainder }
                     }
                 };
-                rounded(value, common - scale)
+                round_half_up(value, common - scale)
             }
         }
     }
 
     fn overflow(self, data_type: &DataType) -> SparkError {
-        let what = match data_type {
+        let kind = match data_type {
             DataType::Int8 => "byte",
             DataType::Int16 => "short",
             DataType::Int32 => "integer",
@@ -250,7 +258,8 @@ impl Operator {
             Self::Multiply => "try_multiply",
             _ => "try_divide",
         };
-        let error = overflow(what, Some(try_name));
+
+        let error = overflow(kind, Some(try_name));
         match data_type {
             DataType::Int8 | DataType::Int16 => {
                 SparkError::new(Exception::Arithmetic, "BINARY_ARITHMETIC_OVERFLOW", "22003", error.message())
@@ -260,42 +269,45 @@ impl Operator {
     }
 }
 
-fn power(places: i32) -> Option<i256> {
-    i256::from_i128(10).checked_pow(u32::try_from(places).ok()?)
+fn power_of_ten(digits: i32) -> Option<i256> {
+    i256::from_i128(10).checked_pow(u32::try_from(digits).ok()?)
 }
 
-/// Half up at so many places from the end; a negative number of places adds zeros.
-fn rounded(value: i256, places: i32) -> Option<i256> {
-    if places <= 0 {
-        return value.checked_mul(power(-places)?);
+/// Removes the last `digits` digits, rounding half up. A negative count appends zeros.
+fn round_half_up(value: i256, digits: i32) -> Option<i256> {
+    if digits <= 0 {
+        return value.checked_mul(power_of_ten(-digits)?);
     }
-    let Some(unit) = power(places) else { return Some(i256::ZERO) };
-    divided(value, unit, 0)
+    let Some(unit) = power_of_ten(digits) else { return Some(i256::ZERO) };
+    divide_half_up(value, unit, 0)
 }
 
-/// The quotient with so many more places, half rounded up.
-fn divided(a: i256, b: i256, places: i32) -> Option<i256> {
+/// Returns `a / b` with `digits` additional fractional digits, rounded half up.
+fn divide_half_up(a: i256, b: i256, digits: i32) -> Option<i256> {
     let negative = a.is_negative() != b.is_negative();
     let (mut a, mut b) = (a.wrapping_abs(), b.wrapping_abs());
-    if places < 0 {
-        b = b.checked_mul(power(-places)?)?;
+    if digits < 0 {
+        b = b.checked_mul(power_of_ten(-digits)?)?;
     }
+
     let mut quotient = a.checked_div(b)?;
     a = a.checked_rem(b)?;
-    // Digit by digit, since the dividend with all its zeros might not fit.
+
+    // Use long division, because the scaled dividend might overflow.
     let ten = i256::from_i128(10);
-    for _ in 0..places.max(0) {
+    for _ in 0..digits.max(0) {
         a = a.checked_mul(ten)?;
         quotient = quotient.checked_mul(ten)?.checked_add(a.checked_div(b)?)?;
         a = a.checked_rem(b)?;
     }
+
     if a.checked_sub(b.checked_sub(a)?)? >= i256::ZERO {
         quotient = quotient.checked_add(i256::ONE)?;
     }
     Some(if negative { quotient.wrapping_neg() } else { quotient })
 }
 
-/// A decimal that its type does not hold, in ANSI mode.
+/// The ANSI error for a decimal that exceeds its precision.
 pub(crate) fn out_of_range(precision: u8, scale: i8) -> SparkError {
     SparkError::new(
         Exception::Arithmetic,
@@ -309,8 +321,8 @@ pub(crate) fn out_of_range(precision: u8, scale: i8) -> SparkError {
     .with("scale", scale.to_string())
 }
 
-/// A number that does not fit, in ANSI mode.
-pub(crate) fn overflow(what: &str, try_name: Option<&str>) -> SparkError {
+/// The ANSI error for an arithmetic overflow.
+pub(crate) fn overflow(kind: &str, try_name: Option<&str>) -> SparkError {
     let hint = try_name
         .map_or_else(String::new, |name| format!(" Use '{name}' to tolerate overflow and return NULL instead."));
     SparkError::new(
@@ -318,10 +330,10 @@ pub(crate) fn overflow(what: &str, try_name: Option<&str>) -> SparkError {
         "ARITHMETIC_OVERFLOW",
         "22003",
         format!(
-            "{what} overflow.{hint} If necessary set \"spark.sql.ansi.enabled\" to \"false\" to bypass this error."
+            "{kind} overflow.{hint} If necessary set \"spark.sql.ansi.enabled\" to \"false\" to bypass this error."
         ),
     )
-    .with("message", format!("{what} overflow"))
+    .with("message", format!("{kind} overflow"))
     .with("alternative", hint)
     .with("config", "\"spark.sql.ansi.enabled\"")
 }

@@ -1,4 +1,4 @@
-//! Calls whose kernel is made from a schema or from a user's code.
+//! Calls whose kernel is built from a schema or from user code.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -17,8 +17,8 @@ use serde_json::Value;
 use super::records::Binder;
 use super::udf::{ScalarKernel, SparkFunction};
 
-/// The constant arguments of a call, from which its kernel is made. `values` is the type that is written. The options
-/// may hold the credentials of a registry.
+/// The constant arguments from which a call's kernel is built. `values` is the type of the encoded column. The options
+/// may contain registry credentials.
 #[derive(Clone, Serialize, Deserialize)]
 pub enum KernelSpec {
     FromAvro {
@@ -42,14 +42,14 @@ pub enum KernelSpec {
         options: Options,
         values: DataType,
     },
-    /// `from_json` for records that begin with the id of a schema.
+    /// `from_json` for records that begin with a schema id.
     FromFramedJson {
         schema: String,
         options: Options,
         times: TimeSettings,
         corrupt_record_column: Option<String>,
     },
-    /// Puts the id of a schema in front of the texts of `to_json`.
+    /// Prefixes the output of `to_json` with a schema id.
     ToFramedJson {
         options: Options,
         values: DataType,
@@ -57,7 +57,7 @@ pub enum KernelSpec {
     Python(PythonSpec),
 }
 
-/// All that is needed to make the same kernel again.
+/// Everything needed to rebuild the same kernel.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Binding {
     spec: KernelSpec,
@@ -65,7 +65,7 @@ pub struct Binding {
     latest_version: Option<Value>,
 }
 
-/// A kernel and what it was made from. Two calls are equal if the keys of their kernels are.
+/// A kernel and its binding. Two calls are equal if their kernels have equal keys.
 #[derive(Clone)]
 pub struct BoundCall {
     pub binding: Arc<Binding>,
@@ -115,7 +115,7 @@ impl BoundCall {
         &self.returns
     }
 
-    /// The same call for some fields of its struct; none if it needs them all.
+    /// Prunes the call's struct result to the wanted fields. Returns `None` if nothing can be pruned.
     pub fn with_fields(&self, wanted: &dyn Fn(&str) -> bool) -> Option<Self> {
         let (kernel, returns) = self.kernel.with_fields(wanted)?;
         Some(Self { binding: Arc::clone(&self.binding), kernel, returns })

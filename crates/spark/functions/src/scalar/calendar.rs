@@ -1,5 +1,4 @@
-//! Functions of dates and timestamps. Timestamps are instants; what is asked of them is what the clocks of the
-//! session's zone show.
+//! Date and timestamp functions. Timestamps are instants; their fields are extracted in the session time zone.
 
 use std::sync::Arc;
 
@@ -21,22 +20,22 @@ use super::table::{
 };
 
 pub const TABLE: &[FunctionDef] = &[
-    define("year", &[Date], ReturnType::Int, Given, of_date),
-    define("yearofweek", &[Date], ReturnType::Int, Given, of_date),
-    define("quarter", &[Date], ReturnType::Int, Given, of_date),
-    define("month", &[Date], ReturnType::Int, Given, of_date),
-    define("dayofmonth", &[Date], ReturnType::Int, Given, of_date),
-    define("dayofweek", &[Date], ReturnType::Int, Given, of_date),
-    define("dayofweek_iso", &[Date], ReturnType::Int, Given, of_date),
-    define("dayofyear", &[Date], ReturnType::Int, Given, of_date),
-    define("weekday", &[Date], ReturnType::Int, Given, of_date),
-    define("weekofyear", &[Date], ReturnType::Int, Given, of_date),
-    define("unix_date", &[Only(&Date)], ReturnType::Int, Given, of_date),
-    define("monthname", &[Date], ReturnType::Text, Given, named_part),
-    define("dayname", &[Date], ReturnType::Text, Given, named_part),
-    define("hour", &[AnyTimestamp], ReturnType::Int, Given, of_time),
-    define("minute", &[AnyTimestamp], ReturnType::Int, Given, of_time),
-    define("second", &[AnyTimestamp], ReturnType::Int, Given, of_time),
+    define("year", &[Date], ReturnType::Int, Given, date_field),
+    define("yearofweek", &[Date], ReturnType::Int, Given, date_field),
+    define("quarter", &[Date], ReturnType::Int, Given, date_field),
+    define("month", &[Date], ReturnType::Int, Given, date_field),
+    define("dayofmonth", &[Date], ReturnType::Int, Given, date_field),
+    define("dayofweek", &[Date], ReturnType::Int, Given, date_field),
+    define("dayofweek_iso", &[Date], ReturnType::Int, Given, date_field),
+    define("dayofyear", &[Date], ReturnType::Int, Given, date_field),
+    define("weekday", &[Date], ReturnType::Int, Given, date_field),
+    define("weekofyear", &[Date], ReturnType::Int, Given, date_field),
+    define("unix_date", &[Only(&Date)], ReturnType::Int, Given, date_field),
+    define("monthname", &[Date], ReturnType::Text, Given, field_name),
+    define("dayname", &[Date], ReturnType::Text, Given, field_name),
+    define("hour", &[AnyTimestamp], ReturnType::Int, Given, time_field),
+    define("minute", &[AnyTimestamp], ReturnType::Int, Given, time_field),
+    define("second", &[AnyTimestamp], ReturnType::Int, Given, time_field),
     define("date_add", &[Date, Days], ReturnType::Date, Given, date_add),
     define("date_sub", &[Date, Days], ReturnType::Date, Given, date_add),
     define("datediff", &[Date, Date], ReturnType::Int, Given, datediff),
@@ -50,17 +49,17 @@ pub const TABLE: &[FunctionDef] = &[
     define("unix_seconds", &[Only(&AnyTimestamp)], ReturnType::Long, Given, unix),
     define("unix_millis", &[Only(&AnyTimestamp)], ReturnType::Long, Given, unix),
     define("unix_micros", &[Only(&AnyTimestamp)], ReturnType::Long, Given, unix),
-    define("timestamp_seconds", &[Only(&Arg::Number)], ReturnType::Timestamp, Given, timestamp_of),
-    define("timestamp_millis", &[Only(&Integral)], ReturnType::Timestamp, Given, timestamp_of),
-    define("timestamp_micros", &[Only(&Integral)], ReturnType::Timestamp, Given, timestamp_of),
-    define("from_utc_timestamp", &[Timestamp, Text], ReturnType::Timestamp, Given, between_zones),
-    define("to_utc_timestamp", &[Timestamp, Text], ReturnType::Timestamp, Given, between_zones),
+    define("timestamp_seconds", &[Only(&Arg::Number)], ReturnType::Timestamp, Given, timestamp_from_epoch),
+    define("timestamp_millis", &[Only(&Integral)], ReturnType::Timestamp, Given, timestamp_from_epoch),
+    define("timestamp_micros", &[Only(&Integral)], ReturnType::Timestamp, Given, timestamp_from_epoch),
+    define("from_utc_timestamp", &[Timestamp, Text], ReturnType::Timestamp, Given, shift_zone),
+    define("to_utc_timestamp", &[Timestamp, Text], ReturnType::Timestamp, Given, shift_zone),
     define("make_date", &[Int, Int, Int], ReturnType::Date, Nulls::Failure, make_date),
     define("date_format", &[Timestamp, Text], ReturnType::Text, Given, date_format),
     define("from_unixtime", &[Long, Text], ReturnType::Text, Always, date_format),
 ];
 
-/// Year and week of ISO 8601: a week belongs to the year that its Thursday is in.
+/// The ISO 8601 week-based year and week. A week belongs to the year that contains its Thursday.
 fn iso_week(days: i64) -> (i64, i64) {
     let thursday = days - weekday(days) + 3;
     let (year, ..) = civil(thursday);
@@ -71,7 +70,7 @@ pub(crate) fn to_date(days: i64) -> i32 {
     i32::try_from(days).unwrap_or(if days < 0 { i32::MIN } else { i32::MAX })
 }
 
-fn of_date(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
+fn date_field(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let dates = args[0].as_primitive::<Date32Type>();
     let part: fn(i64) -> i64 = match call.name {
         "year" => |d| civil(d).0,
@@ -89,9 +88,9 @@ fn of_date(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     Ok(Arc::new(dates.unary::<_, Int32Type>(|days| to_date(part(i64::from(days))))))
 }
 
-fn named_part(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
+fn field_name(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let dates = args[0].as_primitive::<Date32Type>();
-    let mut patterns = Patterns::new(call, false);
+    let mut patterns = PatternCache::new(call, false);
     let pattern = patterns.get(if call.name == "monthname" { "MMM" } else { "EEE" });
     each_text(args, |row, out| {
         pattern.format(out, Temporal::Date(dates.value(row)))?;
@@ -99,7 +98,7 @@ fn named_part(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     })
 }
 
-fn of_time(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
+fn time_field(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let zone = call.zone_of(&args[0]);
     let part: fn(i64) -> i64 = match call.name {
         "hour" => |s| s / 3600,
@@ -110,7 +109,7 @@ fn of_time(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     Ok(Arc::new(times.unary::<_, Int32Type>(|us| to_date(part(zone.to_local(us).rem_euclid(DAY_US) / SECOND_US)))))
 }
 
-/// `extract(SECOND FROM ..)`: with its fraction.
+/// `extract(SECOND FROM ..)`, including the fraction.
 pub fn seconds_with_fraction(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let zone = call.zone_of(&args[0]);
     let times = micros(&args[0])?;
@@ -131,11 +130,11 @@ fn datediff(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     Ok(Arc::new(each::<Int32Type>(args, |row| Ok(Some(end.value(row).wrapping_sub(start.value(row)))))?))
 }
 
-fn days_in(year: i64, month: u32) -> i64 {
+fn days_in_month(year: i64, month: u32) -> i64 {
     if month == 12 { 31 } else { first_of(year, month + 1) - first_of(year, month) }
 }
 
-/// The same day so many months later, or the month's last if it has no such day.
+/// Adds months to a date, clamping the day to the end of the month.
 pub(crate) fn plus_months(days: i64, months: i64) -> Option<i32> {
     let (year, month, day) = civil(days);
     let total = (year * 12 + i64::from(month) - 1).checked_add(months)?;
@@ -156,7 +155,7 @@ fn last_day(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let dates = args[0].as_primitive::<Date32Type>();
     Ok(Arc::new(dates.unary::<_, Date32Type>(|days| {
         let (year, month, _) = civil(i64::from(days));
-        to_date(first_of(year, month) + days_in(year, month) - 1)
+        to_date(first_of(year, month) + days_in_month(year, month) - 1)
     })))
 }
 
@@ -182,13 +181,14 @@ fn next_day(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
             }
             _ => return Ok(None),
         };
+
         let days = i64::from(dates.value(row));
         let ahead = (wanted - weekday(days)).rem_euclid(7);
         Ok(Some(to_date(days + if ahead == 0 { 7 } else { ahead })))
     })?))
 }
 
-/// The first day of the year, quarter, month or week that a day is in; none for other units.
+/// Truncates a date to its year, quarter, month or week. Returns `None` for other units.
 fn first_day(days: i64, unit: &str) -> Option<i64> {
     let (year, month, _) = civil(days);
     Some(match unit {
@@ -207,7 +207,7 @@ fn trunc(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     })?))
 }
 
-/// Microseconds as the engine's timestamps, or as those without a zone if that is what the call yields.
+/// Converts microseconds to the call's result type, TIMESTAMP or TIMESTAMP_NTZ.
 pub(crate) fn timestamps(call: &Call<'_>, values: PrimitiveArray<TimestampMicrosecondType>) -> ArrayRef {
     let zone = match call.returns {
         DataType::Timestamp(_, zone) => zone.clone(),
@@ -219,7 +219,7 @@ pub(crate) fn timestamps(call: &Call<'_>, values: PrimitiveArray<TimestampMicros
 fn date_trunc(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (units, times) = (text(&args[0])?, micros(&args[1])?);
     let zone = call.rules.zone;
-    let cut = each::<TimestampMicrosecondType>(args, |row| {
+    let truncated = each::<TimestampMicrosecondType>(args, |row| {
         let local = zone.to_local(times.value(row));
         let unit = units.value(row).to_uppercase();
         let step = match unit.as_str() {
@@ -231,11 +231,12 @@ fn date_trunc(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
             "DAY" | "DD" => DAY_US,
             unit => return Ok(first_day(local.div_euclid(DAY_US), unit).map(|day| zone.to_utc(day * DAY_US))),
         };
-        // Below a day what is cut off is the same for the instant, even where clocks change.
-        let cut = local.rem_euclid(step);
-        Ok(Some(if step < DAY_US { times.value(row) - cut } else { zone.to_utc(local - cut) }))
+
+        // For units below a day, subtract from the instant itself, which is correct across offset transitions too.
+        let remainder = local.rem_euclid(step);
+        Ok(Some(if step < DAY_US { times.value(row) - remainder } else { zone.to_utc(local - remainder) }))
     })?;
-    Ok(timestamps(call, cut))
+    Ok(timestamps(call, truncated))
 }
 
 fn months_between(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
@@ -246,12 +247,13 @@ fn months_between(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
         let (a, b) = (zone.to_local(end.value(row)), zone.to_local(start.value(row)));
         let ((y1, m1, d1), (y2, m2, d2)) = (civil(a.div_euclid(DAY_US)), civil(b.div_euclid(DAY_US)));
         let months = (y1 - y2) * 12 + i64::from(m1) - i64::from(m2);
-        let last = |year: i64, month: u32, day: u32| i64::from(day) == days_in(year, month);
+        let last = |year: i64, month: u32, day: u32| i64::from(day) == days_in_month(year, month);
         #[allow(clippy::cast_precision_loss, reason = "as Java does it")]
         if d1 == d2 || (last(y1, m1, d1) && last(y2, m2, d2)) {
             return Ok(Some(months as f64));
         }
-        // Every month has 31 days here.
+
+        // Spark assumes 31 days per month for the fraction.
         let seconds = |utc: i64, local: i64| (utc - zone.to_utc(local - local.rem_euclid(DAY_US))) / SECOND_US;
         let difference =
             (i64::from(d1) - i64::from(d2)) * 86_400 + seconds(end.value(row), a) - seconds(start.value(row), b);
@@ -277,7 +279,7 @@ pub fn unix(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     ))
 }
 
-fn timestamp_of(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
+fn timestamp_from_epoch(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     if let DataType::Decimal128(_, scale @ 7..) = args[0].data_type()
         && args[0]
             .as_primitive::<Decimal128Type>()
@@ -287,9 +289,11 @@ fn timestamp_of(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     {
         return Err(SparkError::plain(Exception::Arithmetic, "Rounding necessary"));
     }
+
     if !args[0].data_type().is_integer() {
         return super::cast::cast_array(&args[0], call.returns, super::cast::CastRules { ansi: false, ..call.rules });
     }
+
     let unit = match call.name {
         "timestamp_seconds" => SECOND_US,
         "timestamp_millis" => 1000,
@@ -303,7 +307,7 @@ fn timestamp_of(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     Ok(timestamps(call, times))
 }
 
-fn zone_of(name: &str) -> Result<Zone, SparkError> {
+fn parse_zone(name: &str) -> Result<Zone, SparkError> {
     Zone::parse(name).ok_or_else(|| {
         SparkError::new(
             Exception::DateTime,
@@ -314,36 +318,36 @@ fn zone_of(name: &str) -> Result<Zone, SparkError> {
     })
 }
 
-fn between_zones(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
+fn shift_zone(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (times, zones) = (micros(&args[0])?, text(&args[1])?);
-    let mut kept: Option<(String, Zone)> = None;
-    let moved = each::<TimestampMicrosecondType>(args, |row| {
+    let mut cached: Option<(String, Zone)> = None;
+    let shifted = each::<TimestampMicrosecondType>(args, |row| {
         let name = zones.value(row);
-        let zone = match &kept {
+        let zone = match &cached {
             Some((known, zone)) if known == name => *zone,
             _ => {
-                let zone = zone_of(name)?;
-                kept = Some((name.to_owned(), zone));
+                let zone = parse_zone(name)?;
+                cached = Some((name.to_owned(), zone));
                 zone
             }
         };
         let us = times.value(row);
         Ok(Some(if call.name == "from_utc_timestamp" { zone.to_local(us) } else { zone.to_utc(us) }))
     })?;
-    Ok(timestamps(call, moved))
+    Ok(timestamps(call, shifted))
 }
 
 /// `convert_timezone(from, to, timestamp_ntz)`.
 pub fn convert_timezone(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (from, to, times) = (text(&args[0])?, text(&args[1])?, micros(&args[2])?);
-    let moved = each::<TimestampMicrosecondType>(args, |row| {
-        let instant = zone_of(from.value(row))?.to_utc(times.value(row));
-        Ok(Some(zone_of(to.value(row))?.to_local(instant)))
+    let shifted = each::<TimestampMicrosecondType>(args, |row| {
+        let instant = parse_zone(from.value(row))?.to_utc(times.value(row));
+        Ok(Some(parse_zone(to.value(row))?.to_local(instant)))
     })?;
-    Ok(timestamps(call, moved))
+    Ok(timestamps(call, shifted))
 }
 
-fn wrong_field(what: &str) -> SparkError {
+fn field_out_of_bounds(what: &str) -> SparkError {
     SparkError::new(
         Exception::DateTime,
         "DATETIME_FIELD_OUT_OF_BOUNDS.WITHOUT_SUGGESTION",
@@ -360,7 +364,7 @@ fn make_date(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     Ok(Arc::new(each::<Date32Type>(args, |row| {
         let part = |a: &arrow::array::Int32Array| u32::try_from(a.value(row)).ok();
         let days = part(&month).zip(part(&day)).and_then(|(month, day)| days_of(year.value(row), month, day));
-        if days.is_none() && call.rules.ansi { Err(wrong_field("DayOfMonth or MonthOfYear")) } else { Ok(days) }
+        if days.is_none() && call.rules.ansi { Err(field_out_of_bounds("DayOfMonth or MonthOfYear")) } else { Ok(days) }
     })?))
 }
 
@@ -370,19 +374,21 @@ pub fn make_timestamp(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let seconds = args[5].as_primitive::<Decimal128Type>();
     let zones = args.get(6).map(text).transpose()?;
     let has_zone = !matches!(call.returns, DataType::Timestamp(_, None));
-    let made = each::<TimestampMicrosecondType>(args, |row| {
+
+    let times = each::<TimestampMicrosecondType>(args, |row| {
         let part = |i: usize| u32::try_from(parts[i].value(row)).ok();
         let us = i64::try_from(seconds.value(row)).ok();
         let local =
             part(1).zip(part(2)).and_then(|(month, day)| days_of(parts[0].value(row), month, day)).zip(us).and_then(
                 |(days, us)| {
                     let (hour, minute) = (part(3)?, part(4)?);
-                    // The sixtieth second is the next minute's first.
+                    // Second 60 is the first second of the next minute.
                     let fits = hour < 24 && minute < 60 && (0..=60 * SECOND_US).contains(&us);
                     let time = (i64::from(hour) * 60 + i64::from(minute)) * 60 * SECOND_US + us;
                     i64::from(days).checked_mul(DAY_US)?.checked_add(time).filter(|_| fits)
                 },
             );
+
         if call.mode() == Mode::Ansi && us.is_some_and(|us| us > 60 * SECOND_US && us < 61 * SECOND_US) {
             return Err(SparkError::new(
                 Exception::DateTime,
@@ -392,24 +398,29 @@ pub fn make_timestamp(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
             ));
         }
         let Some(local) = local else {
-            return if call.mode() == Mode::Ansi { Err(wrong_field("a field of a timestamp")) } else { Ok(None) };
+            return if call.mode() == Mode::Ansi {
+                Err(field_out_of_bounds("a field of a timestamp"))
+            } else {
+                Ok(None)
+            };
         };
+
         let zone = match &zones {
-            Some(zones) => zone_of(zones.value(row))?,
+            Some(zones) => parse_zone(zones.value(row))?,
             None => call.rules.zone,
         };
         Ok(Some(if has_zone { zone.to_utc(local) } else { local }))
     })?;
-    Ok(timestamps(call, made))
+    Ok(timestamps(call, times))
 }
 
-/// The pattern of the row before, which nearly always is that of this row too.
-struct Patterns {
+/// Caches the most recent pattern, since nearly all calls use the same pattern for every row.
+struct PatternCache {
     purpose: Purpose,
     last: Option<Pattern>,
 }
 
-impl Patterns {
+impl PatternCache {
     fn new(call: &Call<'_>, is_parsing: bool) -> Self {
         let is_ntz = matches!(call.returns, DataType::Timestamp(_, None));
         Self {
@@ -424,11 +435,11 @@ impl Patterns {
     }
 }
 
-/// `date_format` of timestamps, `from_unixtime` of seconds.
+/// `date_format` for timestamps, and `from_unixtime` for seconds.
 fn date_format(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (times, formats) = (micros(&args[0])?, text(&args[1])?);
     let unit = if call.name == "from_unixtime" { SECOND_US } else { 1 };
-    let mut patterns = Patterns::new(call, false);
+    let mut patterns = PatternCache::new(call, false);
     each_text(args, |row, out| {
         let us = times.value(row).wrapping_mul(unit);
         patterns.get(formats.value(row)).format(out, Temporal::Instant(us, call.rules.zone))?;
@@ -436,31 +447,31 @@ fn date_format(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     })
 }
 
-/// Text to an instant by a pattern.
+/// Parses strings with a datetime pattern.
 pub fn parse_time(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (values, formats) = (text(&args[0])?, text(&args[1])?);
     let has_zone = !matches!(call.returns, DataType::Timestamp(_, None));
     let zone = call.rules.zone;
-    let mut patterns = Patterns::new(call, true);
+    let mut patterns = PatternCache::new(call, true);
     let times: TimestampMicrosecondArray = each::<TimestampMicrosecondType>(args, |row| {
         let (value, pattern) = (values.value(row), patterns.get(formats.value(row)));
         match pattern.parse(value, zone)? {
-            None if call.mode() == Mode::Ansi => Err(unparsed(value, pattern.text())),
+            None if call.mode() == Mode::Ansi => Err(cannot_parse(value, pattern.text())),
             parsed => Ok(parsed.map(|parsed| if has_zone { parsed.instant(zone) } else { parsed.local_us })),
         }
     })?;
+
     match call.returns {
         DataType::Date32 => {
             let days = times.unary::<_, Date32Type>(|us| to_date(zone.to_local(us).div_euclid(DAY_US)));
             Ok(Arc::new(Date32Array::from(days)))
         }
         DataType::Int64 => Ok(Arc::new(times.unary::<_, Int64Type>(|us| us / SECOND_US))),
-
         _ => Ok(timestamps(call, times)),
     }
 }
 
-fn unparsed(value: &str, pattern: &str) -> SparkError {
+fn cannot_parse(value: &str, pattern: &str) -> SparkError {
     SparkError::new(
         Exception::DateTime,
         "CANNOT_PARSE_TIMESTAMP",
@@ -472,12 +483,13 @@ fn unparsed(value: &str, pattern: &str) -> SparkError {
     )
 }
 
-/// The windows that an instant is in, the earliest first: lists of start and end.
+/// Lists the time windows (start and end) that contain each timestamp, earliest first.
 pub fn windows(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (times, sizes) = (micros(&args[0])?, [1, 2, 3].map(|i| micros(&args[i])));
     let [size, slide, start] = sizes;
     let (size, slide, start) = (size?, slide?, start?);
-    let (mut from, mut to, mut lists) = (Vec::new(), Vec::new(), super::table::Lists::new());
+
+    let (mut starts, mut ends, mut lists) = (Vec::new(), Vec::new(), super::table::ListOffsets::new());
     for row in 0..times.len() {
         let valid = times.is_valid(row);
         if valid {
@@ -485,24 +497,24 @@ pub fn windows(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
             let last = us - (us - start.value(row)).rem_euclid(slide);
             let count = (size + slide - 1) / slide;
             for i in (0..count).rev() {
-                let begins = last - i * slide;
-                if us < begins + size {
-                    from.push(begins);
-                    to.push(begins + size);
+                let window_start = last - i * slide;
+                if us < window_start + size {
+                    starts.push(window_start);
+                    ends.push(window_start + size);
                 }
             }
         }
-        lists.end(from.len(), valid)?;
+        lists.end(starts.len(), valid)?;
     }
+
     let instant =
         |values: Vec<i64>| -> ArrayRef { Arc::new(TimestampMicrosecondArray::from(values).with_timezone(types::UTC)) };
     let DataType::List(field) = call.returns else { return Err(SparkError::internal("windows are lists")) };
     let DataType::Struct(fields) = field.data_type() else { return Err(SparkError::internal("a window is a struct")) };
-    let pairs = arrow::array::StructArray::try_new(fields.clone(), vec![instant(from), instant(to)], None)?;
+    let pairs = arrow::array::StructArray::try_new(fields.clone(), vec![instant(starts), instant(ends)], None)?;
     lists.finish(Arc::new(pairs), call.returns)
 }
 
-/// The type of a window.
 pub fn window_type() -> DataType {
     let instant = DataType::Timestamp(TimeUnit::Microsecond, Some(types::UTC.into()));
     let field = |name: &str| arrow::datatypes::Field::new(name, instant.clone(), true);

@@ -25,9 +25,9 @@ pub use super::cast_rules::{can_cast, is_plain};
 /// How a cast behaves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct CastRules {
-    /// What cannot be cast is an error.
+    /// Whether an invalid cast is an error.
     pub ansi: bool,
-    /// The session's zone.
+    /// The session time zone.
     pub zone: Zone,
 }
 
@@ -52,7 +52,7 @@ fn overflow(value: &str, from: &DataType, to: &DataType) -> SparkError {
     .with("targetType", format!("\"{to}\""))
 }
 
-fn whole_to_bytes(input: &ArrayRef, to: &DataType) -> Result<ArrayRef, SparkError> {
+fn integer_to_bytes(input: &ArrayRef, to: &DataType) -> Result<ArrayRef, SparkError> {
     let width = input.data_type().primitive_width().unwrap_or(8);
     let wide = compute::cast(input, &DataType::Int64)?;
     let wide = wide.as_primitive::<Int64Type>();
@@ -61,12 +61,11 @@ fn whole_to_bytes(input: &ArrayRef, to: &DataType) -> Result<ArrayRef, SparkErro
     Ok(compute::cast(&bytes, to)?)
 }
 
-/// Casts a column.
 pub fn cast_array(input: &ArrayRef, to: &DataType, rules: CastRules) -> Result<ArrayRef, SparkError> {
     Cast { input, to, mode: if rules.ansi { Mode::Ansi } else { Mode::Legacy }, zone: rules.zone }.run()
 }
 
-/// `try_cast`: null wherever ANSI mode has an error.
+/// `try_cast`: returns null wherever ANSI mode raises an error.
 pub fn try_cast(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     Cast { input: &args[0], to: call.returns, mode: Mode::Try, zone: call.rules.zone }.run()
 }
@@ -103,21 +102,21 @@ impl Cast<'_> {
             (from, _) if intervals::is_interval(from) || intervals::is_interval(to) => interval_cast::run(self, None),
             (from, _) if is_text(from) => self.parse(),
             (from, _) if from.is_nested() => self.nested(),
-            (from, _) if from.is_integer() && is_bytes(to) => whole_to_bytes(input, to),
+            (from, _) if from.is_integer() && is_bytes(to) => integer_to_bytes(input, to),
             (Timestamp(unit, zone), _) if *unit != TimeUnit::Microsecond => {
                 self.other(&compute::cast(input, &Timestamp(TimeUnit::Microsecond, zone.clone()))?, to)
             }
             (_, Timestamp(unit, zone)) if *unit != TimeUnit::Microsecond => {
                 Ok(compute::cast(&self.other(input, &Timestamp(TimeUnit::Microsecond, zone.clone()))?, to)?)
             }
-            (Timestamp(_, zone), _) => self.of_timestamp(zone.is_some()),
-            (_, Timestamp(_, zone)) => self.timestamps(zone.is_some()),
+            (Timestamp(_, zone), _) => self.cast_from_timestamp(zone.is_some()),
+            (_, Timestamp(_, zone)) => self.cast_to_timestamp(zone.is_some()),
             (Date32, _) if to.is_numeric() || to == &Boolean => Ok(new_null_array(to, input.len())),
-            (Decimal128(_, scale), _) if !matches!(to, Decimal128(..)) => self.of_decimal(*scale),
-            (_, Decimal128(precision, scale)) => self.decimals(*precision, *scale),
+            (Decimal128(_, scale), _) if !matches!(to, Decimal128(..)) => self.cast_from_decimal(*scale),
+            (_, Decimal128(precision, scale)) => self.cast_to_decimal(*precision, *scale),
             (from, _) if from.is_floating() && to.is_integer() => {
                 let values = numbers::<Float64Type>(input)?;
-                // Java narrows to long or int, saturating, and only then cuts bits off.
+                // Java narrows to long or int with saturation, and only then discards upper bits.
                 self.integers(|row| match values.value(row) {
                     v if self.mode == Mode::Legacy && to != &DataType::Int64 => i128::from(v as i32),
                     v if self.mode == Mode::Legacy || v.abs() <= i64::MAX as f64 => i128::from(v as i64),
@@ -132,11 +131,12 @@ impl Cast<'_> {
         }
     }
 
+    /// Casts another column with the same mode and time zone.
     pub fn other(&self, input: &ArrayRef, to: &DataType) -> ArrayResult {
         Cast { input, to, ..*self }.run()
     }
 
-    /// A value for each row that is not null. Where there is none the result is null or, in ANSI mode, an error.
+    /// Computes a value for each non-null row. `None` becomes null or, in ANSI mode, an error.
     pub(super) fn each<T: ArrowPrimitiveType>(&self, value: impl Fn(usize) -> Option<T::Native>) -> ArrayResult {
         let values = each::<T>(std::slice::from_ref(self.input), |row| self.or_failure(value(row), row))?;
         Ok(Arc::new(values.with_data_type(self.to.clone())))
@@ -146,9 +146,10 @@ impl Cast<'_> {
         if value.is_some() || self.mode != Mode::Ansi {
             return Ok(value);
         }
-        let (from, shown) = (self.input.data_type(), to_text(&self.input.slice(row, 1), self.zone)?);
-        let shown = shown.value(0);
-        let is_number = trimmed(shown).parse::<f64>().is_ok_and(f64::is_finite);
+
+        let (from, printed) = (self.input.data_type(), to_text(&self.input.slice(row, 1), self.zone)?);
+        let printed = printed.value(0);
+        let is_number = trimmed(printed).parse::<f64>().is_ok_and(f64::is_finite);
         let suffix = match from {
             DataType::Int16 => "S",
             DataType::Int64 => "L",
@@ -156,17 +157,18 @@ impl Cast<'_> {
             DataType::Decimal128(..) => "BD",
             _ => "",
         };
+
         Err(match self.to {
             DataType::Decimal128(..) if from.is_floating() && !is_number => return Ok(None),
             DataType::Decimal128(precision, scale) if is_number => out_of_range(*precision, *scale),
             to if is_text(from) || (from.is_floating() && !is_number && to.is_temporal()) => {
-                SparkError::cast_invalid_input(shown, &type_name(from), &type_name(to))
+                SparkError::cast_invalid_input(printed, &type_name(from), &type_name(to))
             }
-            to => overflow(&format!("{shown}{suffix}"), from, to),
+            to => overflow(&format!("{printed}{suffix}"), from, to),
         })
     }
 
-    /// Integers, which lose their upper bits outside ANSI mode.
+    /// Narrows values to the target integer type. In legacy mode the upper bits are discarded.
     pub(super) fn integers(&self, value: impl Fn(usize) -> i128) -> ArrayResult {
         macro_rules! narrowed {
             ($type:ty) => {
@@ -185,7 +187,7 @@ impl Cast<'_> {
         }
     }
 
-    fn decimals(&self, precision: u8, scale: i8) -> ArrayResult {
+    fn cast_to_decimal(&self, precision: u8, scale: i8) -> ArrayResult {
         let (limit, scale) = (10u128.pow(u32::from(precision)), i32::from(scale));
         let fits = |value: &i128| value.unsigned_abs() < limit;
         match self.input.data_type() {
@@ -208,10 +210,10 @@ impl Cast<'_> {
         }
     }
 
-    fn of_decimal(&self, scale: i8) -> ArrayResult {
+    fn cast_from_decimal(&self, scale: i8) -> ArrayResult {
         let values = self.input.as_primitive::<Decimal128Type>();
         let unit = 10i128.pow(scale.unsigned_abs().into());
-        // Parsing rounds once, where a division of two rounded numbers would round three times.
+        // Parsing rounds once, whereas dividing two rounded numbers would round three times.
         let scientific = |row: usize| format!("{}e{}", values.value(row), -scale);
         match self.to {
             DataType::Boolean => Ok(Arc::new(arrow::array::BooleanArray::from_unary(values, |value| value != 0))),
@@ -224,7 +226,7 @@ impl Cast<'_> {
         }
     }
 
-    fn timestamps(&self, has_zone: bool) -> ArrayResult {
+    fn cast_to_timestamp(&self, has_zone: bool) -> ArrayResult {
         match self.input.data_type() {
             DataType::Date32 => {
                 let days = self.input.as_primitive::<Date32Type>();
@@ -255,7 +257,7 @@ impl Cast<'_> {
         }
     }
 
-    fn of_timestamp(&self, has_zone: bool) -> ArrayResult {
+    fn cast_from_timestamp(&self, has_zone: bool) -> ArrayResult {
         let input = self.input.as_primitive::<TimestampMicrosecondType>();
         let local = |us: i64| if has_zone { self.zone.to_local(us) } else { us };
         match self.to {
@@ -306,12 +308,13 @@ impl Cast<'_> {
     fn parse(&self) -> ArrayResult {
         let values = text(self.input)?;
         let value = |row: usize| trimmed(values.value(row));
-        let whole = |row: usize| parse_whole(value(row), self.mode != Mode::Legacy);
+
+        let integer = |row: usize| parse_integer(value(row), self.mode != Mode::Legacy);
         match self.to {
-            DataType::Int8 => self.each::<Int8Type>(|row| whole(row)?.try_into().ok()),
-            DataType::Int16 => self.each::<Int16Type>(|row| whole(row)?.try_into().ok()),
-            DataType::Int32 => self.each::<Int32Type>(|row| whole(row)?.try_into().ok()),
-            DataType::Int64 => self.each::<Int64Type>(whole),
+            DataType::Int8 => self.each::<Int8Type>(|row| integer(row)?.try_into().ok()),
+            DataType::Int16 => self.each::<Int16Type>(|row| integer(row)?.try_into().ok()),
+            DataType::Int32 => self.each::<Int32Type>(|row| integer(row)?.try_into().ok()),
+            DataType::Int64 => self.each::<Int64Type>(integer),
             DataType::Float32 => self.each::<Float32Type>(|row| parse_floating(value(row))),
             DataType::Float64 => self.each::<Float64Type>(|row| parse_floating(value(row))),
             DataType::Decimal128(precision, scale) => {
@@ -337,13 +340,13 @@ impl Cast<'_> {
     }
 }
 
-/// Without the spaces and control characters around it.
+/// Trims spaces and control characters.
 fn trimmed(text: &str) -> &str {
     text.trim_matches(|c: char| c == ' ' || c.is_ascii_control())
 }
 
-/// Outside ANSI mode digits behind a point are dropped.
-fn parse_whole(text: &str, ansi: bool) -> Option<i64> {
+/// Outside ANSI mode a fractional part is accepted and discarded.
+fn parse_integer(text: &str, ansi: bool) -> Option<i64> {
     text.parse().ok().or_else(|| match text.split_once('.')? {
         (_, fraction) if ansi || !fraction.bytes().all(|b| b.is_ascii_digit()) => None,
         ("" | "-" | "+", _) => Some(0),
@@ -351,19 +354,22 @@ fn parse_whole(text: &str, ansi: bool) -> Option<i64> {
     })
 }
 
-/// Java's forms of a number: also with a suffix, or in hexadecimal.
+/// Parses Java's floating-point syntax, including type suffixes and hexadecimal numbers.
 fn parse_floating<F: std::str::FromStr>(text: &str) -> Option<F> {
-    let bare =
+    let without_suffix =
         text.strip_suffix(['d', 'D', 'f', 'F']).filter(|rest| rest.ends_with(|c: char| c.is_ascii_digit() || c == '.'));
-    let text = bare.unwrap_or(text);
-    let (sign, size) = text.split_at(usize::from(text.starts_with(['+', '-'])));
-    if size.eq_ignore_ascii_case("nan") {
-        return size.parse().ok().filter(|_| sign.is_empty() || size == "NaN");
+    let text = without_suffix.unwrap_or(text);
+    let (sign, magnitude) = text.split_at(usize::from(text.starts_with(['+', '-'])));
+    if magnitude.eq_ignore_ascii_case("nan") {
+        return magnitude.parse().ok().filter(|_| sign.is_empty() || magnitude == "NaN");
     }
-    let Some(hex) = size.strip_prefix("0x").or_else(|| size.strip_prefix("0X")) else { return text.parse().ok() };
+
+    let Some(hex) = magnitude.strip_prefix("0x").or_else(|| magnitude.strip_prefix("0X")) else {
+        return text.parse().ok();
+    };
     let (digits, exponent) = hex.split_once(['p', 'P'])?;
-    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    let mantissa = u128::from_str_radix(&format!("{whole}{fraction}"), 16).ok()?;
+    let (integral, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+    let mantissa = u128::from_str_radix(&format!("{integral}{fraction}"), 16).ok()?;
     let exponent = exponent.parse::<i32>().ok()?.checked_sub(i32::try_from(fraction.len() * 4).ok()?)?;
     format!("{sign}{:e}", libm::scalbn(mantissa as f64, exponent)).parse().ok()
 }

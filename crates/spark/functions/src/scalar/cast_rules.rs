@@ -1,4 +1,4 @@
-//! Which casts there are, and which of them can give null.
+//! The rules that decide which casts are allowed and which can return null.
 
 use andiron_values::SparkError;
 use andiron_values::error::mismatch;
@@ -8,12 +8,13 @@ use arrow::datatypes::DataType;
 use super::cast::type_name;
 use super::intervals::is_ansi_interval;
 
-/// Whether DataFusion's own cast does what Spark does, so that its optimiser may see through it.
+/// Whether DataFusion's cast has Spark's semantics, so that it can be used and optimized directly.
 pub fn is_plain(from: &DataType, to: &DataType) -> bool {
-    use DataType::{Boolean, Date32, Decimal128, Float32, Float64, Int8, Int16, Int32, Int64, Null};
+    use DataType::{Boolean, Decimal128, Float32, Float64, Int8, Int16, Int32, Int64, Null};
     if from == to || from == &Null || (is_text(from) && is_text(to)) || (is_bytes(from) && is_bytes(to)) {
         return true;
     }
+
     match (from, to) {
         (Int8, Int16 | Int32 | Int64 | Float32 | Float64)
         | (Int16, Int32 | Int64 | Float32 | Float64)
@@ -37,12 +38,11 @@ pub fn is_plain(from: &DataType, to: &DataType) -> bool {
         (Decimal128(p1, s1), Decimal128(p2, s2)) => {
             s2 >= s1 && i16::from(*p2) - i16::from(*s2) >= i16::from(*p1) - i16::from(*s1)
         }
-        (Date32, Int32) => false,
         _ => false,
     }
 }
 
-/// Whether Spark casts one type to the other at all.
+/// Whether Spark allows the cast in any mode.
 pub fn can_cast(from: &DataType, to: &DataType) -> bool {
     use DataType::{Boolean, Date32, List, Map, Null, Struct, Timestamp};
     if from == to || from == &Null || is_text(to) || (is_text(from) && !to.is_nested()) {
@@ -79,22 +79,22 @@ pub fn is_ansi_cast(from: &DataType, to: &DataType) -> bool {
     }
 }
 
-/// Whether Spark's schema has the result of a cast as nullable although its input is not.
+/// Whether Spark marks the result of a cast as nullable even if its input is not.
 pub fn forces_nullable(from: &DataType, to: &DataType) -> bool {
     use DataType::{Boolean, Date32, Decimal128, Int8, Int16, Int32, Timestamp};
-    let whole_digits = |precision: &u8, scale: &i8| i16::from(*precision) - i16::from(*scale);
+    let integral_digits = |precision: &u8, scale: &i8| i16::from(*precision) - i16::from(*scale);
     match (from, to) {
         _ if is_text(to) || is_bytes(to) || is_plain(from, to) => false,
         (Timestamp(_, Some(_)), Date32) | (Date32, Timestamp(_, Some(_))) => false,
-        (Decimal128(p1, s1), Decimal128(p2, s2)) => whole_digits(p2, s2) <= whole_digits(p1, s1),
-        (Boolean, Decimal128(precision, scale)) => whole_digits(precision, scale) < 1,
+        (Decimal128(p1, s1), Decimal128(p2, s2)) => integral_digits(p2, s2) <= integral_digits(p1, s1),
+        (Boolean, Decimal128(precision, scale)) => integral_digits(precision, scale) < 1,
         (Date32, _) | (_, Date32 | Decimal128(..)) | (Timestamp(..), Int8 | Int16 | Int32) => true,
         (Decimal128(..), to) => to.is_integer(),
         _ => is_text(from) || (from.is_floating() && (to.is_integer() || to.is_temporal())),
     }
 }
 
-/// Whether a cast keeps every value, by Spark's rules.
+/// Whether Spark considers the cast lossless.
 pub fn is_up_cast(from: &DataType, to: &DataType) -> bool {
     use DataType::{Boolean, Date32, Float32, Float64, Int64, List, Timestamp};
     match (from, to) {
@@ -107,7 +107,7 @@ pub fn is_up_cast(from: &DataType, to: &DataType) -> bool {
     }
 }
 
-/// Refuses a cast that Spark does not have in this mode.
+/// Fails if Spark does not allow the cast in this mode.
 pub fn check_cast(from: &DataType, to: &DataType, ansi: bool, is_try: bool) -> Result<(), SparkError> {
     if can_cast(from, to) && (!ansi || is_ansi_cast(from, to)) {
         return Ok(());

@@ -1,4 +1,4 @@
-//! Text and bytes in other notations: hexadecimal, binary, Base64, character sets, URLs, other bases.
+//! Encodings of strings and bytes: hexadecimal, binary, Base64, Base32, character sets and base conversion.
 
 use Arg::{Any, Bytes, Int, Long, Text, TextOrBytes};
 use Nulls::{Always, Given};
@@ -54,7 +54,7 @@ fn hex(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     })
 }
 
-/// Bytes of hexadecimal digits; a lone first one is a byte by itself.
+/// Decodes hexadecimal digits. If their number is odd, the first digit is a byte of its own.
 fn from_hex(text: &str) -> Option<Vec<u8>> {
     let digits = text.chars().map(|c| c.to_digit(16).and_then(|d| u8::try_from(d).ok())).collect::<Option<Vec<_>>>()?;
     let (head, pairs) = digits.split_at(digits.len() % 2);
@@ -74,8 +74,8 @@ fn bin(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     })
 }
 
-/// From one base to another. Digits end at the first one that the base does not have; a negative target base keeps the
-/// sign.
+/// Converts a number between bases. Parsing stops at the first invalid digit. A negative target base makes the result
+/// signed.
 fn conv(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (values, from, to) = (text(&args[0])?, numbers::<Int32Type>(&args[1])?, numbers::<Int32Type>(&args[2])?);
     each_text(args, |row, out| {
@@ -84,33 +84,37 @@ fn conv(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
         if !(2..=36).contains(&from) || !(2..=36).contains(&to.unsigned_abs()) || value.is_empty() {
             return Ok(false);
         }
+
         let (negative, digits) = value.strip_prefix('-').map_or((false, value), |digits| (true, digits));
         let base = u64::from(from.unsigned_abs());
-        let mut size = 0u64;
+        let mut magnitude = 0u64;
         for digit in digits.chars().map_while(|c| c.to_digit(from.unsigned_abs())) {
-            // Too large a number is the largest one.
-            size = match size.checked_mul(base).and_then(|s| s.checked_add(u64::from(digit))) {
+            // Outside ANSI mode an overflow saturates.
+            magnitude = match magnitude.checked_mul(base).and_then(|s| s.checked_add(u64::from(digit))) {
                 None if call.rules.ansi => return Err(super::arithmetic::overflow("conv", None)),
-                size => size.unwrap_or(u64::MAX),
+                magnitude => magnitude.unwrap_or(u64::MAX),
             };
         }
-        let mut sign = false;
+
+        let mut has_sign = false;
         if negative && to > 0 {
-            size = if size > i64::MAX.unsigned_abs() { u64::MAX } else { size.wrapping_neg() };
+            magnitude = if magnitude > i64::MAX.unsigned_abs() { u64::MAX } else { magnitude.wrapping_neg() };
         } else if to < 0 {
-            (sign, size) = (negative || size.cast_signed() < 0, size.cast_signed().unsigned_abs());
+            (has_sign, magnitude) = (negative || magnitude.cast_signed() < 0, magnitude.cast_signed().unsigned_abs());
         }
+
         let base = u64::from(to.unsigned_abs());
         let mut reversed = Vec::new();
         loop {
-            let digit = u32::try_from(size % base).unwrap_or(0);
+            let digit = u32::try_from(magnitude % base).unwrap_or(0);
             reversed.extend(char::from_digit(digit, 36).map(|c| c.to_ascii_uppercase()));
-            size /= base;
-            if size == 0 {
+            magnitude /= base;
+            if magnitude == 0 {
                 break;
             }
         }
-        if sign {
+
+        if has_sign {
             out.push('-');
         }
         out.extend(reversed.iter().rev());
@@ -126,7 +130,7 @@ fn base64(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     })
 }
 
-/// As Java's MIME decoder: what is no letter of the alphabet is passed over.
+/// Skips characters outside the alphabet, like Java's MIME decoder.
 fn from_base64(text: &str) -> Option<Vec<u8>> {
     let letters: String = text.chars().filter(|c| c.is_ascii_alphanumeric() || matches!(c, '+' | '/')).collect();
     const LENIENT: GeneralPurpose =
@@ -144,13 +148,16 @@ fn unbase64(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     })
 }
 
-/// Java's character sets that Spark names.
+/// The character sets that Spark supports.
 enum Charset {
     Utf8,
     Latin1,
     Ascii,
-    /// Big-endian or not, and whether a mark says so.
-    Utf16(bool, bool),
+    /// `mark`: whether the text begins with a byte order mark.
+    Utf16 {
+        big_endian: bool,
+        mark: bool,
+    },
     Utf32,
 }
 
@@ -160,9 +167,9 @@ impl Charset {
             "UTF-8" | "UTF8" => Self::Utf8,
             "ISO-8859-1" | "LATIN1" => Self::Latin1,
             "US-ASCII" | "ASCII" => Self::Ascii,
-            "UTF-16" => Self::Utf16(true, true),
-            "UTF-16BE" => Self::Utf16(true, false),
-            "UTF-16LE" => Self::Utf16(false, false),
+            "UTF-16" => Self::Utf16 { big_endian: true, mark: true },
+            "UTF-16BE" => Self::Utf16 { big_endian: true, mark: false },
+            "UTF-16LE" => Self::Utf16 { big_endian: false, mark: false },
             "UTF-32" => Self::Utf32,
             _ => {
                 return Err(SparkError::new(
@@ -177,20 +184,21 @@ impl Charset {
         })
     }
 
-    /// What the set does not have becomes a question mark.
+    /// Characters that the set lacks become question marks.
     fn encode(&self, text: &str) -> Vec<u8> {
-        let narrow = |most: u32| {
+        let narrow = |max: u32| {
             text.chars()
-                .map(|c| u8::try_from(u32::from(c)).ok().filter(|b| u32::from(*b) <= most).unwrap_or(b'?'))
+                .map(|c| u8::try_from(u32::from(c)).ok().filter(|b| u32::from(*b) <= max).unwrap_or(b'?'))
                 .collect()
         };
+
         match self {
             Self::Utf8 => text.as_bytes().to_vec(),
             Self::Latin1 => narrow(0xFF),
             Self::Ascii => narrow(0x7F),
-            Self::Utf16(big, mark) => {
+            Self::Utf16 { big_endian, mark } => {
                 let units = (*mark && !text.is_empty()).then_some(0xFEFF).into_iter().chain(text.encode_utf16());
-                units.flat_map(|unit| if *big { unit.to_be_bytes() } else { unit.to_le_bytes() }).collect()
+                units.flat_map(|unit| if *big_endian { unit.to_be_bytes() } else { unit.to_le_bytes() }).collect()
             }
             Self::Utf32 => text.chars().flat_map(|c| u32::from(c).to_be_bytes()).collect(),
         }
@@ -202,14 +210,14 @@ impl Charset {
             Self::Latin1 => out.extend(bytes.iter().copied().map(char::from)),
             Self::Ascii => out
                 .extend(bytes.iter().map(|b| if b.is_ascii() { char::from(*b) } else { char::REPLACEMENT_CHARACTER })),
-            Self::Utf16(big, mark) => {
-                let (big, bytes) = match bytes {
+            Self::Utf16 { big_endian, mark } => {
+                let (big_endian, bytes) = match bytes {
                     [0xFE, 0xFF, rest @ ..] if *mark => (true, rest),
                     [0xFF, 0xFE, rest @ ..] if *mark => (false, rest),
-                    _ => (*big, bytes),
+                    _ => (*big_endian, bytes),
                 };
                 let units = bytes.chunks(2).map(|pair| match *pair {
-                    [a, b] if big => u16::from_be_bytes([a, b]),
+                    [a, b] if big_endian => u16::from_be_bytes([a, b]),
                     [a, b] => u16::from_le_bytes([a, b]),
                     _ => 0xFFFD,
                 });
@@ -265,6 +273,7 @@ fn to_binary(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
             }
             _ => None,
         };
+
         if parsed.is_none() && !call.name.starts_with("try_") {
             return Err(SparkError::new(
                 Exception::IllegalArgument,
@@ -279,7 +288,7 @@ fn to_binary(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     })
 }
 
-/// What `to_char` makes of bytes.
+/// `to_char` for binary values.
 pub fn bytes_to_char(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (values, format) = (bytes(&args[0])?, text(&args[1])?);
     each_text(args, |row, out| {
@@ -308,7 +317,7 @@ fn malformed(call: &Call<'_>, charset: &str) -> SparkError {
     SparkError::new(Exception::Runtime, "MALFORMED_CHARACTER_CODING", "22000", message)
 }
 
-/// As MIME has it: in lines of 76 characters.
+/// Writes MIME Base64, in lines of 76 characters.
 fn write_base64(out: &mut String, bytes: &[u8]) {
     for (i, line) in bytes.chunks(57).enumerate() {
         if i > 0 {
@@ -332,7 +341,7 @@ fn to_base32(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     })
 }
 
-/// What is not in the alphabet is skipped.
+/// Skips characters outside the alphabet.
 fn from_base32(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let values = text(&args[0])?;
     each_bytes(args, |row| {
@@ -345,13 +354,13 @@ fn from_base32(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
                 out.push((bits >> count) as u8);
             }
         }
-        // Spark makes a byte of a single letter at the end.
+        // Spark decodes a single trailing character as a byte.
         out.extend((count == 5).then_some((bits >> 2) as u8));
         Ok(Some(out))
     })
 }
 
-/// The functions that check and repair UTF-8.
+/// The functions that validate or repair UTF-8.
 fn utf8(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let values = bytes(&args[0])?;
     if call.name == "is_valid_utf8" {

@@ -1,9 +1,9 @@
 //! Expressions that evaluate their parts only for the rows that need them, as Spark does: AND, OR, CASE, `coalesce`.
 //!
-//! DataFusion evaluates all arguments of a function for all rows, and mostly both sides of AND and OR. After the
-//! logical optimizer, such an expression therefore becomes one function whose arguments are the columns that it reads
-//! and which holds its parts as physical expressions. DataFusion's physical rules cannot take it apart. It is declared
-//! volatile unless it is pure, which keeps these rules from moving or copying it.
+//! DataFusion evaluates all arguments of a function for all rows, and usually both sides of AND and OR. After the
+//! logical optimizer, such an expression therefore becomes one function, whose arguments are the columns that it reads
+//! and which holds its parts as physical expressions. It is opaque to DataFusion's physical rules, and is declared
+//! volatile unless it is pure, so that these rules do not move or copy it.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -31,19 +31,19 @@ use super::effects::Effects;
 
 type Part = Arc<dyn PhysicalExpr>;
 
-/// How the parts give the result.
+/// How the parts are combined.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Kind {
     /// The value of the only part.
     Single,
-    /// The same, and declared volatile even if it is pure.
+    /// Like `Single`, but declared volatile even if it is pure.
     Pinned,
-    /// The only part is a condition. A batch for which it fails passes whole.
+    /// The only part is a condition. If its evaluation fails, all rows of the batch pass.
     Lenient,
     And,
     Or,
     Coalesce,
-    /// The second part, with the value of the first as one more column.
+    /// The value of the second part, which sees the value of the first as an additional column.
     Let,
 }
 
@@ -53,7 +53,7 @@ pub struct Compiled {
     /// The expression as `explain` shows it, with `$0`, `$1` and so on for the arguments.
     name: String,
     pub kind: Kind,
-    /// What `parts` were made from.
+    /// The logical expressions from which `parts` were planned.
     pub sources: Vec<Expr>,
     parts: Vec<Part>,
     pub inputs: Vec<FieldRef>,
@@ -62,14 +62,14 @@ pub struct Compiled {
     signature: Signature,
 }
 
-/// Plans an expression that is not part of a plan: coerces types, folds constants and compiles what is lazy.
+/// Plans a standalone expression: coerces types, folds constants and compiles its lazy parts.
 pub fn physical_expr(expr: Expr, schema: &DFSchema) -> Result<Part> {
     let context = SimplifyContext::builder().with_schema(Arc::new(schema.clone())).with_current_time().build();
     let simplifier = ExprSimplifier::new(context);
-    planned(&lazy(simplifier.simplify(simplifier.coerce(expr, schema)?)?, schema)?, schema)
+    plan_expr(&lazy(simplifier.simplify(simplifier.coerce(expr, schema)?)?, schema)?, schema)
 }
 
-/// The value of an expression without columns.
+/// Evaluates an expression that has no column references.
 pub fn constant(expr: Expr) -> Result<ScalarValue> {
     match physical_expr(expr, &DFSchema::empty())?.evaluate(&batch_of(Vec::new(), 1)?)? {
         ColumnarValue::Scalar(value) => Ok(value),
@@ -84,9 +84,9 @@ pub fn has_conditional(expr: &Expr) -> bool {
 
 /// The effects of the compiled parts of a physical expression.
 pub fn effects_of(expr: &Part) -> Effects {
-    let own = expr.downcast_ref::<ScalarFunctionExpr>().and_then(|call| Compiled::of(call.fun()));
+    let compiled = expr.downcast_ref::<ScalarFunctionExpr>().and_then(|call| Compiled::of(call.fun()));
     let parts = expr.children().into_iter().map(|part| with_stack(|| effects_of(part)));
-    parts.fold(own.map(Compiled::effects).unwrap_or_default(), Effects::union)
+    parts.fold(compiled.map(Compiled::effects).unwrap_or_default(), Effects::union)
 }
 
 /// Compiles the parts of an expression that must not be evaluated for all rows.
@@ -103,12 +103,12 @@ pub fn lazy(expr: Expr, schema: &DFSchema) -> Result<Expr> {
         }
         // DataFusion evaluates the conditions of a CASE that it can see in order to find out whether it is nullable.
         Expr::Case(_) => compile(Kind::Single, vec![children(expr)?], schema),
-        Expr::ScalarFunction(call) => match Conditional::of(&call).map(|own| (own.form, own.returns.clone())) {
+        Expr::ScalarFunction(call) => match Conditional::of(&call).map(|udf| (udf.form, udf.returns.clone())) {
             Some((Form::Case, returns)) => {
                 compile(Kind::Single, vec![case(all(call.args)?, &returns, schema)?], schema)
             }
             Some((Form::Coalesce, returns)) => {
-                let values = all(call.args)?.into_iter().map(|value| conformed(value, &returns, schema));
+                let values = all(call.args)?.into_iter().map(|value| cast_if_needed(value, &returns, schema));
                 compile(Kind::Coalesce, values.collect::<Result<_>>()?, schema)
             }
             Some((Form::Let { .. }, _)) => compile(Kind::Let, all(call.args)?, schema),
@@ -118,21 +118,21 @@ pub fn lazy(expr: Expr, schema: &DFSchema) -> Result<Expr> {
     })
 }
 
-/// One call that evaluates the parts, to which [`lazy`] has been applied.
+/// Builds one call that evaluates `parts`. [`lazy`] must already have been applied to them.
 pub fn compile(kind: Kind, parts: Vec<Expr>, schema: &DFSchema) -> Result<Expr> {
     let effects = if kind == Kind::Lenient { Effects::default() } else { Effects::of_all(&parts) };
     let (mut args, mut sources) = (Vec::new(), Vec::with_capacity(parts.len()));
     for part in parts {
         let binds_variable = kind == Kind::Let && !sources.is_empty();
-        sources.push(over_arguments(part, &mut args, binds_variable)?);
+        sources.push(extract_arguments(part, &mut args, binds_variable)?);
     }
 
-    let inputs = args.iter().enumerate().map(|(at, arg)| field(argument_name(at), arg, schema));
+    let inputs = args.iter().enumerate().map(|(index, arg)| field(argument_name(index), arg, schema));
     let inputs = inputs.collect::<Result<Vec<_>>>()?;
     let function = Compiled::new(kind, sources, inputs, effects)?;
 
     if !effects.is_deterministic() {
-        // DataFusion takes even a volatile call for constant if it has arguments and all of them are.
+        // DataFusion treats even a volatile call as constant if it has arguments and all of them are constant.
         args.push(compile(Kind::Single, vec![lit(true)], schema)?);
     }
     Ok(ScalarUDF::new_from_impl(function).call(args))
@@ -146,30 +146,30 @@ fn field(name: String, of: &Expr, schema: &DFSchema) -> Result<FieldRef> {
 /// The column of the variable of [`Kind::Let`].
 const VARIABLE: &str = "$value";
 
-fn argument_name(at: usize) -> String {
-    format!("${at}")
+fn argument_name(index: usize) -> String {
+    format!("${index}")
 }
 
 fn form_of(expr: &Expr) -> Option<Form> {
     let Expr::ScalarFunction(call) = expr else { return None };
-    Conditional::of(call).map(|own| own.form)
+    Conditional::of(call).map(|conditional| conditional.form)
 }
 
 /// Whether an expression is a column or a field of one.
-fn is_stored(expr: &Expr) -> bool {
+fn is_column_or_field(expr: &Expr) -> bool {
     match expr {
-        Expr::ScalarFunction(call) => call.name() == "get_field" && call.args.first().is_some_and(is_stored),
+        Expr::ScalarFunction(call) => call.name() == "get_field" && call.args.first().is_some_and(is_column_or_field),
         other => matches!(other, Expr::Column(_)),
     }
 }
 
-/// Replaces what a part reads from outside with columns for the arguments of its call, and adds these to `args`.
-fn over_arguments(part: Expr, args: &mut Vec<Expr>, binds_variable: bool) -> Result<Expr> {
+/// Replaces a part's outer references with argument columns, and adds the referenced expressions to `args`.
+fn extract_arguments(part: Expr, args: &mut Vec<Expr>, binds_variable: bool) -> Result<Expr> {
     let replace = |leaf: Expr| {
         let is_variable = matches!(form_of(&leaf), Some(Form::Variable { .. }));
         let name = if is_variable && binds_variable {
             VARIABLE.to_owned()
-        } else if is_variable || is_stored(&leaf) || matches!(leaf, Expr::ScalarSubquery(_)) {
+        } else if is_variable || is_column_or_field(&leaf) || matches!(leaf, Expr::ScalarSubquery(_)) {
             let known = args.iter().position(|arg| *arg == leaf);
             argument_name(known.unwrap_or_else(|| {
                 args.push(leaf);
@@ -183,7 +183,7 @@ fn over_arguments(part: Expr, args: &mut Vec<Expr>, binds_variable: bool) -> Res
     part.unalias_nested().data.transform_down(replace).data()
 }
 
-fn conformed(value: Expr, to: &DataType, schema: &DFSchema) -> Result<Expr> {
+fn cast_if_needed(value: Expr, to: &DataType, schema: &DFSchema) -> Result<Expr> {
     Ok(if value.get_type(schema)? == *to { value } else { cast(value, to.clone()) })
 }
 
@@ -192,20 +192,23 @@ fn case(args: Vec<Expr>, returns: &DataType, schema: &DFSchema) -> Result<Expr> 
     let (mut args, mut case) = (args.into_iter(), Case::new(None, Vec::new(), None));
     while let Some(first) = args.next() {
         match args.next() {
-            Some(value) => case.when_then_expr.push((Box::new(first), Box::new(conformed(value, returns, schema)?))),
-            None if case.when_then_expr.is_empty() => return conformed(first, returns, schema),
-            None => case.else_expr = Some(Box::new(conformed(first, returns, schema)?)),
+            Some(value) => {
+                case.when_then_expr.push((Box::new(first), Box::new(cast_if_needed(value, returns, schema)?)))
+            }
+            None if case.when_then_expr.is_empty() => return cast_if_needed(first, returns, schema),
+            None => case.else_expr = Some(Box::new(cast_if_needed(first, returns, schema)?)),
         }
     }
     Ok(Expr::Case(case))
 }
 
-fn planned(expr: &Expr, schema: &DFSchema) -> Result<Part> {
+fn plan_expr(expr: &Expr, schema: &DFSchema) -> Result<Part> {
     create_physical_expr(expr, schema, &ExecutionProps::new(), &PhysicalPlanningContext::default())
 }
 
 fn batch_of(columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch> {
-    let field = |(at, column): (usize, &ArrayRef)| Field::new(argument_name(at), column.data_type().clone(), true);
+    let field =
+        |(index, column): (usize, &ArrayRef)| Field::new(argument_name(index), column.data_type().clone(), true);
     let schema = Schema::new(columns.iter().enumerate().map(field).collect::<Vec<_>>());
     let options = RecordBatchOptions::new().with_row_count(Some(rows));
     Ok(RecordBatch::try_new_with_options(Arc::new(schema), columns, &options)?)
@@ -239,7 +242,7 @@ impl Compiled {
                 format!("{kind:?}[{texts}]")
             },
             kind,
-            parts: sources.iter().map(|source| planned(source, &schema)).collect::<Result<_>>()?,
+            parts: sources.iter().map(|source| plan_expr(source, &schema)).collect::<Result<_>>()?,
             sources,
             inputs,
             returns: Arc::new(Field::new("compiled", last.data_type().clone(), nullable)),
@@ -256,7 +259,7 @@ impl Compiled {
         self.effects
     }
 
-    /// The same function with each part replaced.
+    /// Returns a copy with each part rewritten.
     pub fn with_parts(&self, change: impl Fn(&Part) -> Result<Part>) -> Result<ScalarUDF> {
         Ok(Self { parts: self.parts.iter().map(change).collect::<Result<_>>()?, ..self.clone() }.into())
     }
@@ -306,9 +309,9 @@ fn is_not(condition: &ArrayRef, value: bool) -> BooleanArray {
 
 impl PartialEq for Compiled {
     fn eq(&self, other: &Self) -> bool {
-        // Two calls of `rand()` are different columns, or a sort by both would ignore the second.
+        // Two calls of `rand()` must differ, or a sort by both would ignore the second.
         if !self.effects.is_deterministic() {
-            return self.parts.iter().zip(&other.parts).all(|(own, other)| Arc::ptr_eq(own, other));
+            return self.parts.iter().zip(&other.parts).all(|(part, other)| Arc::ptr_eq(part, other));
         }
         self.kind == other.kind && self.sources == other.sources && self.returns == other.returns
     }
@@ -337,8 +340,11 @@ impl ScalarUDFImpl for Compiled {
 
     fn return_field_from_args(&self, args: ReturnFieldArgs<'_>) -> Result<FieldRef> {
         // A column of the physical plan can be nullable although that of the logical plan is not.
-        let is_wider =
-            args.arg_fields.iter().zip(&self.inputs).any(|(now, then)| now.is_nullable() && !then.is_nullable());
+        let is_wider = args
+            .arg_fields
+            .iter()
+            .zip(&self.inputs)
+            .any(|(physical, logical)| physical.is_nullable() && !logical.is_nullable());
         Ok(Arc::new(self.returns.as_ref().clone().with_nullable(self.returns.is_nullable() || is_wider)))
     }
 

@@ -1,6 +1,6 @@
 //! CASE, `coalesce` and the reuse of a value, as calls in a logical plan. [`super::compiled`] evaluates them lazily.
 //!
-//! DataFusion's own forms do not serve: its simplifier copies the conditions of a boolean CASE and the arguments of
+//! DataFusion's own forms are unsuitable: its simplifier copies the conditions of a boolean CASE and the arguments of
 //! `coalesce`, and deriving the type of nested CASEs takes exponential time.
 
 use std::sync::Arc;
@@ -16,23 +16,23 @@ use serde::{Deserialize, Serialize};
 
 use super::compiled;
 
-/// The kind of a call, which says what its arguments are.
+/// The kind of a conditional call, which determines the meaning of its arguments.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Form {
-    /// Conditions and values in turns, then optionally the value of ELSE.
+    /// Alternating conditions and values, then optionally the ELSE value.
     Case,
     Coalesce,
-    /// A value, and a body in which [`Form::Variable`] stands for it. `nullable` is that of the variable.
+    /// A value, and a body in which [`Form::Variable`] refers to it. `nullable` is the variable's nullability.
     Let {
         nullable: bool,
     },
-    /// No arguments: the value of the innermost [`Form::Let`] in whose body it is.
+    /// No arguments. Refers to the value of the innermost enclosing [`Form::Let`].
     Variable {
         nullable: bool,
     },
 }
 
-/// The function of such a call.
+/// The UDF of a conditional call.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Conditional {
     pub(crate) form: Form,

@@ -1,4 +1,4 @@
-//! `from_csv` and `to_csv` as calls: two of them are the same if their schemas and options are.
+//! The kernels of `from_csv` and `to_csv`. Two kernels are equal if their schemas and options are.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -17,11 +17,11 @@ use super::table::{ArrayResult, Call, each_text, text};
 #[derive(Serialize, Deserialize)]
 pub struct CsvKernel {
     key: String,
-    how: How,
+    direction: Direction,
 }
 
 #[derive(Serialize, Deserialize)]
-enum How {
+enum Direction {
     Read(#[serde(with = "andiron_values::types::as_json")] SparkType, Box<CsvReadOptions>),
     Write(Box<CsvWriteOptions>),
 }
@@ -29,18 +29,18 @@ enum How {
 impl CsvKernel {
     pub fn read(fields: StructType, options: CsvReadOptions) -> Arc<Self> {
         let key = format!("{fields:?} {options:?}");
-        Arc::new(Self { key, how: How::Read(SparkType::Struct(fields), Box::new(options)) })
+        Arc::new(Self { key, direction: Direction::Read(SparkType::Struct(fields), Box::new(options)) })
     }
 
     pub fn write(options: CsvWriteOptions) -> Arc<Self> {
-        Arc::new(Self { key: format!("{options:?}"), how: How::Write(Box::new(options)) })
+        Arc::new(Self { key: format!("{options:?}"), direction: Direction::Write(Box::new(options)) })
     }
 
     pub fn run(&self, values: &ArrayRef) -> ArrayResult {
-        match &self.how {
-            How::Read(SparkType::Struct(fields), options) => texts::read_texts(&text(values)?, fields, options),
-            How::Read(..) => Err(SparkError::internal("the schema of from_csv is not a struct")),
-            How::Write(options) => Ok(Arc::new(texts::write_texts(values, options)?)),
+        match &self.direction {
+            Direction::Read(SparkType::Struct(fields), options) => texts::read_texts(&text(values)?, fields, options),
+            Direction::Read(..) => Err(SparkError::internal("the schema of from_csv is not a struct")),
+            Direction::Write(options) => Ok(Arc::new(texts::write_texts(values, options)?)),
         }
     }
 }
@@ -65,7 +65,7 @@ impl Hash for CsvKernel {
     }
 }
 
-/// A struct with those fields printed that are text in the call's type.
+/// Formats the struct fields that are strings in the call's result type but not in its argument.
 pub fn printed_fields(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (_, mut columns, nulls) = args[0].as_struct().clone().into_parts();
     let DataType::Struct(fields) = call.returns else { return Ok(Arc::clone(&args[0])) };

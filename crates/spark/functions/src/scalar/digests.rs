@@ -21,7 +21,7 @@ pub const TABLE: &[FunctionDef] = &[
     define("hmac", &[Bytes, Bytes, Text], ReturnType::Bytes, Nulls::Always, hmac),
 ];
 
-/// A digest and the size of its blocks.
+/// A digest function and its block size in bytes.
 type Algorithm = (fn(&[u8]) -> Vec<u8>, usize);
 
 fn algorithm(name: &str) -> Option<Algorithm> {
@@ -67,8 +67,8 @@ fn hmac(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     each_bytes(args, |row| {
         let (key, name) = (keys.value(row), names.value(row));
         let Some((digest, block)) = algorithm(&name.to_lowercase().replace("sha-", "sha")) else {
-            let why = format!("expects SHA-1, SHA-224, SHA-256, SHA-384, SHA-512 or MD5, but got '{name}'");
-            return Err(invalid_parameter("HMAC_ALGORITHM", call.name, "algorithm", &why));
+            let reason = format!("expects SHA-1, SHA-224, SHA-256, SHA-384, SHA-512 or MD5, but got '{name}'");
+            return Err(invalid_parameter("HMAC_ALGORITHM", call.name, "algorithm", &reason));
         };
         if key.is_empty() {
             return Err(invalid_parameter("HMAC_CRYPTO_ERROR", call.name, "key", "it is empty"));

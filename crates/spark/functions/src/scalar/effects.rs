@@ -1,4 +1,5 @@
-//! What evaluating an expression does besides yielding a value. The optimizer moves and repeats only pure expressions.
+//! The effects of evaluating an expression: failure, nondeterminism and cost. The optimizer moves and duplicates only
+//! pure expressions.
 
 use std::collections::HashSet;
 use std::sync::LazyLock;
@@ -17,7 +18,7 @@ use super::conditional::Conditional;
 use super::lambda::Kind;
 use super::udf::{ScalarKernel, SparkFunction, is_random};
 
-/// Functions that fail for no value. A function that is not listed is assumed to fail for some.
+/// Functions that cannot fail. Every other function is assumed to be fallible.
 static INFALLIBLE: LazyLock<HashSet<&str>> = LazyLock::new(|| {
     let names = "array array_contains array_field array_size ascii bit_length bitwise_not btrim concat concat_ws \
         contains crc32 datediff dayofmonth dayofweek dayofyear endswith get get_json_object greatest hash \
@@ -40,7 +41,7 @@ const VALIDATING: &[&str] =
 const VALIDATING_IF_ANSI: &[&str] =
     &["array_item", "element_at", "elt", "make_date", "make_timestamp", "parse_time", "parse_url"];
 
-/// For which rows an expression can fail.
+/// The kind of input for which an expression can fail.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Failure {
     #[default]
@@ -51,7 +52,7 @@ pub enum Failure {
     Common,
 }
 
-/// What the value of an expression depends on besides its row.
+/// Whether the value of an expression depends on anything besides its row.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) enum Determinism {
     #[default]
@@ -82,7 +83,7 @@ impl Effects {
             // The visitor cannot fail.
             let _ = expr.apply(|part| {
                 if let Expr::ScalarFunction(call) = part {
-                    all = all.union(of_call(call));
+                    all = all.union(call_effects(call));
                 }
                 Ok(TreeNodeRecursion::Continue)
             });
@@ -127,7 +128,7 @@ pub fn node_count(expr: &Expr) -> usize {
     count
 }
 
-/// Whether an expression has a subquery or refers to the query around its own.
+/// Whether an expression contains a subquery or an outer reference.
 pub fn has_subquery(expr: &Expr) -> bool {
     let is_subquery = |part: &Expr| {
         matches!(part, Expr::Exists(_) | Expr::InSubquery(_) | Expr::ScalarSubquery(_) | Expr::OuterReferenceColumn(..))
@@ -136,7 +137,7 @@ pub fn has_subquery(expr: &Expr) -> bool {
 }
 
 /// The effects of a call without those of its arguments.
-fn of_call(call: &ScalarFunction) -> Effects {
+fn call_effects(call: &ScalarFunction) -> Effects {
     if let Some(compiled) = Compiled::of(&call.func) {
         return compiled.effects();
     }
@@ -153,25 +154,25 @@ fn of_call(call: &ScalarFunction) -> Effects {
             _ if to == &DataType::Date32 => Failure::Never,
             _ => Failure::Rare,
         }),
-        Some(ScalarKernel::Arithmetic(operator, Mode::Ansi)) => failing(of_arithmetic(*operator, &call.args)),
+        Some(ScalarKernel::Arithmetic(operator, Mode::Ansi)) => failing(arithmetic_failure(*operator, &call.args)),
         Some(ScalarKernel::Arithmetic(..)) => Effects::default(),
         Some(ScalarKernel::FromJson(reader, _)) if reader.is_permissive() => expensive(Failure::Never),
         Some(ScalarKernel::FromJson(..) | ScalarKernel::Csv(_)) => expensive(Failure::Common),
         Some(ScalarKernel::ToJson(_)) => failing(Failure::Rare),
         Some(ScalarKernel::Bound(call)) if call.kernel().is_deterministic() => expensive(Failure::Common),
         Some(ScalarKernel::Bound(_)) => Effects { determinism: Determinism::Stateful, ..expensive(Failure::Common) },
-        Some(ScalarKernel::Lambda(own)) => {
-            let checks_results = matches!(own.kind, Kind::TransformKeys | Kind::ArraySort);
-            let bodies = Effects::of_all(own.lambdas.iter().map(|lambda| &lambda.body));
+        Some(ScalarKernel::Lambda(call)) => {
+            let checks_results = matches!(call.kind, Kind::TransformKeys | Kind::ArraySort);
+            let bodies = Effects::of_all(call.lambdas.iter().map(|lambda| &lambda.body));
             bodies.union(failing(if checks_results { Failure::Rare } else { Failure::Never }))
         }
         Some(ScalarKernel::Table(kernel)) => {
-            Effects { determinism: determinism(call), ..failing(of_function(call, kernel.rules.ansi)) }
+            Effects { determinism: determinism(call), ..failing(function_failure(call, kernel.rules.ansi)) }
         }
     }
 }
 
-fn of_arithmetic(operator: Operator, args: &[Expr]) -> Failure {
+fn arithmetic_failure(operator: Operator, args: &[Expr]) -> Failure {
     let is_nonzero = |value: &ScalarValue| matches!(value.cast_to(&DataType::Float64), Ok(ScalarValue::Float64(Some(number))) if number != 0.0);
     match (operator, args.last()) {
         (Operator::Add | Operator::Subtract | Operator::Multiply, _) => Failure::Rare,
@@ -183,7 +184,7 @@ fn of_arithmetic(operator: Operator, args: &[Expr]) -> Failure {
     }
 }
 
-fn of_function(call: &ScalarFunction, ansi: bool) -> Failure {
+fn function_failure(call: &ScalarFunction, ansi: bool) -> Failure {
     let is_among = |names: &[&str]| names.contains(&call.name());
     let has_literal_pattern = || call.args.iter().skip(1).all(|arg| matches!(arg, Expr::Literal(..)));
     if INFALLIBLE.contains(call.name()) || (is_among(INFALLIBLE_WITH_LITERAL_PATTERN) && has_literal_pattern()) {

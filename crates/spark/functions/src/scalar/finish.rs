@@ -1,4 +1,4 @@
-//! The last step of aggregates, as scalar functions: of a sum and a count, or of the list of all values of a group.
+//! The final step of aggregates, as scalar functions over a sum and a count, or over the list of a group's values.
 
 use std::sync::Arc;
 
@@ -11,9 +11,9 @@ use arrow::row::{RowConverter, Rows, SortField};
 use indexmap::{IndexMap, IndexSet};
 
 use super::arithmetic::overflow;
-use super::table::{ArrayResult, Call, Lists, bytes, each, each_bytes, element_of, list, numbers, range};
+use super::table::{ArrayResult, Call, ListOffsets, bytes, each, each_bytes, element_of, list, numbers, range};
 
-fn keys(columns: &[ArrayRef], options: impl Fn(usize) -> SortOptions) -> Result<Rows, SparkError> {
+fn sort_keys(columns: &[ArrayRef], options: impl Fn(usize) -> SortOptions) -> Result<Rows, SparkError> {
     let fields =
         columns.iter().enumerate().map(|(i, c)| SortField::new_with_options(c.data_type().clone(), options(i)));
     let columns = columns.iter().map(normalized).collect::<Result<Vec<_>, _>>()?;
@@ -21,70 +21,72 @@ fn keys(columns: &[ArrayRef], options: impl Fn(usize) -> SortOptions) -> Result<
 }
 
 fn ascending(values: &ArrayRef) -> Result<Rows, SparkError> {
-    keys(std::slice::from_ref(values), |_| SortOptions::default())
+    sort_keys(std::slice::from_ref(values), |_| SortOptions::default())
 }
 
 fn is_set(flag: &ArrayRef) -> bool {
     flag.as_boolean().true_count() > 0
 }
 
-/// For each list, those of `values` that `choose` gives for its row and the indexes of its elements.
-fn chosen(
+/// Builds lists from `values`. `choose` receives a row and its element indices, and returns the indices to keep, or
+/// `None` for a null list.
+fn select_elements(
     call: &Call<'_>,
     lists: &ArrayRef,
     values: &ArrayRef,
     choose: impl Fn(usize, Vec<usize>) -> Option<Vec<usize>>,
 ) -> ArrayResult {
-    let (lists, mut out, mut places) = (list(lists)?, Lists::new(), Vec::new());
+    let (lists, mut out, mut indices) = (list(lists)?, ListOffsets::new(), Vec::new());
     for row in 0..lists.len() {
-        let own = choose(row, range(lists.value_offsets(), row).collect());
-        places.extend(own.iter().flatten().map(|at| *at as u32));
-        out.end(places.len(), own.is_some())?;
+        let selected = choose(row, range(lists.value_offsets(), row).collect());
+        indices.extend(selected.iter().flatten().map(|index| *index as u32));
+        out.end(indices.len(), selected.is_some())?;
     }
-    out.finish(compute::take(values, &UInt32Array::from(places), None)?, call.returns)
+    out.finish(compute::take(values, &UInt32Array::from(indices), None)?, call.returns)
 }
 
-/// `collect_list` in Spark's type, which has no nulls.
+/// `collect_list` with Spark's result type, whose elements are not nullable.
 pub fn all_values(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    chosen(call, &args[0], list(&args[0])?.values(), |_, all| Some(all))
+    select_elements(call, &args[0], list(&args[0])?.values(), |_, elements| Some(elements))
 }
 
-/// `collect_set`. Spark's order is unspecified; sorting makes ours the same in every run.
+/// `collect_set`. Spark's order is unspecified; sorting makes ours deterministic.
 pub fn sorted_values(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let keys = ascending(lists.values())?;
-    chosen(call, &args[0], lists.values(), |_, mut all| {
-        all.sort_by_key(|at| keys.row(*at));
-        Some(all)
+    select_elements(call, &args[0], lists.values(), |_, mut elements| {
+        elements.sort_by_key(|index| keys.row(*index));
+        Some(elements)
     })
 }
 
-/// The first fields of structs, sorted by the other fields. The further arguments are DISTINCT, and for each sort key
-/// whether it descends and whether nulls come first.
+/// Returns the first field of each struct, ordered by the other fields. The remaining arguments are the DISTINCT flag
+/// and, for each sort key, the flags for descending order and nulls first.
 pub fn in_order(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let (values, order) = lists.values().as_struct().columns().split_at(1);
     let options = |i: usize| SortOptions::new(is_set(&args[2 + 2 * i]), is_set(&args[3 + 2 * i]));
-    let order = (!order.is_empty()).then(|| keys(order, options)).transpose()?;
+    let order = (!order.is_empty()).then(|| sort_keys(order, options)).transpose()?;
     let distinct = is_set(&args[1]).then(|| ascending(&values[0])).transpose()?;
-    chosen(call, &args[0], &values[0], |_, mut all| {
+
+    select_elements(call, &args[0], &values[0], |_, mut elements| {
         if let Some(order) = &order {
-            all.sort_by_key(|at| order.row(*at));
+            elements.sort_by_key(|index| order.row(*index));
         }
         if let Some(keys) = &distinct {
             let mut seen = IndexSet::new();
-            all.retain(|at| seen.insert(keys.row(*at)));
+            elements.retain(|index| seen.insert(keys.row(*index)));
         }
-        Some(all)
+        Some(elements)
     })
 }
 
-/// The first so many values, or null if there is none.
+/// The first `args[1]` values, or null if there are none.
 pub fn first_values(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let most = numbers::<Int64Type>(&args[1])?;
-    chosen(call, &args[0], list(&args[0])?.values(), |row, mut all| {
-        all.truncate(most.value(row) as usize);
-        (!all.is_empty()).then_some(all)
+    let limits = numbers::<Int64Type>(&args[1])?;
+    select_elements(call, &args[0], list(&args[0])?.values(), |row, mut elements| {
+        elements.truncate(limits.value(row) as usize);
+        (!elements.is_empty()).then_some(elements)
     })
 }
 
@@ -93,24 +95,27 @@ pub fn joined(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let (values, delimiters) = (bytes(lists.values())?, bytes(&args[1])?);
     let joined = each_bytes(&args[..1], |row| {
-        let own: Vec<&[u8]> = range(lists.value_offsets(), row).map(|at| values.value(at)).collect();
+        let parts: Vec<&[u8]> = range(lists.value_offsets(), row).map(|index| values.value(index)).collect();
         let delimiter: &[u8] = if delimiters.is_null(row) { &[] } else { delimiters.value(row) };
-        Ok((!own.is_empty()).then(|| own.join(delimiter)))
+        Ok((!parts.is_empty()).then(|| parts.join(delimiter)))
     })?;
     Ok(compute::cast(&joined, call.returns)?)
 }
 
-/// Exact percentiles of structs of a value and its frequency. The further arguments are the list of percentages, and
-/// whether the order descends.
+/// Exact percentiles over (value, frequency) structs. The remaining arguments are the list of percentages and the flag
+/// for descending order.
 pub fn percentiles(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (lists, percentages, descends) = (list(&args[0])?, list(&args[1])?, is_set(&args[2]));
     let pairs = lists.values().as_struct();
     let (values, counts) = (numbers::<Float64Type>(pairs.column(0))?, numbers::<Int64Type>(pairs.column(1))?);
-    let (mut out, mut results) = (Lists::new(), Vec::new());
+    let (mut out, mut results) = (ListOffsets::new(), Vec::new());
+
     for row in 0..lists.len() {
         let mut sorted: Vec<_> =
-            range(lists.value_offsets(), row).map(|at| (values.value(at), counts.value(at))).collect();
+            range(lists.value_offsets(), row).map(|index| (values.value(index), counts.value(index))).collect();
         sorted.sort_by(|a, b| if descends { b.0.total_cmp(&a.0) } else { a.0.total_cmp(&b.0) });
+
+        // Replace the frequencies with cumulative counts.
         let mut total = 0i64;
         for (_, count) in &mut sorted {
             if *count < 0 {
@@ -127,11 +132,13 @@ pub fn percentiles(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
             total = total.saturating_add(*count);
             *count = total;
         }
-        let at = |rank: f64| sorted[sorted.partition_point(|(_, end)| *end <= rank as i64).min(sorted.len() - 1)].0;
+
+        let value_at =
+            |rank: f64| sorted[sorted.partition_point(|(_, end)| *end <= rank as i64).min(sorted.len() - 1)].0;
         for percentage in numbers::<Float64Type>(&percentages.value(row))?.values().iter().filter(|_| total > 0) {
             let rank = (total - 1) as f64 * percentage;
-            results.push(match (at(rank.floor()), at(rank.ceil())) {
-                _ if call.name == "percentile_disc" => at(((total as f64 * percentage).ceil() - 1.0).max(0.0)),
+            results.push(match (value_at(rank.floor()), value_at(rank.ceil())) {
+                _ if call.name == "percentile_disc" => value_at(((total as f64 * percentage).ceil() - 1.0).max(0.0)),
                 (low, high) if low == high => low,
                 (low, high) if call.name == "percentile_by_difference" && (high - low).is_finite() => {
                     low + (rank - rank.floor()) * (high - low)
@@ -141,35 +148,38 @@ pub fn percentiles(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
         }
         out.end(results.len(), total > 0 && percentages.value_length(row) > 0)?;
     }
+
     out.finish(Arc::new(Float64Array::from(results)), call.returns)
 }
 
-/// `percentile_approx`, without an error: for each percentage the least value that so many values do not exceed.
+/// `percentile_approx`, computed exactly: for each percentage, the smallest value that at least this fraction of the
+/// values does not exceed.
 pub fn quantiles(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (lists, percentages) = (list(&args[0])?, list(&args[1])?);
-    let (keys, shares) = (ascending(lists.values())?, numbers::<Float64Type>(percentages.values())?);
-    chosen(call, &args[0], lists.values(), |row, mut all| {
-        all.sort_by_key(|at| keys.row(*at));
-        let rank = |at: usize| ((shares.value(at) * all.len() as f64).ceil() as usize).saturating_sub(1);
+    let (keys, fractions) = (ascending(lists.values())?, numbers::<Float64Type>(percentages.values())?);
+    select_elements(call, &args[0], lists.values(), |row, mut elements| {
+        elements.sort_by_key(|index| keys.row(*index));
+        let rank = |index: usize| ((fractions.value(index) * elements.len() as f64).ceil() as usize).saturating_sub(1);
         let found: Option<Vec<_>> =
-            range(percentages.value_offsets(), row).map(|at| all.get(rank(at)).copied()).collect();
+            range(percentages.value_offsets(), row).map(|index| elements.get(rank(index)).copied()).collect();
         found.filter(|found| !found.is_empty())
     })
 }
 
-/// The most frequent value, the first of them if there are several.
+/// The most frequent value. Ties go to the value that occurs first.
 pub fn mode(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let keys = ascending(lists.values())?;
-    let places = (0..lists.len()).map(|row| {
+    let indices = (0..lists.len()).map(|row| {
         let mut counts = IndexMap::new();
-        range(lists.value_offsets(), row).for_each(|at| counts.entry(keys.row(at)).or_insert((0usize, at)).0 += 1);
-        counts.values().rev().max_by_key(|(count, _)| *count).map(|(_, at)| *at as u32)
+        range(lists.value_offsets(), row)
+            .for_each(|index| counts.entry(keys.row(index)).or_insert((0usize, index)).0 += 1);
+        counts.values().rev().max_by_key(|(count, _)| *count).map(|(_, index)| *index as u32)
     });
-    Ok(compute::take(lists.values(), &places.collect::<UInt32Array>(), None)?)
+    Ok(compute::take(lists.values(), &indices.collect::<UInt32Array>(), None)?)
 }
 
-/// With this seed Spark chooses among bins that are equally close.
+/// The seed with which Spark breaks ties between equally close bins.
 const HISTOGRAM_SEED: u64 = 31183;
 
 /// The linear congruential generator that `java.util.Random` specifies.
@@ -191,16 +201,16 @@ impl JavaRandom {
     }
 }
 
-/// The bin that is closest to the one before it.
+/// Returns the index of the bin that is closest to its predecessor.
 fn closest(bins: &[(f64, f64)], random: &mut JavaRandom) -> usize {
-    let gap = |at: usize| bins[at].0 - bins[at - 1].0;
+    let gap = |index: usize| bins[index].0 - bins[index - 1].0;
     let (mut best, mut ties) = (1, 1.0);
-    for at in 2..bins.len() {
-        if gap(at) < gap(best) {
-            (best, ties) = (at, 1.0);
-        } else if gap(at) == gap(best) {
+    for index in 2..bins.len() {
+        if gap(index) < gap(best) {
+            (best, ties) = (index, 1.0);
+        } else if gap(index) == gap(best) {
             ties += 1.0;
-            best = if random.double() <= 1.0 / ties { at } else { best };
+            best = if random.double() <= 1.0 / ties { index } else { best };
         }
     }
     best
@@ -210,26 +220,28 @@ fn closest(bins: &[(f64, f64)], random: &mut JavaRandom) -> usize {
 pub fn histogram(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (lists, sizes) = (list(&args[0])?, numbers::<Int64Type>(&args[1])?);
     let DataType::Struct(fields) = element_of(call.returns) else {
-        return Err(SparkError::internal("a histogram's type"));
+        return Err(SparkError::internal("a histogram must be a list of structs"));
     };
-    let (values, mut out, mut all) = (numbers::<Float64Type>(lists.values())?, Lists::new(), Vec::new());
+
+    let (values, mut out, mut all) = (numbers::<Float64Type>(lists.values())?, ListOffsets::new(), Vec::new());
     for row in 0..lists.len() {
         let mut bins: Vec<(f64, f64)> = Vec::new();
         let mut random = JavaRandom::new(HISTOGRAM_SEED);
         for value in &values.values()[range(lists.value_offsets(), row)] {
             match bins.binary_search_by(|bin| bin.0.total_cmp(value)) {
-                Ok(at) => bins[at].1 += 1.0,
-                Err(at) => bins.insert(at, (*value, 1.0)),
+                Ok(index) => bins[index].1 += 1.0,
+                Err(index) => bins.insert(index, (*value, 1.0)),
             }
             if bins.len() as i64 > sizes.value(row) {
-                let at = closest(&bins, &mut random);
-                let ((a, n), (b, m)) = (bins[at - 1], bins.remove(at));
-                bins[at - 1] = (a * (n / (n + m)) + b / (n + m) * m, n + m);
+                let index = closest(&bins, &mut random);
+                let ((a, n), (b, m)) = (bins[index - 1], bins.remove(index));
+                bins[index - 1] = (a * (n / (n + m)) + b / (n + m) * m, n + m);
             }
         }
         all.extend_from_slice(&bins);
         out.end(all.len(), !bins.is_empty())?;
     }
+
     let (x, y): (Vec<f64>, Vec<f64>) = all.into_iter().unzip();
     let x = reinterpreted(&(Arc::new(Float64Array::from(x)) as ArrayRef), fields[0].data_type())?;
     out.finish(Arc::new(StructArray::try_new(fields, vec![x, Arc::new(Float64Array::from(y))], None)?), call.returns)
@@ -237,7 +249,8 @@ pub fn histogram(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 
 /// `vector_sum` and `vector_avg`. Vectors with a null element are skipped.
 pub fn vectors(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (lists, mut out, mut all) = (list(&args[0])?, Lists::new(), Vec::<f32>::new());
+    let (lists, mut out, mut all) = (list(&args[0])?, ListOffsets::new(), Vec::<f32>::new());
+
     for row in 0..lists.len() {
         let (start, mut count) = (all.len(), 0usize);
         for vector in list(&lists.value(row))?.iter().flatten().filter(|vector| vector.null_count() == 0) {
@@ -249,17 +262,18 @@ pub fn vectors(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
             }
             all.resize(start + vector.len(), 0.0);
             count += 1;
-            for (own, value) in all[start..].iter_mut().zip(numbers::<Float32Type>(&vector)?.values()) {
-                *own += if call.name == "vector_sum" { *value } else { (value - *own) * (1.0 / count as f32) };
+            for (total, value) in all[start..].iter_mut().zip(numbers::<Float32Type>(&vector)?.values()) {
+                *total += if call.name == "vector_sum" { *value } else { (value - *total) * (1.0 / count as f32) };
             }
         }
         out.end(all.len(), count > 0)?;
     }
+
     out.finish(Arc::new(Float32Array::from(all)), call.returns)
 }
 
-/// A decimal sum, divided by a count if one follows, in the type of the result: a decimal, a BIGINT or an interval.
-/// What does not fit is null for `try_sum` and `try_avg`, and for numbers outside ANSI mode.
+/// Converts a decimal sum, divided by the optional count, to the result type: a decimal, BIGINT or an interval. An
+/// overflow gives null for `try_sum` and `try_avg`, and for numbers outside ANSI mode.
 pub fn narrowed(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let scale_of = |data_type: &DataType| match data_type {
         DataType::Decimal128(_, scale) | DataType::Decimal256(_, scale) => *scale,
@@ -268,12 +282,14 @@ pub fn narrowed(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (from, to) = (scale_of(args[0].data_type()), scale_of(call.returns));
     let sums = compute::cast(&args[0], &DataType::Decimal256(76, from))?;
     let (sums, counts) = (sums.as_primitive::<Decimal256Type>(), args.get(1).map(numbers::<Int64Type>).transpose()?);
+
     let fits = |value: &i128| match call.returns {
         DataType::Decimal128(precision, _) => value.unsigned_abs() < 10u128.pow(u32::from(*precision)),
         other if other.primitive_width() == Some(4) => i32::try_from(*value).is_ok(),
         _ => i64::try_from(*value).is_ok(),
     };
     let is_lenient = call.name.starts_with("try_") || (!call.rules.ansi && call.returns.is_numeric());
+
     let results = each::<Decimal128Type>(args, |row| {
         let mut value = sums.value(row);
         if let Some(counts) = &counts {
@@ -288,6 +304,7 @@ pub fn narrowed(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
             value => Ok(value),
         }
     })?;
+
     match call.returns {
         DataType::Decimal128(..) => Ok(Arc::new(results.with_data_type(call.returns.clone()))),
         other => reinterpreted(&(Arc::new(results.unary::<_, Int64Type>(|value| value as i64)) as ArrayRef), other),

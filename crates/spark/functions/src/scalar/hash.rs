@@ -1,5 +1,5 @@
-//! Spark's hashes of values, `hash` and `xxhash64`: Murmur3 and xxHash with 42 to begin with, where each value's hash
-//! is the seed of the next. Nulls leave the seed as it is.
+//! `hash` (Murmur3) and `xxhash64`. The initial seed is 42, and each value's hash is the seed of the next. Nulls leave
+//! the seed unchanged.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ pub const TABLE: &[FunctionDef] = &[
     define("xxhash64", &[], ReturnType::Long, Nulls::Never, xxhash64).more(Arg::Any),
 ];
 
-/// How a hash takes in the three forms that all values are brought to.
+/// A hash function over the three representations to which all values are reduced.
 trait Hasher: Copy {
     fn int(self, value: i32) -> Self;
     fn long(self, value: i64) -> Self;
@@ -30,7 +30,7 @@ impl Murmur {
         Self((self.0 ^ word).rotate_left(13).wrapping_mul(5).wrapping_add(0xe654_6b64))
     }
 
-    fn end(self, length: u32) -> Self {
+    fn finalize(self, length: u32) -> Self {
         let mut h = self.0 ^ length;
         h = (h ^ (h >> 16)).wrapping_mul(0x85eb_ca6b);
         h = (h ^ (h >> 13)).wrapping_mul(0xc2b2_ae35);
@@ -40,28 +40,33 @@ impl Murmur {
 
 impl Hasher for Murmur {
     fn int(self, value: i32) -> Self {
-        self.mix(value.cast_unsigned()).end(4)
+        self.mix(value.cast_unsigned()).finalize(4)
     }
 
     fn long(self, value: i64) -> Self {
         #[allow(clippy::cast_possible_truncation, reason = "both halves are taken")]
         let (low, high) = (value.cast_unsigned() as u32, (value.cast_unsigned() >> 32) as u32);
-        self.mix(low).mix(high).end(8)
+        self.mix(low).mix(high).finalize(8)
     }
 
-    /// Unlike the common Murmur3, each byte behind the last whole word is a word, with its sign.
+    /// Unlike standard Murmur3, Spark mixes each trailing byte as a sign-extended word of its own.
     fn bytes(self, value: &[u8]) -> Self {
         let (words, rest) = value.as_chunks::<4>();
         let hash = words.iter().fold(self, |hash, word| hash.mix(u32::from_le_bytes(*word)));
         let hash = rest.iter().fold(hash, |hash, byte| hash.mix(i32::from(byte.cast_signed()).cast_unsigned()));
-        hash.end(u32::try_from(value.len()).unwrap_or(u32::MAX))
+        hash.finalize(u32::try_from(value.len()).unwrap_or(u32::MAX))
     }
 }
 
-#[derive(Clone, Copy)]
-struct Xx(u64);
+/// Murmur3 of whole 32-bit words, for which Spark's variant equals the standard one.
+pub(super) fn murmur3(bytes: &[u8; 8], seed: u32) -> u32 {
+    Murmur(seed).bytes(bytes).0
+}
 
-impl Hasher for Xx {
+#[derive(Clone, Copy)]
+struct XxHash(u64);
+
+impl Hasher for XxHash {
     fn int(self, value: i32) -> Self {
         self.bytes(&value.to_le_bytes())
     }
@@ -75,19 +80,20 @@ impl Hasher for Xx {
     }
 }
 
-/// Takes rows `of` the column into the hashes beside them.
-fn take_in<H: Hasher>(column: &ArrayRef, of: &mut [(usize, H)]) -> Result<(), SparkError> {
+/// For each (row, hash) pair, mixes the column's value in that row into the hash.
+fn update_hashes<H: Hasher>(column: &ArrayRef, hashes: &mut [(usize, H)]) -> Result<(), SparkError> {
     let nulls = column.logical_nulls();
     let valid = |row: usize| nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
     macro_rules! each {
         ($values:expr, |$hash:ident, $value:ident| $next:expr) => {{
             let values = $values;
-            for (row, hash) in of.iter_mut().filter(|(row, _)| valid(*row)) {
+            for (row, hash) in hashes.iter_mut().filter(|(row, _)| valid(*row)) {
                 let ($hash, $value) = (*hash, values.value(*row));
                 *hash = $next;
             }
         }};
     }
+
     match column.data_type() {
         DataType::Null => {}
         DataType::Boolean => each!(column.as_boolean(), |hash, value| hash.int(i32::from(value))),
@@ -96,12 +102,12 @@ fn take_in<H: Hasher>(column: &ArrayRef, of: &mut [(usize, H)]) -> Result<(), Sp
         }
         DataType::Duration(arrow::datatypes::TimeUnit::Second) => {
             let micros = arrow::compute::cast(column, &DataType::Duration(arrow::datatypes::TimeUnit::Microsecond))?;
-            take_in(&micros, of)?;
+            update_hashes(&micros, hashes)?;
         }
         DataType::Int64 | DataType::Timestamp(..) | DataType::Duration(_) | DataType::Time64(_) => {
             each!(numbers::<Int64Type>(column)?, |hash, value| hash.long(value));
         }
-        // Both zeros are one.
+        // -0.0 hashes like 0.0.
         DataType::Float32 => each!(column.as_primitive::<Float32Type>(), |hash, value| {
             hash.int(if value == 0.0 { 0 } else { value.to_bits().cast_signed() })
         }),
@@ -112,7 +118,7 @@ fn take_in<H: Hasher>(column: &ArrayRef, of: &mut [(usize, H)]) -> Result<(), Sp
             let short = *precision <= 18;
             each!(column.as_primitive::<Decimal128Type>(), |hash, value| match i64::try_from(value) {
                 Ok(value) if short => hash.long(value),
-                _ => hash.bytes(least_bytes(&value.to_be_bytes())),
+                _ => hash.bytes(minimal_bytes(&value.to_be_bytes())),
             });
         }
         DataType::Interval(IntervalUnit::YearMonth) => {
@@ -123,31 +129,31 @@ fn take_in<H: Hasher>(column: &ArrayRef, of: &mut [(usize, H)]) -> Result<(), Sp
             each!(values, |hash, value| hash.long(value.nanoseconds / 1000).int(value.days).int(value.months));
         }
         DataType::Struct(_) => {
-            let mut within: Vec<(usize, H)> = of.iter().filter(|(row, _)| valid(*row)).copied().collect();
+            let mut valid_rows: Vec<(usize, H)> = hashes.iter().filter(|(row, _)| valid(*row)).copied().collect();
             for field in column.as_struct().columns() {
-                take_in(field, &mut within)?;
+                update_hashes(field, &mut valid_rows)?;
             }
-            put_back(of, within);
+            write_back(hashes, valid_rows);
         }
         DataType::List(_) => {
             let list = column.as_list::<i32>();
-            elements(list.value_offsets(), &[Arc::clone(list.values())], of, &valid)?;
+            update_with_elements(list.value_offsets(), &[Arc::clone(list.values())], hashes, &valid)?;
         }
         DataType::Map(..) => {
             let map = column.as_map();
-            elements(map.value_offsets(), &[Arc::clone(map.keys()), Arc::clone(map.values())], of, &valid)?;
+            let entries = [Arc::clone(map.keys()), Arc::clone(map.values())];
+            update_with_elements(map.value_offsets(), &entries, hashes, &valid)?;
         }
         _ => each!(bytes(column)?, |hash, value| hash.bytes(value)),
     }
     Ok(())
 }
 
-/// `java.math.BigInteger.toByteArray`: no more bytes than the number needs.
-fn least_bytes(bytes: &[u8]) -> &[u8] {
-    let mut bytes = bytes;
+/// The minimal two's-complement form, as in `java.math.BigInteger.toByteArray`.
+fn minimal_bytes(mut bytes: &[u8]) -> &[u8] {
     while let [first, second, ..] = bytes {
-        let spare = (*first == 0 && *second < 0x80) || (*first == 0xFF && *second >= 0x80);
-        if !spare {
+        let is_redundant = (*first == 0 && *second < 0x80) || (*first == 0xFF && *second >= 0x80);
+        if !is_redundant {
             break;
         }
         bytes = &bytes[1..];
@@ -155,27 +161,27 @@ fn least_bytes(bytes: &[u8]) -> &[u8] {
     bytes
 }
 
-fn put_back<H: Hasher>(of: &mut [(usize, H)], within: Vec<(usize, H)>) {
-    let mut changed = within.into_iter().peekable();
-    for (row, hash) in of.iter_mut() {
+fn write_back<H: Hasher>(hashes: &mut [(usize, H)], valid_rows: Vec<(usize, H)>) {
+    let mut changed = valid_rows.into_iter().peekable();
+    for (row, hash) in hashes.iter_mut() {
         if let Some((_, new)) = changed.next_if(|(known, _)| known == row) {
             *hash = new;
         }
     }
 }
 
-/// The elements of lists, one place of all rows after the other.
-fn elements<H: Hasher>(
+/// Mixes in the elements of each row's list or map, in order.
+fn update_with_elements<H: Hasher>(
     offsets: &[i32],
     columns: &[ArrayRef],
-    of: &mut [(usize, H)],
+    hashes: &mut [(usize, H)],
     valid: &dyn Fn(usize) -> bool,
 ) -> Result<(), SparkError> {
-    for (row, hash) in of.iter_mut().filter(|(row, _)| valid(*row)) {
+    for (row, hash) in hashes.iter_mut().filter(|(row, _)| valid(*row)) {
         for element in range(offsets, *row) {
             for column in columns {
                 let mut one = [(element, *hash)];
-                take_in(column, &mut one)?;
+                update_hashes(column, &mut one)?;
                 *hash = one[0].1;
             }
         }
@@ -187,7 +193,7 @@ fn hashes<H: Hasher>(call: &Call<'_>, args: &[ArrayRef], seed: H) -> Result<Vec<
     let rows = args.first().map_or(call.rows, |a| a.len());
     let mut hashes: Vec<(usize, H)> = (0..rows).map(|row| (row, seed)).collect();
     for column in args {
-        take_in(column, &mut hashes)?;
+        update_hashes(column, &mut hashes)?;
     }
     Ok(hashes)
 }
@@ -198,6 +204,6 @@ fn hash(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn xxhash64(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let hashes = hashes(call, args, Xx(42))?;
+    let hashes = hashes(call, args, XxHash(42))?;
     Ok(Arc::new(hashes.into_iter().map(|(_, hash)| Some(hash.0.cast_signed())).collect::<Int64Array>()))
 }

@@ -1,4 +1,4 @@
-//! Kernels that the resolver adds to plans, and that no query calls by name.
+//! Kernels that the resolver adds to plans. Queries cannot call them by name.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub(super) fn reinterpret(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     keys::reinterpreted(&args[0], call.returns)
 }
 
-/// The first argument, unless the second, a number of rows, is more than one.
+/// Returns the first argument, or fails if the row count in the second exceeds one.
 pub(super) fn only_row(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     if numbers::<Int64Type>(&args[1])?.iter().flatten().any(|rows| rows > 1) {
         let message = "More than one row returned by a subquery used as an expression.";
@@ -33,7 +33,7 @@ pub(super) fn only_row(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     Ok(Arc::clone(&args[0]))
 }
 
-/// The first argument, unless one of the two conditions behind it is true.
+/// Returns the first argument, or fails if one of the two conditions that follow it is true.
 pub(super) fn checked_counter(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let errors = [
         ("COUNTER_DIFF_NEGATIVE_COUNTER_VALUE", "A negative counter value was provided to `counter_diff`."),

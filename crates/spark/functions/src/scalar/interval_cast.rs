@@ -1,4 +1,4 @@
-//! Casts from and to intervals, which depend on the interval's first and last field: `HOUR TO MINUTE`.
+//! Casts from and to intervals, which depend on the interval's start and end fields, as in `HOUR TO MINUTE`.
 
 use std::sync::Arc;
 
@@ -13,10 +13,12 @@ use arrow::datatypes::{DataType, Decimal128Type, UInt8Type};
 
 use super::arithmetic::Mode;
 use super::cast::{Cast, type_name};
-use super::intervals::{YEAR_MONTH, amounts, is_ansi_interval, is_interval, of_amounts, of_parts};
+use super::intervals::{
+    YEAR_MONTH, amounts, build_ansi_intervals, build_calendar_intervals, is_ansi_interval, is_interval,
+};
 use super::table::{ArrayResult, Call, each_text, text};
 
-/// A cast whose second and third argument are the first and last field, which Arrow's types do not hold.
+/// A cast that receives the start and end fields as its second and third arguments, because Arrow's types lack them.
 pub fn with_fields(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let field = |i: usize| args[i].as_primitive::<UInt8Type>().values().first().copied().unwrap_or(0);
     let (start, end) = (field(1), field(2));
@@ -34,22 +36,25 @@ pub(super) fn run(cast: &Cast<'_>, declared: Option<SparkType>) -> ArrayResult {
     let unit = interval_units(&declared).last().map_or(1, |field| i128::from(field.1));
     // Only seconds have a fraction.
     let (step, scale) = if unit == i128::from(SECOND_US) { (1, 6) } else { (unit, 0) };
+
     // These casts fail outside ANSI mode too.
     let cast = Cast { mode: if cast.mode == Mode::Try { Mode::Try } else { Mode::Ansi }, ..*cast };
     let args = std::slice::from_ref(cast.input);
+
     if is_text(from) {
         return parse(&cast, &declared);
     }
     if from.is_numeric() {
         let counts = cast.other(cast.input, &DataType::Decimal128(38, 6))?;
         let counts = counts.as_primitive::<Decimal128Type>();
-        return of_amounts(args, to, cast.mode, |row| {
+        return build_ansi_intervals(args, to, cast.mode, |row| {
             Ok(rescale(counts.value(row).saturating_mul(unit), 6, 0, Half::Up).map(|amount| amount / step * step))
         });
     }
     if !is_ansi_interval(from) {
         return Ok(arrow::compute::cast(cast.input, to)?);
     }
+
     let values = amounts(cast.input)?;
     let value = |row: usize| i128::from(values.value(row));
     match to {
@@ -57,7 +62,9 @@ pub(super) fn run(cast: &Cast<'_>, declared: Option<SparkType>) -> ArrayResult {
             out.push_str(&interval_text(values.value(row), &declared));
             Ok(true)
         }),
-        _ if is_ansi_interval(to) => of_amounts(args, to, cast.mode, |row| Ok(Some(value(row) / step * step))),
+        _ if is_ansi_interval(to) => {
+            build_ansi_intervals(args, to, cast.mode, |row| Ok(Some(value(row) / step * step)))
+        }
         DataType::Decimal128(..) => {
             let counts: Decimal128Array = values.unary(|value| i128::from(value) / step);
             cast.other(&(Arc::new(counts.with_precision_and_scale(38, scale)?) as ArrayRef), to)
@@ -70,7 +77,7 @@ fn parse(cast: &Cast<'_>, declared: &SparkType) -> ArrayResult {
     let (values, args) = (text(cast.input)?, std::slice::from_ref(cast.input));
     let parsed = |row: usize| andiron_plan::sql::interval_of_type(values.value(row), declared);
     if !is_ansi_interval(cast.to) {
-        return of_parts(args, Mode::Try, |row| {
+        return build_calendar_intervals(args, Mode::Try, |row| {
             Ok(match parsed(row) {
                 Some(Literal::CalendarInterval { months, days, microseconds }) => {
                     Some([months.into(), days.into(), microseconds.into()])
@@ -79,7 +86,8 @@ fn parse(cast: &Cast<'_>, declared: &SparkType) -> ArrayResult {
             })
         });
     }
-    of_amounts(args, cast.to, cast.mode, |row| match parsed(row) {
+
+    build_ansi_intervals(args, cast.to, cast.mode, |row| match parsed(row) {
         Some(Literal::YearMonthInterval(months)) => Ok(Some(months.into())),
         Some(Literal::DayTimeInterval(us)) => Ok(Some(us.into())),
         _ if cast.mode == Mode::Try => Ok(None),

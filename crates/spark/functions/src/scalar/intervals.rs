@@ -1,4 +1,5 @@
-//! Intervals: months and days go by the clocks of the session's zone, hours and less by time that passes.
+//! Interval arithmetic. Months and days are added to local time in the session time zone; smaller units are elapsed
+//! time.
 
 use std::sync::Arc;
 
@@ -33,7 +34,7 @@ pub const CALENDAR: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 /// An interval in months, days and microseconds.
 pub type Parts = (i64, i64, i64);
 
-/// What lies between two dates or two timestamps, by the clocks of the zone.
+/// The difference between two dates or two timestamps, in local time.
 pub fn time_between(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     if call.returns == &DataType::Duration(TimeUnit::Second) {
         let (end, start) = (args[0].as_primitive::<Date32Type>(), args[1].as_primitive::<Date32Type>());
@@ -41,6 +42,7 @@ pub fn time_between(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
             Ok(Some((i64::from(end.value(row)) - i64::from(start.value(row))) * (DAY_US / SECOND_US)))
         })?));
     }
+
     let (end, start) = (micros(&args[0])?, micros(&args[1])?);
     let zone = call.zone_of(&args[0]);
     Ok(Arc::new(each::<arrow::datatypes::DurationMicrosecondType>(args, |row| {
@@ -85,11 +87,12 @@ fn timestampdiff(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
         if months == 0 {
             return Ok(Some(end.checked_sub(start).ok_or_else(datetime_overflow)? / (days * DAY_US + time)));
         }
-        // Whole months: one less where the day and time of the month have not been reached.
+
+        // Count complete months: one less if the day of the month and the time have not been reached.
         let (from, to) = (start.div_euclid(DAY_US), start.div_euclid(DAY_US) + end.saturating_sub(start) / DAY_US);
-        let place = |(year, month, day): (i64, u32, u32)| (year * 12 + i64::from(month)) * 32 + i64::from(day);
-        let whole = (place(civil(to)) - place(civil(from))) / 32;
-        Ok(Some(whole / months))
+        let ordinal = |(year, month, day): (i64, u32, u32)| (year * 12 + i64::from(month)) * 32 + i64::from(day);
+        let elapsed_months = (ordinal(civil(to)) - ordinal(civil(from))) / 32;
+        Ok(Some(elapsed_months / months))
     })?))
 }
 
@@ -97,7 +100,7 @@ pub fn is_interval(data_type: &DataType) -> bool {
     matches!(data_type, DataType::Interval(_) | DataType::Duration(_))
 }
 
-/// A year-month or a day-time interval, which unlike a calendar interval is one number.
+/// Whether this is a year-month or day-time interval, which unlike a calendar interval is a single number.
 pub fn is_ansi_interval(data_type: &DataType) -> bool {
     matches!(data_type, DataType::Interval(IntervalUnit::YearMonth) | DataType::Duration(_))
 }
@@ -106,34 +109,35 @@ pub(crate) fn datetime_overflow() -> SparkError {
     SparkError::new(Exception::Arithmetic, "DATETIME_OVERFLOW", "22008", "Datetime operation overflow.")
 }
 
-/// An instant plus a multiple of an interval.
-pub(crate) fn shifted(us: i64, zone: Zone, (months, days, time): Parts, times: i64) -> Result<i64, SparkError> {
-    let moved = || {
-        let time = time.checked_mul(times)?;
-        if times == 0 || (months == 0 && days == 0) {
+/// Adds `count` times an interval to an instant.
+pub(crate) fn add_interval(us: i64, zone: Zone, (months, days, time): Parts, count: i64) -> Result<i64, SparkError> {
+    let checked_sum = || {
+        let time = time.checked_mul(count)?;
+        if count == 0 || (months == 0 && days == 0) {
             return us.checked_add(time);
         }
+
         let local = zone.to_local(us);
-        let date = i64::from(plus_months(local.div_euclid(DAY_US), months.checked_mul(times)?)?);
-        let moved =
-            date.checked_add(days.checked_mul(times)?)?.checked_mul(DAY_US)?.checked_add(local.rem_euclid(DAY_US))?;
-        // A time that occurs twice keeps its offset if it can.
-        let same_offset = moved.checked_sub(local - us)?;
-        if zone.to_local(same_offset) == moved { same_offset } else { zone.to_utc(moved) }.checked_add(time)
+        let date = i64::from(plus_months(local.div_euclid(DAY_US), months.checked_mul(count)?)?);
+        let shifted =
+            date.checked_add(days.checked_mul(count)?)?.checked_mul(DAY_US)?.checked_add(local.rem_euclid(DAY_US))?;
+        // An ambiguous local time keeps the original offset if possible.
+        let same_offset = shifted.checked_sub(local - us)?;
+        if zone.to_local(same_offset) == shifted { same_offset } else { zone.to_utc(shifted) }.checked_add(time)
     };
-    moved().ok_or_else(datetime_overflow)
+    checked_sum().ok_or_else(datetime_overflow)
 }
 
-/// Intervals of any kind in their parts.
+/// Converts intervals of any kind to months, days and microseconds.
 pub fn intervals(array: &ArrayRef) -> Result<Vec<Parts>, SparkError> {
     if let Some(values) = array.as_primitive_opt::<IntervalMonthDayNanoType>() {
         return Ok(values.values().iter().map(|v| (v.months.into(), v.days.into(), v.nanoseconds / 1000)).collect());
     }
-    let of_months = array.data_type() == &YEAR_MONTH;
+    let is_year_month = array.data_type() == &YEAR_MONTH;
     Ok(amounts(array)?
         .values()
         .iter()
-        .map(|v| if of_months { (*v, 0, 0) } else { (0, v / DAY_US, v % DAY_US) })
+        .map(|v| if is_year_month { (*v, 0, 0) } else { (0, v / DAY_US, v % DAY_US) })
         .collect())
 }
 
@@ -145,13 +149,13 @@ pub(crate) fn amounts(array: &ArrayRef) -> Result<Int64Array, SparkError> {
     }
 }
 
-/// [`amounts`] as a function.
+/// The kernel of [`amounts`].
 pub fn amount(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     Ok(Arc::new(amounts(&args[0])?))
 }
 
-/// ANSI intervals of months or microseconds.
-pub(super) fn of_amounts(
+/// Builds ANSI intervals from months or microseconds.
+pub(super) fn build_ansi_intervals(
     args: &[ArrayRef],
     returns: &DataType,
     mode: Mode,
@@ -168,6 +172,7 @@ pub(super) fn of_amounts(
             amount => Ok(amount.and_then(Result::ok)),
         }
     }
+
     if returns == &YEAR_MONTH {
         return Ok(Arc::new(each::<IntervalYearMonthType>(args, |row| narrowed(amount(row)?, mode))?));
     }
@@ -175,8 +180,8 @@ pub(super) fn of_amounts(
     Ok(arrow::compute::cast(&values, returns)?)
 }
 
-/// Calendar intervals of months, days and microseconds.
-pub(super) fn of_parts(
+/// Builds calendar intervals from months, days and microseconds.
+pub(super) fn build_calendar_intervals(
     args: &[ArrayRef],
     mode: Mode,
     parts: impl Fn(usize) -> Result<Option<[i128; 3]>, SparkError>,
@@ -201,12 +206,13 @@ pub fn interval_sum(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let sum = |a: i64, b: i64| i128::from(a) + i128::from(b) * i128::from(sign(call));
     if call.returns == &CALENDAR {
         let (a, b) = (intervals(&args[0])?, intervals(&args[1])?);
-        return of_parts(args, Mode::Ansi, |i| {
+        return build_calendar_intervals(args, Mode::Ansi, |i| {
             Ok(Some([sum(a[i].0, b[i].0), sum(a[i].1, b[i].1), sum(a[i].2, b[i].2)]))
         });
     }
+
     let (a, b) = (amounts(&args[0])?, amounts(&args[1])?);
-    of_amounts(args, call.returns, call.mode(), |row| Ok(Some(sum(a.value(row), b.value(row)))))
+    build_ansi_intervals(args, call.returns, call.mode(), |row| Ok(Some(sum(a.value(row), b.value(row)))))
 }
 
 fn divided_by_zero<T>(is_null: bool) -> Result<Option<T>, SparkError> {
@@ -220,35 +226,38 @@ fn divided_by_zero<T>(is_null: bool) -> Result<Option<T>, SparkError> {
 
 /// An interval multiplied or divided by a number.
 pub fn interval_scaled(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (by, divides) = (numbers::<Float64Type>(&args[1])?, matches!(call.name, "/" | "try_divide"));
-    let scaled = |value: i64, by: f64| if divides { value as f64 / by } else { value as f64 * by };
+    let (factor, divides) = (numbers::<Float64Type>(&args[1])?, matches!(call.name, "/" | "try_divide"));
+    let scaled = |value: i64, factor: f64| if divides { value as f64 / factor } else { value as f64 * factor };
     if call.returns == &CALENDAR {
         let parts = intervals(&args[0])?;
-        return of_parts(args, call.mode(), |row| {
-            if divides && by.value(row) == 0.0 {
+        return build_calendar_intervals(args, call.mode(), |row| {
+            if divides && factor.value(row) == 0.0 {
                 return divided_by_zero(call.mode() != Mode::Ansi);
             }
-            // A part of a month is lost, a part of a day becomes time.
-            let [months, days, time] = <[i64; 3]>::from(parts[row]).map(|part| scaled(part, by.value(row)));
+            // A fraction of a month is dropped; a fraction of a day carries into the time.
+            let [months, days, time] = <[i64; 3]>::from(parts[row]).map(|part| scaled(part, factor.value(row)));
             Ok(Some([months, days, (time + days.fract() * DAY_US as f64).round()].map(|part| part as i128)))
         });
     }
+
     let values = amounts(&args[0])?;
-    of_amounts(args, call.returns, call.mode(), |row| match (values.value(row), by.value(row)) {
+    build_ansi_intervals(args, call.returns, call.mode(), |row| match (values.value(row), factor.value(row)) {
         (_, 0.0) if divides => divided_by_zero(call.mode() == Mode::Try),
-        (_, by) if by.is_nan() => Ok(Some(i128::MAX)),
-        (value, by) if !divides && by.fract() == 0.0 => Ok(Some(i128::from(value).saturating_mul(by as i128))),
-        (value, by) => Ok(Some(scaled(value, by).round() as i128)),
+        (_, factor) if factor.is_nan() => Ok(Some(i128::MAX)),
+        (value, factor) if !divides && factor.fract() == 0.0 => {
+            Ok(Some(i128::from(value).saturating_mul(factor as i128)))
+        }
+        (value, factor) => Ok(Some(scaled(value, factor).round() as i128)),
     })
 }
 
 /// A timestamp or date plus or minus an interval.
 pub fn plus_interval(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let by = intervals(&args[1])?;
-    let moved = |us: i64, zone: Zone, row: usize| call.or_null(shifted(us, zone, by[row], sign(call)));
+    let parts = intervals(&args[1])?;
+    let add = |us: i64, zone: Zone, row: usize| call.or_null(add_interval(us, zone, parts[row], sign(call)));
     if let Some(dates) = args[0].as_primitive_opt::<Date32Type>() {
         return Ok(Arc::new(each::<Date32Type>(args, |row| {
-            if by[row].2 != 0 && call.rules.ansi {
+            if parts[row].2 != 0 && call.rules.ansi {
                 let message = "Cannot add an interval to a date because its microseconds part is not 0.";
                 return Err(SparkError::new(
                     Exception::IllegalArgument,
@@ -257,13 +266,14 @@ pub fn plus_interval(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
                     message,
                 ));
             }
-            let zone = if by[row].2 == 0 { Zone::UTC } else { call.rules.zone };
+            let zone = if parts[row].2 == 0 { Zone::UTC } else { call.rules.zone };
             let midnight = i64::from(dates.value(row)).checked_mul(DAY_US).ok_or_else(datetime_overflow)?;
-            Ok(moved(zone.to_utc(midnight), zone, row)?.map(|us| zone.to_local(us).div_euclid(DAY_US) as i32))
+            Ok(add(zone.to_utc(midnight), zone, row)?.map(|us| zone.to_local(us).div_euclid(DAY_US) as i32))
         })?));
     }
+
     let (times, zone) = (micros(&args[0])?, call.zone_of(&args[0]));
-    Ok(timestamps(call, each(args, |row| moved(times.value(row), zone, row))?))
+    Ok(timestamps(call, each(args, |row| add(times.value(row), zone, row))?))
 }
 
 /// `make_interval(years, months, weeks, days, hours, minutes, seconds)`, `make_ym_interval`, `make_dt_interval`.
@@ -275,15 +285,17 @@ pub fn make_interval(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
         minutes * i128::from(60 * SECOND_US) + args[hours + 2].as_primitive::<Decimal128Type>().value(row)
     };
     match args.len() {
-        2 => of_amounts(args, call.returns, call.mode(), |row| Ok(Some(months(row)))),
-        4 => of_amounts(args, call.returns, call.mode(), |row| {
+        2 => build_ansi_intervals(args, call.returns, call.mode(), |row| Ok(Some(months(row)))),
+        4 => build_ansi_intervals(args, call.returns, call.mode(), |row| {
             Ok(Some(part(0, row) * i128::from(DAY_US) + time(1, row)))
         }),
-        _ => of_parts(args, call.mode(), |row| Ok(Some([months(row), part(2, row) * 7 + part(3, row), time(4, row)]))),
+        _ => build_calendar_intervals(args, call.mode(), |row| {
+            Ok(Some([months(row), part(2, row) * 7 + part(3, row), time(4, row)]))
+        }),
     }
 }
 
-/// `extract` from an interval; the call has the name of the function for the same field of a timestamp.
+/// `extract` from an interval. The call is named after the function that extracts the same field from a timestamp.
 pub fn interval_field(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let parts = intervals(&args[0])?;
     let values = each::<Int64Type>(args, |row| {
@@ -297,6 +309,7 @@ pub fn interval_field(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
             _ => time % (60 * SECOND_US),
         }))
     })?;
+
     Ok(match call.returns {
         DataType::Decimal128(..) => {
             Arc::new(values.unary::<_, Decimal128Type>(i128::from).with_data_type(call.returns.clone()))
@@ -307,15 +320,15 @@ pub fn interval_field(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 
 fn timestampadd(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (units, counts, times) = (text(&args[0])?, numbers::<Int64Type>(&args[1])?, micros(&args[2])?);
-    let moved = each::<TimestampMicrosecondType>(args, |row| {
+    let sums = each::<TimestampMicrosecondType>(args, |row| {
         let (unit, count) = (unit_parts(call.name, units.value(row))?, counts.value(row));
         // In Spark 3 every 24 hours count as a calendar day.
         let time = unit.2.checked_mul(count).ok_or_else(datetime_overflow)?;
-        let (by, count) =
+        let (parts, count) =
             if time == 0 || call.settings.spark_4 { (unit, count) } else { ((0, time / DAY_US, time % DAY_US), 1) };
-        shifted(times.value(row), call.zone_of(&args[2]), by, count).map(Some)
+        add_interval(times.value(row), call.zone_of(&args[2]), parts, count).map(Some)
     })?;
-    Ok(timestamps(call, moved))
+    Ok(timestamps(call, sums))
 }
 
 /// `time_bucket(size, timestamp, origin)`: the last origin plus a multiple of the size that is not after the timestamp.
@@ -323,16 +336,17 @@ pub fn time_bucket(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     const AVERAGE_MONTH_US: i128 = 2_629_746_000_000;
     let (sizes, times, origins) = (intervals(&args[0])?, micros(&args[1])?, micros(&args[2])?);
     let starts = each::<TimestampMicrosecondType>(args, |row| {
-        let ((months, days, time), at, origin) = (sizes[row], times.value(row), origins.value(row));
+        let ((months, days, time), instant, origin) = (sizes[row], times.value(row), origins.value(row));
         let length = i128::from(months) * AVERAGE_MONTH_US + i128::from(days * DAY_US + time);
         let start = |count: i64| match (days * DAY_US + time).checked_mul(count) {
-            Some(us) if days > 0 => shifted(origin, call.zone_of(&args[1]), (0, us / DAY_US, us % DAY_US), 1),
-            _ => shifted(origin, call.zone_of(&args[1]), sizes[row], count),
+            Some(us) if days > 0 => add_interval(origin, call.zone_of(&args[1]), (0, us / DAY_US, us % DAY_US), 1),
+            _ => add_interval(origin, call.zone_of(&args[1]), sizes[row], count),
         };
+
         // The estimate is off by at most one.
-        let estimate = (i128::from(at) - i128::from(origin)).div_euclid(length) + 1;
+        let estimate = (i128::from(instant) - i128::from(origin)).div_euclid(length) + 1;
         let mut count = i64::try_from(estimate).map_err(|_| datetime_overflow())?;
-        while start(count)? > at {
+        while start(count)? > instant {
             count -= 1;
         }
         start(count).map(Some)

@@ -1,4 +1,4 @@
-//! Functions of JSON text: `get_json_object` by a path such as `$.a.b[0]`, and what a text consists of.
+//! Functions over JSON strings: `get_json_object` with a path such as `$.a.b[0]`, keys and array lengths.
 
 use std::sync::Arc;
 
@@ -15,14 +15,14 @@ pub const TABLE: &[FunctionDef] = &[
     define("json_object_keys", &[Arg::Text], ReturnType::Texts, Nulls::Always, json_object_keys),
 ];
 
-/// A path.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct JsonPath {
     steps: Vec<Step>,
 }
 
 impl JsonPath {
-    /// Reads `$.a['b'][0][*]`; none for a path that Spark does not read either, and yields null for.
+    /// Parses a path such as `$.a['b'][0][*]`. Returns `None` if Spark rejects it too, in which case the result is
+    /// null.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let mut rest = text.strip_prefix('$')?;
         let mut steps = Vec::new();
@@ -36,20 +36,22 @@ impl JsonPath {
                 rest = &name[end..];
                 continue;
             }
+
             let inner = rest.strip_prefix('[')?;
             if let Some(quoted) = inner.strip_prefix('\'') {
-                let (name, behind) = quoted.split_once("']")?;
+                let (name, after) = quoted.split_once("']")?;
                 steps.push(Step::Field(name.to_owned()));
-                rest = behind;
+                rest = after;
                 continue;
             }
-            let (key, behind) = inner.split_once(']')?;
+
+            let (key, after) = inner.split_once(']')?;
             steps.push(match (key, key.parse()) {
                 ("*", _) => Step::Each,
                 (_, Ok(index)) => Step::Index(index),
                 _ => return None,
             });
-            rest = behind;
+            rest = after;
         }
         Some(Self { steps })
     }
@@ -57,14 +59,14 @@ impl JsonPath {
 
 fn get_json_object(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (values, paths) = (text(&args[0])?, text(&args[1])?);
-    // The path of the row before, which nearly always is that of this row too.
-    let mut kept: Option<(String, Option<JsonPath>)> = None;
+    // Cache the last path, since nearly all calls use the same path for every row.
+    let mut cached: Option<(String, Option<JsonPath>)> = None;
     each_text(args, |row, out| {
         let path = paths.value(row);
-        if kept.as_ref().is_none_or(|(known, _)| known != path) {
-            kept = Some((path.to_owned(), JsonPath::parse(path)));
+        if cached.as_ref().is_none_or(|(known, _)| known != path) {
+            cached = Some((path.to_owned(), JsonPath::parse(path)));
         }
-        let path = kept.as_ref().and_then(|(_, path)| path.as_ref());
+        let path = cached.as_ref().and_then(|(_, path)| path.as_ref());
         let found = path.and_then(|path| extract(values.value(row), &path.steps));
         out.push_str(found.as_deref().unwrap_or(""));
         Ok(found.is_some())

@@ -1,4 +1,4 @@
-//! Kernels by id. A plan holds the id, so that another process can find the same kernel.
+//! Kernel ids. Plans store the id, so that another process can look up the same kernel.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -32,7 +32,7 @@ static DEFINITIONS: LazyLock<HashMap<&str, &FunctionDef>> = LazyLock::new(|| {
     tables.into_iter().flatten().map(|definition| (definition.name, definition)).collect()
 });
 
-/// The function of a name in the tables of all families.
+/// Looks up a function by name in the tables of all families.
 pub fn definition(name: &str) -> Option<&'static FunctionDef> {
     DEFINITIONS.get(name).copied()
 }

@@ -1,5 +1,4 @@
-//! Functions of arrays. Elements are compared as Spark orders them: nulls are one value, so are both zeros, NaN is the
-//! greatest.
+//! Array functions. Elements are compared as in Spark: nulls are equal, -0.0 equals 0.0, and NaN is the greatest.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -15,8 +14,8 @@ use arrow::datatypes::{DataType, Float32Type, Float64Type, Int32Type, Int64Type}
 use arrow::row::{RowConverter, Rows, SortField};
 
 use super::table::{
-    Arg, ArrayResult, Call, FunctionDef, Lists, Nulls, ReturnType, define, each, each_boolean, each_text, element_of,
-    list, nulls_of, numbers, range, text,
+    Arg, ArrayResult, Call, FunctionDef, ListOffsets, Nulls, ReturnType, cast_if_needed, define, each, each_boolean,
+    each_text, element_of, list, nulls_of, numbers, range, take_index, text,
 };
 use super::text::invalid_index;
 
@@ -46,8 +45,8 @@ pub const TABLE: &[FunctionDef] = &[
     define("get", &[List, Int], ReturnType::Element, Always, get),
 ];
 
-/// Floating-point zeros without their sign.
-fn without_signed_zeros(values: &ArrayRef) -> ArrayRef {
+/// Normalizes -0.0 and NaN.
+fn normalize_floats(values: &ArrayRef) -> ArrayRef {
     match values.data_type() {
         DataType::Float64 => {
             let values: Float64Array =
@@ -63,45 +62,42 @@ fn without_signed_zeros(values: &ArrayRef) -> ArrayRef {
     }
 }
 
-/// Makes values comparable, which works for all types but maps.
-pub(crate) struct Keys(RowConverter);
+/// Encodes values as comparable rows. Supports all types except maps.
+pub(crate) struct KeyEncoder(RowConverter);
 
-impl Keys {
+impl KeyEncoder {
     pub(crate) fn new(data_type: &DataType, options: SortOptions) -> Result<Self, SparkError> {
         Ok(Self(RowConverter::new(vec![SortField::new_with_options(data_type.clone(), options)])?))
     }
 
     pub(crate) fn of(&self, values: &ArrayRef) -> Result<Rows, SparkError> {
-        Ok(self.0.convert_columns(&[without_signed_zeros(values)])?)
+        Ok(self.0.convert_columns(&[normalize_floats(values)])?)
     }
 }
 
-/// Keys of the elements of some arrays, all of the type of the first one's.
+/// Encodes each array as comparable rows, after casting it to the type of the first.
 fn keys_of(values: &[ArrayRef]) -> Result<Vec<Rows>, SparkError> {
     let data_type = values.first().map_or(DataType::Null, |v| v.data_type().clone());
-    let keys = Keys::new(&data_type, SortOptions::default())?;
-    values
-        .iter()
-        .map(|v| if v.data_type() == &data_type { keys.of(v) } else { keys.of(&compute::cast(v, &data_type)?) })
-        .collect()
+    let keys = KeyEncoder::new(&data_type, SortOptions::default())?;
+    values.iter().map(|array| keys.of(&cast_if_needed(Arc::clone(array), &data_type)?)).collect()
 }
 
-/// Lists made of elements of other arrays: which array, and which of its elements.
-pub(crate) struct Picks {
+/// Builds lists from the elements of other arrays, each given as (source, index).
+pub(crate) struct ListInterleaver {
     sources: Vec<ArrayRef>,
     picked: Vec<(usize, usize)>,
-    lists: Lists,
+    lists: ListOffsets,
 }
 
-impl Picks {
-    /// The last source is a null.
+impl ListInterleaver {
+    /// Appends a source with a single null, for `pick_null`.
     pub(crate) fn new(sources: &[&ArrayRef], element: &DataType) -> Result<Self, SparkError> {
-        let mut own = Vec::with_capacity(sources.len() + 1);
+        let mut arrays = Vec::with_capacity(sources.len() + 1);
         for source in sources {
-            own.push(if source.data_type() == element { Arc::clone(source) } else { compute::cast(source, element)? });
+            arrays.push(cast_if_needed(Arc::clone(source), element)?);
         }
-        own.push(new_null_array(element, 1));
-        Ok(Self { sources: own, picked: Vec::new(), lists: Lists::new() })
+        arrays.push(new_null_array(element, 1));
+        Ok(Self { sources: arrays, picked: Vec::new(), lists: ListOffsets::new() })
     }
 
     pub(crate) fn pick(&mut self, source: usize, element: usize) {
@@ -127,26 +123,22 @@ impl Picks {
     }
 }
 
-/// Lists each made of some elements of the same row's list, given by their places.
-pub(super) fn chosen(
+/// Builds each list from elements of the same row's list. `choose` appends their indices, and returns false for null.
+pub(super) fn select_elements(
     call: &Call<'_>,
     args: &[ArrayRef],
     from: &ListArray,
     mut choose: impl FnMut(usize, std::ops::Range<usize>, &mut Vec<u32>) -> Result<bool, SparkError>,
 ) -> ArrayResult {
     let nulls = nulls_of(args);
-    let (mut places, mut lists) = (Vec::new(), Lists::new());
+    let (mut indices, mut lists) = (Vec::new(), ListOffsets::new());
     for row in 0..from.len() {
         let valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
-        let valid = valid && choose(row, range(from.value_offsets(), row), &mut places)?;
-        lists.end(places.len(), valid)?;
+        let valid = valid && choose(row, range(from.value_offsets(), row), &mut indices)?;
+        lists.end(indices.len(), valid)?;
     }
-    let elements = compute::take(from.values(), &UInt32Array::from(places), None)?;
+    let elements = compute::take(from.values(), &UInt32Array::from(indices), None)?;
     lists.finish(elements, call.returns)
-}
-
-pub(crate) fn place(at: usize) -> u32 {
-    u32::try_from(at).unwrap_or(u32::MAX)
 }
 
 fn array_size(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
@@ -177,7 +169,7 @@ fn array_contains(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
         if elements.clone().any(|i| keys[0].row(i) == keys[1].row(row)) {
             return Ok(Some(true));
         }
-        // An unknown element might have been it.
+        // A null element might be equal to the value.
         let unknown = element_nulls.as_ref().is_some_and(|nulls| elements.any(|i| nulls.is_null(i)));
         Ok((!unknown).then_some(false))
     })
@@ -188,16 +180,16 @@ fn array_position(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let keys = keys_of(&[Arc::clone(lists.values()), Arc::clone(&args[1])])?;
     Ok(Arc::new(each::<Int64Type>(args, |row| {
         let found = range(lists.value_offsets(), row).position(|i| keys[0].row(i) == keys[1].row(row));
-        Ok(Some(found.map_or(0, |at| i64::try_from(at + 1).unwrap_or(0))))
+        Ok(Some(found.map_or(0, |position| i64::try_from(position + 1).unwrap_or(0))))
     })?))
 }
 
 fn array_distinct(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let keys = keys_of(&[Arc::clone(lists.values())])?;
-    chosen(call, args, &lists, |_, elements, places| {
+    select_elements(call, args, &lists, |_, elements, indices| {
         let mut seen = HashSet::new();
-        places.extend(elements.filter(|i| seen.insert(keys[0].row(*i))).map(place));
+        indices.extend(elements.filter(|i| seen.insert(keys[0].row(*i))).map(take_index));
         Ok(true)
     })
 }
@@ -205,8 +197,8 @@ fn array_distinct(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 fn array_compact(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let nulls = lists.values().logical_nulls();
-    chosen(call, args, &lists, |_, elements, places| {
-        places.extend(elements.filter(|i| nulls.as_ref().is_none_or(|nulls| nulls.is_valid(*i))).map(place));
+    select_elements(call, args, &lists, |_, elements, indices| {
+        indices.extend(elements.filter(|i| nulls.as_ref().is_none_or(|nulls| nulls.is_valid(*i))).map(take_index));
         Ok(true)
     })
 }
@@ -214,18 +206,19 @@ fn array_compact(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 fn array_remove(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let keys = keys_of(&[Arc::clone(lists.values()), Arc::clone(&args[1])])?;
-    chosen(call, args, &lists, |row, elements, places| {
-        places.extend(elements.filter(|i| keys[0].row(*i) != keys[1].row(row)).map(place));
+    select_elements(call, args, &lists, |row, elements, indices| {
+        indices.extend(elements.filter(|i| keys[0].row(*i) != keys[1].row(row)).map(take_index));
         Ok(true)
     })
 }
 
-/// Except, intersect and union: every element once, in the order of its first occurrence.
+/// Except, intersect and union. The result has distinct elements, in the order of their first occurrence.
 fn array_set(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (a, b) = (list(&args[0])?, list(&args[1])?);
     let keys = keys_of(&[Arc::clone(a.values()), Arc::clone(b.values())])?;
     let nulls = nulls_of(args);
-    let mut picks = Picks::new(&[a.values(), b.values()], &element_of(call.returns))?;
+    let mut picks = ListInterleaver::new(&[a.values(), b.values()], &element_of(call.returns))?;
+
     for row in 0..a.len() {
         let valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
         if valid {
@@ -243,6 +236,7 @@ fn array_set(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
         }
         picks.end(valid)?;
     }
+
     picks.finish(call.returns)
 }
 
@@ -265,17 +259,20 @@ fn arrays_overlap(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn array_join(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (lists, by) = (list(&args[0])?, text(&args[1])?);
+    let (lists, delimiter) = (list(&args[0])?, text(&args[1])?);
     let values = text(lists.values())?;
-    let for_null = args.get(2).map(text).transpose()?;
+    let null_replacement = args.get(2).map(text).transpose()?;
     each_text(args, |row, out| {
         let mut first = true;
         for i in range(lists.value_offsets(), row) {
-            let value =
-                if values.is_valid(i) { Some(values.value(i)) } else { for_null.as_ref().map(|with| with.value(row)) };
+            let value = if values.is_valid(i) {
+                Some(values.value(i))
+            } else {
+                null_replacement.as_ref().map(|with| with.value(row))
+            };
             let Some(value) = value else { continue };
             if !std::mem::take(&mut first) {
-                super::table::append(out, by.value(row))?;
+                super::table::append(out, delimiter.value(row))?;
             }
             super::table::append(out, value)?;
         }
@@ -287,7 +284,8 @@ fn array_max(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let keys = keys_of(&[Arc::clone(lists.values())])?;
     let nulls = lists.values().logical_nulls();
-    let places: UInt32Array = (0..lists.len())
+
+    let indices: UInt32Array = (0..lists.len())
         .map(|row| {
             if lists.is_null(row) {
                 return None;
@@ -300,16 +298,16 @@ fn array_max(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
             } else {
                 known.min_by(|a, b| key(a).cmp(&key(b)))
             };
-            found.map(place)
+            found.map(take_index)
         })
         .collect();
-    Ok(compute::take(lists.values(), &places, None)?)
+    Ok(compute::take(lists.values(), &indices, None)?)
 }
 
-/// An element behind or before the others; a null one too.
+/// `array_append` and `array_prepend`. The element may be null.
 fn array_append(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
-    let mut picks = Picks::new(&[lists.values(), &args[1]], &element_of(call.returns))?;
+    let mut picks = ListInterleaver::new(&[lists.values(), &args[1]], &element_of(call.returns))?;
     for row in 0..lists.len() {
         if call.name == "array_prepend" {
             picks.pick(1, row);
@@ -325,36 +323,38 @@ fn array_append(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 
 fn array_insert(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (lists, positions) = (list(&args[0])?, numbers::<Int32Type>(&args[1])?);
-    let mut picks = Picks::new(&[lists.values(), &args[2]], &element_of(call.returns))?;
+    let mut picks = ListInterleaver::new(&[lists.values(), &args[2]], &element_of(call.returns))?;
+
     for row in 0..lists.len() {
         let valid = lists.is_valid(row) && positions.is_valid(row);
         if valid {
             let elements = range(lists.value_offsets(), row);
             let length = i64::try_from(elements.len()).unwrap_or(i64::MAX);
-            // Places count from 1, or from behind the last element downwards.
-            let at = match i64::from(positions.value(row)) {
+            // Positions count from 1. Negative ones count backwards from after the last element.
+            let position = match i64::from(positions.value(row)) {
                 0 => return Err(invalid_zero()),
-                at if at > 0 => at - 1,
-                at => length + at + 1,
+                position if position > 0 => position - 1,
+                position => length + position + 1,
             };
-            super::new_lists::check_size(picks.picked.len() as i128 + i128::from(at.abs()))?;
-            if at < 0 {
-                // Before the beginning: the gap is filled with nulls.
+            super::new_lists::check_size(picks.picked.len() as i128 + i128::from(position.abs()))?;
+            if position < 0 {
+                // Before the start of the array: fill the gap with nulls.
                 picks.pick(1, row);
-                (0..-at).for_each(|_| picks.pick_null());
+                (0..-position).for_each(|_| picks.pick_null());
                 elements.for_each(|i| picks.pick(0, i));
             } else {
-                let at = usize::try_from(at).unwrap_or(usize::MAX);
+                let position = usize::try_from(position).unwrap_or(usize::MAX);
                 let size = elements.len();
                 let start = elements.start;
-                elements.clone().take(at).for_each(|i| picks.pick(0, i));
-                (size..at).for_each(|_| picks.pick_null());
+                elements.clone().take(position).for_each(|i| picks.pick(0, i));
+                (size..position).for_each(|_| picks.pick_null());
                 picks.pick(1, row);
-                (start + at.min(size)..elements.end).for_each(|i| picks.pick(0, i));
+                (start + position.min(size)..elements.end).for_each(|i| picks.pick(0, i));
             }
         }
         picks.end(valid)?;
     }
+
     picks.finish(call.returns)
 }
 
@@ -371,16 +371,16 @@ fn sorted(call: &Call<'_>, args: &[ArrayRef], options: impl Fn(usize) -> SortOpt
     let lists = list(&args[0])?;
     let element = lists.values().data_type().clone();
     let mut keys: Option<(SortOptions, Rows)> = None;
-    chosen(call, args, &lists, |row, elements, places| {
+    select_elements(call, args, &lists, |row, elements, indices| {
         let options = options(row);
         if keys.as_ref().is_none_or(|(known, _)| *known != options) {
-            keys = Some((options, Keys::new(&element, options)?.of(lists.values())?));
+            keys = Some((options, KeyEncoder::new(&element, options)?.of(lists.values())?));
         }
-        let Some((_, keys)) = &keys else { return Err(SparkError::internal("keys that were not kept")) };
+        let Some((_, keys)) = &keys else { return Err(SparkError::internal("the sort keys are missing")) };
         let mut order: Vec<usize> = elements.collect();
         // `array_sort` puts null elements last, but not the nulls inside elements.
         order.sort_by_key(|i| (call.name == "array_sort" && lists.values().is_null(*i), keys.row(*i)));
-        places.extend(order.into_iter().map(place));
+        indices.extend(order.into_iter().map(take_index));
         Ok(true)
     })
 }
@@ -399,79 +399,87 @@ fn array_sort(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 
 fn slice(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (lists, starts, lengths) = (list(&args[0])?, numbers::<Int32Type>(&args[1])?, numbers::<Int32Type>(&args[2])?);
-    let wrong = |name: &str, why: String| {
+    let invalid = |name: &str, reason: String| {
         SparkError::new(
             Exception::Runtime,
             &format!("INVALID_PARAMETER_VALUE.{name}"),
             "22023",
-            format!("The value of parameter(s) `{}` in `slice` is invalid: {why}.", name.to_lowercase()),
+            format!("The value of parameter(s) `{}` in `slice` is invalid: {reason}.", name.to_lowercase()),
         )
     };
-    chosen(call, args, &lists, |row, elements, places| {
+
+    select_elements(call, args, &lists, |row, elements, indices| {
         let (start, length) = (starts.value(row), lengths.value(row));
         if start == 0 {
-            return Err(wrong("START", "Expects a positive or a negative value for `start`, but got 0".to_owned()));
+            return Err(invalid("START", "Expects a positive or a negative value for `start`, but got 0".to_owned()));
         }
         let Ok(length) = usize::try_from(length) else {
-            return Err(wrong("LENGTH", format!("Expects `length` greater than or equal to 0, but got {length}")));
+            return Err(invalid("LENGTH", format!("Expects `length` greater than or equal to 0, but got {length}")));
         };
+
         let skipped = usize::try_from(start.unsigned_abs()).unwrap_or(usize::MAX);
         let from = if start > 0 { Some(skipped - 1) } else { elements.len().checked_sub(skipped) };
         if let Some(from) = from {
-            places.extend(elements.skip(from).take(length).map(place));
+            indices.extend(elements.skip(from).take(length).map(take_index));
         }
         Ok(true)
     })
 }
 
-/// A list of lists as one; null if one of them is.
+/// Concatenates the inner lists of each row. The result is null if one of them is.
 fn flatten(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let outer = list(&args[0])?;
     let inner = list(outer.values())?;
-    let mut lists = Lists::new();
-    let mut places = Vec::new();
+    let mut lists = ListOffsets::new();
+    let mut indices = Vec::new();
     for row in 0..outer.len() {
-        let within = range(outer.value_offsets(), row);
-        let valid = outer.is_valid(row) && within.clone().all(|i| inner.is_valid(i));
+        let inner_rows = range(outer.value_offsets(), row);
+        let valid = outer.is_valid(row) && inner_rows.clone().all(|i| inner.is_valid(i));
         if valid {
-            within.for_each(|i| places.extend(range(inner.value_offsets(), i).map(place)));
+            inner_rows.for_each(|i| indices.extend(range(inner.value_offsets(), i).map(take_index)));
         }
-        lists.end(places.len(), valid)?;
+        lists.end(indices.len(), valid)?;
     }
-    let elements = compute::take(inner.values(), &UInt32Array::from(places), None)?;
+    let elements = compute::take(inner.values(), &UInt32Array::from(indices), None)?;
     lists.finish(elements, call.returns)
 }
 
-/// `get` counts from 0, and so does `array[i]`, which in ANSI mode is an error outside the array; `element_at` counts
-/// from 1 or from the end.
+/// Element access. `get` and `array[i]` count from 0; `element_at` counts from 1, or from the end. In ANSI mode an
+/// index out of bounds is an error for `array[i]` and `element_at`.
 pub fn get(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (lists, index) = (list(&args[0])?, numbers::<Int32Type>(&args[1])?);
     let from_one = call.name.ends_with("element_at");
     let strict = call.rules.ansi && matches!(call.name, "element_at" | "array_item");
-    let mut places: Vec<Option<u32>> = Vec::with_capacity(lists.len());
+    let mut indices: Vec<Option<u32>> = Vec::with_capacity(lists.len());
+
     for row in 0..lists.len() {
         if lists.is_null(row) || index.is_null(row) {
-            places.push(None);
+            indices.push(None);
             continue;
         }
         let elements = range(lists.value_offsets(), row);
         let wanted = index.value(row);
-        let at = match wanted {
+        let position = match wanted {
             0 if from_one => return Err(invalid_zero()),
             _ if !from_one => usize::try_from(wanted).ok(),
             1.. => usize::try_from(wanted - 1).ok(),
             _ => elements.len().checked_sub(usize::try_from(wanted.unsigned_abs()).unwrap_or(usize::MAX)),
         };
-        let found = at.filter(|at| *at < elements.len()).map(|at| place(elements.start + at));
+        let found = position.filter(|i| *i < elements.len()).map(|i| take_index(elements.start + i));
         if found.is_none() && strict {
-            return Err(if from_one { outside(wanted, elements.len()) } else { invalid_index(wanted, elements.len()) });
+            return Err(if from_one {
+                element_at_out_of_bounds(wanted, elements.len())
+            } else {
+                invalid_index(wanted, elements.len())
+            });
         }
-        places.push(found);
+        indices.push(found);
     }
-    Ok(compute::take(lists.values(), &UInt32Array::from(places), None)?)
+
+    Ok(compute::take(lists.values(), &UInt32Array::from(indices), None)?)
 }
 
-fn outside(index: i32, size: usize) -> SparkError {
+fn element_at_out_of_bounds(index: i32, size: usize) -> SparkError {
     SparkError::new(
         Exception::ArrayIndex,
         "INVALID_ARRAY_INDEX_IN_ELEMENT_AT",
@@ -486,11 +494,10 @@ fn outside(index: i32, size: usize) -> SparkError {
     .with("ansiConfig", "\"spark.sql.ansi.enabled\"")
 }
 
-/// `reverse` of an array.
 pub fn array_reverse(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
-    chosen(call, args, &lists, |_, elements, places| {
-        places.extend(elements.rev().map(place));
+    select_elements(call, args, &lists, |_, elements, indices| {
+        indices.extend(elements.rev().map(take_index));
         Ok(true)
     })
 }

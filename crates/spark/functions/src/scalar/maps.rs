@@ -1,4 +1,4 @@
-//! Functions of maps. A key occurs once and is never null.
+//! Map functions. Keys are unique and never null.
 
 use std::collections::hash_map::{Entry, HashMap};
 use std::sync::Arc;
@@ -8,22 +8,25 @@ use arrow::array::{Array, ArrayRef, AsArray, MapArray, StringViewBuilder, Struct
 use arrow::compute::{self, SortOptions};
 use arrow::datatypes::DataType;
 
-use super::lists::{Keys, place};
-use super::regex::{Patterns, parts};
-use super::table::{ArrayResult, Call, Lists, Settings, each_boolean, list, map, nulls_of, pair_of, range, text};
+use super::lists::KeyEncoder;
+use super::regex::{PatternCache, parts};
+use super::table::{
+    ArrayResult, Call, ListOffsets, Settings, cast_if_needed, each_boolean, list, map, nulls_of, pair_of, range,
+    take_index, text,
+};
 
-fn duplicate(key: &ArrayRef, at: usize) -> SparkError {
-    let shown = andiron_values::print::to_text(&key.slice(at, 1), andiron_values::datetime::Zone::UTC)
+fn duplicate_key(key: &ArrayRef, index: usize) -> SparkError {
+    let printed = andiron_values::print::to_text(&key.slice(index, 1), andiron_values::datetime::Zone::UTC)
         .map_or_else(|_| String::new(), |text| text.value(0).to_owned());
     SparkError::new(
         Exception::Runtime,
         "DUPLICATED_MAP_KEY",
         "23505",
         format!(
-            "Duplicate map key {shown} was found, please check the input data. If you want to remove the duplicated keys, you can set \"spark.sql.mapKeyDedupPolicy\" to \"LAST_WIN\" so that the key inserted at last takes precedence."
+            "Duplicate map key {printed} was found, please check the input data. If you want to remove the duplicated keys, you can set \"spark.sql.mapKeyDedupPolicy\" to \"LAST_WIN\" so that the key inserted at last takes precedence."
         ),
     )
-    .with("key", shown)
+    .with("key", printed)
     .with("mapKeyDedupPolicy", "\"spark.sql.mapKeyDedupPolicy\"")
 }
 
@@ -31,37 +34,42 @@ fn null_key() -> SparkError {
     SparkError::new(Exception::Runtime, "NULL_MAP_KEY", "2200E", "Cannot use null as map key.")
 }
 
-/// Maps of keys and values that stand side by side, the rows' ends in `rows`. Keys are checked.
-pub(crate) fn made(
+/// Builds maps from parallel arrays of keys and values, split by `rows`. Fails for null keys and, depending on the
+/// settings, for duplicates.
+pub(crate) fn build_maps(
     settings: Settings,
     returns: &DataType,
-    rows: Lists,
+    rows: ListOffsets,
     keys: &ArrayRef,
     values: &ArrayRef,
 ) -> ArrayResult {
-    let DataType::Map(field, sorted) = returns else { return Err(SparkError::internal("a map's type is none")) };
-    let DataType::Struct(pair) = field.data_type() else { return Err(SparkError::internal("a map's entries")) };
+    let DataType::Map(field, sorted) = returns else { return Err(SparkError::internal("a map type was expected")) };
+    let DataType::Struct(pair) = field.data_type() else {
+        return Err(SparkError::internal("map entries must be structs"));
+    };
     let (offsets, valid) = rows.into_parts();
     if keys.logical_null_count() > 0 {
         return Err(null_key());
     }
-    let comparable = Keys::new(keys.data_type(), SortOptions::default())?.of(keys)?;
-    // A repeated key keeps its first place and gets the last value.
+
+    let comparable = KeyEncoder::new(keys.data_type(), SortOptions::default())?.of(keys)?;
+    // A repeated key keeps its first position and gets the last value.
     let (mut kept, mut lengths, mut seen) = (Vec::<u32>::new(), Vec::new(), HashMap::new());
     for row in 0..valid.len() {
         seen.clear();
         for i in range(&offsets, row) {
             match seen.entry(comparable.row(i)) {
-                Entry::Occupied(first) if settings.last_key_wins => kept[*first.get()] = place(i),
-                Entry::Occupied(_) => return Err(duplicate(keys, i)),
+                Entry::Occupied(first) if settings.last_key_wins => kept[*first.get()] = take_index(i),
+                Entry::Occupied(_) => return Err(duplicate_key(keys, i)),
                 Entry::Vacant(free) => {
                     free.insert(kept.len());
-                    kept.push(place(i));
+                    kept.push(take_index(i));
                 }
             }
         }
         lengths.push(seen.len());
     }
+
     let (offsets, kept) = (arrow::buffer::OffsetBuffer::from_lengths(lengths), UInt32Array::from(kept));
     let conform = |array: &ArrayRef, to: &DataType| -> ArrayResult {
         let array = if kept.len() == array.len() { Arc::clone(array) } else { compute::take(array, &kept, None)? };
@@ -79,27 +87,29 @@ pub fn map_new(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
         args.iter().skip(first).step_by(2).map(|a| Ok(compute::cast(a, to)?)).collect()
     };
     let (keys, values) = (sides(0, &key)?, sides(1, &value)?);
-    let mut rows = Lists::new();
+
+    let mut rows = ListOffsets::new();
     let mut picks = Vec::new();
     for row in 0..call.rows {
         picks.extend((0..keys.len()).map(|source| (source, row)));
         rows.end(picks.len(), true)?;
     }
-    let together = |sources: &[ArrayRef], data_type: &DataType| -> ArrayResult {
+
+    let interleave = |sources: &[ArrayRef], data_type: &DataType| -> ArrayResult {
         if sources.is_empty() {
             return Ok(arrow::array::new_empty_array(data_type));
         }
         let sources: Vec<&dyn Array> = sources.iter().map(AsRef::as_ref).collect();
         Ok(compute::interleave(&sources, &picks)?)
     };
-    made(call.settings, call.returns, rows, &together(&keys, &key)?, &together(&values, &value)?)
+    build_maps(call.settings, call.returns, rows, &interleave(&keys, &key)?, &interleave(&values, &value)?)
 }
 
-/// `map_keys` and `map_values`: the entries are there already.
+/// `map_keys` and `map_values`, which reuse the map's buffers.
 pub fn map_side(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let map = map(&args[0])?;
     let values = if call.name == "map_keys" { map.keys() } else { map.values() };
-    let DataType::List(field) = call.returns else { return Err(SparkError::internal("a map's side is a list")) };
+    let DataType::List(field) = call.returns else { return Err(SparkError::internal("a list type was expected")) };
     Ok(Arc::new(arrow::array::ListArray::try_new(
         Arc::clone(field),
         map.offsets().clone(),
@@ -126,7 +136,8 @@ pub fn map_entries(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 pub fn map_concat(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let maps = args.iter().map(map).collect::<Result<Vec<_>, _>>()?;
     let nulls = nulls_of(args);
-    let (mut rows, mut picks) = (Lists::new(), Vec::new());
+
+    let (mut rows, mut picks) = (ListOffsets::new(), Vec::new());
     for row in 0..call.rows {
         let valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
         if valid {
@@ -136,109 +147,114 @@ pub fn map_concat(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
         }
         rows.end(picks.len(), valid)?;
     }
+
     let (key, value) = pair_of(call.returns);
-    let together = |side: fn(&MapArray) -> &ArrayRef, to: &DataType| -> ArrayResult {
+    let interleave = |side: fn(&MapArray) -> &ArrayRef, to: &DataType| -> ArrayResult {
         let sources =
             maps.iter().map(|map| Ok(compute::cast(side(map), to)?)).collect::<Result<Vec<_>, SparkError>>()?;
         let sources: Vec<&dyn Array> = sources.iter().map(AsRef::as_ref).collect();
         Ok(if sources.is_empty() { arrow::array::new_empty_array(to) } else { compute::interleave(&sources, &picks)? })
     };
-    made(call.settings, call.returns, rows, &together(MapArray::keys, &key)?, &together(MapArray::values, &value)?)
+    build_maps(
+        call.settings,
+        call.returns,
+        rows,
+        &interleave(MapArray::keys, &key)?,
+        &interleave(MapArray::values, &value)?,
+    )
 }
 
 pub fn map_from_arrays(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (keys, values) = (list(&args[0])?, list(&args[1])?);
     let nulls = nulls_of(args);
-    let (mut rows, mut key_places, mut value_places) = (Lists::new(), Vec::new(), Vec::new());
+    let (mut rows, mut key_indices, mut value_indices) = (ListOffsets::new(), Vec::new(), Vec::new());
     for row in 0..call.rows {
         let valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
         if valid {
-            let (own_keys, own_values) = (range(keys.value_offsets(), row), range(values.value_offsets(), row));
-            if own_keys.len() != own_values.len() {
+            let (key_range, value_range) = (range(keys.value_offsets(), row), range(values.value_offsets(), row));
+            if key_range.len() != value_range.len() {
                 return Err(SparkError::plain(
                     Exception::Runtime,
                     "The key array and value array of MapData must have the same length.",
                 ));
             }
-            key_places.extend(own_keys.map(|i| u32::try_from(i).unwrap_or(u32::MAX)));
-            value_places.extend(own_values.map(|i| u32::try_from(i).unwrap_or(u32::MAX)));
+            key_indices.extend(key_range.map(take_index));
+            value_indices.extend(value_range.map(take_index));
         }
-        rows.end(key_places.len(), valid)?;
+        rows.end(key_indices.len(), valid)?;
     }
-    let keys = compute::take(keys.values(), &UInt32Array::from(key_places), None)?;
-    let values = compute::take(values.values(), &UInt32Array::from(value_places), None)?;
-    made(call.settings, call.returns, rows, &keys, &values)
+
+    let keys = compute::take(keys.values(), &UInt32Array::from(key_indices), None)?;
+    let values = compute::take(values.values(), &UInt32Array::from(value_indices), None)?;
+    build_maps(call.settings, call.returns, rows, &keys, &values)
 }
 
 /// A null entry makes the map null.
 pub fn map_from_entries(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let entries = lists.values().as_struct();
-    let (mut rows, mut places) = (Lists::new(), Vec::new());
+    let (mut rows, mut indices) = (ListOffsets::new(), Vec::new());
     for row in 0..lists.len() {
-        let own = range(lists.value_offsets(), row);
-        let valid = lists.is_valid(row) && own.clone().all(|i| entries.is_valid(i));
+        let elements = range(lists.value_offsets(), row);
+        let valid = lists.is_valid(row) && elements.clone().all(|i| entries.is_valid(i));
         if valid {
-            places.extend(own.map(|i| u32::try_from(i).unwrap_or(u32::MAX)));
+            indices.extend(elements.map(take_index));
         }
-        rows.end(places.len(), valid)?;
+        rows.end(indices.len(), valid)?;
     }
-    let places = UInt32Array::from(places);
-    let side = |i: usize| compute::take(entries.column(i), &places, None);
-    made(call.settings, call.returns, rows, &side(0)?, &side(1)?)
+    let indices = UInt32Array::from(indices);
+    let side = |i: usize| compute::take(entries.column(i), &indices, None);
+    build_maps(call.settings, call.returns, rows, &side(0)?, &side(1)?)
 }
 
-/// Where each row's map has the key that stands in the same row.
-fn found(map: &MapArray, wanted: &ArrayRef) -> Result<Vec<Option<u32>>, SparkError> {
-    let keys = Keys::new(map.keys().data_type(), SortOptions::default())?;
+/// Returns for each row the index of the entry whose key equals that row's `wanted` value.
+fn find_keys(map: &MapArray, wanted: &ArrayRef) -> Result<Vec<Option<u32>>, SparkError> {
+    let keys = KeyEncoder::new(map.keys().data_type(), SortOptions::default())?;
     let wanted_nulls = wanted.logical_nulls();
-    let wanted = if wanted.data_type() == map.keys().data_type() {
-        Arc::clone(wanted)
-    } else {
-        compute::cast(wanted, map.keys().data_type())?
-    };
-    let (own, wanted) = (keys.of(map.keys())?, keys.of(&wanted)?);
-    let places = (0..map.len()).map(|row| {
+    let wanted = cast_if_needed(Arc::clone(wanted), map.keys().data_type())?;
+
+    let (map_keys, wanted) = (keys.of(map.keys())?, keys.of(&wanted)?);
+    let indices = (0..map.len()).map(|row| {
         if map.is_null(row) || wanted_nulls.as_ref().is_some_and(|nulls| nulls.is_null(row)) {
             return None;
         }
-        let at = range(map.value_offsets(), row).find(|i| own.row(*i) == wanted.row(row));
-        at.and_then(|at| u32::try_from(at).ok())
+        range(map.value_offsets(), row).find(|i| map_keys.row(*i) == wanted.row(row)).map(take_index)
     });
-    Ok(places.collect())
+    Ok(indices.collect())
 }
 
 /// The value of a key, or null.
 pub fn map_value(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let map = map(&args[0])?;
-    let places = found(&map, &args[1])?;
-    Ok(compute::take(map.values(), &UInt32Array::from(places), None)?)
+    let indices = find_keys(&map, &args[1])?;
+    Ok(compute::take(map.values(), &UInt32Array::from(indices), None)?)
 }
 
-/// Whether a map has a key.
 pub fn map_contains_key(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let map = map(&args[0])?;
-    let places = found(&map, &args[1])?;
-    each_boolean(args, |row| Ok(Some(places[row].is_some())))
+    let indices = find_keys(&map, &args[1])?;
+    each_boolean(args, |row| Ok(Some(indices[row].is_some())))
 }
 
-/// `str_to_map`, both separators regular expressions.
+/// `str_to_map`. Both delimiters are regular expressions.
 pub fn str_to_map(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (values, pairs_by, keys_by) = (text(&args[0])?, text(&args[1])?, text(&args[2])?);
+    let (values, pair_delimiters, key_delimiters) = (text(&args[0])?, text(&args[1])?, text(&args[2])?);
     let nulls = nulls_of(args);
-    let (mut outer, mut inner) = (Patterns::default(), Patterns::default());
-    let (mut keys, mut items, mut rows) = (StringViewBuilder::new(), StringViewBuilder::new(), Lists::new());
+    let (mut outer, mut inner) = (PatternCache::default(), PatternCache::default());
+    let (mut keys, mut items, mut rows) = (StringViewBuilder::new(), StringViewBuilder::new(), ListOffsets::new());
+
     for row in 0..call.rows {
         let valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
         if valid {
-            for pair in parts(outer.get(call.name, pairs_by.value(row))?, values.value(row), -1)? {
-                let pair = parts(inner.get(call.name, keys_by.value(row))?, pair, 2)?;
+            for pair in parts(outer.get(call.name, pair_delimiters.value(row))?, values.value(row), -1)? {
+                let pair = parts(inner.get(call.name, key_delimiters.value(row))?, pair, 2)?;
                 keys.append_value(pair.first().copied().unwrap_or(""));
                 items.append_option(pair.get(1));
             }
         }
         rows.end(arrow::array::ArrayBuilder::len(&keys), valid)?;
     }
+
     let (keys, items): (ArrayRef, ArrayRef) = (Arc::new(keys.finish()), Arc::new(items.finish()));
-    made(call.settings, call.returns, rows, &keys, &items)
+    build_maps(call.settings, call.returns, rows, &keys, &items)
 }

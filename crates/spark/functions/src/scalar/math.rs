@@ -1,5 +1,5 @@
-//! Functions of numbers. Where Spark uses Java's StrictMath, the last digit is that of the same algorithms, which
-//! `libm` has.
+//! Mathematical functions. Where Spark uses Java's `StrictMath`, `libm` has the same algorithms and so the same last
+//! digit.
 
 use std::sync::Arc;
 
@@ -11,10 +11,10 @@ use arrow::array::{Array, ArrayRef, AsArray, Int32Array, Int64Array};
 use arrow::datatypes::{DataType, Decimal128Type, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type};
 
 use super::arithmetic::overflow;
-use super::intervals::{amounts, of_amounts};
+use super::intervals::{amounts, build_ansi_intervals};
 use super::table::{Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each, numbers};
 
-/// A function of one DOUBLE. Its result can be null as far as a schema knows.
+/// Defines a function of one DOUBLE. Spark declares its result nullable.
 macro_rules! real {
     ($name:literal, $f:expr) => {
         define($name, &[Double], ReturnType::Double, Always, |_, args| {
@@ -24,7 +24,7 @@ macro_rules! real {
     };
 }
 
-/// A logarithm: null where there is none.
+/// Defines a logarithm, which is null for arguments up to `$above`.
 macro_rules! logarithm {
     ($name:literal, $above:literal, $f:expr) => {
         define($name, &[Double], ReturnType::Double, Always, |_, args| {
@@ -35,7 +35,7 @@ macro_rules! logarithm {
     };
 }
 
-/// A function of two DOUBLEs.
+/// Defines a function of two DOUBLEs.
 macro_rules! real2 {
     ($name:literal, $f:expr) => {
         define($name, &[Double, Double], ReturnType::Double, Given, |_, args| {
@@ -79,8 +79,8 @@ pub const TABLE: &[FunctionDef] = &[
     real2!("power", |x, y| if x.abs() == 1.0 && !y.is_finite() { f64::NAN } else { libm::pow(x, y) }),
     define("log", &[Double, Double], ReturnType::Double, Always, log),
     define("isnan", &[Double], ReturnType::Boolean, Nulls::Never, isnan),
-    define("bitmap_bit_position", &[Long], ReturnType::Long, Given, bitmap_place),
-    define("bitmap_bucket_number", &[Long], ReturnType::Long, Given, bitmap_place),
+    define("bitmap_bit_position", &[Long], ReturnType::Long, Given, bitmap_position),
+    define("bitmap_bucket_number", &[Long], ReturnType::Long, Given, bitmap_position),
     define("bitmap_count", &[Arg::Only(&Arg::Bytes)], ReturnType::Long, Given, bitmap_count),
     define("factorial", &[Int], ReturnType::Long, Always, factorial),
     define("bit_count", &[Arg::Only(&Integral)], ReturnType::Int, Given, bit_count),
@@ -88,7 +88,7 @@ pub const TABLE: &[FunctionDef] = &[
     define("width_bucket", &[Double, Double, Double, Long], ReturnType::Long, Always, width_bucket),
 ];
 
-/// Java has neither function; Spark 3 uses the textbook formulas, which lose digits.
+/// Java has neither function. Spark 3 uses the textbook formulas, which lose precision.
 fn inverse_hyperbolic(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let function: fn(f64) -> f64 = match (call.name, call.settings.spark_4) {
         ("asinh", true) => libm::asinh,
@@ -115,60 +115,62 @@ pub fn nanvl(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     Ok(arrow::compute::kernels::zip::zip(&is_nan, &args[1], &args[0])?)
 }
 
-/// `abs` and `negative`: the smallest whole number has no counterpart.
+/// `abs` and `negative`. Negating the minimum integer overflows.
 pub fn abs(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let turn_all = call.name == "negative";
-    macro_rules! turned {
-        ($type:ty, $what:literal) => {{
+    let negates_all = call.name == "negative";
+    macro_rules! negated {
+        ($type:ty, $type_name:literal) => {{
             let values = args[0].as_primitive::<$type>();
             Arc::new(each::<$type>(args, |row| {
                 let value = values.value(row);
-                if !turn_all && value >= 0 {
+                if !negates_all && value >= 0 {
                     return Ok(Some(value));
                 }
                 match value.checked_neg() {
-                    None if call.rules.ansi => Err(overflow($what, None)),
+                    None if call.rules.ansi => Err(overflow($type_name, None)),
                     None => Ok(Some(value)),
-                    turned => Ok(turned),
+                    negated => Ok(negated),
                 }
             })?)
         }};
     }
+
     Ok(match args[0].data_type() {
-        DataType::Int8 => turned!(Int8Type, "byte"),
-        DataType::Int16 => turned!(Int16Type, "short"),
-        DataType::Int32 => turned!(Int32Type, "integer"),
-        DataType::Int64 => turned!(Int64Type, "long"),
+        DataType::Int8 => negated!(Int8Type, "byte"),
+        DataType::Int16 => negated!(Int16Type, "short"),
+        DataType::Int32 => negated!(Int32Type, "integer"),
+        DataType::Int64 => negated!(Int64Type, "long"),
         DataType::Float32 => Arc::new(
-            args[0].as_primitive::<Float32Type>().unary::<_, Float32Type>(|x| if turn_all { -x } else { x.abs() }),
+            args[0].as_primitive::<Float32Type>().unary::<_, Float32Type>(|x| if negates_all { -x } else { x.abs() }),
         ),
         DataType::Float64 => Arc::new(
-            args[0].as_primitive::<Float64Type>().unary::<_, Float64Type>(|x| if turn_all { -x } else { x.abs() }),
+            args[0].as_primitive::<Float64Type>().unary::<_, Float64Type>(|x| if negates_all { -x } else { x.abs() }),
         ),
         DataType::Decimal128(..) => Arc::new(
             args[0]
                 .as_primitive::<Decimal128Type>()
-                .unary::<_, Decimal128Type>(|x| if turn_all { -x } else { x.abs() })
+                .unary::<_, Decimal128Type>(|x| if negates_all { -x } else { x.abs() })
                 .with_data_type(call.returns.clone()),
         ),
-        DataType::Duration(_) | DataType::Interval(_) if turn_all => arrow::compute::kernels::numeric::neg(&args[0])?,
+        DataType::Duration(_) | DataType::Interval(_) if negates_all => {
+            arrow::compute::kernels::numeric::neg(&args[0])?
+        }
         DataType::Duration(_) | DataType::Interval(_) => {
             let values = amounts(&args[0])?;
-            of_amounts(args, call.returns, call.mode(), |row| Ok(Some(i128::from(values.value(row)).abs())))?
+            build_ansi_intervals(args, call.returns, call.mode(), |row| Ok(Some(i128::from(values.value(row)).abs())))?
         }
         other => return Err(SparkError::internal(format!("{} of {other}", call.name))),
     })
 }
 
-/// Which way `round` and its kin go.
-fn half_of(name: &str) -> Half {
+fn rounding_mode(name: &str) -> Half {
     if name == "bround" { Half::Even } else { Half::Up }
 }
 
-/// `round` and `bround`; decimals change their type, of which the resolver takes care.
+/// `round` and `bround`. The resolver derives the result type for decimals.
 pub fn round(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let places = numbers::<Int32Type>(&args[1])?;
-    let half = half_of(call.name);
+    let half = rounding_mode(call.name);
     Ok(match args[0].data_type() {
         DataType::Float64 | DataType::Float32 => {
             let values = numbers::<Float64Type>(&args[0])?;
@@ -178,14 +180,16 @@ pub fn round(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
         }
         DataType::Decimal128(_, from) => {
             let DataType::Decimal128(precision, to) = call.returns else {
-                return Err(SparkError::internal("a rounded decimal is a decimal"));
+                return Err(SparkError::internal("rounding a decimal must return a decimal"));
             };
             let limit = 10i128.pow(u32::from(*precision));
             let values = args[0].as_primitive::<Decimal128Type>();
             let rounded = each::<Decimal128Type>(args, |row| {
                 let places = places.value(row).min(i32::from(*from));
-                let cut = rescale(values.value(row), i32::from(*from), places, half);
-                let value = cut.and_then(|cut| rescale(cut, places, i32::from(*to), half)).filter(|v| v.abs() < limit);
+                let rounded = rescale(values.value(row), i32::from(*from), places, half);
+                let value = rounded
+                    .and_then(|rounded| rescale(rounded, places, i32::from(*to), half))
+                    .filter(|v| v.abs() < limit);
                 if value.is_none() { Err(out_of_range(*precision, *to)) } else { Ok(value) }
             })?;
             Arc::new(rounded.with_data_type(call.returns.clone()))
@@ -194,7 +198,8 @@ pub fn round(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
             let values = numbers::<Int64Type>(&args[0])?;
             let rounded = each::<Decimal128Type>(args, |row| {
                 let places = places.value(row).clamp(-20, 0);
-                Ok(rescale(values.value(row).into(), 0, places, half).and_then(|cut| rescale(cut, places, 0, half)))
+                Ok(rescale(values.value(row).into(), 0, places, half)
+                    .and_then(|rounded| rescale(rounded, places, 0, half)))
             })?;
             let rounded: ArrayRef = Arc::new(rounded.with_precision_and_scale(38, 0)?);
             super::cast::cast_array(&rounded, call.returns, call.rules).map_err(|_| overflow("integer", None))?
@@ -202,24 +207,24 @@ pub fn round(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     })
 }
 
-/// `ceil` and `floor` to whole numbers or, of decimals, to a scale.
+/// `ceil` and `floor`, to an integer or, for decimals, to a scale.
 pub fn ceil(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let up = call.name == "ceil";
     match (args[0].data_type(), call.returns) {
         (DataType::Decimal128(_, from), DataType::Decimal128(precision, to)) => {
             let values = args[0].as_primitive::<Decimal128Type>();
             let places = args.get(1).map(numbers::<Int32Type>).transpose()?;
-            let turned = each::<Decimal128Type>(args, |row| {
+            let rounded = each::<Decimal128Type>(args, |row| {
                 let places = places.as_ref().map_or(0, |p| p.value(row)).min(i32::from(*from));
                 let unit = u32::try_from(i32::from(*from) - places).ok().and_then(|places| 10i128.checked_pow(places));
                 let Some(unit) = unit else { return Ok(None) };
                 let value = values.value(row);
-                let whole = value.div_euclid(unit) + i128::from(up && value.rem_euclid(unit) != 0);
-                let value = rescale(whole, places, i32::from(*to), Half::Up)
+                let integral = value.div_euclid(unit) + i128::from(up && value.rem_euclid(unit) != 0);
+                let value = rescale(integral, places, i32::from(*to), Half::Up)
                     .filter(|v| v.abs() < 10i128.pow(u32::from(*precision)));
                 value.map(Some).ok_or_else(|| out_of_range(*precision, *to))
             })?;
-            Ok(Arc::new(turned.with_data_type(call.returns.clone())))
+            Ok(Arc::new(rounded.with_data_type(call.returns.clone())))
         }
         (DataType::Int64, _) => Ok(Arc::clone(&args[0])),
         _ => {
@@ -227,9 +232,10 @@ pub fn ceil(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
             if call.rules.ansi && values.iter().flatten().any(|x| x.abs() > i64::MAX as f64) {
                 return Err(overflow("long", None));
             }
-            #[allow(clippy::cast_possible_truncation, reason = "Java's narrowing of doubles is Rust's")]
-            let whole = values.unary::<_, Int64Type>(|x| if up { x.ceil() as i64 } else { x.floor() as i64 });
-            Ok(Arc::new(whole))
+
+            #[allow(clippy::cast_possible_truncation, reason = "Java saturates in the same way")]
+            let integral = values.unary::<_, Int64Type>(|x| if up { x.ceil() as i64 } else { x.floor() as i64 });
+            Ok(Arc::new(integral))
         }
     }
 }
@@ -252,28 +258,29 @@ fn bitwise_not(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     Ok(arrow::compute::cast(&values, call.returns)?)
 }
 
-/// `shiftleft` and its kin, as Java: only the lowest bits of the distance count.
+/// `shiftleft`, `shiftright` and `shiftrightunsigned`. As in Java, only the lowest bits of the distance are used.
 pub fn shift(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let by = numbers::<Int32Type>(&args[1])?;
+    let distance = numbers::<Int32Type>(&args[1])?;
     if args[0].data_type() == &DataType::Int64 {
         let values = numbers::<Int64Type>(&args[0])?;
         let shifted: Int64Array = each::<Int64Type>(args, |row| {
-            let (value, by) = (values.value(row), by.value(row).cast_unsigned());
+            let (value, distance) = (values.value(row), distance.value(row).cast_unsigned());
             Ok(Some(match call.name {
-                "shiftleft" => value.wrapping_shl(by),
-                "shiftright" => value.wrapping_shr(by),
-                _ => value.cast_unsigned().wrapping_shr(by).cast_signed(),
+                "shiftleft" => value.wrapping_shl(distance),
+                "shiftright" => value.wrapping_shr(distance),
+                _ => value.cast_unsigned().wrapping_shr(distance).cast_signed(),
             }))
         })?;
         return Ok(Arc::new(shifted));
     }
+
     let values = numbers::<Int32Type>(&args[0])?;
     let shifted: Int32Array = each::<Int32Type>(args, |row| {
-        let (value, by) = (values.value(row), by.value(row).cast_unsigned());
+        let (value, distance) = (values.value(row), distance.value(row).cast_unsigned());
         Ok(Some(match call.name {
-            "shiftleft" => value.wrapping_shl(by),
-            "shiftright" => value.wrapping_shr(by),
-            _ => value.cast_unsigned().wrapping_shr(by).cast_signed(),
+            "shiftleft" => value.wrapping_shl(distance),
+            "shiftright" => value.wrapping_shr(distance),
+            _ => value.cast_unsigned().wrapping_shr(distance).cast_signed(),
         }))
     })?;
     Ok(Arc::new(shifted))
@@ -284,19 +291,20 @@ fn width_bucket(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (value, low, high, buckets) = (value?, low?, high?, numbers::<Int64Type>(&args[3])?);
     Ok(Arc::new(each::<Int64Type>(args, |row| {
         let (value, low, high, buckets) = (value.value(row), low.value(row), high.value(row), buckets.value(row));
-        #[allow(clippy::float_cmp, reason = "bounds that are the same make no buckets")]
-        let none = buckets <= 0
+        #[allow(clippy::float_cmp, reason = "only exactly equal bounds are invalid")]
+        let is_invalid = buckets <= 0
             || buckets == i64::MAX
             || value.is_nan()
             || !low.is_finite()
             || !high.is_finite()
             || low == high;
-        if none {
+        if is_invalid {
             return Ok(None);
         }
-        // Buckets may count downwards.
-        let (before, behind) = if low < high { (value < low, value >= high) } else { (value > low, value <= high) };
-        if before || behind {
+
+        // The bounds may be in descending order.
+        let (before, after) = if low < high { (value < low, value >= high) } else { (value > low, value <= high) };
+        if before || after {
             return Ok(Some(if before { 0 } else { buckets + 1 }));
         }
         #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, reason = "as Java does it")]
@@ -305,26 +313,27 @@ fn width_bucket(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     })?))
 }
 
-/// Null is a number, as far as this goes.
+/// Returns false for null.
 pub(crate) fn isnan(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let values = numbers::<Float64Type>(&args[0])?;
     Ok(Arc::new(values.iter().map(|x| Some(x.is_some_and(f64::is_nan))).collect::<arrow::array::BooleanArray>()))
 }
 
 pub fn bit_get(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (values, places) = (numbers::<Int64Type>(&args[0])?, numbers::<Int32Type>(&args[1])?);
+    let (values, positions) = (numbers::<Int64Type>(&args[0])?, numbers::<Int32Type>(&args[1])?);
     let bits = 8 * args[0].data_type().primitive_width().unwrap_or(8) as i32;
-    Ok(Arc::new(each::<Int8Type>(args, |row| match places.value(row) {
-        place if (0..bits).contains(&place) => Ok(Some((values.value(row) >> place & 1) as i8)),
-        place => {
-            let why = format!("expects an integer value in [0, {bits}), but got {place}");
-            Err(super::table::invalid_parameter("BIT_POSITION_RANGE", call.name, "pos", &why))
+    Ok(Arc::new(each::<Int8Type>(args, |row| match positions.value(row) {
+        position if (0..bits).contains(&position) => Ok(Some((values.value(row) >> position & 1) as i8)),
+        position => {
+            let reason = format!("expects an integer value in [0, {bits}), but got {position}");
+            Err(super::table::invalid_parameter("BIT_POSITION_RANGE", call.name, "pos", &reason))
         }
     })?))
 }
 
-/// Where a number is in bitmaps of 4 KiB: positive numbers count from 1, the others from 0 downwards.
-fn bitmap_place(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
+/// The bucket or bit position of a number in bitmaps of 4 KiB. Positive numbers count from 1, the others from 0
+/// downwards.
+fn bitmap_position(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     const BITS: i64 = 32_768;
     let is_bucket = call.name == "bitmap_bucket_number";
     Ok(Arc::new(numbers::<Int64Type>(&args[0])?.unary::<_, Int64Type>(|value| match (is_bucket, value > 0) {
@@ -342,7 +351,8 @@ fn bitmap_count(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     })?))
 }
 
-/// Processors make NaNs with a sign, which Arrow orders before all numbers. Spark has one NaN, the greatest value.
+/// Canonicalizes NaN. Processors produce NaNs with the sign bit set, which Arrow orders before all numbers; in Spark,
+/// NaN is the greatest value.
 pub(super) fn with_one_nan(values: ArrayRef) -> ArrayRef {
     macro_rules! replace {
         ($type:ty, $nan:expr) => {
@@ -358,7 +368,7 @@ pub(super) fn with_one_nan(values: ArrayRef) -> ArrayRef {
     values
 }
 
-/// DataFusion's optimiser takes `x ^ x` for 0 even where `x` is null.
+/// Replaces DataFusion's operator, because its optimizer folds `x ^ x` to 0 even if `x` is null.
 pub fn xor(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let values = arrow::compute::kernels::bitwise::bitwise_xor(
         &numbers::<Int64Type>(&args[0])?,

@@ -1,4 +1,4 @@
-//! Arrays that are made of other values, and what puts several together.
+//! Functions that construct or combine arrays and structs, and `greatest` and `least`.
 
 use std::sync::Arc;
 
@@ -8,28 +8,29 @@ use arrow::compute::{self, SortOptions};
 use arrow::datatypes::{DataType, Int32Type, Int64Type};
 
 use super::cast::cast_array;
-use super::intervals::{intervals, shifted};
-use super::lists::{Keys, Picks, place};
-use super::table::{ArrayResult, Call, Lists, element_of, list, nulls_of, numbers, range};
+use super::intervals::{add_interval, intervals};
+use super::lists::{KeyEncoder, ListInterleaver};
+use super::table::{
+    ArrayResult, Call, ListOffsets, cast_if_needed, element_of, list, nulls_of, numbers, range, take_index,
+};
 
-/// `array_repeat`, whose type the first argument makes.
 pub fn array_repeat(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let times = numbers::<Int32Type>(&args[1])?;
-    let (mut places, mut lists) = (Vec::new(), Lists::new());
+    let (mut indices, mut lists) = (Vec::new(), ListOffsets::new());
     for row in 0..times.len() {
         let valid = times.is_valid(row);
         let count = if valid { usize::try_from(times.value(row)).unwrap_or(0) } else { 0 };
-        check_size((places.len() + count) as i128)?;
-        places.extend(std::iter::repeat_n(place(row), count));
-        lists.end(places.len(), valid)?;
+        check_size((indices.len() + count) as i128)?;
+        indices.extend(std::iter::repeat_n(take_index(row), count));
+        lists.end(indices.len(), valid)?;
     }
-    lists.finish(compute::take(&args[0], &UInt32Array::from(places), None)?, call.returns)
+    lists.finish(compute::take(&args[0], &UInt32Array::from(indices), None)?, call.returns)
 }
 
 /// `array(..)`: one element from each argument.
 pub fn array(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let sources: Vec<&ArrayRef> = args.iter().collect();
-    let mut picks = Picks::new(&sources, &element_of(call.returns))?;
+    let mut picks = ListInterleaver::new(&sources, &element_of(call.returns))?;
     for row in 0..call.rows {
         (0..args.len()).for_each(|source| picks.pick(source, row));
         picks.end(true)?;
@@ -42,7 +43,7 @@ pub fn array_concat(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = args.iter().map(list).collect::<Result<Vec<_>, _>>()?;
     let sources: Vec<&ArrayRef> = lists.iter().map(ListArray::values).collect();
     let nulls = nulls_of(args);
-    let mut picks = Picks::new(&sources, &element_of(call.returns))?;
+    let mut picks = ListInterleaver::new(&sources, &element_of(call.returns))?;
     for row in 0..call.rows {
         let valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
         if valid {
@@ -55,41 +56,45 @@ pub fn array_concat(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     picks.finish(call.returns)
 }
 
-/// `arrays_zip`: structs as many as the longest array has elements.
+/// `arrays_zip`. The result is as long as the longest array.
 pub fn arrays_zip(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = args.iter().map(list).collect::<Result<Vec<_>, _>>()?;
     let nulls = nulls_of(args);
-    let mut places: Vec<Vec<Option<u32>>> = vec![Vec::new(); lists.len()];
-    let (mut out, mut count) = (Lists::new(), 0);
+    let mut indices: Vec<Vec<Option<u32>>> = vec![Vec::new(); lists.len()];
+    let (mut out, mut count) = (ListOffsets::new(), 0);
+
     for row in 0..call.rows {
         let valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
         if valid {
             let ranges: Vec<_> = lists.iter().map(|list| range(list.value_offsets(), row)).collect();
             let longest = ranges.iter().map(ExactSizeIterator::len).max().unwrap_or(0);
-            for (own, elements) in places.iter_mut().zip(ranges) {
-                own.extend((0..longest).map(|i| (i < elements.len()).then(|| place(elements.start + i))));
+            for (column_indices, elements) in indices.iter_mut().zip(ranges) {
+                column_indices
+                    .extend((0..longest).map(|i| (i < elements.len()).then(|| take_index(elements.start + i))));
             }
             count += longest;
         }
         out.end(count, valid)?;
     }
+
     let DataType::Struct(fields) = element_of(call.returns) else {
-        return Err(SparkError::internal("arrays_zip makes structs"));
+        return Err(SparkError::internal("arrays_zip must return structs"));
     };
     let columns = lists
         .iter()
-        .zip(places)
-        .map(|(list, places)| Ok(compute::take(list.values(), &UInt32Array::from(places), None)?))
+        .zip(indices)
+        .map(|(list, indices)| Ok(compute::take(list.values(), &UInt32Array::from(indices), None)?))
         .collect::<Result<Vec<_>, SparkError>>()?;
     out.finish(Arc::new(StructArray::try_new_with_length(fields, columns, None, count)?), call.returns)
 }
 
-/// `sequence` of whole numbers; of days and timestamps the resolver makes numbers first.
+/// `sequence` of integers.
 pub fn sequence(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (start, stop) = (numbers::<Int64Type>(&args[0])?, numbers::<Int64Type>(&args[1])?);
     let step = args.get(2).map(numbers::<Int64Type>).transpose()?;
     let nulls = nulls_of(args);
-    let (mut values, mut lists) = (Vec::new(), Lists::new());
+    let (mut values, mut lists) = (Vec::new(), ListOffsets::new());
+
     for row in 0..call.rows {
         let valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
         if valid {
@@ -99,6 +104,7 @@ pub fn sequence(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
             check_size(
                 values.len() as i128 + (i128::from(stop) - i128::from(start)).checked_div(step.into()).unwrap_or(0),
             )?;
+
             let mut next = Some(start);
             while let Some(value) = next.filter(|value| if step >= 0 { *value <= stop } else { *value >= stop }) {
                 values.push(value);
@@ -107,6 +113,7 @@ pub fn sequence(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
         }
         lists.end(values.len(), valid)?;
     }
+
     let values: ArrayRef = Arc::new(arrow::array::Int64Array::from(values));
     lists.finish(compute::cast(&values, &element_of(call.returns))?, call.returns)
 }
@@ -125,7 +132,8 @@ pub fn sequence_of_times(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let micros = |array: &ArrayRef| numbers::<Int64Type>(&cast_array(array, &time_type, call.rules)?);
     let (start, stop, steps) = (micros(&args[0])?, micros(&args[1])?, args.get(2).map(intervals).transpose()?);
     let (nulls, zone) = (nulls_of(args), call.zone_of(&args[0]));
-    let (mut values, mut lists) = (Vec::new(), Lists::new());
+    let (mut values, mut lists) = (Vec::new(), ListOffsets::new());
+
     for row in 0..call.rows {
         let valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
         if valid {
@@ -134,14 +142,15 @@ pub fn sequence_of_times(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
             if is_date && (step.0, step.1) == (0, 0) {
                 return Err(SparkError::illegal_argument("The step of a sequence of dates must be at least a day."));
             }
-            let length = shifted(start, zone, step, 1)?.saturating_sub(start);
+            let length = add_interval(start, zone, step, 1)?.saturating_sub(start);
             check_step(start, stop, length)?;
             check_size(
                 values.len() as i128 + (i128::from(stop) - i128::from(start)).checked_div(length.into()).unwrap_or(0),
             )?;
+
             for count in 0.. {
-                // From the start each time, so that the last of January comes back after February.
-                let value = shifted(start, zone, step, count)?;
+                // Add to the start each time, so that January 31 is followed by February 28 and then March 31.
+                let value = add_interval(start, zone, step, count)?;
                 if !(start.min(stop)..=start.max(stop)).contains(&value) || (count > 0 && value == start) {
                     break;
                 }
@@ -150,13 +159,14 @@ pub fn sequence_of_times(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
         }
         lists.end(values.len(), valid)?;
     }
+
     let values = compute::cast(&arrow::array::Int64Array::from(values), &time_type)?;
     lists.finish(cast_array(&values, args[0].data_type(), call.rules)?, call.returns)
 }
 
-/// Refuses a batch of arrays with more elements than fit into memory.
+/// Fails if a batch of arrays has too many elements.
 pub(super) fn check_size(elements: i128) -> Result<(), SparkError> {
-    // Checked in any case, so that the batch is evaluated again in slices.
+    // Always check the result limit: exceeding it makes the caller evaluate the batch again in slices.
     let fits = crate::result_limit::check_result_size(usize::try_from(elements.max(0) * 8).unwrap_or(usize::MAX));
     if elements <= 100_000_000 {
         return fits;
@@ -170,15 +180,13 @@ pub(super) fn check_size(elements: i128) -> Result<(), SparkError> {
     ))
 }
 
-/// `greatest` and `least` of the values beside one another, nulls left out.
+/// `greatest` and `least`, which skip nulls.
 pub fn greatest(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let values = args
-        .iter()
-        .map(|a| if a.data_type() == call.returns { Ok(Arc::clone(a)) } else { Ok(compute::cast(a, call.returns)?) })
-        .collect::<Result<Vec<_>, SparkError>>()?;
-    let keys = Keys::new(call.returns, SortOptions::default())?;
+    let values = args.iter().map(|arg| cast_if_needed(Arc::clone(arg), call.returns)).collect::<Result<Vec<_>, _>>()?;
+    let keys = KeyEncoder::new(call.returns, SortOptions::default())?;
     let rows = values.iter().map(|v| keys.of(v)).collect::<Result<Vec<_>, _>>()?;
     let nulls: Vec<_> = values.iter().map(|v| v.logical_nulls()).collect();
+
     let picks: Vec<(usize, usize)> = (0..call.rows)
         .map(|row| {
             let known = (0..values.len()).filter(|i| nulls[*i].as_ref().is_none_or(|nulls| nulls.is_valid(row)));
@@ -190,23 +198,26 @@ pub fn greatest(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
             (chosen.unwrap_or(0), row)
         })
         .collect();
+
     let sources: Vec<&dyn Array> = values.iter().map(AsRef::as_ref).collect();
     Ok(compute::interleave(&sources, &picks)?)
 }
 
-/// Every element with its place in front: structs of `pos` and the element, or of `pos` and the element's fields.
+/// Pairs each element with its position, as a struct of `pos` and either the element or the element's fields.
 pub fn with_positions(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let DataType::Struct(fields) = element_of(call.returns) else {
-        return Err(SparkError::internal("places stand in structs"));
+        return Err(SparkError::internal("positions must be returned in structs"));
     };
-    let mut places = vec![0i32; lists.values().len()];
+
+    let mut positions = vec![0i32; lists.values().len()];
     for row in 0..lists.len() {
-        for (place, i) in range(lists.value_offsets(), row).enumerate() {
-            places[i] = i32::try_from(place).unwrap_or(i32::MAX);
+        for (position, i) in range(lists.value_offsets(), row).enumerate() {
+            positions[i] = i32::try_from(position).unwrap_or(i32::MAX);
         }
     }
-    let mut columns: Vec<ArrayRef> = vec![Arc::new(arrow::array::Int32Array::from(places))];
+
+    let mut columns: Vec<ArrayRef> = vec![Arc::new(arrow::array::Int32Array::from(positions))];
     if fields.len() == 2 {
         columns.push(Arc::clone(lists.values()));
     } else {
@@ -215,17 +226,18 @@ pub fn with_positions(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let columns = columns
         .into_iter()
         .zip(&fields)
-        .map(|(c, f)| if c.data_type() == f.data_type() { Ok(c) } else { Ok(compute::cast(&c, f.data_type())?) })
+        .map(|(column, field)| cast_if_needed(column, field.data_type()))
         .collect::<Result<Vec<_>, SparkError>>()?;
+
     let elements: ArrayRef = Arc::new(StructArray::try_new_with_length(fields, columns, None, lists.values().len())?);
-    let DataType::List(field) = call.returns else { return Err(SparkError::internal("places stand in a list")) };
+    let DataType::List(field) = call.returns else { return Err(SparkError::internal("a list type was expected")) };
     Ok(Arc::new(ListArray::try_new(Arc::clone(field), lists.offsets().clone(), elements, lists.nulls().cloned())?))
 }
 
-/// The list itself, or one null where it has nothing: so a row without elements is kept.
+/// Replaces an empty or null list with a list of one null, so that an outer generator keeps the row.
 pub fn never_empty(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
-    let mut picks = Picks::new(&[lists.values()], &element_of(call.returns))?;
+    let mut picks = ListInterleaver::new(&[lists.values()], &element_of(call.returns))?;
     for row in 0..lists.len() {
         let elements = range(lists.value_offsets(), row);
         if lists.is_null(row) || elements.is_empty() {
@@ -238,33 +250,28 @@ pub fn never_empty(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     picks.finish(call.returns)
 }
 
-/// A field of every struct of an array; the second argument is its place.
+/// Extracts a field from every struct of an array. The second argument is the field's index.
 pub fn array_field(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let structs = lists.values().as_struct();
-    let place = numbers::<Int32Type>(&args[1])?;
-    let at = if place.is_empty() { 0 } else { usize::try_from(place.value(0)).unwrap_or(0) };
-    let DataType::List(field) = call.returns else { return Err(SparkError::internal("fields of an array are a list")) };
+    let ordinals = numbers::<Int32Type>(&args[1])?;
+    let ordinal = if ordinals.is_empty() { 0 } else { usize::try_from(ordinals.value(0)).unwrap_or(0) };
+    let DataType::List(field) = call.returns else { return Err(SparkError::internal("a list type was expected")) };
     // A null struct has null fields.
-    let column = structs.column(at);
+    let column = structs.column(ordinal);
     let nulls = arrow::buffer::NullBuffer::union(column.logical_nulls().as_ref(), structs.nulls());
     let values = arrow::array::make_array(column.to_data().into_builder().nulls(nulls).build()?);
-    let values =
-        if values.data_type() == field.data_type() { values } else { compute::cast(&values, field.data_type())? };
+    let values = cast_if_needed(values, field.data_type())?;
     Ok(Arc::new(ListArray::try_new(Arc::clone(field), lists.offsets().clone(), values, lists.nulls().cloned())?))
 }
 
 /// `struct` and `named_struct`.
 pub fn structure(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let DataType::Struct(fields) = call.returns else { return Err(SparkError::internal("a struct's type is none")) };
+    let DataType::Struct(fields) = call.returns else { return Err(SparkError::internal("a struct type was expected")) };
     let columns = args
         .iter()
         .zip(fields)
-        .map(
-            |(c, f)| {
-                if c.data_type() == f.data_type() { Ok(Arc::clone(c)) } else { Ok(compute::cast(c, f.data_type())?) }
-            },
-        )
+        .map(|(column, field)| cast_if_needed(Arc::clone(column), field.data_type()))
         .collect::<Result<Vec<_>, SparkError>>()?;
     Ok(Arc::new(StructArray::try_new_with_length(fields.clone(), columns, None, call.rows)?))
 }

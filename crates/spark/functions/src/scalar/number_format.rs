@@ -13,18 +13,18 @@ use super::text_format::decimal_parts;
 /// A format of `to_char` and `to_number`, such as `S99G999D99`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NumberFormat {
-    /// Before the point, in order: `0` and `9` are places of digits, `,` groups them.
-    whole: Vec<char>,
+    /// The tokens before the decimal point: `0` and `9` are digits, and `,` separates groups.
+    integral: Vec<char>,
     fraction: usize,
     has_point: bool,
     dollar: bool,
-    /// `S`, `M` for MI or `P` for PR, and whether it stands in front.
+    /// The sign token (`S`, `M` for MI or `P` for PR), and whether it precedes the number.
     sign: Option<(char, bool)>,
 }
 
 impl NumberFormat {
     pub fn parse(text: &str) -> Result<Self, SparkError> {
-        let wrong = |kind: &str| {
+        let invalid = |kind: &str| {
             SparkError::analysis(
                 &format!("INVALID_FORMAT.{kind}"),
                 "42601",
@@ -33,12 +33,13 @@ impl NumberFormat {
                 ),
             )
         };
+
         let upper = text.to_uppercase();
         let mut rest = upper.as_str();
         let mut sign = None;
         for (word, letter) in [("MI", 'M'), ("S", 'S')] {
-            if let (None, Some(behind)) = (sign, rest.strip_prefix(word)) {
-                (rest, sign) = (behind, Some((letter, true)));
+            if let (None, Some(after)) = (sign, rest.strip_prefix(word)) {
+                (rest, sign) = (after, Some((letter, true)));
             }
         }
         for (word, letter) in [("PR", 'P'), ("MI", 'M'), ("S", 'S')] {
@@ -46,14 +47,16 @@ impl NumberFormat {
                 (rest, sign) = (before, Some((letter, false)));
             }
         }
+
         let dollar = rest.starts_with('$') || rest.ends_with('$');
         let rest = rest.trim_start_matches('$').trim_end_matches('$');
-        let (whole, fraction) = rest.split_once(['.', 'D']).map_or((rest, None), |(w, f)| (w, Some(f)));
-        let whole: Vec<char> = whole.chars().map(|c| if c == 'G' { ',' } else { c }).collect();
+        let (integral, fraction) = rest.split_once(['.', 'D']).map_or((rest, None), |(w, f)| (w, Some(f)));
+        let integral: Vec<char> = integral.chars().map(|c| if c == 'G' { ',' } else { c }).collect();
         let digits = |c: &char| matches!(c, '0' | '9');
         let fits =
-            whole.iter().all(|c| digits(c) || *c == ',') && fraction.is_none_or(|f| f.chars().all(|c| digits(&c)));
+            integral.iter().all(|c| digits(c) || *c == ',') && fraction.is_none_or(|f| f.chars().all(|c| digits(&c)));
         let fraction_digits = fraction.map_or(0, str::len);
+
         let faults = [
             ("EMPTY", text.is_empty()),
             ("WRONG_NUM_DIGIT", !text.contains(['0', '9'])),
@@ -63,47 +66,47 @@ impl NumberFormat {
             ("UNEXPECTED_TOKEN", !fits),
         ];
         if let Some((kind, _)) = faults.into_iter().find(|(_, found)| *found) {
-            return Err(wrong(kind));
+            return Err(invalid(kind));
         }
-        Ok(Self { whole, fraction: fraction_digits, has_point: fraction.is_some(), dollar, sign })
+
+        Ok(Self { integral, fraction: fraction_digits, has_point: fraction.is_some(), dollar, sign })
     }
 
-    fn places(&self) -> usize {
-        self.whole.iter().filter(|c| **c != ',').count()
+    fn integral_digits(&self) -> usize {
+        self.integral.iter().filter(|c| **c != ',').count()
     }
 
-    /// Precision and scale of what `to_number` yields.
+    /// The precision and scale of the result of `to_number`.
     pub fn decimal(&self) -> (u8, i8) {
-        let precision = u8::try_from(self.places() + self.fraction).unwrap_or(38).min(38);
+        let precision = u8::try_from(self.integral_digits() + self.fraction).unwrap_or(38).min(38);
         (precision, i8::try_from(self.fraction).unwrap_or(38).min(38))
     }
 
     fn write(&self, unscaled: i128, scale: i8, out: &mut String) {
-        let (negative, whole, fraction) = decimal_parts(unscaled, scale);
-        let whole = whole.trim_start_matches('0');
+        let (negative, integral, fraction) = decimal_parts(unscaled, scale);
+        let integral = integral.trim_start_matches('0');
         let fraction = fraction.trim_end_matches('0');
-        let places = self.places();
-        let too_long = whole.len() > places || fraction.len() > self.fraction;
+        let integral_digits = self.integral_digits();
+        let too_long = integral.len() > integral_digits || fraction.len() > self.fraction;
         let mut body = String::new();
-        let mut missing = places.saturating_sub(whole.len());
-        let mut digits = whole.chars();
-        let zeros = self.whole.first() == Some(&'0');
+        let mut missing = integral_digits.saturating_sub(integral.len());
+        let mut digits = integral.chars();
+        let zeros = self.integral.first() == Some(&'0');
 
-        for c in &self.whole {
+        for c in &self.integral {
             if *c == ',' {
                 body.push(if body.ends_with(|c: char| c.is_ascii_digit()) { ',' } else { ' ' });
                 continue;
             }
-
             body.push(match (too_long, missing) {
                 (true, _) => '#',
                 (false, 0) => digits.next().unwrap_or('0'),
-
                 (false, _) if zeros => '0',
                 (false, _) => ' ',
             });
             missing = missing.saturating_sub(1);
         }
+
         if self.has_point {
             body.push('.');
             body.extend(
@@ -111,6 +114,7 @@ impl NumberFormat {
                     .map(|i| if too_long { '#' } else { fraction.as_bytes().get(i).map_or('0', |b| char::from(*b)) }),
             );
         }
+
         let (before, after) = match (self.sign, negative) {
             (None, _) => ("", ""),
             (Some(('P', _)), true) => ("<", ">"),
@@ -126,15 +130,16 @@ impl NumberFormat {
                 if in_front { (sign, "") } else { ("", sign) }
             }
         };
+
         if self.dollar {
             body.insert(0, '$');
         }
-        // The sign stands next to the number, and a zero before the point if there is room.
+        // The sign is adjacent to the digits. A zero precedes the decimal point if there is room for it.
         body.insert_str(body.len() - body.trim_start().len(), before);
         out.extend([body.replace(" .", "0.").as_str(), after]);
     }
 
-    fn read(&self, text: &str) -> Option<i128> {
+    fn parse_number(&self, text: &str) -> Option<i128> {
         let mut rest = text.trim();
         let mut negative = false;
         if self.sign.is_some_and(|(kind, _)| kind == 'P') {
@@ -153,21 +158,24 @@ impl NumberFormat {
                 }
             }
         }
+
         if self.dollar {
             rest = rest.strip_prefix('$').or_else(|| rest.strip_suffix('$'))?;
         }
-        let (whole, fraction) = rest.split_once('.').unwrap_or((rest, ""));
-        let digits: String = whole.chars().filter(|c| *c != ',').collect();
-        let exact = self.whole.first() == Some(&'0');
-        let fits = if exact { digits.len() == self.places() } else { digits.len() <= self.places() };
+
+        let (integral, fraction) = rest.split_once('.').unwrap_or((rest, ""));
+        let digits: String = integral.chars().filter(|c| *c != ',').collect();
+        let exact = self.integral.first() == Some(&'0');
+        let fits = if exact { digits.len() == self.integral_digits() } else { digits.len() <= self.integral_digits() };
         let groups_match = {
-            // Commas must stand where the format has them, counted from the point.
+            // Commas must be at the same distances from the decimal point as in the format.
             let from_end = |chars: &[char]| -> Vec<usize> {
                 chars.iter().rev().enumerate().filter(|(_, c)| **c == ',').map(|(i, _)| i).collect()
             };
-            let own: Vec<char> = whole.chars().collect();
-            let (given, wanted) = (from_end(&own), from_end(&self.whole));
-            wanted.starts_with(&given) && wanted.iter().skip(given.len()).all(|at| *at >= own.len())
+            let characters: Vec<char> = integral.chars().collect();
+            let (actual, expected) = (from_end(&characters), from_end(&self.integral));
+            expected.starts_with(&actual)
+                && expected.iter().skip(actual.len()).all(|position| *position >= characters.len())
         };
         if !fits
             || digits.starts_with(['+', '-'])
@@ -177,39 +185,43 @@ impl NumberFormat {
         {
             return None;
         }
+
         let unscaled: i128 = format!("{digits}{fraction:0<width$}", width = self.fraction).parse().ok()?;
         Some(if negative { -unscaled } else { unscaled })
     }
 }
 
-/// The format of the row before, which nearly always is that of this row too.
-fn known<'a>(kept: &'a mut Option<(String, NumberFormat)>, text: &str) -> Result<&'a NumberFormat, SparkError> {
-    if kept.as_ref().is_none_or(|(known, _)| known != text) {
-        *kept = Some((text.to_owned(), NumberFormat::parse(text)?));
+/// Parses a format, reusing the last one, since nearly all calls use the same format for every row.
+fn cached_format<'a>(
+    cache: &'a mut Option<(String, NumberFormat)>,
+    text: &str,
+) -> Result<&'a NumberFormat, SparkError> {
+    if cache.as_ref().is_none_or(|(last, _)| last != text) {
+        *cache = Some((text.to_owned(), NumberFormat::parse(text)?));
     }
-    kept.as_ref().map(|(_, format)| format).ok_or_else(|| SparkError::internal("a format that was not kept"))
+    cache.as_ref().map(|(_, format)| format).ok_or_else(|| SparkError::internal("the cached format is missing"))
 }
 
 /// `to_char` of a decimal.
 pub fn to_char(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let DataType::Decimal128(_, scale) = args[0].data_type() else {
-        return Err(SparkError::internal("to_char of what is no decimal"));
+        return Err(SparkError::internal("to_char needs a decimal"));
     };
     let (values, formats) = (args[0].as_primitive::<Decimal128Type>(), text(&args[1])?);
-    let mut kept = None;
+    let mut cache = None;
     each_text(args, |row, out| {
-        known(&mut kept, formats.value(row))?.write(values.value(row), *scale, out);
+        cached_format(&mut cache, formats.value(row))?.write(values.value(row), *scale, out);
         Ok(true)
     })
 }
 
-/// `to_number`, whose type the format says.
+/// `to_number`. The format determines the result type.
 pub fn to_number(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (values, formats) = (text(&args[0])?, text(&args[1])?);
-    let mut kept = None;
+    let mut cache = None;
     let numbers = each::<Decimal128Type>(args, |row| {
         let (value, format) = (values.value(row), formats.value(row));
-        match known(&mut kept, format)?.read(value) {
+        match cached_format(&mut cache, format)?.parse_number(value) {
             Some(number) => Ok(Some(number)),
             None if call.name.starts_with("try_") => Ok(None),
             None => Err(SparkError::new(
@@ -228,17 +240,17 @@ pub fn to_number(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 struct DecimalFormat<'a> {
     prefix: &'a str,
     suffix: &'a str,
-    /// What stands around a negative number, if the pattern says.
+    /// The prefix and suffix of negative numbers, if the pattern specifies them.
     negative: Option<(&'a str, &'a str)>,
     group: usize,
-    whole_min: usize,
+    integral_min: usize,
     fraction_min: usize,
     fraction_max: usize,
 }
 
 impl<'a> DecimalFormat<'a> {
     fn with_places(places: usize) -> Self {
-        Self { group: 3, whole_min: 1, fraction_min: places, fraction_max: places, ..Self::default() }
+        Self { group: 3, integral_min: 1, fraction_min: places, fraction_max: places, ..Self::default() }
     }
 
     fn parse(pattern: &'a str) -> Result<Self, SparkError> {
@@ -246,6 +258,7 @@ impl<'a> DecimalFormat<'a> {
         if pattern.is_empty() {
             return Ok(Self::with_places(0));
         }
+
         let sections = |pattern: &'a str| {
             let (prefix, rest) = pattern.split_at(pattern.find(DIGITS).unwrap_or(pattern.len()));
             let suffix = rest.trim_start_matches(DIGITS);
@@ -256,13 +269,14 @@ impl<'a> DecimalFormat<'a> {
         if suffix.contains(['#', '0']) || pattern.contains(['\'', '¤', '‰']) {
             return Err(SparkError::unsupported(format!("format_number with the pattern {pattern}")));
         }
-        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+
+        let (integral, fraction) = number.split_once('.').unwrap_or((number, ""));
         Ok(Self {
             prefix,
             suffix,
             negative: negative.map(|(prefix, _, suffix)| (prefix, suffix)),
-            group: whole.rsplit_once(',').map_or(0, |(_, last)| last.len()),
-            whole_min: if number.contains('0') { whole.matches('0').count() } else { whole.len().min(1) },
+            group: integral.rsplit_once(',').map_or(0, |(_, last)| last.len()),
+            integral_min: if number.contains('0') { integral.matches('0').count() } else { integral.len().min(1) },
             fraction_min: fraction.matches('0').count(),
             fraction_max: fraction.len(),
         })
@@ -274,13 +288,15 @@ impl<'a> DecimalFormat<'a> {
 
     fn number(&self, mut digits: Digits) -> String {
         digits.round(self.fraction_max as i32, Half::Even);
-        let (whole, fraction) = digits.parts(self.fraction_max);
+        let (integral, fraction) = digits.parts(self.fraction_max);
         let fraction = &fraction[..fraction.trim_end_matches('0').len().max(self.fraction_min)];
-        let whole = whole.trim_start_matches('0');
-        let whole = "0".repeat(self.whole_min.max(fraction.is_empty().into()).saturating_sub(whole.len())) + whole;
+        let integral = integral.trim_start_matches('0');
+        let integral =
+            "0".repeat(self.integral_min.max(fraction.is_empty().into()).saturating_sub(integral.len())) + integral;
+
         let mut out = String::new();
-        for (i, digit) in whole.chars().enumerate() {
-            out.extend((i > 0 && (whole.len() - i).is_multiple_of(self.group)).then_some(','));
+        for (i, digit) in integral.chars().enumerate() {
+            out.extend((i > 0 && (integral.len() - i).is_multiple_of(self.group)).then_some(','));
             out.push(digit);
         }
         if fraction.is_empty() { out } else { format!("{out}.{fraction}") }
@@ -294,18 +310,20 @@ impl<'a> DecimalFormat<'a> {
     }
 }
 
-/// `format_number` with a number of places or a pattern.
+/// `format_number` with a number of decimal places or a pattern.
 pub fn format_number(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     const PLACES_MAX: usize = 340;
     let (places, patterns) = (args[1].as_primitive_opt::<Int32Type>(), text(&args[1])?);
     let doubles = args[0].data_type().is_floating().then(|| numbers::<Float64Type>(&args[0])).transpose()?;
     let exact = andiron_values::print::to_text(&args[0], call.rules.zone)?;
+
     each_text(args, |row, out| {
         let format = match places.map(|places| usize::try_from(places.value(row))) {
             Some(Ok(places)) => DecimalFormat::with_places(places.min(PLACES_MAX)),
             Some(Err(_)) => return Ok(false),
             None => DecimalFormat::parse(patterns.value(row))?,
         };
+
         match doubles.as_ref().map(|values| values.value(row) * if format.is_percent() { 100.0 } else { 1.0 }) {
             Some(value) if value.is_nan() => out.push_str("NaN"),
             Some(value) if value.is_infinite() => format.write(value < 0.0, "∞", out),

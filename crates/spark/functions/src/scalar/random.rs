@@ -1,4 +1,5 @@
-//! Functions that depend on the partition and on the row's place in it. For a seed they give Spark's numbers.
+//! Functions that depend on the partition and on the row's position in it. With a seed they produce the same values as
+//! Spark.
 
 use std::sync::Arc;
 
@@ -8,30 +9,32 @@ use arrow::datatypes::{Int32Type, Int64Type};
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::ScalarFunction;
 
-use super::lists::{chosen, place};
+use super::hash::murmur3;
+use super::lists::select_elements;
 use super::table::{
     Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each_text, invalid_parameter, list, numbers,
+    take_index,
 };
 
-/// The seed is the last argument; null stands for a random one.
+/// The seed is the last argument; null selects a random seed.
 pub const TABLE: &[FunctionDef] = &[
     define("rand", &[Arg::Long], ReturnType::Double, Nulls::Never, rand),
     define("randn", &[Arg::Long], ReturnType::Double, Nulls::Never, rand),
     define("randstr", &[Arg::Int, Arg::Long], ReturnType::Text, Nulls::Never, randstr),
     define("uuid", &[Arg::Long], ReturnType::Text, Nulls::Never, uuid),
     define("shuffle", &[Arg::List, Arg::Long], ReturnType::Same, Nulls::First, shuffle),
-    define("monotonically_increasing_id", &[], ReturnType::Long, Nulls::Never, increasing),
+    define("monotonically_increasing_id", &[], ReturnType::Long, Nulls::Never, monotonically_increasing_id),
     define("spark_partition_id", &[], ReturnType::Int, Nulls::Never, partition_id),
 ];
 
-/// What a call keeps from one batch of a partition to the next.
+/// The state that a call carries from one batch of a partition to the next.
 #[derive(Debug, Default)]
 pub struct PartitionState {
     partition: i64,
     rows: i64,
-    random: Option<Random>,
+    random: Option<XorShiftRandom>,
     twister: Option<MersenneTwister>,
-    /// Normal numbers are made in pairs.
+    /// Gaussian values are generated in pairs.
     next_gaussian: Option<f64>,
 }
 
@@ -45,8 +48,8 @@ impl PartitionState {
         seed.unwrap_or_else(|| ::uuid::Uuid::new_v4().as_u128() as i64).wrapping_add(partition)
     }
 
-    fn random(&mut self, args: &[ArrayRef]) -> &mut Random {
-        self.random.get_or_insert_with(|| Random::new(Self::seed(args, self.partition)))
+    fn random(&mut self, args: &[ArrayRef]) -> &mut XorShiftRandom {
+        self.random.get_or_insert_with(|| XorShiftRandom::new(Self::seed(args, self.partition)))
     }
 
     fn twister(&mut self, args: &[ArrayRef]) -> &mut MersenneTwister {
@@ -54,16 +57,16 @@ impl PartitionState {
     }
 }
 
-/// Spark's `XORShiftRandom`: the same numbers for the same seed.
+/// Spark's `XORShiftRandom`.
 #[derive(Debug)]
-struct Random(u64);
+struct XorShiftRandom(u64);
 
-impl Random {
-    /// The seed's bytes hashed by Murmur3 twice.
+impl XorShiftRandom {
+    /// Hashes the seed with Murmur3, as Spark does.
     fn new(seed: i64) -> Self {
         let bytes = seed.to_be_bytes();
-        let low = murmur(&bytes, 0x3c07_4a61);
-        let high = murmur(&bytes, low);
+        let low = murmur3(&bytes, 0x3c07_4a61);
+        let high = murmur3(&bytes, low);
         Self(u64::from(high) << 32 | u64::from(low))
     }
 
@@ -83,24 +86,11 @@ impl Random {
     }
 }
 
-/// The common Murmur3 of 32 bits over whole words.
-fn murmur(bytes: &[u8; 8], seed: u32) -> u32 {
-    let mut hash = seed;
-    for word in bytes.as_chunks::<4>().0 {
-        let word = u32::from_le_bytes(*word).wrapping_mul(0xcc9e_2d51).rotate_left(15).wrapping_mul(0x1b87_3593);
-        hash = (hash ^ word).rotate_left(13).wrapping_mul(5).wrapping_add(0xe654_6b64);
-    }
-    hash ^= 8;
-    hash = (hash ^ (hash >> 16)).wrapping_mul(0x85eb_ca6b);
-    hash = (hash ^ (hash >> 13)).wrapping_mul(0xc2b2_ae35);
-    hash ^ (hash >> 16)
-}
-
 /// MT19937, seeded by the two halves of a long.
 #[derive(Debug)]
 struct MersenneTwister {
     words: Vec<u32>,
-    at: usize,
+    index: usize,
 }
 
 impl MersenneTwister {
@@ -112,6 +102,7 @@ impl MersenneTwister {
         for i in 1..Self::WORDS {
             words[i] = spread(words[i - 1], 1_812_433_253).wrapping_add(i as u32);
         }
+
         let key = [(seed >> 32) as u32, (seed as u32).wrapping_add(1)];
         for (step, i) in (1..Self::WORDS).cycle().take(2 * Self::WORDS - 1).enumerate() {
             words[i] = match step < Self::WORDS {
@@ -122,24 +113,26 @@ impl MersenneTwister {
                 words[0] = words[i];
             }
         }
+
         words[0] = 1 << 31;
-        Self { words, at: 0 }
+        Self { words, index: 0 }
     }
 
     fn next(&mut self) -> u32 {
-        let word = |ahead: usize| self.words[(self.at + ahead) % Self::WORDS];
+        let word = |ahead: usize| self.words[(self.index + ahead) % Self::WORDS];
         let joined = (word(0) & 0x8000_0000) | (word(1) & 0x7fff_ffff);
         let mut value = word(397) ^ (joined >> 1) ^ ((joined & 1) * 0x9908_b0df);
-        self.words[self.at] = value;
-        self.at = (self.at + 1) % Self::WORDS;
+        self.words[self.index] = value;
+        self.index = (self.index + 1) % Self::WORDS;
+
         value ^= value >> 11;
         value ^= (value << 7) & 0x9d2c_5680;
         value ^= (value << 15) & 0xefc6_0000;
         value ^ (value >> 18)
     }
 
-    /// As Java's `nextInt(bound)`.
-    fn below(&mut self, bound: usize) -> usize {
+    /// Equivalent to Java's `nextInt(bound)`.
+    fn next_below(&mut self, bound: usize) -> usize {
         loop {
             let bits = (self.next() >> 1) as usize;
             if bound.is_power_of_two() {
@@ -156,6 +149,7 @@ fn rand(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     if call.rows == 0 {
         return Ok(arrow::array::new_empty_array(call.returns));
     }
+
     let mut state = call.state.lock();
     let mut second = state.next_gaussian.take();
     let random = state.random(args);
@@ -164,17 +158,19 @@ fn rand(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
             return random.double();
         }
         second.take().unwrap_or_else(|| {
+            // Marsaglia's polar method, as in Java's `nextGaussian`.
             loop {
                 let (x, y) = (2.0 * random.double() - 1.0, 2.0 * random.double() - 1.0);
-                let size = x * x + y * y;
-                if size < 1.0 && size != 0.0 {
-                    let factor = (-2.0 * libm::log(size) / size).sqrt();
+                let square_sum = x * x + y * y;
+                if square_sum < 1.0 && square_sum != 0.0 {
+                    let factor = (-2.0 * libm::log(square_sum) / square_sum).sqrt();
                     second = Some(y * factor);
                     break x * factor;
                 }
             }
         })
     }));
+
     state.next_gaussian = second;
     Ok(Arc::new(values))
 }
@@ -189,7 +185,7 @@ fn randstr(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
         }
         let random = state.random(args);
         let letter = |_| char::from(LETTERS[(random.next(32) as i32 % 62).unsigned_abs() as usize]);
-        out.extend((0..super::text::grown(" ", length)?).map(letter));
+        out.extend((0..super::text::check_repetition(" ", length)?).map(letter));
         Ok(true)
     })
 }
@@ -206,17 +202,17 @@ fn uuid(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 
 fn shuffle(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let mut state = call.state.lock();
-    chosen(call, &args[..1], &list(&args[0])?, |_, elements, places| {
-        let (first, twister) = (places.len(), state.twister(args));
+    select_elements(call, &args[..1], &list(&args[0])?, |_, elements, indices| {
+        let (first, twister) = (indices.len(), state.twister(args));
         for (i, element) in elements.enumerate() {
-            places.push(place(element));
-            places.swap(first + i, first + twister.below(i + 1));
+            indices.push(take_index(element));
+            indices.swap(first + i, first + twister.next_below(i + 1));
         }
         Ok(true)
     })
 }
 
-fn increasing(call: &Call<'_>, _: &[ArrayRef]) -> ArrayResult {
+fn monotonically_increasing_id(call: &Call<'_>, _: &[ArrayRef]) -> ArrayResult {
     let mut state = call.state.lock();
     let first = (state.partition << 33) + state.rows;
     state.rows += call.rows as i64;
@@ -227,12 +223,12 @@ fn partition_id(call: &Call<'_>, _: &[ArrayRef]) -> ArrayResult {
     Ok(Arc::new(Int32Array::from_value(call.state.lock().partition as i32, call.rows)))
 }
 
-/// In place of arguments whose nulls do not make the result null.
+/// A non-null dummy argument, for kernels whose null arguments do not make the result null.
 fn all_rows(call: &Call<'_>) -> [ArrayRef; 1] {
     [Arc::new(Int32Array::from_value(0, call.rows))]
 }
 
-/// A call as a micro-batch runs it: with a random seed, or every batch would get the same numbers.
+/// Prepares a call for a micro-batch by removing its seed; otherwise every batch would get the same values.
 pub fn in_micro_batch(mut call: ScalarFunction) -> Result<Expr, SparkError> {
     if call.name() == "monotonically_increasing_id" {
         let message =

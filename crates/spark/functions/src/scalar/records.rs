@@ -1,4 +1,4 @@
-//! Binds the functions of binary records to their schemas, which a program or a registry gives.
+//! Binds the Avro, Protobuf and framed JSON functions to their schemas, which come from the query or from a registry.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -19,10 +19,9 @@ use serde_json::Value;
 /// A kernel and the type of its result.
 pub(super) type Bound = (Arc<dyn BoundKernel>, DataType);
 
-/// Binds one call.
 pub(super) struct Binder<'a> {
     clients: &'a RegistryClients,
-    /// The version that counts as the subject's latest, if the call was bound before.
+    /// The version that was the subject's latest when the call was first bound.
     pinned: Option<Value>,
     registry: Option<Arc<SchemaRegistry>>,
 }
@@ -98,9 +97,9 @@ impl<'a> Binder<'a> {
         let (schema, fallback) = match &mut subject {
             Some(subject) if subject.uses_latest => (subject.pin_latest()?, None),
             _ if !text.is_empty() => (avro::parse(text)?, None),
-            // A record of a topic is a record by itself, not the branch of a union with null.
+            // A topic's record is a top-level record, not a union with null.
             Some(_) => {
-                // A job that may not register a schema also finds the one that Spark derives.
+                // A job that must not register schemas also looks up the schema that Spark would derive.
                 let only_looks_up =
                     option(options, "auto.register.schemas").is_some_and(|set| set.eq_ignore_ascii_case("false"));
                 (derived(false, Nulls::Default)?, only_looks_up.then(|| derived(false, Nulls::Last)).transpose()?)
@@ -127,7 +126,7 @@ impl<'a> Binder<'a> {
                 let (id, schema) = registry.latest(subject)?;
                 (schema, u64::from(id.cast_unsigned()))
             }
-            _ => return Err(no_class(name)),
+            _ => return Err(class_not_found(name)),
         };
 
         let message = protobuf::find_message(&schema, name)?;
@@ -150,7 +149,7 @@ impl<'a> Binder<'a> {
         let schema = match (descriptor, &mut subject) {
             (Some(bytes), _) => Arc::new(protobuf::Schema::of_set(bytes).map_err(protobuf::schema_error)?),
             (None, Some(subject)) => subject.pin_latest()?,
-            (None, None) => return Err(no_class(name)),
+            (None, None) => return Err(class_not_found(name)),
         };
 
         let message = protobuf::find_message(&schema, name)?;
@@ -205,8 +204,8 @@ fn hash(bytes: &[u8]) -> u64 {
     hasher.finish()
 }
 
-/// Without a descriptor Spark looks for a Java class of the name.
-fn no_class(name: &str) -> SparkError {
+/// Without a descriptor, Spark loads a Java class with the message's name.
+fn class_not_found(name: &str) -> SparkError {
     SparkError::analysis(
         "CANNOT_LOAD_PROTOBUF_CLASS",
         "42K03",

@@ -1,4 +1,4 @@
-//! The functions of regular expressions, and SQL's LIKE. Patterns are those of `java.util.regex`: `syntax` parses them,
+//! Regular expression functions and SQL's LIKE. Patterns have the syntax of `java.util.regex`. `syntax` parses them,
 //! and `matcher` runs them as an automaton where that gives Java's matches, and otherwise by backtracking.
 
 mod automaton;
@@ -36,11 +36,11 @@ pub const TABLE: &[FunctionDef] = &[
     define("regexp_substr", &[Text, Text], ReturnType::Text, Always, regexp_substr),
 ];
 
-/// The pattern of the row before, which nearly always is that of this row too.
+/// Caches the most recent pattern, since nearly all calls use the same pattern for every row.
 #[derive(Default)]
-pub struct Patterns(Option<(String, Regex)>);
+pub struct PatternCache(Option<(String, Regex)>);
 
-impl Patterns {
+impl PatternCache {
     pub fn get(&mut self, function: &str, pattern: &str) -> Result<&mut Regex, SparkError> {
         self.get_or_compile(pattern, || Regex::new(function, pattern))
     }
@@ -53,24 +53,25 @@ impl Patterns {
         if self.0.as_ref().is_none_or(|(known, _)| known != pattern) {
             self.0 = Some((pattern.to_owned(), compile()?));
         }
-        self.0.as_mut().map(|(_, regex)| regex).ok_or_else(|| SparkError::internal("a pattern that was not kept"))
+        self.0.as_mut().map(|(_, regex)| regex).ok_or_else(|| SparkError::internal("the cached pattern is missing"))
     }
 }
 
 fn rlike(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (s, pattern) = (text(&args[0])?, text(&args[1])?);
-    let mut patterns = Patterns::default();
+    let (strings, pattern) = (text(&args[0])?, text(&args[1])?);
+    let mut patterns = PatternCache::default();
     each_boolean(args, |row| {
         let regex = patterns.get(call.name, pattern.value(row))?;
-        Ok(Some(regex.is_match(s.value(row))?))
+        Ok(Some(regex.is_match(strings.value(row))?))
     })
 }
 
-/// LIKE's pattern as a regular expression.
-fn of_like(pattern: &str, escape: char, any_case: bool) -> Result<Regex, SparkError> {
-    let mut out = String::from(if any_case { "(?siu)^" } else { "(?s)^" });
+/// Translates a LIKE pattern to a regular expression.
+fn like_to_regex(pattern: &str, escape: char, ignores_case: bool) -> Result<Regex, SparkError> {
+    let mut out = String::from(if ignores_case { "(?siu)^" } else { "(?s)^" });
     let quoted = |c: char| format!("\\x{{{:x}}}", u32::from(c));
     let mut chars = pattern.chars();
+
     while let Some(c) = chars.next() {
         match c {
             c if c == escape => match chars.next() {
@@ -78,7 +79,7 @@ fn of_like(pattern: &str, escape: char, any_case: bool) -> Result<Regex, SparkEr
                     out.push_str(&quoted(next));
                 }
                 next => {
-                    let (class, why) = match next {
+                    let (class, reason) = match next {
                         Some(next) => (
                             "INVALID_FORMAT.ESC_IN_THE_MIDDLE",
                             format!("the escape character is not allowed to precede '{next}'"),
@@ -91,7 +92,7 @@ fn of_like(pattern: &str, escape: char, any_case: bool) -> Result<Regex, SparkEr
                     return Err(SparkError::analysis(
                         class,
                         "42601",
-                        format!("The format is invalid: '{pattern}'. The pattern is invalid, {why}."),
+                        format!("The format is invalid: '{pattern}'. The pattern is invalid, {reason}."),
                     ));
                 }
             },
@@ -100,32 +101,33 @@ fn of_like(pattern: &str, escape: char, any_case: bool) -> Result<Regex, SparkEr
             c => out.push_str(&quoted(c)),
         }
     }
+
     out.push_str(r"\z");
     Regex::new("like", &out)
 }
 
 fn like(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (s, pattern) = (text(&args[0])?, text(&args[1])?);
+    let (strings, pattern) = (text(&args[0])?, text(&args[1])?);
     let escape = args.get(2).map(text).transpose()?;
-    let mut patterns = Patterns::default();
+    let mut patterns = PatternCache::default();
     each_boolean(args, |row| {
         let escape = escape.as_ref().and_then(|escape| escape.value(row).chars().next()).unwrap_or('\\');
         let pattern = pattern.value(row);
-        let regex = patterns.get_or_compile(pattern, || of_like(pattern, escape, call.name == "ilike"))?;
-        Ok(Some(regex.is_match(s.value(row))?))
+        let regex = patterns.get_or_compile(pattern, || like_to_regex(pattern, escape, call.name == "ilike"))?;
+        Ok(Some(regex.is_match(strings.value(row))?))
     })
 }
 
-/// The parts between the matches, at most `limit` if that is positive; trailing empty ones stay.
+/// Splits `text` at the matches, into at most `limit` parts if that is positive. Trailing empty parts are kept.
 pub(crate) fn parts<'t>(regex: &mut Regex, text: &'t str, limit: i32) -> Result<Vec<&'t str>, SparkError> {
-    let most = usize::try_from(limit).ok().filter(|limit| *limit > 0);
+    let max_parts = usize::try_from(limit).ok().filter(|limit| *limit > 0);
     let mut parts = Vec::new();
     let mut from = 0;
     regex.each_match(text, false, |found| {
-        if most.is_some_and(|most| parts.len() + 1 >= most) {
+        if max_parts.is_some_and(|max_parts| parts.len() + 1 >= max_parts) {
             return Ok(false);
         }
-        // An empty match at the beginning parts nothing.
+        // An empty match at the start does not split.
         if found.range().end > 0 {
             parts.push(&text[from..found.range().start]);
             from = found.range().end;
@@ -136,35 +138,37 @@ pub(crate) fn parts<'t>(regex: &mut Regex, text: &'t str, limit: i32) -> Result<
     Ok(parts)
 }
 
-/// `split` by nothing: characters, of which the last one takes the rest if there is a limit.
-fn characters(text: &str, limit: i32, out: &mut StringViewBuilder) {
-    let most = usize::try_from(limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
-    for (i, (at, c)) in text.char_indices().enumerate() {
-        if i + 1 == most {
-            out.append_value(&text[at..]);
+/// `split` with an empty pattern returns single characters. With a limit, the last part is the rest of the string.
+fn split_characters(text: &str, limit: i32, out: &mut StringViewBuilder) {
+    let max_parts = usize::try_from(limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
+    for (i, (offset, c)) in text.char_indices().enumerate() {
+        if i + 1 == max_parts {
+            out.append_value(&text[offset..]);
             return;
         }
-        out.append_value(&text[at..at + c.len_utf8()]);
+        out.append_value(&text[offset..offset + c.len_utf8()]);
     }
 }
 
 fn split(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (s, pattern) = (text(&args[0])?, text(&args[1])?);
+    let (strings, pattern) = (text(&args[0])?, text(&args[1])?);
     let limit = args.get(2).map(numbers::<Int32Type>).transpose()?;
-    let mut patterns = Patterns::default();
+    let mut patterns = PatternCache::default();
     each_texts(args, call.returns, |row, out| {
-        let (value, pattern) = (s.value(row), pattern.value(row));
+        let (value, pattern) = (strings.value(row), pattern.value(row));
         let limit = limit.as_ref().map_or(-1, |limit| limit.value(row));
         if pattern.is_empty() && !value.is_empty() {
-            characters(value, limit, out);
+            split_characters(value, limit, out);
             return Ok(true);
         }
-        // One character that means itself needs no engine.
+
+        // A single literal character needs no regular expression.
         let plain = pattern.len() == 1 && !".$|()[{^?*+\\".contains(pattern);
         if plain && limit <= 0 {
             value.split(pattern).for_each(|part| out.append_value(part));
             return Ok(true);
         }
+
         for part in parts(patterns.get(call.name, pattern)?, value, limit)? {
             out.append_value(part);
         }
@@ -172,8 +176,7 @@ fn split(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     })
 }
 
-/// Appends what a replacement says for a match: `$1` and `${name}` are groups, a backslash takes the next character as
-/// it is.
+/// Appends the replacement for a match. `$1` and `${name}` refer to groups, and a backslash escapes the next character.
 fn expand(replacement: &str, found: &Match<'_>, out: &mut String) -> Result<(), SparkError> {
     let no_group = |group: &str| SparkError::plain(Exception::Runtime, format!("No group {group}"));
     let mut chars = replacement.chars().peekable();
@@ -190,7 +193,7 @@ fn expand(replacement: &str, found: &Match<'_>, out: &mut String) -> Result<(), 
                 let Some(mut group) = first else {
                     return Err(SparkError::plain(Exception::Runtime, "Illegal group reference"));
                 };
-                // More digits belong to the number as long as there is such a group.
+                // Further digits extend the number as long as that group exists.
                 while let Some(digit) = chars.peek().and_then(|c| c.to_digit(10)) {
                     let longer = group * 10 + digit;
                     if usize::try_from(longer).is_ok_and(|longer| longer < found.group_count()) {
@@ -200,11 +203,12 @@ fn expand(replacement: &str, found: &Match<'_>, out: &mut String) -> Result<(), 
                         break;
                     }
                 }
-                let at = usize::try_from(group).unwrap_or(usize::MAX);
-                if at >= found.group_count() {
+
+                let index = usize::try_from(group).unwrap_or(usize::MAX);
+                if index >= found.group_count() {
                     return Err(no_group(&group.to_string()));
                 }
-                out.push_str(found.group(at));
+                out.push_str(found.group(index));
             }
             c => out.push(c),
         }
@@ -213,35 +217,38 @@ fn expand(replacement: &str, found: &Match<'_>, out: &mut String) -> Result<(), 
 }
 
 fn regexp_replace(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (s, pattern, with) = (text(&args[0])?, text(&args[1])?, text(&args[2])?);
+    let (strings, pattern, replacement) = (text(&args[0])?, text(&args[1])?, text(&args[2])?);
     let from = args.get(3).map(numbers::<Int32Type>).transpose()?;
-    let mut patterns = Patterns::default();
+    let mut patterns = PatternCache::default();
     each_text(args, |row, out| {
-        let value = s.value(row);
+        let value = strings.value(row);
         let skipped = from.as_ref().map_or(0, |from| usize::try_from(from.value(row) - 1).unwrap_or(0));
-        let start = value.char_indices().nth(skipped).map_or(value.len(), |(at, _)| at);
+        let start = value.char_indices().nth(skipped).map_or(value.len(), |(offset, _)| offset);
         let (head, rest) = value.split_at(start);
         out.push_str(head);
         if skipped > 0 && rest.is_empty() {
             return Ok(true);
         }
+
         let regex = patterns.get(call.name, pattern.value(row))?;
-        let (mut last, with) = (0, with.value(row));
-        regex.each_match(rest, with.contains('$'), |found| {
+        let (mut last, replacement) = (0, replacement.value(row));
+        regex.each_match(rest, replacement.contains('$'), |found| {
             out.push_str(&rest[last..found.range().start]);
             last = found.range().end;
-            expand(with, found, out).map(|()| true).map_err(|error| {
-                let message = format!("Could not perform regexp_replace with the replacement \"{with}\": {error}.");
+            expand(replacement, found, out).map(|()| true).map_err(|error| {
+                let message =
+                    format!("Could not perform regexp_replace with the replacement \"{replacement}\": {error}.");
                 SparkError::new(Exception::Runtime, "INVALID_REGEXP_REPLACE", "22023", message)
             })
         })?;
+
         out.push_str(&rest[last..]);
         Ok(true)
     })
 }
 
-/// The group that is asked for, if the pattern has it.
-fn group(name: &str, index: i32, groups: usize) -> Result<usize, SparkError> {
+/// Checks that the pattern has the group `index`.
+fn check_group_index(name: &str, index: i32, groups: usize) -> Result<usize, SparkError> {
     match usize::try_from(index) {
         Ok(index) if index < groups => Ok(index),
         _ => Err(SparkError::new(
@@ -257,13 +264,13 @@ fn group(name: &str, index: i32, groups: usize) -> Result<usize, SparkError> {
 }
 
 fn regexp_extract(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (s, pattern) = (text(&args[0])?, text(&args[1])?);
+    let (strings, pattern) = (text(&args[0])?, text(&args[1])?);
     let index = args.get(2).map(numbers::<Int32Type>).transpose()?;
-    let mut patterns = Patterns::default();
+    let mut patterns = PatternCache::default();
     each_text(args, |row, out| {
         let index = index.as_ref().map_or(1, |index| index.value(row));
-        patterns.get(call.name, pattern.value(row))?.each_match(s.value(row), index != 0, |found| {
-            out.push_str(found.group(group(call.name, index, found.group_count())?));
+        patterns.get(call.name, pattern.value(row))?.each_match(strings.value(row), index != 0, |found| {
+            out.push_str(found.group(check_group_index(call.name, index, found.group_count())?));
             Ok(false)
         })?;
         Ok(true)
@@ -271,13 +278,13 @@ fn regexp_extract(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn regexp_extract_all(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (s, pattern) = (text(&args[0])?, text(&args[1])?);
+    let (strings, pattern) = (text(&args[0])?, text(&args[1])?);
     let index = args.get(2).map(numbers::<Int32Type>).transpose()?;
-    let mut patterns = Patterns::default();
+    let mut patterns = PatternCache::default();
     each_texts(args, call.returns, |row, out| {
         let index = index.as_ref().map_or(1, |index| index.value(row));
-        patterns.get(call.name, pattern.value(row))?.each_match(s.value(row), index != 0, |found| {
-            out.append_value(found.group(group(call.name, index, found.group_count())?));
+        patterns.get(call.name, pattern.value(row))?.each_match(strings.value(row), index != 0, |found| {
+            out.append_value(found.group(check_group_index(call.name, index, found.group_count())?));
             Ok(true)
         })?;
         Ok(true)
@@ -285,11 +292,11 @@ fn regexp_extract_all(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn regexp_count(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (s, pattern) = (text(&args[0])?, text(&args[1])?);
-    let mut patterns = Patterns::default();
+    let (strings, pattern) = (text(&args[0])?, text(&args[1])?);
+    let mut patterns = PatternCache::default();
     Ok(Arc::new(each::<Int32Type>(args, |row| {
         let mut count = 0;
-        patterns.get(call.name, pattern.value(row))?.each_match(s.value(row), false, |_| {
+        patterns.get(call.name, pattern.value(row))?.each_match(strings.value(row), false, |_| {
             count += 1;
             Ok(true)
         })?;
@@ -298,10 +305,10 @@ fn regexp_count(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn regexp_instr(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (s, pattern) = (text(&args[0])?, text(&args[1])?);
-    let mut patterns = Patterns::default();
+    let (strings, pattern) = (text(&args[0])?, text(&args[1])?);
+    let mut patterns = PatternCache::default();
     Ok(Arc::new(each::<Int32Type>(args, |row| {
-        let (value, mut position) = (s.value(row), 0);
+        let (value, mut position) = (strings.value(row), 0);
         patterns.get(call.name, pattern.value(row))?.each_match(value, false, |found| {
             position = value[..found.range().start].chars().count() + 1;
             Ok(false)
@@ -311,14 +318,14 @@ fn regexp_instr(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn regexp_substr(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (s, pattern) = (text(&args[0])?, text(&args[1])?);
-    let mut patterns = Patterns::default();
+    let (strings, pattern) = (text(&args[0])?, text(&args[1])?);
+    let mut patterns = PatternCache::default();
     each_text(args, |row, out| {
-        patterns.get(call.name, pattern.value(row))?.each_match(s.value(row), false, |found| {
+        patterns.get(call.name, pattern.value(row))?.each_match(strings.value(row), false, |found| {
             out.push_str(found.group(0));
             Ok(false)
         })?;
-        // Nothing found and an empty match are the same.
+        // Both an empty match and no match give null.
         Ok(!out.is_empty())
     })
 }

@@ -1,5 +1,5 @@
-//! Function definitions and the code that their kernels share. A definition has a name, argument types, a result type and a
-//! kernel. The resolver casts the arguments, so a kernel can rely on their types.
+//! Function definitions and the code that their kernels share. A definition has a name, argument types, a result type
+//! and a kernel. The resolver casts the arguments, so a kernel can rely on their types.
 
 use std::sync::Arc;
 
@@ -19,18 +19,18 @@ use super::arithmetic::Mode;
 use super::cast::CastRules;
 use crate::result_limit::check_result_size;
 
-/// One call while it runs.
+/// The context in which a kernel evaluates one batch.
 pub struct Call<'a> {
     pub name: &'a str,
     pub returns: &'a DataType,
     pub rules: CastRules,
     pub settings: Settings,
     pub rows: usize,
-    /// Where a random function is in its partition.
+    /// The per-partition state of nondeterministic functions.
     pub state: &'a Mutex<super::random::PartitionState>,
 }
 
-/// What a function depends on in the session, besides ANSI mode and the zone.
+/// The session settings that functions depend on, apart from ANSI mode and the time zone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Settings {
     pub spark_4: bool,
@@ -44,7 +44,7 @@ impl Call<'_> {
         Mode::of(self.name, self.rules.ansi)
     }
 
-    /// An error as null, if this is a `try_` function.
+    /// Turns an error into null if this is a `try_` function.
     pub(crate) fn or_null<T>(&self, result: Result<T, SparkError>) -> Result<Option<T>, SparkError> {
         match result {
             Err(_) if self.mode() == Mode::Try => Ok(None),
@@ -52,15 +52,15 @@ impl Call<'_> {
         }
     }
 
-    /// The zone in which an argument's timestamps are read.
+    /// The time zone in which to interpret a timestamp argument: UTC for TIMESTAMP_NTZ.
     pub(crate) fn zone_of(&self, times: &ArrayRef) -> Zone {
         if matches!(times.data_type(), DataType::Timestamp(_, None)) { Zone::UTC } else { self.rules.zone }
     }
 }
 
-/// Spark's error for an argument's value; `kind` is the subclass.
-pub fn invalid_parameter(kind: &str, function: &str, parameter: &str, why: &str) -> SparkError {
-    let message = format!("The value of parameter(s) `{parameter}` in `{function}` is invalid: {why}.");
+/// Spark's `INVALID_PARAMETER_VALUE` error; `kind` is the subclass.
+pub fn invalid_parameter(kind: &str, function: &str, parameter: &str, reason: &str) -> SparkError {
+    let message = format!("The value of parameter(s) `{parameter}` in `{function}` is invalid: {reason}.");
     SparkError::new(
         andiron_values::Exception::IllegalArgument,
         &format!("INVALID_PARAMETER_VALUE.{kind}"),
@@ -69,25 +69,25 @@ pub fn invalid_parameter(kind: &str, function: &str, parameter: &str, why: &str)
     )
 }
 
-/// What a function yields: a value for each row.
+/// A kernel's result, with one value per row.
 pub type ArrayResult = Result<ArrayRef, SparkError>;
 
-/// What computes a function. Every argument has as many values as there are rows.
+/// Computes a function. Every argument has one value per row.
 pub type KernelFn = fn(&Call<'_>, &[ArrayRef]) -> ArrayResult;
 
-/// What an argument must be. Spark casts what it can to that.
+/// The expected type of an argument. Other types are cast implicitly where Spark allows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Arg {
     Any,
     Text,
     Bytes,
-    /// Bytes stay bytes; anything else becomes text.
+    /// BINARY is kept; any other type is cast to STRING.
     TextOrBytes,
     Boolean,
     Int,
     Long,
     Double,
-    /// Any number; text becomes a DOUBLE.
+    /// Any numeric type; STRING is cast to DOUBLE.
     Number,
     /// Any integer.
     Integral,
@@ -97,29 +97,28 @@ pub enum Arg {
     Seconds,
     Date,
     Timestamp,
-    /// A timestamp, which stays without a zone if it has none.
+    /// TIMESTAMP or TIMESTAMP_NTZ.
     AnyTimestamp,
-    /// The type itself or null: nothing is cast to it.
+    /// Exactly this type or null, without implicit casts.
     Only(&'static Arg),
     Map,
     List,
-    /// A list whose elements have an order.
+    /// A list of an orderable type.
     Ordered,
     /// A list of lists.
     Lists,
     /// A list of FLOATs.
     Vector,
-    /// A list of texts.
+    /// A list of strings.
     Texts,
-    /// A list of texts; anything else becomes a text.
+    /// A list of strings; any other type is cast to STRING.
     TextOrTexts,
-    /// What the list that is the first argument holds.
+    /// The element type of the first argument.
     Element,
     /// The first argument's type.
     Same,
 }
 
-/// The type of the result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReturnType {
     Text,
@@ -132,48 +131,47 @@ pub enum ReturnType {
     Timestamp,
     /// The first argument's type.
     Same,
-    /// What the list that is the first argument holds.
+    /// The element type of the first argument.
     Element,
-    /// The first argument's type, a list, with nullable elements.
+    /// The first argument's list type, with nullable elements.
     Extended,
     /// The last argument's type.
     Last,
     Float,
-    /// A list of texts.
+    /// A list of strings.
     Texts,
-    /// A list of texts that are never null.
+    /// A list of non-null strings.
     Parts,
-    /// A list of lists of texts.
+    /// A list of lists of strings.
     Sentences,
     Null,
 }
 
-/// When the result can be null, which is part of a schema.
+/// The rule for the nullability of a function's result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Nulls {
     Never,
-    /// If one of the arguments can be.
+    /// Nullable if any argument is.
     Given,
-    /// If the first argument can be.
+    /// Nullable if the first argument is.
     First,
-    /// If every argument can be.
+    /// Nullable if all arguments are.
     All,
-    /// If an argument or one of its elements can be.
+    /// Nullable if any argument or its elements are.
     Elements,
-    /// As `Given` in ANSI mode, where a failure is an error; else always.
+    /// Like `Given` in ANSI mode, where a failure is an error; otherwise always nullable.
     Failure,
-    /// Always in Spark 4, as `Given` before.
+    /// Always nullable in Spark 4; like `Given` in Spark 3.
     Spark4,
     Always,
 }
 
-/// A function.
 pub struct FunctionDef {
     pub name: &'static str,
     pub args: &'static [Arg],
-    /// How many of them must be there.
+    /// The number of required arguments.
     pub least: usize,
-    /// What may follow them in any number.
+    /// The type of any further, variadic arguments.
     pub more: Option<Arg>,
     pub returns: ReturnType,
     pub nulls: Nulls,
@@ -202,7 +200,7 @@ impl FunctionDef {
     }
 }
 
-/// The instants of the engine.
+/// The Arrow type of TIMESTAMP.
 pub fn instant() -> DataType {
     DataType::Timestamp(TimeUnit::Microsecond, Some(types::UTC.into()))
 }
@@ -217,7 +215,7 @@ pub fn full_list_of(element: DataType) -> DataType {
     DataType::List(Arc::new(Field::new("element", element, false)))
 }
 
-/// What a list holds.
+/// The element type of a list.
 pub fn element_of(list: &DataType) -> DataType {
     match list {
         DataType::List(element) => element.data_type().clone(),
@@ -225,7 +223,7 @@ pub fn element_of(list: &DataType) -> DataType {
     }
 }
 
-/// Key and value of a map.
+/// The key and value types of a map.
 pub fn pair_of(map: &DataType) -> (DataType, DataType) {
     if let DataType::Map(entries, _) = map
         && let DataType::Struct(pair) = entries.data_type()
@@ -236,12 +234,12 @@ pub fn pair_of(map: &DataType) -> (DataType, DataType) {
     (DataType::Null, DataType::Null)
 }
 
-/// A map's type.
+/// A map type with nullable values.
 pub fn map_of(key: DataType, value: DataType) -> DataType {
     map_with(key, value, true)
 }
 
-/// A map's type whose values can be null or not.
+/// A map type; `nullable` applies to its values.
 pub fn map_with(key: DataType, value: DataType, nullable: bool) -> DataType {
     let pair = vec![Field::new("key", key, false), Field::new("value", value, nullable)];
     DataType::Map(Arc::new(Field::new("entries", DataType::Struct(pair.into()), false)), false)
@@ -253,17 +251,19 @@ pub fn has_nullable_values(map: &DataType) -> bool {
     matches!(entries.data_type(), DataType::Struct(pair) if pair.iter().any(|field| field.is_nullable()))
 }
 
+pub(crate) fn cast_if_needed(array: ArrayRef, to: &DataType) -> ArrayResult {
+    if array.data_type() == to { Ok(array) } else { Ok(compute::cast(&array, to)?) }
+}
+
 pub fn text(array: &ArrayRef) -> Result<StringViewArray, SparkError> {
     Ok(compute::cast(array, &DataType::Utf8View)?.as_string_view().clone())
 }
 
 pub(crate) fn bytes(array: &ArrayRef) -> Result<BinaryViewArray, SparkError> {
-    let array = if andiron_values::types::is_text(array.data_type()) {
+    if types::is_text(array.data_type()) {
         return Ok(text(array)?.to_binary_view());
-    } else {
-        compute::cast(array, &DataType::BinaryView)?
-    };
-    Ok(array.as_binary_view().clone())
+    }
+    Ok(compute::cast(array, &DataType::BinaryView)?.as_binary_view().clone())
 }
 
 pub fn numbers<T: ArrowPrimitiveType>(array: &ArrayRef) -> Result<PrimitiveArray<T>, SparkError> {
@@ -293,13 +293,18 @@ pub(crate) fn map(array: &ArrayRef) -> Result<MapArray, SparkError> {
     array.as_map_opt().cloned().ok_or_else(|| SparkError::internal("a map was expected"))
 }
 
-/// The places of a list's elements among all elements.
+/// The range of a row's elements in the child array.
 pub(crate) fn range(offsets: &[i32], row: usize) -> std::ops::Range<usize> {
-    let at = |i: usize| usize::try_from(offsets[i]).unwrap_or(0);
-    at(row)..at(row + 1)
+    let offset = |i: usize| usize::try_from(offsets[i]).unwrap_or(0);
+    offset(row)..offset(row + 1)
 }
 
-/// Where any argument is null.
+/// Converts an index for Arrow's `take`.
+pub(crate) fn take_index(index: usize) -> u32 {
+    u32::try_from(index).unwrap_or(u32::MAX)
+}
+
+/// Marks the rows in which any argument is null.
 pub(crate) fn nulls_of(args: &[ArrayRef]) -> Option<NullBuffer> {
     args.iter().fold(None, |nulls, arg| NullBuffer::union(nulls.as_ref(), arg.logical_nulls().as_ref()))
 }
@@ -308,7 +313,7 @@ fn is_null(nulls: Option<&NullBuffer>, row: usize) -> bool {
     nulls.is_some_and(|nulls| nulls.is_null(row))
 }
 
-/// A text for each row in which no argument is null; `write` says false if the result is null.
+/// Builds a string for each row without null arguments. `write` returns false for a null result.
 pub(crate) fn each_text(
     args: &[ArrayRef],
     mut write: impl FnMut(usize, &mut String) -> Result<bool, SparkError>,
@@ -330,14 +335,14 @@ pub(crate) fn each_text(
     Ok(Arc::new(out.finish()))
 }
 
-/// Appends to a text that may become much longer than the function's arguments.
+/// Appends to a string that may become much longer than the function's arguments, within the result limit.
 pub(crate) fn append(out: &mut String, part: &str) -> Result<(), SparkError> {
     check_result_size(out.len() + part.len())?;
     out.push_str(part);
     Ok(())
 }
 
-/// Bytes for each row in which no argument is null.
+/// Builds a binary value for each row without null arguments.
 pub(crate) fn each_bytes(
     args: &[ArrayRef],
     mut make: impl FnMut(usize) -> Result<Option<Vec<u8>>, SparkError>,
@@ -358,7 +363,7 @@ pub(crate) fn each_bytes(
     Ok(Arc::new(out.finish()))
 }
 
-/// A number for each row in which no argument is null.
+/// Computes a primitive value for each row without null arguments.
 pub(crate) fn each<T: ArrowPrimitiveType>(
     args: &[ArrayRef],
     mut make: impl FnMut(usize) -> Result<Option<T::Native>, SparkError>,
@@ -372,7 +377,7 @@ pub(crate) fn each<T: ArrowPrimitiveType>(
     Ok(out.finish())
 }
 
-/// A truth value for each row in which no argument is null.
+/// Computes a boolean for each row without null arguments.
 pub(crate) fn each_boolean(
     args: &[ArrayRef],
     mut make: impl FnMut(usize) -> Result<Option<bool>, SparkError>,
@@ -386,18 +391,18 @@ pub(crate) fn each_boolean(
     Ok(Arc::new(out.finish()))
 }
 
-/// Lists put together element by element; nothing for a row means null.
-pub struct Lists {
+/// Builds the offsets and validity of a list or map array, row by row.
+pub struct ListOffsets {
     offsets: Vec<i32>,
     valid: Vec<bool>,
 }
 
-impl Lists {
+impl ListOffsets {
     pub(crate) fn new() -> Self {
         Self { offsets: vec![0], valid: Vec::new() }
     }
 
-    /// Ends a row whose elements, with all before them, are so many.
+    /// Ends a row. `elements` is the total number of elements so far, including this row's.
     pub fn end(&mut self, elements: usize, valid: bool) -> Result<(), SparkError> {
         let end = i32::try_from(elements).map_err(|_| SparkError::internal("more than 2^31 elements in one batch"))?;
         self.offsets.push(end);
@@ -410,11 +415,7 @@ impl Lists {
             DataType::List(field) => Arc::clone(field),
             _ => Arc::new(Field::new("element", elements.data_type().clone(), true)),
         };
-        let elements = if elements.data_type() == field.data_type() {
-            elements
-        } else {
-            compute::cast(&elements, field.data_type())?
-        };
+        let elements = cast_if_needed(elements, field.data_type())?;
         let offsets = arrow::buffer::OffsetBuffer::new(self.offsets.into());
         Ok(Arc::new(ListArray::try_new(field, offsets, elements, Some(NullBuffer::from(self.valid)))?))
     }
@@ -424,7 +425,7 @@ impl Lists {
     }
 }
 
-/// Lists of texts, one for each row in which no argument is null.
+/// Builds a list of strings for each row without null arguments.
 pub(crate) fn each_texts(
     args: &[ArrayRef],
     returns: &DataType,
@@ -433,7 +434,7 @@ pub(crate) fn each_texts(
     let nulls = nulls_of(args);
     let rows = args.first().map_or(0, |a| a.len());
     let mut elements = StringViewBuilder::new();
-    let mut lists = Lists::new();
+    let mut lists = ListOffsets::new();
     for row in 0..rows {
         let valid = !is_null(nulls.as_ref(), row) && make(row, &mut elements)?;
         lists.end(arrow::array::ArrayBuilder::len(&elements), valid)?;

@@ -1,4 +1,4 @@
-//! Functions of text. Positions and lengths count characters.
+//! String functions. Positions and lengths count characters.
 
 use std::sync::Arc;
 
@@ -52,30 +52,30 @@ pub const TABLE: &[FunctionDef] = &[
 ];
 
 fn upper(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let s = text(&args[0])?;
+    let strings = text(&args[0])?;
     each_text(args, |row, out| {
-        out.push_str(&s.value(row).to_uppercase());
+        out.push_str(&strings.value(row).to_uppercase());
         Ok(true)
     })
 }
 
 fn lower(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let s = text(&args[0])?;
+    let strings = text(&args[0])?;
     each_text(args, |row, out| {
-        out.push_str(&s.value(row).to_lowercase());
+        out.push_str(&strings.value(row).to_lowercase());
         Ok(true)
     })
 }
 
-/// Words are what blanks separate, nothing else.
+/// Only spaces separate words.
 fn initcap(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let s = text(&args[0])?;
+    let strings = text(&args[0])?;
     each_text(args, |row, out| {
         let mut first = true;
-        for c in s.value(row).to_lowercase().chars() {
+        for c in strings.value(row).to_lowercase().chars() {
             match c {
                 _ if !first => out.push(c),
-                // These digraphs have a title case of their own, just before the lower case.
+                // The title case of these digraphs is the code point before their lower case.
                 'ǆ' | 'ǉ' | 'ǌ' | 'ǳ' => out.extend(char::from_u32(u32::from(c) - 1)),
                 _ => out.extend(c.to_uppercase().take(1).chain(c.to_uppercase().skip(1).flat_map(char::to_lowercase))),
             }
@@ -86,15 +86,15 @@ fn initcap(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn strip<'a>(name: &str, value: &'a str, set: &str) -> &'a str {
-    let within = |c: char| set.contains(c);
+    let is_in_set = |c: char| set.contains(c);
     match name {
-        "ltrim" => value.trim_start_matches(within),
-        "rtrim" => value.trim_end_matches(within),
-        _ => value.trim_matches(within),
+        "ltrim" => value.trim_start_matches(is_in_set),
+        "rtrim" => value.trim_end_matches(is_in_set),
+        _ => value.trim_matches(is_in_set),
     }
 }
 
-/// With two arguments the characters come first: `trim('xy', text)`.
+/// With two arguments, the characters to trim come first: `trim('xy', text)`.
 fn trim(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let first = text(&args[0])?;
     let second = args.get(1).map(text).transpose()?;
@@ -107,55 +107,58 @@ fn trim(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     })
 }
 
-/// Here the text comes first.
+/// Unlike `trim`, takes the string first.
 fn btrim(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let s = text(&args[0])?;
+    let strings = text(&args[0])?;
     let set = args.get(1).map(text).transpose()?;
     each_text(args, |row, out| {
-        out.push_str(strip(call.name, s.value(row), set.as_ref().map_or(" ", |set| set.value(row))));
+        out.push_str(strip(call.name, strings.value(row), set.as_ref().map_or(" ", |set| set.value(row))));
         Ok(true)
     })
 }
 
-/// Appends the first characters, none if the number is negative.
+/// Appends the first `characters` characters, or nothing if that number is negative.
 fn take(out: &mut String, from: &str, characters: i64) {
     out.extend(from.chars().take(usize::try_from(characters).unwrap_or(0)));
 }
 
 fn pad(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let length = numbers::<Int32Type>(&args[1])?;
-    grown(" ", arrow::compute::max(&length).unwrap_or(0))?;
+    check_repetition(" ", arrow::compute::max(&length).unwrap_or(0))?;
     let at_left = call.name == "lpad";
+
     if matches!(call.returns, DataType::BinaryView) {
-        let (s, with) = (bytes(&args[0])?, bytes(&args[2])?);
+        let (strings, padding) = (bytes(&args[0])?, bytes(&args[2])?);
         return each_bytes(args, |row| {
             let wanted = usize::try_from(length.value(row)).unwrap_or(0);
-            let (value, with) = (s.value(row), with.value(row));
+            let (value, padding) = (strings.value(row), padding.value(row));
             let mut kept = value[..value.len().min(wanted)].to_vec();
-            let filling: Vec<u8> = with.iter().copied().cycle().take(wanted - kept.len()).collect();
+            let fill: Vec<u8> = padding.iter().copied().cycle().take(wanted - kept.len()).collect();
             if at_left {
-                kept.splice(0..0, filling);
+                kept.splice(0..0, fill);
             } else {
-                kept.extend(filling);
+                kept.extend(fill);
             }
             Ok(Some(kept))
         });
     }
-    let (s, with) = (text(&args[0])?, text(&args[2])?);
+
+    let (strings, padding) = (text(&args[0])?, text(&args[2])?);
     each_text(args, |row, out| {
-        let (value, with) = (s.value(row), with.value(row));
+        let (value, padding) = (strings.value(row), padding.value(row));
         let missing = i64::from(length.value(row)) - i64::try_from(value.chars().count()).unwrap_or(i64::MAX);
-        if missing <= 0 || with.is_empty() {
+        if missing <= 0 || padding.is_empty() {
             take(out, value, i64::from(length.value(row)));
             return Ok(true);
         }
-        let filling = with.chars().cycle().take(usize::try_from(missing).unwrap_or(0));
+
+        let fill = padding.chars().cycle().take(usize::try_from(missing).unwrap_or(0));
         if at_left {
-            out.extend(filling);
+            out.extend(fill);
             out.push_str(value);
         } else {
             out.push_str(value);
-            out.extend(filling);
+            out.extend(fill);
         }
         Ok(true)
     })
@@ -164,23 +167,24 @@ fn pad(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 fn left(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let count = numbers::<Int32Type>(&args[1])?;
     if matches!(call.returns, DataType::BinaryView) {
-        let s = bytes(&args[0])?;
+        let strings = bytes(&args[0])?;
         return each_bytes(args, |row| {
-            let kept = usize::try_from(count.value(row)).unwrap_or(0).min(s.value(row).len());
-            Ok(Some(s.value(row)[..kept].to_vec()))
+            let kept = usize::try_from(count.value(row)).unwrap_or(0).min(strings.value(row).len());
+            Ok(Some(strings.value(row)[..kept].to_vec()))
         });
     }
-    let s = text(&args[0])?;
+
+    let strings = text(&args[0])?;
     each_text(args, |row, out| {
-        take(out, s.value(row), i64::from(count.value(row)));
+        take(out, strings.value(row), i64::from(count.value(row)));
         Ok(true)
     })
 }
 
 fn right(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (s, count) = (text(&args[0])?, numbers::<Int32Type>(&args[1])?);
+    let (strings, count) = (text(&args[0])?, numbers::<Int32Type>(&args[1])?);
     each_text(args, |row, out| {
-        let value = s.value(row);
+        let value = strings.value(row);
         let kept = usize::try_from(count.value(row)).unwrap_or(0);
         let skipped = value.chars().count().saturating_sub(kept);
         if kept > 0 {
@@ -190,9 +194,9 @@ fn right(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     })
 }
 
-/// First and last place, counted from 0, of SQL's position and length within so many characters: a position counts from
-/// 1, a negative one from the end, and what lies before the beginning takes its part of the length.
-pub(crate) fn bounds(characters: usize, position: i32, length: Option<i32>) -> (usize, usize) {
+/// Converts SQL's position and length to a zero-based start and exclusive end within a string of `characters`
+/// characters. Positions count from 1, negative ones from the end. A range that starts before the string is shortened.
+pub(crate) fn substring_bounds(characters: usize, position: i32, length: Option<i32>) -> (usize, usize) {
     let characters = i64::try_from(characters).unwrap_or(i64::MAX);
     let start = match position {
         0 => 0,
@@ -200,30 +204,32 @@ pub(crate) fn bounds(characters: usize, position: i32, length: Option<i32>) -> (
         _ => characters + i64::from(position),
     };
     let end = length.map_or(i64::MAX, |length| start + i64::from(length));
-    let within = |at: i64| usize::try_from(at.clamp(0, characters)).unwrap_or(0);
-    (within(start), within(end).max(within(start)))
+    let clamp = |at: i64| usize::try_from(at.clamp(0, characters)).unwrap_or(0);
+    (clamp(start), clamp(end).max(clamp(start)))
 }
 
 fn substring(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let position = numbers::<Int32Type>(&args[1])?;
     let length = args.get(2).map(numbers::<Int32Type>).transpose()?;
     let length = |row: usize| length.as_ref().map(|l| l.value(row));
+
     if matches!(call.returns, DataType::BinaryView) {
-        let s = bytes(&args[0])?;
+        let strings = bytes(&args[0])?;
         return each_bytes(args, |row| {
-            let value = s.value(row);
-            let (from, to) = bounds(value.len(), position.value(row), length(row));
+            let value = strings.value(row);
+            let (from, to) = substring_bounds(value.len(), position.value(row), length(row));
             Ok(Some(value[from..to].to_vec()))
         });
     }
-    let s = text(&args[0])?;
+
+    let strings = text(&args[0])?;
     each_text(args, |row, out| {
-        let value = s.value(row);
+        let value = strings.value(row);
         if value.is_ascii() {
-            let (from, to) = bounds(value.len(), position.value(row), length(row));
+            let (from, to) = substring_bounds(value.len(), position.value(row), length(row));
             out.push_str(&value[from..to]);
         } else {
-            let (from, to) = bounds(value.chars().count(), position.value(row), length(row));
+            let (from, to) = substring_bounds(value.chars().count(), position.value(row), length(row));
             out.extend(value.chars().skip(from).take(to - from));
         }
         Ok(true)
@@ -231,63 +237,63 @@ fn substring(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn substring_index(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (s, by, count) = (text(&args[0])?, text(&args[1])?, numbers::<Int32Type>(&args[2])?);
+    let (strings, delimiter, count) = (text(&args[0])?, text(&args[1])?, numbers::<Int32Type>(&args[2])?);
     each_text(args, |row, out| {
-        let (value, by, count) = (s.value(row), by.value(row), count.value(row));
-        if by.is_empty() || count == 0 {
+        let (value, delimiter, count) = (strings.value(row), delimiter.value(row), count.value(row));
+        if delimiter.is_empty() || count == 0 {
             return Ok(true);
         }
         let nth = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX) - 1;
         out.push_str(if count > 0 {
-            occurrences(value, by).nth(nth).map_or(value, |at| &value[..at])
+            occurrences(value, delimiter).nth(nth).map_or(value, |offset| &value[..offset])
         } else {
-            occurrences(value, by).nth_back(nth).map_or(value, |at| &value[at + by.len()..])
+            occurrences(value, delimiter).nth_back(nth).map_or(value, |offset| &value[offset + delimiter.len()..])
         });
         Ok(true)
     })
 }
 
-pub(crate) fn whole(length: usize) -> i32 {
+pub(crate) fn to_int(length: usize) -> i32 {
     i32::try_from(length).unwrap_or(i32::MAX)
 }
 
 fn length(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     if andiron_values::types::is_bytes(args[0].data_type()) {
-        let s = bytes(&args[0])?;
-        return Ok(Arc::new(each::<Int32Type>(args, |row| Ok(Some(whole(s.value(row).len()))))?));
+        let strings = bytes(&args[0])?;
+        return Ok(Arc::new(each::<Int32Type>(args, |row| Ok(Some(to_int(strings.value(row).len()))))?));
     }
-    let s = text(&args[0])?;
-    Ok(Arc::new(each::<Int32Type>(args, |row| Ok(Some(whole(s.value(row).chars().count()))))?))
+    let strings = text(&args[0])?;
+    Ok(Arc::new(each::<Int32Type>(args, |row| Ok(Some(to_int(strings.value(row).chars().count()))))?))
 }
 
 fn octet_length(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let s = bytes(&args[0])?;
+    let strings = bytes(&args[0])?;
     let factor = if call.name == "bit_length" { 8 } else { 1 };
-    Ok(Arc::new(each::<Int32Type>(args, |row| Ok(Some(whole(s.value(row).len() * factor))))?))
+    Ok(Arc::new(each::<Int32Type>(args, |row| Ok(Some(to_int(strings.value(row).len() * factor))))?))
 }
 
-/// The place of a text within another from a character on; 0 if it is not there.
-fn find(within: &str, part: &str, from: i32) -> i32 {
+/// Returns the 1-based position of `part`, searching from position `from`, or 0 if it is not found.
+fn find(haystack: &str, part: &str, from: i32) -> i32 {
     let Ok(from) = usize::try_from(from) else { return 0 };
     let Some(skipped) = from.checked_sub(1) else { return 0 };
     if part.is_empty() {
         return 1;
     }
-    let Some((start, _)) = within.char_indices().nth(skipped) else { return 0 };
-    within[start..].find(part).map_or(0, |at| whole(within[..start + at].chars().count() + 1))
+    let Some((start, _)) = haystack.char_indices().nth(skipped) else { return 0 };
+    haystack[start..].find(part).map_or(0, |offset| to_int(haystack[..start + offset].chars().count() + 1))
 }
 
-/// The byte offsets of a part, overlapping ones too.
-fn occurrences(within: &str, part: &str) -> impl DoubleEndedIterator<Item = usize> {
-    within.char_indices().map(|(at, _)| at).filter(move |at| within[*at..].starts_with(part))
+/// The byte offsets of all occurrences of `part`, including overlapping ones.
+fn occurrences(haystack: &str, part: &str) -> impl DoubleEndedIterator<Item = usize> {
+    haystack.char_indices().map(|(offset, _)| offset).filter(move |offset| haystack[*offset..].starts_with(part))
 }
 
 /// `instr(text, part[, start[, occurrence]])`; a negative start searches backwards.
 fn instr(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (s, part) = (text(&args[0])?, text(&args[1])?);
+    let (strings, part) = (text(&args[0])?, text(&args[1])?);
     let number = |i: usize, row: usize| args.get(i).map_or(1, |a| a.as_primitive::<Int32Type>().value(row));
     Ok(Arc::new(each::<Int32Type>(args, |row| {
-        let (value, part, start, nth) = (s.value(row), part.value(row), number(2, row), number(3, row));
+        let (value, part, start, nth) = (strings.value(row), part.value(row), number(2, row), number(3, row));
         if nth <= 0 {
             return Err(super::table::invalid_parameter("OCCURRENCE", call.name, "occurrence", "it must be positive"));
         }
@@ -297,46 +303,47 @@ fn instr(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
         if start == 0 || (start > 0 && nth == 1) {
             return Ok(Some(find(value, part, start.saturating_abs())));
         }
+
         let (skipped, nth) = (start.unsigned_abs() as usize - 1, nth as usize - 1);
-        let is_match = |(at, _): &(usize, char)| value[*at..].starts_with(part);
+        let is_match = |(offset, _): &(usize, char)| value[*offset..].starts_with(part);
         let found = match start > 0 {
             true => value.char_indices().skip(skipped).filter(is_match).nth(nth),
             false => value.char_indices().rev().skip(skipped).filter(is_match).nth(nth),
         };
-        Ok(Some(found.map_or(0, |(at, _)| whole(value[..at].chars().count() + 1))))
+        Ok(Some(found.map_or(0, |(offset, _)| to_int(value[..offset].chars().count() + 1))))
     })?))
 }
 
 fn locate(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (part, s) = (text(&args[0])?, text(&args[1])?);
+    let (part, strings) = (text(&args[0])?, text(&args[1])?);
     let from = args.get(2).map(numbers::<Int32Type>).transpose()?;
-    let found = s.iter().zip(&part).enumerate().map(|(row, (s, part))| match &from {
+    let found = strings.iter().zip(&part).enumerate().map(|(row, (value, part))| match &from {
         Some(from) if from.is_null(row) => Some(0),
-        from => Some(find(s?, part?, from.as_ref().map_or(1, |from| from.value(row)))),
+        from => Some(find(value?, part?, from.as_ref().map_or(1, |from| from.value(row)))),
     });
     Ok(Arc::new(found.collect::<arrow::array::Int32Array>()))
 }
 
 fn contains(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (s, part) = (bytes(&args[0])?, bytes(&args[1])?);
+    let (strings, part) = (bytes(&args[0])?, bytes(&args[1])?);
     each_boolean(args, |row| {
-        let (s, part) = (s.value(row), part.value(row));
+        let (value, part) = (strings.value(row), part.value(row));
         Ok(Some(match call.name {
-            "startswith" => s.starts_with(part),
-            "endswith" => s.ends_with(part),
-            _ => part.is_empty() || s.windows(part.len()).any(|window| window == part),
+            "startswith" => value.starts_with(part),
+            "endswith" => value.ends_with(part),
+            _ => part.is_empty() || value.windows(part.len()).any(|window| window == part),
         }))
     })
 }
 
 fn ascii(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let s = text(&args[0])?;
+    let strings = text(&args[0])?;
     Ok(Arc::new(each::<Int32Type>(args, |row| {
-        Ok(Some(s.value(row).chars().next().map_or(0, |c| i32::try_from(u32::from(c)).unwrap_or(0))))
+        Ok(Some(strings.value(row).chars().next().map_or(0, |c| i32::try_from(u32::from(c)).unwrap_or(0))))
     })?))
 }
 
-/// The character of the lowest byte, in Latin-1; nothing for a negative number.
+/// The Latin-1 character of the lowest byte, or an empty string for a negative number.
 fn chr(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let code = numbers::<Int64Type>(&args[0])?;
     each_text(args, |row, out| {
@@ -347,18 +354,18 @@ fn chr(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     })
 }
 
-/// Checks the size of a text that is repeated, and returns how often that is.
-pub(super) fn grown(text: &str, times: i32) -> Result<usize, SparkError> {
+/// Checks that `text` repeated `times` times is within the result limit, and returns the non-negative count.
+pub(super) fn check_repetition(text: &str, times: i32) -> Result<usize, SparkError> {
     let times = usize::try_from(times).unwrap_or(0);
     check_result_size(text.len().saturating_mul(times))?;
     Ok(times)
 }
 
 fn repeat(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (s, times) = (text(&args[0])?, numbers::<Int32Type>(&args[1])?);
+    let (strings, times) = (text(&args[0])?, numbers::<Int32Type>(&args[1])?);
     each_text(args, |row, out| {
-        for _ in 0..grown(s.value(row), times.value(row))? {
-            out.push_str(s.value(row));
+        for _ in 0..check_repetition(strings.value(row), times.value(row))? {
+            out.push_str(strings.value(row));
         }
         Ok(true)
     })
@@ -367,16 +374,16 @@ fn repeat(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 fn space(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let times = numbers::<Int32Type>(&args[0])?;
     each_text(args, |row, out| {
-        out.extend(std::iter::repeat_n(' ', grown(" ", times.value(row))?));
+        out.extend(std::iter::repeat_n(' ', check_repetition(" ", times.value(row))?));
         Ok(true)
     })
 }
 
 fn replace(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (s, old) = (text(&args[0])?, text(&args[1])?);
+    let (strings, old) = (text(&args[0])?, text(&args[1])?);
     let new = args.get(2).map(text).transpose()?;
     each_text(args, |row, out| {
-        let (value, old) = (s.value(row), old.value(row));
+        let (value, old) = (strings.value(row), old.value(row));
         if old.is_empty() {
             out.push_str(value);
         } else {
@@ -391,11 +398,11 @@ fn replace(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn translate(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (s, from, to) = (text(&args[0])?, text(&args[1])?, text(&args[2])?);
+    let (strings, from, to) = (text(&args[0])?, text(&args[1])?, text(&args[2])?);
     each_text(args, |row, out| {
-        for c in s.value(row).chars() {
+        for c in strings.value(row).chars() {
             match from.value(row).chars().position(|f| f == c) {
-                Some(at) => out.extend(to.value(row).chars().nth(at)),
+                Some(index) => out.extend(to.value(row).chars().nth(index)),
                 None => out.push(c),
             }
         }
@@ -406,24 +413,26 @@ fn translate(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 fn overlay(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let position = numbers::<Int32Type>(&args[2])?;
     let length = args.get(3).map(numbers::<Int32Type>).transpose()?;
-    // What is replaced is as long as what comes in its place, unless a length says otherwise.
+    // The length defaults to that of the replacement.
     let cut = |row: usize, size: usize, new: usize| {
-        let length = length.as_ref().map(|l| l.value(row)).filter(|l| *l >= 0).unwrap_or(whole(new));
-        let (_, head) = bounds(size, 1, Some(position.value(row).saturating_sub(1)));
-        let (tail, _) = bounds(size, position.value(row).saturating_add(length), None);
+        let length = length.as_ref().map(|l| l.value(row)).filter(|l| *l >= 0).unwrap_or(to_int(new));
+        let (_, head) = substring_bounds(size, 1, Some(position.value(row).saturating_sub(1)));
+        let (tail, _) = substring_bounds(size, position.value(row).saturating_add(length), None);
         (head, tail)
     };
+
     if matches!(call.returns, DataType::BinaryView) {
-        let (s, new) = (bytes(&args[0])?, bytes(&args[1])?);
+        let (strings, new) = (bytes(&args[0])?, bytes(&args[1])?);
         return each_bytes(args, |row| {
-            let (value, new) = (s.value(row), new.value(row));
+            let (value, new) = (strings.value(row), new.value(row));
             let (head, tail) = cut(row, value.len(), new.len());
             Ok(Some([&value[..head], new, &value[tail..]].concat()))
         });
     }
-    let (s, new) = (text(&args[0])?, text(&args[1])?);
+
+    let (strings, new) = (text(&args[0])?, text(&args[1])?);
     each_text(args, |row, out| {
-        let (value, new) = (s.value(row), new.value(row));
+        let (value, new) = (strings.value(row), new.value(row));
         let (head, tail) = cut(row, value.chars().count(), new.chars().count());
         out.extend(value.chars().take(head));
         out.push_str(new);
@@ -433,27 +442,28 @@ fn overlay(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn split_part(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (s, by, part) = (text(&args[0])?, text(&args[1])?, numbers::<Int32Type>(&args[2])?);
+    let (strings, delimiter, part) = (text(&args[0])?, text(&args[1])?, numbers::<Int32Type>(&args[2])?);
     each_text(args, |row, out| {
-        let (value, by, part) = (s.value(row), by.value(row), part.value(row));
+        let (value, delimiter, part) = (strings.value(row), delimiter.value(row), part.value(row));
         if part == 0 {
             return Err(super::lists::invalid_zero());
         }
-        let parts: Vec<&str> = if by.is_empty() { vec![value] } else { value.split(by).collect() };
+        let parts: Vec<&str> = if delimiter.is_empty() { vec![value] } else { value.split(delimiter).collect() };
         let nth = usize::try_from(part.unsigned_abs()).unwrap_or(usize::MAX);
-        let at = if part > 0 { nth.checked_sub(1) } else { parts.len().checked_sub(nth) };
-        out.push_str(at.and_then(|at| parts.get(at)).copied().unwrap_or(""));
+        let index = if part > 0 { nth.checked_sub(1) } else { parts.len().checked_sub(nth) };
+        out.push_str(index.and_then(|index| parts.get(index)).copied().unwrap_or(""));
         Ok(true)
     })
 }
 
-/// Texts and the texts of lists, nulls left out.
+/// Joins strings and the elements of string lists, skipping nulls.
 fn concat_ws(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     enum Part {
         One(StringViewArray),
         Many(arrow::array::ListArray, StringViewArray),
     }
-    let by = text(&args[0])?;
+
+    let delimiter = text(&args[0])?;
     let parts = args[1..]
         .iter()
         .map(|arg| {
@@ -465,14 +475,16 @@ fn concat_ws(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
             Ok(Part::One(text(arg)?))
         })
         .collect::<Result<Vec<_>, SparkError>>()?;
+
     each_text(&args[..1], |row, out| {
         let mut first = true;
         let mut add = |value: &str| {
             if !std::mem::take(&mut first) {
-                append(out, by.value(row))?;
+                append(out, delimiter.value(row))?;
             }
             append(out, value)
         };
+
         for part in &parts {
             match part {
                 Part::One(values) if values.is_valid(row) => add(values.value(row))?,
@@ -489,18 +501,18 @@ fn concat_ws(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn elt(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let at = numbers::<Int32Type>(&args[0])?;
+    let indices = numbers::<Int32Type>(&args[0])?;
     let values = args[1..].iter().map(bytes).collect::<Result<Vec<_>, _>>()?;
     let chosen = each_bytes(&args[..1], |row| {
-        match usize::try_from(at.value(row)).ok().and_then(|i| values.get(i.checked_sub(1)?)) {
-            None if call.rules.ansi => Err(invalid_index(at.value(row), values.len())),
+        match usize::try_from(indices.value(row)).ok().and_then(|i| values.get(i.checked_sub(1)?)) {
+            None if call.rules.ansi => Err(invalid_index(indices.value(row), values.len())),
             values => Ok(values.filter(|values| values.is_valid(row)).map(|values| values.value(row).to_vec())),
         }
     })?;
     Ok(arrow::compute::cast(&chosen, call.returns)?)
 }
 
-/// An index behind the end of an array, in ANSI mode.
+/// The ANSI error for an array index that is out of bounds.
 pub(crate) fn invalid_index(index: i32, size: usize) -> SparkError {
     SparkError::new(
         Exception::ArrayIndex,
@@ -525,7 +537,7 @@ fn assert_true(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     Ok(arrow::array::new_null_array(call.returns, condition.len()))
 }
 
-/// `concat` of texts or of bytes.
+/// `concat` of strings or binary values.
 pub fn concat(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     if matches!(call.returns, DataType::BinaryView) {
         let parts = args.iter().map(bytes).collect::<Result<Vec<_>, _>>()?;
@@ -535,6 +547,7 @@ pub fn concat(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
             Ok(Some(values.concat()))
         });
     }
+
     let parts = args.iter().map(text).collect::<Result<Vec<_>, _>>()?;
     each_text(args, |row, out| {
         parts.iter().try_for_each(|part| append(out, part.value(row)))?;
@@ -542,19 +555,18 @@ pub fn concat(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     })
 }
 
-/// `reverse` of text.
 pub(crate) fn reverse(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let s = text(&args[0])?;
+    let strings = text(&args[0])?;
     each_text(args, |row, out| {
-        out.extend(s.value(row).chars().rev());
+        out.extend(strings.value(row).chars().rev());
         Ok(true)
     })
 }
 
-/// An error with the text of the first row that there is.
+/// Fails with the first row's message, unless the batch is empty.
 pub(crate) fn raise_error(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let s = text(&args[0])?;
-    match s.iter().next() {
+    let strings = text(&args[0])?;
+    match strings.iter().next() {
         Some(message) => Err(SparkError::new(
             Exception::Runtime,
             "USER_RAISED_EXCEPTION",

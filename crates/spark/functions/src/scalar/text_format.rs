@@ -1,4 +1,4 @@
-//! Numbers and others as text by a format: Java's `Formatter`.
+//! `format_string`, which follows `java.util.Formatter`.
 
 use std::sync::Arc;
 
@@ -13,27 +13,26 @@ use super::table::{Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, defin
 
 pub const TABLE: &[FunctionDef] = &[define("format_string", &[Text], ReturnType::Text, First, format_string).more(Any)];
 
-/// The digits of a decimal before and behind the point, with the sign apart.
+/// Splits a decimal into its sign, integral digits and fractional digits.
 pub(super) fn decimal_parts(unscaled: i128, scale: i8) -> (bool, String, String) {
     let mut out = String::new();
     write_decimal(&mut out, unscaled.checked_abs().unwrap_or(i128::MAX), scale);
-    let (whole, fraction) = out.split_once('.').unwrap_or((&out, ""));
-    (unscaled < 0, whole.to_owned(), fraction.to_owned())
+    let (integral, fraction) = out.split_once('.').unwrap_or((&out, ""));
+    (unscaled < 0, integral.to_owned(), fraction.to_owned())
 }
 
-/// A value to be formatted.
 enum Value {
     Null,
-    Whole(i64),
+    Integer(i64),
     Double(f64),
     Decimal(i128, i8),
     Float(f32),
     Text(String),
 }
 
-/// A column of values to be formatted; dates and timestamps are numbers here, as in Spark.
+/// An argument column. Dates and timestamps are formatted as numbers, as in Spark.
 enum Column {
-    Whole(arrow::array::Int64Array, DataType),
+    Integer(arrow::array::Int64Array, DataType),
     Double(arrow::array::Float64Array),
     Float(arrow::array::Float32Array),
     Decimal(arrow::array::Decimal128Array, i8),
@@ -49,7 +48,7 @@ impl Column {
                 } else {
                     Arc::clone(array)
                 };
-                Self::Whole(numbers(&narrow)?, t.clone())
+                Self::Integer(numbers(&narrow)?, t.clone())
             }
             DataType::Float32 => Self::Float(numbers(array)?),
             t if t.is_floating() => Self::Double(numbers(array)?),
@@ -60,7 +59,7 @@ impl Column {
 
     fn value(&self, row: usize) -> Value {
         match self {
-            Self::Whole(a, _) if a.is_valid(row) => Value::Whole(a.value(row)),
+            Self::Integer(a, _) if a.is_valid(row) => Value::Integer(a.value(row)),
             Self::Float(a) if a.is_valid(row) => Value::Float(a.value(row)),
             Self::Double(a) if a.is_valid(row) => Value::Double(a.value(row)),
             Self::Decimal(a, scale) if a.is_valid(row) => Value::Decimal(a.value(row), *scale),
@@ -69,13 +68,13 @@ impl Column {
         }
     }
 
-    /// A negative number in another base has as many bits as its type.
+    /// The two's-complement bits of a value, at the width of the column's type.
     fn bits(&self, value: i64) -> u64 {
         let value = value.cast_unsigned();
         match self {
-            Self::Whole(_, DataType::Int8) => value & 0xFF,
-            Self::Whole(_, DataType::Int16) => value & 0xFFFF,
-            Self::Whole(_, DataType::Int32) => value & 0xFFFF_FFFF,
+            Self::Integer(_, DataType::Int8) => value & 0xFF,
+            Self::Integer(_, DataType::Int16) => value & 0xFFFF,
+            Self::Integer(_, DataType::Int32) => value & 0xFFFF_FFFF,
             _ => value,
         }
     }
@@ -92,7 +91,7 @@ struct Spec {
 }
 
 impl Spec {
-    fn read(chars: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Option<Self> {
+    fn parse(chars: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Option<Self> {
         let mut spec = Self::default();
         let number = |chars: &mut std::iter::Peekable<std::str::Chars<'_>>| {
             let mut digits = String::new();
@@ -101,7 +100,8 @@ impl Spec {
             }
             digits.parse::<i32>().ok().and_then(|n| usize::try_from(n).ok())
         };
-        // Digits are an index if a dollar follows; a zero in front is a flag.
+
+        // Leading digits are an argument index if `$` follows. A leading zero is a flag.
         if chars.peek().is_some_and(|c| ('1'..='9').contains(c)) {
             let digits = number(chars)?;
             if chars.next_if_eq(&'$').is_some() {
@@ -110,6 +110,7 @@ impl Spec {
                 spec.width = digits;
             }
         }
+
         while let Some(flag) = chars.next_if(|c| "-#+ 0,(<".contains(*c)) {
             spec.flags.push(flag);
         }
@@ -127,7 +128,7 @@ impl Spec {
         self.flags.contains(flag)
     }
 
-    fn padded(&self, text: &str, out: &mut String) {
+    fn write_padded(&self, text: &str, out: &mut String) {
         let missing = self.width.saturating_sub(text.chars().count());
         if self.has('-') {
             out.push_str(text);
@@ -138,9 +139,10 @@ impl Spec {
         }
     }
 
-    /// A number's digits with its sign, grouped and filled with zeros as the flags say.
-    fn signed(&self, negative: bool, whole: &str, rest: &str, out: &mut String) {
-        let whole = if self.has(',') { grouped(whole) } else { whole.to_owned() };
+    /// Writes a number with its sign, grouped and zero-padded according to the flags. `rest` follows the integral
+    /// digits.
+    fn write_number(&self, negative: bool, integral: &str, rest: &str, out: &mut String) {
+        let integral = if self.has(',') { grouped(integral) } else { integral.to_owned() };
         let (before, after) = match negative {
             true if self.has('(') => ("(", ")"),
             true => ("-", ""),
@@ -148,13 +150,13 @@ impl Spec {
             false if self.has(' ') => (" ", ""),
             false => ("", ""),
         };
-        let length = before.len() + whole.len() + rest.len() + after.len();
+        let length = before.len() + integral.len() + rest.len() + after.len();
         let zeros = if self.has('0') { self.width.saturating_sub(length) } else { 0 };
-        self.padded(&format!("{before}{}{whole}{rest}{after}", "0".repeat(zeros)), out);
+        self.write_padded(&format!("{before}{}{integral}{rest}{after}", "0".repeat(zeros)), out);
     }
 
     fn write(&self, value: &Value, column: &Column, out: &mut String) -> Result<(), SparkError> {
-        let wrong = || {
+        let type_mismatch = || {
             SparkError::plain(
                 Exception::IllegalArgument,
                 format!("%{} does not take a value of this type", self.conversion),
@@ -163,73 +165,70 @@ impl Spec {
         let upper = self.conversion.is_ascii_uppercase();
         let plain = |text: String, out: &mut String| {
             let text = match self.precision {
-                Some(most) => text.chars().take(most).collect(),
+                Some(max) => text.chars().take(max).collect(),
                 None => text,
             };
-            self.padded(&if upper { text.to_uppercase() } else { text }, out);
+            self.write_padded(&if upper { text.to_uppercase() } else { text }, out);
         };
+
         match (self.conversion.to_ascii_lowercase(), value) {
             ('b', Value::Null) => plain("false".to_owned(), out),
             ('b', Value::Text(text)) => plain(if text == "false" { "false" } else { "true" }.to_owned(), out),
             ('b', _) => plain("true".to_owned(), out),
             (_, Value::Null) => plain("null".to_owned(), out),
-            ('s', value) => plain(shown(value), out),
+            ('s', value) => plain(to_plain_string(value), out),
             (_, Value::Float(v)) => return self.write(&Value::Double((*v).into()), column, out),
-            ('c', Value::Whole(code)) => {
-                plain(u32::try_from(*code).ok().and_then(char::from_u32).ok_or_else(wrong)?.to_string(), out);
+            ('c', Value::Integer(code)) => {
+                plain(u32::try_from(*code).ok().and_then(char::from_u32).ok_or_else(type_mismatch)?.to_string(), out);
             }
-            ('d', Value::Whole(v)) => self.signed(*v < 0, &v.unsigned_abs().to_string(), "", out),
-            ('x' | 'o', Value::Whole(v)) => {
+            ('d', Value::Integer(v)) => self.write_number(*v < 0, &v.unsigned_abs().to_string(), "", out),
+            ('x' | 'o', Value::Integer(v)) => {
                 let bits = column.bits(*v);
                 let (prefix, digits) =
                     if self.conversion == 'o' { ("0", format!("{bits:o}")) } else { ("0x", format!("{bits:x}")) };
                 let text = if self.has('#') { format!("{prefix}{digits}") } else { digits };
                 let zeros = if self.has('0') { self.width.saturating_sub(text.len()) } else { 0 };
                 let text = format!("{}{text}", "0".repeat(zeros));
-                self.padded(&if upper { text.to_uppercase() } else { text }, out);
+                self.write_padded(&if upper { text.to_uppercase() } else { text }, out);
             }
             ('f' | 'e' | 'g', Value::Double(v)) if !v.is_finite() => {
                 let mut text = String::new();
                 write_double(&mut text, *v);
-                self.padded(&text, out);
+                self.write_padded(&text, out);
             }
-            ('f', Value::Double(v)) => self.fixed(Digits::of(*v), out),
+            ('f', Value::Double(v)) => self.write_fixed(Digits::of(*v), self.precision.unwrap_or(6), out),
             ('f', Value::Decimal(unscaled, scale)) => {
                 let places = i8::try_from(self.precision.unwrap_or(6)).unwrap_or(38);
                 let rounded = rescale(*unscaled, i32::from(*scale), i32::from(places), Half::Up).unwrap_or(*unscaled);
-                let (negative, whole, fraction) = decimal_parts(rounded, places);
+                let (negative, integral, fraction) = decimal_parts(rounded, places);
                 let rest = if fraction.is_empty() { String::new() } else { format!(".{fraction}") };
-                self.signed(negative, &whole, &rest, out);
+                self.write_number(negative, &integral, &rest, out);
             }
             ('e', Value::Double(v)) => {
                 let text = self.scientific(*v, self.precision.unwrap_or(6));
-                self.signed(v.is_sign_negative(), "", &if upper { text.to_uppercase() } else { text }, out);
+                self.write_number(v.is_sign_negative(), "", &if upper { text.to_uppercase() } else { text }, out);
             }
             ('g', Value::Double(v)) => {
                 let precision = self.precision.unwrap_or(6).max(1);
-                let size = v.abs();
-                if size == 0.0 || (1e-4..10f64.powi(i32::try_from(precision).unwrap_or(6))).contains(&size) {
-                    let mut digits = Digits::of(*v);
+                let magnitude = v.abs();
+                if magnitude == 0.0 || (1e-4..10f64.powi(i32::try_from(precision).unwrap_or(6))).contains(&magnitude) {
+                    let digits = Digits::of(*v);
                     let places = (i32::try_from(precision).unwrap_or(6) - digits.point).max(0);
-                    digits.round(places, Half::Up);
-                    let (whole, fraction) = digits.parts(usize::try_from(places).unwrap_or(0));
-                    let rest = if fraction.is_empty() { String::new() } else { format!(".{fraction}") };
-                    self.signed(digits.negative, &whole, &rest, out);
+                    self.write_fixed(digits, usize::try_from(places).unwrap_or(0), out);
                 } else {
-                    self.signed(v.is_sign_negative(), "", &self.scientific(*v, precision - 1), out);
+                    self.write_number(v.is_sign_negative(), "", &self.scientific(*v, precision - 1), out);
                 }
             }
-            _ => return Err(wrong()),
+            _ => return Err(type_mismatch()),
         }
         Ok(())
     }
 
-    fn fixed(&self, mut digits: Digits, out: &mut String) {
-        let places = self.precision.unwrap_or(6);
+    fn write_fixed(&self, mut digits: Digits, places: usize, out: &mut String) {
         digits.round(i32::try_from(places).unwrap_or(i32::MAX), Half::Up);
-        let (whole, fraction) = digits.parts(places);
+        let (integral, fraction) = digits.parts(places);
         let rest = if fraction.is_empty() { String::new() } else { format!(".{fraction}") };
-        self.signed(digits.negative, &whole, &rest, out);
+        self.write_number(digits.negative, &integral, &rest, out);
     }
 
     /// `1.500000e+10`, without a sign.
@@ -244,11 +243,11 @@ impl Spec {
     }
 }
 
-fn shown(value: &Value) -> String {
+fn to_plain_string(value: &Value) -> String {
     let mut text = String::new();
     match value {
         Value::Null => text.push_str("null"),
-        Value::Whole(v) => text = v.to_string(),
+        Value::Integer(v) => text = v.to_string(),
         Value::Float(v) => andiron_values::number::write_float(&mut text, *v),
         Value::Double(v) => write_double(&mut text, *v),
         Value::Decimal(unscaled, scale) => write_decimal(&mut text, *unscaled, *scale),
@@ -269,17 +268,18 @@ fn format_string(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
                 out.push(c);
                 continue;
             }
-            let spec = Spec::read(&mut chars).ok_or_else(|| {
+            let spec = Spec::parse(&mut chars).ok_or_else(|| {
                 SparkError::plain(Exception::IllegalArgument, format!("Conversion = '%' in the format '{format}'"))
             })?;
-            // The precision of a text only shortens it.
+
+            // A precision can only shorten a string, so it counts for numbers only.
             let digits = spec.precision.filter(|_| "feEgG".contains(spec.conversion)).unwrap_or(0);
             crate::result_limit::check_result_size(out.len() + spec.width.max(digits))?;
             match spec.conversion {
-                '%' => spec.padded("%", out),
+                '%' => spec.write_padded("%", out),
                 'n' => out.push('\n'),
                 _ => {
-                    let at = match spec.index {
+                    let position = match spec.index {
                         Some(index) => index.saturating_sub(1),
                         None if spec.has('<') => last,
                         None => {
@@ -287,8 +287,8 @@ fn format_string(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
                             next - 1
                         }
                     };
-                    last = at;
-                    let column = columns.get(at).ok_or_else(|| {
+                    last = position;
+                    let column = columns.get(position).ok_or_else(|| {
                         SparkError::plain(
                             Exception::IllegalArgument,
                             format!("Format specifier '%{}'", spec.conversion),

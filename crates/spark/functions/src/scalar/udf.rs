@@ -1,5 +1,5 @@
-//! Our scalar functions as DataFusion UDFs. The resolver makes one for each call, with the types of that call, so
-//! nothing is coerced or looked up afterwards.
+//! Our scalar functions as DataFusion UDFs. The resolver creates one per call, with that call's types, so nothing is
+//! coerced or looked up afterwards.
 
 use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
@@ -26,7 +26,7 @@ use super::lambda::LambdaCall;
 use super::random::PartitionState;
 use super::table::{Call, KernelFn, Nulls, Settings};
 
-/// What a call computes, with its parameters.
+/// A call's kernel and its parameters.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ScalarKernel {
     Cast(DataType, CastRules),
@@ -36,7 +36,7 @@ pub enum ScalarKernel {
     Table(TableKernel),
     /// `from_csv` and `to_csv`.
     Csv(Arc<super::csv::CsvKernel>),
-    /// `call_codec` encodes this and the next one, which need more than serde to be decoded.
+    /// `call_codec` encodes `Bound` and `Lambda` itself, because serde alone cannot rebuild them.
     #[serde(skip)]
     Bound(BoundCall),
     #[serde(skip)]
@@ -52,7 +52,7 @@ pub struct TableKernel {
     pub settings: Settings,
 }
 
-/// One call of one of our functions.
+/// The UDF of one call.
 #[derive(Debug)]
 pub struct SparkFunction {
     name: Cow<'static, str>,
@@ -74,8 +74,8 @@ impl PartialEq for SparkFunction {
 
 impl Eq for SparkFunction {}
 
-// DataFusion takes two calls for a common subexpression if their names and hashes are equal, so the hash must cover all
-// that `eq` does.
+// DataFusion treats two calls as a common subexpression if their names and hashes are equal, so the hash must cover
+// everything that `eq` compares.
 impl Hash for SparkFunction {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.name.hash(state);
@@ -84,13 +84,13 @@ impl Hash for SparkFunction {
     }
 }
 
-/// Functions whose result is another one for every row.
+/// Whether a function is nondeterministic.
 pub fn is_random(name: &str) -> bool {
-    super::random::TABLE.iter().any(|row| row.name == name)
+    super::random::TABLE.iter().any(|definition| definition.name == name)
 }
 
-/// Functions that are an error by themselves, but only if there is a row.
-fn may_fail_alone(name: &str) -> bool {
+/// Whether a function exists to raise an error, which it must do only if there is a row.
+fn raises_error(name: &str) -> bool {
     matches!(name, "raise_error" | "assert_true")
 }
 
@@ -100,8 +100,10 @@ impl SparkFunction {
             // Keeps constant folding from calling Python or a schema registry while a query is planned.
             ScalarKernel::FromJson(..) | ScalarKernel::Bound(_) => Volatility::Volatile,
             ScalarKernel::Table(_) if is_random(&name) => Volatility::Volatile,
-            ScalarKernel::Lambda(call) if call.lambdas.iter().any(|own| own.body.is_volatile()) => Volatility::Volatile,
-            ScalarKernel::Table(_) if may_fail_alone(&name) => Volatility::Stable,
+            ScalarKernel::Lambda(call) if call.lambdas.iter().any(|lambda| lambda.body.is_volatile()) => {
+                Volatility::Volatile
+            }
+            ScalarKernel::Table(_) if raises_error(&name) => Volatility::Stable,
             _ => Volatility::Immutable,
         };
         let signature = if arity == 0 { Signature::nullary(volatility) } else { Signature::any(arity, volatility) };
@@ -110,22 +112,21 @@ impl SparkFunction {
         Self { name, kernel, returns, arity, signature, function, state: Mutex::default() }
     }
 
-    /// The call as an expression.
     pub fn call(name: &'static str, kernel: ScalarKernel, returns: DataType, args: Vec<Expr>) -> Expr {
         let function = Self::new(Cow::Borrowed(name), kernel, returns, args.len());
         Expr::ScalarFunction(ScalarFunction::new_udf(Arc::new(function.into()), args))
     }
 
-    /// The same function at the start of a partition.
+    /// Returns a copy of the function with fresh state for a partition, if it is one of ours.
     pub fn for_partition(function: &ScalarUDF, partition: usize) -> Option<ScalarUDF> {
         let Self { name, kernel, returns, arity, .. } = function.inner().downcast_ref::<Self>()?;
         let state = Mutex::new(PartitionState::new(partition));
         Some(Self { state, ..Self::new(name.clone(), kernel.clone(), returns.clone(), *arity) }.into())
     }
 
-    /// What a function of ours computes, if this is one.
+    /// Returns the call's kernel, if the function is one of ours.
     pub fn kernel_of(function: &ScalarFunction) -> Option<&ScalarKernel> {
-        function.func.inner().downcast_ref::<Self>().map(|ours| &ours.kernel)
+        function.func.inner().downcast_ref::<Self>().map(|udf| &udf.kernel)
     }
 }
 
@@ -143,29 +144,29 @@ impl ScalarUDFImpl for SparkFunction {
     }
 
     fn return_field_from_args(&self, args: ReturnFieldArgs<'_>) -> DataFusionResult<FieldRef> {
-        let given = || args.arg_fields.iter().any(|f| f.is_nullable());
+        let any_nullable = || args.arg_fields.iter().any(|f| f.is_nullable());
         let nullable = match &self.kernel {
             ScalarKernel::Cast(to, _) => {
                 let from = args.arg_fields.first();
                 from.is_none_or(|from| from.is_nullable() || forces_nullable(from.data_type(), to))
             }
-            ScalarKernel::Csv(_) => given(),
+            ScalarKernel::Csv(_) => any_nullable(),
             ScalarKernel::Arithmetic(operator, mode) => {
-                let whole = self.returns.is_integer() || self.returns.is_floating();
+                let is_primitive = self.returns.is_integer() || self.returns.is_floating();
                 let exact = matches!(operator, Operator::Add | Operator::Subtract | Operator::Multiply);
-                given() || *mode == Mode::Try || !exact || (*mode == Mode::Legacy && !whole)
+                any_nullable() || *mode == Mode::Try || !exact || (*mode == Mode::Legacy && !is_primitive)
             }
             ScalarKernel::Table(kernel) => match kernel.nulls {
                 Nulls::Never => false,
-                Nulls::Given => given(),
+                Nulls::Given => any_nullable(),
                 Nulls::First => args.arg_fields.first().is_none_or(|f| f.is_nullable()),
                 Nulls::All => args.arg_fields.iter().all(|f| f.is_nullable()),
                 Nulls::Elements => {
-                    given()
+                    any_nullable()
                         || args.arg_fields.iter().any(|f| matches!(f.data_type(), DataType::List(e) if e.is_nullable()))
                 }
-                Nulls::Failure => given() || Mode::of(&self.name, kernel.rules.ansi) != Mode::Ansi,
-                Nulls::Spark4 => given() || kernel.settings.spark_4,
+                Nulls::Failure => any_nullable() || Mode::of(&self.name, kernel.rules.ansi) != Mode::Ansi,
+                Nulls::Spark4 => any_nullable() || kernel.settings.spark_4,
                 Nulls::Always => true,
             },
             ScalarKernel::Lambda(call) => call.nullable,
@@ -176,15 +177,17 @@ impl ScalarUDFImpl for SparkFunction {
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
         let per_row = is_random(&self.name)
-            || may_fail_alone(&self.name)
+            || raises_error(&self.name)
             || (matches!(self.kernel, ScalarKernel::Lambda(_)) && self.signature.volatility == Volatility::Volatile)
             || matches!(&self.kernel, ScalarKernel::Bound(call) if call.kernel().is_per_row());
         let constant = !per_row && args.args.iter().all(|a| matches!(a, ColumnarValue::Scalar(_)));
         let rows = if constant { 1 } else { args.number_rows };
+
         let arrays = args.args.iter().map(|a| to_array(a, rows)).collect::<DataFusionResult<Vec<_>>>()?;
         let result = super::math::with_one_nan(self.run(&arrays, rows).map_err(SparkError::into_datafusion)?);
+
         if constant {
-            // DataFusion prints the literal that this becomes, with each element that shares its bytes in full.
+            // DataFusion prints the resulting literal, which expands every element that shares its bytes.
             if let Some(texts) = result.as_list_opt::<i32>().and_then(|list| list.values().as_string_view_opt()) {
                 crate::result_limit::check_result_size(texts.total_buffer_bytes_used())
                     .map_err(SparkError::into_datafusion)?;
@@ -195,7 +198,7 @@ impl ScalarUDFImpl for SparkFunction {
     }
 }
 
-/// The values of `rows` rows. A constant array or map is copied for each; texts share their bytes.
+/// Expands a value to `rows` rows. A constant array or map is copied for each row; strings share their bytes.
 pub fn to_array(value: &ColumnarValue, rows: usize) -> DataFusionResult<ArrayRef> {
     if let ColumnarValue::Scalar(constant) = value
         && constant.data_type().is_nested()

@@ -1,4 +1,4 @@
-//! URLs, as `java.net.URI` and `URLEncoder` treat them.
+//! URL functions, which follow `java.net.URI` and `URLEncoder`.
 
 use andiron_values::{Exception, SparkError};
 use arrow::array::ArrayRef;
@@ -27,7 +27,7 @@ fn url_decode(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let values = text(&args[0])?;
     each_text(args, |row, out| {
         let value = values.value(row);
-        match from_url(value) {
+        match percent_decode(value) {
             Some(decoded) => out.push_str(&decoded),
             None if call.name.starts_with("try_") => return Ok(false),
             None => {
@@ -45,7 +45,7 @@ fn url_decode(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     })
 }
 
-fn from_url(text: &str) -> Option<String> {
+fn percent_decode(text: &str) -> Option<String> {
     let mut out = Vec::with_capacity(text.len());
     let mut bytes = text.bytes();
     while let Some(byte) = bytes.next() {
@@ -62,18 +62,19 @@ fn from_url(text: &str) -> Option<String> {
     Some(String::from_utf8_lossy(&out).into_owned())
 }
 
-fn split(text: &str, at: char) -> (&str, Option<&str>) {
-    text.split_once(at).map_or((text, None), |(before, after)| (before, Some(after)))
+fn split(text: &str, separator: char) -> (&str, Option<&str>) {
+    text.split_once(separator).map_or((text, None), |(before, after)| (before, Some(after)))
 }
 
-/// A part of a URL; none if the URL is invalid.
-fn part_of<'a>(url: &'a str, part: &str) -> Option<Option<&'a str>> {
+/// Extracts a part of a URL. Returns `None` if the URL is invalid, and `Some(None)` if it lacks the part.
+fn url_part<'a>(url: &'a str, part: &str) -> Option<Option<&'a str>> {
     if url.contains(|c: char| c.is_whitespace() || c.is_control() || "\"<>\\^`{|}".contains(c))
         || url.matches('#').count() > 1
     {
         return None;
     }
-    from_url(url)?;
+    percent_decode(url)?;
+
     let (rest, fragment) = split(url, '#');
     let (scheme, rest) = match rest.split_once(':').filter(|(scheme, _)| !scheme.contains(['/', '?'])) {
         Some((scheme, rest)) if !scheme.starts_with(|c: char| c.is_ascii_alphabetic()) || matches!(rest, "" | "//") => {
@@ -82,6 +83,7 @@ fn part_of<'a>(url: &'a str, part: &str) -> Option<Option<&'a str>> {
         Some((scheme, rest)) => (Some(scheme), rest),
         None => (None, rest),
     };
+
     let (authority, file) = match rest.strip_prefix("//") {
         Some(rest) => rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len())),
         None => ("", rest),
@@ -93,6 +95,7 @@ fn part_of<'a>(url: &'a str, part: &str) -> Option<Option<&'a str>> {
         .map_or(server, |(host, _)| host);
     let is_host = host.starts_with('[')
         || (!host.is_empty() && host.bytes().all(|b| b.is_ascii_alphanumeric() || b".-".contains(&b)));
+
     Some(match part {
         "PROTOCOL" => scheme,
         "REF" => fragment,
@@ -112,7 +115,7 @@ fn parse_url(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (urls, parts, keys) = (text(&args[0])?, text(&args[1])?, args.get(2).map(text).transpose()?);
     each_text(args, |row, out| {
         let (url, part) = (urls.value(row), parts.value(row));
-        let found = match (part_of(url, part), &keys) {
+        let found = match (url_part(url, part), &keys) {
             (_, Some(_)) if part != "QUERY" => None,
             (None, _) if call.mode() == Mode::Ansi => {
                 let message = format!("The url is invalid: {url}. Use `try_parse_url` to return NULL instead.");

@@ -1,4 +1,4 @@
-//! Functions of vectors, which are arrays of FLOATs. A null element makes the result null.
+//! Vector functions over arrays of FLOAT. A null element makes the result null.
 
 use std::sync::Arc;
 
@@ -7,19 +7,19 @@ use arrow::array::{Array, ArrayRef, AsArray, Float32Array, ListArray};
 use arrow::datatypes::{Float32Type, Float64Type};
 
 use super::table::Arg::{Double, Vector};
-use super::table::{ArrayResult, Call, FunctionDef, Lists, Nulls, ReturnType, define, each, list, range};
+use super::table::{ArrayResult, Call, FunctionDef, ListOffsets, Nulls, ReturnType, define, each, list, range};
 
 pub const TABLE: &[FunctionDef] = &[
-    define("vector_cosine_similarity", &[Vector, Vector], ReturnType::Float, Nulls::Always, of_two),
-    define("vector_inner_product", &[Vector, Vector], ReturnType::Float, Nulls::Always, of_two),
-    define("vector_l2_distance", &[Vector, Vector], ReturnType::Float, Nulls::Always, of_two),
+    define("vector_cosine_similarity", &[Vector, Vector], ReturnType::Float, Nulls::Always, compare_vectors),
+    define("vector_inner_product", &[Vector, Vector], ReturnType::Float, Nulls::Always, compare_vectors),
+    define("vector_l2_distance", &[Vector, Vector], ReturnType::Float, Nulls::Always, compare_vectors),
     define("vector_norm", &[Vector, Double], ReturnType::Float, Nulls::Always, vector_norm),
     define("vector_normalize", &[Vector, Double], ReturnType::Extended, Nulls::Always, normalize),
 ];
 
 fn vector(lists: &ListArray, row: usize) -> Option<&[f32]> {
-    let (values, own) = (lists.values().as_primitive::<Float32Type>(), range(lists.value_offsets(), row));
-    (lists.is_valid(row) && own.clone().all(|i| values.is_valid(i))).then(|| &values.values()[own])
+    let (values, elements) = (lists.values().as_primitive::<Float32Type>(), range(lists.value_offsets(), row));
+    (lists.is_valid(row) && elements.clone().all(|i| values.is_valid(i))).then(|| &values.values()[elements])
 }
 
 fn sum(a: &[f32], b: &[f32], term: impl Fn(f64, f64) -> f64) -> f64 {
@@ -30,7 +30,7 @@ fn dot(a: &[f32], b: &[f32]) -> f64 {
     sum(a, b, |a, b| a * b)
 }
 
-fn of_two(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
+fn compare_vectors(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (left, right) = (list(&args[0])?, list(&args[1])?);
     Ok(Arc::new(each::<Float32Type>(args, |row| {
         let (m, n) = (left.value_length(row), right.value_length(row));
@@ -42,7 +42,9 @@ fn of_two(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
         let value = vector(&left, row).zip(vector(&right, row)).and_then(|(a, b)| match call.name {
             "vector_inner_product" => Some(dot(a, b)),
             "vector_l2_distance" => Some(sum(a, b, |a, b| (a - b) * (a - b)).sqrt()),
-            _ => Some((dot(a, a) * dot(b, b)).sqrt()).filter(|size| *size != 0.0).map(|size| dot(a, b) / size),
+            _ => Some((dot(a, a) * dot(b, b)).sqrt())
+                .filter(|divisor| *divisor != 0.0)
+                .map(|divisor| dot(a, b) / divisor),
         });
         Ok(value.map(|value| value as f32))
     })?))
@@ -53,7 +55,7 @@ fn norms(call: &Call<'_>, args: &[ArrayRef]) -> Result<arrow::array::Float64Arra
     each(args, |row| match degrees.value(row) {
         1.0 => Ok(vector(&lists, row).map(|v| sum(v, v, |x, _| x.abs()))),
         2.0 => Ok(vector(&lists, row).map(|v| dot(v, v).sqrt())),
-        f64::INFINITY => Ok(vector(&lists, row).map(|v| v.iter().fold(0.0, |most, x| f64::from(x.abs()).max(most)))),
+        f64::INFINITY => Ok(vector(&lists, row).map(|v| v.iter().fold(0.0, |max, x| f64::from(x.abs()).max(max)))),
         other => {
             let message = format!("The degree of `{}` must be 1.0, 2.0 or infinity, but got {other}.", call.name);
             Err(SparkError::new(Exception::Runtime, "INVALID_VECTOR_NORM_DEGREE", "22023", message))
@@ -66,13 +68,13 @@ fn vector_norm(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn normalize(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (lists, mut values, mut out) = (list(&args[0])?, Vec::new(), Lists::new());
+    let (lists, mut values, mut out) = (list(&args[0])?, Vec::new(), ListOffsets::new());
     for (row, norm) in norms(call, args)?.iter().enumerate() {
-        let known = vector(&lists, row).zip(norm).filter(|(vector, norm)| vector.is_empty() || *norm != 0.0);
-        if let Some((vector, norm)) = known {
+        let operands = vector(&lists, row).zip(norm).filter(|(vector, norm)| vector.is_empty() || *norm != 0.0);
+        if let Some((vector, norm)) = operands {
             values.extend(vector.iter().map(|x| (f64::from(*x) / norm) as f32));
         }
-        out.end(values.len(), known.is_some())?;
+        out.end(values.len(), operands.is_some())?;
     }
     out.finish(Arc::new(Float32Array::from(values)), call.returns)
 }

@@ -1,4 +1,4 @@
-//! Functions that look at words and letters.
+//! String functions over words and letters: edit distances, Soundex, masking and sentences.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use super::table::{
     Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each, each_boolean, each_text, nulls_of, numbers,
     text,
 };
-use super::text::whole;
+use super::text::to_int;
 
 use Arg::{Int, Text};
 use Nulls::{Always, Given};
@@ -30,23 +30,24 @@ fn levenshtein(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (a, b) = (text(&args[0])?, text(&args[1])?);
     let limit = args.get(2).map(numbers::<Int32Type>).transpose()?;
     Ok(Arc::new(each::<Int32Type>(args, |row| {
-        let edits = whole(distance(a.value(row), b.value(row)));
+        let edits = to_int(distance(a.value(row), b.value(row)));
         Ok(Some(if limit.as_ref().is_some_and(|limit| edits > limit.value(row)) { -1 } else { edits }))
     })?))
 }
 
-/// The code of American Soundex. A text that does not begin with a letter stays as it is.
+/// American Soundex. A string that does not begin with a letter is returned unchanged.
 fn soundex(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    // For each letter its digit; 7 is skipped as if it were not there, 0 parts equal digits.
+    // The digit of each letter. 7 is ignored; 0 is not written, but separates equal digits.
     const CODES: &[u8; 26] = b"01230127022455012623017202";
     let code = |c: u8| CODES[usize::from(c.to_ascii_uppercase() - b'A')];
-    let s = text(&args[0])?;
+    let strings = text(&args[0])?;
     each_text(args, |row, out| {
-        let value = s.value(row);
+        let value = strings.value(row);
         let Some(first) = value.bytes().next().filter(u8::is_ascii_alphabetic) else {
             out.push_str(value);
             return Ok(true);
         };
+
         out.push(char::from(first.to_ascii_uppercase()));
         let mut last = code(first);
         for c in value.bytes().skip(1) {
@@ -66,6 +67,7 @@ fn soundex(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
             }
             last = digit;
         }
+
         while out.len() < 4 {
             out.push('0');
         }
@@ -73,33 +75,33 @@ fn soundex(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     })
 }
 
-/// Letters and digits replaced by one character each; null as a replacement keeps them.
+/// Replaces each class of characters with one character. A null replacement keeps that class unchanged.
 fn mask(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let s = text(&args[0])?;
-    let with = args[1..].iter().map(text).collect::<Result<Vec<_>, _>>()?;
-    const USUAL: [Option<char>; 4] = [Some('X'), Some('x'), Some('n'), None];
+    let strings = text(&args[0])?;
+    let replacements = args[1..].iter().map(text).collect::<Result<Vec<_>, _>>()?;
+    const DEFAULTS: [Option<char>; 4] = [Some('X'), Some('x'), Some('n'), None];
     each_text(&args[..1], |row, out| {
-        let chosen = |kind: usize| match with.get(kind) {
-            Some(with) => with.is_valid(row).then(|| with.value(row).chars().next()).flatten(),
-            None => USUAL[kind],
+        let replacement = |kind: usize| match replacements.get(kind) {
+            Some(replacements) => replacements.is_valid(row).then(|| replacements.value(row).chars().next()).flatten(),
+            None => DEFAULTS[kind],
         };
-        for c in s.value(row).chars() {
+        for c in strings.value(row).chars() {
             let kind = match c {
                 c if c.is_uppercase() => 0,
                 c if c.is_lowercase() => 1,
                 c if c.is_numeric() => 2,
                 _ => 3,
             };
-            out.push(chosen(kind).unwrap_or(c));
+            out.push(replacement(kind).unwrap_or(c));
         }
         Ok(true)
     })
 }
 
 fn luhn_check(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let s = text(&args[0])?;
+    let strings = text(&args[0])?;
     each_boolean(args, |row| {
-        let value = s.value(row).as_bytes();
+        let value = strings.value(row).as_bytes();
         if value.is_empty() || !value.iter().all(u8::is_ascii_digit) {
             return Ok(Some(false));
         }
@@ -117,33 +119,34 @@ fn luhn_check(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn quote(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let s = text(&args[0])?;
+    let strings = text(&args[0])?;
     each_text(args, |row, out| {
         out.push('\'');
-        out.push_str(&s.value(row).replace('\'', "\\'"));
+        out.push_str(&strings.value(row).replace('\'', "\\'"));
         out.push('\'');
         Ok(true)
     })
 }
 
-/// Every string has Spark's default collation, a null one too.
+/// Every string, including null, has Spark's default collation.
 fn collation(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     Ok(Arc::new(StringViewArray::from(vec!["SYSTEM.BUILTIN.UTF8_BINARY"; args[0].len()])))
 }
 
-/// Sentences end at `.`, `!` or `?` before a blank; punctuation inside a word or number belongs to it.
+/// Sentences end at `.`, `!` or `?` before whitespace. Punctuation inside a word or number is part of it.
 fn sentences(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let s = text(&args[0])?;
+    let strings = text(&args[0])?;
     let nulls = nulls_of(&args[..1]);
     let words_type = super::table::element_of(call.returns);
     let mut words = arrow::array::StringViewBuilder::new();
-    let (mut inner, mut outer) = (super::table::Lists::new(), super::table::Lists::new());
+    let (mut inner, mut outer) = (super::table::ListOffsets::new(), super::table::ListOffsets::new());
     let mut count = 0;
-    for row in 0..s.len() {
+
+    for row in 0..strings.len() {
         let valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
         if valid {
-            let mut chars = s.value(row).chars().peekable();
-            let (mut word, mut any) = (String::new(), false);
+            let mut chars = strings.value(row).chars().peekable();
+            let (mut word, mut has_words) = (String::new(), false);
             while let Some(c) = chars.next() {
                 let between = |test: fn(char) -> bool| word.ends_with(test) && chars.clone().next().is_some_and(test);
                 let joins = (between(char::is_alphabetic) && "'.-_".contains(c))
@@ -156,34 +159,36 @@ fn sentences(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
                 }
                 if !word.is_empty() {
                     words.append_value(std::mem::take(&mut word));
-                    any = true;
+                    has_words = true;
                 }
                 let ends = matches!(c, '.' | '!' | '?') && chars.peek().is_none_or(|next| next.is_whitespace());
                 let ends =
                     ends && !(c == '.' && chars.clone().find(|c| !c.is_whitespace()).is_some_and(char::is_lowercase));
-                if any && (ends || chars.peek().is_none()) {
+                if has_words && (ends || chars.peek().is_none()) {
                     inner.end(arrow::array::ArrayBuilder::len(&words), true)?;
                     count += 1;
-                    any = false;
+                    has_words = false;
                 }
             }
         }
         outer.end(count, valid)?;
     }
+
     let inner = inner.finish(Arc::new(words.finish()), &words_type)?;
     outer.finish(inner, call.returns)
 }
 
 fn find_in_set(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (s, set) = (text(&args[0])?, text(&args[1])?);
+    let (strings, set) = (text(&args[0])?, text(&args[1])?);
     Ok(Arc::new(each::<Int32Type>(args, |row| {
-        let value = s.value(row);
-        let at = if value.contains(',') { None } else { set.value(row).split(',').position(|member| member == value) };
-        Ok(Some(at.map_or(0, |at| whole(at + 1))))
+        let value = strings.value(row);
+        let index =
+            if value.contains(',') { None } else { set.value(row).split(',').position(|member| member == value) };
+        Ok(Some(index.map_or(0, |index| to_int(index + 1))))
     })?))
 }
 
-/// The number of edits between two texts.
+/// The Levenshtein distance.
 pub(crate) fn distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();
@@ -210,10 +215,10 @@ fn jaro_winkler(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 fn jaro(a: &[char], b: &[char]) -> f64 {
-    let reach = (a.len().max(b.len()) / 2).saturating_sub(1);
+    let window = (a.len().max(b.len()) / 2).saturating_sub(1);
     let (mut taken, mut matched) = (vec![false; b.len()], Vec::new());
     for (i, c) in a.iter().enumerate() {
-        if let Some(j) = (i.saturating_sub(reach)..b.len().min(i + reach + 1)).find(|j| !taken[*j] && b[*j] == *c) {
+        if let Some(j) = (i.saturating_sub(window)..b.len().min(i + window + 1)).find(|j| !taken[*j] && b[*j] == *c) {
             taken[j] = true;
             matched.push(c);
         }
@@ -221,6 +226,7 @@ fn jaro(a: &[char], b: &[char]) -> f64 {
     if matched.is_empty() {
         return 0.0;
     }
+
     let count = matched.len() as f64;
     let swapped = b.iter().zip(taken).filter(|(_, taken)| *taken).zip(matched).filter(|((b, _), a)| a != b).count();
     (count / a.len() as f64 + count / b.len() as f64 + (count - swapped as f64 / 2.0) / count) / 3.0

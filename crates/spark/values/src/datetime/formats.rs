@@ -1,4 +1,5 @@
-//! Dates and timestamps in JSON and CSV: the options `timeZone`, `dateFormat`, `timestampFormat` and `timestampNTZFormat`.
+//! Dates and timestamps in JSON and CSV: the options `timeZone`, `dateFormat`, `timestampFormat` and
+//! `timestampNTZFormat`.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +9,7 @@ use super::{
 };
 use crate::{Exception, Options, SparkError};
 
-/// The settings of a session on which the text of dates and timestamps depends.
+/// The session settings that affect the parsing and formatting of dates and timestamps.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct TimeSettings {
     /// `spark.sql.session.timeZone`.
@@ -23,32 +24,29 @@ impl From<Zone> for TimeSettings {
     }
 }
 
-/// How dates and timestamps are read or written. Without a pattern, any text is read that Spark casts.
+/// How dates and timestamps are read or written. Without a pattern, any string that Spark can cast is accepted.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TimeFormats {
-    /// The zone of timestamps that name none.
+    /// The time zone of timestamps that have none.
     pub zone: Zone,
     date: Option<Pattern>,
     timestamp: Option<Pattern>,
     timestamp_ntz: Option<Pattern>,
-    /// `enableDateTimeParsingFallback`: a text that does not fit its pattern is read as without one.
+    /// `enableDateTimeParsingFallback`: a string that does not match its pattern is parsed again without it.
     fallback: bool,
 }
 
 impl TimeFormats {
-    /// The defaults in a zone.
     pub fn new(zone: Zone) -> Self {
         Self { zone, date: None, timestamp: None, timestamp_ntz: None, fallback: false }
     }
 
-    /// The options of a reader.
     pub fn for_reading(options: &Options, settings: TimeSettings) -> Result<Self, SparkError> {
         let fallback =
             options.bool("enableDateTimeParsingFallback")?.unwrap_or(settings.policy == ParserPolicy::Legacy);
         Ok(Self { fallback, ..Self::of_options(options, settings, true)? })
     }
 
-    /// The options of a writer.
     pub fn for_writing(options: &Options, settings: TimeSettings) -> Result<Self, SparkError> {
         Self::of_options(options, settings, false)
     }
@@ -72,7 +70,7 @@ impl TimeFormats {
         self.date.is_some() || self.timestamp.is_some()
     }
 
-    /// Only the errors that ask for a choice of `timeParserPolicy` end a query; others make a record malformed.
+    /// Only upgrade errors, which ask for a `timeParserPolicy`, fail the query. Others make the record malformed.
     fn parse(&self, pattern: &Pattern, text: &str) -> Result<Option<Parsed>, SparkError> {
         match pattern.parse(text, self.zone) {
             Err(error) if error.exception() != Exception::Upgrade => Ok(None),
@@ -80,7 +78,7 @@ impl TimeFormats {
         }
     }
 
-    /// Days since 1970-01-01; none if the text is malformed.
+    /// Returns days since 1970-01-01, or `None` if the text is malformed.
     #[inline]
     pub fn read_date(&self, text: &str) -> Result<Option<i32>, SparkError> {
         let Some(pattern) = &self.date else { return Ok(parse_date(text)) };
@@ -90,7 +88,7 @@ impl TimeFormats {
         })
     }
 
-    /// Microseconds since the epoch; none if the text is malformed.
+    /// Returns microseconds since the epoch, or `None` if the text is malformed.
     #[inline]
     pub fn read_timestamp(&self, text: &str) -> Result<Option<i64>, SparkError> {
         let Some(pattern) = &self.timestamp else { return Ok(parse_timestamp(text, self.zone)) };
@@ -100,14 +98,15 @@ impl TimeFormats {
         })
     }
 
-    /// Microseconds of a wall-clock time; none if the text is malformed or has a zone.
+    /// Returns a local time in microseconds, or `None` if the text is malformed or has a time zone.
     #[inline]
     pub fn read_timestamp_ntz(&self, text: &str) -> Result<Option<i64>, SparkError> {
         let Some(pattern) = &self.timestamp_ntz else { return Ok(parse_timestamp_ntz(text)) };
         Ok(self.parse(pattern, text)?.filter(|parsed| parsed.zone.is_none()).map(|parsed| parsed.local_us))
     }
 
-    /// Whether schema inference takes a text for a date: it fits the pattern, or else is exactly `yyyy-MM-dd`.
+    /// Whether schema inference treats a string as a date: it matches the pattern or, without one, exactly
+    /// `yyyy-MM-dd`.
     pub fn is_date(&self, text: &str) -> bool {
         let Some(pattern) = &self.date else {
             let digit = |i: usize| text.as_bytes()[i].is_ascii_digit();
@@ -116,12 +115,11 @@ impl TimeFormats {
         matches!(pattern.parse(text, self.zone), Ok(Some(_)))
     }
 
-    /// Whether schema inference takes a text for a timestamp.
+    /// Whether schema inference treats a string as a timestamp.
     pub fn is_timestamp(&self, text: &str) -> bool {
         matches!(self.read_timestamp(text), Ok(Some(_)))
     }
 
-    /// Appends a date.
     pub fn write_date(&self, out: &mut String, days: i32) -> Result<(), SparkError> {
         match &self.date {
             Some(pattern) => pattern.format(out, Temporal::Date(days))?,

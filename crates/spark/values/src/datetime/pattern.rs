@@ -1,5 +1,5 @@
-//! Date and time patterns, as `date_format`, `to_timestamp` and the options `timestampFormat` and `dateFormat` take
-//! them: Java's `DateTimeFormatter` as Spark configures it, and the legacy formats of `spark.sql.legacy.timeParserPolicy`.
+//! The datetime patterns of `date_format`, `to_timestamp` and the options `timestampFormat` and `dateFormat`: Java's
+//! `DateTimeFormatter` as Spark configures it, and the legacy formats of `spark.sql.legacy.timeParserPolicy`.
 
 mod compile;
 mod format;
@@ -38,13 +38,13 @@ const HALF_DAYS: [&str; 2] = ["AM", "PM"];
 pub enum ParserPolicy {
     /// The patterns of Spark 3 and later.
     Corrected,
-    /// The same, but a text that only the legacy parser accepts is an error.
+    /// Like `Corrected`, but a string that only the legacy parser accepts is an error.
     Exception,
     /// The patterns of Spark 2.
     Legacy,
 }
 
-/// What a pattern is used for.
+/// The use of a pattern, which determines its syntax and leniency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Purpose {
     pub policy: ParserPolicy,
@@ -66,7 +66,7 @@ pub enum Temporal {
     Instant(i64, Zone),
 }
 
-/// What a text says. Missing fields are those of 1970-01-01 00:00.
+/// A parsed timestamp. Missing fields default to those of 1970-01-01 00:00.
 #[derive(Debug, Clone, Copy)]
 pub struct Parsed {
     pub local_us: i64,
@@ -130,7 +130,7 @@ impl Pattern {
         &self.text
     }
 
-    /// Parses a text; none if it does not fit. `zone` is the session's, which the legacy parser consults.
+    /// Returns `None` if the text does not match. `zone` is the session time zone, which the legacy parser needs.
     pub fn parse(&self, text: &str, zone: Zone) -> Result<Option<Parsed>, SparkError> {
         match &self.syntax {
             Syntax::Current(parts, legacy) => match parse::parse(parts, text)? {
@@ -144,7 +144,7 @@ impl Pattern {
         }
     }
 
-    /// Appends a value. It is an error if the pattern asks for a time or a zone that the value does not have.
+    /// Appends a value. Fails if the pattern needs a time or a time zone that the value lacks.
     pub fn format(&self, out: &mut String, value: Temporal) -> Result<(), SparkError> {
         let moment = format::Moment::new(value);
         match &self.syntax {
@@ -174,8 +174,9 @@ impl Invalid {
             let class = format!("INVALID_DATETIME_PATTERN.{subclass}");
             SparkError::new(Exception::IllegalArgument, &class, "22007", message).with("pattern", pattern)
         };
+
         match self {
-            Self::LegacyOnly => upgrade(
+            Self::LegacyOnly => upgrade_error(
                 "INCONSISTENT_BEHAVIOR_CROSS_VERSION.DATETIME_PATTERN_RECOGNITION",
                 &format!(
                     "Fail to recognize '{pattern}' pattern in the DateTimeFormatter.\n1) You can set {POLICY} to \"LEGACY\" \
@@ -211,13 +212,13 @@ impl Invalid {
 
 const POLICY: &str = "\"spark.sql.legacy.timeParserPolicy\"";
 
-fn upgrade(class: &str, detail: &str) -> SparkError {
+fn upgrade_error(class: &str, detail: &str) -> SparkError {
     let message = format!("You may get a different result due to the upgrading to Spark >= 3.0:\n{detail}");
     SparkError::new(Exception::Upgrade, class, "42K0B", message).with("config", POLICY)
 }
 
 fn only_legacy_parses(text: &str) -> SparkError {
-    upgrade(
+    upgrade_error(
         "INCONSISTENT_BEHAVIOR_CROSS_VERSION.PARSE_DATETIME_BY_NEW_PARSER",
         &format!(
             "Fail to parse '{text}' in the new parser.\nYou can set {POLICY} to \"LEGACY\" to restore the behavior before \
@@ -228,7 +229,7 @@ fn only_legacy_parses(text: &str) -> SparkError {
 }
 
 impl Reader<'_> {
-    /// Consumes a word, in any case of its ASCII letters.
+    /// Consumes a word, ignoring ASCII case.
     fn take_word(&mut self, word: &str) -> bool {
         let found = self.rest.get(..word.len()).is_some_and(|head| head.eq_ignore_ascii_case(word.as_bytes()));
         if found {

@@ -1,4 +1,4 @@
-//! Time zones by the ids that Spark accepts, and their offsets.
+//! Time zones: the ids that Spark accepts, and their offsets.
 
 use chrono::{DateTime, LocalResult, NaiveDateTime, Offset, TimeZone, Utc};
 use chrono_tz::{OffsetComponents, Tz};
@@ -10,17 +10,17 @@ use crate::SparkError;
 /// The largest offset from UTC, in seconds.
 pub(super) const OFFSET_SECONDS_MAX: i32 = 18 * 3600;
 
-/// A time zone: of a session, or behind a timestamp.
+/// A time zone, of a session or from a timestamp string.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub enum Zone {
-    /// So many seconds east of UTC.
+    /// A fixed offset, in seconds east of UTC.
     Fixed(i32, Prefix),
     /// A region with its rules.
     Named(Tz),
 }
 
-/// What the id of a fixed zone has before its offset, or in place of an offset of zero.
+/// The prefix of a fixed zone's id. It is the whole id if the offset is zero.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Prefix {
     /// `+02:00`, `Z`.
@@ -31,7 +31,7 @@ pub enum Prefix {
     Gmt,
     /// `UT+02:00`.
     Ut,
-    /// `Etc/UTC`, the zone of most servers, which is so spared the search for its offset.
+    /// `Etc/UTC`, the zone of most servers. Treating it as fixed avoids offset lookups.
     EtcUtc,
 }
 
@@ -47,7 +47,7 @@ impl Prefix {
     }
 }
 
-/// Java's short names of zones.
+/// Java's `ZoneId.SHORT_IDS`.
 fn short_zone(name: &str) -> Option<&'static str> {
     Some(match name {
         "ACT" => "Australia/Darwin",
@@ -97,15 +97,14 @@ impl TryFrom<String> for Zone {
 }
 
 impl Zone {
-    /// UTC.
     pub const UTC: Self = Self::Fixed(0, Prefix::Utc);
 
-    /// `UTC`, `Z`, `+02:00`, `GMT+2`, `Europe/Berlin`, `PST`.
+    /// Parses ids such as `UTC`, `Z`, `+02:00`, `GMT+2`, `Europe/Berlin` and `PST`.
     pub fn parse(id: &str) -> Option<Self> {
         match id {
             "Z" => return Some(Self::of_offset(0)),
             "Etc/UTC" => return Some(Self::Fixed(0, Prefix::EtcUtc)),
-            // Java leaves this one out.
+            // Java does not have this id.
             "ROC" => return None,
             _ => {}
         }
@@ -128,7 +127,7 @@ impl Zone {
         }
     }
 
-    /// The zone of a session, or Spark's error for an unknown one.
+    /// Parses a session time zone, with Spark's error for an unknown one.
     pub fn of_session(name: &str) -> Result<Self, SparkError> {
         Self::parse(name.trim())
             .ok_or_else(|| SparkError::plain(crate::Exception::DateTime, format!("Unknown time-zone ID: {name}")))
@@ -143,8 +142,8 @@ impl Zone {
         matches!(self, Self::Fixed(0, _))
     }
 
-    /// Microseconds since the epoch of a wall-clock time in this zone. A time that a clock change skips counts as after
-    /// it, and of a repeated time the first is meant.
+    /// Converts a local time to microseconds since the epoch. A time in a gap is shifted forward, and an ambiguous time
+    /// resolves to its first occurrence.
     pub fn to_utc(self, local_us: i64) -> i64 {
         let seconds = match self {
             Self::Fixed(seconds, _) => seconds,
@@ -157,7 +156,7 @@ impl Zone {
         local_us.saturating_sub(i64::from(seconds) * SECOND_US)
     }
 
-    /// The offsets at the first and the last occurrence of a wall-clock time; none if a clock change skips it.
+    /// The offsets at the first and last occurrence of a local time, or `None` if it falls into a gap.
     pub(super) fn offsets_of_local(self, local_us: i64) -> Option<(i32, i32)> {
         match self {
             Self::Fixed(seconds, _) => Some((seconds, seconds)),
@@ -172,7 +171,7 @@ impl Zone {
         }
     }
 
-    /// The wall-clock time in this zone, in microseconds as if it were UTC.
+    /// Converts an instant to local time, in microseconds as if it were UTC.
     pub fn to_local(self, utc_us: i64) -> i64 {
         utc_us.saturating_add(i64::from(self.offset_at(utc_us)) * SECOND_US)
     }
@@ -205,21 +204,22 @@ impl Zone {
             Self::Fixed(0, Prefix::None) => "Z".to_owned(),
             Self::Fixed(0, prefix) => prefix.text().to_owned(),
             Self::Fixed(offset, prefix) => {
-                let (sign, size) = (if offset < 0 { '-' } else { '+' }, offset.abs());
-                let id = format!("{}{sign}{:02}:{:02}", prefix.text(), size / 3600, size / 60 % 60);
-                if size % 60 == 0 { id } else { format!("{id}:{:02}", size % 60) }
+                let (sign, magnitude) = (if offset < 0 { '-' } else { '+' }, offset.abs());
+                let id = format!("{}{sign}{:02}:{:02}", prefix.text(), magnitude / 3600, magnitude / 60 % 60);
+                if magnitude % 60 == 0 { id } else { format!("{id}:{:02}", magnitude % 60) }
             }
         }
     }
 }
 
-/// A time at which zones have the same offsets. Their tables end in 2099; a later year is like an earlier one with the same weekdays.
+/// Converts to a time with the same zone offsets that chrono can look up. The zone tables end in 2099, so a later year
+/// is mapped to an earlier one with the same weekdays.
 fn naive(mut us: i64) -> Option<NaiveDateTime> {
     const YEAR_2099_US: i64 = 47_117 * DAY_US;
     if us > YEAR_2099_US {
         let march = |year: i32| days_of(year, 3, 1).map(i64::from);
-        let own = march(i32::try_from(civil(us / DAY_US).0).ok()?)?;
-        us -= (2088..2099).filter_map(march).map(|other| own - other).find(|days| days % 7 == 0)? * DAY_US;
+        let march_first = march(i32::try_from(civil(us / DAY_US).0).ok()?)?;
+        us -= (2088..2099).filter_map(march).map(|other| march_first - other).find(|days| days % 7 == 0)? * DAY_US;
     }
     DateTime::<Utc>::from_timestamp_micros(us).map(|t| t.naive_utc())
 }

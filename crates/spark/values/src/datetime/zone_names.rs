@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use super::Zone;
 
-/// Which of a zone's names is meant: `PST` or `Pacific Standard Time`.
+/// The form of a zone's name: `PST` or `Pacific Standard Time`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum NameLength {
     Short,
@@ -13,13 +13,13 @@ pub enum NameLength {
 }
 
 impl NameLength {
-    /// The length that so many pattern letters stand for.
+    /// The form that `count` pattern letters select.
     pub(super) fn of_letters(count: usize) -> Self {
         if count < 4 { Self::Short } else { Self::Long }
     }
 }
 
-/// Values by words, which are compared without regard to case.
+/// A map with case-insensitive keys.
 struct Dictionary<T> {
     values: HashMap<Vec<u8>, T>,
     word_bytes_max: usize,
@@ -35,7 +35,7 @@ impl<T: Copy> Dictionary<T> {
         self.word_bytes_max = self.word_bytes_max.max(word.len());
     }
 
-    /// The value and the length of the longest word with which a text begins.
+    /// Finds the longest key that is a prefix of `text`, and returns its value and length.
     fn longest_prefix(&self, text: &[u8]) -> Option<(T, usize)> {
         let head = text[..text.len().min(self.word_bytes_max)].to_ascii_lowercase();
         (1..=head.len()).rev().find_map(|length| Some((*self.values.get(&head[..length])?, length)))
@@ -65,7 +65,7 @@ static TABLE: LazyLock<Table> = LazyLock::new(|| {
                 for (id, zone) in ids.split(' ').filter_map(|id| Some((id, Zone::parse(id)?))) {
                     table.names.insert(id, [a, b, c, d, e, f]);
                     table.ids.insert(id, zone);
-                    // Java's parser of names does not know the ids `Etc/GMT+1` and their like.
+                    // Java's name parser does not know ids such as `Etc/GMT+1`.
                     if !a.starts_with("GMT+") && !a.starts_with("GMT-") {
                         table.short.insert(id, zone);
                         table.long.insert(id, zone);
@@ -87,7 +87,7 @@ static TABLE: LazyLock<Table> = LazyLock::new(|| {
     table
 });
 
-/// A zone's standard, daylight and generic name; none for an offset.
+/// A zone's standard, daylight and generic names, or `None` for a fixed offset.
 pub(super) fn names_of(zone: Zone, length: NameLength) -> Option<&'static [&'static str]> {
     let names = match zone {
         Zone::Named(tz) => TABLE.names.get(tz.name())?,
@@ -96,7 +96,8 @@ pub(super) fn names_of(zone: Zone, length: NameLength) -> Option<&'static [&'sta
     Some(if length == NameLength::Short { &names[..3] } else { &names[3..] })
 }
 
-/// The zone whose id, or name of the given length, a text begins with, and the number of bytes of that.
+/// Finds the zone whose id, or name of the given length, is a prefix of `text`. Also returns the prefix length in
+/// bytes.
 pub(super) fn zone_at_start(text: &[u8], names: Option<NameLength>) -> Option<(Zone, usize)> {
     match names {
         None => TABLE.ids.longest_prefix(text),
@@ -105,7 +106,7 @@ pub(super) fn zone_at_start(text: &[u8], names: Option<NameLength>) -> Option<(Z
     }
 }
 
-/// The offset for which the legacy parser takes the name that a text begins with, and the number of bytes of the name.
+/// Finds the zone name that is a prefix of `text`. Returns the legacy parser's offset for it and its length in bytes.
 pub(super) fn legacy_offset_at_start(text: &[u8]) -> Option<(i32, usize)> {
     TABLE.legacy_offsets.longest_prefix(text)
 }

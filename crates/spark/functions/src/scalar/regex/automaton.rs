@@ -1,11 +1,11 @@
-//! Matching in linear time, by the crate `regex-automata`, for the patterns and texts on which it agrees with Java.
+//! Linear-time matching with `regex-automata`, for the patterns and texts on which it agrees with Java.
 
 use regex_automata::meta;
 use regex_syntax::hir::{Capture, Class, Hir, Look, Repetition};
 
 use super::syntax::{Assertion, Greed, Node, UNBOUNDED};
 
-/// The largest automaton, in bytes. Counted repetitions of large classes exceed it; they are matched by backtracking.
+/// The size limit of an automaton. Counted repetitions of large classes exceed it, and are matched by backtracking.
 const BYTES_MAX: usize = 2 << 20;
 
 pub(super) struct Automaton {
@@ -13,17 +13,17 @@ pub(super) struct Automaton {
     assumed: Assumptions,
 }
 
-/// What must hold of a text for the automaton's assertions to mean the same as Java's.
+/// The conditions on a text under which the automaton's assertions mean the same as Java's.
 #[derive(Default)]
 struct Assumptions {
     is_ascii: bool,
     has_no_final_terminator: bool,
-    /// It is not empty and has no carriage return.
+    /// The text is not empty and has no carriage return.
     has_plain_lines: bool,
 }
 
 impl Automaton {
-    /// None if the pattern needs backtracking.
+    /// Returns `None` if the pattern needs backtracking.
     pub(super) fn new(root: &Node) -> Option<Self> {
         let mut assumed = Assumptions::default();
         let hir = translate(root, &mut assumed)?;
@@ -31,7 +31,7 @@ impl Automaton {
         Some(Self { regex: meta::Builder::new().configure(config).build_from_hir(&hir).ok()?, assumed })
     }
 
-    /// The automaton, if it finds Java's matches in this text.
+    /// Returns the automaton if it finds the same matches as Java in this text.
     pub(super) fn for_text(&self, text: &str) -> Option<&meta::Regex> {
         let Assumptions { is_ascii, has_no_final_terminator, has_plain_lines } = self.assumed;
         let differs = (is_ascii && !text.is_ascii())
@@ -52,7 +52,7 @@ fn translate(node: &Node, assumed: &mut Assumptions) -> Option<Hir> {
             name: None,
             sub: Box::new(translate(node, assumed)?),
         }),
-        // The two engines end a loop differently whose body matches nothing.
+        // The two engines differ in how they end a loop whose body matches the empty string.
         Node::Repeat { node, max, .. } if *max == 0 || (*max > 1 && node.lengths().0 == 0) => return None,
         Node::Repeat { node, min, max, greed: greed @ (Greed::Greedy | Greed::Lazy) } => Hir::repetition(Repetition {
             min: u32::try_from(*min).ok()?,

@@ -1,4 +1,4 @@
-//! Matching by backtracking, in the order in which Java tries the possibilities. Its stack is on the heap and bounded.
+//! A backtracking matcher that tries alternatives in the same order as Java. Its stack is on the heap and bounded.
 
 use std::collections::HashSet;
 use std::sync::LazyLock;
@@ -9,21 +9,21 @@ use super::classes::{Case, class_of, line_terminators};
 use super::program::{CharSet, Instruction, Loop, Program, Run, Subpattern};
 use super::syntax::{Assertion, Greed, UNBOUNDED};
 
-/// The most entries of the stack, and of the memo: 64 MiB each. Java's stack overflows much earlier.
+/// The maximum number of entries in the stack and in the memo: 64 MiB each. Java's stack overflows much earlier.
 const ENTRIES_MAX: usize = 2 << 20;
-/// The most steps for one match. A query cannot be cancelled within a row, so that a search must end by itself.
+/// The maximum number of steps for one match. A query cannot be cancelled within a row, so a search must terminate.
 const STEPS_MAX: u64 = 4_000_000_000;
-/// A register without a position.
+/// The value of a register that holds no position.
 const UNSET: usize = usize::MAX;
 
-/// The bound at which a search was given up.
+/// The limit that aborted a search.
 #[derive(Debug)]
 pub(super) enum Exceeded {
     Steps,
     Memory,
 }
 
-/// What is done on failure. `next` is an instruction, `at` a position in the text.
+/// An action to take when backtracking. `next` is an instruction index, and `at` a byte offset in the text.
 enum Entry {
     Resume {
         next: usize,
@@ -33,13 +33,13 @@ enum Entry {
         register: usize,
         value: usize,
     },
-    /// Gives back a character of a greedy run, which may not end before `floor`.
+    /// Removes a character from a greedy run, which must not end before `floor`.
     Shorten {
         next: usize,
         at: usize,
         floor: usize,
     },
-    /// Adds one of `left` more characters to a lazy run.
+    /// Extends a lazy run by one character, of at most `left` more.
     Lengthen {
         run: usize,
         at: usize,
@@ -47,7 +47,7 @@ enum Entry {
     },
 }
 
-/// The memory of a search, kept for the next.
+/// The buffers of a search, which the next search reuses.
 #[derive(Default)]
 pub(super) struct Scratch {
     pub(super) registers: Vec<usize>,
@@ -73,7 +73,7 @@ impl<'a> Search<'a> {
         Self { program, scratch, text, previous_end, steps: 0 }
     }
 
-    /// Finds the first match from a position on, and leaves its groups in the registers.
+    /// Finds the first match at or after `start`, and leaves its groups in the registers.
     pub(super) fn find(mut self, mut start: usize) -> Result<bool, Exceeded> {
         let program = self.program;
         let first = program.instructions.iter().find(|first| !matches!(first, Instruction::Mark(_)));
@@ -82,6 +82,7 @@ impl<'a> Search<'a> {
                 self.scratch.registers[..2].copy_from_slice(&[start, end]);
                 return Ok(true);
             }
+
             match first {
                 Some(Instruction::Assert(Assertion::Start)) => return Ok(false),
                 // A match that began within a leading `x*` would have been found from its start.
@@ -90,6 +91,7 @@ impl<'a> Search<'a> {
                 }
                 _ => {}
             }
+
             let Some(skipped) = self.after(start) else { return Ok(false) };
             start += skipped.len_utf8();
         }
@@ -103,7 +105,7 @@ impl<'a> Search<'a> {
         self.text[..at].chars().next_back()
     }
 
-    /// The position after at most `max` characters of a set, and their number.
+    /// Consumes at most `max` characters of a set. Returns the end position and their number.
     fn scan(&mut self, set: &CharSet, at: usize, max: usize) -> (usize, usize) {
         let members = self.text[at..].chars().take(max).take_while(|c| set.contains(*c));
         let (end, count) = members.fold((at, 0), |(end, count), c| (end + c.len_utf8(), count + 1));
@@ -116,7 +118,7 @@ impl<'a> Search<'a> {
         self.scratch.stack.push(Entry::Restore { register, value });
     }
 
-    /// Runs instructions up to `Accept`, which must be reached at `end` if that is given. Returns the position there.
+    /// Runs instructions until `Accept`, which must be reached at `end` if that is given. Returns the final position.
     fn run(&mut self, mut next: usize, mut at: usize, end: Option<usize>) -> Result<Option<usize>, Exceeded> {
         let (program, base) = (self.program, self.scratch.stack.len());
         loop {
@@ -133,7 +135,7 @@ impl<'a> Search<'a> {
                 Instruction::Char(set) => self.after(at).filter(|c| set.contains(*c)).map(|c| at + c.len_utf8()),
                 Instruction::Run(run) => self.begin_run(run, next, at),
                 Instruction::Assert(assertion) => self.holds(*assertion, at).then_some(at),
-                Instruction::Backreference(group, case) => self.repeat_group(*group, *case, at),
+                Instruction::Backreference(group, case) => self.match_backreference(*group, *case, at),
                 Instruction::Subpattern { kind, next: after } => {
                     let body = std::mem::replace(&mut next, *after);
                     self.subpattern(*kind, body, at)?
@@ -157,7 +159,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Executes an instruction that neither consumes text nor fails, and returns the one to go on with.
+    /// Executes an instruction that neither consumes text nor fails, and returns the index of the next one.
     fn control(&mut self, instruction: &Instruction, next: usize, at: usize) -> usize {
         match *instruction {
             Instruction::Jump(target) => return target,
@@ -184,7 +186,7 @@ impl<'a> Search<'a> {
     fn decide_loop(&mut self, repetition: &Loop, body: usize, at: usize) -> usize {
         let Loop { counter, min, max, is_lazy, is_memoized, exit } = *repetition;
         let Scratch { registers, stack, memo } = &mut *self.scratch;
-        // An iteration that matched nothing is the last.
+        // An iteration that matched the empty string ends the loop.
         if registers[counter + 1] == at || registers[counter] >= max {
             return exit;
         }
@@ -263,7 +265,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    fn repeat_group(&mut self, group: usize, case: Case, at: usize) -> Option<usize> {
+    fn match_backreference(&mut self, group: usize, case: Case, at: usize) -> Option<usize> {
         let bounds = self.scratch.registers[..2 * self.program.groups].get(2 * group..2 * group + 2)?;
         let mut rest = self.text[at..].chars();
         for wanted in self.text.get(bounds[0]..bounds[1])?.chars() {
@@ -283,6 +285,7 @@ impl<'a> Search<'a> {
         let splits_crlf = |is_unix: bool| !is_unix && before == Some('\r') && rest.starts_with('\n');
         let ends_line =
             |is_unix: bool| self.after(at).is_none_or(|c| is_terminator(c, is_unix)) && !splits_crlf(is_unix);
+
         match assertion {
             Assertion::Start => at == 0,
             Assertion::End => rest.is_empty(),
@@ -303,8 +306,8 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Whether the last character belongs to a word for `\b`. Java 17 takes the letters and digits of all scripts, with the
-/// marks that follow them, although its `\w` is ASCII.
+/// Whether the last character is a word character for `\b`. Java 17 counts the letters and digits of all scripts and
+/// the marks that follow them, although its `\w` is ASCII.
 fn ends_in_word(text: &str, is_unicode: bool) -> bool {
     static SETS: LazyLock<[CharSet; 3]> = LazyLock::new(|| {
         [r"\p{L}\d", r"\p{Mn}", r"\w"]

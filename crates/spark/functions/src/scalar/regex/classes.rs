@@ -1,11 +1,10 @@
-//! The named classes of characters of `java.util.regex`. The tables define them in the syntax of the crate
-//! `regex-syntax`.
+//! The named character classes of `java.util.regex`, defined in the syntax of `regex-syntax`.
 
 use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, HirKind};
 
-use super::syntax::Refusal;
+use super::syntax::PatternError;
 
-/// Which letters match in either case: the flags `i` and `u`.
+/// The case sensitivity that the flags `i` and `u` select.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Case {
     Sensitive,
@@ -31,7 +30,7 @@ const POSIX: &[(&str, &str, &str)] = &[
     ("XDigit", "[:xdigit:]", r"\d\p{Hex_Digit}"),
 ];
 
-/// What may follow `Is`, in any case.
+/// The binary properties that may follow `Is`. Their names are case-insensitive.
 const BINARY: &[(&str, &str)] = &[
     ("Alphabetic", r"\p{Alphabetic}"),
     ("Assigned", r"\P{Cn}"),
@@ -112,7 +111,7 @@ const BLOCKS: &[(&str, u32, u32)] = &[
     ("SupplementalSymbolsAndPictographs", 0x1F900, 0x1F9FF),
 ];
 
-/// The class that `regex-syntax` makes of a text between brackets.
+/// Parses the contents of a bracketed class with `regex-syntax`.
 pub(super) fn class_of(members: &str) -> Option<ClassUnicode> {
     match regex_syntax::parse(&format!("[{members}]")).ok()?.into_kind() {
         HirKind::Class(Class::Unicode(class)) => Some(class),
@@ -142,7 +141,7 @@ pub(super) fn dot(matches_all: bool, is_unix: bool) -> ClassUnicode {
     negated_if(true, of_chars(if matches_all { "" } else { line_terminators(is_unix) }))
 }
 
-/// The characters between two code points, with their other cases. No text has the code points of surrogates.
+/// The characters in a range of code points, in all cases that `case` allows. Surrogates are excluded.
 pub(super) fn range(first: u32, last: u32, case: Case) -> ClassUnicode {
     let (first, last) = (char::from_u32(first).unwrap_or('\u{E000}'), char::from_u32(last).unwrap_or('\u{D7FF}'));
     let mut class = ClassUnicode::new((first <= last).then(|| ClassUnicodeRange::new(first, last)));
@@ -157,7 +156,7 @@ pub(super) fn range(first: u32, last: u32, case: Case) -> ClassUnicode {
     class
 }
 
-/// `\d`, `\D` and their like.
+/// The predefined classes, such as `\d` and `\D`.
 pub(super) fn predefined(letter: char, is_unicode: bool) -> Option<ClassUnicode> {
     let members = match (letter.to_ascii_lowercase(), is_unicode) {
         ('d', false) => "[:digit:]",
@@ -174,7 +173,7 @@ pub(super) fn predefined(letter: char, is_unicode: bool) -> Option<ClassUnicode>
 }
 
 /// `\p{name}`.
-pub(super) fn property(name: &str, ignores_case: bool, is_unicode: bool) -> Result<ClassUnicode, Refusal> {
+pub(super) fn property(name: &str, ignores_case: bool, is_unicode: bool) -> Result<ClassUnicode, PatternError> {
     let members = if let Some((key, value)) = name.split_once('=') {
         match key.to_ascii_lowercase().as_str() {
             "sc" | "script" => script(value),
@@ -192,13 +191,13 @@ pub(super) fn property(name: &str, ignores_case: bool, is_unicode: bool) -> Resu
         unicode_posix(name).filter(|_| is_unicode).or_else(|| unprefixed(name))
     };
 
-    let members = match members.as_deref().ok_or(Refusal::Invalid)? {
+    let members = match members.as_deref().ok_or(PatternError::Invalid)? {
         "[:lower:]" | "[:upper:]" if ignores_case => "[:alpha:]",
         r"\p{gc=Ll}" | r"\p{gc=Lu}" | r"\p{gc=Lt}" if ignores_case => r"\p{LC}",
         r"\p{Lowercase}" | r"\p{Uppercase}" | r"\p{Lt}" if ignores_case => CASED,
         members => members,
     };
-    class_of(members).ok_or(Refusal::Invalid)
+    class_of(members).ok_or(PatternError::Invalid)
 }
 
 fn unicode_posix(name: &str) -> Option<String> {
@@ -218,11 +217,11 @@ fn script(name: &str) -> Option<String> {
     name.chars().all(|c| c.is_ascii_alphabetic() || c == '_').then(|| format!(r"\p{{sc={name}}}"))
 }
 
-fn block(name: &str) -> Result<ClassUnicode, Refusal> {
+fn block(name: &str) -> Result<ClassUnicode, PatternError> {
     let letters = name.replace([' ', '_', '-'], "");
     match BLOCKS.iter().find(|(known, ..)| known.eq_ignore_ascii_case(&letters)) {
         Some((_, first, last)) => Ok(range(*first, *last, Case::Sensitive)),
-        None if letters.is_empty() || !letters.chars().all(|c| c.is_ascii_alphanumeric()) => Err(Refusal::Invalid),
-        None => Err(Refusal::Unsupported(format!("the Unicode block {name}"))),
+        None if letters.is_empty() || !letters.chars().all(|c| c.is_ascii_alphanumeric()) => Err(PatternError::Invalid),
+        None => Err(PatternError::Unsupported(format!("the Unicode block {name}"))),
     }
 }

@@ -1,4 +1,4 @@
-//! A compiled pattern of `java.util.regex`, and its matches in a text.
+//! A compiled `java.util.regex` pattern and its matches.
 
 use std::ops::Range;
 
@@ -9,7 +9,7 @@ use regex_automata::util::primitives::NonMaxUsize;
 use super::automaton::Automaton;
 use super::backtrack::{Exceeded, Scratch, Search};
 use super::program::Program;
-use super::syntax::{self, Refusal};
+use super::syntax::{self, PatternError};
 
 pub struct Regex {
     automaton: Option<Automaton>,
@@ -21,7 +21,6 @@ pub struct Regex {
     slots: Vec<Option<NonMaxUsize>>,
 }
 
-/// One match.
 pub(super) struct Match<'a> {
     text: &'a str,
     names: &'a [Option<String>],
@@ -37,12 +36,12 @@ impl Match<'_> {
         self.bounds(0).unwrap_or_default()
     }
 
-    /// The text of a group; empty if it took no part in the match.
+    /// The text of a group; empty if the group did not participate in the match.
     pub(super) fn group(&self, index: usize) -> &str {
         self.bounds(index).map_or("", |bounds| &self.text[bounds])
     }
 
-    /// The number of groups, with the whole match.
+    /// The number of groups, including the whole match.
     pub(super) fn group_count(&self) -> usize {
         self.names.len()
     }
@@ -53,16 +52,16 @@ impl Match<'_> {
 }
 
 impl Regex {
-    /// `function` is for the error.
+    /// `function` is the name used in error messages.
     pub fn new(function: &str, pattern: &str) -> Result<Self, SparkError> {
-        let tree = syntax::parse(pattern).map_err(|refusal| match refusal {
-            Refusal::Invalid => SparkError::new(
+        let tree = syntax::parse(pattern).map_err(|error| match error {
+            PatternError::Invalid => SparkError::new(
                 Exception::Runtime,
                 "INVALID_PARAMETER_VALUE.PATTERN",
                 "22023",
                 format!("The value of parameter(s) `regexp` in `{function}` is invalid: '{pattern}'."),
             ),
-            Refusal::Unsupported(what) => SparkError::unsupported(format!("{what} in a regular expression")),
+            PatternError::Unsupported(feature) => SparkError::unsupported(format!("{feature} in a regular expression")),
         })?;
         let (automaton, groups) = (Automaton::new(&tree.root), tree.groups.clone());
         Ok(Self { automaton, program: Program::new(tree), groups, scratch: Scratch::default(), slots: Vec::new() })
@@ -71,13 +70,13 @@ impl Regex {
     pub fn is_match(&mut self, text: &str) -> Result<bool, SparkError> {
         match self.automaton.as_ref().and_then(|automaton| automaton.for_text(text)) {
             Some(automaton) => Ok(automaton.is_match(text)),
-            None => Search::new(&self.program, &mut self.scratch, text, 0).find(0).map_err(given_up),
+            None => Search::new(&self.program, &mut self.scratch, text, 0).find(0).map_err(limit_exceeded),
         }
     }
 
-    /// Visits the matches as Java's `Matcher.find` meets them: an empty one may follow a match at once, and the next
-    /// search then begins a character later. `visit` returns whether to go on. Groups are left empty unless they are
-    /// asked for.
+    /// Visits the matches in the order of Java's `Matcher.find`: an empty match may directly follow another match, and
+    /// the next search then begins one character later. `visit` returns whether to continue. Groups are captured only
+    /// if `with_groups` is set.
     pub(super) fn each_match(
         &mut self,
         text: &str,
@@ -94,8 +93,9 @@ impl Regex {
             } else {
                 let is_found = Search::new(&self.program, &mut self.scratch, text, previous_end).find(from);
                 self.slots.iter_mut().zip(&self.scratch.registers).for_each(|(slot, at)| *slot = NonMaxUsize::new(*at));
-                is_found.map_err(given_up)?
+                is_found.map_err(limit_exceeded)?
             };
+
             let found = Match { text, names: &self.groups, slots: &self.slots };
             if !is_found || !visit(&found)? {
                 break;
@@ -110,7 +110,7 @@ impl Regex {
     }
 }
 
-fn given_up(exceeded: Exceeded) -> SparkError {
+fn limit_exceeded(exceeded: Exceeded) -> SparkError {
     let resource = match exceeded {
         Exceeded::Steps => "steps",
         Exceeded::Memory => "repetitions of a group",

@@ -1,4 +1,4 @@
-//! A pattern as instructions for the backtracking matcher.
+//! Compiles a pattern to instructions for the backtracking matcher.
 
 use regex_syntax::hir::ClassUnicode;
 
@@ -27,7 +27,7 @@ impl CharSet {
     }
 }
 
-/// A repetition of single characters, which needs one entry on the stack however long it is.
+/// A repetition of a single character set. It needs one stack entry regardless of its length.
 pub struct Run {
     pub set: CharSet,
     pub min: usize,
@@ -37,7 +37,7 @@ pub struct Run {
 
 /// Any other repetition. Its body begins at the next instruction.
 pub(super) struct Loop {
-    /// The register that counts iterations; the next one has the position at which the last of them began.
+    /// The register that counts iterations. The next register holds the start position of the last iteration.
     pub(super) counter: usize,
     pub(super) min: usize,
     pub(super) max: usize,
@@ -47,7 +47,8 @@ pub(super) struct Loop {
     pub(super) exit: usize,
 }
 
-/// A part that is matched by itself and not gone back into. It begins at the next instruction and ends with `Accept`.
+/// A part that is matched on its own and never backtracked into. It begins at the next instruction and ends with
+/// `Accept`.
 #[derive(Clone, Copy)]
 pub(super) enum Subpattern {
     Atomic,
@@ -61,12 +62,12 @@ pub(super) enum Instruction {
     Run(Run),
     Assert(Assertion),
     Backreference(usize, Case),
-    /// Goes on, and on failure continues at the given instruction.
+    /// Continues with the next instruction, and on failure with the given one.
     Fork(usize),
     Jump(usize),
-    /// Notes the position in a register.
+    /// Stores the current position in a register.
     Mark(usize),
-    /// Sets a group from a marked position to the present one.
+    /// Sets a group to the range from a marked position to the current one.
     Capture {
         group: usize,
         mark: usize,

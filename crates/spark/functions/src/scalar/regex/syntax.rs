@@ -1,18 +1,17 @@
-//! Parses the syntax of `java.util.regex`. Flags are applied here: the tree has only sets of characters and assertions.
+//! Parses the syntax of `java.util.regex`. Flags are resolved here, so the tree has only character sets and assertions.
 
 use regex_syntax::hir::ClassUnicode;
 
 use super::classes::{self, Case};
 
-/// How deep groups and classes may nest; every walk over the tree recurses into them.
+/// The maximum nesting of groups and classes. It bounds the recursion of every traversal of the tree.
 const NESTING_MAX: usize = 200;
-/// No upper bound of a repetition or a length.
+/// The upper bound of a repetition or length that has none.
 pub(super) const UNBOUNDED: usize = usize::MAX;
 
-/// Why a pattern is refused.
 #[derive(Debug)]
-pub enum Refusal {
-    /// Java refuses it too.
+pub enum PatternError {
+    /// Java rejects the pattern too.
     Invalid,
     Unsupported(String),
 }
@@ -60,7 +59,7 @@ pub enum Node {
 }
 
 impl Node {
-    /// The least and the most characters that the node matches.
+    /// The minimum and maximum number of characters that the node matches.
     pub fn lengths(&self) -> (usize, usize) {
         match self {
             Self::Set(_) => (1, 1),
@@ -72,8 +71,8 @@ impl Node {
             }
             Self::Capture(_, node) | Self::Atomic(node) => node.lengths(),
             Self::Repeat { node, min, max, .. } => {
-                let (least, most) = node.lengths();
-                (least.saturating_mul(*min), most.saturating_mul(*max))
+                let (shortest, longest) = node.lengths();
+                (shortest.saturating_mul(*min), longest.saturating_mul(*max))
             }
             Self::Assert(_) | Self::Look { .. } => (0, 0),
             Self::Backreference(..) => (0, UNBOUNDED),
@@ -87,8 +86,8 @@ impl Node {
             Self::Sequence(nodes) | Self::Alternatives(nodes) => nodes.iter().all(Self::fits_look_behind),
             Self::Capture(_, node) | Self::Atomic(node) => node.fits_look_behind(),
             Self::Repeat { node, max, .. } => {
-                let (least, most) = node.lengths();
-                node.fits_look_behind() && (*max <= 1 || (least == most && (most <= 1 || *max != UNBOUNDED)))
+                let (shortest, longest) = node.lengths();
+                node.fits_look_behind() && (*max <= 1 || (shortest == longest && (longest <= 1 || *max != UNBOUNDED)))
             }
             Self::Backreference(..) => false,
         }
@@ -103,18 +102,18 @@ pub struct Tree {
     pub(super) has_backreference: bool,
 }
 
-pub fn parse(pattern: &str) -> Result<Tree, Refusal> {
+pub fn parse(pattern: &str) -> Result<Tree, PatternError> {
     let chars = without_quotations(pattern);
     let mut parser =
         Parser { chars, at: 0, flags: String::new(), depth: 0, groups: vec![None], has_backreference: false };
     let root = parser.alternatives()?;
     if parser.peek().is_some() {
-        return Err(Refusal::Invalid);
+        return Err(PatternError::Invalid);
     }
     Ok(Tree { root, groups: parser.groups, has_backreference: parser.has_backreference })
 }
 
-/// The pattern with escapes in place of what stands between `\Q` and `\E`.
+/// Replaces the text between `\Q` and `\E` with escapes.
 fn without_quotations(mut pattern: &str) -> Vec<char> {
     let mut chars = Vec::with_capacity(pattern.len());
     while let Some((before, after)) = pattern.split_once('\\') {
@@ -133,7 +132,7 @@ fn without_quotations(mut pattern: &str) -> Vec<char> {
     chars
 }
 
-/// What an escape or a character stands for, in a class or outside.
+/// The meaning of an escape or a character, inside or outside a class.
 enum Member {
     /// A code point, which may be half of a surrogate pair.
     Code(u32),
@@ -163,7 +162,7 @@ impl Parser {
         }
     }
 
-    /// The next character, behind white space and comments if the flag `x` is on.
+    /// Returns the next character, skipping whitespace and comments if the flag `x` is on.
     fn peek(&mut self) -> Option<char> {
         let mut in_comment = false;
         loop {
@@ -179,14 +178,14 @@ impl Parser {
         }
     }
 
-    fn next(&mut self) -> Result<char, Refusal> {
+    fn next(&mut self) -> Result<char, PatternError> {
         self.peek();
         self.next_verbatim()
     }
 
-    fn next_verbatim(&mut self) -> Result<char, Refusal> {
+    fn next_verbatim(&mut self) -> Result<char, PatternError> {
         self.at += 1;
-        self.chars.get(self.at - 1).copied().ok_or(Refusal::Invalid)
+        self.chars.get(self.at - 1).copied().ok_or(PatternError::Invalid)
     }
 
     fn take(&mut self, c: char) -> bool {
@@ -195,23 +194,23 @@ impl Parser {
         found
     }
 
-    fn expect(&mut self, c: char) -> Result<(), Refusal> {
-        if self.take(c) { Ok(()) } else { Err(Refusal::Invalid) }
+    fn expect(&mut self, c: char) -> Result<(), PatternError> {
+        if self.take(c) { Ok(()) } else { Err(PatternError::Invalid) }
     }
 
-    /// A number of `min` to `max` digits.
-    fn number(&mut self, radix: u32, min: usize, max: usize) -> Result<u32, Refusal> {
+    /// Parses a number of `min` to `max` digits.
+    fn number(&mut self, radix: u32, min: usize, max: usize) -> Result<u32, PatternError> {
         let (mut value, mut digits) = (0_i32, 0);
         while digits < max
             && let Some(digit) = self.peek().and_then(|c| c.to_digit(radix))
         {
             let longer = value.checked_mul(radix.cast_signed()).and_then(|v| v.checked_add(digit.cast_signed()));
-            (value, digits, self.at) = (longer.ok_or(Refusal::Invalid)?, digits + 1, self.at + 1);
+            (value, digits, self.at) = (longer.ok_or(PatternError::Invalid)?, digits + 1, self.at + 1);
         }
-        if digits < min { Err(Refusal::Invalid) } else { Ok(value.cast_unsigned()) }
+        if digits < min { Err(PatternError::Invalid) } else { Ok(value.cast_unsigned()) }
     }
 
-    fn text_until(&mut self, end: char) -> Result<String, Refusal> {
+    fn text_until(&mut self, end: char) -> Result<String, PatternError> {
         let mut text = String::new();
         while !self.take(end) {
             text.push(self.next()?);
@@ -219,9 +218,9 @@ impl Parser {
         Ok(text)
     }
 
-    fn nested<T>(&mut self, parse: impl FnOnce(&mut Self) -> Result<T, Refusal>) -> Result<T, Refusal> {
+    fn nested<T>(&mut self, parse: impl FnOnce(&mut Self) -> Result<T, PatternError>) -> Result<T, PatternError> {
         if self.depth == NESTING_MAX {
-            return Err(Refusal::Unsupported(format!("more than {NESTING_MAX} levels of groups")));
+            return Err(PatternError::Unsupported(format!("more than {NESTING_MAX} levels of groups")));
         }
         self.depth += 1;
         let parsed = parse(self);
@@ -229,7 +228,7 @@ impl Parser {
         parsed
     }
 
-    fn alternatives(&mut self) -> Result<Node, Refusal> {
+    fn alternatives(&mut self) -> Result<Node, PatternError> {
         let mut branches = vec![self.sequence()?];
         while self.take('|') {
             branches.push(self.sequence()?);
@@ -237,7 +236,7 @@ impl Parser {
         Ok(if branches.len() == 1 { branches.swap_remove(0) } else { Node::Alternatives(branches) })
     }
 
-    fn sequence(&mut self) -> Result<Node, Refusal> {
+    fn sequence(&mut self) -> Result<Node, PatternError> {
         let mut nodes = Vec::new();
         while self.peek().is_some_and(|c| c != '|' && c != ')') {
             if let Some(atom) = self.atom()? {
@@ -247,9 +246,9 @@ impl Parser {
         Ok(if nodes.len() == 1 { nodes.swap_remove(0) } else { Node::Sequence(nodes) })
     }
 
-    /// None for a change of flags.
-    fn atom(&mut self) -> Result<Option<Node>, Refusal> {
-        // Java lets a count repeat nothing: `a{2}{3}` is `a{2}`.
+    /// Returns `None` for a group that only changes flags.
+    fn atom(&mut self) -> Result<Option<Node>, PatternError> {
+        // Java allows a count without an operand: `a{2}{3}` is `a{2}`.
         if self.peek() == Some('{') {
             return Ok(Some(Node::Sequence(Vec::new())));
         }
@@ -263,12 +262,12 @@ impl Parser {
             '$' if self.has('m') => Node::Assert(Assertion::LineEnd { is_unix }),
             '$' => Node::Assert(Assertion::LastLineEnd { is_unix }),
             '.' => Node::Set(classes::dot(self.has('s'), is_unix)),
-            '*' | '+' | '?' => return Err(Refusal::Invalid),
+            '*' | '+' | '?' => return Err(PatternError::Invalid),
             c => Node::Set(self.set_of(Member::Code(c.into()))),
         }))
     }
 
-    fn repeated(&mut self, node: Node) -> Result<Node, Refusal> {
+    fn repeated(&mut self, node: Node) -> Result<Node, PatternError> {
         let (min, max) = if self.take('{') {
             let min = self.number(10, 1, UNBOUNDED)? as usize;
             let max = match self.take(',') {
@@ -295,11 +294,12 @@ impl Parser {
             _ => Greed::Greedy,
         };
         self.at += usize::from(greed != Greed::Greedy);
-        if min > max { Err(Refusal::Invalid) } else { Ok(Node::Repeat { node: Box::new(node), min, max, greed }) }
+        if min > max { Err(PatternError::Invalid) } else { Ok(Node::Repeat { node: Box::new(node), min, max, greed }) }
     }
 
-    /// What follows `(`; none if it only changes flags, which then hold to the end of the enclosing group.
-    fn group(&mut self) -> Result<Option<Node>, Refusal> {
+    /// Parses the rest of a group after `(`. Returns `None` if it only changes flags, which then apply until the end of
+    /// the enclosing group.
+    fn group(&mut self) -> Result<Option<Node>, PatternError> {
         let outer_flags = self.flags.clone();
         let node = if !self.take('?') {
             self.capture(None)?
@@ -311,7 +311,7 @@ impl Parser {
             if is_negated || self.take('=') {
                 let node = Box::new(self.alternatives()?);
                 if is_behind && !node.fits_look_behind() {
-                    return Err(Refusal::Invalid);
+                    return Err(PatternError::Invalid);
                 }
                 Node::Look { node, is_behind, is_negated }
             } else if is_behind {
@@ -332,12 +332,12 @@ impl Parser {
         Ok(Some(node))
     }
 
-    fn capture(&mut self, name: Option<String>) -> Result<Node, Refusal> {
+    fn capture(&mut self, name: Option<String>) -> Result<Node, PatternError> {
         if let Some(text) = &name {
             let is_word =
                 text.starts_with(|c: char| c.is_ascii_alphabetic()) && text.chars().all(|c| c.is_ascii_alphanumeric());
             if !is_word || self.groups.contains(&name) {
-                return Err(Refusal::Invalid);
+                return Err(PatternError::Invalid);
             }
         }
         let index = self.groups.len();
@@ -345,12 +345,12 @@ impl Parser {
         Ok(Node::Capture(index, Box::new(self.alternatives()?)))
     }
 
-    fn change_flags(&mut self) -> Result<(), Refusal> {
+    fn change_flags(&mut self) -> Result<(), PatternError> {
         let mut is_on = true;
         loop {
             match self.peek() {
                 Some('-') if is_on => is_on = false,
-                Some('c') if is_on => return Err(Refusal::Unsupported("the flag c".to_owned())),
+                Some('c') if is_on => return Err(PatternError::Unsupported("the flag c".to_owned())),
                 Some(flag @ ('i' | 'm' | 's' | 'd' | 'u' | 'x' | 'U' | 'c')) => {
                     let changed = [flag, flag.to_ascii_lowercase()];
                     self.flags.retain(|known| !changed.contains(&known));
@@ -362,8 +362,8 @@ impl Parser {
         }
     }
 
-    /// What follows a backslash outside a class.
-    fn escape(&mut self) -> Result<Node, Refusal> {
+    /// Parses the rest of an escape outside a class.
+    fn escape(&mut self) -> Result<Node, PatternError> {
         let (is_unix, is_unicode) = (self.has('d'), self.has('U'));
         Ok(match self.next_verbatim()? {
             'A' => Node::Assert(Assertion::Start),
@@ -371,15 +371,15 @@ impl Parser {
             'Z' => Node::Assert(Assertion::LastLineEnd { is_unix }),
             'G' => Node::Assert(Assertion::PreviousMatchEnd),
             'b' if self.chars[self.at..].starts_with(&['{', 'g']) => {
-                return Err(Refusal::Unsupported(r"\b{g}".to_owned()));
+                return Err(PatternError::Unsupported(r"\b{g}".to_owned()));
             }
-            'X' => return Err(Refusal::Unsupported(r"\X".to_owned())),
+            'X' => return Err(PatternError::Unsupported(r"\X".to_owned())),
             c @ ('b' | 'B') => Node::Assert(Assertion::WordBoundary { is_negated: c == 'B', is_unicode }),
             'R' => {
                 let pair = ['\r', '\n'].map(|c| Node::Set(self.set_of(Member::Code(c.into()))));
-                let single = classes::predefined('v', false).ok_or(Refusal::Invalid)?;
+                let single = classes::predefined('v', false).ok_or(PatternError::Invalid)?;
                 let line_break = Node::Alternatives(vec![Node::Sequence(pair.into()), Node::Set(single)]);
-                // Java does not go back into an iteration of `\R`.
+                // Java does not backtrack into an iteration of `\R`.
                 if matches!(self.peek(), Some('*' | '+' | '?' | '{')) {
                     Node::Atomic(Box::new(line_break))
                 } else {
@@ -389,11 +389,11 @@ impl Parser {
             'k' => {
                 self.expect('<')?;
                 let name = Some(self.text_until('>')?);
-                let group = self.groups.iter().position(|known| *known == name).ok_or(Refusal::Invalid)?;
+                let group = self.groups.iter().position(|known| *known == name).ok_or(PatternError::Invalid)?;
                 self.backreference(group)
             }
             first @ '1'..='9' => {
-                // More digits belong to the number as long as there is such a group.
+                // Further digits extend the number as long as that group exists.
                 let mut group = first as usize - '0' as usize;
                 while let Some(digit) = self.peek().and_then(|c| c.to_digit(10))
                     && group * 10 + (digit as usize) < self.groups.len()
@@ -414,14 +414,14 @@ impl Parser {
         Node::Backreference(group, self.case())
     }
 
-    fn escaped_member(&mut self, c: char) -> Result<Member, Refusal> {
+    fn escaped_member(&mut self, c: char) -> Result<Member, PatternError> {
         Ok(Member::Code(match c {
             'p' | 'P' => {
                 let name = if self.take('{') { self.text_until('}')? } else { self.next()?.to_string() };
                 let class = classes::property(&name, self.has('i'), self.has('U'))?;
                 return Ok(Member::Class(classes::negated_if(c == 'P', class)));
             }
-            'N' => return Err(Refusal::Unsupported(r"\N{name}".to_owned())),
+            'N' => return Err(PatternError::Unsupported(r"\N{name}".to_owned())),
             'a' => 0x07,
             'e' => 0x1B,
             'f' => 0x0C,
@@ -436,19 +436,19 @@ impl Parser {
             'x' if self.take('{') => {
                 let code = self.number(16, 1, UNBOUNDED)?;
                 self.expect('}')?;
-                Some(code).filter(|code| *code <= u32::from(char::MAX)).ok_or(Refusal::Invalid)?
+                Some(code).filter(|code| *code <= u32::from(char::MAX)).ok_or(PatternError::Invalid)?
             }
             'x' => self.number(16, 2, 2)?,
             'u' => self.utf16_escape()?,
             c if c.is_ascii_alphanumeric() => {
-                return classes::predefined(c, self.has('U')).map(Member::Class).ok_or(Refusal::Invalid);
+                return classes::predefined(c, self.has('U')).map(Member::Class).ok_or(PatternError::Invalid);
             }
             c => c.into(),
         }))
     }
 
-    /// The digits of `\u`, with those of a second one if the two are a surrogate pair.
-    fn utf16_escape(&mut self) -> Result<u32, Refusal> {
+    /// Parses the digits of `\u`, and those of a second escape if the two form a surrogate pair.
+    fn utf16_escape(&mut self) -> Result<u32, PatternError> {
         let first = self.number(16, 4, 4)?;
         let before = self.at;
         if (0xD800..0xDC00).contains(&first) && self.take('\\') && self.take('u') {
@@ -468,22 +468,22 @@ impl Parser {
         }
     }
 
-    /// What follows `[`.
-    fn bracket(&mut self) -> Result<ClassUnicode, Refusal> {
+    /// Parses the rest of a class after `[`.
+    fn bracket(&mut self) -> Result<ClassUnicode, PatternError> {
         let is_negated = self.chars.get(self.at) == Some(&'^');
         self.at += usize::from(is_negated);
 
         // The operands of `&&`, each a union of members.
         let (mut operands, mut union) = (Vec::new(), None::<ClassUnicode>);
         loop {
-            // A bracket right behind the opening one is itself.
+            // A `]` directly after the opening bracket is a literal.
             if (union.is_some() || !operands.is_empty()) && self.take(']') {
                 break;
             }
             if self.peek() == Some('&') && self.chars.get(self.at + 1) == Some(&'&') {
                 self.at += 2;
                 if union.is_none() && self.peek() == Some('&') {
-                    return Err(Refusal::Invalid);
+                    return Err(PatternError::Invalid);
                 }
                 operands.push(union.take());
                 continue;
@@ -496,10 +496,10 @@ impl Parser {
             all.intersect(&operand);
             all
         });
-        Ok(classes::negated_if(is_negated, class.ok_or(Refusal::Invalid)?))
+        Ok(classes::negated_if(is_negated, class.ok_or(PatternError::Invalid)?))
     }
 
-    fn member(&mut self) -> Result<Member, Refusal> {
+    fn member(&mut self) -> Result<Member, PatternError> {
         match self.next()? {
             '\\' => match self.next_verbatim()? {
                 'v' if self.chars.get(self.at) == Some(&'-') => Ok(Member::Code(0x0B)),
@@ -509,7 +509,7 @@ impl Parser {
         }
     }
 
-    fn range(&mut self) -> Result<ClassUnicode, Refusal> {
+    fn range(&mut self) -> Result<ClassUnicode, PatternError> {
         match self.member()? {
             Member::Code(first)
                 if self.peek() == Some('-') && !matches!(self.chars.get(self.at + 1), Some('[' | ']')) =>
@@ -517,7 +517,7 @@ impl Parser {
                 self.at += 1;
                 match self.member()? {
                     Member::Code(last) if first <= last => Ok(classes::range(first, last, self.case())),
-                    _ => Err(Refusal::Invalid),
+                    _ => Err(PatternError::Invalid),
                 }
             }
             member => Ok(self.set_of(member)),

@@ -1,14 +1,14 @@
-//! From the text of a pattern to its parts, with the checks of Spark's `DateTimeFormatterHelper` and of Java.
+//! Compiles a pattern into its parts, with the checks of Spark's `DateTimeFormatterHelper` and of Java.
 
 use super::{DAYS, HALF_DAYS, MONTHS, SHORT_DAYS, SHORT_ERAS, SHORT_MONTHS};
 use crate::datetime::zone_names::NameLength;
 
-/// How deep optional sections may nest; parsing and formatting recurse into them.
+/// The maximum nesting of optional sections, which bounds the recursion of parsing and formatting.
 const SECTION_DEPTH_MAX: usize = 100;
-/// The most digits of a number of variable width.
+/// The maximum number of digits of a variable-width number.
 const DIGITS_MAX: usize = 19;
 
-/// Why a pattern is refused.
+/// The reason why a pattern is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) enum Invalid {
     /// It is valid only with the policy LEGACY.
@@ -16,7 +16,7 @@ pub(super) enum Invalid {
     WeekBased(char),
     /// Java knows the letter, but Spark does not allow it.
     Letter(char),
-    /// Java allows so many letters, but Spark does not.
+    /// Java allows this many letters, but Spark does not.
     Length,
     Unrecognized,
 }
@@ -78,7 +78,7 @@ impl Number {
 /// The letters `X`, `x` and `Z`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct OffsetStyle {
-    /// What stands for an offset of zero.
+    /// The text for an offset of zero.
     pub(super) zero: &'static str,
     pub separator: &'static str,
     pub(super) requires_minutes: bool,
@@ -120,7 +120,7 @@ pub(super) fn compile(pattern: &str, is_parsing: bool) -> Result<Vec<Part>, Inva
     };
 
     if builder.has_variable_fraction {
-        // Spark splits such a pattern at the quotes itself, and does not notice one that is left open.
+        // Spark splits such a pattern at the quotes itself, and so accepts an unclosed quote.
         for (index, piece) in pattern.trim_end_matches('\'').split('\'').enumerate() {
             match piece {
                 "" if index > 0 => builder.push(Part::Literal('\'')),
@@ -149,14 +149,14 @@ fn check_letters(letters: &str, is_parsing: bool) -> Result<(), Invalid> {
 
 #[derive(Default)]
 struct Builder {
-    /// With an era `y` is the year of the era; without, the year may be negative.
+    /// With an era, `y` is the year of the era; without one, the year may be negative.
     has_era: bool,
     /// `SSS` takes one to three digits.
     has_variable_fraction: bool,
     parts: Vec<Part>,
     /// The parts before each open optional section.
     outer: Vec<Vec<Part>>,
-    /// The first of the numbers that `parts` ends with, which leaves digits to the others.
+    /// The index of the first of the adjacent numbers at the end of `parts`. It reserves digits for the others.
     leading_number: Option<usize>,
 }
 
@@ -202,7 +202,7 @@ impl Builder {
     }
 
     fn push(&mut self, part: Part) {
-        let leading = self.leading_number.and_then(|at| self.parts.get_mut(at));
+        let leading = self.leading_number.and_then(|index| self.parts.get_mut(index));
         match (&part, leading) {
             // Java does not count a fraction of variable width among adjacent numbers.
             (Part::Number(Number { field: Field::Nanosecond, digits_min: 1, digits_max: 2.., .. }), _) => {

@@ -7,7 +7,7 @@ use super::compile::{EPOCH_JULIAN_DAY, Field, Number, OffsetStyle, Part, Sign};
 use crate::datetime::zone_names::{NameLength, names_of};
 use crate::datetime::{DAY_US, SECOND_US, Zone, civil, first_of, weekday};
 
-/// A value to be formatted, in its wall-clock fields.
+/// A value to be formatted, split into its local date and time.
 pub(super) struct Moment {
     pub(super) days: i64,
     year: i64,
@@ -25,7 +25,7 @@ pub(super) struct Zoned {
 }
 
 impl Zoned {
-    /// The zone's name at this time; none for an offset.
+    /// The zone's name at this instant, or `None` for a fixed offset.
     pub(super) fn name(self, length: NameLength, is_generic: bool) -> Option<&'static str> {
         let index = if is_generic { 2 } else { usize::from(self.zone.is_daylight(self.utc_us)) };
         names_of(self.zone, length)?.get(index).copied()
@@ -47,7 +47,7 @@ impl Moment {
         Self { days, year, month, day, time_us, zoned }
     }
 
-    /// A field's value; the time of a date is midnight.
+    /// Returns a field's value. The time of a date is midnight.
     pub(super) fn get(&self, field: Field) -> i64 {
         let time_us = self.time_us.unwrap_or(0);
         let hour = time_us / SECOND_US / 3600;
@@ -78,7 +78,7 @@ impl Moment {
     }
 }
 
-/// None if a part outside optional sections needs a time or a zone that the value lacks.
+/// Returns `None` if a part outside optional sections needs a time or a time zone that the value lacks.
 pub(super) fn format(parts: &[Part], moment: &Moment, out: &mut String) -> Option<()> {
     for part in parts {
         match part {
@@ -129,8 +129,9 @@ fn write_number(number: Number, value: i64, out: &mut String) {
 }
 
 pub(super) fn write_offset(style: OffsetStyle, offset: i32, out: &mut String) {
-    let size = i64::from(offset.abs());
-    let (hours, minutes, seconds) = (size / 3600, size / 60 % 60, if style.allows_seconds { size % 60 } else { 0 });
+    let magnitude = i64::from(offset.abs());
+    let (hours, minutes, seconds) =
+        (magnitude / 3600, magnitude / 60 % 60, if style.allows_seconds { magnitude % 60 } else { 0 });
     if hours + minutes + seconds == 0 {
         return out.push_str(style.zero);
     }

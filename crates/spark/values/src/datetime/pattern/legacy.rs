@@ -1,5 +1,5 @@
 //! The patterns of Spark 2: Java's `SimpleDateFormat` in functions, and the lenient `FastDateFormat` in the options of
-//! JSON and CSV. Weeks are those of the USA: they begin on Sunday, and the first is that of January 1.
+//! JSON and CSV. Weeks follow the US convention: they begin on Sunday, and week 1 contains January 1.
 
 use std::ops::RangeInclusive;
 
@@ -36,7 +36,7 @@ impl Part {
 }
 
 impl LegacyPattern {
-    /// None if the pattern is invalid.
+    /// Returns `None` if the pattern is invalid.
     pub(super) fn new(pattern: &str, is_fast: bool) -> Option<Self> {
         let (mut parts, mut is_quoted) = (Vec::new(), false);
         let mut chars = pattern.chars().peekable();
@@ -57,20 +57,20 @@ impl LegacyPattern {
         (!is_quoted).then_some(Self { parts, is_fast })
     }
 
-    /// The units of `S` in a second.
+    /// The number of units of `S` in a second.
     fn fraction_units(&self) -> i64 {
         let digits = self.parts.iter().map(|part| if let Part::Letters(b'S', count) = part { *count } else { 0 });
         if self.is_fast { 10_i64.pow(digits.sum::<usize>().min(12) as u32) } else { 1000 }
     }
 
-    /// Parses the beginning of a text: what follows the last field is ignored.
+    /// Parses a prefix of `text`; anything after the last field is ignored.
     pub(super) fn parse(&self, text: &str, zone: Zone) -> Option<Parsed> {
         let (mut reader, mut calendar) = (Reader { rest: text.as_bytes() }, Calendar::default());
-        for (at, part) in self.parts.iter().enumerate() {
+        for (index, part) in self.parts.iter().enumerate() {
             match *part {
                 Part::Literal(c) => reader.rest = reader.rest.strip_prefix(c.encode_utf8(&mut [0; 4]).as_bytes())?,
                 Part::Letters(letter, count) if part.is_number() => {
-                    let width = self.parts.get(at + 1).is_some_and(|next| next.is_number()).then_some(count);
+                    let width = self.parts.get(index + 1).is_some_and(|next| next.is_number()).then_some(count);
                     let (value, digits) = self.read_number(width, &mut reader)?;
                     let is_short_year = matches!(letter, b'y' | b'Y')
                         && count <= 2
@@ -101,7 +101,8 @@ impl LegacyPattern {
             calendar.fields.iter_mut().filter(|(letter, _)| b"yY".contains(letter)).for_each(|(_, year)| *year += 100);
             local_us = calendar.resolve(self)?;
         }
-        // Of a repeated time the last is meant.
+
+        // An ambiguous local time resolves to its last occurrence.
         let zone = calendar.zone.unwrap_or(zone);
         match zone.offsets_of_local(local_us) {
             Some((_, last)) => Some(Parsed { local_us, zone: Some(Zone::of_offset(last)) }),
@@ -109,7 +110,7 @@ impl LegacyPattern {
         }
     }
 
-    /// A number and its digits. It has at most `width` characters if another number follows at once.
+    /// Reads a number and returns it with its digit count. `width` limits it if another number follows directly.
     fn read_number(&self, width: Option<usize>, reader: &mut Reader<'_>) -> Option<(i64, usize)> {
         let length = match width {
             Some(width) if !self.is_fast && width > reader.rest.len() => return None,
@@ -145,6 +146,7 @@ impl LegacyPattern {
                 None => read_zone_name(session, reader),
             };
         };
+
         let hours = reader.digits(if has_prefix { 1 } else { 2 }, 2).filter(|hours| *hours < 24)? as i32;
         let minutes = match iso_letters {
             Some(1) => 0,
@@ -164,6 +166,7 @@ impl LegacyPattern {
                 Part::Letters(letter, count) => (letter, count),
             };
             let value = value_of(letter, moment, self.fraction_units());
+
             let name = |names: &[&'static str], first: i64| names.get((value - first) as usize).copied().unwrap_or("");
             match (letter, count) {
                 (b'G', _) => out.push_str(name(&SHORT_ERAS, 0)),
@@ -187,7 +190,7 @@ impl LegacyPattern {
     }
 }
 
-/// The names of the session's zone come first. A name stands for one offset, whatever the date.
+/// Reads a zone name, trying those of the session time zone first. A name denotes one offset, regardless of the date.
 fn read_zone_name(session: Zone, reader: &mut Reader<'_>) -> Option<Zone> {
     const JANUARY_2024_US: i64 = 19_723 * DAY_US;
     let seasons = [JANUARY_2024_US, JANUARY_2024_US + 182 * DAY_US].map(|utc_us| session.offset_at(utc_us));
@@ -214,12 +217,12 @@ fn within_century(short_year: i64) -> i64 {
     start + (short_year - start).rem_euclid(100)
 }
 
-/// The last Sunday up to a day.
+/// The last Sunday on or before a day.
 fn week_start(days: i64) -> i64 {
     days - (weekday(days) + 1) % 7
 }
 
-/// The value of a pattern letter at a time.
+/// The value of the field that a pattern letter denotes.
 fn value_of(letter: u8, moment: &Moment, fraction_units: i64) -> i64 {
     let week_year = || civil(week_start(moment.days) + 6).0;
     let week_since = |first_day: i64| (week_start(moment.days) - week_start(first_day)) / 7 + 1;
@@ -245,7 +248,8 @@ fn value_of(letter: u8, moment: &Moment, fraction_units: i64) -> i64 {
     })
 }
 
-/// Parsed fields, resolved as by Java's `GregorianCalendar`: of several ways to name a day or an hour the last counts.
+/// Parsed fields, resolved as by Java's `GregorianCalendar`: if a day or an hour is specified in several ways, the last
+/// one wins.
 #[derive(Default)]
 struct Calendar {
     /// Letters and values, in the order of the text.
@@ -276,13 +280,13 @@ impl Calendar {
         self.fields.iter().find(|(known, _)| *known == letter).map(|(_, value)| *value)
     }
 
-    /// The position of the last of some fields, if the text has them all.
+    /// The position of the last of these fields, if all are present.
     fn position(&self, letters: &[u8]) -> Option<usize> {
         let position = |letter: &u8| self.fields.iter().position(|(known, _)| known == letter);
         letters.iter().try_fold(0, |last, letter| Some(last.max(position(letter)?)))
     }
 
-    /// Microseconds of the wall-clock time.
+    /// Returns the local time in microseconds.
     fn resolve(&self, pattern: &LegacyPattern) -> Option<i64> {
         let value = |letter: u8| self.get(letter).unwrap_or(0);
         let is_hour_of_day = self.get(b'H').is_some() && self.position(b"H") > self.position(b"Ka");
@@ -296,7 +300,7 @@ impl Calendar {
             return Some(local_us);
         }
 
-        // Every field must be that of the result, but those that a week date overwrites.
+        // In strict mode every field must match the result, except those that a week date overwrites.
         let moment = Moment::new(Temporal::Local(local_us));
         let overwritten: &[u8] = if is_week_date { b"GyMd" } else { b"Y" };
         let mut checked = self.fields.iter().filter(|(letter, _)| !overwritten.contains(letter));

@@ -1,5 +1,4 @@
-//! Parses a text by the parts of a pattern and resolves its fields strictly: fields that contradict one another are no
-//! date.
+//! Parses a string with a compiled pattern and resolves its fields strictly: contradictory fields are rejected.
 
 use super::Parsed;
 use super::compile::{EPOCH_JULIAN_DAY, FIELD_COUNT, Field, Number, OffsetStyle, Part, Sign};
@@ -12,7 +11,7 @@ use crate::{Exception, SparkError};
 const CYCLE_DAYS: i64 = 146_097;
 const YEAR_MAX: i64 = 999_999_999;
 
-/// What was read so far.
+/// The fields parsed so far.
 #[derive(Clone, Copy, Default)]
 struct Fields {
     /// A bit for each field that has a value.
@@ -44,7 +43,7 @@ impl Fields {
         (self.present & (1 << field as u32) != 0).then(|| self.values[field as usize])
     }
 
-    /// None if the field has another value already.
+    /// Returns `None` if the field already has a different value.
     fn set(&mut self, field: Field, value: i64) -> Option<()> {
         if self.get(field).is_some_and(|known| known != value) {
             return None;
@@ -54,7 +53,7 @@ impl Fields {
         Some(())
     }
 
-    /// A field's value or its default; none if that is out of range.
+    /// Returns a field's value or its default, or `None` if that is out of range.
     fn within(&self, field: Field, default: i64, min: i64, max: i64) -> Option<i64> {
         Some(self.get(field).unwrap_or(default)).filter(|value| (min..=max).contains(value))
     }
@@ -199,7 +198,7 @@ fn read_localized_offset(length: NameLength, reader: &mut Reader<'_>) -> Option<
     Some(sign * (hours * 3600 + minutes * 60 + reader.sexagesimal(":").unwrap_or(0)))
 }
 
-/// An offset with or without a prefix, a zone id, or a name of the given length.
+/// Reads an offset with an optional prefix, a zone id, or a zone name of the given length.
 fn read_zone(names: Option<NameLength>, reader: &mut Reader<'_>) -> Option<Zone> {
     if reader.take_word("GMT0") {
         return Some(Zone::UTC);
