@@ -197,13 +197,7 @@ impl Spec {
                 self.write_padded(&text, out);
             }
             ('f', Value::Double(v)) => self.write_fixed(Digits::of(*v), self.precision.unwrap_or(6), out),
-            ('f', Value::Decimal(unscaled, scale)) => {
-                let places = i8::try_from(self.precision.unwrap_or(6)).unwrap_or(38);
-                let rounded = rescale(*unscaled, i32::from(*scale), i32::from(places), Half::Up).unwrap_or(*unscaled);
-                let (negative, integral, fraction) = decimal_parts(rounded, places);
-                let rest = if fraction.is_empty() { String::new() } else { format!(".{fraction}") };
-                self.write_number(negative, &integral, &rest, out);
-            }
+            ('f', Value::Decimal(unscaled, scale)) => self.write_fixed_decimal(*unscaled, *scale, out),
             ('e', Value::Double(v)) => {
                 let text = self.scientific(*v, self.precision.unwrap_or(6));
                 self.write_number(v.is_sign_negative(), "", &if upper { text.to_uppercase() } else { text }, out);
@@ -229,6 +223,18 @@ impl Spec {
         let (integral, fraction) = digits.parts(places);
         let rest = if fraction.is_empty() { String::new() } else { format!(".{fraction}") };
         self.write_number(digits.negative, &integral, &rest, out);
+    }
+
+    fn write_fixed_decimal(&self, unscaled: i128, scale: i8, out: &mut String) {
+        // Places beyond the scale are appended as text, because scaling the value up could overflow.
+        let places = self.precision.unwrap_or(6);
+        let kept = i8::try_from(places).unwrap_or(i8::MAX).min(scale);
+        let rounded = rescale(unscaled, scale.into(), kept.into(), Half::Up).unwrap_or(unscaled);
+
+        let (negative, integral, fraction) = decimal_parts(rounded, kept);
+        let zeros = "0".repeat(places.saturating_sub(fraction.len()));
+        let rest = if places == 0 { String::new() } else { format!(".{fraction}{zeros}") };
+        self.write_number(negative, &integral, &rest, out);
     }
 
     /// `1.500000e+10`, without a sign.
@@ -300,4 +306,28 @@ fn format_string(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
         }
         Ok(true)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn formatted(spec: &str, unscaled: i128, scale: i8) -> String {
+        let mut out = String::new();
+        Spec::parse(&mut spec.chars().peekable()).unwrap().write_fixed_decimal(unscaled, scale, &mut out);
+        out
+    }
+
+    #[test]
+    fn decimals_are_rounded_or_padded_to_the_precision() {
+        assert_eq!(formatted(".1f", -125, 2), "-1.3");
+        assert_eq!(formatted(".0f", 15, 1), "2");
+        assert_eq!(formatted("f", 7, 0), "7.000000");
+    }
+
+    #[test]
+    fn decimals_keep_their_value_if_the_result_has_more_than_38_digits() {
+        assert_eq!(formatted("f", 10i128.pow(36), 2), format!("1{}.000000", "0".repeat(34)));
+        assert_eq!(formatted(".40f", 15, 1), format!("1.5{}", "0".repeat(39)));
+    }
 }
