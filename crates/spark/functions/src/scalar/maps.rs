@@ -9,7 +9,7 @@ use arrow::compute::{self, SortOptions};
 use arrow::datatypes::DataType;
 
 use super::lists::KeyEncoder;
-use super::regex::{PatternCache, parts};
+use super::regex::{Patterns, parts};
 use super::table::{
     ArrayResult, Call, ListOffsets, Settings, cast_if_needed, each_boolean, list, map, nulls_of, pair_of, range,
     take_index, text,
@@ -240,7 +240,7 @@ pub fn map_contains_key(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 pub fn str_to_map(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (values, pair_delimiters, key_delimiters) = (text(&args[0])?, text(&args[1])?, text(&args[2])?);
     let nulls = nulls_of(args);
-    let (mut outer, mut inner) = (PatternCache::default(), PatternCache::default());
+    let (mut outer, mut inner) = (Patterns::default(), Patterns::default());
     let (mut keys, mut items, mut rows) = (StringViewBuilder::new(), StringViewBuilder::new(), ListOffsets::new());
 
     for row in 0..call.rows {

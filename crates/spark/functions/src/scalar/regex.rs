@@ -38,9 +38,9 @@ pub const TABLE: &[FunctionDef] = &[
 
 /// Caches the most recent pattern, since nearly all calls use the same pattern for every row.
 #[derive(Default)]
-pub struct PatternCache(Option<(String, Regex)>);
+pub struct Patterns(Option<(String, Regex)>);
 
-impl PatternCache {
+impl Patterns {
     pub fn get(&mut self, function: &str, pattern: &str) -> Result<&mut Regex, SparkError> {
         self.get_or_compile(pattern, || Regex::new(function, pattern))
     }
@@ -59,7 +59,7 @@ impl PatternCache {
 
 fn rlike(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (strings, pattern) = (text(&args[0])?, text(&args[1])?);
-    let mut patterns = PatternCache::default();
+    let mut patterns = Patterns::default();
     each_boolean(args, |row| {
         let regex = patterns.get(call.name, pattern.value(row))?;
         Ok(Some(regex.is_match(strings.value(row))?))
@@ -109,7 +109,7 @@ fn like_to_regex(pattern: &str, escape: char, ignores_case: bool) -> Result<Rege
 fn like(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (strings, pattern) = (text(&args[0])?, text(&args[1])?);
     let escape = args.get(2).map(text).transpose()?;
-    let mut patterns = PatternCache::default();
+    let mut patterns = Patterns::default();
     each_boolean(args, |row| {
         let escape = escape.as_ref().and_then(|escape| escape.value(row).chars().next()).unwrap_or('\\');
         let pattern = pattern.value(row);
@@ -153,7 +153,7 @@ fn split_characters(text: &str, limit: i32, out: &mut StringViewBuilder) {
 fn split(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (strings, pattern) = (text(&args[0])?, text(&args[1])?);
     let limit = args.get(2).map(numbers::<Int32Type>).transpose()?;
-    let mut patterns = PatternCache::default();
+    let mut patterns = Patterns::default();
     each_texts(args, call.returns, |row, out| {
         let (value, pattern) = (strings.value(row), pattern.value(row));
         let limit = limit.as_ref().map_or(-1, |limit| limit.value(row));
@@ -219,7 +219,7 @@ fn expand(replacement: &str, found: &Match<'_>, out: &mut String) -> Result<(), 
 fn regexp_replace(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (strings, pattern, replacement) = (text(&args[0])?, text(&args[1])?, text(&args[2])?);
     let from = args.get(3).map(numbers::<Int32Type>).transpose()?;
-    let mut patterns = PatternCache::default();
+    let mut patterns = Patterns::default();
     each_text(args, |row, out| {
         let value = strings.value(row);
         let skipped = from.as_ref().map_or(0, |from| usize::try_from(from.value(row) - 1).unwrap_or(0));
@@ -266,7 +266,7 @@ fn check_group_index(name: &str, index: i32, groups: usize) -> Result<usize, Spa
 fn regexp_extract(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (strings, pattern) = (text(&args[0])?, text(&args[1])?);
     let index = args.get(2).map(numbers::<Int32Type>).transpose()?;
-    let mut patterns = PatternCache::default();
+    let mut patterns = Patterns::default();
     each_text(args, |row, out| {
         let index = index.as_ref().map_or(1, |index| index.value(row));
         patterns.get(call.name, pattern.value(row))?.each_match(strings.value(row), index != 0, |found| {
@@ -280,7 +280,7 @@ fn regexp_extract(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 fn regexp_extract_all(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (strings, pattern) = (text(&args[0])?, text(&args[1])?);
     let index = args.get(2).map(numbers::<Int32Type>).transpose()?;
-    let mut patterns = PatternCache::default();
+    let mut patterns = Patterns::default();
     each_texts(args, call.returns, |row, out| {
         let index = index.as_ref().map_or(1, |index| index.value(row));
         patterns.get(call.name, pattern.value(row))?.each_match(strings.value(row), index != 0, |found| {
@@ -293,7 +293,7 @@ fn regexp_extract_all(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 
 fn regexp_count(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (strings, pattern) = (text(&args[0])?, text(&args[1])?);
-    let mut patterns = PatternCache::default();
+    let mut patterns = Patterns::default();
     Ok(Arc::new(each::<Int32Type>(args, |row| {
         let mut count = 0;
         patterns.get(call.name, pattern.value(row))?.each_match(strings.value(row), false, |_| {
@@ -306,7 +306,7 @@ fn regexp_count(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 
 fn regexp_instr(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (strings, pattern) = (text(&args[0])?, text(&args[1])?);
-    let mut patterns = PatternCache::default();
+    let mut patterns = Patterns::default();
     Ok(Arc::new(each::<Int32Type>(args, |row| {
         let (value, mut position) = (strings.value(row), 0);
         patterns.get(call.name, pattern.value(row))?.each_match(value, false, |found| {
@@ -319,7 +319,7 @@ fn regexp_instr(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 
 fn regexp_substr(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (strings, pattern) = (text(&args[0])?, text(&args[1])?);
-    let mut patterns = PatternCache::default();
+    let mut patterns = Patterns::default();
     each_text(args, |row, out| {
         patterns.get(call.name, pattern.value(row))?.each_match(strings.value(row), false, |found| {
             out.push_str(found.group(0));
