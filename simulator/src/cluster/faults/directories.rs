@@ -224,7 +224,9 @@ impl Cluster {
     }
 
     fn has_metadata_log(&self, id: i32) -> bool {
-        self.machines[id as usize].disk.exists(&Path::new(self.plan.metadata_dir(id)).join("__cluster_metadata-0"))
+        let folder = Path::new(self.plan.metadata_dir(id)).join("__cluster_metadata-0");
+        let is_used = |name: &str| name.ends_with(".log") || name == "quorum-state";
+        self.machines[id as usize].disk.list(&folder).is_ok_and(|files| files.iter().any(|file| is_used(&file.name)))
     }
 
     /// Returns the volumes that were there.

@@ -13,7 +13,7 @@ use andiron_replication::machine::StateMachine as _;
 use andiron_replication::quorum::QuorumStorage as _;
 use andiron_storage::{LogDir, MetaProperties, TopicPartition};
 
-use super::metadata_log::StoredMetadata;
+use super::metadata_log::{QUORUM_STATE, StoredMetadata};
 use super::{METADATA_TOPIC, NodeError};
 use crate::config::BrokerConfig;
 use crate::environment::Random;
@@ -97,7 +97,8 @@ impl Identity {
 pub(super) fn check_metadata_location(config: &BrokerConfig, dirs: &[Arc<LogDir>]) -> Result<(), NodeError> {
     let has_log = |dir: &&Arc<LogDir>| {
         let files = dir.disk().list(&dir.partition_dir(&TopicPartition::new(METADATA_TOPIC, 0)));
-        files.is_ok_and(|files| files.iter().any(|file| file.name.ends_with(".log")))
+        // A crash while a fetched snapshot replaces the log can leave no segment.
+        files.is_ok_and(|files| files.iter().any(|file| file.name.ends_with(".log") || file.name == QUORUM_STATE))
     };
     let with_log: Vec<&Path> = dirs.iter().filter(has_log).map(|dir| dir.path()).collect();
     match with_log.first() {

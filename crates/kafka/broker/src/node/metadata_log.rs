@@ -35,7 +35,7 @@ use crate::wall_clock::WallClock;
 /// The records with which the log begins.
 const BOOTSTRAP: &str = "bootstrap.checkpoint";
 /// The epoch, its leader and this node's vote.
-const QUORUM_STATE: &str = "quorum-state";
+pub(super) const QUORUM_STATE: &str = "quorum-state";
 /// The checkpoint with the first voters of a dynamic quorum.
 const INITIAL: SnapshotId = SnapshotId { end_offset: 0, epoch: 0 };
 
