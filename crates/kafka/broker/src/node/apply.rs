@@ -36,6 +36,8 @@ pub(super) struct Checkpoints {
     pub(super) clean: bool,
     /// A log ends below its recovery point. Records that are appended there must not count as synced after the next crash.
     pub(super) too_high: bool,
+    /// A file could be neither written nor removed, and may have entries that a new log of the same name would inherit.
+    pub(super) list_deleted: bool,
 }
 
 impl Node {
@@ -258,6 +260,9 @@ impl Node {
                 }
             }
         }
+        if !missing.is_empty() && self.maintenance.lock().checkpoints.list_deleted {
+            self.forget_the_gone();
+        }
         let at_startup = self.snapshot.load().image.offset() < 0 && !missing.is_empty();
         let progress =
             at_startup.then(|| RecoveryProgress::start(missing.len(), self.maintenance.lock().checkpoints.clean));
@@ -405,6 +410,7 @@ impl Node {
         let mut maintenance = self.maintenance.lock();
         let name = TopicPartition::new(&partition.topic, partition.index);
         maintenance.homes.remove(&name);
+        maintenance.moves.remove(&name);
         maintenance.checkpoints.recovery_points.remove(&name);
         maintenance.checkpoints.high_watermarks.remove(&name);
         maintenance.checkpoints.log_starts.remove(&name);

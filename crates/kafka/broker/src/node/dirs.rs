@@ -143,6 +143,8 @@ impl Node {
         if partition.is_replicated() {
             partition.without_journal_entries(now, || ());
         }
+        // The target's checkpoint must have the log start offset before it has the log.
+        self.write_log_starts();
         let final_dir = target.partition_dir(name);
         let future = target.path().join(name.dir_name_as("future", self.random.uuid()));
         let io = |source| LogError::Io { what: "moving", path: future.clone(), source };

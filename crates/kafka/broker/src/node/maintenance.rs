@@ -220,9 +220,13 @@ impl Node {
         let mut all = vec![BTreeMap::new(); self.dirs.len()];
         for partition in self.snapshot().partitions() {
             let name = TopicPartition { topic: Arc::clone(&partition.topic), partition: partition.index };
-            let at = self.home_of(&name).unwrap_or(0);
-            if let (Some(offsets), Some(offset)) = (all.get_mut(at), partition.checkpoint().and_then(of)) {
-                offsets.insert(name, offset);
+            let Some(offset) = partition.checkpoint().and_then(of) else { continue };
+            // A crash can leave a moving log in either directory.
+            let target = self.maintenance.lock().moves.get(&name).copied();
+            for at in [self.home_of(&name).unwrap_or(0)].into_iter().chain(target) {
+                if let Some(offsets) = all.get_mut(at) {
+                    offsets.insert(name.clone(), offset);
+                }
             }
         }
         all
@@ -240,15 +244,14 @@ impl Node {
         let checkpointing = Arc::clone(&self.maintenance.lock().checkpointing);
         let _one_at_a_time = checkpointing.lock();
         let mut maintenance = self.maintenance.lock();
-        let Maintenance { checkpoints, homes, .. } = &mut *maintenance;
+        let Maintenance { checkpoints, homes, moves, .. } = &mut *maintenance;
+        checkpoints.list_deleted = false;
         for (at, dir) in self.dirs.iter().enumerate() {
-            let here = |name: &TopicPartition| homes.get(name) == Some(&at);
+            let here = |name: &TopicPartition| homes.get(name) == Some(&at) || moves.get(name) == Some(&at);
             let whole = forget(dir.recovery_points(), here, |left| dir.write_recovery_points(left))
                 & forget(dir.log_start_offsets(), here, |left| dir.write_log_start_offsets(left))
                 & forget(dir.high_watermarks(), here, |left| dir.write_high_watermarks(left));
-            if !whole {
-                warn(dir.remove_checkpoints(), "the checkpoints");
-            }
+            checkpoints.list_deleted |= !whole && !warn(dir.remove_checkpoints(), "the checkpoints");
             self.forget_cleaned(at, here);
         }
         for offsets in [&mut checkpoints.recovery_points, &mut checkpoints.log_starts, &mut checkpoints.high_watermarks]
@@ -265,7 +268,8 @@ impl Node {
         }
         self.maintenance.lock().written_high_watermarks.clear();
         for (_, dir) in self.online_dirs() {
-            warn(dir.remove_checkpoints(), "the checkpoints");
+            let is_removed = warn(dir.remove_checkpoints(), "the checkpoints");
+            self.maintenance.lock().checkpoints.list_deleted |= !is_removed;
         }
     }
 

@@ -35,9 +35,7 @@ impl Node {
         let found = std::mem::take(&mut self.maintenance.lock().found);
         for (name, copies) in found {
             let has_offsets = copies.iter().any(|copy| copy.offsets.iter().any(|offset| *offset > Some(0)));
-            if copies.len() > 1 {
-                self.keep_current_copy(image, &name, copies);
-            }
+            self.keep_current_copy(image, &name, copies);
             let Some(dir) = self.home_of(&name).and_then(|at| self.dirs.get(at)) else { continue };
             self.dispose(dir, &name, self.disposition(image, dir, &name, has_offsets), now);
         }
@@ -45,6 +43,7 @@ impl Node {
     }
 
     /// A partition is in two directories after an interrupted move, or if it was created again while one of them was away.
+    /// Only the checkpoints of the copy's own directory count: another's may be those of an earlier topic.
     fn keep_current_copy(&self, image: &Image, name: &TopicPartition, mut copies: Vec<FoundLog>) {
         let topic_id = image.topic(&name.topic).map(|topic| topic.id);
         let assigned = image.partition(&name.topic, name.partition).and_then(|it| it.directory(self.config.node_id));
@@ -65,7 +64,9 @@ impl Node {
         }
         let mut maintenance = self.maintenance.lock();
         maintenance.homes.insert(name.clone(), current.dir);
-        maintenance.moves.remove(name);
+        if !others.is_empty() {
+            maintenance.moves.remove(name);
+        }
         let Checkpoints { recovery_points, high_watermarks, log_starts, .. } = &mut maintenance.checkpoints;
         for (all, offset) in [recovery_points, high_watermarks, log_starts].into_iter().zip(current.offsets) {
             all.insert(name.clone(), offset.unwrap_or(0));
@@ -125,7 +126,9 @@ impl Node {
         if let Err(error) = removed {
             tracing::error!(partition = %name, %error, "cannot rename a stray partition");
         }
-        self.maintenance.lock().homes.remove(name);
+        let mut maintenance = self.maintenance.lock();
+        maintenance.homes.remove(name);
+        maintenance.moves.remove(name);
     }
 
     fn disposition(&self, image: &Image, dir: &LogDir, name: &TopicPartition, has_offsets: bool) -> Disposition {

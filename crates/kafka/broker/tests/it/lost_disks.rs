@@ -170,6 +170,19 @@ fn a_broker_starts_without_a_directory_whose_checkpoint_or_journal_cannot_be_rea
 }
 
 #[test]
+fn a_log_takes_no_start_offset_from_the_checkpoint_of_another_directory() {
+    let mut brokers = Brokers::new(TWO_DISKS);
+    brokers.create("orders", &[1], &[]);
+    assert_eq!(brokers.produce(1, ALL, 3), Ok(0));
+    brokers.stop(1);
+    fs::write(brokers.dir(1).join("b/log-start-offset-checkpoint"), "0\n1\norders 0 26\n").unwrap();
+
+    brokers.start(1);
+    let status = brokers.nodes[&1].replica_status("orders", 0).unwrap();
+    assert_eq!((status.log_start, status.log_end), (0, 3));
+}
+
+#[test]
 fn an_empty_first_segment_that_compaction_left_costs_no_record() {
     let mut brokers = Brokers::new("");
     brokers.create("orders", &[1], &[("segment.ms", "1")]);
@@ -208,11 +221,16 @@ fn run_single(dir: &Path, disks: &[&str]) -> Result<(), String> {
 
 #[test]
 fn a_single_node_formats_an_added_directory_but_none_that_had_its_data() {
-    let mishaps: [(Mishap, &str); 4] = [
+    let swap_without_segment = |dir: &Path| {
+        fs::remove_file(dir.join("a/__cluster_metadata-0/00000000000000000000.log")).unwrap();
+        swap(dir);
+    };
+    let mishaps: [(Mishap, &str); 5] = [
         (|dir| fs::remove_dir_all(dir.join("a")).unwrap(), "No `meta.properties` found"),
         (|dir| fs::remove_dir_all(dir.join("b")).unwrap(), "No `meta.properties` found"),
         (|dir| fs::remove_dir_all(dir.join("a/__cluster_metadata-0")).unwrap(), "has no metadata log"),
         (swap, "the metadata log is in"),
+        (swap_without_segment, "the metadata log is in"),
     ];
     for (mishap, message) in mishaps {
         let folder = tempfile::tempdir().unwrap();
