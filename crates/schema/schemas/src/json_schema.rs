@@ -5,6 +5,7 @@ mod compile;
 mod decimal;
 mod diff;
 mod difference;
+mod format;
 mod locate;
 mod matching;
 mod shape;

@@ -3,7 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::locate::{Documents, Place, is_meta_schema};
+use super::locate::{Documents, Location, is_meta_schema};
 use super::{
     ArrayRules, Combined, Compiled, Criterion, Kind, NumberRules, ObjectRules, Others, Schema, SchemaId, StringRules,
 };
@@ -120,7 +120,7 @@ impl<'a> Compiler<'a> {
         self.schemas.len() - 1
     }
 
-    fn schema(&mut self, place: Place<'a>) -> CompileResult<SchemaId> {
+    fn schema(&mut self, place: Location<'a>) -> CompileResult<SchemaId> {
         match place.json {
             Json::Bool(true) => Ok(self.add(Kind::Empty)),
             Json::Bool(false) => Ok(self.add(Kind::False)),
@@ -129,11 +129,11 @@ impl<'a> Compiler<'a> {
         }
     }
 
-    fn child(&mut self, place: Place<'a>, json: &'a Json) -> CompileResult<SchemaId> {
-        self.schema(Place { json, ..place })
+    fn child(&mut self, place: Location<'a>, json: &'a Json) -> CompileResult<SchemaId> {
+        self.schema(Location { json, ..place })
     }
 
-    fn members(&mut self, place: Place<'a>, members: &'a Members) -> CompileResult<SchemaId> {
+    fn members(&mut self, place: Location<'a>, members: &'a Members) -> CompileResult<SchemaId> {
         let mut parts = Vec::new();
         if let Some(reference) = text(members, "$ref")? {
             parts.push(Kind::Reference(self.refer(&reference, place)?));
@@ -157,7 +157,7 @@ impl<'a> Compiler<'a> {
         Ok(id)
     }
 
-    fn refer(&mut self, reference: &str, place: Place<'a>) -> CompileResult<SchemaId> {
+    fn refer(&mut self, reference: &str, place: Location<'a>) -> CompileResult<SchemaId> {
         let (uri, target) = match self.documents.find(reference, place.document) {
             Ok(found) => found,
             Err(_) if is_meta_schema(reference) => return Ok(self.add(Kind::Empty)),
@@ -183,7 +183,7 @@ impl<'a> Compiler<'a> {
         }
     }
 
-    fn combinations(&mut self, place: Place<'a>, members: &'a Members, parts: &mut Vec<Kind>) -> CompileResult<()> {
+    fn combinations(&mut self, place: Location<'a>, members: &'a Members, parts: &mut Vec<Kind>) -> CompileResult<()> {
         for criterion in [Criterion::All, Criterion::Any, Criterion::One] {
             let Some(schemas) = array(members, criterion.word())? else { continue };
             let ids = schemas.iter().map(|schema| self.child(place, schema)).collect::<CompileResult<Vec<_>>>()?;
@@ -208,7 +208,7 @@ impl<'a> Compiler<'a> {
     }
 
     /// The schemas that come of `type`, and of keywords about types that it does not name.
-    fn types(&mut self, place: Place<'a>, members: &'a Members, parts: &mut Vec<Kind>) -> CompileResult<()> {
+    fn types(&mut self, place: Location<'a>, members: &'a Members, parts: &mut Vec<Kind>) -> CompileResult<()> {
         let mut told = Vec::new();
         match members.get("type") {
             None => {}
@@ -248,7 +248,7 @@ impl<'a> Compiler<'a> {
     fn of_type(
         &mut self,
         word: &str,
-        place: Place<'a>,
+        place: Location<'a>,
         members: &'a Members,
         told: &mut Vec<Group>,
     ) -> CompileResult<Kind> {
@@ -269,7 +269,7 @@ impl<'a> Compiler<'a> {
         Ok(kind)
     }
 
-    fn group(&mut self, group: Group, place: Place<'a>, members: &'a Members) -> CompileResult<Kind> {
+    fn group(&mut self, group: Group, place: Location<'a>, members: &'a Members) -> CompileResult<Kind> {
         Ok(match group {
             Group::String => Kind::String(StringRules {
                 max_length: whole(members, "maxLength")?,
@@ -282,7 +282,7 @@ impl<'a> Compiler<'a> {
         })
     }
 
-    fn others(&mut self, place: Place<'a>, value: Option<&'a Json>) -> CompileResult<Others> {
+    fn others(&mut self, place: Location<'a>, value: Option<&'a Json>) -> CompileResult<Others> {
         Ok(match value {
             None | Some(Json::Bool(true)) => Others::Allowed,
             Some(Json::Bool(false)) => Others::Refused,
@@ -291,12 +291,12 @@ impl<'a> Compiler<'a> {
     }
 
     /// A keyword of the later drafts whose value is a schema.
-    fn later(&mut self, place: Place<'a>, members: &'a Members, name: &str) -> CompileResult<Option<SchemaId>> {
+    fn later(&mut self, place: Location<'a>, members: &'a Members, name: &str) -> CompileResult<Option<SchemaId>> {
         let schema = members.get(name).filter(|_| self.is_modern);
         schema.map(|schema| self.child(place, schema)).transpose()
     }
 
-    fn object_rules(&mut self, place: Place<'a>, members: &'a Members) -> CompileResult<ObjectRules> {
+    fn object_rules(&mut self, place: Location<'a>, members: &'a Members) -> CompileResult<ObjectRules> {
         let mut rules = ObjectRules {
             additional: self.others(place, members.get("additionalProperties"))?,
             unevaluated: self.later(place, members, "unevaluatedProperties")?,
@@ -335,7 +335,7 @@ impl<'a> Compiler<'a> {
         Ok(rules)
     }
 
-    fn array_rules(&mut self, place: Place<'a>, members: &'a Members) -> CompileResult<ArrayRules> {
+    fn array_rules(&mut self, place: Location<'a>, members: &'a Members) -> CompileResult<ArrayRules> {
         let unique = members.get("uniqueItems");
         let mut rules = ArrayRules {
             additional: self.others(place, members.get("additionalItems"))?,

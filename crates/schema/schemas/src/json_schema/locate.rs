@@ -15,32 +15,32 @@ pub(super) struct Document<'a> {
 
 /// A schema somewhere in the documents.
 #[derive(Clone, Copy)]
-pub(super) struct Place<'a> {
+pub(super) struct Location<'a> {
     /// The document's number.
     pub(super) document: usize,
     pub(super) json: &'a Json,
 }
 
-impl<'a> Place<'a> {
+impl<'a> Location<'a> {
     /// The value of a keyword.
-    pub(super) fn child(self, keyword: &str) -> Option<Place<'a>> {
-        Some(Place { json: self.json.get(keyword)?, ..self })
+    pub(super) fn child(self, keyword: &str) -> Option<Location<'a>> {
+        Some(Location { json: self.json.get(keyword)?, ..self })
     }
 
     /// The elements of a keyword whose value is an array.
-    pub(super) fn elements(self, keyword: &str) -> impl Iterator<Item = Place<'a>> + use<'a> {
+    pub(super) fn elements(self, keyword: &str) -> impl Iterator<Item = Location<'a>> + use<'a> {
         self.json
             .get(keyword)
             .and_then(Json::as_array)
             .unwrap_or_default()
             .iter()
-            .map(move |json| Place { json, ..self })
+            .map(move |json| Location { json, ..self })
     }
 
     /// The members of a keyword whose value is an object.
-    pub(super) fn members(self, keyword: &str) -> impl Iterator<Item = (&'a str, Place<'a>)> + use<'a> {
+    pub(super) fn members(self, keyword: &str) -> impl Iterator<Item = (&'a str, Location<'a>)> + use<'a> {
         let members = self.json.get(keyword).and_then(Json::as_object).into_iter().flatten();
-        members.map(move |(name, json)| (name.as_str(), Place { json, ..self }))
+        members.map(move |(name, json)| (name.as_str(), Location { json, ..self }))
     }
 }
 
@@ -48,7 +48,7 @@ impl<'a> Place<'a> {
 pub(super) struct Documents<'a> {
     documents: Vec<Document<'a>>,
     /// Schemas by their ids and anchors, as absolute URIs.
-    by_uri: HashMap<String, Place<'a>>,
+    by_uri: HashMap<String, Location<'a>>,
 }
 
 /// Where relative URIs begin if a schema has no id.
@@ -71,19 +71,23 @@ impl<'a> Documents<'a> {
         Documents { documents, by_uri }
     }
 
-    pub(super) fn root(&self) -> Place<'a> {
-        Place { document: 0, json: self.documents[0].json }
+    pub(super) fn root(&self) -> Location<'a> {
+        Location { document: 0, json: self.documents[0].json }
+    }
+
+    pub(super) fn json(&self, document: usize) -> &'a Json {
+        self.documents[document].json
     }
 
     /// The schema that a `$ref` in a document names, with a name for it that is the same however it is written.
-    pub(super) fn find(&self, reference: &str, from: usize) -> Result<(String, Place<'a>), String> {
+    pub(super) fn find(&self, reference: &str, from: usize) -> Result<(String, Location<'a>), String> {
         let absolute = join(&self.documents[from].uri, reference);
         if let Some(place) = self.by_uri.get(absolute.trim_end_matches('#')) {
             return Ok((absolute, *place));
         }
         let (uri, fragment) = absolute.split_once('#').unwrap_or((&absolute, ""));
         let document = match self.documents.iter().position(|document| document.uri == uri) {
-            Some(number) => Place { document: number, json: self.documents[number].json },
+            Some(number) => Location { document: number, json: self.documents[number].json },
             None => match self.by_uri.get(uri) {
                 Some(place) => *place,
                 None if uri.starts_with("http://") || uri.starts_with("https://") => {
@@ -93,7 +97,7 @@ impl<'a> Documents<'a> {
             },
         };
         let json = pointed(document.json, fragment).ok_or_else(|| format!("'{reference}' leads to nothing"))?;
-        Ok((absolute, Place { json, ..document }))
+        Ok((absolute, Location { json, ..document }))
     }
 }
 
@@ -145,16 +149,16 @@ fn join(base: &str, relative: &str) -> String {
     }
 }
 
-fn collect_ids<'a>(json: &'a Json, base: &str, document: usize, by_uri: &mut HashMap<String, Place<'a>>) {
+fn collect_ids<'a>(json: &'a Json, base: &str, document: usize, by_uri: &mut HashMap<String, Location<'a>>) {
     match json {
         Json::Object(members) => recurse(|| {
             let own = id_of(json).map(|id| join(base, id));
             let within = own.as_deref().map_or(base, without_fragment);
             if let Some(own) = &own {
-                by_uri.entry(own.trim_end_matches('#').to_owned()).or_insert(Place { document, json });
+                by_uri.entry(own.trim_end_matches('#').to_owned()).or_insert(Location { document, json });
             }
             if let Some(anchor) = json.get("$anchor").and_then(Json::as_str) {
-                by_uri.entry(format!("{within}#{anchor}")).or_insert(Place { document, json });
+                by_uri.entry(format!("{within}#{anchor}")).or_insert(Location { document, json });
             }
             for (name, value) in members {
                 if !matches!(name.as_str(), "enum" | "const" | "default" | "examples") {

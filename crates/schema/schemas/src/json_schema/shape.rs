@@ -2,7 +2,7 @@
 
 use indexmap::IndexMap;
 
-use super::locate::{Documents, Place, is_meta_schema};
+use super::locate::{Documents, Location, is_meta_schema};
 use super::validate::{DataSchema, type_names, type_of};
 use crate::json::Json;
 use crate::limits::recurse;
@@ -76,7 +76,7 @@ struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
-    fn shape(&mut self, schema: Place<'a>) -> Result<Shape, String> {
+    fn shape(&mut self, schema: Location<'a>) -> Result<Shape, String> {
         self.visited += 1;
         if self.visited > SCHEMAS_MAX || self.ancestors.len() > DEPTH_MAX {
             return Err(format!("the JSON schema expands to more than {DEPTH_MAX} levels or {SCHEMAS_MAX} types"));
@@ -90,11 +90,11 @@ impl<'a> Walk<'a> {
         shape
     }
 
-    fn merged(&mut self, mut schemas: impl Iterator<Item = Place<'a>>) -> Result<Shape, String> {
+    fn merged(&mut self, mut schemas: impl Iterator<Item = Location<'a>>) -> Result<Shape, String> {
         schemas.try_fold(Shape::Unspecified, |all, schema| Ok(all.merge(self.shape(schema)?)))
     }
 
-    fn keywords(&mut self, schema: Place<'a>) -> Result<Shape, String> {
+    fn keywords(&mut self, schema: Location<'a>) -> Result<Shape, String> {
         let mut names = type_names(schema.json);
         if names.is_empty() {
             names.extend(schema.elements("enum").chain(schema.child("const")).map(|value| type_of(value.json)));
@@ -113,7 +113,7 @@ impl<'a> Walk<'a> {
         ))
     }
 
-    fn of_type(&mut self, name: &str, schema: Place<'a>) -> Result<Shape, String> {
+    fn of_type(&mut self, name: &str, schema: Location<'a>) -> Result<Shape, String> {
         Ok(match name {
             "boolean" => Shape::Boolean,
             "integer" => Shape::Integer,

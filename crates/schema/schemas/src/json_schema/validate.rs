@@ -1,15 +1,23 @@
-//! Checks data against a JSON schema. `format`, `unevaluatedProperties`, `unevaluatedItems` and dynamic references are not checked.
+//! Validates data against a JSON schema. Dynamic references are not followed.
+
+#[cfg(test)]
+mod tests;
+mod unevaluated;
 
 use std::cmp::Ordering;
 use std::collections::{HashMap, HashSet};
 
 use fancy_regex::Regex;
 
-use super::locate::{Documents, Place, is_meta_schema};
+use super::format::{self, Draft};
+use super::locate::{Documents, Location, is_meta_schema};
 use super::{JsonSchema, decimal};
 use crate::json::{Json, Members};
 use crate::limits::{VALUE_STEPS_MAX, recurse};
 use crate::value::{Mismatch, check_size, parse_json};
+
+/// Bytes of a string whose format check counts as one validation step.
+const FORMAT_BYTES_PER_STEP: usize = 256;
 
 type Verdict = Result<(), Mismatch>;
 
@@ -38,7 +46,9 @@ impl DataSchema {
         let is_modern = draft.contains("/draft/20");
         Validator {
             documents: self.documents(),
+            draft: Draft::of(&self.root),
             is_modern,
+            evaluated: None,
             patterns: HashMap::new(),
             steps: 0,
             depth: 0,
@@ -50,17 +60,20 @@ impl DataSchema {
 /// Checks records against one schema.
 pub struct Validator<'a> {
     documents: Documents<'a>,
-    /// Whether the draft is 2019-09 or later: keywords next to `$ref` count.
+    draft: Draft,
+    /// Whether the draft is 2019-09 or later, where the siblings of `$ref` apply.
     is_modern: bool,
+    /// For each child of the current value, whether it has been evaluated. `None` unless a keyword depends on that.
+    evaluated: Option<Vec<bool>>,
     patterns: HashMap<&'a str, Option<Regex>>,
     steps: usize,
     depth: usize,
-    /// Why there is no verdict; `not` and `anyOf` must not take that for a mismatch.
+    /// Why validation was aborted. `not` and `anyOf` must not treat that as a mismatch.
     failure: Option<String>,
 }
 
 impl<'a> Validator<'a> {
-    /// Says where a JSON text breaks the schema.
+    /// Validates a JSON text. The error has the path of the first mismatch.
     pub fn validate(&mut self, text: &str) -> Result<(), String> {
         self.check(&parse_json(text)?).map_err(|mismatch| mismatch.to_string())
     }
@@ -75,7 +88,7 @@ impl<'a> Validator<'a> {
         self.failure.get_or_insert(reason).as_str().into()
     }
 
-    fn value(&mut self, schema: Place<'a>, value: &Json) -> Verdict {
+    fn value(&mut self, schema: Location<'a>, value: &Json) -> Verdict {
         self.steps += 1;
         if self.steps > VALUE_STEPS_MAX || self.failure.is_some() {
             return Err(self.give_up("the record is too complex".to_owned()));
@@ -87,33 +100,88 @@ impl<'a> Validator<'a> {
         verdict
     }
 
-    fn keywords(&mut self, schema: Place<'a>, value: &Json) -> Verdict {
+    /// Validates a member, an element or a property name: a value with its own set of evaluated children.
+    fn child(&mut self, schema: Location<'a>, value: &Json) -> Verdict {
+        let evaluated = self.evaluated.take();
+        let verdict = self.value(schema, value);
+        self.evaluated = evaluated;
+        verdict
+    }
+
+    /// Checks all items and returns the first mismatch. Stops there unless evaluated children are being tracked.
+    fn all<T>(
+        &mut self,
+        items: impl IntoIterator<Item = T>,
+        mut check: impl FnMut(&mut Self, T) -> Verdict,
+    ) -> Verdict {
+        let mut verdict = Ok(());
+        for item in items {
+            verdict = verdict.and(check(self, item));
+            if verdict.is_err() && (self.evaluated.is_none() || self.failure.is_some()) {
+                break;
+            }
+        }
+        verdict
+    }
+
+    fn keywords(&mut self, schema: Location<'a>, value: &Json) -> Verdict {
         if schema.json.as_bool() == Some(false) {
             return Err("the schema does not allow it".into());
         }
-        if let Some(uri) = schema.json.get("$ref").and_then(Json::as_str).filter(|uri| !is_meta_schema(uri)) {
-            let (_, target) = self.documents.find(uri, schema.document).map_err(|reason| self.give_up(reason))?;
-            self.value(target, value)?;
-            if !self.is_modern {
-                return Ok(());
-            }
+        if let Some(verdict) = self.with_tracking(schema, value) {
+            return verdict;
         }
+        if self.reference(schema, value)? && !self.is_modern {
+            return Ok(());
+        }
+
         check_type_and_constants(schema.json, value)?;
         match value {
             Json::Number(digits) => check_number(schema.json, value, digits)?,
-            Json::String(text) => {
-                check_count(schema.json, ["minLength", "maxLength"], text.chars().count())?;
-                if let Some(pattern) = schema.json.get("pattern").and_then(Json::as_str)
-                    && !self.matches(pattern, text)?
-                {
-                    return Err(Mismatch::expected(format_args!("a match of {pattern}"), value));
-                }
+            Json::String(text) => self.string(schema, value, text)?,
+            Json::Array(elements) => {
+                check_count(schema.json, ["minItems", "maxItems"], elements.len())?;
+                self.items(schema, elements)?;
+                check_unique(schema.json, elements)?;
+                self.contains(schema, elements)?;
             }
-            Json::Array(elements) => self.array(schema, elements)?,
             Json::Object(members) => self.object(schema, value, members)?,
             Json::Null | Json::Bool(_) => {}
         }
-        self.combinations(schema, value)
+
+        schema.elements("allOf").try_for_each(|part| self.value(part, value))?;
+        self.alternatives(schema, "anyOf", value)?;
+        self.alternatives(schema, "oneOf", value)?;
+        self.negation(schema, value)?;
+        self.conditional(schema, value)
+    }
+
+    /// Validates against the target of `$ref`. Returns whether there is one.
+    fn reference(&mut self, schema: Location<'a>, value: &Json) -> Result<bool, Mismatch> {
+        let uri = schema.json.get("$ref").and_then(Json::as_str).filter(|uri| !is_meta_schema(uri));
+        let Some(uri) = uri else { return Ok(false) };
+        let (_, target) = self.documents.find(uri, schema.document).map_err(|reason| self.give_up(reason))?;
+        self.value(target, value).map(|()| true)
+    }
+
+    fn string(&mut self, schema: Location<'a>, value: &Json, text: &str) -> Verdict {
+        check_count(schema.json, ["minLength", "maxLength"], text.chars().count())?;
+        if let Some(pattern) = schema.json.get("pattern").and_then(Json::as_str)
+            && !self.matches(pattern, text)?
+        {
+            return Err(Mismatch::expected(format_args!("a match of {pattern}"), value));
+        }
+
+        let name = schema.json.get("format").and_then(Json::as_str).filter(|_| self.draft != Draft::Modern);
+        let Some(name) = name else { return Ok(()) };
+        self.steps += text.len() / FORMAT_BYTES_PER_STEP;
+        // A referenced document may name another draft than the root. The earlier draft asserts less.
+        let draft = self.draft.min(Draft::of(self.documents.json(schema.document)));
+        if format::is_valid(name, text, draft) {
+            Ok(())
+        } else {
+            Err(Mismatch::expected(format_args!("the format {name}"), value))
+        }
     }
 
     fn matches(&mut self, pattern: &'a str, text: &str) -> Result<bool, Mismatch> {
@@ -122,84 +190,118 @@ impl<'a> Validator<'a> {
         matched.ok_or_else(|| self.give_up(format!("the pattern {pattern} cannot be evaluated")))
     }
 
-    fn combinations(&mut self, schema: Place<'a>, value: &Json) -> Verdict {
-        schema.elements("allOf").try_for_each(|part| self.value(part, value))?;
-        for keyword in ["anyOf", "oneOf"].into_iter().filter(|keyword| schema.child(keyword).is_some()) {
-            let (mut fitting, mut closest) = (0, Mismatch::expected(format_args!("a match of {keyword}"), value));
-            for part in schema.elements(keyword) {
-                match self.value(part, value) {
-                    Ok(()) => fitting += 1,
-                    Err(error) if error.depth() > closest.depth() => closest = error,
-                    Err(_) => {}
-                }
-            }
-            match fitting {
-                0 => return Err(closest),
-                2.. if keyword == "oneOf" => return Err("more than one schema of oneOf matches".into()),
-                _ => {}
+    /// `anyOf` or `oneOf`. If no subschema matches, reports the deepest mismatch.
+    fn alternatives(&mut self, schema: Location<'a>, keyword: &str, value: &Json) -> Verdict {
+        if schema.child(keyword).is_none() {
+            return Ok(());
+        }
+
+        let (mut matching, mut closest) = (0, Mismatch::expected(format_args!("a match of {keyword}"), value));
+        for part in schema.elements(keyword) {
+            match self.value(part, value) {
+                Ok(()) => matching += 1,
+                Err(error) if error.depth() > closest.depth() => closest = error,
+                Err(_) => {}
             }
         }
+
+        match matching {
+            0 => Err(closest),
+            2.. if keyword == "oneOf" => Err("more than one schema of oneOf matches".into()),
+            _ => Ok(()),
+        }
+    }
+
+    fn negation(&mut self, schema: Location<'a>, value: &Json) -> Verdict {
         if schema.child("not").is_some_and(|not| self.value(not, value).is_ok()) {
             return Err("it matches the schema of `not`".into());
         }
-        let branch =
-            schema.child("if").map(|condition| if self.value(condition, value).is_ok() { "then" } else { "else" });
-        branch.and_then(|branch| schema.child(branch)).map_or(Ok(()), |branch| self.value(branch, value))
+        Ok(())
     }
 
-    fn array(&mut self, schema: Place<'a>, elements: &[Json]) -> Verdict {
-        check_count(schema.json, ["minItems", "maxItems"], elements.len())?;
+    fn conditional(&mut self, schema: Location<'a>, value: &Json) -> Verdict {
+        let Some(condition) = schema.child("if") else { return Ok(()) };
+        let branch = if self.value(condition, value).is_ok() { "then" } else { "else" };
+        schema.child(branch).map_or(Ok(()), |branch| self.value(branch, value))
+    }
+
+    /// `prefixItems` and `items`, or in earlier drafts `items` and `additionalItems`.
+    fn items(&mut self, schema: Location<'a>, elements: &[Json]) -> Verdict {
         let is_old_tuple = matches!(schema.json.get("items"), Some(Json::Array(_)));
         let (first, rest) = if is_old_tuple { ("items", "additionalItems") } else { ("prefixItems", "items") };
-        let schemas = schema.elements(first).chain(schema.child(rest).into_iter().cycle());
-        for (index, (element, item)) in elements.iter().zip(schemas).enumerate() {
-            self.value(item, element).map_err(|error| error.within(index))?;
+        let prefix_len = schema.elements(first).count();
+        let prefix_verdict = self
+            .all(elements.iter().enumerate().zip(schema.elements(first)), |this, ((index, element), item)| {
+                this.evaluate(item, index, element).map_err(|error| error.within(index))
+            });
+
+        let Some(item) = schema.child(rest).filter(|_| elements.len() > prefix_len) else { return prefix_verdict };
+        if prefix_verdict.is_err() && self.evaluated.is_none() {
+            return prefix_verdict;
         }
-        if schema.json.get("uniqueItems") == Some(&Json::Bool(true))
-            && elements.iter().map(identity).collect::<HashSet<_>>().len() < elements.len()
-        {
-            return Err("the elements are not unique".into());
+        let mut remaining = elements.iter().enumerate().skip(prefix_len);
+        let verdict =
+            remaining.try_for_each(|(index, element)| self.child(item, element).map_err(|error| error.within(index)));
+        if verdict.is_ok() {
+            self.mark_all();
         }
+        prefix_verdict.and(verdict)
+    }
+
+    fn contains(&mut self, schema: Location<'a>, elements: &[Json]) -> Verdict {
         let Some(contains) = schema.child("contains") else { return Ok(()) };
-        let count = elements.iter().filter(|element| self.value(contains, element).is_ok()).count();
+        let matching =
+            elements.iter().enumerate().filter(|(index, element)| self.evaluate(contains, *index, element).is_ok());
+        let count = matching.count();
         if count == 0 && schema.child("minContains").is_none() {
             return Err("no element matches the schema of `contains`".into());
         }
         check_count(schema.json, ["minContains", "maxContains"], count)
     }
 
-    fn object(&mut self, schema: Place<'a>, value: &Json, members: &Members) -> Verdict {
-        check_count(schema.json, ["minProperties", "maxProperties"], members.len())?;
-        schema.json.get("required").map_or(Ok(()), |names| check_required(names, members))?;
+    fn object(&mut self, schema: Location<'a>, value: &Json, members: &Members) -> Verdict {
+        check_object(schema.json, members)?;
         for keyword in ["dependencies", "dependentRequired", "dependentSchemas"] {
-            for (_, dependent) in schema.members(keyword).filter(|(name, _)| members.contains_key(*name)) {
-                check_required(dependent.json, members)?;
-                self.value(dependent, value)?;
-            }
+            self.dependencies(schema, keyword, value, members)?;
         }
         members
             .iter()
             .try_for_each(|(name, member)| self.member(schema, name, member).map_err(|error| error.within(name)))
     }
 
-    fn member(&mut self, schema: Place<'a>, name: &str, value: &Json) -> Verdict {
-        if let Some(names) = schema.child("propertyNames") {
-            self.value(names, &Json::string(name))?;
+    fn dependencies(&mut self, schema: Location<'a>, keyword: &str, value: &Json, members: &Members) -> Verdict {
+        self.all(schema.members(keyword).filter(|(name, _)| members.contains_key(*name)), |this, (_, dependent)| {
+            check_required(dependent.json, members)?;
+            this.value(dependent, value)
+        })
+    }
+
+    fn member(&mut self, schema: Location<'a>, name: &str, value: &Json) -> Verdict {
+        self.property_name(schema, name)?;
+        let mut schemas = self.property_schemas(schema, name)?;
+        if schemas.is_empty() {
+            schemas.extend(schema.child("additionalProperties"));
         }
+        schemas.into_iter().try_for_each(|property| self.child(property, value))
+    }
+
+    fn property_name(&mut self, schema: Location<'a>, name: &str) -> Verdict {
+        schema.child("propertyNames").map_or(Ok(()), |names| self.child(names, &Json::string(name)))
+    }
+
+    /// The subschemas of `properties` and `patternProperties` that apply to a member.
+    fn property_schemas(&mut self, schema: Location<'a>, name: &str) -> Result<Vec<Location<'a>>, Mismatch> {
         let mut schemas = Vec::from_iter(schema.child("properties").and_then(|properties| properties.child(name)));
         for (pattern, property) in schema.members("patternProperties") {
             if self.matches(pattern, name)? {
                 schemas.push(property);
             }
         }
-        if schemas.is_empty() {
-            schemas.extend(schema.child("additionalProperties"));
-        }
-        schemas.into_iter().try_for_each(|property| self.value(property, value))
+        Ok(schemas)
     }
 }
 
-/// The words of the keyword `type`.
+/// The type names in the keyword `type`.
 pub(super) fn type_names(schema: &Json) -> Vec<&str> {
     let names = schema.get("type").map(|names| names.as_array().unwrap_or(std::slice::from_ref(names)));
     names.unwrap_or_default().iter().filter_map(Json::as_str).collect()
@@ -235,6 +337,20 @@ fn check_type_and_constants(schema: &Json, value: &Json) -> Verdict {
     Ok(())
 }
 
+fn check_unique(schema: &Json, elements: &[Json]) -> Verdict {
+    if schema.get("uniqueItems") == Some(&Json::Bool(true))
+        && elements.iter().map(identity).collect::<HashSet<_>>().len() < elements.len()
+    {
+        return Err("the elements are not unique".into());
+    }
+    Ok(())
+}
+
+fn check_object(schema: &Json, members: &Members) -> Verdict {
+    check_count(schema, ["minProperties", "maxProperties"], members.len())?;
+    schema.get("required").map_or(Ok(()), |names| check_required(names, members))
+}
+
 fn check_number(schema: &Json, value: &Json, digits: &str) -> Verdict {
     let bounds = [("minimum", "exclusiveMinimum", Ordering::Less), ("maximum", "exclusiveMaximum", Ordering::Greater)];
     for (inclusive, exclusive, beyond) in bounds {
@@ -252,6 +368,7 @@ fn check_number(schema: &Json, value: &Json, digits: &str) -> Verdict {
             }
         }
     }
+
     match schema.get("multipleOf") {
         Some(Json::Number(step)) if decimal::is_multiple(digits, step) == Some(false) => {
             Err(Mismatch::expected(format_args!("a multiple of {step}"), value))
@@ -276,7 +393,7 @@ fn check_required(names: &Json, members: &Members) -> Verdict {
     missing.map_or(Ok(()), |name| Err(Mismatch::from("the required property is missing").within(name)))
 }
 
-/// A text that equal values share, whatever the order of their members and the spelling of their numbers.
+/// A comparison key that ignores the order of members and the spelling of numbers.
 fn identity(value: &Json) -> String {
     let mut text = String::new();
     super::sorted(value.clone()).write_with(&mut text, &|digits, out| match digits.parse::<f64>() {
