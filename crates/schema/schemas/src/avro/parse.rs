@@ -1,6 +1,6 @@
 //! From JSON to types. Names may be used before they are defined.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use indexmap::{IndexMap, IndexSet};
 
@@ -305,11 +305,14 @@ fn check_unions(schema: &AvroSchema) -> Result<(), String> {
     Ok(())
 }
 
+/// Results by record type and address of the JSON value.
+type DefaultCache = HashMap<(TypeId, *const Json), bool>;
+
 fn check_defaults(schema: &AvroSchema) -> Result<(), String> {
     for of in &schema.types {
         let Kind::Record { fields, .. } = &of.kind else { continue };
         for (name, field) in fields {
-            if let Some(default) = field.default.as_ref().filter(|default| !is_default(schema, field.of, default)) {
+            if let Some(default) = field.default.as_ref().filter(|default| !is_default(schema, field.of, default, &mut DefaultCache::new())) {
                 let of = shorten(write::write(schema, field.of, HashSet::new()));
                 return Err(format!("Invalid default for field {name}: {} not a {of}", quoted(default)));
             }
@@ -320,7 +323,7 @@ fn check_defaults(schema: &AvroSchema) -> Result<(), String> {
 
 /// Whether data of a type can be this value. The fields that a record's value leaves out have defaults that are checked
 /// where they stand.
-fn is_default(schema: &AvroSchema, id: TypeId, value: &Json) -> bool {
+fn is_default(schema: &AvroSchema, id: TypeId, value: &Json, cache: &mut DefaultCache) -> bool {
     use super::Primitive::{Boolean, Bytes, Double, Float, Int, Long, Null, String};
     match (schema.kind(id), value) {
         (Kind::Primitive(Null), Json::Null) | (Kind::Primitive(Boolean), Json::Bool(_)) => true,
@@ -329,17 +332,23 @@ fn is_default(schema: &AvroSchema, id: TypeId, value: &Json) -> bool {
         (Kind::Primitive(Float | Double), Json::Number(_)) => true,
         (Kind::Primitive(Bytes | String) | Kind::Enum { .. } | Kind::Fixed { .. }, Json::String(_)) => true,
         (Kind::Array(inner), Json::Array(elements)) => {
-            recurse(|| elements.iter().all(|element| is_default(schema, *inner, element)))
+            recurse(|| elements.iter().all(|element| is_default(schema, *inner, element, cache)))
         }
         (Kind::Map(inner), Json::Object(members)) => {
-            recurse(|| members.values().all(|value| is_default(schema, *inner, value)))
+            recurse(|| members.values().all(|value| is_default(schema, *inner, value, cache)))
         }
-        (Kind::Union(branches), _) => branches.iter().any(|branch| is_default(schema, *branch, value)),
+        (Kind::Union(branches), _) => branches.iter().any(|branch| is_default(schema, *branch, value, cache)),
         (Kind::Record { fields, .. }, Json::Object(members)) => recurse(|| {
-            fields.iter().all(|(name, field)| match members.get(name) {
-                Some(value) => is_default(schema, field.of, value),
+            let key = (id, std::ptr::from_ref(value));
+            if let Some(is_valid) = cache.get(&key) {
+                return *is_valid;
+            }
+            let is_valid = fields.iter().all(|(name, field)| match members.get(name) {
+                Some(value) => is_default(schema, field.of, value, cache),
                 None => field.default.is_some(),
-            })
+            });
+            cache.insert(key, is_valid);
+            is_valid
         }),
         _ => false,
     }

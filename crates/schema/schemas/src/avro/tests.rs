@@ -268,3 +268,11 @@ fn schemas_that_would_take_for_ever_are_answered_soon() {
     let deep = check(&chain("int"), &chain("int"));
     assert_eq!(deep, ["Unexpected exception during compatibility check: the schemas are too complex to compare"]);
 }
+
+#[test]
+fn defaults_in_nested_unions_are_validated_in_bounded_time() {
+    let union = r#"["R",{"type":"record","name":"S","fields":[{"name":"f","type":["R","S"]}]}]"#;
+    let default = format!("{}1{}", r#"{"f":"#.repeat(100), "}".repeat(100));
+    let text = record(&format!(r#"{{"name":"f","type":{union},"default":{default}}}"#));
+    assert!(AvroSchema::parse(&text, &[], true).unwrap_err().starts_with("Invalid default for field f"));
+}
