@@ -19,35 +19,39 @@ pub(crate) fn parse_registered(state: &State, subject: &str, schema: &Schema) ->
     Parsed::parse(schema.kind, &schema.text, &references, Strictness::Known)
 }
 
-/// The schemas behind references, each once by its name. `deleted_too` is for schemas that are registered already.
+/// Resolves references transitively, each name once. Registered schemas may reference soft-deleted versions:
+/// `include_deleted`.
 pub(crate) fn resolve(
     state: &State,
     subject: &str,
     references: &[Reference],
-    deleted_too: bool,
+    include_deleted: bool,
 ) -> Result<Resolved, String> {
-    // Depth first without recursion: a schema is taken when what it needs has been.
+    // An iterative depth-first search: a schema is emitted after its dependencies.
     enum Step {
         Visit(String, Reference),
-        Take(String, String),
+        Emit(String, String),
     }
+
     let visit = |subject: &str, references: &[Reference]| -> Vec<Step> {
         references.iter().rev().map(|reference| Step::Visit(subject.to_owned(), reference.clone())).collect()
     };
     let mut steps = visit(subject, references);
     let (mut seen, mut resolved, mut bytes) = (HashSet::new(), Resolved::new(), 0);
+
     while let Some(step) = steps.pop() {
         match step {
-            Step::Take(name, text) => resolved.push((name, text)),
+            Step::Emit(name, text) => resolved.push((name, text)),
             Step::Visit(subject, reference) => {
                 let referred = Subject::parse(&subject).relative(&reference.subject).qualified();
                 let number = Some(reference.version).filter(|version| *version != -1);
-                let Some(version) = state.version(&referred, number, deleted_too) else {
+                let Some(version) = state.version(&referred, number, include_deleted) else {
                     return Err(format!(
                         "No schema reference found for subject \"{referred}\" and version {}",
                         reference.version
                     ));
                 };
+
                 if !seen.insert(reference.name.clone()) {
                     continue;
                 }
@@ -55,7 +59,7 @@ pub(crate) fn resolve(
                 if bytes > REFERENCED_BYTES_MAX {
                     return Err("the referenced schemas are too large".to_owned());
                 }
-                steps.push(Step::Take(reference.name, version.schema.text.clone()));
+                steps.push(Step::Emit(reference.name, version.schema.text.clone()));
                 steps.extend(visit(&version.subject, &version.schema.references));
             }
         }
@@ -70,7 +74,7 @@ pub(crate) struct EarlierVersion {
     pub(crate) text: String,
 }
 
-/// Why a new schema is incompatible with earlier ones, the latest of which comes first. They are parsed lazily.
+/// Returns the incompatibilities of a new schema with earlier ones, which are ordered latest first and parsed lazily.
 pub(crate) fn check(new: &Parsed, earlier: impl Iterator<Item = EarlierVersion>, config: &Config) -> Vec<String> {
     let level = config.level();
     if level == Level::None {
@@ -94,6 +98,7 @@ fn check_one(new: &Parsed, earlier: &EarlierVersion, is_lenient: bool, level: Le
     if std::mem::discriminant(new) != std::mem::discriminant(old) {
         return vec![DIFFERENT_TYPE.to_owned()];
     }
+
     let forward = || old.incompatibilities(new, is_lenient, Sides::FORWARD);
     let backward = || new.incompatibilities(old, is_lenient, Sides::BACKWARD);
     let quote = |mut problems: Vec<String>| {
@@ -106,6 +111,7 @@ fn check_one(new: &Parsed, earlier: &EarlierVersion, is_lenient: bool, level: Le
         }
         problems
     };
+
     match level {
         Level::None => Vec::new(),
         Level::Backward | Level::BackwardTransitive => quote(backward()),

@@ -1,4 +1,4 @@
-//! Settings of subjects: the compatibility level, the mode, and what goes with them.
+//! The config and mode of a subject, a context or the registry.
 
 use std::fmt;
 
@@ -7,10 +7,10 @@ use andiron_schemas::json::{Json, Members, ObjectBuilder};
 use crate::error::RegistryError;
 use crate::schema::{Metadata, RuleSet};
 
-/// Which versions a new schema must get on with, and in which direction.
+/// The compatibility level: which earlier versions a new schema is checked against, and in which direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
-    /// None.
+    /// No check.
     None,
     /// The new schema reads data of the latest version.
     Backward,
@@ -20,9 +20,9 @@ pub enum Level {
     Forward,
     /// Every version reads data of the new schema.
     ForwardTransitive,
-    /// Both ways with the latest version.
+    /// Backward and forward with the latest version.
     Full,
-    /// Both ways with every version.
+    /// Backward and forward with every version.
     FullTransitive,
 }
 
@@ -50,16 +50,16 @@ impl Level {
     }
 }
 
-/// What may be done with a subject.
+/// The mode, which determines the permitted writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Everything.
+    /// Schemas can be registered and deleted.
     ReadWrite,
-    /// Nothing is registered or deleted.
+    /// Schemas cannot be registered or deleted.
     ReadOnly,
     /// As `ReadOnly`.
     ReadOnlyOverride,
-    /// Clients bring their own ids and versions, and nothing is checked.
+    /// Clients supply ids and versions, and compatibility is not checked.
     Import,
     /// As `Import`.
     Forward,
@@ -93,11 +93,11 @@ impl fmt::Display for Mode {
     }
 }
 
-/// The settings of a subject, of a context or of the whole registry. What is not set is not there.
+/// The config of a subject, a context or the registry. Holds only the settings that are set.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Config(Members);
 
-/// In the order in which they are written.
+/// The names of the settings, in serialization order.
 const SETTINGS: [&str; 13] = [
     "alias",
     "aliasForDeks",
@@ -114,27 +114,27 @@ const SETTINGS: [&str; 13] = [
     "overrideRuleSet",
 ];
 
-/// The level's name where settings are read.
+/// The name of the compatibility level in records and `GET` responses.
 const LEVEL: &str = "compatibilityLevel";
-/// The level's name where they are changed.
+/// The name of the compatibility level in `PUT` requests and their responses.
 const LEVEL_IN_UPDATE: &str = "compatibility";
 
 impl Config {
-    /// The settings of a record.
+    /// Reads the value of a `CONFIG` record.
     pub(crate) fn from_record(value: &Members) -> Config {
         let known = SETTINGS.iter().filter_map(|name| Some(((*name).to_owned(), value.get(*name)?.clone())));
         Config(known.filter(|(_, value)| !value.is_null()).collect())
     }
 
-    /// These settings with what a request changes; `null` takes a setting back.
+    /// Applies an update request. `null` unsets a setting.
     pub(crate) fn updated(&self, request: &Members) -> Result<Config, RegistryError> {
         let mut updated = Members::new();
         for name in SETTINGS {
-            let given = request.get(if name == LEVEL { LEVEL_IN_UPDATE } else { name });
-            let value = match given {
+            let requested = request.get(if name == LEVEL { LEVEL_IN_UPDATE } else { name });
+            let value = match requested {
                 None => self.0.get(name).cloned(),
                 Some(Json::Null) => None,
-                Some(value) => Some(checked(name, value)?),
+                Some(value) => Some(validate_setting(name, value)?),
             };
             if let Some(value) = value {
                 updated.insert(name.to_owned(), value);
@@ -143,8 +143,8 @@ impl Config {
         Ok(Config(updated))
     }
 
-    /// These settings; where there are none, those of `global`, but for what is a subject's own.
-    pub(crate) fn over(&self, global: &Config) -> Config {
+    /// Fills in the inheritable settings that are unset from `global`.
+    pub(crate) fn inheriting(&self, global: &Config) -> Config {
         let inherited = [
             "normalize",
             "validateFields",
@@ -154,13 +154,13 @@ impl Config {
             "compatibilityGroup",
         ];
         let merged = SETTINGS.iter().filter_map(|name| {
-            let outer = global.0.get(*name).filter(|_| inherited.contains(name));
-            Some(((*name).to_owned(), self.0.get(*name).or(outer)?.clone()))
+            let fallback = global.0.get(*name).filter(|_| inherited.contains(name));
+            Some(((*name).to_owned(), self.0.get(*name).or(fallback)?.clone()))
         });
         Config(merged.collect())
     }
 
-    /// The same with a level, if it has none.
+    /// Adds the default compatibility level if none is set.
     pub(crate) fn with_level(self) -> Config {
         if self.0.contains_key(LEVEL) {
             return self;
@@ -178,7 +178,7 @@ impl Config {
         Json::Object(self.0.clone())
     }
 
-    /// As a request would say it.
+    /// The config with the member names of an update request.
     pub(crate) fn update_json(&self) -> Json {
         let name = |name: &String| if name == LEVEL { LEVEL_IN_UPDATE.to_owned() } else { name.clone() };
         Json::Object(self.0.iter().map(|(key, value)| (name(key), value.clone())).collect())
@@ -215,9 +215,9 @@ impl Config {
     }
 }
 
-/// A setting's value as it is kept.
-fn checked(name: &str, value: &Json) -> Result<Json, RegistryError> {
-    let bad = |reason: String| RegistryError::BadRequest(reason);
+/// Validates a setting and returns its stored form.
+fn validate_setting(name: &str, value: &Json) -> Result<Json, RegistryError> {
+    let bad = RegistryError::BadRequest;
     match name {
         LEVEL => {
             let level = value.as_str().and_then(Level::from_word).ok_or(RegistryError::InvalidCompatibility)?;

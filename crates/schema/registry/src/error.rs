@@ -1,107 +1,91 @@
-//! Why the registry refuses a request: Confluent's error codes and texts.
+//! The registry's errors, with Confluent's codes and messages.
 
 use crate::subject::Subject;
 
-/// A refusal.
+/// The reason why a request failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RegistryError {
-    /// The body is not what the endpoint takes.
+    /// The request body is malformed.
     #[error("{0}")]
     BadRequest(String),
-    /// No endpoint has this path.
     #[error("HTTP 404 Not Found")]
     NotFound,
-    /// The endpoint has no such method.
     #[error("HTTP 405 Method Not Allowed")]
     MethodNotAllowed,
-    /// The client takes none of the media types that are written.
+    /// The `Accept` header allows none of the registry's media types.
     #[error("HTTP 406 Not Acceptable")]
     NotAcceptable,
-    /// The body has a media type that is not read.
     #[error("HTTP 415 Unsupported Media Type")]
     UnsupportedMediaType,
-    /// It has no versions.
+    /// The subject has no versions.
     #[error("Subject '{0}' not found.")]
     SubjectNotFound(String),
-    /// The subject has other versions.
+    /// The subject exists, but not this version.
     #[error("Version {0} not found.")]
     VersionNotFound(i32),
-    /// No subject has the schema, or no version of this subject.
+    /// A lookup found no version with the schema.
     #[error("Schema not found")]
     SchemaNotFound,
     /// No schema has this id or guid.
     #[error("Schema {0} not found")]
     IdNotFound(String),
-    /// It is deleted already.
+    /// The subject is already soft-deleted.
     #[error("Subject '{0}' was soft deleted.Set permanent=true to delete permanently")]
     SubjectSoftDeleted(String),
-    /// It is to be deleted without `permanent` first.
+    /// The subject must be soft-deleted first.
     #[error("Subject '{0}' was not deleted first before being permanently deleted")]
     SubjectNotSoftDeleted(String),
-    /// As `SubjectSoftDeleted`.
+    /// The version is already soft-deleted.
     #[error("Subject '{0}' Version {1} was soft deleted.Set permanent=true to delete permanently")]
     VersionSoftDeleted(String, i32),
-    /// As `SubjectNotSoftDeleted`.
+    /// The version must be soft-deleted first.
     #[error("Subject '{0}' Version {1} was not deleted first before being permanently deleted")]
     VersionNotSoftDeleted(String, i32),
-    /// The settings of the whole registry apply.
     #[error("Subject '{0}' does not have subject-level compatibility configured")]
     NoSubjectConfig(String),
-    /// The mode of the whole registry applies.
     #[error("Subject '{0}' does not have subject-level mode configured")]
     NoSubjectMode(String),
-    /// Data of one schema cannot be read by the other.
+    /// The schema violates the compatibility level.
     #[error("Schema being registered is incompatible with an earlier schema for subject \"{subject}\", details: [{}]", .details.join(", "))]
-    Incompatible {
-        /// Whose versions were compared.
-        subject: String,
-        /// What was found.
-        details: Vec<String>,
-    },
-    /// The text is no schema.
+    Incompatible { subject: String, details: Vec<String> },
     #[error("{0}")]
     InvalidSchema(String),
-    /// Not a number from 1 on.
     #[error(
         "The specified version '{0}' is not a valid version id. Allowed values are between [1, 2^31-1] and the string \"latest\""
     )]
     InvalidVersion(String),
-    /// An unknown word.
     #[error(
         "Invalid compatibility level. Valid values are none, backward, forward, full, backward_transitive, forward_transitive, and full_transitive"
     )]
     InvalidCompatibility,
-    /// A setting that this registry does not have.
+    /// A config value that Andiron does not support.
     #[error("{0}")]
     UnsupportedSetting(String),
-    /// An unknown word.
     #[error("Invalid mode. Valid values are READWRITE, READONLY, IMPORT and FORWARD.")]
     InvalidMode,
-    /// Only the whole registry can be in this mode.
+    /// `FORWARD` is valid only as the global mode.
     #[error("Forward mode only supported on global level")]
     ForwardModeOfSubject,
-    /// The mode forbids it, or what is registered already.
+    /// The mode or the existing schemas forbid the operation.
     #[error("{0}")]
     NotPermitted(String),
-    /// Other schemas need it.
+    /// Other schemas reference the version.
     #[error("One or more references exist to the schema {{magic=1,keytype=SCHEMA,subject={0},version={1}}}.")]
     ReferenceExists(String, i32),
-    /// Not a name for a subject.
     #[error("The specified subject '{0}' is not a valid.")]
     InvalidSubject(String),
-    /// It would not fit into a record.
+    /// The schema would not fit into a record.
     #[error("Register operation failed because schema is too large")]
     SchemaTooLarge,
-    /// A rule lacks something.
     #[error("{0}")]
     InvalidRuleSet(String),
-    /// Its subjects are to be deleted first.
+    /// The context still has subjects.
     #[error("The specified context '{0}' is not empty.")]
     ContextNotEmpty(String),
     /// `_schemas` cannot be read or written.
     #[error("{0}")]
     Store(String),
-    /// `_schemas` did not answer in time: what was asked for may have happened.
+    /// The write to `_schemas` timed out. The change may have taken effect.
     #[error("{0}")]
     Timeout(String),
     /// Another broker leads `_schemas`.
@@ -110,13 +94,13 @@ pub enum RegistryError {
 }
 
 impl RegistryError {
-    /// What refuses a write to this subject.
+    /// The error for a write that the subject's mode forbids.
     pub(crate) fn mode(subject: &str, mode: &str) -> Self {
         let context = Subject::parse(subject).prefix();
         RegistryError::NotPermitted(format!("Subject {subject} in context {context} is {mode}"))
     }
 
-    /// Confluent's code.
+    /// Confluent's `error_code`.
     pub fn code(&self) -> u32 {
         use RegistryError::*;
         match self {

@@ -1,4 +1,5 @@
-//! How a record's key or value names its schema: by an id in front of the data, or by a guid there or in a header.
+//! Confluent's wire format: a key or value identifies its schema by an id or GUID, in a prefix of the data or in a
+//! header.
 
 use crate::schema::Guid;
 use crate::state::State;
@@ -10,7 +11,7 @@ pub const KEY_HEADER: &[u8] = b"__key_schema_id";
 /// The header that names the schema of a record's value.
 pub const VALUE_HEADER: &[u8] = b"__value_schema_id";
 
-/// What data begins with, or a header holds.
+/// The schema identifier in a prefix or header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SchemaKey {
     Id(i32),
@@ -27,12 +28,12 @@ impl SchemaKey {
     }
 }
 
-/// Tells data that names a schema of a subject from other data.
+/// Checks that keys or values identify a schema of one subject.
 #[derive(Debug)]
 pub struct Framing<'s> {
     state: &'s State,
     subject: &'s str,
-    /// What was right last: the records of a batch seldom differ.
+    /// The last accepted identifier. The records of a batch usually share one.
     last: Option<SchemaKey>,
 }
 
@@ -42,7 +43,6 @@ impl<'s> Framing<'s> {
         Framing { state, subject, last: None }
     }
 
-    /// The subject.
     pub fn subject(&self) -> &'s str {
         self.subject
     }
@@ -55,19 +55,19 @@ impl<'s> Framing<'s> {
     }
 
     fn is_registered(&mut self, bytes: &[u8]) -> bool {
-        let Some(named) = SchemaKey::read(bytes) else { return false };
-        if self.last == Some(named) {
+        let Some(key) = SchemaKey::read(bytes) else { return false };
+        if self.last == Some(key) {
             return true;
         }
-        let is_registered = match named {
+        let is_registered = match key {
             SchemaKey::Id(id) => self.state.version_by_id(id, self.subject).is_some(),
             SchemaKey::Guid(guid) => {
                 let found = self.state.by_guid(Subject::parse(self.subject).context, guid);
-                found.is_some_and(|(_, places)| places.contains_key(&*Subject::parse(self.subject).qualified()))
+                found.is_some_and(|(_, usages)| usages.contains_key(&*Subject::parse(self.subject).qualified()))
             }
         };
         if is_registered {
-            self.last = Some(named);
+            self.last = Some(key);
         }
         is_registered
     }
@@ -79,7 +79,7 @@ mod tests {
     use crate::record::Record;
 
     #[test]
-    fn data_names_its_schema_by_id_or_guid() {
+    fn only_ids_and_guids_of_the_subject_are_accepted() {
         let mut state = State::default();
         let record = |subject: &str, id: i32, schema: &str| Record {
             key: format!(r#"{{"keytype":"SCHEMA","subject":"{subject}","version":1,"magic":1}}"#),
@@ -90,6 +90,7 @@ mod tests {
         };
         state.apply(&record("orders-value", 7, "string")).unwrap();
         state.apply(&record("users-value", 8, "long")).unwrap();
+
         let guid = state.version("orders-value", Some(1), false).unwrap().guid;
         let by_guid: Vec<u8> = [1].into_iter().chain(*guid.bytes()).collect();
         let mut framing = Framing::new(&state, "orders-value");
@@ -97,7 +98,8 @@ mod tests {
         assert!(framing.accepts(&[0, 0, 0, 0, 7, 2, 65], none));
         assert!(framing.accepts(&by_guid, none));
         assert!(framing.accepts(&[2, 65], || Some(&by_guid)));
-        // Another subject's, an unknown one, and data that is not framed.
+
+        // An id of another subject, an unknown id, and data without a valid prefix.
         for data in [&[0, 0, 0, 0, 8, 2][..], &[0, 0, 0, 0, 9], &[0, 0, 0, 7], &[], b"{}"] {
             assert!(!framing.accepts(data, none), "{data:?}");
         }

@@ -1,6 +1,6 @@
-//! A schema registry like Confluent's: subjects with their versions, ids, references and compatibility levels. It is a
-//! replicated state machine over the records of `_schemas`, and a function from requests of the REST API to responses.
-//! The caller provides sockets, clocks and the log.
+//! A Confluent-compatible schema registry: subjects, versions, ids, references and compatibility levels. It consists of
+//! a replicated state machine over the records of `_schemas` and a function from REST requests to responses. The caller
+//! provides sockets, clocks and the log.
 
 mod compatibility;
 mod config;

@@ -1,5 +1,5 @@
-//! The registry as a replicated state machine: changes are decided here, written to `_schemas`, and take effect when they are
-//! read back.
+//! The registry as a replicated state machine. It turns changes into records of `_schemas`, which take effect when they
+//! are replayed.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::request::{Change, Reply};
 use crate::state::State;
 use crate::subject::Subject;
 
-/// What is registered, and who may change it.
+/// The state machine that owns the registry state.
 #[derive(Debug, Default)]
 pub struct Registry {
     state: State,
@@ -31,7 +31,7 @@ impl StateMachine for Registry {
 
     fn handle(&mut self, now: i64, ticket: Ticket, change: Change) -> Decision<Record, Self::Response> {
         match self.decide(now.saturating_add(self.wall_clock_offset), change) {
-            // Also an answer without records waits: it may tell of a version that is not committed yet.
+            // A response without records also waits for the commit, because it may refer to an uncommitted version.
             Ok((records, reply)) => Decision::change(ticket, records, Ok(reply)),
             Err(error) => Decision::change(ticket, Vec::new(), Err(error)),
         }
@@ -42,7 +42,7 @@ impl StateMachine for Registry {
     }
 
     fn replay(&mut self, _offset: i64, record: &Record) {
-        // What other registries wrote may be unreadable: it is passed over, as they do.
+        // Other registries may have written malformed records. They are skipped, as in Confluent's registry.
         let _ = self.apply(record);
     }
 
@@ -52,7 +52,7 @@ impl StateMachine for Registry {
 }
 
 impl Registry {
-    /// Takes in a record, or says why it has no effect.
+    /// Applies a record. A malformed record has no effect and returns the reason.
     pub fn apply(&mut self, record: &Record) -> Result<(), String> {
         self.state.apply(record)
     }
@@ -108,8 +108,8 @@ fn version_key(subject: &Arc<str>, number: i32) -> Key {
     Key::Schema { subject: Arc::clone(subject), version: number }
 }
 
-/// The settings of a subject go with its last version.
-fn forget_settings(state: &State, now: i64, subject: &Arc<str>, records: &mut Vec<Record>) {
+/// Deletes a subject's mode and config. Called when its last version is permanently deleted.
+fn delete_settings(state: &State, now: i64, subject: &Arc<str>, records: &mut Vec<Record>) {
     if state.has_own_mode(subject) {
         records.push(Record::tombstone(now, &Key::Mode { subject: Arc::clone(subject) }));
     }
@@ -126,6 +126,7 @@ fn delete_version(state: &State, now: i64, subject: &Arc<str>, number: Option<i3
             number => RegistryError::VersionNotFound(number.unwrap_or(-1)),
         });
     };
+
     if version.deleted && !permanent {
         return Err(RegistryError::VersionSoftDeleted(name(), version.number));
     }
@@ -136,11 +137,12 @@ fn delete_version(state: &State, now: i64, subject: &Arc<str>, number: Option<i3
     if permanent && !version.deleted {
         return Err(RegistryError::VersionNotSoftDeleted(name(), version.number));
     }
+
     let mut records = Vec::new();
     if permanent {
         records.push(Record::tombstone(now, &version_key(subject, version.number)));
         if state.versions(subject).count() == 1 {
-            forget_settings(state, now, subject, &mut records);
+            delete_settings(state, now, subject, &mut records);
         }
     } else {
         records.push(Record::schema(now, subject, version.number, &version.value(true)));
@@ -157,10 +159,11 @@ fn delete_subject(state: &State, now: i64, subject: &Arc<str>, permanent: bool) 
         return Err(RegistryError::SubjectSoftDeleted(name()));
     }
     check_writable(state, subject)?;
+
     let mut numbers = Vec::new();
     for version in state.versions(subject).filter(|version| permanent || !version.deleted) {
         let referring = state.referenced_by(subject, version.number, permanent);
-        let mut users = referring.iter().flat_map(|(context, id)| state.places(context, *id));
+        let mut users = referring.iter().flat_map(|(context, id)| state.usages(context, *id));
         if users.any(|user| user.subject != *subject && (permanent || !user.deleted)) {
             return Err(RegistryError::ReferenceExists(name(), version.number));
         }
@@ -169,11 +172,12 @@ fn delete_subject(state: &State, now: i64, subject: &Arc<str>, permanent: bool) 
         }
         numbers.push(version.number);
     }
+
     let mut records = Vec::new();
     if permanent {
         // A later version may refer to an earlier one.
         records.extend(numbers.iter().rev().map(|number| Record::tombstone(now, &version_key(subject, *number))));
-        forget_settings(state, now, subject, &mut records);
+        delete_settings(state, now, subject, &mut records);
     } else {
         records.push(Record::delete_subject(now, subject, numbers.last().copied().unwrap_or_default()));
     }
@@ -186,7 +190,7 @@ fn set_mode(state: &State, now: i64, subject: &Arc<str>, mode: Option<Mode>, for
         if state.has_subject(subject, false) {
             return Err(RegistryError::NotPermitted("Cannot import since found existing subjects".to_owned()));
         }
-        // What is deleted would be in the way of the ids and versions that are to come.
+        // Soft-deleted versions would conflict with the imported ids and versions.
         for version in state.versions_in(subject) {
             if !state.referenced_by(&version.subject, version.number, true).is_empty() {
                 return Err(RegistryError::ReferenceExists(version.subject.to_string(), version.number));
@@ -195,6 +199,7 @@ fn set_mode(state: &State, now: i64, subject: &Arc<str>, mode: Option<Mode>, for
         }
         records.push(Record::clear_subject(now, subject));
     }
+
     records.push(match mode {
         Some(mode) => Record::mode(now, subject, mode),
         None => Record::tombstone(now, &Key::Mode { subject: Arc::clone(subject) }),
@@ -207,6 +212,7 @@ fn delete_mode(state: &State, now: i64, subject: &Arc<str>, recursive: bool) -> 
     if old.is_none() && !recursive {
         return Err(RegistryError::SubjectNotFound(subject.to_string()));
     }
+
     let within = Subject::parse(subject);
     let is_within = |other: &str| {
         let other = Subject::parse(other);

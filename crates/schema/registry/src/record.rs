@@ -1,5 +1,5 @@
-//! The records of the topic `_schemas`, in Confluent's JSON. Compaction compares keys byte by byte, so that the order of their
-//! members is part of the format.
+//! The records of the topic `_schemas`, in Confluent's JSON format. Compaction compares keys bytewise, so the order of
+//! their members is part of the format.
 
 use std::sync::Arc;
 
@@ -11,28 +11,28 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use crate::config::{Config, Mode};
 use crate::schema::{Guid, Metadata, Reference, RuleSet, Schema};
 
-/// The topic in which the registry keeps its state.
+/// The topic that stores the registry state.
 pub const TOPIC: &str = "_schemas";
 
-/// A record as it lies in the log.
+/// A serialized record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// JSON.
+    /// The key, as JSON.
     pub key: String,
-    /// JSON; none deletes what the key stands for.
+    /// The value, as JSON. `None` is a tombstone.
     pub value: Option<String>,
     /// In milliseconds.
     pub timestamp: i64,
 }
 
-/// What a record's key stands for.
+/// A parsed record key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Key {
     Schema {
         subject: Arc<str>,
         version: i32,
     },
-    /// An empty subject is the whole registry.
+    /// An empty subject denotes the global config.
     Config {
         subject: Arc<str>,
     },
@@ -48,11 +48,11 @@ pub(crate) enum Key {
     Context {
         context: Arc<str>,
     },
-    /// Marks the log's end for a registry that begins to lead, or is of a kind that is not known here.
+    /// A `NOOP` record, with which a new leader finds the end of the log, or a record of an unknown type.
     Other,
 }
 
-/// A version of a subject.
+/// The value of a `SCHEMA` record.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct SchemaValue {
     pub(crate) id: i32,
@@ -63,7 +63,7 @@ pub(crate) struct SchemaValue {
 
 impl Key {
     pub(crate) fn text(&self) -> String {
-        let (word, magic) = match self {
+        let (key_type, magic) = match self {
             Key::Schema { .. } => ("SCHEMA", 1),
             Key::Config { .. } => ("CONFIG", 0),
             Key::Mode { .. } => ("MODE", 0),
@@ -72,7 +72,8 @@ impl Key {
             Key::Context { .. } => ("CONTEXT", 0),
             Key::Other => ("NOOP", 0),
         };
-        let key = ObjectBuilder::default().with("keytype", Json::string(word));
+
+        let key = ObjectBuilder::default().with("keytype", Json::string(key_type));
         let key = match self {
             Key::Schema { subject, version } => {
                 key.with("subject", Json::string(&**subject)).with("version", Json::number(version))
@@ -108,7 +109,6 @@ impl Key {
 }
 
 impl Record {
-    /// A record that deletes what its key stands for.
     pub(crate) fn tombstone(now: i64, key: &Key) -> Record {
         Record { key: key.text(), value: None, timestamp: now }
     }
@@ -143,7 +143,7 @@ impl Record {
         Record::of(now, &Key::Mode { subject: Arc::clone(subject) }, value)
     }
 
-    /// All versions up to this one are deleted.
+    /// Soft-deletes all versions up to and including `version`.
     pub(crate) fn delete_subject(now: i64, subject: &Arc<str>, version: i32) -> Record {
         let value = ObjectBuilder::default().with("subject", Json::string(&**subject));
         let value = value.with("version", Json::number(version)).build();
@@ -173,6 +173,7 @@ impl SchemaValue {
             metadata: members.get("metadata").and_then(|json| Metadata::read(json).ok().flatten()),
             rule_set: members.get("ruleSet").and_then(|json| RuleSet::read(json).ok().flatten()),
         };
+
         let digest = text("md5").and_then(|md5| <[u8; 16]>::try_from(BASE64.decode(md5).ok()?).ok());
         Some(SchemaValue {
             id: members.get("id").and_then(Json::as_int)?,

@@ -1,4 +1,4 @@
-//! Decides what a schema in a request becomes: a version that is there already, a new one, or a refusal.
+//! Registration: a submitted schema matches an existing version, becomes a new version, or is rejected.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,13 +15,13 @@ use crate::schema::{Metadata, Reference, RuleSet, Schema};
 use crate::state::{State, Version};
 use crate::subject::{DEFAULT_CONTEXT, Subject};
 
-/// A schema in the form in which it is kept, and taken apart.
+/// A schema in its stored form, together with its parsed representation.
 pub(crate) struct Canonical {
     pub(crate) schema: Schema,
     pub(crate) parsed: Parsed,
 }
 
-/// Brings a request's schema into the form in which it is kept.
+/// Parses a submitted schema and converts it to its stored form.
 pub(crate) fn canonical(
     state: &State,
     subject: &str,
@@ -32,7 +32,8 @@ pub(crate) fn canonical(
     if schema.text.trim().is_empty() {
         return Err(RegistryError::InvalidSchema("Empty schema".to_owned()));
     }
-    let word = schema.kind.word();
+
+    let type_name = schema.kind.word();
     let invalid = |reason: String| {
         let references = schema
             .references
@@ -40,10 +41,11 @@ pub(crate) fn canonical(
             .map(|r| format!("{{name='{}', subject='{}', version={}}}", r.name, r.subject, r.version));
         let references = references.collect::<Vec<_>>().join(", ");
         RegistryError::InvalidSchema(format!(
-            "Invalid schema of type {word}, details: Invalid schema {{subject={subject}}} with refs [{references}] of type {word}, details: {reason}"
+            "Invalid schema of type {type_name}, details: Invalid schema {{subject={subject}}} with refs [{references}] of type {type_name}, details: {reason}"
         ))
     };
-    let mut references = latest_versions(state, subject, &schema.references);
+
+    let mut references = pin_latest_versions(state, subject, &schema.references);
     let resolved = resolve(state, subject, &references, strictness == Strictness::Known).map_err(invalid)?;
     let mut parsed = Parsed::parse(schema.kind, &schema.text, &resolved, strictness).map_err(invalid)?;
     if normalize {
@@ -51,39 +53,45 @@ pub(crate) fn canonical(
         references.sort_by(|a, b| (&a.subject, a.version).cmp(&(&b.subject, b.version)));
         references.dedup();
     }
+
     let schema = Schema { text: parsed.canonical(), references, ..schema.clone() };
     Ok(Canonical { schema, parsed })
 }
 
-/// References to a latest version name it from now on.
-fn latest_versions(state: &State, subject: &str, references: &[Reference]) -> Vec<Reference> {
-    let fixed = references.iter().map(|reference| {
+/// Replaces version -1 in references with the number of the latest version.
+fn pin_latest_versions(state: &State, subject: &str, references: &[Reference]) -> Vec<Reference> {
+    let pinned = references.iter().map(|reference| {
         let referred = Subject::parse(subject).relative(&reference.subject).qualified();
         let latest = state.version(&referred, None, false).filter(|_| reference.version == -1);
         Reference { version: latest.map_or(reference.version, |version| version.number), ..reference.clone() }
     });
-    fixed.collect()
+    pinned.collect()
 }
 
-/// The version of a subject that has a schema, also where the two texts differ but say the same.
-pub(crate) fn find<'s>(state: &'s State, subject: &str, wanted: &Canonical, deleted_too: bool) -> Option<&'s Version> {
+/// Finds the version of a subject that has this schema or an equivalent one.
+pub(crate) fn find<'s>(
+    state: &'s State,
+    subject: &str,
+    wanted: &Canonical,
+    include_deleted: bool,
+) -> Option<&'s Version> {
     let context = Subject::parse(subject).context;
-    if let Some((_, places)) = state.by_guid(context, wanted.schema.guid())
-        && let Some(number) = places.get(subject)
-        && let Some(version) = state.version(subject, Some(*number), deleted_too)
+    if let Some((_, usages)) = state.by_guid(context, wanted.schema.guid())
+        && let Some(number) = usages.get(subject)
+        && let Some(version) = state.version(subject, Some(*number), include_deleted)
     {
         return Some(version);
     }
     state
         .versions(subject)
         .rev()
-        .filter(|version| deleted_too || !version.deleted)
-        .find(|version| says_the_same(state, wanted, version))
+        .filter(|version| include_deleted || !version.deleted)
+        .find(|version| is_equivalent(state, wanted, version))
 }
 
-fn says_the_same(state: &State, wanted: &Canonical, version: &Version) -> bool {
+fn is_equivalent(state: &State, wanted: &Canonical, version: &Version) -> bool {
     let (new, old) = (&wanted.schema, &*version.schema);
-    let has_all_within = new.references.is_empty() && !old.references.is_empty();
+    let inlines_references = new.references.is_empty() && !old.references.is_empty();
     let is_same_version = |metadata: &Option<Metadata>| {
         metadata
             .as_ref()
@@ -91,21 +99,21 @@ fn says_the_same(state: &State, wanted: &Canonical, version: &Version) -> bool {
             .is_none_or(|number| number == version.number.to_string())
     };
     new.kind == old.kind
-        && (new.references == old.references || has_all_within)
+        && (new.references == old.references || inlines_references)
         && new.rule_set == old.rule_set
         && is_same_version(&new.metadata)
         && without_version(&new.metadata) == without_version(&old.metadata)
         && parse_registered(state, &version.subject, old).is_ok_and(|old| wanted.parsed.is_equivalent(&old))
 }
 
-/// Metadata without the number of the version, which may be said or not.
+/// Metadata without the optional property `confluent:version`.
 fn without_version(metadata: &Option<Metadata>) -> Metadata {
     let mut metadata = metadata.clone().unwrap_or_default();
     metadata.set_confluent_version(None);
     metadata
 }
 
-/// The records that register a schema, none if it is registered, and the answer.
+/// Returns the records that register a schema, and the reply. There are no records if it is already registered.
 pub(crate) fn register(
     state: &State,
     now: i64,
@@ -116,6 +124,7 @@ pub(crate) fn register(
 ) -> Result<(Vec<Record>, Reply), RegistryError> {
     let (mode, config) = (state.mode_in_scope(subject), state.config_in_scope(subject));
     check_mode(subject, mode, request)?;
+
     let latest = state.version(subject, None, false);
     let next = state.versions(subject).next_back().map_or(1, |version| version.number.saturating_add(1));
     let mut schema = request.schema.clone();
@@ -125,6 +134,7 @@ pub(crate) fn register(
     let is_new = request.id.is_none() && config.flag("validateNewSchemas").unwrap_or(true);
     let strictness = if is_new { Strictness::New } else { Strictness::Known };
     let new = canonical(state, subject, &schema, normalize && !mode.is_import(), strictness)?;
+
     let context = Subject::parse(subject).context;
     let guid = new.schema.guid();
     let known = state.by_guid(context, guid).filter(|(id, _)| request.id.is_none_or(|wanted| wanted == *id));
@@ -134,12 +144,14 @@ pub(crate) fn register(
     {
         return Ok((Vec::new(), registered(version)));
     }
+
     if !mode.is_import() && !force {
         let problems = incompatibilities(state, &config, &new, state.versions(subject).rev().filter(|v| !v.deleted));
         if !problems.is_empty() {
             return Err(RegistryError::Incompatible { subject: subject.to_string(), details: problems });
         }
     }
+
     let number = if request.version > 0 { request.version } else { next };
     if number != next && !mode.is_import() {
         return Err(RegistryError::InvalidSchema("Version is not one more than previous version".to_owned()));
@@ -153,6 +165,7 @@ pub(crate) fn register(
             )
         })?,
     };
+
     let value = SchemaValue { id, guid, schema: new.schema, deleted: false };
     let records = records(state, now, subject, number, &value)?;
     Ok((records, Reply::Registered { schema: Arc::new(value.schema), number, id, guid }))
@@ -179,7 +192,7 @@ fn check_mode(subject: &str, mode: Mode, request: &SchemaRequest) -> Result<(), 
     }
 }
 
-/// What a request leaves out comes from the latest version, and what the settings say from them.
+/// Fills in what the request omits from the latest version, and applies the config's metadata and rules.
 fn inherit(
     config: &Config,
     schema: &mut Schema,
@@ -201,7 +214,8 @@ fn inherit(
     Ok(())
 }
 
-/// Metadata and rules of a new version: its own or else the latest version's, between the defaults and what overrides them.
+/// Merges the metadata and rules of a new version. In ascending precedence: the config's defaults, the schema's own (or
+/// else the latest version's), the config's overrides.
 pub(crate) fn merge_settings(config: &Config, schema: &mut Schema, latest: Option<&Version>) {
     let metadata = schema.metadata.take().or_else(|| latest.and_then(|latest| latest.schema.metadata.clone()));
     let metadata = Metadata::merge(config.metadata("defaultMetadata"), metadata);
@@ -211,7 +225,7 @@ pub(crate) fn merge_settings(config: &Config, schema: &mut Schema, latest: Optio
     schema.rule_set = RuleSet::merge(rules, config.rule_set("overrideRuleSet"));
 }
 
-/// Why a schema does not get on with earlier versions, the latest of which comes first.
+/// Returns the incompatibilities of a schema with earlier versions, which are ordered latest first.
 pub(crate) fn incompatibilities<'s>(
     state: &'s State,
     config: &Config,
@@ -223,12 +237,14 @@ pub(crate) fn incompatibilities<'s>(
         schema.metadata.as_ref()?.properties.get(name).cloned()
     };
     let own = group(&new.schema);
+
     let mut earlier = earlier.peekable();
     let validates_fields = config.flag("validateFields").unwrap_or_default();
     let mut problems = Vec::new();
     if validates_fields {
         problems = reserved_fields(new, earlier.peek().map(|latest| &*latest.schema));
     }
+
     let earlier = earlier.filter(|version| group(&version.schema) == own).map(|version| EarlierVersion {
         number: version.number,
         schema: parse_registered(state, &version.subject, &version.schema),
@@ -242,26 +258,26 @@ pub(crate) fn incompatibilities<'s>(
     problems
 }
 
-/// Fields that are reserved for later stay so, and are not used.
+/// Checks that reserved fields stay reserved and are not used.
 fn reserved_fields(new: &Canonical, latest: Option<&Schema>) -> Vec<String> {
     let reserved = |schema: &Schema| -> BTreeSet<String> {
         let list = schema.metadata.as_ref().and_then(|metadata| metadata.properties.get("confluent:reserved"));
         let names = list.into_iter().flat_map(|list| list.split(',')).map(str::trim).filter(|name| !name.is_empty());
         names.map(str::to_owned).collect()
     };
-    let ours = reserved(&new.schema);
-    let removed = latest.map(reserved).unwrap_or_default().into_iter().filter(|name| !ours.contains(name));
+    let new_names = reserved(&new.schema);
+    let removed = latest.map(reserved).unwrap_or_default().into_iter().filter(|name| !new_names.contains(name));
     let removed = removed.map(|name| {
         format!("The new schema has reserved field {name} removed from its metadata which is present in the old schema's metadata.")
     });
-    let used = ours.iter().filter(|name| new.parsed.has_field(name));
+    let used = new_names.iter().filter(|name| new.parsed.has_field(name));
     let used = used.map(|name| format!("The new schema has field that conflicts with the reserved field {name}."));
     removed.chain(used).collect()
 }
 
-/// An id that a client brings belongs to one schema only.
+/// Checks that an id supplied by the client is not assigned to another schema.
 fn check_id(state: &State, context: &str, id: i32, schema: &Schema) -> Result<i32, RegistryError> {
-    match state.places(context, id).next() {
+    match state.usages(context, id).next() {
         Some(version) if *version.schema != *schema => {
             let context = Subject { context, name: "" }.prefix();
             Err(RegistryError::NotPermitted(format!(
@@ -284,12 +300,14 @@ fn records(
     if context != DEFAULT_CONTEXT && !state.has_context(context) {
         records.push(Record::context(now, &context.into()));
     }
-    // A deleted version of the same schema gives way to the new one.
+
+    // The new version replaces soft-deleted versions of the same schema.
     let replaced = state.versions(subject).filter(|old| old.deleted && old.id == value.id && old.number < number);
     for old in replaced.filter(|old| state.referenced_by(subject, old.number, true).is_empty()) {
         let key = Key::Schema { subject: Arc::clone(subject), version: old.number };
         records.push(Record::tombstone(now, &key));
     }
+
     let record = Record::schema(now, subject, number, value);
     if record.key.len() + record.value.as_ref().map_or(0, String::len) > RECORD_BYTES_MAX {
         return Err(RegistryError::SchemaTooLarge);

@@ -1,4 +1,4 @@
-//! What clients ask for, and what they are answered.
+//! Write requests and their replies.
 
 use std::sync::Arc;
 
@@ -11,107 +11,91 @@ use crate::limits::SCHEMA_BYTES_MAX;
 use crate::schema::{Guid, Metadata, Reference, RuleSet, Schema};
 use crate::state::Version;
 
-/// A change of what is registered.
+/// A request that changes the registry state. Subjects are qualified names.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Change {
-    /// Gives a schema an id and a subject a version.
+    /// Registers a schema as a version of a subject.
     Register {
-        /// Its qualified name, as in all others.
         subject: Arc<str>,
-        /// The schema with its wishes.
         request: Box<SchemaRequest>,
-        /// Puts the text in order first.
+        /// Whether to normalize the schema first.
         normalize: bool,
-        /// Skips the check of compatibility.
+        /// Whether to skip the compatibility check.
         force: bool,
     },
-    /// Deletes one version; the latest if there is no number.
+    /// Deletes one version, or the latest if `number` is `None`.
     DeleteVersion {
-        /// Whose version.
         subject: Arc<str>,
-        /// Which.
         number: Option<i32>,
-        /// For good.
         permanent: bool,
     },
     /// Deletes all versions.
     DeleteSubject {
-        /// Whose versions.
         subject: Arc<str>,
-        /// For good.
         permanent: bool,
     },
-    /// Changes settings; an empty subject is the whole registry.
+    /// Updates a config. An empty subject denotes the global one.
     SetConfig {
-        /// Of what.
         subject: Arc<str>,
-        /// The new values.
         settings: Members,
     },
-    /// Takes settings back.
     DeleteConfig {
-        /// Of what.
         subject: Arc<str>,
     },
-    /// Changes what may be done.
     SetMode {
-        /// With what.
         subject: Arc<str>,
-        /// None takes it back.
+        /// `None` deletes the mode.
         mode: Option<Mode>,
-        /// Also where it makes no sense any more.
+        /// Whether to switch to `IMPORT` even if versions exist.
         force: bool,
     },
-    /// Takes the mode back.
     DeleteMode {
-        /// Of what.
         subject: Arc<str>,
-        /// Also of the subjects in a context.
+        /// Whether to delete the modes of all subjects in the context too.
         recursive: bool,
     },
-    /// Forgets an empty context.
+    /// Deletes an empty context.
     DeleteContext {
-        /// As in `:.context:`.
+        /// In the form `:.context:`.
         context: Arc<str>,
     },
 }
 
-/// What came of a change.
+/// The result of a successful change.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reply {
-    /// The schema has this id and this version.
+    /// The schema is registered, now or from before.
     Registered {
-        /// As it is kept.
+        /// The stored form.
         schema: Arc<Schema>,
-        /// Of the subject.
+        /// The version number.
         number: i32,
-        /// In the subject's context.
+        /// The schema id in the subject's context.
         id: i32,
-        /// The schema's identity.
         guid: Guid,
     },
-    /// This version is deleted.
+    /// The deleted version.
     Version(i32),
-    /// These versions are deleted.
+    /// The deleted versions.
     Versions(Vec<i32>),
-    /// The settings as they are now.
+    /// The updated config.
     Config(Config),
-    /// The settings as they were.
+    /// The deleted config.
     OldConfig(Config),
-    /// The mode that was set.
+    /// The mode that was set or deleted.
     Mode(Option<Mode>),
-    /// Nothing is left to say.
+    /// A response without a body.
     Done,
 }
 
-/// A schema in a request, with what else the request says about it.
+/// The body of a registration, lookup or compatibility request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SchemaRequest {
-    /// Empty to change only what belongs to the latest version.
+    /// If its text is empty, the latest version's text is reused with new metadata or rules.
     pub(crate) schema: Schema,
-    /// What the client wants as version; 0 if it leaves that to the registry, -1 for the latest.
+    /// The requested version: 0 lets the registry assign it, -1 means the latest.
     pub(crate) version: i32,
-    /// What the client brings as id.
+    /// The id that the client supplies.
     pub(crate) id: Option<i32>,
 }
 
@@ -128,16 +112,19 @@ impl SchemaRequest {
             None | Some(Json::Null) => Ok(None),
             Some(value) => value.as_int::<i32>().map(Some).ok_or_else(|| bad(format!("{name} is not a number"))),
         };
-        let word = text("schemaType")?.filter(|word| !word.is_empty()).unwrap_or("AVRO");
-        let Some(kind) = SchemaType::from_word(word) else {
-            return Err(RegistryError::InvalidSchema(format!("Invalid schema type {word}")));
+
+        let type_name = text("schemaType")?.filter(|type_name| !type_name.is_empty()).unwrap_or("AVRO");
+        let Some(kind) = SchemaType::from_word(type_name) else {
+            return Err(RegistryError::InvalidSchema(format!("Invalid schema type {type_name}")));
         };
-        let sent = text("schema")?.unwrap_or_default();
-        if sent.len() > SCHEMA_BYTES_MAX
-            && sent.bytes().filter(|byte| !byte.is_ascii_whitespace()).count() > SCHEMA_BYTES_MAX
+
+        let schema_text = text("schema")?.unwrap_or_default();
+        if schema_text.len() > SCHEMA_BYTES_MAX
+            && schema_text.bytes().filter(|byte| !byte.is_ascii_whitespace()).count() > SCHEMA_BYTES_MAX
         {
             return Err(RegistryError::SchemaTooLarge);
         }
+
         let references = match members.get("references") {
             None | Some(Json::Null) => Vec::new(),
             Some(Json::Array(references)) => references
@@ -151,9 +138,10 @@ impl SchemaRequest {
         if let Some(problem) = rule_set.as_ref().and_then(RuleSet::problem) {
             return Err(RegistryError::InvalidRuleSet(problem));
         }
+
         let schema = Schema {
             kind,
-            text: sent.to_owned(),
+            text: schema_text.to_owned(),
             references,
             metadata: members.get("metadata").map_or(Ok(None), Metadata::read).map_err(bad)?,
             rule_set,
@@ -163,8 +151,8 @@ impl SchemaRequest {
     }
 }
 
-/// A schema's members as all answers have them.
-fn described(object: ObjectBuilder, schema: &Schema, text: &str) -> ObjectBuilder {
+/// Adds the members that describe a schema in every response.
+fn with_schema(object: ObjectBuilder, schema: &Schema, text: &str) -> ObjectBuilder {
     object
         .with("schemaType", Json::string(schema.kind.word()))
         .maybe("references", Some(schema.references_json()))
@@ -174,33 +162,33 @@ fn described(object: ObjectBuilder, schema: &Schema, text: &str) -> ObjectBuilde
 }
 
 impl Version {
-    /// As an endpoint of subjects shows it.
+    /// The representation in responses of `/subjects`.
     pub(crate) fn json(&self, text: &str) -> ObjectBuilder {
         let object = ObjectBuilder::default()
             .with("subject", Json::string(&*self.subject))
             .with("version", Json::number(self.number))
             .with("id", Json::number(self.id))
             .with("guid", Json::string(self.guid.to_string()));
-        described(object, &self.schema, text)
+        with_schema(object, &self.schema, text)
             .with("ts", Json::number(self.timestamp))
             .with("deleted", Json::Bool(self.deleted))
     }
 
-    /// As an endpoint of ids shows it: with a place only if one was asked for.
-    pub(crate) fn json_by_id(&self, text: &str, with_place: bool) -> ObjectBuilder {
-        let place = |value| if with_place { Some(value) } else { None };
+    /// The representation in responses of `/schemas/ids`. Subject and version appear only if requested.
+    pub(crate) fn json_by_id(&self, text: &str, with_subject: bool) -> ObjectBuilder {
+        let if_requested = |value| if with_subject { Some(value) } else { None };
         let object = ObjectBuilder::default()
-            .maybe("subject", place(Json::string(&*self.subject)))
-            .maybe("version", place(Json::number(self.number)))
+            .maybe("subject", if_requested(Json::string(&*self.subject)))
+            .maybe("version", if_requested(Json::number(self.number)))
             .with("guid", Json::string(self.guid.to_string()));
-        described(object, &self.schema, text)
+        with_schema(object, &self.schema, text)
             .with("ts", Json::number(self.timestamp))
             .with("deleted", Json::Bool(self.deleted))
     }
 }
 
 impl Reply {
-    /// The body of the answer; none for an answer without one.
+    /// The response body, if there is one.
     pub(crate) fn json(&self) -> Option<Json> {
         let mode = |mode: &Option<Mode>| mode.map(|mode| Json::string(mode.to_string()));
         Some(match self {
@@ -209,7 +197,7 @@ impl Reply {
                     .with("id", Json::number(id))
                     .with("version", Json::number(number))
                     .with("guid", Json::string(guid.to_string()));
-                described(object, schema, &schema.text).build()
+                with_schema(object, schema, &schema.text).build()
             }
             Reply::Version(number) => Json::number(number),
             Reply::Versions(numbers) => Json::Array(numbers.iter().map(Json::number).collect()),

@@ -1,4 +1,5 @@
-//! The REST API of Confluent's registry, without HTTP itself: a request is answered from the state, or turned into a change.
+//! The REST API of Confluent's registry, without the HTTP transport. A request is served from the state or turned into
+//! a change.
 
 mod path;
 mod read;
@@ -15,27 +16,25 @@ use crate::state::State;
 
 use path::{Endpoint, Query};
 
-/// A request as it came.
+/// A received HTTP request.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct HttpRequest<'a> {
-    /// `GET` and so on.
     pub method: &'a str,
     /// Still percent-encoded.
     pub path: &'a str,
-    /// What stands behind the question mark.
+    /// The query string, without the question mark.
     pub query: &'a str,
     /// The header `Accept`.
     pub accept: Option<&'a str>,
     /// The header `Content-Type`.
     pub content_type: Option<&'a str>,
-    /// Everything after the headers, or as much of it as the registry reads.
+    /// The body, which may be truncated after the size limit.
     pub body: &'a [u8],
 }
 
-/// An answer.
+/// An HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpAnswer {
-    /// The status.
     pub status: u16,
     /// The media type of the body.
     pub content_type: &'static str,
@@ -43,26 +42,26 @@ pub struct HttpAnswer {
     pub body: String,
 }
 
-/// What is to be done for a request.
+/// The result of routing a request.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Next {
-    /// Nothing but to send this.
+    /// Send this response.
     Answer(HttpAnswer),
-    /// To change what is registered; [`Media::answer`] makes the answer of what comes of it.
+    /// Submit the change to the state machine. [`Media::answer`] converts its result to the response.
     Change(Change, Media),
 }
 
-/// The media type that a client gets.
+/// The negotiated media type of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Media(&'static str);
 
-/// The media types, the first of which is preferred.
+/// The supported media types, in order of preference.
 const MEDIA_TYPES: [&str; 3] =
     ["application/vnd.schemaregistry.v1+json", "application/vnd.schemaregistry+json", "application/json"];
-/// What a body without a type counts as; it is read as JSON like the others.
+/// The media type of an untyped body, which is also parsed as JSON.
 const UNTYPED: &str = "application/octet-stream";
 
-/// What an endpoint says.
+/// The result of a handler.
 enum Outcome {
     Json(Json),
     Text(String),
@@ -71,14 +70,14 @@ enum Outcome {
 
 type HandlerResult = Result<Outcome, RegistryError>;
 
-/// What the registry knows when it answers.
+/// The data that handlers read.
 #[derive(Clone, Copy)]
 struct View<'a> {
     state: &'a State,
     cluster_id: &'a str,
 }
 
-/// Decides what to do for a request.
+/// Routes a request to its handler.
 pub fn route(request: &HttpRequest<'_>, state: &State, cluster_id: &str) -> Next {
     let media = match Media::accepted(request.accept) {
         Ok(media) => media,
@@ -99,6 +98,7 @@ fn handle(request: &HttpRequest<'_>, view: View<'_>) -> HandlerResult {
     if !endpoint.methods().contains(&method) {
         return Err(RegistryError::MethodNotAllowed);
     }
+
     match method {
         "GET" => read::get(&endpoint, &query, view),
         "DELETE" => write::delete(&endpoint, &query),
@@ -114,15 +114,16 @@ fn handle(request: &HttpRequest<'_>, view: View<'_>) -> HandlerResult {
 }
 
 fn body(request: &HttpRequest<'_>, endpoint: &Endpoint) -> Result<Json, RegistryError> {
-    if let Some(given) = request.content_type {
-        let given = given.split(';').next().unwrap_or_default().trim();
-        if !MEDIA_TYPES.iter().chain([&UNTYPED]).any(|known| known.eq_ignore_ascii_case(given)) {
+    if let Some(content_type) = request.content_type {
+        let content_type = content_type.split(';').next().unwrap_or_default().trim();
+        if !MEDIA_TYPES.iter().chain([&UNTYPED]).any(|known| known.eq_ignore_ascii_case(content_type)) {
             return Err(RegistryError::UnsupportedMediaType);
         }
     }
     if request.body.len() > BODY_BYTES_MAX {
         return Err(RegistryError::SchemaTooLarge);
     }
+
     if request.body.is_empty() && matches!(endpoint, Endpoint::Root) {
         return Ok(Json::Null);
     }
@@ -138,7 +139,7 @@ impl Default for Media {
 }
 
 impl Media {
-    /// The best type that a client takes.
+    /// Selects the media type with the highest weight in the `Accept` header.
     fn accepted(accept: Option<&str>) -> Result<Media, RegistryError> {
         let Some(accept) = accept.filter(|accept| !accept.trim().is_empty()) else { return Ok(Media::default()) };
         let ranges: Vec<(&str, f32)> = accept
@@ -156,6 +157,7 @@ impl Media {
             });
             matching.map(|(_, weight)| *weight).fold(0.0, f32::max)
         };
+
         let mut best = (0.0, None);
         for media in MEDIA_TYPES {
             if weight(media) > best.0 {
@@ -165,12 +167,12 @@ impl Media {
         best.1.ok_or(RegistryError::NotAcceptable)
     }
 
-    /// An answer of this type.
+    /// A response of this media type.
     pub fn body(self, status: u16, body: String) -> HttpAnswer {
         HttpAnswer { status, content_type: self.0, body }
     }
 
-    /// The answer to a request whose change was decided.
+    /// The response for the result of a change.
     pub fn answer(self, result: Result<Reply, RegistryError>) -> HttpAnswer {
         match result {
             Ok(reply) => match reply.json() {

@@ -1,4 +1,4 @@
-//! A schema as the registry keeps it: its text with what belongs to it, and the identity that follows from that.
+//! A stored schema: its text, references, metadata and rules, and the GUID derived from them.
 
 mod rules;
 #[cfg(test)]
@@ -14,18 +14,17 @@ use md5::{Digest as _, Md5};
 
 pub(crate) use rules::RuleSet;
 
-/// What another subject's schema is called within this one.
+/// A reference to a version of another subject.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reference {
     /// A type's name in Avro, the path of an import in Protobuf, a URI in JSON Schema.
     pub name: String,
-    /// Whose schema it is.
     pub subject: String,
-    /// Which version of it; -1 in a request is the latest.
+    /// In a request, -1 means the latest version.
     pub version: i32,
 }
 
-/// What users say about a schema.
+/// User-defined tags and properties of a schema.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Metadata {
     tags: BTreeMap<String, BTreeSet<String>>,
@@ -33,14 +32,11 @@ pub(crate) struct Metadata {
     sensitive: BTreeSet<String>,
 }
 
-/// A schema, apart from where it is registered.
+/// A schema, independent of the subjects that use it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Schema {
-    /// Its language.
     pub kind: SchemaType,
-    /// Its text.
     pub text: String,
-    /// The schemas that it needs.
     pub references: Vec<Reference>,
     pub(crate) metadata: Option<Metadata>,
     pub(crate) rule_set: Option<RuleSet>,
@@ -62,8 +58,8 @@ impl Guid {
 
 impl fmt::Display for Guid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, byte) in self.0.iter().enumerate() {
-            if matches!(place, 4 | 6 | 8 | 10) {
+        for (index, byte) in self.0.iter().enumerate() {
+            if matches!(index, 4 | 6 | 8 | 10) {
                 f.write_str("-")?;
             }
             write!(f, "{byte:02x}")?;
@@ -90,7 +86,7 @@ impl FromStr for Guid {
 }
 
 impl Schema {
-    /// The identity: two schemas with the same one have the same id.
+    /// Computes the GUID. Within a context, schemas with the same GUID have the same id.
     pub fn guid(&self) -> Guid {
         let mut hash = Md5::new();
         hash.update(&self.text);
@@ -101,11 +97,11 @@ impl Schema {
         }
         if let Some(metadata) = &self.metadata {
             hash.update([1]);
-            metadata.each_text(&mut |text| hash.update(text));
+            metadata.visit_strings(&mut |text| hash.update(text));
         }
         if let Some(rules) = &self.rule_set {
             hash.update([1]);
-            rules.each_text(&mut |text| hash.update(text));
+            rules.visit_strings(&mut |text| hash.update(text));
         }
         Guid(hash.finalize().into())
     }
@@ -123,7 +119,7 @@ impl Schema {
 }
 
 impl Reference {
-    /// Reads one; the reason if something is missing.
+    /// Parses a reference. All three members are required.
     pub(crate) fn read(json: &Json) -> Result<Reference, String> {
         let text = |name| json.get(name).and_then(Json::as_str).map(str::to_owned);
         match (text("name"), text("subject"), json.get("version").and_then(Json::as_int)) {
@@ -133,7 +129,7 @@ impl Reference {
     }
 }
 
-/// The property that repeats a version's number.
+/// The metadata property that holds the version number.
 const CONFLUENT_VERSION: &str = "confluent:version";
 
 impl Metadata {
@@ -142,20 +138,20 @@ impl Metadata {
         let mut metadata = Metadata::default();
         if let Some(tags) = members.get("tags").map(|tags| optional_object(tags, "tags")).transpose()?.flatten() {
             for (name, values) in tags {
-                metadata.tags.insert(name.clone(), texts(values, "tags")?.into_iter().collect());
+                metadata.tags.insert(name.clone(), strings(values, "tags")?.into_iter().collect());
             }
         }
         if let Some(properties) = members.get("properties") {
-            metadata.properties = text_map(properties, "properties")?;
+            metadata.properties = string_map(properties, "properties")?;
         }
         if let Some(sensitive) = members.get("sensitive") {
-            metadata.sensitive = texts(sensitive, "sensitive")?.into_iter().collect();
+            metadata.sensitive = strings(sensitive, "sensitive")?.into_iter().collect();
         }
         Ok(Some(metadata))
     }
 
     pub(crate) fn json(&self) -> Json {
-        let set = |texts: &BTreeSet<String>| Json::Array(texts.iter().map(Json::string).collect());
+        let set = |strings: &BTreeSet<String>| Json::Array(strings.iter().map(Json::string).collect());
         let tags = self.tags.iter().map(|(name, values)| (name.clone(), set(values))).collect();
         let properties = self.properties.iter().map(|(name, value)| (name.clone(), Json::string(value))).collect();
         ObjectBuilder::default()
@@ -165,19 +161,19 @@ impl Metadata {
             .build()
     }
 
-    fn each_text(&self, each: &mut dyn FnMut(&str)) {
+    fn visit_strings(&self, visit: &mut dyn FnMut(&str)) {
         for (name, values) in &self.tags {
-            each(name);
-            values.iter().for_each(|value| each(value));
+            visit(name);
+            values.iter().for_each(|value| visit(value));
         }
         for (name, value) in &self.properties {
-            each(name);
-            each(value);
+            visit(name);
+            visit(value);
         }
-        self.sensitive.iter().for_each(|name| each(name));
+        self.sensitive.iter().for_each(|name| visit(name));
     }
 
-    /// Both, of which `newer` counts where they differ.
+    /// Merges two sets of metadata. `newer` takes precedence.
     pub(crate) fn merge(older: Option<Metadata>, newer: Option<Metadata>) -> Option<Metadata> {
         let (Some(mut merged), Some(newer)) = (older.clone(), newer.clone()) else { return newer.or(older) };
         merged.tags.extend(newer.tags);
@@ -206,18 +202,18 @@ fn optional_object<'j>(json: &'j Json, what: &str) -> Result<Option<&'j andiron_
     }
 }
 
-fn texts(json: &Json, what: &str) -> Result<Vec<String>, String> {
+fn strings(json: &Json, what: &str) -> Result<Vec<String>, String> {
     let elements = match json {
         Json::Null => return Ok(Vec::new()),
         Json::Array(elements) => elements,
         _ => return Err(format!("{what} is not an array")),
     };
-    let texts = elements.iter().map(|element| element.as_str().map(str::to_owned));
-    texts.collect::<Option<_>>().ok_or_else(|| format!("{what} holds something that is no string"))
+    let strings = elements.iter().map(|element| element.as_str().map(str::to_owned));
+    strings.collect::<Option<_>>().ok_or_else(|| format!("{what} holds something that is no string"))
 }
 
-fn text_map(json: &Json, what: &str) -> Result<BTreeMap<String, String>, String> {
+fn string_map(json: &Json, what: &str) -> Result<BTreeMap<String, String>, String> {
     let Some(members) = optional_object(json, what)? else { return Ok(BTreeMap::new()) };
-    let texts = members.iter().map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned())));
-    texts.collect::<Option<_>>().ok_or_else(|| format!("{what} holds something that is no string"))
+    let strings = members.iter().map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned())));
+    strings.collect::<Option<_>>().ok_or_else(|| format!("{what} holds something that is no string"))
 }

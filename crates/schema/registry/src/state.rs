@@ -22,11 +22,10 @@ pub struct Version {
     pub id: i32,
     /// The schema's GUID.
     pub guid: Guid,
-    /// The schema itself.
     pub schema: Arc<Schema>,
     /// Whether the version is soft-deleted.
     pub deleted: bool,
-    /// When it was written, in milliseconds.
+    /// The record's timestamp, in milliseconds.
     pub timestamp: i64,
 }
 
@@ -36,7 +35,7 @@ struct IdEntry {
     guid: Guid,
     schema: Arc<Schema>,
     /// Maps each subject that uses the schema to its latest version that does.
-    places: Arc<BTreeMap<Arc<str>, i32>>,
+    usages: Arc<BTreeMap<Arc<str>, i32>>,
 }
 
 impl Version {
@@ -69,14 +68,15 @@ fn context_of(subject: &str) -> Context {
 }
 
 impl State {
-    /// Applies a record. Unknown and malformed records have no effect, as in Confluent's registry; malformed ones return an
-    /// error for the caller to log.
+    /// Applies a record. Unknown and malformed records have no effect, as in Confluent's registry; malformed ones
+    /// return an error for the caller to log.
     pub fn apply(&mut self, record: &Record) -> Result<(), String> {
         let key = Key::read(&record.key).map_err(|error| error.to_string())?;
         let value = record.value.as_deref().map(Json::parse).transpose().map_err(|error| error.to_string())?;
         let members = value.as_ref().and_then(Json::as_object);
+
         match (key, members) {
-            (Key::Schema { subject, version }, None) => self.forget_version(&subject, version),
+            (Key::Schema { subject, version }, None) => self.remove_version(&subject, version),
             (Key::Schema { subject, version }, Some(members)) => {
                 let value = SchemaValue::read(members).ok_or("a version without a schema or an id")?;
                 self.set_version(subject, version, value, record.timestamp)?;
@@ -96,7 +96,7 @@ impl State {
             }
             (Key::DeleteSubject { subject }, Some(members)) => {
                 let until = members.get("version").and_then(Json::as_int).ok_or("a deletion without a version")?;
-                self.change_versions(&subject, |number, version| version.deleted |= number <= until);
+                self.update_versions(&subject, |number, version| version.deleted |= number <= until);
             }
             (Key::ClearSubject { subject }, Some(_)) => self.clear(&subject),
             (Key::Context { context }, None) => {
@@ -125,24 +125,29 @@ impl State {
             Some(known) => Arc::clone(&known.schema),
             None => Arc::new(schema),
         };
+
         if self.subjects.get(&subject).and_then(|versions| versions.get(&number)).is_some_and(|old| old.id != id) {
-            self.forget_version(&subject, number);
+            self.remove_version(&subject, number);
         }
-        let mut places =
-            self.ids.get(&(Arc::clone(&context), id)).map(|known| Arc::clone(&known.places)).unwrap_or_default();
-        let last = Arc::make_mut(&mut places).entry(Arc::clone(&subject)).or_insert(number);
+
+        let mut usages =
+            self.ids.get(&(Arc::clone(&context), id)).map(|known| Arc::clone(&known.usages)).unwrap_or_default();
+        let last = Arc::make_mut(&mut usages).entry(Arc::clone(&subject)).or_insert(number);
         *last = number.max(*last);
+
         for reference in &schema.references {
-            let place = (Subject::parse(&subject).relative(&reference.subject).qualified(), reference.version);
-            let mut ids = self.referenced_by.get(&place).cloned().unwrap_or_default();
+            let target = (Subject::parse(&subject).relative(&reference.subject).qualified(), reference.version);
+            let mut ids = self.referenced_by.get(&target).cloned().unwrap_or_default();
             Arc::make_mut(&mut ids).insert((Arc::clone(&context), id));
-            self.referenced_by.insert_mut(place, ids);
+            self.referenced_by.insert_mut(target, ids);
         }
-        let identified = IdEntry { guid, schema: Arc::clone(&schema), places };
-        self.ids.insert_mut((Arc::clone(&context), id), identified);
+
+        let entry = IdEntry { guid, schema: Arc::clone(&schema), usages };
+        self.ids.insert_mut((Arc::clone(&context), id), entry);
         self.guids.insert_mut((Arc::clone(&context), guid), id);
         let last = self.last_ids.get(&context).copied().unwrap_or_default();
         self.last_ids.insert_mut(context, last.max(id));
+
         let mut versions = self.subjects.get(&subject).cloned().unwrap_or_default();
         let version = Version { subject: Arc::clone(&subject), number, id, guid, schema, deleted, timestamp };
         Arc::make_mut(&mut versions).insert(number, version);
@@ -150,45 +155,48 @@ impl State {
         Ok(())
     }
 
-    fn change_versions(&mut self, subject: &Arc<str>, change: impl Fn(i32, &mut Version)) {
+    fn update_versions(&mut self, subject: &Arc<str>, change: impl Fn(i32, &mut Version)) {
         let Some(mut versions) = self.subjects.get(subject).cloned() else { return };
         Arc::make_mut(&mut versions).iter_mut().for_each(|(number, version)| change(*number, version));
         self.subjects.insert_mut(Arc::clone(subject), versions);
     }
 
-    fn forget_version(&mut self, subject: &Arc<str>, number: i32) {
+    fn remove_version(&mut self, subject: &Arc<str>, number: i32) {
         let Some(mut versions) = self.subjects.get(subject).cloned() else { return };
         let Some(version) = Arc::make_mut(&mut versions).remove(&number) else { return };
-        let left = versions.values().filter(|other| other.id == version.id).map(|other| other.number).max();
+        let remaining = versions.values().filter(|other| other.id == version.id).map(|other| other.number).max();
         if versions.is_empty() {
             self.subjects.remove_mut(subject);
         } else {
             self.subjects.insert_mut(Arc::clone(subject), versions);
         }
+
         let id = (context_of(subject), version.id);
-        let Some(mut identified) = self.ids.get(&id).cloned() else { return };
-        let places = Arc::make_mut(&mut identified.places);
-        match left {
-            Some(left) => places.insert(Arc::clone(subject), left),
-            None => places.remove(subject),
+        let Some(mut entry) = self.ids.get(&id).cloned() else { return };
+        let usages = Arc::make_mut(&mut entry.usages);
+        match remaining {
+            Some(remaining) => usages.insert(Arc::clone(subject), remaining),
+            None => usages.remove(subject),
         };
-        if !places.is_empty() {
-            self.ids.insert_mut(id, identified);
+        if !usages.is_empty() {
+            self.ids.insert_mut(id, entry);
             return;
         }
+
         self.ids.remove_mut(&id);
-        let guid = (Arc::clone(&id.0), identified.guid);
+        let guid = (Arc::clone(&id.0), entry.guid);
         if self.guids.get(&guid) == Some(&id.1) {
             self.guids.remove_mut(&guid);
         }
-        for reference in &identified.schema.references {
-            let place = (Subject::parse(subject).relative(&reference.subject).qualified(), reference.version);
-            let Some(mut ids) = self.referenced_by.get(&place).cloned() else { continue };
+
+        for reference in &entry.schema.references {
+            let target = (Subject::parse(subject).relative(&reference.subject).qualified(), reference.version);
+            let Some(mut ids) = self.referenced_by.get(&target).cloned() else { continue };
             Arc::make_mut(&mut ids).remove(&id);
             if ids.is_empty() {
-                self.referenced_by.remove_mut(&place);
+                self.referenced_by.remove_mut(&target);
             } else {
-                self.referenced_by.insert_mut(place, ids);
+                self.referenced_by.insert_mut(target, ids);
             }
         }
     }
@@ -201,7 +209,7 @@ impl State {
             .map(|version| (Arc::clone(&version.subject), version.number))
             .collect();
         for (subject, number) in deleted {
-            self.forget_version(&subject, number);
+            self.remove_version(&subject, number);
         }
     }
 
@@ -211,11 +219,11 @@ impl State {
         let everywhere = parsed.is_default_context() || (parsed.is_context() && parsed.context == GLOBAL_CONTEXT);
         let prefix = if parsed.is_context() && !everywhere { Some(parsed.prefix()) } else { None };
         let qualified = parsed.qualified();
-        let own = (!everywhere && prefix.is_none()).then(|| self.subjects.get(&qualified)).flatten();
-        let many = (everywhere || prefix.is_some()).then(|| self.subjects.iter());
-        let many =
-            many.into_iter().flatten().filter(move |(name, _)| prefix.as_ref().is_none_or(|p| name.starts_with(p)));
-        own.into_iter().chain(many.map(|(_, versions)| versions)).flat_map(|versions| versions.values())
+        let single = (!everywhere && prefix.is_none()).then(|| self.subjects.get(&qualified)).flatten();
+        let scanned = (everywhere || prefix.is_some()).then(|| self.subjects.iter());
+        let scanned =
+            scanned.into_iter().flatten().filter(move |(name, _)| prefix.as_ref().is_none_or(|p| name.starts_with(p)));
+        single.into_iter().chain(scanned.map(|(_, versions)| versions)).flat_map(|versions| versions.values())
     }
 
     /// The versions of a subject, in order.
@@ -224,8 +232,8 @@ impl State {
     }
 
     /// Whether a subject or context has any versions.
-    pub(crate) fn has_subject(&self, subject: &str, deleted_too: bool) -> bool {
-        self.versions_in(subject).any(|version| deleted_too || !version.deleted)
+    pub(crate) fn has_subject(&self, subject: &str, include_deleted: bool) -> bool {
+        self.versions_in(subject).any(|version| include_deleted || !version.deleted)
     }
 
     /// Every subject with its versions, sorted by name.
@@ -234,11 +242,11 @@ impl State {
     }
 
     /// Looks up a version, or the latest non-deleted one if `number` is `None`.
-    pub(crate) fn version(&self, subject: &str, number: Option<i32>, deleted_too: bool) -> Option<&Version> {
+    pub(crate) fn version(&self, subject: &str, number: Option<i32>, include_deleted: bool) -> Option<&Version> {
         match number {
             Some(number) => {
                 let version = self.subjects.get(subject)?.get(&number)?;
-                Some(version).filter(|version| deleted_too || !version.deleted)
+                Some(version).filter(|version| include_deleted || !version.deleted)
             }
             None => self.versions(subject).rev().find(|version| !version.deleted),
         }
@@ -247,11 +255,11 @@ impl State {
     /// The subject's latest version with schema id `id`. If `subject` names a context, any subject in it matches.
     pub(crate) fn version_by_id(&self, id: i32, subject: &str) -> Option<&Version> {
         let parsed = Subject::parse(subject);
-        let identified = self.ids.get(&(Arc::from(parsed.context), id))?;
+        let entry = self.ids.get(&(Arc::from(parsed.context), id))?;
         let (subject, number) = if parsed.is_context() {
-            identified.places.iter().next()?
+            entry.usages.iter().next()?
         } else {
-            identified.places.get_key_value(&*parsed.qualified())?
+            entry.usages.get_key_value(&*parsed.qualified())?
         };
         self.subjects.get(subject)?.get(number)
     }
@@ -260,20 +268,21 @@ impl State {
     pub(crate) fn by_guid(&self, context: &str, guid: Guid) -> Option<(i32, &BTreeMap<Arc<str>, i32>)> {
         let context: Context = Arc::from(context);
         let id = *self.guids.get(&(Arc::clone(&context), guid))?;
-        Some((id, &*self.ids.get(&(context, id))?.places))
+        Some((id, &*self.ids.get(&(context, id))?.usages))
     }
 
     /// For each subject in the context that uses schema `id`, its latest version that does.
-    pub(crate) fn places(&self, context: &str, id: i32) -> impl Iterator<Item = &Version> {
-        let identified = self.ids.get(&(Arc::from(context), id));
-        let places = identified.into_iter().flat_map(|identified| identified.places.iter());
-        places.filter_map(|(subject, number)| self.subjects.get(subject)?.get(number))
+    pub(crate) fn usages(&self, context: &str, id: i32) -> impl Iterator<Item = &Version> {
+        let entry = self.ids.get(&(Arc::from(context), id));
+        let usages = entry.into_iter().flat_map(|entry| entry.usages.iter());
+        usages.filter_map(|(subject, number)| self.subjects.get(subject)?.get(number))
     }
 
     /// The ids of the schemas that refer to a version, with their contexts.
-    pub(crate) fn referenced_by(&self, subject: &str, number: i32, deleted_too: bool) -> Vec<(Context, i32)> {
+    pub(crate) fn referenced_by(&self, subject: &str, number: i32, include_deleted: bool) -> Vec<(Context, i32)> {
         let ids = self.referenced_by.get(&(Arc::from(subject), number));
-        let is_live = |(context, id): &&(Context, i32)| deleted_too || self.places(context, *id).any(|v| !v.deleted);
+        let is_live =
+            |(context, id): &&(Context, i32)| include_deleted || self.usages(context, *id).any(|v| !v.deleted);
         ids.into_iter().flat_map(|ids| ids.iter()).filter(is_live).cloned().collect()
     }
 
@@ -302,9 +311,9 @@ impl State {
     /// The effective config of a subject.
     pub(crate) fn config_in_scope(&self, subject: &str) -> Config {
         match self.configs.get(subject) {
-            Some(own) if !subject.is_empty() => {
+            Some(config) if !subject.is_empty() => {
                 let global = self.config("").unwrap_or_default();
-                (**own).clone().with_level().over(&global)
+                (**config).clone().with_level().inheriting(&global)
             }
             _ => {
                 let found = scopes(subject).into_iter().find_map(|scope| self.configs.get(&*scope));
@@ -313,7 +322,7 @@ impl State {
         }
     }
 
-    /// A subject's own mode.
+    /// The subject-level mode, without inheritance.
     pub(crate) fn mode(&self, subject: &str) -> Option<Mode> {
         self.modes.get(subject).copied().or_else(|| has_defaults(subject).then_some(Mode::ReadWrite))
     }
@@ -328,7 +337,7 @@ impl State {
         self.configs.contains_key(subject)
     }
 
-    /// The subjects and contexts that have a mode of their own.
+    /// The subjects and contexts for which a mode was set.
     pub(crate) fn subjects_with_mode(&self) -> impl Iterator<Item = &Arc<str>> {
         self.modes.keys()
     }
@@ -338,7 +347,7 @@ impl State {
         self.configs.iter().filter_map(|(subject, config)| Some((subject, config.text("alias")?)))
     }
 
-    /// The mode that applies to a subject.
+    /// The effective mode of a subject.
     pub(crate) fn mode_in_scope(&self, subject: &str) -> Mode {
         scopes(subject).into_iter().find_map(|scope| self.modes.get(&*scope).copied()).unwrap_or(Mode::ReadWrite)
     }

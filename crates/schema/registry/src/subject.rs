@@ -1,30 +1,30 @@
-//! Names of subjects with their context, as Confluent writes them: `:.context:subject`, and the subject alone in the default
-//! context. In the state and in `_schemas` every subject stands under its `qualified` name.
+//! Context-qualified subject names in Confluent's syntax: `:.context:subject`, or the bare subject in the default
+//! context. The state and `_schemas` always use the `qualified` name.
 
 use std::sync::Arc;
 
-/// The context of subjects that name none.
+/// The context of unqualified subjects.
 pub const DEFAULT_CONTEXT: &str = ".";
 
-/// The context whose settings apply where no other are given.
+/// The context whose config and mode apply if no more specific ones are set.
 pub const GLOBAL_CONTEXT: &str = ".__GLOBAL";
 
-/// The prefix of all subjects in every context.
+/// The prefix that matches subjects in every context.
 pub const ANY_CONTEXT: &str = ":*:";
 
 const RESERVED: [&str; 2] = ["__GLOBAL", "__EMPTY"];
 
-/// A subject taken apart.
+/// A parsed subject name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Subject<'a> {
-    /// With its leading point.
+    /// Includes the leading dot.
     pub context: &'a str,
     /// The name within the context; empty for the context itself.
     pub name: &'a str,
 }
 
 impl<'a> Subject<'a> {
-    /// Takes apart what a client or a record says. Every text is a subject.
+    /// Parses a subject name. Every string is accepted.
     pub fn parse(text: &'a str) -> Subject<'a> {
         let Some(qualified) = text.strip_prefix(':').filter(|rest| rest.starts_with('.')) else {
             return Subject { context: DEFAULT_CONTEXT, name: text };
@@ -33,12 +33,12 @@ impl<'a> Subject<'a> {
         Subject { context, name }
     }
 
-    /// What stands before the names of this context's subjects.
+    /// The prefix of qualified names in this context.
     pub fn prefix(&self) -> String {
         if self.context == DEFAULT_CONTEXT { String::new() } else { format!(":{}:", self.context) }
     }
 
-    /// The one name by which the subject is known.
+    /// The canonical name of the subject.
     pub fn qualified(&self) -> Arc<str> {
         if self.context == DEFAULT_CONTEXT {
             self.name.into()
@@ -52,12 +52,12 @@ impl<'a> Subject<'a> {
         self.name.is_empty()
     }
 
-    /// Whether settings for this subject are those of the whole registry.
+    /// Whether this names the default context, whose settings are the global ones.
     pub fn is_default_context(&self) -> bool {
         self.is_context() && self.context == DEFAULT_CONTEXT
     }
 
-    /// The subject that a reference or an alias within `self` means by `other`.
+    /// Resolves the subject `other` of a reference or alias in the context of `self`.
     pub fn relative<'b>(&self, other: &'b str) -> Subject<'b>
     where
         'a: 'b,
@@ -67,12 +67,12 @@ impl<'a> Subject<'a> {
     }
 }
 
-/// Whether schemas may be registered under this name; `settings` only may be kept for the global context.
-pub fn is_valid(subject: &str, settings: bool) -> bool {
+/// Whether the name is valid. The global context may have settings (`allow_global`) but no schemas.
+pub fn is_valid(subject: &str, allow_global: bool) -> bool {
     let parsed = Subject::parse(subject);
     !subject.chars().any(char::is_control)
         && !RESERVED.contains(&parsed.name)
-        && (settings || parsed.context != GLOBAL_CONTEXT)
+        && (allow_global || parsed.context != GLOBAL_CONTEXT)
 }
 
 #[cfg(test)]
@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn subjects_carry_their_context() {
+    fn subjects_are_parsed_into_context_and_name() {
         for (text, context, name, qualified) in [
             ("orders-value", ".", "orders-value", "orders-value"),
             (":.:orders", ".", "orders", "orders"),
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn references_stay_in_the_context_of_their_schema() {
+    fn references_resolve_in_the_context_of_their_schema() {
         let subject = Subject::parse(":.lab:orders");
         assert_eq!(&*subject.relative("money").qualified(), ":.lab:money");
         assert_eq!(&*subject.relative(":.other:money").qualified(), ":.other:money");

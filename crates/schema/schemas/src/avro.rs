@@ -1,5 +1,5 @@
-//! Avro schemas by the rules of Apache Avro for Java, on which Confluent's registry stands: what is a schema, how it is
-//! written, and which schema reads the data of which.
+//! Avro schemas by the rules of Apache Avro for Java, which Confluent's registry uses: parsing, canonical text and
+//! compatibility.
 
 mod compatible;
 mod data;
@@ -22,10 +22,10 @@ pub use data::{DataField, DataKind, DataSchema, DataType, Logical};
 pub(crate) use from_json::encode;
 pub(crate) use to_json::decode;
 
-/// A type's place among those of its schema; types refer to one another by it, in circles too.
+/// The index of a type in its schema. References by index may form cycles.
 pub(crate) type TypeId = usize;
 
-/// A parsed schema with everything that it refers to.
+/// A parsed schema, including the types that it references.
 #[derive(Debug, Clone)]
 pub struct AvroSchema {
     types: Vec<Type>,
@@ -37,13 +37,13 @@ pub struct AvroSchema {
 #[derive(Debug, Clone)]
 pub(crate) struct Type {
     kind: Kind,
-    /// What the specification gives no meaning to, and logical types.
+    /// Custom attributes and logical types.
     props: Members,
 }
 
 #[derive(Debug, Clone)]
 pub(crate) enum Kind {
-    /// Named before it is defined.
+    /// A forward reference.
     Undefined(String),
     Primitive(Primitive),
     Array(TypeId),
@@ -92,7 +92,7 @@ const PRIMITIVES: [(&str, Primitive); 8] = [
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Name {
     name: String,
-    space: Option<String>,
+    namespace: Option<String>,
 }
 
 #[derive(Debug, Clone)]
@@ -130,30 +130,33 @@ impl Order {
 }
 
 impl Name {
-    /// A name, qualified or in a namespace.
-    fn new(name: &str, space: Option<&str>) -> Name {
-        let (space, name) = match name.rsplit_once('.') {
-            Some((space, name)) => (Some(space), name),
-            None => (space, name),
+    /// Parses a name. `namespace` applies unless the name is qualified.
+    fn new(name: &str, namespace: Option<&str>) -> Name {
+        let (namespace, name) = match name.rsplit_once('.') {
+            Some((namespace, name)) => (Some(namespace), name),
+            None => (namespace, name),
         };
-        Name { name: name.to_owned(), space: space.filter(|space| !space.is_empty()).map(str::to_owned) }
+        Name {
+            name: name.to_owned(),
+            namespace: namespace.filter(|namespace| !namespace.is_empty()).map(str::to_owned),
+        }
     }
 
     fn full(&self) -> String {
-        match &self.space {
-            Some(space) => format!("{space}.{}", self.name),
+        match &self.namespace {
+            Some(namespace) => format!("{namespace}.{}", self.name),
             None => self.name.clone(),
         }
     }
 
-    /// The shortest text that means this name within a namespace.
-    fn within(&self, space: Option<&str>) -> String {
-        let is_short = self.space.is_some() && self.space.as_deref() == space && !is_type_word(&self.name);
+    /// The shortest form of this name in a namespace.
+    fn within(&self, namespace: Option<&str>) -> String {
+        let is_short = self.namespace.is_some() && self.namespace.as_deref() == namespace && !is_type_name(&self.name);
         if is_short { self.name.clone() } else { self.full() }
     }
 }
 
-fn is_type_word(name: &str) -> bool {
+fn is_type_name(name: &str) -> bool {
     matches!(name, "record" | "enum" | "array" | "map" | "union" | "fixed") || primitive(name).is_some()
 }
 
@@ -168,23 +171,23 @@ impl Primitive {
 }
 
 impl AvroSchema {
-    /// Parses a schema after those that it refers to. `strict` also checks what was not always checked: defaults and
-    /// namespaces.
+    /// Parses a schema after its references. `strict` also validates defaults and namespaces, which older versions of
+    /// Avro did not.
     pub(crate) fn parse(text: &str, references: &[(String, String)], strict: bool) -> Result<AvroSchema, String> {
         parse::parse(text, references, strict)
     }
 
-    /// The text by which the schema is known: Java's `Schema.toString` without what is referenced.
+    /// The canonical text: Java's `Schema.toString`, with referenced schemas by name only.
     pub(crate) fn canonical(&self) -> String {
         write::write(self, self.root, self.referenced.iter().cloned().collect())
     }
 
-    /// The same with everything that is referenced in its place.
+    /// The canonical text with the referenced schemas inlined.
     pub(crate) fn resolved(&self) -> String {
         write::write(self, self.root, Default::default())
     }
 
-    /// The same schema with its parts in a fixed order.
+    /// The schema with attributes and aliases sorted.
     pub(crate) fn normalized(self) -> AvroSchema {
         normal::normalize(self)
     }
@@ -198,7 +201,7 @@ impl AvroSchema {
         &self.types[id].kind
     }
 
-    /// The name of a type in a union, of which there is only one of each.
+    /// The name that identifies a type in a union.
     fn full_name(&self, id: TypeId) -> String {
         match self.kind(id) {
             Kind::Undefined(name) => name.clone(),

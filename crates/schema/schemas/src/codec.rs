@@ -20,7 +20,7 @@ enum Format {
 }
 
 impl JsonCodec {
-    /// Parses a schema after those that it refers to, given with their names.
+    /// Parses a schema. `references` are pairs of name and text in dependency order.
     pub fn new(kind: SchemaType, text: &str, references: &[(String, String)]) -> Result<JsonCodec, String> {
         Ok(JsonCodec(match kind {
             SchemaType::Avro => Format::Avro(AvroSchema::parse(text, references, false)?),
@@ -40,7 +40,7 @@ impl JsonCodec {
         }
     }
 
-    /// The record for a JSON text. `message` names a Protobuf message other than the first of its file.
+    /// Encodes a JSON text as a record. `message` selects a Protobuf message other than the first of its file.
     pub fn encode(&self, text: &str, message: Option<&str>) -> Result<Vec<u8>, String> {
         let value = parse_json(text)?;
         let record = match &self.0 {
@@ -52,7 +52,7 @@ impl JsonCodec {
     }
 }
 
-/// The text under which a registry keeps a schema.
+/// The canonical text, as a registry stores it.
 pub fn canonical_text(kind: SchemaType, text: &str, references: &[(String, String)]) -> Result<String, String> {
     Ok(Parsed::parse(kind, text, references, Strictness::New)?.canonical())
 }

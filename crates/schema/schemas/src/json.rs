@@ -1,4 +1,5 @@
-//! JSON that keeps what identity depends on: the order of members and the text of numbers. Written as Jackson writes it.
+//! A JSON value that preserves member order and the spelling of numbers, on which schema ids depend. It is serialized
+//! as Jackson does it.
 
 use std::fmt::Write as _;
 
@@ -13,29 +14,25 @@ mod tests;
 /// A JSON value.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub enum Json {
-    /// `null`
     #[default]
     Null,
-    /// `true`, `false`
     Bool(bool),
     /// A number as it was written.
     Number(Box<str>),
-    /// A string, without its escapes.
+    /// An unescaped string.
     String(String),
-    /// An array.
     Array(Vec<Json>),
-    /// An object. Of a member that comes twice, the last value counts.
+    /// An object. For a duplicate member name, the last value wins.
     Object(Members),
 }
 
 /// The members of an object, in order.
 pub type Members = IndexMap<String, Json>;
 
-/// Why a text is no JSON.
+/// A syntax error and its position.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{reason} at line {line}, column {column}")]
 pub struct JsonError {
-    /// What is wrong.
     pub reason: String,
     /// Counted from 1.
     pub line: usize,
@@ -44,17 +41,15 @@ pub struct JsonError {
 }
 
 impl Json {
-    /// Reads a text that holds one value and nothing else.
+    /// Parses a text that contains exactly one value.
     pub fn parse(text: &str) -> Result<Json, JsonError> {
         parse::Parser::new(text, JSON_DEPTH_MAX).document()
     }
 
-    /// A number.
     pub fn number(value: impl ToString) -> Json {
         Json::Number(value.to_string().into())
     }
 
-    /// A string.
     pub fn string(value: impl Into<String>) -> Json {
         Json::String(value.into())
     }
@@ -84,7 +79,7 @@ impl Json {
         if let Json::Bool(value) = self { Some(*value) } else { None }
     }
 
-    /// The value, if this is a whole number in the range of `T`.
+    /// The value, if this is an integer in the range of `T`.
     pub fn as_int<T: std::str::FromStr>(&self) -> Option<T> {
         if let Json::Number(text) = self { text.parse().ok() } else { None }
     }
@@ -94,9 +89,25 @@ impl Json {
         if let Json::Number(text) = self { text.parse().ok() } else { None }
     }
 
-    /// Whether this is `null`.
     pub fn is_null(&self) -> bool {
         matches!(self, Json::Null)
+    }
+
+    /// The same value with the members of all objects sorted by name.
+    pub(crate) fn sorted(self) -> Json {
+        match self {
+            Json::Object(members) => recurse(|| Json::Object(sorted_members(members))),
+            Json::Array(elements) => recurse(|| Json::Array(elements.into_iter().map(Json::sorted).collect())),
+            other => other,
+        }
+    }
+
+    /// A finite number in the format of Java's `Double.toString`. `None` if `text` is not one.
+    pub(crate) fn java_double(text: &str) -> Option<Json> {
+        let value = text.parse::<f64>().ok().filter(|value| value.is_finite())?;
+        let mut number = String::new();
+        write_java_double(&format!("{value:?}"), &mut number);
+        Some(Json::number(number))
     }
 
     /// Appends the value without white space.
@@ -104,7 +115,7 @@ impl Json {
         self.write_with(out, &|number, out| out.push_str(number));
     }
 
-    /// As `write`, with numbers as `number` writes them.
+    /// Like `write`, but formats numbers with `number`.
     pub fn write_with(&self, out: &mut String, number: &dyn Fn(&str, &mut String)) {
         match self {
             Json::Null => out.push_str("null"),
@@ -113,8 +124,8 @@ impl Json {
             Json::String(text) => write_string(text, out),
             Json::Array(elements) => recurse(|| {
                 out.push('[');
-                for (place, element) in elements.iter().enumerate() {
-                    if place > 0 {
+                for (index, element) in elements.iter().enumerate() {
+                    if index > 0 {
                         out.push(',');
                     }
                     element.write_with(out, number);
@@ -123,8 +134,8 @@ impl Json {
             }),
             Json::Object(members) => recurse(|| {
                 out.push('{');
-                for (place, (name, value)) in members.iter().enumerate() {
-                    if place > 0 {
+                for (index, (name, value)) in members.iter().enumerate() {
+                    if index > 0 {
                         out.push(',');
                     }
                     write_string(name, out);
@@ -143,6 +154,12 @@ impl std::fmt::Display for Json {
         self.write(&mut text);
         f.write_str(&text)
     }
+}
+
+/// Sorts members by name, recursively.
+pub(crate) fn sorted_members(mut members: Members) -> Members {
+    members.sort_keys();
+    members.into_iter().map(|(name, value)| (name, value.sorted())).collect()
 }
 
 /// Appends a string in quotes, escaped as Jackson does.
@@ -173,37 +190,38 @@ pub fn write_string(text: &str, out: &mut String) {
     out.push('"');
 }
 
-/// A number as Java's `Double.toString` writes it: what Jackson makes of a number with a point or an exponent.
+/// Appends a number as Jackson rewrites it: with a fraction or an exponent, in the format of Java's `Double.toString`.
 pub(crate) fn write_java_double(text: &str, out: &mut String) {
-    let is_whole = text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-');
-    let value = if is_whole { None } else { text.parse::<f64>().ok().filter(|value| value.is_finite()) };
+    let is_integer = text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-');
+    let value = if is_integer { None } else { text.parse::<f64>().ok().filter(|value| value.is_finite()) };
     let Some(value) = value else {
         out.push_str(text);
         return;
     };
+
     let size = value.abs();
     if size == 0.0 || (1e-3..1e7).contains(&size) {
         let _ = write!(out, "{value:?}");
         return;
     }
+
     let scientific = format!("{value:e}");
     let (digits, exponent) = scientific.split_once('e').unwrap_or((&scientific, "0"));
     let point = if digits.contains('.') { "" } else { ".0" };
     let _ = write!(out, "{digits}{point}E{exponent}");
 }
 
-/// An object, member by member.
+/// Builds a JSON object.
 #[derive(Default)]
 pub struct ObjectBuilder(Members);
 
 impl ObjectBuilder {
-    /// Adds a member.
     pub fn with(mut self, name: &str, value: Json) -> Self {
         self.0.insert(name.to_owned(), value);
         self
     }
 
-    /// Adds a member unless there is no value or nothing in it: `JsonInclude.NON_EMPTY`.
+    /// Adds a member unless its value is absent or empty, like Jackson's `JsonInclude.NON_EMPTY`.
     pub fn maybe(self, name: &str, value: Option<Json>) -> Self {
         match value {
             None | Some(Json::Null) => self,
@@ -214,7 +232,6 @@ impl ObjectBuilder {
         }
     }
 
-    /// Finishes the object.
     pub fn build(self) -> Json {
         Json::Object(self.0)
     }

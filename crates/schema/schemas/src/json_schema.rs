@@ -1,5 +1,5 @@
-//! JSON Schema, drafts 4 to 2020-12, by the rules of Confluent's registry: every schema is sorted into a few kinds, and kinds
-//! are compared.
+//! JSON Schema, drafts 4 to 2020-12, by the rules of Confluent's registry: each subschema is classified into one of a
+//! few kinds, and compatibility is checked per kind.
 
 mod compile;
 mod decimal;
@@ -17,21 +17,20 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use indexmap::IndexMap;
 
-use crate::json::{Json, Members};
-use crate::limits::recurse;
+use crate::json::Json;
 
 pub(crate) use diff::incompatibilities;
 pub use shape::Shape;
 pub use validate::{DataSchema, Validator};
 
-/// The place of a schema among those of its document; schemas refer to one another by it, in circles too.
+/// The index of a subschema in [`Compiled`]. References by index may form cycles.
 type SchemaId = usize;
 
-/// A document and what it means.
+/// A schema document and its compiled form.
 #[derive(Debug, Clone)]
 pub struct JsonSchema {
     json: Json,
-    /// Or why it means nothing: registries keep what older ones let in.
+    /// An error is kept, because the registry must still serve invalid schemas that older versions accepted.
     compiled: Result<Compiled, String>,
 }
 
@@ -45,7 +44,7 @@ struct Compiled {
 struct Schema {
     kind: Kind,
     has_default: bool,
-    /// Kafka Connect's name for data in bytes, whatever else the schema says.
+    /// Whether `connect.type` is `bytes`. Two such schemas are compatible even if their kinds differ.
     is_connect_bytes: bool,
 }
 
@@ -56,7 +55,7 @@ enum Kind {
     Empty,
     /// Allows nothing: `false`.
     False,
-    /// What `$ref` names.
+    /// The target of a `$ref`.
     Reference(SchemaId),
     String(StringRules),
     Number(NumberRules),
@@ -88,13 +87,13 @@ struct NumberRules {
     multiple_of: Option<String>,
 }
 
-/// What holds for members or elements that are not named.
+/// The value of `additionalProperties` or `additionalItems`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum Others {
+enum Additional {
     #[default]
     Allowed,
-    Refused,
-    Like(SchemaId),
+    Forbidden,
+    Schema(SchemaId),
 }
 
 #[derive(Debug, Clone, Default)]
@@ -102,7 +101,7 @@ struct ObjectRules {
     properties: IndexMap<String, SchemaId>,
     required: HashSet<String>,
     patterns: Vec<(String, SchemaId)>,
-    additional: Others,
+    additional: Additional,
     unevaluated: Option<SchemaId>,
     dependencies: BTreeMap<String, BTreeSet<String>>,
     schema_dependencies: BTreeMap<String, SchemaId>,
@@ -114,9 +113,9 @@ struct ObjectRules {
 struct ArrayRules {
     /// The schema of all elements.
     items: Option<SchemaId>,
-    /// The schemas of the first elements, one by one.
+    /// The schemas of the leading elements, by position.
     tuple: Vec<SchemaId>,
-    additional: Others,
+    additional: Additional,
     unevaluated: Option<SchemaId>,
     max_items: Option<i64>,
     min_items: Option<i64>,
@@ -136,12 +135,12 @@ enum Criterion {
 struct Combined {
     criterion: Criterion,
     schemas: Vec<SchemaId>,
-    /// Without those that say the same as an earlier one.
+    /// `schemas` without duplicates.
     distinct: Vec<SchemaId>,
 }
 
 impl Criterion {
-    fn word(self) -> &'static str {
+    fn keyword(self) -> &'static str {
         match self {
             Criterion::All => "allOf",
             Criterion::Any => "anyOf",
@@ -151,7 +150,8 @@ impl Criterion {
 }
 
 impl JsonSchema {
-    /// Parses a schema with the documents that it refers to, by their URIs. `strict` refuses what means nothing.
+    /// Parses a schema. `references` are pairs of URI and text. With `strict`, a schema that does not compile is an
+    /// error.
     pub(crate) fn parse(text: &str, references: &[(String, String)], strict: bool) -> Result<JsonSchema, String> {
         let json = Json::parse(text).map_err(|error| format!("Invalid JSON schema: {error}"))?;
         let compiled = compile::compile(&json, references).map_err(|reason| format!("Invalid JSON schema: {reason}"));
@@ -161,7 +161,7 @@ impl JsonSchema {
         }
     }
 
-    /// The text without white space, its members in their order.
+    /// The text without white space, with members in their original order.
     pub(crate) fn canonical(&self) -> String {
         let mut text = String::new();
         self.json.write_with(&mut text, &decimal::write_java_decimal);
@@ -170,22 +170,10 @@ impl JsonSchema {
 
     /// The same schema with all members sorted by name.
     pub(crate) fn normalized(self) -> JsonSchema {
-        JsonSchema { json: sorted(self.json), compiled: self.compiled }
+        JsonSchema { json: self.json.sorted(), compiled: self.compiled }
     }
 
     pub(crate) fn has_field(&self, name: &str) -> bool {
         self.json.get("properties").and_then(|properties| properties.get(name)).is_some()
-    }
-}
-
-fn sorted(json: Json) -> Json {
-    match json {
-        Json::Object(members) => recurse(|| {
-            let mut members: Members = members.into_iter().map(|(name, value)| (name, sorted(value))).collect();
-            members.sort_keys();
-            Json::Object(members)
-        }),
-        Json::Array(elements) => recurse(|| Json::Array(elements.into_iter().map(sorted).collect())),
-        other => other,
     }
 }

@@ -5,22 +5,19 @@ use crate::json_schema::{self, JsonSchema};
 use crate::protobuf::{self, ProtobufSchema};
 use crate::sides::Sides;
 
-/// The message about two schemas of different languages.
+/// The incompatibility message for schemas of different types.
 pub const DIFFERENT_TYPE: &str = "Incompatible because of different schema type";
 
 /// The languages of schemas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum SchemaType {
-    /// Apache Avro.
     Avro,
-    /// Protocol Buffers.
     Protobuf,
-    /// JSON Schema.
     Json,
 }
 
 impl SchemaType {
-    /// The word in requests and records.
+    /// The value of `schemaType` in requests and records.
     pub fn word(self) -> &'static str {
         match self {
             SchemaType::Avro => "AVRO",
@@ -29,7 +26,7 @@ impl SchemaType {
         }
     }
 
-    /// The type of this name.
+    /// Parses a value of `schemaType`.
     pub fn from_word(word: &str) -> Option<SchemaType> {
         [SchemaType::Avro, SchemaType::Protobuf, SchemaType::Json].into_iter().find(|kind| kind.word() == word)
     }
@@ -38,11 +35,8 @@ impl SchemaType {
 /// A parsed schema.
 #[derive(Debug, Clone)]
 pub enum Parsed {
-    /// Apache Avro.
     Avro(AvroSchema),
-    /// JSON Schema.
     Json(JsonSchema),
-    /// Protocol Buffers.
     Protobuf(ProtobufSchema),
 }
 

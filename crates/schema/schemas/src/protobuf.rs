@@ -1,5 +1,5 @@
-//! Protobuf schemas by the rules of Confluent's registry: what is a schema, how it is written, and which schema reads the data
-//! of which. They come as text or as a file descriptor in Base64.
+//! Protobuf schemas by the rules of Confluent's registry: parsing, canonical text and compatibility. A schema is given
+//! as text or as a Base64 file descriptor.
 
 pub mod data;
 mod descriptor;
@@ -23,13 +23,13 @@ pub(crate) use diff::incompatibilities;
 pub(crate) use from_json::encode;
 pub(crate) use to_json::decode;
 
-/// The highest number of a field.
+/// The highest field number.
 const TAG_MAX: i32 = 536_870_911;
 
-/// Levels of messages, of option values, and of messages in a descriptor.
+/// Maximum nesting depth of messages and option values, in texts and descriptors.
 const DEPTH_MAX: usize = 64;
 
-/// A file with the files that it refers to, by the paths of their imports.
+/// A file and its dependencies, by import path.
 #[derive(Debug, Clone)]
 pub struct ProtobufSchema {
     file: File,
@@ -99,12 +99,12 @@ enum Label {
     Repeated,
 }
 
-/// Numbers or a name that fields may not have, or may have in extensions only.
+/// An entry of `reserved` or `extensions`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Range {
     Name(String),
     One(i32),
-    /// Including the last.
+    /// Both ends are inclusive.
     Many(i32, i32),
 }
 
@@ -156,7 +156,7 @@ struct Setting {
 #[derive(Debug, Clone, PartialEq)]
 enum Value {
     Text(String),
-    /// `true`, a number, or a constant of an enum: as it is written.
+    /// A boolean, a number or an enum constant, as written.
     Word(String),
     Map(IndexMap<String, Value>),
     List(Vec<Value>),
@@ -171,7 +171,7 @@ impl Setting {
 }
 
 impl Message {
-    /// Whether a compiler made this message for the entries of a map.
+    /// Whether this is the synthetic entry message of a map.
     fn is_map_entry(&self) -> bool {
         self.options.iter().any(|option| option.name == "map_entry" && option.value == Value::Word("true".to_owned()))
     }
@@ -182,7 +182,7 @@ impl Message {
 }
 
 impl ProtobufSchema {
-    /// Parses a schema with those that it refers to. `strict` refuses one whose types are not there.
+    /// Parses a schema and its references. With `strict`, an unresolved type is an error.
     pub(crate) fn parse(text: &str, references: &[(String, String)], strict: bool) -> Result<ProtobufSchema, String> {
         let file = file(text)?;
         let dependencies = references.iter().map(|(name, text)| {
@@ -197,12 +197,12 @@ impl ProtobufSchema {
         Ok(schema)
     }
 
-    /// The text by which the schema is known.
+    /// The canonical text, which determines the id.
     pub(crate) fn canonical(&self) -> String {
         print::print(&self.file)
     }
 
-    /// The same schema with everything in order that needs none, and types by their full names.
+    /// The schema with declarations sorted and type names fully qualified.
     pub(crate) fn normalized(self) -> ProtobufSchema {
         match normal::normalize(&self) {
             Ok(file) if !self.is_normalized => ProtobufSchema { file, is_normalized: true, ..self },
@@ -210,7 +210,7 @@ impl ProtobufSchema {
         }
     }
 
-    /// The schema as a file descriptor in Base64, as Python's clients want it.
+    /// The schema as a Base64 file descriptor, which Python clients request.
     pub(crate) fn serialized(&self) -> Result<String, String> {
         descriptor::write(self)
     }

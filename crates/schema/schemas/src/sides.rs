@@ -1,11 +1,11 @@
-//! Which of two schemas a message calls new and which old.
+//! The labels "new" and "old" for the reader and writer schemas in incompatibility messages.
 
-/// How the messages of a check name its two schemas.
+/// The labels of the two schemas in a compatibility check.
 #[derive(Clone, Copy, Debug)]
 pub struct Sides {
-    /// The schema by which data is read.
+    /// The label of the reader schema.
     pub(crate) reader: &'static str,
-    /// The schema by which it was written.
+    /// The label of the writer schema.
     pub(crate) writer: &'static str,
 }
 

@@ -1,4 +1,4 @@
-//! What the three languages share to convert a record from and to JSON.
+//! Shared helpers for converting records from and to JSON.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,14 +6,14 @@ use std::str::FromStr;
 use crate::json::{Json, write_java_double, write_string};
 use crate::limits::{VALUE_BYTES_MAX, VALUE_DEPTH_MAX};
 
-/// Characters of a value that an error message quotes.
+/// Maximum number of characters of a value that an error message quotes.
 const QUOTED_MAX: usize = 60;
 
 pub(crate) fn parse_json(text: &str) -> Result<Json, String> {
     Json::parse(text).map_err(|error| format!("invalid JSON: {error}"))
 }
 
-/// Why a JSON value does not fit its schema, and where.
+/// The reason and the path of a mismatch between a JSON value and its schema.
 #[derive(Debug)]
 pub(crate) struct Mismatch {
     /// Member names and indexes, the innermost first.
@@ -32,13 +32,13 @@ impl Mismatch {
         format!("expected {what}, found {found}").into()
     }
 
-    /// The same, seen from the value around it.
+    /// Prepends a member name or an index to the path.
     pub(crate) fn within(mut self, step: impl ToString) -> Mismatch {
         self.path.push(step.to_string());
         self
     }
 
-    /// How far into the value the mismatch is.
+    /// The length of the path.
     pub(crate) fn depth(&self) -> usize {
         self.path.len()
     }
@@ -74,7 +74,7 @@ pub(crate) fn check_size(depth: usize, bytes: usize) -> Result<(), String> {
     Ok(())
 }
 
-/// Appends a float or a double; those that JSON lacks as strings.
+/// Appends a float or a double. NaN and the infinities are written as strings.
 pub(crate) fn write_float(value: impl fmt::Debug, out: &mut String) {
     match format!("{value:?}").as_str() {
         "NaN" => out.push_str("\"NaN\""),
@@ -84,7 +84,7 @@ pub(crate) fn write_float(value: impl fmt::Debug, out: &mut String) {
     }
 }
 
-/// Reads what [`write_float`] writes. A number that is too large for the type is none.
+/// The inverse of [`write_float`]. Returns `None` for a number that overflows the type.
 pub(crate) fn read_float<T: FromStr + Copy + Into<f64>>(value: &Json) -> Option<T> {
     match value {
         Json::Number(digits) => digits.parse().ok().filter(|number: &T| (*number).into().is_finite()),

@@ -2,7 +2,7 @@
 
 use prost::encoding::{decode_varint, encode_varint};
 
-/// Groups within groups that are skipped.
+/// Maximum nesting depth of skipped groups.
 const GROUP_DEPTH_MAX: usize = 32;
 
 /// The unread part of a record.

@@ -1,4 +1,4 @@
-//! Which endpoint a path means, and what stands in the query.
+//! Parses the path and the query string of a request.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use percent_encoding::percent_decode_str;
 use crate::state::State;
 use crate::subject::{self, ANY_CONTEXT};
 
-/// An endpoint with what its path names. Subjects are qualified; an empty one is the whole registry.
+/// An endpoint and its path parameters. Subjects are qualified; an empty one denotes the global scope.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Endpoint {
     Root,
@@ -54,7 +54,7 @@ impl Endpoint {
     }
 }
 
-/// The parameters of a request.
+/// The query parameters of a request.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Query(Vec<(String, String)>);
 
@@ -64,11 +64,11 @@ impl Query {
     }
 
     pub(super) fn all<'q>(&'q self, name: &'q str) -> impl Iterator<Item = &'q str> {
-        self.0.iter().filter(move |(given, _)| given == name).map(|(_, value)| value.as_str())
+        self.0.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&str> {
-        self.0.iter().find(|(given, _)| given == name).map(|(_, value)| value.as_str())
+        self.0.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
     /// Python's clients write `True`.
@@ -76,7 +76,7 @@ impl Query {
         self.get(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
-    /// The part of a list that is asked for by `offset` and `limit`.
+    /// Applies the parameters `offset` and `limit`.
     pub(super) fn page<T>(&self, items: impl Iterator<Item = T>, limit_max: usize) -> Vec<T> {
         let number = |name| self.get(name).and_then(|value| value.parse::<i64>().ok());
         let offset = number("offset").and_then(|offset| usize::try_from(offset).ok()).unwrap_or_default();
@@ -85,7 +85,7 @@ impl Query {
     }
 
     fn set(&mut self, name: &str, value: String) {
-        self.0.retain(|(given, _)| given != name);
+        self.0.retain(|(key, _)| key != name);
         self.0.push((name.to_owned(), value));
     }
 }
@@ -95,7 +95,7 @@ fn decode(text: &str) -> String {
     percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
-/// What stands before the subjects of a context that a path names, with or without its point and colons.
+/// The subject prefix of a context, whose name may be given with or without its dot and colons.
 fn context_prefix(name: &str) -> String {
     match name.trim_matches(':').trim_start_matches('.') {
         "" => String::new(),
@@ -103,7 +103,7 @@ fn context_prefix(name: &str) -> String {
     }
 }
 
-/// The endpoint of a path. `/contexts/.lab/subjects/a` means `/subjects/:.lab:a`, and an alias the subject behind it.
+/// Matches a path to an endpoint and resolves aliases. `/contexts/.lab/subjects/a` means `/subjects/:.lab:a`.
 pub(super) fn find(path: &str, mut query: Query, state: &State) -> Option<(Endpoint, Query)> {
     let segments: Vec<String> = path.split('/').filter(|segment| !segment.is_empty()).map(decode).collect();
     let mut segments: Vec<&str> = segments.iter().map(String::as_str).collect();
@@ -112,6 +112,7 @@ pub(super) fn find(path: &str, mut query: Query, state: &State) -> Option<(Endpo
         context = context_prefix(name);
         segments.drain(..2);
     }
+
     let outer = subject::Subject::parse(&context);
     let qualified = |subject: &str| -> Arc<str> { outer.relative(subject).qualified() };
     let aliased = |subject: &str| follow_alias(state, qualified(subject));
@@ -131,6 +132,7 @@ pub(super) fn find(path: &str, mut query: Query, state: &State) -> Option<(Endpo
         }
         _ => {}
     }
+
     let id = |text: &str| text.parse::<i32>().ok();
     use Endpoint::*;
     let endpoint = match segments[..] {

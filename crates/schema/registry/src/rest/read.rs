@@ -1,4 +1,4 @@
-//! Requests that change nothing.
+//! Handlers of `GET` requests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,9 +13,9 @@ use crate::schema::Guid;
 use crate::state::{State, Version};
 use crate::subject::{ANY_CONTEXT, DEFAULT_CONTEXT, Subject};
 
-/// The version of Confluent's registry whose API this is, for clients that look at it.
+/// The version of Confluent's registry whose API is implemented. Some clients check it.
 const API_VERSION: &str = "8.3.1";
-/// How many schemas `GET /schemas` shows at once.
+/// The maximum page size of `GET /schemas`.
 const SCHEMAS_MAX: usize = 1000;
 
 pub(super) fn get(endpoint: &Endpoint, query: &Query, view: View<'_>) -> HandlerResult {
@@ -49,23 +49,24 @@ pub(super) fn get(endpoint: &Endpoint, query: &Query, view: View<'_>) -> Handler
         }
         Endpoint::IdSchema(id) => return Ok(Outcome::Text(text(state, by_id(state, *id, query)?, query)?)),
         Endpoint::IdSubjects(id) => {
-            Json::Array(query.page(places(state, *id, query)?.map(|v| Json::string(&*v.subject)), usize::MAX))
+            Json::Array(query.page(usages(state, *id, query)?.map(|v| Json::string(&*v.subject)), usize::MAX))
         }
         Endpoint::IdVersions(id) => {
-            let places = places(state, *id, query)?.map(|version| {
+            let usages = usages(state, *id, query)?.map(|version| {
                 let subject = ObjectBuilder::default().with("subject", Json::string(&*version.subject));
                 subject.with("version", Json::number(version.number)).build()
             });
-            Json::Array(query.page(places, usize::MAX))
+            Json::Array(query.page(usages, usize::MAX))
         }
         Endpoint::Guid(guid) => {
-            let (context, id) = ids_of(state, guid).next().ok_or_else(|| RegistryError::IdNotFound(guid.clone()))?;
+            let (context, id) =
+                ids_by_guid(state, guid).next().ok_or_else(|| RegistryError::IdNotFound(guid.clone()))?;
             let context = Subject { context: &context, name: "" }.prefix();
             let version = state.version_by_id(id, &context).ok_or_else(|| RegistryError::IdNotFound(guid.clone()))?;
             version.json_by_id(&text(state, version, query)?, false).build()
         }
         Endpoint::GuidIds(guid) => {
-            let ids = ids_of(state, guid).map(|(context, id)| {
+            let ids = ids_by_guid(state, guid).map(|(context, id)| {
                 ObjectBuilder::default().with("context", Json::string(&*context)).with("id", Json::number(id)).build()
             });
             Json::Array(ids.collect())
@@ -87,7 +88,7 @@ pub(super) fn get(endpoint: &Endpoint, query: &Query, view: View<'_>) -> Handler
     Ok(Outcome::Json(json))
 }
 
-/// The number in a path; none for the latest version.
+/// Parses the version in a path. `None` means the latest.
 pub(super) fn number(text: &str) -> Result<Option<i32>, RegistryError> {
     let text = text.trim();
     if text.eq_ignore_ascii_case("latest") {
@@ -100,8 +101,8 @@ pub(super) fn number(text: &str) -> Result<Option<i32>, RegistryError> {
     }
 }
 
-/// The same subject in this and then in all other contexts: those who name none mean any.
-fn in_contexts(state: &State, subject: &str) -> Vec<Arc<str>> {
+/// The candidates for a lookup: the subject itself and, if it is unqualified, the same name in every other context.
+pub(super) fn in_contexts(state: &State, subject: &str) -> Vec<Arc<str>> {
     let parsed = Subject::parse(subject);
     let mut subjects = vec![Arc::from(subject)];
     if parsed.context == DEFAULT_CONTEXT && !parsed.is_context() {
@@ -122,7 +123,7 @@ fn version<'s>(state: &'s State, subject: &str, text: &str, deleted: bool) -> Re
     })
 }
 
-/// The schema's text, in another format if one is asked for.
+/// The schema's text, in the format that the parameter `format` requests.
 pub(super) fn text(state: &State, version: &Version, query: &Query) -> Result<String, RegistryError> {
     match query.get("format").map(str::trim).filter(|format| !format.is_empty()) {
         None => Ok(version.schema.text.clone()),
@@ -132,11 +133,11 @@ pub(super) fn text(state: &State, version: &Version, query: &Query) -> Result<St
     }
 }
 
-/// References with the context that they mean, if that is asked for.
+/// Finishes a response, with qualified subjects in its references if `referenceFormat` requests that.
 fn with_references(object: ObjectBuilder, version: &Version, query: &Query) -> Json {
     let subject = Subject::parse(&version.subject);
-    let is_asked = query.get("referenceFormat") == Some("qualified") && subject.context != DEFAULT_CONTEXT;
-    if !is_asked || version.schema.references.is_empty() {
+    let is_requested = query.get("referenceFormat") == Some("qualified") && subject.context != DEFAULT_CONTEXT;
+    if !is_requested || version.schema.references.is_empty() {
         return object.build();
     }
     let mut schema = (*version.schema).clone();
@@ -155,7 +156,7 @@ fn by_id<'s>(state: &'s State, id: i32, query: &Query) -> Result<&'s Version, Re
         .ok_or_else(|| RegistryError::IdNotFound(id.to_string()))
 }
 
-fn places<'s>(
+fn usages<'s>(
     state: &'s State,
     id: i32,
     query: &Query,
@@ -163,11 +164,12 @@ fn places<'s>(
     let version = by_id(state, id, query).map_err(|_| RegistryError::SchemaNotFound)?;
     let deleted = query.flag("deleted");
     let context: Arc<str> = Subject::parse(&version.subject).context.into();
-    let places: Vec<&Version> = state.places(&context, version.id).filter(|place| deleted || !place.deleted).collect();
-    Ok(places.into_iter())
+    let usages: Vec<&Version> =
+        state.usages(&context, version.id).filter(|version| deleted || !version.deleted).collect();
+    Ok(usages.into_iter())
 }
 
-fn ids_of<'s>(state: &'s State, guid: &str) -> impl Iterator<Item = (Arc<str>, i32)> + use<'s> {
+fn ids_by_guid<'s>(state: &'s State, guid: &str) -> impl Iterator<Item = (Arc<str>, i32)> + use<'s> {
     let guid: Option<Guid> = guid.parse().ok();
     let contexts = std::iter::once(Arc::from(DEFAULT_CONTEXT)).chain(state.contexts().cloned());
     contexts.filter_map(move |context: Arc<str>| {
@@ -176,8 +178,8 @@ fn ids_of<'s>(state: &'s State, guid: &str) -> impl Iterator<Item = (Arc<str>, i
     })
 }
 
-/// Whether a subject begins as asked for, in all contexts or in one.
-fn begins(subject: &str, prefix: &str) -> bool {
+/// Whether a subject matches the parameter `subjectPrefix`.
+fn has_prefix(subject: &str, prefix: &str) -> bool {
     match prefix.strip_prefix(ANY_CONTEXT) {
         Some(prefix) => Subject::parse(subject).name.starts_with(prefix),
         None => subject.starts_with(prefix),
@@ -186,34 +188,38 @@ fn begins(subject: &str, prefix: &str) -> bool {
 
 fn subjects(state: &State, query: &Query) -> Json {
     let prefix = query.get("subjectPrefix").unwrap_or(ANY_CONTEXT);
-    let (deleted_only, deleted_too) = (query.flag("deletedOnly"), query.flag("deleted"));
+    let (deleted_only, include_deleted) = (query.flag("deletedOnly"), query.flag("deleted"));
     let is_shown = |versions: &BTreeMap<i32, Version>| {
         let is_deleted = versions.values().all(|version| version.deleted);
-        if deleted_only { is_deleted } else { deleted_too || !is_deleted }
+        if deleted_only { is_deleted } else { include_deleted || !is_deleted }
     };
-    let subjects = state.subjects().filter(|(subject, versions)| begins(subject, prefix) && is_shown(versions));
+    let subjects = state.subjects().filter(|(subject, versions)| has_prefix(subject, prefix) && is_shown(versions));
     Json::Array(query.page(subjects.map(|(subject, _)| Json::string(&**subject)), usize::MAX))
 }
 
 fn schemas(state: &State, query: &Query) -> Json {
     let prefix = query.get("subjectPrefix").unwrap_or(ANY_CONTEXT);
     let (deleted, latest_only) = (query.flag("deleted"), query.flag("latestOnly"));
-    let rule_type = query.get("ruleType").filter(|word| !word.is_empty());
+    let rule_type = query.get("ruleType").filter(|rule_type| !rule_type.is_empty());
+
     let mut aliases: BTreeMap<Arc<str>, Vec<Json>> = BTreeMap::new();
     if query.flag("aliases") {
-        for (name, alias) in state.aliases().filter(|(name, _)| begins(name, prefix)) {
+        for (name, alias) in state.aliases().filter(|(name, _)| has_prefix(name, prefix)) {
             let subject = Subject::parse(name).relative(alias).qualified();
             aliases.entry(subject).or_default().push(Json::string(&**name));
         }
     }
-    let wanted = state.subjects().filter(|(subject, _)| begins(subject, prefix) || aliases.contains_key(*subject));
+
+    let wanted = state.subjects().filter(|(subject, _)| has_prefix(subject, prefix) || aliases.contains_key(*subject));
     let versions = wanted.flat_map(|(_, versions)| {
         let shown = versions.values().filter(|version| deleted || !version.deleted);
         let count = shown.clone().count();
         shown.skip(if latest_only { count.saturating_sub(1) } else { 0 })
     });
-    let versions = versions
-        .filter(|v| rule_type.is_none_or(|word| v.schema.rule_set.as_ref().is_some_and(|rules| rules.has_type(word))));
+    let versions = versions.filter(|v| {
+        rule_type.is_none_or(|rule_type| v.schema.rule_set.as_ref().is_some_and(|rules| rules.has_type(rule_type)))
+    });
+
     let page = query.page(versions, SCHEMAS_MAX).into_iter().map(|version| {
         let names = aliases.get(&version.subject).map(|names| Json::Array(names.clone()));
         version.json(&version.schema.text).maybe("aliases", names).build()
@@ -222,14 +228,14 @@ fn schemas(state: &State, query: &Query) -> Json {
 }
 
 fn versions(state: &State, subject: &str, query: &Query) -> Result<Json, RegistryError> {
-    let (deleted_only, deleted_too) = (query.flag("deletedOnly"), query.flag("deleted"));
+    let (deleted_only, include_deleted) = (query.flag("deletedOnly"), query.flag("deleted"));
     let as_negative = query.flag("deletedAsNegative");
-    if !state.has_subject(subject, deleted_only || deleted_too) {
+    if !state.has_subject(subject, deleted_only || include_deleted) {
         return Err(RegistryError::SubjectNotFound(subject.to_owned()));
     }
     let shown = state.versions(subject).filter(|version| match version.deleted {
         _ if as_negative => true,
-        true => deleted_only || deleted_too,
+        true => deleted_only || include_deleted,
         false => !deleted_only,
     });
     let numbers = shown.map(|v| Json::number(if as_negative && v.deleted { -v.number } else { v.number }));
@@ -241,7 +247,7 @@ fn latest_with_metadata(state: &State, subject: &str, query: &Query) -> Result<J
     let deleted = query.flag("deleted");
     let has_wanted = |version: &&Version| {
         version.schema.metadata.as_ref().is_some_and(|metadata| {
-            wanted.iter().all(|(key, value)| metadata.properties.get(*key).is_some_and(|given| given == value))
+            wanted.iter().all(|(key, value)| metadata.properties.get(*key).is_some_and(|actual| actual == value))
         })
     };
     let found = state.versions(subject).rev().filter(|version| deleted || !version.deleted).find(has_wanted);
@@ -278,9 +284,4 @@ fn cluster_id(kafka: &str) -> Json {
         .with("schema-registry-cluster", Json::string("schema-registry"));
     let scope = ObjectBuilder::default().with("path", Json::Array(Vec::new())).with("clusters", clusters.build());
     ObjectBuilder::default().with("scope", scope.build()).build()
-}
-
-/// The version that a request's schema is, looked for as `POST /subjects/{subject}` does.
-pub(super) fn contexts_of(state: &State, subject: &str) -> Vec<Arc<str>> {
-    in_contexts(state, subject)
 }

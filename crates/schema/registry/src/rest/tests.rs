@@ -1,4 +1,4 @@
-//! The API as a client sees it, on a registry whose log is a list.
+//! Tests of the REST API, on a registry with an in-memory log.
 
 mod deletion;
 mod registering;
@@ -11,7 +11,7 @@ use super::{HttpAnswer, HttpRequest, Next, route};
 use crate::machine::Registry;
 use crate::record::Record;
 
-/// A registry whose log is a list.
+/// A registry with an in-memory log.
 struct Server {
     replicated: ReplicatedMachine<Registry>,
     log: Vec<Record>,
@@ -22,7 +22,7 @@ impl Server {
         Server { replicated: ReplicatedMachine::new(Registry::default(), 0), log: Vec::new() }
     }
 
-    /// Another registry that reads the same log.
+    /// A new registry that has replayed the same log.
     fn restarted(&self) -> Server {
         let mut machine = Registry::default();
         self.log.iter().for_each(|record| machine.apply(record).unwrap());
@@ -45,28 +45,28 @@ impl Server {
         }
     }
 
-    /// Status and body of an answer.
-    fn ask(&mut self, method: &str, path: &str, body: &str) -> (u16, String) {
+    /// Sends a request and returns the status and body of the response.
+    fn call(&mut self, method: &str, path: &str, body: &str) -> (u16, String) {
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
         let answer = self.send(&HttpRequest { method, path, query, body: body.as_bytes(), ..HttpRequest::default() });
         (answer.status, answer.body)
     }
 
     fn get(&mut self, path: &str) -> String {
-        let (status, body) = self.ask("GET", path, "");
+        let (status, body) = self.call("GET", path, "");
         assert_eq!(status, 200, "GET {path}: {body}");
         body
     }
 
     /// Registers an Avro schema and returns its id.
     fn register(&mut self, subject: &str, schema: &str) -> i64 {
-        let (status, body) = self.ask("POST", &format!("/subjects/{subject}/versions"), &request(schema, ""));
+        let (status, body) = self.call("POST", &format!("/subjects/{subject}/versions"), &request(schema, ""));
         assert_eq!(status, 200, "{schema}: {body}");
         Json::parse(&body).unwrap().get("id").and_then(Json::as_int).unwrap()
     }
 
     fn error(&mut self, method: &str, path: &str, body: &str) -> (i64, String) {
-        let (status, body) = self.ask(method, path, body);
+        let (status, body) = self.call(method, path, body);
         let json = Json::parse(&body).unwrap();
         let code: i64 =
             json.get("error_code").and_then(Json::as_int).unwrap_or_else(|| panic!("{method} {path}: {body}"));
@@ -90,7 +90,7 @@ fn record(fields: &str) -> String {
 const A: &str = r#"{"name":"a","type":"int"}"#;
 
 #[test]
-fn every_endpoint_answers_in_confluents_media_type() {
+fn the_media_type_is_negotiated() {
     let mut server = Server::new();
     let request = |accept| HttpRequest { method: "GET", path: "/subjects", accept, ..HttpRequest::default() };
     for (accept, expected) in [
@@ -108,6 +108,7 @@ fn every_endpoint_answers_in_confluents_media_type() {
         let answer = server.send(&request(accept));
         assert_eq!((answer.status, answer.content_type, answer.body.as_str()), (200, expected, "[]"));
     }
+
     assert_eq!(server.send(&request(Some("text/html"))).status, 406);
     let text = HttpRequest {
         method: "POST",
@@ -133,10 +134,10 @@ fn unknown_paths_methods_and_bodies_are_refused() {
 }
 
 #[test]
-fn the_server_tells_about_itself() {
+fn metadata_endpoints_describe_the_server() {
     let mut server = Server::new();
     assert_eq!(server.get("/"), "{}");
-    assert_eq!(server.ask("POST", "/", ""), (200, "{}".to_owned()));
+    assert_eq!(server.call("POST", "/", ""), (200, "{}".to_owned()));
     assert_eq!(server.get("/schemas/types"), r#"["JSON","PROTOBUF","AVRO"]"#);
     assert_eq!(
         server.get("/v1/metadata/id"),

@@ -1,4 +1,4 @@
-//! Requests with a body, and deletions.
+//! Handlers of `POST`, `PUT` and `DELETE` requests.
 
 use std::sync::Arc;
 
@@ -31,8 +31,8 @@ pub(super) fn delete(endpoint: &Endpoint, query: &Query) -> HandlerResult {
     }))
 }
 
-fn check_subject(subject: &str, settings: bool) -> Result<(), RegistryError> {
-    if is_valid(subject, settings) { Ok(()) } else { Err(RegistryError::InvalidSubject(subject.to_owned())) }
+fn check_subject(subject: &str, allow_global: bool) -> Result<(), RegistryError> {
+    if is_valid(subject, allow_global) { Ok(()) } else { Err(RegistryError::InvalidSubject(subject.to_owned())) }
 }
 
 pub(super) fn put(endpoint: &Endpoint, query: &Query, body: &Json) -> HandlerResult {
@@ -75,7 +75,7 @@ pub(super) fn post(endpoint: &Endpoint, query: &Query, body: &Json, view: View<'
     }
 }
 
-/// Whether texts are put in order first, for this request or by the subject's settings.
+/// Whether the request or the subject's config enables normalization.
 fn normalizes(state: &State, subject: &str, query: &Query) -> bool {
     query.flag("normalize") || state.config_in_scope(subject).flag("normalize").unwrap_or_default()
 }
@@ -86,20 +86,23 @@ fn register(state: &State, subject: &Arc<str>, query: &Query, body: &Json) -> Ha
             return Err(RegistryError::NotPermitted(format!("{member} is not supported")));
         }
     }
+
     let request = SchemaRequest::read(body)?;
     check_subject(subject, false)?;
     let normalize = normalizes(state, subject, query);
-    // Most registrations are of schemas that are there: those need no write.
+
+    // Most registrations repeat an existing schema and need no write.
     if request.version == 0
         && request.id.is_none()
         && let Ok(wanted) = canonical(state, subject, &request.schema, normalize, Strictness::Known)
-        && let Some((id, places)) = state.by_guid(Subject::parse(subject).context, wanted.schema.guid())
-        && let Some(version) = places.get(subject).and_then(|number| state.version(subject, Some(*number), false))
+        && let Some((id, usages)) = state.by_guid(Subject::parse(subject).context, wanted.schema.guid())
+        && let Some(version) = usages.get(subject).and_then(|number| state.version(subject, Some(*number), false))
     {
         let (schema, number, guid) = (Arc::clone(&version.schema), version.number, version.guid);
         let reply = Reply::Registered { schema, number, id, guid };
         return Ok(Outcome::Json(reply.json().unwrap_or_default()));
     }
+
     let force = query.flag("force");
     Ok(Outcome::Change(Change::Register { subject: Arc::clone(subject), request: Box::new(request), normalize, force }))
 }
@@ -107,9 +110,10 @@ fn register(state: &State, subject: &Arc<str>, query: &Query, body: &Json) -> Ha
 fn look_up(state: &State, subject: &str, query: &Query, body: &Json) -> Result<Json, RegistryError> {
     let request = SchemaRequest::read(body)?;
     let (normalize, deleted) = (normalizes(state, subject, query), query.flag("deleted"));
-    let mut refusal = None;
-    for subject in read::contexts_of(state, subject) {
-        // As it is, and with what a registration would take over from the latest version.
+
+    let mut first_error = None;
+    for subject in read::in_contexts(state, subject) {
+        // Look up the schema as submitted, then with the metadata and rules that a registration would inherit.
         let mut inherited = request.schema.clone();
         merge_settings(&state.config_in_scope(&subject), &mut inherited, state.version(&subject, None, false));
         for schema in [&request.schema, &inherited] {
@@ -119,13 +123,14 @@ fn look_up(state: &State, subject: &str, query: &Query, body: &Json) -> Result<J
                         return Ok(version.json(&read::text(state, version, query)?).build());
                     }
                 }
-                Err(error) => refusal = refusal.or(Some(error)),
+                Err(error) => first_error = first_error.or(Some(error)),
             }
         }
-        if let Some(error) = refusal {
+        if let Some(error) = first_error {
             return Err(error);
         }
     }
+
     if state.has_subject(subject, deleted) {
         Err(RegistryError::SchemaNotFound)
     } else {
@@ -133,7 +138,7 @@ fn look_up(state: &State, subject: &str, query: &Query, body: &Json) -> Result<J
     }
 }
 
-/// Whether a schema could be registered, seen from one version or from all that the level asks for.
+/// Checks a schema against one version, or against all that the compatibility level requires.
 fn compatibility(
     state: &State,
     subject: &str,
@@ -150,6 +155,7 @@ fn compatibility(
             (found, _) => found.into_iter().collect(),
         },
     };
+
     let config = state.config_in_scope(subject);
     let is_new = config.flag("validateNewSchemas").unwrap_or(true);
     let strictness = if is_new { Strictness::New } else { Strictness::Known };
@@ -158,7 +164,8 @@ fn compatibility(
         Err(error) if verbose => vec![error.to_string()],
         Err(error) => return Err(error),
     };
-    let answer = ObjectBuilder::default().with("is_compatible", Json::Bool(messages.is_empty()));
+
+    let response = ObjectBuilder::default().with("is_compatible", Json::Bool(messages.is_empty()));
     let messages = verbose.then(|| Json::Array(messages.iter().map(Json::string).collect()));
-    Ok(answer.maybe("messages", messages).build())
+    Ok(response.maybe("messages", messages).build())
 }

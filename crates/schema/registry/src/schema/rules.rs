@@ -1,10 +1,10 @@
-//! Rule sets: what clients do to records of a schema. The registry keeps them and checks their form.
+//! Rule sets, which clients apply to the records of a schema. The registry only validates and stores them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use andiron_schemas::json::{Json, ObjectBuilder};
 
-use super::{optional_object, text_map, texts};
+use super::{optional_object, string_map, strings};
 
 const KINDS: [&str; 2] = ["TRANSFORM", "CONDITION"];
 const MIGRATION_MODES: [&str; 3] = ["UPGRADE", "DOWNGRADE", "UPDOWN"];
@@ -25,7 +25,7 @@ struct Rule {
     doc: Option<String>,
     kind: String,
     mode: String,
-    of_type: Option<String>,
+    rule_type: Option<String>,
     tags: BTreeSet<String>,
     params: BTreeMap<String, String>,
     expr: Option<String>,
@@ -60,14 +60,14 @@ impl RuleSet {
             .build()
     }
 
-    pub(super) fn each_text(&self, each: &mut dyn FnMut(&str)) {
+    pub(super) fn visit_strings(&self, visit: &mut dyn FnMut(&str)) {
         for rule in self.migration.iter().chain(&self.domain).chain(&self.encoding) {
-            rule.each_text(each);
+            rule.visit_strings(visit);
         }
-        self.enable_at.iter().for_each(|text| each(text));
+        self.enable_at.iter().for_each(|text| visit(text));
     }
 
-    /// Why clients could not use it; none if they can.
+    /// Returns the first validation error.
     pub(crate) fn problem(&self) -> Option<String> {
         let lists = [
             (&self.migration, MIGRATION_MODES, "Migration rules can only be UPGRADE, DOWNGRADE, UPDOWN"),
@@ -92,17 +92,17 @@ impl RuleSet {
         None
     }
 
-    /// The rules of both; of two with the same name, that of `newer`.
+    /// Merges two rule sets. A rule of `newer` replaces one of the same name.
     pub(crate) fn merge(older: Option<RuleSet>, newer: Option<RuleSet>) -> Option<RuleSet> {
         let (Some(older), Some(newer)) = (older.clone(), newer.clone()) else { return newer.or(older) };
-        let both = |older: Vec<Rule>, newer: Vec<Rule>| {
+        let merge = |older: Vec<Rule>, newer: Vec<Rule>| {
             let kept = older.into_iter().filter(|old| newer.iter().all(|new| new.name != old.name));
             kept.chain(newer.iter().cloned()).collect()
         };
         Some(RuleSet {
-            migration: both(older.migration, newer.migration),
-            domain: both(older.domain, newer.domain),
-            encoding: both(older.encoding, newer.encoding),
+            migration: merge(older.migration, newer.migration),
+            domain: merge(older.domain, newer.domain),
+            encoding: merge(older.encoding, newer.encoding),
             enable_at: newer.enable_at.or(older.enable_at),
         })
     }
@@ -112,7 +112,7 @@ impl RuleSet {
             .iter()
             .chain(&self.domain)
             .chain(&self.encoding)
-            .any(|rule| rule.of_type.as_deref() == Some(word))
+            .any(|rule| rule.rule_type.as_deref() == Some(word))
     }
 }
 
@@ -131,9 +131,9 @@ impl Rule {
             doc: text("doc"),
             kind: word("kind", &KINDS, "TRANSFORM")?,
             mode: word("mode", &modes, "WRITEREAD")?,
-            of_type: text("type"),
-            tags: members.get("tags").map_or(Ok(Vec::new()), |tags| texts(tags, "tags"))?.into_iter().collect(),
-            params: members.get("params").map_or(Ok(BTreeMap::new()), |params| text_map(params, "params"))?,
+            rule_type: text("type"),
+            tags: members.get("tags").map_or(Ok(Vec::new()), |tags| strings(tags, "tags"))?.into_iter().collect(),
+            params: members.get("params").map_or(Ok(BTreeMap::new()), |params| string_map(params, "params"))?,
             expr: text("expr"),
             on_success: text("onSuccess"),
             on_failure: text("onFailure"),
@@ -149,7 +149,7 @@ impl Rule {
             .maybe("doc", text(&self.doc))
             .with("kind", Json::string(&self.kind))
             .with("mode", Json::string(&self.mode))
-            .maybe("type", text(&self.of_type))
+            .maybe("type", text(&self.rule_type))
             .maybe("tags", Some(Json::Array(self.tags.iter().map(Json::string).collect())))
             .maybe("params", Some(Json::Object(params)))
             .maybe("expr", text(&self.expr))
@@ -159,40 +159,40 @@ impl Rule {
             .build()
     }
 
-    fn each_text(&self, each: &mut dyn FnMut(&str)) {
-        self.name.iter().chain(&self.doc).for_each(|text| each(text));
-        each(&self.kind);
-        each(&self.mode);
-        self.of_type.iter().chain(&self.tags).for_each(|text| each(text));
+    fn visit_strings(&self, visit: &mut dyn FnMut(&str)) {
+        self.name.iter().chain(&self.doc).for_each(|text| visit(text));
+        visit(&self.kind);
+        visit(&self.mode);
+        self.rule_type.iter().chain(&self.tags).for_each(|text| visit(text));
         for (name, value) in &self.params {
-            each(name);
-            each(value);
+            visit(name);
+            visit(value);
         }
-        self.expr.iter().chain(&self.on_success).chain(&self.on_failure).for_each(|text| each(text));
+        self.expr.iter().chain(&self.on_success).chain(&self.on_failure).for_each(|text| visit(text));
         if self.disabled {
-            each("\u{1}");
+            visit("\u{1}");
         }
     }
 
     fn problem(&self) -> Option<String> {
         let Some(name) = &self.name else { return Some("Missing rule name".to_owned()) };
-        let mut letters = name.chars();
-        let problem = match letters.next() {
+        let mut chars = name.chars();
+        let problem = match chars.next() {
             None => "Empty rule name".to_owned(),
             Some(_) if name.chars().count() > RULE_NAME_MAX => "Rule name too long".to_owned(),
             Some(first) if !(first.is_alphabetic() || first == '_') => {
                 format!("Illegal initial character in rule name: {name}")
             }
-            Some(_) if !letters.all(|c| c.is_alphanumeric() || c == '_' || c == '-') => {
+            Some(_) if !chars.all(|c| c.is_alphanumeric() || c == '_' || c == '-') => {
                 format!("Illegal character in rule name: {name}")
             }
-            Some(_) if self.of_type.is_none() => "Missing rule type".to_owned(),
+            Some(_) if self.rule_type.is_none() => "Missing rule type".to_owned(),
             Some(_) => {
                 let has_two_modes = matches!(self.mode.as_str(), "WRITEREAD" | "UPDOWN");
                 let has_two_actions =
                     [&self.on_success, &self.on_failure].into_iter().flatten().any(|a| a.contains(','));
-                let is_wrong = has_two_actions && !has_two_modes;
-                return is_wrong.then(|| "Multiple actions only valid with WRITEREAD and UPDOWN".to_owned());
+                let is_invalid = has_two_actions && !has_two_modes;
+                return is_invalid.then(|| "Multiple actions only valid with WRITEREAD and UPDOWN".to_owned());
             }
         };
         Some(problem)

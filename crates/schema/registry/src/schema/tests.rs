@@ -1,4 +1,4 @@
-//! The identity of schemas, their metadata and rules.
+//! GUIDs, metadata and rule sets.
 
 use andiron_schemas::json::Json;
 
@@ -9,7 +9,7 @@ fn schema(text: &str) -> Schema {
 }
 
 #[test]
-fn the_guid_is_the_md5_digest_of_everything_that_counts() {
+fn guid_covers_text_references_metadata_and_rules() {
     // The digest of `"string"` alone.
     let plain = schema("\"string\"");
     assert_eq!(plain.guid().to_string(), "095d71cf-1255-6b9d-5e33-0ad575b3df5d");
@@ -25,14 +25,14 @@ fn the_guid_is_the_md5_digest_of_everything_that_counts() {
 }
 
 #[test]
-fn guids_are_read_as_they_are_written() {
+fn guids_round_trip_through_text() {
     let guid = schema("x").guid();
     assert_eq!(guid.to_string().parse(), Ok(guid));
     assert_eq!("not a guid".parse::<Guid>(), Err(()));
 }
 
 #[test]
-fn metadata_and_rules_are_kept_in_a_fixed_order() {
+fn metadata_and_rules_are_serialized_in_a_fixed_order() {
     let text = r#"{"properties":{"b":"2","a":"1"},"tags":{"t":["y","x"]},"sensitive":["s"],"unknown":1}"#;
     let metadata = Metadata::read(&Json::parse(text).unwrap()).unwrap().unwrap();
     let expected = r#"{"tags":{"t":["x","y"]},"properties":{"a":"1","b":"2"},"sensitive":["s"]}"#;
@@ -45,7 +45,7 @@ fn metadata_and_rules_are_kept_in_a_fixed_order() {
 }
 
 #[test]
-fn rules_that_clients_could_not_use_are_refused() {
+fn invalid_rules_are_rejected() {
     for (rules, problem) in [
         (r#"[{"name":"r"}]"#, "Missing rule type"),
         (r#"[{"type":"CEL"}]"#, "Missing rule name"),

@@ -1,5 +1,4 @@
-//! Whether data written by one schema can be read by another, by the rules and with the messages of Java's
-//! `SchemaCompatibility`, which Confluent's registry puts into sentences.
+//! Schema compatibility, with the rules of Java's `SchemaCompatibility` and the messages of Confluent's registry.
 
 use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
@@ -28,23 +27,23 @@ struct Incompatibility {
 
 type Problems = Vec<Rc<Incompatibility>>;
 
-/// A comparison that cannot be finished, and why.
+/// The error is the reason why the comparison was aborted.
 type CompareResult<T> = Result<T, String>;
 
 struct Checker<'a> {
     reader: &'a AvroSchema,
     writer: &'a AvroSchema,
-    /// What came of a pair; none while it is compared.
+    /// The result for each pair, or `None` while it is being compared.
     seen: HashMap<(TypeId, TypeId), Option<Rc<Problems>>>,
     depth: usize,
-    /// How many entries all lists may still get: types that share types would double them at every level.
-    room: usize,
+    /// The remaining budget of entries in all lists. Shared types would double them at every level.
+    problems_left: usize,
 }
 
 /// Why `reader` cannot read all data of `writer`; empty if it can.
 pub(crate) fn incompatibilities(reader: &AvroSchema, writer: &AvroSchema, sides: Sides) -> Vec<String> {
-    let mut checker = Checker { reader, writer, seen: HashMap::new(), depth: 0, room: DIFFERENCES_MAX };
-    match checker.compare_apart(reader.root, writer.root) {
+    let mut checker = Checker { reader, writer, seen: HashMap::new(), depth: 0, problems_left: DIFFERENCES_MAX };
+    match checker.compare_as_roots(reader.root, writer.root) {
         Ok(problems) => problems.iter().map(|problem| problem.describe(sides)).collect(),
         Err(reason) => vec![format!("Unexpected exception during compatibility check: {reason}")],
     }
@@ -91,8 +90,8 @@ impl Incompatibility {
 }
 
 impl Checker<'_> {
-    /// As if the two types were whole schemas, with paths that begin at them.
-    fn compare_apart(&mut self, reader: TypeId, writer: TypeId) -> CompareResult<Rc<Problems>> {
+    /// Compares two types as top-level schemas, with paths relative to them.
+    fn compare_as_roots(&mut self, reader: TypeId, writer: TypeId) -> CompareResult<Rc<Problems>> {
         self.pair(reader, writer, &mut Vec::new())
     }
 
@@ -111,9 +110,10 @@ impl Checker<'_> {
 
     fn pair(&mut self, reader: TypeId, writer: TypeId, path: &mut Vec<String>) -> CompareResult<Rc<Problems>> {
         if let Some(known) = self.seen.get(&(reader, writer)) {
-            // A pair within itself is compatible unless the rest of it is not.
+            // A pair that recurs inside itself is assumed to be compatible.
             return Ok(known.clone().unwrap_or_default());
         }
+
         if self.seen.len() >= PAIRS_MAX || self.depth >= COMPARE_DEPTH_MAX {
             return Err("the schemas are too complex to compare".to_owned());
         }
@@ -127,10 +127,10 @@ impl Checker<'_> {
     }
 
     fn merge(&mut self, problems: &mut Problems, more: &Problems) {
-        // Never less than one, so that what is incompatible stays so.
-        let taken = more.len().min(self.room.max(usize::from(problems.is_empty())));
+        // Keep at least one problem, so that the result stays incompatible.
+        let taken = more.len().min(self.problems_left.max(usize::from(problems.is_empty())));
         problems.extend(more[..taken].iter().cloned());
-        self.room = self.room.saturating_sub(taken);
+        self.problems_left = self.problems_left.saturating_sub(taken);
     }
 
     fn compare(&mut self, reader: TypeId, writer: TypeId, path: &mut Vec<String>) -> CompareResult<Problems> {
@@ -164,32 +164,32 @@ impl Checker<'_> {
                 self.compare_fields(reader, writer, path, &mut problems)?;
             }
             (Kind::Union(_), Kind::Union(branches)) => {
-                for (place, branch) in branches.iter().enumerate() {
-                    if !self.compare_apart(reader, *branch)?.is_empty() {
+                for (index, branch) in branches.iter().enumerate() {
+                    if !self.compare_as_roots(reader, *branch)?.is_empty() {
                         let message =
-                            format!("reader union lacking writer type: {}", type_word(self.writer.kind(*branch)));
-                        problems.push(problem(Problem::MissingUnionBranch, path, &[&place.to_string()], message));
+                            format!("reader union lacking writer type: {}", type_name(self.writer.kind(*branch)));
+                        problems.push(problem(Problem::MissingUnionBranch, path, &[&index.to_string()], message));
                     }
                 }
             }
             (_, Kind::Union(branches)) => {
-                for (place, branch) in branches.iter().enumerate() {
-                    let more = self.at(&place.to_string(), reader, *branch, path)?;
+                for (index, branch) in branches.iter().enumerate() {
+                    let more = self.at(&index.to_string(), reader, *branch, path)?;
                     self.merge(&mut problems, &more);
                 }
             }
             (Kind::Union(branches), _) => {
                 for branch in branches {
-                    if self.compare_apart(*branch, writer)?.is_empty() {
+                    if self.compare_as_roots(*branch, writer)?.is_empty() {
                         return Ok(problems);
                     }
                 }
-                let message = format!("reader union lacking writer type: {}", type_word(theirs));
+                let message = format!("reader union lacking writer type: {}", type_name(theirs));
                 problems.push(problem(Problem::MissingUnionBranch, path, &[], message));
             }
             (Kind::Primitive(ours), Kind::Primitive(theirs)) if promotes(*theirs, *ours) => {}
             _ => {
-                let (ours, theirs) = (type_word(ours), type_word(theirs));
+                let (ours, theirs) = (type_name(ours), type_name(theirs));
                 let message = format!("reader type: {ours} not compatible with writer type: {theirs}");
                 problems.push(problem(Problem::TypeMismatch, path, &[], message));
             }
@@ -210,22 +210,23 @@ impl Checker<'_> {
         else {
             return Ok(());
         };
+
         path.push("fields".to_owned());
-        for (place, (name, field)) in fields.iter().enumerate() {
-            let place = place.to_string();
+        for (index, (name, field)) in fields.iter().enumerate() {
+            let index = index.to_string();
             let enum_with_default = matches!(our_schema.kind(field.of), Kind::Enum { default: Some(_), .. });
-            let other = match written_field(name, field, theirs)? {
+            let other = match writer_field(name, field, theirs)? {
                 Some(written) => written.of,
                 None if field.default.is_some() => continue,
                 // Java compares the enum with the whole record, and finds that the types differ.
                 None if enum_with_default => writer,
                 None => {
                     let missing = Problem::ReaderFieldMissingDefaultValue;
-                    problems.push(problem(missing, path, &[&place], name.clone()));
+                    problems.push(problem(missing, path, &[&index], name.clone()));
                     continue;
                 }
             };
-            path.push(place);
+            path.push(index);
             let more = self.at("type", field.of, other, path);
             path.pop();
             self.merge(problems, &*more?);
@@ -235,8 +236,8 @@ impl Checker<'_> {
     }
 }
 
-/// The writer's field that a reader's field gets its value from: the one of its name or of one of its aliases.
-fn written_field<'f>(
+/// The writer field that matches a reader field by name or alias.
+fn writer_field<'f>(
     name: &str,
     field: &Field,
     written: &'f indexmap::IndexMap<String, Field>,
@@ -250,10 +251,11 @@ fn written_field<'f>(
     Ok(first)
 }
 
-/// Namespaces do not count, unless an alias is needed.
+/// Names are compared without their namespaces, but aliases with them.
 fn check_names(reader: &Named, writer: &Named, path: &[String], problems: &mut Problems) {
     let full = writer.name.full();
-    let is_alias = |alias: &super::Name| (alias.space.is_some() || reader.name.space.is_none()) && full == alias.full();
+    let is_alias =
+        |alias: &super::Name| (alias.namespace.is_some() || reader.name.namespace.is_none()) && full == alias.full();
     if reader.name.name != writer.name.name && !reader.aliases.iter().any(is_alias) {
         problems.push(problem(Problem::NameMismatch, path, &["name"], format!("expected: {full}")));
     }
@@ -275,7 +277,7 @@ fn promotes(from: Primitive, to: Primitive) -> bool {
 }
 
 /// The name of Java's `Schema.Type`.
-fn type_word(kind: &Kind) -> String {
+fn type_name(kind: &Kind) -> String {
     match kind {
         Kind::Undefined(_) => "UNDEFINED".to_owned(),
         Kind::Primitive(primitive) => primitive.word().to_ascii_uppercase(),

@@ -1,79 +1,63 @@
-//! A schema as those see it who read and write data: every type with its place, defaults as data, and nothing of the text.
+//! The view of a schema for encoders and decoders: types by index, with defaults in binary encoding.
 
 use super::from_json::Encoder;
 use super::{AvroSchema, Field, Kind, Primitive, TypeId};
 use crate::json::{Json, Members};
 
-/// A schema. Types refer to one another by their place in `types`, in circles too.
+/// A resolved schema. Types reference each other by their index in `types`, possibly in cycles.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct DataSchema {
-    /// All types.
     pub types: Vec<DataType>,
-    /// The type of the whole.
+    /// The index of the top-level type.
     pub root: usize,
-    /// The schema as one text, with everything that it refers to.
+    /// The canonical text with the referenced schemas inlined.
     pub text: String,
 }
 
-/// One type.
+/// An Avro type and its logical type.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct DataType {
-    /// How it is written.
     pub kind: DataKind,
-    /// What it means, if that is more than its kind says.
     pub logical: Option<Logical>,
 }
 
-/// How data of a type is written.
+/// The underlying type, which determines the binary encoding.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum DataKind {
-    /// Nothing.
     Null,
-    /// One byte.
     Boolean,
-    /// A whole number of 32 bits.
     Int,
-    /// A whole number of 64 bits.
     Long,
-    /// Four bytes.
     Float,
-    /// Eight bytes.
     Double,
-    /// Bytes after their number.
     Bytes,
-    /// Text after the number of its bytes.
     String,
-    /// Elements in blocks.
+    /// Holds the index of the item type.
     Array(usize),
-    /// Keys and values in blocks.
+    /// Holds the index of the value type.
     Map(usize),
-    /// The number of a branch and its data.
+    /// Holds the indexes of the branch types.
     Union(Vec<usize>),
-    /// The fields, one after the other.
     Record {
         /// The full name.
         name: String,
-        /// Other full names.
+        /// Full names.
         aliases: Vec<String>,
-        /// In order.
         fields: Vec<DataField>,
     },
-    /// The number of a symbol.
     Enum {
         /// The full name.
         name: String,
-        /// Other full names.
+        /// Full names.
         aliases: Vec<String>,
-        /// In order.
         symbols: Vec<String>,
-        /// What a reader takes for a symbol that it does not know.
+        /// The symbol that a reader substitutes for an unknown one.
         default: Option<String>,
     },
-    /// So many bytes.
     Fixed {
         /// The full name.
         name: String,
-        /// Other full names.
+        /// Full names.
         aliases: Vec<String>,
         /// The number of bytes.
         size: usize,
@@ -83,17 +67,15 @@ pub enum DataKind {
 /// A field of a record.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct DataField {
-    /// Its name.
     pub name: String,
-    /// Names that it had.
     pub aliases: Vec<String>,
-    /// The place of its type.
+    /// The index of the field's type.
     pub of: usize,
-    /// The default, written as data of the type.
+    /// The default in binary encoding.
     pub default: Option<Vec<u8>>,
 }
 
-/// A logical type that fits the kind it stands on; any other is ignored, as Java does.
+/// A logical type. As in Java, one that does not match its underlying type is ignored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Logical {
     /// Days since 1970.
@@ -108,23 +90,18 @@ pub enum Logical {
     TimestampMicros,
     /// Nanoseconds since 1970 in UTC.
     TimestampNanos,
-    /// Milliseconds of a clock without a zone.
+    /// Milliseconds since 1970 in local time.
     LocalTimestampMillis,
-    /// Microseconds of a clock without a zone.
+    /// Microseconds since 1970 in local time.
     LocalTimestampMicros,
-    /// Nanoseconds of a clock without a zone.
+    /// Nanoseconds since 1970 in local time.
     LocalTimestampNanos,
-    /// The digits of a number, most significant byte first.
-    Decimal {
-        /// How many digits.
-        precision: u32,
-        /// How many of them after the point.
-        scale: u32,
-    },
+    /// An unscaled value in big-endian two's complement.
+    Decimal { precision: u32, scale: u32 },
 }
 
 impl DataSchema {
-    /// Parses a schema after those that it refers to, given with their names.
+    /// Parses a schema. `references` are pairs of name and text in dependency order.
     pub fn parse(text: &str, references: &[(String, String)]) -> Result<DataSchema, String> {
         let schema = AvroSchema::parse(text, references, false)?;
         let mut defaults = Encoder::new(&schema);
@@ -132,7 +109,6 @@ impl DataSchema {
         Ok(DataSchema { types, root: schema.root, text: schema.resolved() })
     }
 
-    /// A type by its place.
     pub fn of(&self, id: usize) -> &DataType {
         &self.types[id]
     }
@@ -142,7 +118,7 @@ fn data_type(schema: &AvroSchema, id: TypeId, defaults: &mut Encoder<'_>) -> Dat
     let of = &schema.types[id];
     let aliases = |named: &super::Named| named.aliases.iter().map(super::Name::full).collect();
     let kind = match &of.kind {
-        // None is left after parsing.
+        // Parsing leaves no undefined types.
         Kind::Undefined(_) => DataKind::Null,
         Kind::Primitive(primitive) => match primitive {
             Primitive::Null => DataKind::Null,
@@ -184,8 +160,8 @@ fn data_field(defaults: &mut Encoder<'_>, name: &str, field: &Field) -> DataFiel
 }
 
 fn logical(kind: &DataKind, props: &Members) -> Option<Logical> {
-    let word = props.get("logicalType")?.as_str()?;
-    match (word, kind) {
+    let name = props.get("logicalType")?.as_str()?;
+    match (name, kind) {
         ("date", DataKind::Int) => Some(Logical::Date),
         ("time-millis", DataKind::Int) => Some(Logical::TimeMillis),
         ("time-micros", DataKind::Long) => Some(Logical::TimeMicros),
@@ -199,7 +175,7 @@ fn logical(kind: &DataKind, props: &Members) -> Option<Logical> {
             let precision = props.get("precision")?.as_int::<u32>()?;
             let scale = props.get("scale").map_or(Some(0), Json::as_int::<u32>)?;
             let fits = match kind {
-                DataKind::Fixed { size, .. } => precision <= digits_of(*size),
+                DataKind::Fixed { size, .. } => precision <= max_precision(*size),
                 _ => true,
             };
             (precision > 0 && scale <= precision && fits).then_some(Logical::Decimal { precision, scale })
@@ -208,8 +184,8 @@ fn logical(kind: &DataKind, props: &Members) -> Option<Logical> {
     }
 }
 
-/// Decimal digits that any number of so many bytes can have.
-fn digits_of(size: usize) -> u32 {
+/// The maximum decimal precision of a `fixed` of `size` bytes.
+fn max_precision(size: usize) -> u32 {
     #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "small")]
     let digits = ((size.min(1 << 20) * 8).saturating_sub(1) as f64 * std::f64::consts::LOG10_2).floor() as u32;
     digits
@@ -228,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn defaults_are_data() {
+    fn defaults_are_encoded_in_binary() {
         let e = r#"{"type":"enum","name":"E","symbols":["A","B"]}"#;
         for (of_type, default, data) in [
             ("\"int\"", "-3", &[5u8][..]),
@@ -243,15 +219,15 @@ mod tests {
             assert_eq!(defaults(of_type, default).as_deref(), Some(data), "{of_type} {default}");
         }
         assert_eq!(defaults("\"int\"", "\"x\""), None);
-        // A record whose default needs itself has none.
+        // A default that depends on itself is dropped.
         assert_eq!(defaults("\"R\"", "{}"), None);
-        // The same with two ways to go on at every level.
+        // The same with two union branches at every level.
         let two = r#"["R",{"type":"record","name":"S","fields":[{"name":"f","type":["R","S"],"default":{}}]}]"#;
         assert_eq!(defaults(two, "{}"), None);
     }
 
     #[test]
-    fn logical_types_stand_on_their_kinds() {
+    fn logical_types_require_their_underlying_type() {
         let of = |text: &str| DataSchema::parse(text, &[]).map(|s| s.of(s.root).logical).unwrap();
         let decimal = |kind: &str, rest: &str| of(&format!(r#"{{"type":{kind},"logicalType":"decimal"{rest}}}"#));
         assert_eq!(of(r#"{"type":"int","logicalType":"date"}"#), Some(Logical::Date));

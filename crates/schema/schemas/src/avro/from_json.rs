@@ -1,4 +1,4 @@
-//! From JSON to Avro's binary encoding: records that a user typed, and the defaults of fields.
+//! Converts JSON to Avro's binary encoding, for console input and field defaults.
 
 use indexmap::IndexMap;
 
@@ -11,7 +11,7 @@ use crate::wire::{put_count, put_long};
 /// Bytes of a string that count as one step.
 const BYTES_PER_STEP: usize = 32;
 
-/// Writes values. All of them together have [`VALUE_STEPS_MAX`] steps.
+/// Encodes values. All calls share a budget of [`VALUE_STEPS_MAX`] steps.
 pub(super) struct Encoder<'a> {
     schema: &'a AvroSchema,
     out: Vec<u8>,
@@ -22,7 +22,7 @@ pub(super) struct Encoder<'a> {
     in_default: bool,
 }
 
-/// The record for a value. A union is `{"type": value}`, or a bare value of the first branch that fits.
+/// Encodes a record. A union is `{"type": value}`, or a bare value of the first matching branch.
 pub(crate) fn encode(schema: &AvroSchema, value: &Json) -> Result<Vec<u8>, Mismatch> {
     let mut encoder = Encoder::new(schema);
     encoder.value(schema.root, value, 0)?;
@@ -34,7 +34,7 @@ impl<'a> Encoder<'a> {
         Self { schema, out: Vec::new(), steps_left: VALUE_STEPS_MAX, is_over_limit: false, in_default: false }
     }
 
-    /// A default as data; none if it is no value of the type.
+    /// Encodes a default. `None` if it does not match the type.
     pub(super) fn default_of(&mut self, id: TypeId, default: &Json) -> Option<Vec<u8>> {
         self.is_over_limit = false;
         let fits = self.default(id, default, 0).is_ok();
@@ -108,6 +108,7 @@ impl<'a> Encoder<'a> {
         let named = only_member.and_then(|(name, inner)| {
             Some((branches.iter().position(|branch| self.schema.full_name(*branch) == *name)?, inner))
         });
+
         let (start, mut closest) = (self.out.len(), None);
         for (index, candidate) in named.into_iter().chain((0..branches.len()).map(|index| (index, value))) {
             put_count(index, &mut self.out);
@@ -121,6 +122,7 @@ impl<'a> Encoder<'a> {
                 result => return result,
             }
         }
+
         Err(closest.unwrap_or_else(|| {
             let names: Vec<String> = branches.iter().map(|branch| self.describe(*branch)).collect();
             Mismatch::expected(names.join(" or "), value)
@@ -139,8 +141,8 @@ impl<'a> Encoder<'a> {
 }
 
 fn put_scalar(kind: &Kind, value: &Json, out: &mut Vec<u8>) -> Option<()> {
-    // Bytes are written as text whose characters are their numbers.
-    let latin = || value.as_str()?.chars().map(|c| u8::try_from(c).ok()).collect::<Option<Vec<u8>>>();
+    // JSON represents bytes as a Latin-1 string.
+    let latin1 = || value.as_str()?.chars().map(|c| u8::try_from(c).ok()).collect::<Option<Vec<u8>>>();
     match kind {
         Kind::Primitive(Primitive::Null) if value.is_null() => {}
         Kind::Primitive(Primitive::Boolean) => out.push(u8::from(value.as_bool()?)),
@@ -149,8 +151,8 @@ fn put_scalar(kind: &Kind, value: &Json, out: &mut Vec<u8>) -> Option<()> {
         Kind::Primitive(Primitive::Float) => out.extend(read_float::<f32>(value)?.to_le_bytes()),
         Kind::Primitive(Primitive::Double) => out.extend(read_float::<f64>(value)?.to_le_bytes()),
         Kind::Primitive(Primitive::String) => put_bytes(value.as_str()?.as_bytes(), out),
-        Kind::Primitive(Primitive::Bytes) => put_bytes(&latin()?, out),
-        Kind::Fixed { size, .. } => out.extend(latin().filter(|bytes| usize::try_from(*size) == Ok(bytes.len()))?),
+        Kind::Primitive(Primitive::Bytes) => put_bytes(&latin1()?, out),
+        Kind::Fixed { size, .. } => out.extend(latin1().filter(|bytes| usize::try_from(*size) == Ok(bytes.len()))?),
         Kind::Enum { symbols, .. } => put_count(symbols.get_index_of(value.as_str()?)?, out),
         _ => return None,
     }

@@ -1,8 +1,7 @@
-//! Puts what has no order into one: with `normalize=true` two schemas that differ in no more than that are the same.
+//! Normalization for `normalize=true`: sorts attributes and aliases, whose order is irrelevant.
 
 use super::{AvroSchema, Kind, Name, Named, Primitive, Type};
-use crate::json::{Json, Members, write_java_double};
-use crate::limits::recurse;
+use crate::json::{Json, Members, sorted_members};
 
 const LOGICAL_TYPES: [&str; 13] = [
     "decimal",
@@ -21,7 +20,7 @@ const LOGICAL_TYPES: [&str; 13] = [
 ];
 
 pub(super) fn normalize(mut schema: AvroSchema) -> AvroSchema {
-    let numbers: Vec<bool> = schema.types.iter().map(is_floating).collect();
+    let is_floating_point: Vec<bool> = schema.types.iter().map(is_floating).collect();
     for of in &mut schema.types {
         of.props = props(std::mem::take(&mut of.props));
         match &mut of.kind {
@@ -29,8 +28,9 @@ pub(super) fn normalize(mut schema: AvroSchema) -> AvroSchema {
                 normalize_named(named);
                 for field in fields.values_mut() {
                     field.aliases.sort();
-                    field.props = sorted(std::mem::take(&mut field.props));
-                    field.default = field.default.take().map(|default| default_of(default, numbers[field.of]));
+                    field.props = sorted_members(std::mem::take(&mut field.props));
+                    field.default =
+                        field.default.take().map(|default| default_of(default, is_floating_point[field.of]));
                 }
             }
             Kind::Enum { named, .. } | Kind::Fixed { named, .. } => normalize_named(named),
@@ -49,46 +49,29 @@ fn normalize_named(named: &mut Named) {
     named.aliases.sort_by_key(Name::full);
 }
 
-/// A logical type and its parameters come first.
+/// Sorts attributes, but puts a logical type and its parameters first.
 fn props(props: Members) -> Members {
-    let mut sorted = sorted(props);
+    let mut sorted = sorted_members(props);
     let logical = sorted.get("logicalType").and_then(Json::as_str).filter(|name| LOGICAL_TYPES.contains(name));
     let first: &[&str] = match logical {
         Some("decimal") => &["logicalType", "precision", "scale"],
         Some(_) => &["logicalType"],
         None => &[],
     };
-    for (place, name) in
-        first.iter().filter(|name| sorted.contains_key(**name)).copied().collect::<Vec<_>>().iter().enumerate()
-    {
-        if let Some(from) = sorted.get_index_of(*name) {
-            sorted.move_index(from, place);
+
+    let mut position = 0;
+    for name in first {
+        if let Some(index) = sorted.get_index_of(*name) {
+            sorted.move_index(index, position);
+            position += 1;
         }
     }
     sorted
 }
 
-fn sorted(mut members: Members) -> Members {
-    members.sort_keys();
-    members.into_iter().map(|(name, value)| (name, sorted_value(value))).collect()
-}
-
-fn sorted_value(value: Json) -> Json {
-    match value {
-        Json::Object(members) => recurse(|| Json::Object(sorted(members))),
-        Json::Array(elements) => recurse(|| Json::Array(elements.into_iter().map(sorted_value).collect())),
-        other => other,
-    }
-}
-
 fn default_of(default: Json, is_floating: bool) -> Json {
-    match default {
-        Json::Number(text) if is_floating && text.parse::<f64>().is_ok_and(f64::is_finite) => {
-            let value: f64 = text.parse().unwrap_or_default();
-            let mut number = String::new();
-            write_java_double(&format!("{value:?}"), &mut number);
-            Json::number(number)
-        }
-        other => sorted_value(other),
+    match &default {
+        Json::Number(text) if is_floating => Json::java_double(text).unwrap_or(default),
+        _ => default.sorted(),
     }
 }

@@ -1,18 +1,18 @@
-//! From JSON to types. Names may be used before they are defined.
+//! Parses the JSON text of a schema. Forward references are allowed.
 
 use std::collections::{HashMap, HashSet};
 
 use indexmap::{IndexMap, IndexSet};
 
 use super::{AvroSchema, Field, Kind, Name, Named, Names, Order, Type, TypeId, primitive, write};
-use crate::json::{Json, Members, write_java_double};
+use crate::json::{Json, Members};
 use crate::limits::recurse;
 
 const RESERVED: [&str; 10] =
     ["doc", "fields", "items", "name", "namespace", "size", "symbols", "values", "type", "aliases"];
 const FIELD_RESERVED: [&str; 6] = ["default", "doc", "name", "order", "type", "aliases"];
 
-/// How much of a faulty part an error quotes.
+/// Maximum number of characters of an invalid part that an error message quotes.
 const QUOTED_MAX: usize = 500;
 
 struct Parser {
@@ -30,6 +30,7 @@ pub(super) fn parse(text: &str, references: &[(String, String)], strict: bool) -
     }
     parser.strict = strict;
     let root = parser.document(text)?;
+
     let mut schema = AvroSchema { types: parser.types, root, referenced: Vec::new() };
     if let Some(name) =
         schema.types.iter().find_map(|t| if let Kind::Undefined(name) = &t.kind { Some(name) } else { None })
@@ -37,6 +38,7 @@ pub(super) fn parse(text: &str, references: &[(String, String)], strict: bool) -
         return Err(format!("Undefined schema: {name}"));
     }
     schema.referenced = referenced.into_iter().map(|root| schema.full_name(root)).collect();
+
     check_unions(&schema)?;
     if strict {
         check_defaults(&schema)?;
@@ -76,7 +78,7 @@ fn check_name(name: &str) -> Result<(), String> {
     }
 }
 
-/// What is left of an object when the words of the specification are taken away.
+/// The attributes of an object that the specification does not reserve.
 fn props(object: &Members, reserved: &[&str]) -> Members {
     let own = object.iter().filter(|(name, _)| !reserved.contains(&name.as_str()));
     own.map(|(name, value)| (name.clone(), value.clone())).collect()
@@ -93,25 +95,25 @@ impl Parser {
         self.types.len() - 1
     }
 
-    fn schema(&mut self, json: &Json, space: Option<&str>) -> Result<TypeId, String> {
+    fn schema(&mut self, json: &Json, namespace: Option<&str>) -> Result<TypeId, String> {
         match json {
-            Json::String(name) => Ok(self.find(name, space)),
+            Json::String(name) => Ok(self.find(name, namespace)),
             Json::Array(branches) => recurse(|| {
-                let branches = branches.iter().map(|branch| self.schema(branch, space));
+                let branches = branches.iter().map(|branch| self.schema(branch, namespace));
                 let branches = branches.collect::<Result<_, _>>()?;
                 Ok(self.add(Kind::Union(branches), Members::new()))
             }),
-            Json::Object(object) => recurse(|| self.object(json, object, space)),
+            Json::Object(object) => recurse(|| self.object(json, object, namespace)),
             _ => Err(format!("Schema not yet supported: {}", quoted(json))),
         }
     }
 
-    /// A type by its name; one that is not defined yet is completed by its definition.
-    fn find(&mut self, name: &str, space: Option<&str>) -> TypeId {
+    /// Looks up a type by name. An undefined name gets a placeholder, which its definition replaces.
+    fn find(&mut self, name: &str, namespace: Option<&str>) -> TypeId {
         if let Some(primitive) = primitive(name) {
             return self.add(Kind::Primitive(primitive), Members::new());
         }
-        let full = Name::new(name, space).full();
+        let full = Name::new(name, namespace).full();
         if let Some(id) = self.names.get(&full).or_else(|| self.names.get(name)) {
             return *id;
         }
@@ -120,31 +122,32 @@ impl Parser {
         id
     }
 
-    fn object(&mut self, json: &Json, object: &Members, space: Option<&str>) -> Result<TypeId, String> {
+    fn object(&mut self, json: &Json, object: &Members, namespace: Option<&str>) -> Result<TypeId, String> {
         let Some(word) = text_of(object, "type") else {
             return Err(format!("No type: {}", quoted(json)));
         };
         if let Some(primitive) = primitive(word) {
             return Ok(self.add(Kind::Primitive(primitive), props(object, &RESERVED)));
         }
+
         match word {
             "array" | "map" => {
                 let (inner, what) = if word == "array" { ("items", "Array has no items") } else { ("values", "Map has no values") };
                 let Some(inner) = object.get(inner) else {
                     return Err(format!("{what} type: {}", quoted(json)));
                 };
-                let inner = self.schema(inner, space)?;
+                let inner = self.schema(inner, namespace)?;
                 let kind = if word == "array" { Kind::Array(inner) } else { Kind::Map(inner) };
                 Ok(self.add(kind, props(object, &RESERVED)))
             }
             "record" | "error" => {
-                let named = self.named(json, object, space)?;
+                let named = self.named(json, object, namespace)?;
                 let id = self.reserve(&named.name)?;
                 let fields = self.fields(json, object, &named)?;
                 Ok(self.define(id, Kind::Record { named, is_error: word == "error", fields }, props(object, &RESERVED)))
             }
             "enum" => {
-                let named = self.named(json, object, space)?;
+                let named = self.named(json, object, namespace)?;
                 let id = self.reserve(&named.name)?;
                 let (symbols, default) = symbols(json, object)?;
                 let mut props = props(object, &RESERVED);
@@ -152,7 +155,7 @@ impl Parser {
                 Ok(self.define(id, Kind::Enum { named, symbols, default }, props))
             }
             "fixed" => {
-                let named = self.named(json, object, space)?;
+                let named = self.named(json, object, namespace)?;
                 let id = self.reserve(&named.name)?;
                 let Some(size) = object.get("size").and_then(Json::as_int::<i32>) else {
                     return Err(format!("Invalid or no size: {}", quoted(json)));
@@ -167,23 +170,24 @@ impl Parser {
         }
     }
 
-    fn named(&self, json: &Json, object: &Members, space: Option<&str>) -> Result<Named, String> {
+    fn named(&self, json: &Json, object: &Members, namespace: Option<&str>) -> Result<Named, String> {
         let Some(text) = text_of(object, "name") else {
             return Err(format!("No name in schema: {}", quoted(json)));
         };
-        let name = Name::new(text, text_of(object, "namespace").or(space));
+        let name = Name::new(text, text_of(object, "namespace").or(namespace));
         check_name(&name.name)?;
-        if let Some(space) = name.space.as_deref().filter(|_| self.strict) {
-            space.split('.').try_for_each(check_name)?;
+        if let Some(namespace) = name.namespace.as_deref().filter(|_| self.strict) {
+            namespace.split('.').try_for_each(check_name)?;
         }
         if primitive(&name.full()).is_some() {
             return Err(format!("Schemas may not be named after primitives: {}", name.full()));
         }
-        let aliases = aliases(json, object)?.iter().map(|alias| Name::new(alias, name.space.as_deref())).collect();
+
+        let aliases = aliases(json, object)?.iter().map(|alias| Name::new(alias, name.namespace.as_deref())).collect();
         Ok(Named { name, doc: text_of(object, "doc").map(str::to_owned), aliases })
     }
 
-    /// The place of a type that is about to be defined.
+    /// Reserves the id of a type that is about to be defined.
     fn reserve(&mut self, name: &Name) -> Result<TypeId, String> {
         let full = name.full();
         match self.names.get(&full) {
@@ -206,6 +210,7 @@ impl Parser {
         let Some(fields) = object.get("fields").and_then(Json::as_array) else {
             return Err(format!("Record has no fields: {}", quoted(json)));
         };
+
         let mut parsed = IndexMap::with_capacity(fields.len());
         for json in fields {
             let Some((object, name)) = json.as_object().and_then(|object| Some((object, text_of(object, "name")?)))
@@ -216,7 +221,8 @@ impl Parser {
             let Some(of_type) = object.get("type") else {
                 return Err(format!("No field type: {}", quoted(json)));
             };
-            let id = self.schema(of_type, of.name.space.as_deref())?;
+
+            let id = self.schema(of_type, of.name.namespace.as_deref())?;
             let field = Field {
                 of: id,
                 doc: text_of(object, "doc").map(str::to_owned),
@@ -236,13 +242,8 @@ impl Parser {
     fn default_of(&self, id: TypeId, default: &Json) -> Json {
         use super::Primitive::{Double, Float};
         match (&self.types[id].kind, default) {
-            (Kind::Primitive(Float | Double), Json::String(text))
-                if text.trim().parse::<f64>().is_ok_and(f64::is_finite) =>
-            {
-                let mut number = String::new();
-                let value: f64 = text.trim().parse().unwrap_or_default();
-                write_java_double(&format!("{value:?}"), &mut number);
-                Json::number(number)
+            (Kind::Primitive(Float | Double), Json::String(text)) => {
+                Json::java_double(text.trim()).unwrap_or_else(|| default.clone())
             }
             _ => default.clone(),
         }
@@ -264,7 +265,7 @@ fn aliases(json: &Json, object: &Members) -> Result<Vec<String>, String> {
     let texts = aliases
         .iter()
         .map(|alias| alias.as_str().map(str::to_owned).ok_or_else(|| format!("alias not a string: {}", quoted(alias))));
-    // Each counts once.
+    // Remove duplicates.
     Ok(texts.collect::<Result<IndexSet<_>, _>>()?.into_iter().collect())
 }
 
@@ -280,6 +281,7 @@ fn symbols(json: &Json, object: &Members) -> Result<(IndexSet<String>, Option<St
             return Err(format!("Duplicate enum symbol: {symbol}"));
         }
     }
+
     let default = text_of(object, "default").map(str::to_owned);
     if let Some(default) = default.as_ref().filter(|default| !symbols.contains(*default)) {
         let all: Vec<&str> = symbols.iter().map(String::as_str).collect();
@@ -312,7 +314,11 @@ fn check_defaults(schema: &AvroSchema) -> Result<(), String> {
     for of in &schema.types {
         let Kind::Record { fields, .. } = &of.kind else { continue };
         for (name, field) in fields {
-            if let Some(default) = field.default.as_ref().filter(|default| !is_default(schema, field.of, default, &mut DefaultCache::new())) {
+            if let Some(default) = field
+                .default
+                .as_ref()
+                .filter(|default| !is_valid_default(schema, field.of, default, &mut DefaultCache::new()))
+            {
                 let of = shorten(write::write(schema, field.of, HashSet::new()));
                 return Err(format!("Invalid default for field {name}: {} not a {of}", quoted(default)));
             }
@@ -321,9 +327,9 @@ fn check_defaults(schema: &AvroSchema) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether data of a type can be this value. The fields that a record's value leaves out have defaults that are checked
-/// where they stand.
-fn is_default(schema: &AvroSchema, id: TypeId, value: &Json, cache: &mut DefaultCache) -> bool {
+/// Whether `value` is a valid default for a type. Omitted record fields need a default, which is validated with its own
+/// field. `cache` keeps nested unions of records from taking exponential time.
+fn is_valid_default(schema: &AvroSchema, id: TypeId, value: &Json, cache: &mut DefaultCache) -> bool {
     use super::Primitive::{Boolean, Bytes, Double, Float, Int, Long, Null, String};
     match (schema.kind(id), value) {
         (Kind::Primitive(Null), Json::Null) | (Kind::Primitive(Boolean), Json::Bool(_)) => true,
@@ -332,19 +338,19 @@ fn is_default(schema: &AvroSchema, id: TypeId, value: &Json, cache: &mut Default
         (Kind::Primitive(Float | Double), Json::Number(_)) => true,
         (Kind::Primitive(Bytes | String) | Kind::Enum { .. } | Kind::Fixed { .. }, Json::String(_)) => true,
         (Kind::Array(inner), Json::Array(elements)) => {
-            recurse(|| elements.iter().all(|element| is_default(schema, *inner, element, cache)))
+            recurse(|| elements.iter().all(|element| is_valid_default(schema, *inner, element, cache)))
         }
         (Kind::Map(inner), Json::Object(members)) => {
-            recurse(|| members.values().all(|value| is_default(schema, *inner, value, cache)))
+            recurse(|| members.values().all(|value| is_valid_default(schema, *inner, value, cache)))
         }
-        (Kind::Union(branches), _) => branches.iter().any(|branch| is_default(schema, *branch, value, cache)),
+        (Kind::Union(branches), _) => branches.iter().any(|branch| is_valid_default(schema, *branch, value, cache)),
         (Kind::Record { fields, .. }, Json::Object(members)) => recurse(|| {
             let key = (id, std::ptr::from_ref(value));
             if let Some(is_valid) = cache.get(&key) {
                 return *is_valid;
             }
             let is_valid = fields.iter().all(|(name, field)| match members.get(name) {
-                Some(value) => is_default(schema, field.of, value, cache),
+                Some(value) => is_valid_default(schema, field.of, value, cache),
                 None => field.default.is_some(),
             });
             cache.insert(key, is_valid);

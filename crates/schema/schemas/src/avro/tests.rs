@@ -1,4 +1,4 @@
-//! What is read, written and compared of Avro schemas, beside what Java does.
+//! Parsing, canonical text and compatibility of Avro schemas, compared with Java's behaviour.
 
 use super::{AvroSchema, incompatibilities};
 use crate::sides::Sides;
@@ -15,9 +15,9 @@ fn record(fields: &str) -> String {
     format!(r#"{{"type":"record","name":"R","fields":[{fields}]}}"#)
 }
 
-/// The text that Java's `Schema.toString` gives.
+/// The expected texts are those of Java's `Schema.toString`.
 #[test]
-fn a_schema_is_written_in_one_way() {
+fn canonical_text_matches_java() {
     for (text, canonical) in [
         (r#" { "type" : "string" } "#, r#""string""#),
         (r#""int""#, r#""int""#),
@@ -61,7 +61,7 @@ fn referenced_schemas_are_named_and_not_repeated() {
 }
 
 #[test]
-fn normalizing_removes_differences_that_mean_nothing() {
+fn normalization_removes_irrelevant_differences() {
     let one = r#"{"type":"record","name":"R","b":1,"a":2,"fields":[{"name":"x","type":"double","default":1,"z":1,"y":2},
         {"name":"d","type":{"type":"bytes","connect.name":"D","scale":2,"precision":4,"logicalType":"decimal"}}]}"#;
     let other = r#"{"type":"record","name":"R","a":2,"b":1,"doc":"","fields":[{"name":"x","type":"double","default":1.0,"y":2,"z":1},
@@ -71,7 +71,7 @@ fn normalizing_removes_differences_that_mean_nothing() {
 }
 
 #[test]
-fn what_is_no_schema_is_refused_with_its_reason() {
+fn invalid_schemas_are_rejected_with_a_reason() {
     for (text, reason) in [
         (r#"{"type":"recor"}"#, "A schema \"type\" MUST be a primitive type"),
         (r#""Money""#, "Undefined schema: Money"),
@@ -97,6 +97,7 @@ fn what_is_no_schema_is_refused_with_its_reason() {
         let error = AvroSchema::parse(text, &[], true).unwrap_err();
         assert!(error.starts_with(reason), "{text}: {error}");
     }
+
     let twice = record(r#"{"name":"a","type":"int"},{"name":"a","type":"int"}"#);
     assert_eq!(AvroSchema::parse(&twice, &[], true).unwrap_err(), "Duplicate field a in record R");
     let wrong = record(r#"{"name":"a","type":"int","default":"x"}"#);
@@ -105,8 +106,8 @@ fn what_is_no_schema_is_refused_with_its_reason() {
     AvroSchema::parse(&wrong, &[], false).unwrap();
 }
 
-/// Which type reads which: a row for each reader, a column for each writer. From the specification's rules of schema resolution
-/// and Java's `SchemaCompatibility`.
+/// Rows are readers and columns are writers. The table follows the specification's schema resolution and Java's
+/// `SchemaCompatibility`.
 #[test]
 fn types_are_read_as_in_java() {
     const TYPES: [(&str, &str); 15] = [
@@ -152,7 +153,7 @@ fn types_are_read_as_in_java() {
     }
 }
 
-/// Reader, writer, and what Java finds: nothing or the kind and place of each problem.
+/// Each case has a reader, a writer, and the error types and paths that Java reports.
 #[test]
 fn named_types_and_fields_are_read_as_in_java() {
     let e = |symbols: &str, more: &str| format!(r#"{{"type":"enum","name":"E","symbols":[{symbols}]{more}}}"#);
@@ -204,7 +205,7 @@ fn named_types_and_fields_are_read_as_in_java() {
 }
 
 #[test]
-fn a_change_within_a_type_that_is_used_by_name_is_found() {
+fn a_change_in_a_type_referenced_by_name_is_detected() {
     let schema = |of: &str| {
         record(&format!(
             r#"{{"name":"a","type":{{"type":"record","name":"I","fields":[{{"name":"x","type":"{of}"}}]}}}},{{"name":"b","type":"I"}}"#
@@ -218,14 +219,14 @@ fn a_change_within_a_type_that_is_used_by_name_is_found() {
 }
 
 #[test]
-fn types_within_themselves_are_compared() {
+fn recursive_types_are_compared() {
     let list = |of: &str| record(&format!(r#"{{"name":"next","type":["null","R"]}},{{"name":"v","type":"{of}"}}"#));
     assert!(check(&list("long"), &list("int")).is_empty());
     assert_eq!(check(&list("int"), &list("long")).len(), 1);
 }
 
 #[test]
-fn messages_are_those_of_confluent() {
+fn messages_match_confluent() {
     let a = r#"{"name":"a","type":"int"}"#;
     assert_eq!(
         check(&record(a), &record("")),
@@ -235,9 +236,9 @@ fn messages_are_those_of_confluent() {
     );
 }
 
-/// Types that share types twice at every level have as many paths as 2 to the power of their number.
+/// If each level uses the previous type twice, the number of paths is exponential.
 #[test]
-fn schemas_that_would_take_for_ever_are_answered_soon() {
+fn shared_and_deep_types_are_compared_in_bounded_time() {
     let tower = |leaf: &str| {
         let mut fields = vec![format!(
             r#"{{"name":"f0","type":{{"type":"record","name":"R0","fields":[{{"name":"x","type":"{leaf}"}}]}}}}"#
@@ -252,6 +253,7 @@ fn schemas_that_would_take_for_ever_are_answered_soon() {
     };
     assert!(check(&tower("long"), &tower("int")).is_empty());
     assert!(!check(&tower("int"), &tower("long")).is_empty());
+
     let chain = |leaf: &str| {
         let mut fields = vec![format!(r#"{{"name":"f","type":"R3999"}}"#)];
         fields.push(format!(

@@ -6,7 +6,7 @@ use crate::limits::recurse;
 use crate::value::{check_size, write_comma, write_float, write_key};
 use crate::wire::Cursor;
 
-/// Values of one record that take no byte of it, beyond one for each of its bytes.
+/// Maximum number of zero-length values in a record, in addition to one per byte of the record.
 const EMPTY_VALUES_MAX: usize = 1 << 16;
 
 struct Decoder<'a> {
@@ -40,7 +40,7 @@ impl<'a> Decoder<'a> {
             Kind::Undefined(name) => return Err(format!("the type {name} is not defined")),
             Kind::Primitive(primitive) => self.primitive(*primitive)?,
             Kind::Fixed { size, .. } => {
-                write_latin(self.input.take(usize::try_from(*size).unwrap_or_default())?, &mut self.out);
+                write_latin1(self.input.take(usize::try_from(*size).unwrap_or_default())?, &mut self.out);
             }
             Kind::Enum { symbols, .. } => {
                 let symbol = symbols.get_index(self.input.count()?).ok_or("an enum index is out of range")?;
@@ -81,7 +81,7 @@ impl<'a> Decoder<'a> {
             Primitive::Long => self.out.push_str(&self.input.long()?.to_string()),
             Primitive::Float => write_float(f32::from_le_bytes(self.input.array()?), &mut self.out),
             Primitive::Double => write_float(f64::from_le_bytes(self.input.array()?), &mut self.out),
-            Primitive::Bytes => write_latin(self.bytes()?, &mut self.out),
+            Primitive::Bytes => write_latin1(self.bytes()?, &mut self.out),
             Primitive::String => write_string(&String::from_utf8_lossy(self.bytes()?), &mut self.out),
         }
         Ok(())
@@ -118,7 +118,7 @@ impl<'a> Decoder<'a> {
     }
 }
 
-/// Bytes as the string whose characters have their numbers.
-fn write_latin(bytes: &[u8], out: &mut String) {
+/// Appends bytes as a Latin-1 string.
+fn write_latin1(bytes: &[u8], out: &mut String) {
     write_string(&bytes.iter().copied().map(char::from).collect::<String>(), out);
 }

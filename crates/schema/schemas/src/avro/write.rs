@@ -1,4 +1,5 @@
-//! Writes a schema as Java's `Schema.toString` does: each named type where it is met first, afterwards by its name.
+//! Serializes a schema like Java's `Schema.toString`: a named type is defined at its first use and referenced by name
+//! afterwards.
 
 use std::collections::HashSet;
 
@@ -12,24 +13,24 @@ struct Writer<'a> {
     out: String,
 }
 
-/// One type of a schema; what is `known` is named only.
+/// Serializes one type of a schema. The types in `known` are written by name only.
 pub(super) fn write(schema: &AvroSchema, root: TypeId, known: HashSet<String>) -> String {
     let mut writer = Writer { schema, known, out: String::new() };
     writer.schema(root, None);
     writer.out
 }
 
-/// A value as it is after Jackson has read it.
+/// Appends a value with its numbers formatted as by Jackson.
 fn value(value: &Json, out: &mut String) {
     value.write_with(out, &write_java_double);
 }
 
 impl Writer<'_> {
-    fn schema(&mut self, id: TypeId, space: Option<&str>) {
-        recurse(|| self.step(id, space));
+    fn schema(&mut self, id: TypeId, namespace: Option<&str>) {
+        recurse(|| self.write_type(id, namespace));
     }
 
-    fn step(&mut self, id: TypeId, space: Option<&str>) {
+    fn write_type(&mut self, id: TypeId, namespace: Option<&str>) {
         let schema = self.schema;
         let of = &schema.types[id];
         match &of.kind {
@@ -48,56 +49,58 @@ impl Writer<'_> {
                 } else {
                     "{\"type\":\"map\",\"values\":"
                 });
-                self.schema(*inner, space);
+                self.schema(*inner, namespace);
                 self.props(&of.props);
                 self.out.push('}');
             }
             Kind::Union(branches) => {
                 self.out.push('[');
-                for (place, branch) in branches.iter().enumerate() {
-                    if place > 0 {
+                for (index, branch) in branches.iter().enumerate() {
+                    if index > 0 {
                         self.out.push(',');
                     }
-                    self.schema(*branch, space);
+                    self.schema(*branch, namespace);
                 }
                 self.out.push(']');
             }
             Kind::Record { named, .. } | Kind::Enum { named, .. } | Kind::Fixed { named, .. } => {
                 if self.known.insert(named.name.full()) {
-                    self.definition(&of.kind, &of.props, named, space);
+                    self.definition(&of.kind, &of.props, named, namespace);
                 } else {
-                    write_string(&named.name.within(space), &mut self.out);
+                    write_string(&named.name.within(namespace), &mut self.out);
                 }
             }
         }
     }
 
-    fn definition(&mut self, kind: &Kind, props: &Members, named: &Named, space: Option<&str>) {
+    fn definition(&mut self, kind: &Kind, props: &Members, named: &Named, namespace: Option<&str>) {
         let word = match kind {
             Kind::Record { is_error: true, .. } => "error",
             Kind::Record { .. } => "record",
             Kind::Enum { .. } => "enum",
             _ => "fixed",
         };
+
         self.out.push_str("{\"type\":");
         write_string(word, &mut self.out);
-        self.name(&named.name, space);
+        self.name(&named.name, namespace);
         if let Some(doc) = &named.doc {
             self.text("doc", doc);
         }
+
         match kind {
             Kind::Record { fields, .. } => {
                 self.out.push_str(",\"fields\":[");
-                for (place, (name, field)) in fields.iter().enumerate() {
-                    if place > 0 {
+                for (index, (name, field)) in fields.iter().enumerate() {
+                    if index > 0 {
                         self.out.push(',');
                     }
-                    self.field(name, field, named.name.space.as_deref());
+                    self.field(name, field, named.name.namespace.as_deref());
                 }
                 self.out.push(']');
             }
             Kind::Enum { symbols, default, .. } => {
-                self.texts("symbols", symbols.iter().map(String::as_str));
+                self.strings("symbols", symbols.iter().map(String::as_str));
                 if let Some(default) = default {
                     self.text("default", default);
                 }
@@ -105,20 +108,22 @@ impl Writer<'_> {
             Kind::Fixed { size, .. } => self.out.push_str(&format!(",\"size\":{size}")),
             _ => {}
         }
+
         self.props(props);
         if !named.aliases.is_empty() {
             let aliases: Vec<String> =
-                named.aliases.iter().map(|alias| alias.within(named.name.space.as_deref())).collect();
-            self.texts("aliases", aliases.iter().map(String::as_str));
+                named.aliases.iter().map(|alias| alias.within(named.name.namespace.as_deref())).collect();
+            self.strings("aliases", aliases.iter().map(String::as_str));
         }
         self.out.push('}');
     }
 
-    fn field(&mut self, name: &str, field: &Field, space: Option<&str>) {
+    fn field(&mut self, name: &str, field: &Field, namespace: Option<&str>) {
         self.out.push_str("{\"name\":");
         write_string(name, &mut self.out);
         self.out.push_str(",\"type\":");
-        self.schema(field.of, space);
+        self.schema(field.of, namespace);
+
         if let Some(doc) = &field.doc {
             self.text("doc", doc);
         }
@@ -130,16 +135,16 @@ impl Writer<'_> {
             self.text("order", field.order.word());
         }
         if !field.aliases.is_empty() {
-            self.texts("aliases", field.aliases.iter().map(String::as_str));
+            self.strings("aliases", field.aliases.iter().map(String::as_str));
         }
         self.props(&field.props);
         self.out.push('}');
     }
 
-    fn name(&mut self, name: &Name, space: Option<&str>) {
+    fn name(&mut self, name: &Name, namespace: Option<&str>) {
         self.text("name", &name.name);
-        if name.space.as_deref() != space {
-            self.text("namespace", name.space.as_deref().unwrap_or_default());
+        if name.namespace.as_deref() != namespace {
+            self.text("namespace", name.namespace.as_deref().unwrap_or_default());
         }
     }
 
@@ -154,11 +159,11 @@ impl Writer<'_> {
         write_string(text, &mut self.out);
     }
 
-    fn texts<'t>(&mut self, name: &str, texts: impl Iterator<Item = &'t str>) {
+    fn strings<'t>(&mut self, name: &str, strings: impl Iterator<Item = &'t str>) {
         self.member(name);
         self.out.push('[');
-        for (place, text) in texts.enumerate() {
-            if place > 0 {
+        for (index, text) in strings.enumerate() {
+            if index > 0 {
                 self.out.push(',');
             }
             write_string(text, &mut self.out);

@@ -1,5 +1,5 @@
-//! Records as JSON: examples of the specifications, error messages and limits. tests/compat/test_schema_tools.py compares with other
-//! libraries.
+//! Records as JSON: examples of the specifications, error messages and limits. tests/compat/test_schema_tools.py
+//! compares with other libraries.
 
 use base64::Engine as _;
 
@@ -38,7 +38,7 @@ fn records_and_json_convert_both_ways() {
 }
 
 #[test]
-fn a_mismatch_names_its_place() {
+fn a_mismatch_reports_its_path() {
     for (codec, json, error) in [
         (avro(LIST), r#"{"n":1,"next":{"n":"2"}}"#, r#"/next/n: expected int, found "2""#),
         (avro(LIST), r#"{"n":1,"next":7}"#, "/next: expected null or a record L, found 7"),
@@ -59,7 +59,7 @@ fn wrapped(number: u32, inner: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn records_that_lie_are_refused() {
+fn malformed_records_are_rejected() {
     let huge = vec![0xFE, 0xFF, 0xFF, 0xFF, 0xFF, 0x7F];
     let deep = (0..1000).fold(Vec::new(), |inner, _| wrapped(1, &inner));
     for (codec, record, error) in [

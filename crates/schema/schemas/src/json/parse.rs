@@ -1,11 +1,11 @@
-//! Reads JSON text, strictly as RFC 8259 has it.
+//! A strict RFC 8259 parser.
 
 use super::{Json, JsonError, Members};
 use crate::limits::recurse;
 
 pub(super) struct Parser<'a> {
     text: &'a str,
-    at: usize,
+    offset: usize,
     depth_left: usize,
 }
 
@@ -13,16 +13,16 @@ type Parsed<T> = Result<T, (usize, String)>;
 
 impl<'a> Parser<'a> {
     pub(super) fn new(text: &'a str, depth_max: usize) -> Self {
-        Parser { text, at: 0, depth_left: depth_max }
+        Parser { text, offset: 0, depth_left: depth_max }
     }
 
     pub(super) fn document(mut self) -> Result<Json, JsonError> {
         let parsed = self.value().and_then(|value| {
             self.skip_space();
-            if self.at == self.text.len() { Ok(value) } else { Err(self.unexpected("the end of the text")) }
+            if self.offset == self.text.len() { Ok(value) } else { Err(self.unexpected("the end of the text")) }
         });
-        parsed.map_err(|(at, reason)| {
-            let before = &self.text.as_bytes()[..at.min(self.text.len())];
+        parsed.map_err(|(offset, reason)| {
+            let before = &self.text.as_bytes()[..offset.min(self.text.len())];
             let line_start = before.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
             let line = before.iter().filter(|byte| **byte == b'\n').count() + 1;
             let column = String::from_utf8_lossy(&before[line_start..]).chars().count() + 1;
@@ -31,21 +31,21 @@ impl<'a> Parser<'a> {
     }
 
     fn peek(&self) -> Option<u8> {
-        self.text.as_bytes().get(self.at).copied()
+        self.text.as_bytes().get(self.offset).copied()
     }
 
     fn skip_space(&mut self) {
         while matches!(self.peek(), Some(b' ' | b'\t' | b'\n' | b'\r')) {
-            self.at += 1;
+            self.offset += 1;
         }
     }
 
     fn unexpected(&self, expected: &str) -> (usize, String) {
-        let found = match self.text.get(self.at..).and_then(|rest| rest.chars().next()) {
+        let found = match self.text.get(self.offset..).and_then(|rest| rest.chars().next()) {
             Some(found) => format!("unexpected character {found:?}"),
             None => "unexpected end of input".to_owned(),
         };
-        (self.at, format!("{found}, expected {expected}"))
+        (self.offset, format!("{found}, expected {expected}"))
     }
 
     fn value(&mut self) -> Parsed<Json> {
@@ -56,11 +56,12 @@ impl<'a> Parser<'a> {
             Some(b'"') => self.string().map(Json::String),
             Some(b'-' | b'0'..=b'9') => self.number(),
             _ => {
-                for (word, value) in [("true", Json::Bool(true)), ("false", Json::Bool(false)), ("null", Json::Null)] {
-                    let rest = &self.text.as_bytes()[self.at..];
-                    let ends = rest.get(word.len()).is_none_or(|byte| !byte.is_ascii_alphanumeric());
-                    if rest.starts_with(word.as_bytes()) && ends {
-                        self.at += word.len();
+                for (literal, value) in [("true", Json::Bool(true)), ("false", Json::Bool(false)), ("null", Json::Null)]
+                {
+                    let rest = &self.text.as_bytes()[self.offset..];
+                    let ends = rest.get(literal.len()).is_none_or(|byte| !byte.is_ascii_alphanumeric());
+                    if rest.starts_with(literal.as_bytes()) && ends {
+                        self.offset += literal.len();
                         return Ok(value);
                     }
                 }
@@ -71,10 +72,10 @@ impl<'a> Parser<'a> {
 
     fn nested(&mut self, inner: fn(&mut Self) -> Parsed<Json>) -> Parsed<Json> {
         if self.depth_left == 0 {
-            return Err((self.at, "nested too deeply".to_owned()));
+            return Err((self.offset, "nested too deeply".to_owned()));
         }
         self.depth_left -= 1;
-        self.at += 1;
+        self.offset += 1;
         let parsed = recurse(|| inner(self));
         self.depth_left += 1;
         parsed
@@ -84,9 +85,10 @@ impl<'a> Parser<'a> {
         let mut members = Members::new();
         self.skip_space();
         if self.peek() == Some(b'}') {
-            self.at += 1;
+            self.offset += 1;
             return Ok(Json::Object(members));
         }
+
         loop {
             self.skip_space();
             if self.peek() != Some(b'"') {
@@ -97,10 +99,10 @@ impl<'a> Parser<'a> {
             if self.peek() != Some(b':') {
                 return Err(self.unexpected("a colon"));
             }
-            self.at += 1;
+            self.offset += 1;
             let value = self.value()?;
             members.insert(name, value);
-            if self.ends_with(b'}')? {
+            if self.take_separator(b'}')? {
                 return Ok(Json::Object(members));
             }
         }
@@ -110,27 +112,27 @@ impl<'a> Parser<'a> {
         let mut elements = Vec::new();
         self.skip_space();
         if self.peek() == Some(b']') {
-            self.at += 1;
+            self.offset += 1;
             return Ok(Json::Array(elements));
         }
         loop {
             elements.push(self.value()?);
-            if self.ends_with(b']')? {
+            if self.take_separator(b']')? {
                 return Ok(Json::Array(elements));
             }
         }
     }
 
-    /// After a member or an element: whether it was the last.
-    fn ends_with(&mut self, end: u8) -> Parsed<bool> {
+    /// Consumes the comma or closing bracket after a member or element. Returns whether it was the bracket.
+    fn take_separator(&mut self, end: u8) -> Parsed<bool> {
         self.skip_space();
         match self.peek() {
             Some(b',') => {
-                self.at += 1;
+                self.offset += 1;
                 Ok(false)
             }
             Some(byte) if byte == end => {
-                self.at += 1;
+                self.offset += 1;
                 Ok(true)
             }
             _ => Err(self.unexpected(&format!("a comma or {:?}", char::from(end)))),
@@ -138,62 +140,65 @@ impl<'a> Parser<'a> {
     }
 
     fn number(&mut self) -> Parsed<Json> {
-        let start = self.at;
+        let start = self.offset;
         if self.peek() == Some(b'-') {
-            self.at += 1;
+            self.offset += 1;
         }
+
         let leading_zero = self.peek() == Some(b'0');
         let digits = self.digits()?;
         if leading_zero && digits > 1 {
             return Err((start, "a number with a leading zero".to_owned()));
         }
+
         if self.peek() == Some(b'.') {
-            self.at += 1;
+            self.offset += 1;
             self.digits()?;
         }
         if matches!(self.peek(), Some(b'e' | b'E')) {
-            self.at += 1;
+            self.offset += 1;
             if matches!(self.peek(), Some(b'+' | b'-')) {
-                self.at += 1;
+                self.offset += 1;
             }
             self.digits()?;
         }
-        Ok(Json::Number(self.text[start..self.at].into()))
+
+        Ok(Json::Number(self.text[start..self.offset].into()))
     }
 
     fn digits(&mut self) -> Parsed<usize> {
-        let start = self.at;
+        let start = self.offset;
         while matches!(self.peek(), Some(b'0'..=b'9')) {
-            self.at += 1;
+            self.offset += 1;
         }
-        if self.at == start { Err(self.unexpected("a digit")) } else { Ok(self.at - start) }
+        if self.offset == start { Err(self.unexpected("a digit")) } else { Ok(self.offset - start) }
     }
 
     fn string(&mut self) -> Parsed<String> {
-        self.at += 1;
+        self.offset += 1;
         let mut text = String::new();
         loop {
-            let start = self.at;
+            let start = self.offset;
             while !matches!(self.peek(), None | Some(b'"' | b'\\' | 0..0x20)) {
-                self.at += 1;
+                self.offset += 1;
             }
-            text.push_str(&self.text[start..self.at]);
+            text.push_str(&self.text[start..self.offset]);
             match self.peek() {
                 Some(b'"') => {
-                    self.at += 1;
+                    self.offset += 1;
                     return Ok(text);
                 }
                 Some(b'\\') => text.push(self.escape()?),
-                Some(_) => return Err((self.at, "a control character in a string".to_owned())),
-                None => return Err((self.at, "unexpected end of input in a string".to_owned())),
+                Some(_) => return Err((self.offset, "a control character in a string".to_owned())),
+                None => return Err((self.offset, "unexpected end of input in a string".to_owned())),
             }
         }
     }
 
     fn escape(&mut self) -> Parsed<char> {
-        let start = self.at;
-        let letter = self.text.as_bytes().get(self.at + 1).copied();
-        self.at += 2;
+        let start = self.offset;
+        let letter = self.text.as_bytes().get(self.offset + 1).copied();
+        self.offset += 2;
         Ok(match letter {
             Some(byte @ (b'"' | b'\\' | b'/')) => char::from(byte),
             Some(b'b') => '\u{8}',
@@ -206,10 +211,10 @@ impl<'a> Parser<'a> {
                 if !(0xD800..0xDC00).contains(&first) {
                     return char::from_u32(first).ok_or_else(|| lone_surrogate(start));
                 }
-                if !self.text[self.at..].starts_with("\\u") {
+                if !self.text[self.offset..].starts_with("\\u") {
                     return Err(lone_surrogate(start));
                 }
-                self.at += 2;
+                self.offset += 2;
                 let second = self.hex(start)?;
                 if !(0xDC00..0xE000).contains(&second) {
                     return Err(lone_surrogate(start));
@@ -222,14 +227,14 @@ impl<'a> Parser<'a> {
     }
 
     fn hex(&mut self, start: usize) -> Parsed<u32> {
-        let digits = self.text.as_bytes().get(self.at..self.at + 4);
+        let digits = self.text.as_bytes().get(self.offset..self.offset + 4);
         let digits = digits.filter(|digits| digits.iter().all(u8::is_ascii_hexdigit));
         let code = digits.and_then(|digits| u32::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok());
-        self.at += 4;
+        self.offset += 4;
         code.ok_or_else(|| (start, "\\u without four hexadecimal digits".to_owned()))
     }
 }
 
-fn lone_surrogate(at: usize) -> (usize, String) {
-    (at, "half of a surrogate pair in a string".to_owned())
+fn lone_surrogate(offset: usize) -> (usize, String) {
+    (offset, "half of a surrogate pair in a string".to_owned())
 }

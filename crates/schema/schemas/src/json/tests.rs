@@ -12,7 +12,7 @@ fn order_of_members_and_text_of_numbers_are_kept() {
 }
 
 #[test]
-fn what_is_no_json_is_refused_with_its_place() {
+fn syntax_errors_report_their_position() {
     for (text, reason) in [
         ("", "unexpected end of input, expected a value at line 1, column 1"),
         ("{\"a\":\n tru}", "unexpected character 't', expected a value at line 2, column 2"),
@@ -30,7 +30,7 @@ fn what_is_no_json_is_refused_with_its_place() {
 }
 
 #[test]
-fn deep_nesting_is_refused_and_the_deepest_allowed_is_read() {
+fn nesting_is_accepted_up_to_the_limit() {
     let nested = |depth: usize| "[".repeat(depth) + &"]".repeat(depth);
     let deepest = nested(JSON_DEPTH_MAX);
     assert_eq!(Json::parse(&deepest).unwrap().to_string(), deepest);

@@ -1,11 +1,11 @@
-//! Decimal numbers as Java's `BigDecimal` has them.
+//! Decimal numbers with the semantics of Java's `BigDecimal`.
 
 use std::fmt::Write as _;
 
-/// Digits of a number and how many of them stand behind the point.
+/// The parts of a JSON number.
 struct Decimal<'a> {
     negative: bool,
-    whole: &'a str,
+    integer: &'a str,
     fraction: &'a str,
     exponent: i64,
 }
@@ -19,18 +19,19 @@ fn parse(text: &str) -> Option<Decimal<'_>> {
         Some((digits, exponent)) => (digits, exponent.parse().ok()?),
         None => (unsigned, 0),
     };
-    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    Some(Decimal { negative, whole, fraction, exponent })
+    let (integer, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+    Some(Decimal { negative, integer, fraction, exponent })
 }
 
-/// A number as Jackson writes it once it is a `BigDecimal`; whole numbers stay as they are.
+/// Appends a number in the format of `BigDecimal.toString`, as Jackson does. Integers are unchanged.
 pub(super) fn write_java_decimal(text: &str, out: &mut String) {
-    let is_whole = text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-');
-    let Some(decimal) = (!is_whole).then(|| parse(text)).flatten() else {
+    let is_integer = text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-');
+    let Some(decimal) = (!is_integer).then(|| parse(text)).flatten() else {
         out.push_str(text);
         return;
     };
-    let digits = format!("{}{}", decimal.whole, decimal.fraction);
+
+    let digits = format!("{}{}", decimal.integer, decimal.fraction);
     let digits = match digits.trim_start_matches('0') {
         "" => "0",
         digits => digits,
@@ -38,6 +39,7 @@ pub(super) fn write_java_decimal(text: &str, out: &mut String) {
     let scale = i64::try_from(decimal.fraction.len()).unwrap_or_default().saturating_sub(decimal.exponent);
     let length = i64::try_from(digits.len()).unwrap_or_default();
     let adjusted = (length - 1).saturating_sub(scale);
+
     if decimal.negative && digits != "0" {
         out.push('-');
     }
@@ -55,17 +57,17 @@ pub(super) fn write_java_decimal(text: &str, out: &mut String) {
     }
 }
 
-/// Whether one number is a whole multiple of another; none if they are too long to tell.
-pub(super) fn is_multiple(number: &str, of: &str) -> Option<bool> {
-    let (number, of) = (parse(number)?, parse(of)?);
-    let places = |decimal: &Decimal<'_>| i64::try_from(decimal.fraction.len()).ok()?.checked_sub(decimal.exponent);
-    let scale = places(&number)?.max(places(&of)?);
+/// Whether `number` is an integer multiple of `divisor`. `None` if the computation overflows.
+pub(super) fn is_multiple(number: &str, divisor: &str) -> Option<bool> {
+    let (number, divisor) = (parse(number)?, parse(divisor)?);
+    let scale_of = |decimal: &Decimal<'_>| i64::try_from(decimal.fraction.len()).ok()?.checked_sub(decimal.exponent);
+    let scale = scale_of(&number)?.max(scale_of(&divisor)?);
     let unscaled = |decimal: &Decimal<'_>| {
-        let digits: i128 = format!("{}{}", decimal.whole, decimal.fraction).parse().ok()?;
-        digits.checked_mul(10i128.checked_pow(u32::try_from(scale.checked_sub(places(decimal)?)?).ok()?)?)
+        let digits: i128 = format!("{}{}", decimal.integer, decimal.fraction).parse().ok()?;
+        digits.checked_mul(10i128.checked_pow(u32::try_from(scale.checked_sub(scale_of(decimal)?)?).ok()?)?)
     };
-    let (number, of) = (unscaled(&number)?, unscaled(&of)?);
-    Some(of != 0 && number % of == 0)
+    let (number, divisor) = (unscaled(&number)?, unscaled(&divisor)?);
+    Some(divisor != 0 && number % divisor == 0)
 }
 
 #[cfg(test)]

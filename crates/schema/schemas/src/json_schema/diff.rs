@@ -1,4 +1,4 @@
-//! Compares the writer's schema with the reader's, kind by kind.
+//! Compares the writer schema with the reader schema, by kind.
 
 mod array;
 mod object;
@@ -14,7 +14,7 @@ use super::{
 use crate::limits::{COMPARE_DEPTH_MAX, DIFFERENCES_MAX, PAIRS_MAX, recurse};
 use crate::sides::Sides;
 
-/// How often a comparison of schemas that contain themselves starts again.
+/// Maximum number of passes over recursive schemas.
 const PASSES_MAX: usize = 20;
 
 /// A schema of one of the two documents.
@@ -32,18 +32,18 @@ struct Comparison<'a> {
     writer: &'a Compiled,
     reader: &'a Compiled,
     is_lenient: bool,
-    /// What came of a pair; none while it is compared.
+    /// The result for each pair, or `None` while it is being compared.
     seen: HashMap<Pair, Option<Rc<Differences>>>,
     /// The pairs that an earlier pass found incompatible.
     incompatible: HashMap<Pair, Rc<Differences>>,
-    /// Whether a pair within itself was taken for compatible.
+    /// Whether a pair in a cycle was assumed to be compatible.
     has_assumed: bool,
     depth: usize,
     /// How many differences may still be copied from one list to another.
-    room: usize,
+    differences_left: usize,
 }
 
-/// Why data of `writer` may be invalid by `reader`; empty if it is always valid.
+/// Returns the reasons why data that is valid for `writer` may be invalid for `reader`.
 pub(crate) fn incompatibilities(
     reader: &JsonSchema,
     writer: &JsonSchema,
@@ -62,8 +62,9 @@ pub(crate) fn incompatibilities(
         incompatible: HashMap::new(),
         has_assumed: false,
         depth: 0,
-        room: DIFFERENCES_MAX,
+        differences_left: DIFFERENCES_MAX,
     };
+
     match comparison.passes() {
         Ok(differences) => differences.iter().map(|difference| difference.describe(sides)).collect(),
         Err(reason) => vec![reason],
@@ -76,7 +77,8 @@ fn steps<const N: usize>(names: [&str; N]) -> [Rc<str>; N] {
 }
 
 impl<'a> Comparison<'a> {
-    /// Within itself a pair is taken for compatible. Where that was wrong, another pass knows better.
+    /// A pair that recurs inside itself is assumed to be compatible. If it turns out not to be, the next pass uses that
+    /// result.
     fn passes(&mut self) -> CompareResult<Rc<Differences>> {
         let roots =
             (SchemaRef { is_reader: false, id: self.writer.root }, SchemaRef { is_reader: true, id: self.reader.root });
@@ -90,7 +92,7 @@ impl<'a> Comparison<'a> {
                 return Ok(differences);
             }
             self.incompatible = found;
-            (self.has_assumed, self.room) = (false, DIFFERENCES_MAX);
+            (self.has_assumed, self.differences_left) = (false, DIFFERENCES_MAX);
         }
         Err("the schemas are too complex to compare".to_owned())
     }
@@ -100,11 +102,11 @@ impl<'a> Comparison<'a> {
         &compiled.schemas[at.id]
     }
 
-    /// What a reference leads to. One that leads only to itself allows everything.
-    fn followed(&self, mut at: SchemaRef) -> SchemaRef {
-        let mut passed = HashSet::new();
+    /// Follows references to their target. A cycle of references allows everything.
+    fn dereference(&self, mut at: SchemaRef) -> SchemaRef {
+        let mut visited = HashSet::new();
         while let Kind::Reference(id) = self.schema(at).kind {
-            if !passed.insert(id) {
+            if !visited.insert(id) {
                 break;
             }
             at.id = id;
@@ -113,7 +115,7 @@ impl<'a> Comparison<'a> {
     }
 
     fn pair(&mut self, old: SchemaRef, new: SchemaRef) -> CompareResult<Rc<Differences>> {
-        let pair = (self.followed(old), self.followed(new));
+        let pair = (self.dereference(old), self.dereference(new));
         match self.seen.get(&pair) {
             Some(Some(known)) => return Ok(Rc::clone(known)),
             Some(None) => {
@@ -125,6 +127,7 @@ impl<'a> Comparison<'a> {
             }
             None => {}
         }
+
         if self.seen.len() >= PAIRS_MAX || self.depth >= COMPARE_DEPTH_MAX {
             return Err("the schemas are too complex to compare".to_owned());
         }
@@ -147,17 +150,17 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// Compares two schemas at a path below those that are being compared.
+    /// Compares two subschemas and appends their differences, prefixed with `path`.
     fn below(&mut self, out: &mut Differences, path: &[Rc<str>], old: SchemaRef, new: SchemaRef) -> CompareResult<()> {
         let found = self.pair(old, new)?;
-        // Never less than one, so that what is incompatible stays so.
-        let taken = found.len().min(self.room.max(usize::from(out.is_empty())));
+        // Keep at least one difference, so that the result stays incompatible.
+        let taken = found.len().min(self.differences_left.max(usize::from(out.is_empty())));
         out.extend(found[..taken].iter().map(|difference| difference.below(path)));
-        self.room = self.room.saturating_sub(taken);
+        self.differences_left = self.differences_left.saturating_sub(taken);
         Ok(())
     }
 
-    /// As `below`, where either schema may be missing.
+    /// Like `below`, but either schema may be absent.
     fn maybe_below(
         &mut self,
         out: &mut Differences,
@@ -176,6 +179,7 @@ impl<'a> Comparison<'a> {
     fn compare(&mut self, old: SchemaRef, new: SchemaRef) -> CompareResult<Differences> {
         let (writer, reader) = (self.schema(old), self.schema(new));
         let mut out = Differences::new();
+
         match (&writer.kind, &reader.kind) {
             (Kind::Combined(ours), Kind::Combined(theirs)) => {
                 self.combined(&mut out, (old, ours), (new, theirs))?;
@@ -199,6 +203,7 @@ impl<'a> Comparison<'a> {
             }
             _ => {}
         }
+
         match (&writer.kind, &reader.kind) {
             (Kind::String(ours), Kind::String(theirs)) => self.strings(&mut out, ours, theirs),
             (Kind::Number(ours), Kind::Number(theirs)) => self.numbers(&mut out, ours, theirs),
@@ -210,7 +215,7 @@ impl<'a> Comparison<'a> {
                 self.push(&mut out, EnumArrayChanged, &steps(["const"]));
             }
             (Kind::Not(ours), Kind::Not(theirs)) => {
-                // What is excluded may only become less.
+                // The set of excluded values may only shrink.
                 if !self.is_compatible(SchemaRef { id: *theirs, ..new }, SchemaRef { id: *ours, ..old })? {
                     self.push(&mut out, NotTypeExtended, &steps(["not"]));
                 }
@@ -225,7 +230,7 @@ impl<'a> Comparison<'a> {
         Ok(out)
     }
 
-    /// A limit that allows less than before, or is new.
+    /// Reports a limit that was added or tightened.
     fn limit<T: PartialOrd>(
         &self,
         out: &mut Differences,
@@ -260,6 +265,7 @@ impl<'a> Comparison<'a> {
         self.limit(out, "exclusiveMaximum", maxima, (ExclusiveMaximumAdded, ExclusiveMaximumDecreased));
         let minima = (old.exclusive_minimum, new.exclusive_minimum);
         self.limit(out, "exclusiveMinimum", minima, (ExclusiveMinimumAdded, ExclusiveMinimumIncreased));
+
         let path = steps(["multipleOf"]);
         match (&old.multiple_of, &new.multiple_of) {
             (None, Some(_)) => self.push(out, MultipleOfAdded, &path),
@@ -275,6 +281,7 @@ impl<'a> Comparison<'a> {
             }
             _ => {}
         }
+
         if new.is_integer && !old.is_integer {
             self.push(out, TypeNarrowed, &[]);
         }
@@ -286,32 +293,34 @@ impl<'a> Comparison<'a> {
         (old, ours): (SchemaRef, &Combined),
         (new, theirs): (SchemaRef, &Combined),
     ) -> CompareResult<()> {
-        let (our_one, their_one) = (ours.schemas.len() == 1, theirs.schemas.len() == 1);
+        let (is_our_single, is_their_single) = (ours.schemas.len() == 1, theirs.schemas.len() == 1);
         let keeps_meaning = ours.criterion == theirs.criterion
             || theirs.criterion == Criterion::Any
-            || (our_one && (their_one || theirs.criterion == Criterion::One))
-            || (their_one && ours.criterion == Criterion::All);
+            || (is_our_single && (is_their_single || theirs.criterion == Criterion::One))
+            || (is_their_single && ours.criterion == Criterion::All);
         if !keeps_meaning {
             self.push(out, CombinedTypeChanged, &[]);
             return Ok(());
         }
+
         let (our_count, their_count) = (ours.distinct.len(), theirs.distinct.len());
         if our_count < their_count && theirs.criterion == Criterion::All {
             self.push(out, ProductTypeExtended, &[]);
         } else if our_count > their_count && ours.criterion != Criterion::All {
             self.push(out, SumTypeNarrowed, &[]);
         }
+
         let mut edges = Vec::with_capacity(our_count);
         for our_id in &ours.distinct {
             let mut partners = Vec::new();
-            for (place, their_id) in theirs.distinct.iter().enumerate() {
+            for (index, their_id) in theirs.distinct.iter().enumerate() {
                 if self.is_compatible(SchemaRef { id: *our_id, ..old }, SchemaRef { id: *their_id, ..new })? {
-                    partners.push(place);
+                    partners.push(index);
                 }
             }
             edges.push(partners);
         }
-        if matching::largest(&edges, their_count) < our_count.min(their_count) {
+        if matching::maximum_size(&edges, their_count) < our_count.min(their_count) {
             self.push(out, CombinedTypeSubschemasChanged, &[]);
         }
         Ok(())

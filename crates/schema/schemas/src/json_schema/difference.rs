@@ -1,4 +1,5 @@
-//! What makes two JSON schemas incompatible, in the words of Confluent's registry. Differences that are harmless are not kept.
+//! The incompatible differences between two JSON schemas, with Confluent's messages. Compatible differences are not
+//! recorded.
 
 use std::rc::Rc;
 
@@ -33,7 +34,7 @@ pub(super) enum Change {
 use Change::*;
 
 impl Change {
-    /// Whether the policy LENIENT lets it pass.
+    /// Whether the compatibility policy `LENIENT` allows the change.
     pub(super) fn is_lenient(self) -> bool {
         matches!(
             self,
@@ -50,15 +51,15 @@ impl Change {
     }
 
     /// `MAX_LENGTH_ADDED` for `MaxLengthAdded`.
-    fn word(self) -> String {
-        let mut word = String::new();
-        for letter in format!("{self:?}").chars() {
-            if letter.is_ascii_uppercase() && !word.is_empty() {
-                word.push('_');
+    fn error_type(self) -> String {
+        let mut error_type = String::new();
+        for c in format!("{self:?}").chars() {
+            if c.is_ascii_uppercase() && !error_type.is_empty() {
+                error_type.push('_');
             }
-            word.push(letter.to_ascii_uppercase());
+            error_type.push(c.to_ascii_uppercase());
         }
-        word
+        error_type
     }
 
     fn description(self, path: &str, Sides { reader, writer }: Sides) -> String {
@@ -152,7 +153,7 @@ impl Change {
     }
 }
 
-/// A step of a path, with those behind it. Paths are made from their ends, which differences in one place share.
+/// A node of a linked path. Paths are built from the end, so differences share their common suffix.
 #[derive(Debug)]
 pub(super) struct Step {
     name: Rc<str>,
@@ -161,7 +162,7 @@ pub(super) struct Step {
 
 pub(super) type Path = Option<Rc<Step>>;
 
-/// A change and its place, seen from the schemas that are compared.
+/// A change and its path, relative to the compared schemas.
 #[derive(Debug, Clone)]
 pub(super) struct Difference {
     change: Change,
@@ -173,7 +174,7 @@ impl Difference {
         Difference { change, path: None }.below(path)
     }
 
-    /// The same seen from further up.
+    /// The same difference with `steps` prepended to its path.
     pub(super) fn below(&self, steps: &[Rc<str>]) -> Difference {
         let step = |rest: Path, name: &Rc<str>| Some(Rc::new(Step { name: Rc::clone(name), rest }));
         Difference { change: self.change, path: steps.iter().rev().fold(self.path.clone(), step) }
@@ -189,7 +190,7 @@ impl Difference {
                 path.push('/');
             }
         }
-        let (word, description) = (self.change.word(), self.change.description(&path, sides));
-        format!("{{errorType:\"{word}\", description:\"{description}'}}")
+        let (error_type, description) = (self.change.error_type(), self.change.description(&path, sides));
+        format!("{{errorType:\"{error_type}\", description:\"{description}'}}")
     }
 }

@@ -1,4 +1,4 @@
-//! Finds what a `$ref` names: by its URI among the documents, then by pointer, anchor or id within one.
+//! Resolves a `$ref`: first the document by its URI, then the subschema by pointer, anchor or id.
 
 use std::collections::HashMap;
 
@@ -7,16 +7,16 @@ use percent_encoding::percent_decode_str;
 use crate::json::Json;
 use crate::limits::recurse;
 
-/// A document and the URI by which relative ones in it are understood.
+/// A document and its base URI.
 pub(super) struct Document<'a> {
     uri: String,
     json: &'a Json,
 }
 
-/// A schema somewhere in the documents.
+/// A subschema and the document that contains it.
 #[derive(Clone, Copy)]
 pub(super) struct Location<'a> {
-    /// The document's number.
+    /// The index of the document.
     pub(super) document: usize,
     pub(super) json: &'a Json,
 }
@@ -44,14 +44,14 @@ impl<'a> Location<'a> {
     }
 }
 
-/// All documents of a schema: its own is the first.
+/// The documents of a schema: the root first, then the referenced ones.
 pub(super) struct Documents<'a> {
     documents: Vec<Document<'a>>,
     /// Schemas by their ids and anchors, as absolute URIs.
     by_uri: HashMap<String, Location<'a>>,
 }
 
-/// Where relative URIs begin if a schema has no id.
+/// The base URI of a schema without an id.
 const NO_ID: &str = "mem://input/";
 
 impl<'a> Documents<'a> {
@@ -64,9 +64,10 @@ impl<'a> Documents<'a> {
         for (name, json) in references {
             documents.push(Document { uri: without_fragment(&join(&base, name)).to_owned(), json });
         }
+
         let mut by_uri = HashMap::new();
-        for (number, document) in documents.iter().enumerate() {
-            collect_ids(document.json, &document.uri, number, &mut by_uri);
+        for (index, document) in documents.iter().enumerate() {
+            collect_ids(document.json, &document.uri, index, &mut by_uri);
         }
         Documents { documents, by_uri }
     }
@@ -79,29 +80,30 @@ impl<'a> Documents<'a> {
         self.documents[document].json
     }
 
-    /// The schema that a `$ref` in a document names, with a name for it that is the same however it is written.
+    /// Resolves a `$ref` in the document `from`. Returns its absolute URI and its target.
     pub(super) fn find(&self, reference: &str, from: usize) -> Result<(String, Location<'a>), String> {
         let absolute = join(&self.documents[from].uri, reference);
-        if let Some(place) = self.by_uri.get(absolute.trim_end_matches('#')) {
-            return Ok((absolute, *place));
+        if let Some(location) = self.by_uri.get(absolute.trim_end_matches('#')) {
+            return Ok((absolute, *location));
         }
+
         let (uri, fragment) = absolute.split_once('#').unwrap_or((&absolute, ""));
         let document = match self.documents.iter().position(|document| document.uri == uri) {
-            Some(number) => Location { document: number, json: self.documents[number].json },
+            Some(index) => Location { document: index, json: self.documents[index].json },
             None => match self.by_uri.get(uri) {
-                Some(place) => *place,
+                Some(location) => *location,
                 None if uri.starts_with("http://") || uri.starts_with("https://") => {
                     return Err(format!("Remote schema reference fetching over HTTP(S) is disabled: {uri}"));
                 }
                 None => return Err(format!("no reference is named '{}'", without_fragment(reference))),
             },
         };
-        let json = pointed(document.json, fragment).ok_or_else(|| format!("'{reference}' leads to nothing"))?;
+        let json = resolve_pointer(document.json, fragment).ok_or_else(|| format!("'{reference}' leads to nothing"))?;
         Ok((absolute, Location { json, ..document }))
     }
 }
 
-/// Whether a URI is that of JSON Schema itself, which allows every schema.
+/// Whether a URI names a meta-schema, which is treated as allowing every value.
 pub(super) fn is_meta_schema(reference: &str) -> bool {
     let rest = reference.strip_prefix("http://").or_else(|| reference.strip_prefix("https://"));
     rest.is_some_and(|rest| rest.starts_with("json-schema.org/draft"))
@@ -115,7 +117,7 @@ fn without_fragment(uri: &str) -> &str {
     uri.split_once('#').map_or(uri, |(uri, _)| uri)
 }
 
-/// A URI as it is understood within another one.
+/// Resolves a URI reference against a base URI.
 fn join(base: &str, relative: &str) -> String {
     let is_absolute = relative.split_once(':').is_some_and(|(scheme, _)| {
         scheme.starts_with(|c: char| c.is_ascii_alphabetic())
@@ -124,14 +126,17 @@ fn join(base: &str, relative: &str) -> String {
     if is_absolute {
         return relative.to_owned();
     }
+
     let base = without_fragment(base);
     if relative.is_empty() || relative.starts_with('#') {
         return format!("{base}{relative}");
     }
+
     let host_end = base.find("://").map_or(0, |at| base[at + 3..].find('/').map_or(base.len(), |slash| at + 3 + slash));
     if let Some(path) = relative.strip_prefix('/') {
         return format!("{}/{path}", &base[..host_end]);
     }
+
     let folder = base[host_end..].rfind('/').map_or(base, |slash| &base[..host_end + slash]);
     let mut folder = folder.to_owned();
     let mut rest = relative;
@@ -153,16 +158,16 @@ fn collect_ids<'a>(json: &'a Json, base: &str, document: usize, by_uri: &mut Has
     match json {
         Json::Object(members) => recurse(|| {
             let own = id_of(json).map(|id| join(base, id));
-            let within = own.as_deref().map_or(base, without_fragment);
+            let inner_base = own.as_deref().map_or(base, without_fragment);
             if let Some(own) = &own {
                 by_uri.entry(own.trim_end_matches('#').to_owned()).or_insert(Location { document, json });
             }
             if let Some(anchor) = json.get("$anchor").and_then(Json::as_str) {
-                by_uri.entry(format!("{within}#{anchor}")).or_insert(Location { document, json });
+                by_uri.entry(format!("{inner_base}#{anchor}")).or_insert(Location { document, json });
             }
             for (name, value) in members {
                 if !matches!(name.as_str(), "enum" | "const" | "default" | "examples") {
-                    collect_ids(value, within, document, by_uri);
+                    collect_ids(value, inner_base, document, by_uri);
                 }
             }
         }),
@@ -173,18 +178,19 @@ fn collect_ids<'a>(json: &'a Json, base: &str, document: usize, by_uri: &mut Has
     }
 }
 
-/// What a JSON pointer in a URI's fragment leads to.
-fn pointed<'a>(json: &'a Json, fragment: &str) -> Option<&'a Json> {
+/// Resolves the JSON pointer in a URI fragment.
+fn resolve_pointer<'a>(json: &'a Json, fragment: &str) -> Option<&'a Json> {
     if fragment.is_empty() || fragment == "/" {
         return Some(json);
     }
-    let mut at = json;
+
+    let mut current = json;
     for (depth, token) in fragment.strip_prefix('/')?.split('/').enumerate() {
         let token = percent_decode_str(token).decode_utf8_lossy().replace("~1", "/").replace("~0", "~");
-        at = match at {
+        current = match current {
             Json::Object(members) => match members.get(&token) {
                 Some(next) => next,
-                // Both names of the place for definitions are taken for one another.
+                // A pointer to `$defs` falls back to `definitions`.
                 None if depth == 0 && token == "$defs" => members.get("definitions")?,
                 None => return None,
             },
@@ -192,5 +198,5 @@ fn pointed<'a>(json: &'a Json, fragment: &str) -> Option<&'a Json> {
             _ => return None,
         };
     }
-    Some(at)
+    Some(current)
 }

@@ -1,17 +1,17 @@
-//! How many pairs can be made of two sides when each takes part in one pair at most.
+//! Maximum bipartite matching.
 
 use std::collections::HashSet;
 
 use crate::limits::recurse;
 
-/// The size of a largest matching; `edges` has the possible partners of each on the left.
-pub(super) fn largest(edges: &[Vec<usize>], right: usize) -> usize {
+/// The size of a maximum matching. `edges` lists the adjacent right vertices of each left vertex.
+pub(super) fn maximum_size(edges: &[Vec<usize>], right: usize) -> usize {
     let mut partners: Vec<Option<usize>> = vec![None; right];
-    (0..edges.len()).filter(|left| find_partner(*left, edges, &mut partners, &mut HashSet::new())).count()
+    (0..edges.len()).filter(|left| augment(*left, edges, &mut partners, &mut HashSet::new())).count()
 }
 
-/// Finds a partner for one on the left, moving others to new partners if need be.
-fn find_partner(left: usize, edges: &[Vec<usize>], partners: &mut [Option<usize>], tried: &mut HashSet<usize>) -> bool {
+/// Searches for an augmenting path from a left vertex, and applies it.
+fn augment(left: usize, edges: &[Vec<usize>], partners: &mut [Option<usize>], tried: &mut HashSet<usize>) -> bool {
     if let Some(free) = edges[left].iter().find(|right| partners[**right].is_none()) {
         partners[*free] = Some(left);
         return true;
@@ -22,7 +22,7 @@ fn find_partner(left: usize, edges: &[Vec<usize>], partners: &mut [Option<usize>
         }
         let can_move = match partners[*right] {
             None => true,
-            Some(other) => recurse(|| find_partner(other, edges, partners, tried)),
+            Some(other) => recurse(|| augment(other, edges, partners, tried)),
         };
         if can_move {
             partners[*right] = Some(left);
@@ -34,13 +34,13 @@ fn find_partner(left: usize, edges: &[Vec<usize>], partners: &mut [Option<usize>
 
 #[cfg(test)]
 mod tests {
-    use super::largest;
+    use super::maximum_size;
 
     #[test]
-    fn partners_are_moved_where_that_makes_room() {
-        assert_eq!(largest(&[vec![0, 1], vec![0]], 2), 2);
-        assert_eq!(largest(&[vec![0], vec![0], vec![0, 1]], 2), 2);
-        assert_eq!(largest(&[vec![], vec![0, 1]], 2), 1);
-        assert_eq!(largest(&[vec![1, 0], vec![1, 2], vec![1]], 3), 3);
+    fn augmenting_paths_reassign_partners() {
+        assert_eq!(maximum_size(&[vec![0, 1], vec![0]], 2), 2);
+        assert_eq!(maximum_size(&[vec![0], vec![0], vec![0, 1]], 2), 2);
+        assert_eq!(maximum_size(&[vec![], vec![0, 1]], 2), 1);
+        assert_eq!(maximum_size(&[vec![1, 0], vec![1, 2], vec![1]], 3), 3);
     }
 }

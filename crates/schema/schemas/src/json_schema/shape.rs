@@ -7,7 +7,7 @@ use super::validate::{DataSchema, type_names, type_of};
 use crate::json::Json;
 use crate::limits::recurse;
 
-/// Levels of schemas, and schemas in all, that are followed: references can double them at every level.
+/// Limits on the depth and number of visited subschemas. References can double the number at every level.
 const DEPTH_MAX: usize = 100;
 const SCHEMAS_MAX: usize = 50_000;
 
@@ -18,19 +18,14 @@ pub enum Shape {
     Unspecified,
     /// Values of several types, or of a type that contains itself.
     Mixed,
-    /// `boolean`
     Boolean,
-    /// `integer`
     Integer,
-    /// `number`
     Number,
-    /// `string`
     String,
     /// A string of the format `date`.
     Date,
     /// A string of the format `date-time`.
     DateTime,
-    /// An array.
     Array(Box<Shape>),
     /// An object without named properties.
     Map(Box<Shape>),
@@ -101,10 +96,12 @@ impl<'a> Walk<'a> {
             names.extend(schema.child("properties").map(|_| "object"));
             names.extend(schema.child("items").map(|_| "array"));
         }
+
         let mut shape = Shape::Unspecified;
         for name in names {
             shape = shape.merge(self.of_type(name, schema)?);
         }
+
         let uri = schema.json.get("$ref").and_then(Json::as_str).filter(|uri| !is_meta_schema(uri));
         let target = uri.map(|uri| self.documents.find(uri, schema.document)).transpose()?.map(|(_, target)| target);
         let parts = ["allOf", "anyOf", "oneOf"].into_iter().flat_map(|keyword| schema.elements(keyword));

@@ -1,4 +1,4 @@
-//! JSON schemas: their text, and which changes are compatible, by the rules of Confluent's `json.diff.SchemaDiff`.
+//! Canonical text and compatibility of JSON schemas, by the rules of Confluent's `json.diff.SchemaDiff`.
 
 use super::{JsonSchema, incompatibilities};
 use crate::sides::Sides;
@@ -7,7 +7,7 @@ fn parse(text: &str) -> JsonSchema {
     JsonSchema::parse(text, &[], true).unwrap_or_else(|error| panic!("{text}: {error}"))
 }
 
-/// The kinds and places of what keeps the new schema from taking data of the old one.
+/// The error types and paths of the backward incompatibilities.
 fn changes(old: &str, new: &str, is_lenient: bool) -> Vec<String> {
     let problems = incompatibilities(&parse(new), &parse(old), is_lenient, Sides::BACKWARD);
     let mut found: Vec<String> = problems
@@ -27,15 +27,15 @@ fn assert_changes(old: &str, new: &str, expected: &[&str]) {
 }
 
 #[test]
-fn the_text_keeps_its_order_and_loses_its_spaces() {
+fn canonical_text_keeps_order_and_drops_white_space() {
     let schema = parse(" { \"type\" : \"number\", \"minimum\" : 1.50, \"maximum\": 1e10, \"default\": 2.0 } ");
     assert_eq!(schema.canonical(), r#"{"type":"number","minimum":1.50,"maximum":1E+10,"default":2.0}"#);
     assert_eq!(schema.normalized().canonical(), r#"{"default":2.0,"maximum":1E+10,"minimum":1.50,"type":"number"}"#);
 }
 
-/// Old type in rows, new type in columns: what was valid must stay so.
+/// Rows are old types and columns are new types. An `x` marks a backward compatible change.
 #[test]
-fn types_are_exchanged_as_in_the_java_registry() {
+fn type_changes_match_confluent() {
     const SCHEMAS: [(&str, &str); 12] = [
         ("string", r#"{"type":"string"}"#),
         ("number", r#"{"type":"number"}"#),
@@ -123,7 +123,7 @@ fn enums_and_constants_may_grow_only() {
     assert_changes(r#"{"const":1}"#, r#"{"const":2}"#, &["ENUM_ARRAY_CHANGED #/const"]);
 }
 
-/// An object whose unnamed properties are all allowed, are of one kind, or are refused.
+/// An object schema. `more` sets its content model.
 fn object(properties: &str, required: &str, more: &str) -> String {
     format!(r#"{{"type":"object","properties":{{{properties}}},"required":[{required}]{more}}}"#)
 }
@@ -184,7 +184,7 @@ fn properties_are_added_and_removed_as_the_content_model_allows() {
 }
 
 #[test]
-fn what_is_said_of_unnamed_properties_may_be_relaxed() {
+fn additional_properties_may_be_relaxed() {
     let object = |additional: &str| format!(r#"{{"type":"object","additionalProperties":{additional}}}"#);
     let string = r#"{"type":"string"}"#;
     assert_changes(&object("false"), &object("true"), &[]);
@@ -195,7 +195,7 @@ fn what_is_said_of_unnamed_properties_may_be_relaxed() {
 }
 
 #[test]
-fn dependencies_may_become_less() {
+fn dependencies_may_only_be_removed() {
     let on = |names: &str| format!(r#"{{"type":"object","dependencies":{{"a":{names}}}}}"#);
     assert_changes(&on(r#"["b","c"]"#), &on(r#"["b"]"#), &[]);
     assert_changes(&on(r#"["b"]"#), &on(r#"["b","c"]"#), &["DEPENDENCY_ARRAY_EXTENDED #/dependencies/a"]);
@@ -205,7 +205,7 @@ fn dependencies_may_become_less() {
 }
 
 #[test]
-fn elements_are_compared_together_or_one_by_one() {
+fn list_and_tuple_items_are_compared() {
     let items = |items: &str| format!(r#"{{"type":"array","items":{items}}}"#);
     assert_changes(&items(r#"{"type":"integer"}"#), &items(r#"{"type":"number"}"#), &[]);
     assert_changes(&items(r#"{"type":"number"}"#), &items(r#"{"type":"string"}"#), &["TYPE_CHANGED #/items"]);
@@ -244,7 +244,7 @@ fn combinations_are_matched_part_by_part() {
 }
 
 #[test]
-fn references_are_followed_also_in_circles() {
+fn cyclic_references_are_followed() {
     let tree = |value: &str| {
         format!(
             r##"{{"$ref":"#/definitions/Tree","definitions":{{"Tree":{{"type":"object","additionalProperties":false,
@@ -259,7 +259,7 @@ fn references_are_followed_also_in_circles() {
 }
 
 #[test]
-fn references_lead_to_other_documents() {
+fn references_resolve_to_other_documents() {
     let money =
         r#"{"$id":"https://shop.example/money.json","type":"object","definitions":{"Currency":{"type":"string"}}}"#;
     let order = |reference: &str| {
@@ -284,7 +284,7 @@ fn references_lead_to_other_documents() {
 }
 
 #[test]
-fn what_is_no_schema_is_refused_with_its_reason() {
+fn invalid_schemas_are_rejected_with_a_reason() {
     for (text, reason) in [
         ("{", "Invalid JSON schema: unexpected end of input"),
         ("[]", "Invalid JSON schema: schema: expected an object or a boolean, found an array"),
@@ -302,7 +302,7 @@ fn what_is_no_schema_is_refused_with_its_reason() {
 }
 
 #[test]
-fn schemas_that_would_take_for_ever_are_answered_soon() {
+fn shared_subschemas_do_not_take_exponential_time() {
     let tower = |leaf: &str| {
         let levels: Vec<String> = (1..200)
             .map(|level| {

@@ -396,7 +396,7 @@ fn check_required(names: &Json, members: &Members) -> Verdict {
 /// A comparison key that ignores the order of members and the spelling of numbers.
 fn identity(value: &Json) -> String {
     let mut text = String::new();
-    super::sorted(value.clone()).write_with(&mut text, &|digits, out| match digits.parse::<f64>() {
+    value.clone().sorted().write_with(&mut text, &|digits, out| match digits.parse::<f64>() {
         Ok(number) if digits.contains(['.', 'e', 'E']) => out.push_str(&(number + 0.0).to_string()),
         _ => out.push_str(digits),
     });

@@ -8,8 +8,9 @@ use super::descriptor::messages::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, LABEL_REPEATED, LABEL_REQUIRED,
 };
 use super::descriptor::{self, files_of};
+use super::types::join;
 
-/// The types that a schema can use without a reference to their files.
+/// The well-known types, which a schema can use without a reference.
 static BUILT_IN: LazyLock<Vec<FileDescriptorProto>> = LazyLock::new(|| {
     let texts = [
         include_str!("known/google_protobuf.proto"),
@@ -19,7 +20,7 @@ static BUILT_IN: LazyLock<Vec<FileDescriptorProto>> = LazyLock::new(|| {
     texts.into_iter().flat_map(|text| ProtobufSchema::parse(text, &[], false).and_then(files_of)).flatten().collect()
 });
 
-/// Why descriptors do not make a schema.
+/// The reason why descriptors cannot be resolved to a schema.
 #[derive(Debug, thiserror::Error)]
 pub enum SchemaError {
     /// The text or the bytes cannot be parsed.
@@ -33,7 +34,7 @@ pub enum SchemaError {
     Group(String),
 }
 
-/// What the files of a schema define.
+/// The messages and enums that the files of a schema define.
 #[derive(Debug, Default)]
 pub struct Schema {
     /// All messages; [`Kind::Message`] has an index into them.
@@ -41,8 +42,8 @@ pub struct Schema {
     /// All enums; [`Kind::Enum`] has an index into them.
     pub enums: Vec<Enum>,
     by_name: HashMap<String, usize>,
-    /// The messages at the top of the last file, by whose numbers records of a registry say what they are.
-    own: Vec<usize>,
+    /// The top-level messages of the last file, to which the message indexes in records refer.
+    top_level: Vec<usize>,
     /// How many of the messages are built in; they come first.
     built_in: usize,
 }
@@ -50,13 +51,13 @@ pub struct Schema {
 /// A message type.
 #[derive(Debug, Default)]
 pub struct Message {
-    /// With its package, without a leading point.
+    /// The full name, without a leading dot.
     pub name: String,
     /// In the order of the descriptor.
     pub fields: Vec<Field>,
-    /// Whether it is the key and value of a map.
+    /// Whether this is the entry message of a map.
     pub is_map_entry: bool,
-    /// Messages within this one.
+    /// The nested messages.
     inner: Vec<usize>,
 }
 
@@ -67,34 +68,30 @@ pub struct Enum {
     pub name: String,
     /// Names and numbers.
     pub values: Vec<(String, i32)>,
-    /// Numbers without a name count as if they were not there.
+    /// Whether unknown numbers are treated as absent.
     pub is_closed: bool,
 }
 
 /// A field of a message.
 #[derive(Debug, Clone)]
 pub struct Field {
-    /// Its name in the schema.
     pub name: String,
-    /// Its name in JSON.
     pub json_name: String,
-    /// Its number on the wire.
     pub number: u32,
     /// The type of one value.
     pub kind: Kind,
     /// Whether it is a list or a map.
     pub is_repeated: bool,
-    /// Whether a message without it is invalid.
     pub is_required: bool,
-    /// Whether a record tells a default from nothing.
+    /// Whether the default value is distinguishable from an unset field.
     pub has_presence: bool,
-    /// Whether the elements of its list are written as one field.
+    /// Whether a repeated field uses the packed encoding.
     pub is_packed: bool,
     /// Whether it is a string that must be valid UTF-8; those of proto2 need not be.
     pub requires_utf8: bool,
     /// The index of its `oneof` in the message.
     pub oneof: Option<i32>,
-    /// The default of proto2, as the descriptor has it.
+    /// The proto2 default, as in the descriptor.
     pub default: Option<String>,
 }
 
@@ -126,14 +123,14 @@ impl Schema {
         Self::new(&descriptor::decode_set(bytes).map_err(SchemaError::Invalid)?)
     }
 
-    /// The definitions of a registry's schema and of those that it refers to, given with the paths of their imports.
+    /// Parses a registry schema. `references` are pairs of import path and text.
     pub fn parse(text: &str, references: &[(String, String)]) -> Result<Self, SchemaError> {
         Self::new(&ProtobufSchema::parse(text, references, false).and_then(files_of).map_err(SchemaError::Invalid)?)
     }
 
     fn new(files: &[FileDescriptorProto]) -> Result<Self, SchemaError> {
         let mut schema = Self::default();
-        // Of a name that is there twice, the later definition counts: a file of the set, not what is known without it.
+        // The last definition of a name wins, so the files of the set override the well-known types.
         let all = || BUILT_IN.iter().chain(files);
         let mut enums = HashMap::new();
         for (index, file) in all().enumerate() {
@@ -141,15 +138,16 @@ impl Schema {
                 schema.built_in = schema.messages.len();
             }
             let is_closed = file.syntax() != "proto3" && !is_edition(file);
-            schema.own.clear();
+            schema.top_level.clear();
             for message in &file.message_type {
                 let id = schema.declare(message, file.package(), is_closed, &mut enums);
-                schema.own.push(id);
+                schema.top_level.push(id);
             }
             for of in &file.enum_type {
                 schema.declare_enum(of, file.package(), is_closed, &mut enums);
             }
         }
+
         for file in all() {
             for message in &file.message_type {
                 schema.define(message, file.package(), file, &enums)?;
@@ -161,17 +159,18 @@ impl Schema {
     fn declare(
         &mut self,
         of: &DescriptorProto,
-        space: &str,
+        scope: &str,
         is_closed: bool,
         enums: &mut HashMap<String, usize>,
     ) -> usize {
-        let name = joined(space, of.name());
+        let name = join(scope, of.name());
         let is_map_entry = of.options.as_ref().is_some_and(|options| options.map_entry())
             && of.field.len() == 2
             && of.field.iter().all(|field| field.label() != LABEL_REPEATED);
         let id = self.messages.len();
         self.messages.push(Message { name: name.clone(), is_map_entry, ..Message::default() });
         self.by_name.insert(name.clone(), id);
+
         for inner in &of.nested_type {
             let inner_id = self.declare(inner, &name, is_closed, enums);
             self.messages[id].inner.push(inner_id);
@@ -185,23 +184,23 @@ impl Schema {
     fn declare_enum(
         &mut self,
         of: &EnumDescriptorProto,
-        space: &str,
+        scope: &str,
         is_closed: bool,
         enums: &mut HashMap<String, usize>,
     ) {
         let values = of.value.iter().map(|value| (value.name().to_owned(), value.number())).collect();
-        enums.insert(joined(space, of.name()), self.enums.len());
+        enums.insert(join(scope, of.name()), self.enums.len());
         self.enums.push(Enum { name: of.name().to_owned(), values, is_closed });
     }
 
     fn define(
         &mut self,
         of: &DescriptorProto,
-        space: &str,
+        scope: &str,
         file: &FileDescriptorProto,
         enums: &HashMap<String, usize>,
     ) -> Result<(), SchemaError> {
-        let name = joined(space, of.name());
+        let name = join(scope, of.name());
         let fields = of.field.iter().map(|field| self.field(field, &name, file, enums)).collect::<Result<_, _>>()?;
         if let Some(id) = self.by_name.get(&name) {
             self.messages[*id].fields = fields;
@@ -212,11 +211,11 @@ impl Schema {
     fn field(
         &self,
         of: &FieldDescriptorProto,
-        within: &str,
+        scope: &str,
         file: &FileDescriptorProto,
         enums: &HashMap<String, usize>,
     ) -> Result<Field, SchemaError> {
-        let find = |known: &HashMap<String, usize>| found(known, of.type_name(), within);
+        let find = |known: &HashMap<String, usize>| lookup(known, of.type_name(), scope);
         // The numbers of `FieldDescriptorProto.Type`.
         let kind = match of.r#type.unwrap_or_default() {
             1 => Kind::Double,
@@ -234,17 +233,17 @@ impl Schema {
             16 => Kind::Sfixed64,
             17 => Kind::Sint32,
             18 => Kind::Sint64,
-
-            10 => return Err(SchemaError::Group(joined(within, of.name()))),
+            10 => return Err(SchemaError::Group(join(scope, of.name()))),
             _ => match (find(&self.by_name), find(enums)) {
                 (Some(id), _) => Kind::Message(id),
                 (None, Some(id)) => Kind::Enum(id),
                 (None, None) => return Err(SchemaError::MissingType(of.type_name().to_owned())),
             },
         };
+
         let is_proto3 = file.syntax() == "proto3";
         let is_repeated = of.label() == LABEL_REPEATED;
-        let is_single = !matches!(kind, Kind::String | Kind::Bytes | Kind::Message(_));
+        let is_packable = !matches!(kind, Kind::String | Kind::Bytes | Kind::Message(_));
         let packed = of.options.as_ref().and_then(|options| options.packed);
         Ok(Field {
             name: of.name().to_owned(),
@@ -257,7 +256,7 @@ impl Schema {
                 || of.proto3_optional()
                 || of.oneof_index.is_some()
                 || matches!(kind, Kind::Message(_)),
-            is_packed: is_repeated && is_single && packed.unwrap_or(is_proto3 || is_edition(file)),
+            is_packed: is_repeated && is_packable && packed.unwrap_or(is_proto3 || is_edition(file)),
             requires_utf8: kind == Kind::String && (is_proto3 || is_edition(file)),
             default: of.default_value.clone(),
             kind,
@@ -274,42 +273,42 @@ impl Schema {
         self.by_name.get(wanted).copied().or_else(|| by_short_name().filter(|id| *id >= self.built_in))
     }
 
-    /// A message of the last file by its place, and by its place within that one, and so on.
-    pub fn message_at(&self, places: &[usize]) -> Option<usize> {
-        let (first, rest) = places.split_first()?;
-        let mut id = *self.own.get(*first)?;
-        for place in rest {
-            id = *self.messages[id].inner.get(*place)?;
+    /// Looks up a message of the last file by its message indexes, outermost first.
+    pub fn message_at(&self, indexes: &[usize]) -> Option<usize> {
+        let (first, rest) = indexes.split_first()?;
+        let mut id = *self.top_level.get(*first)?;
+        for index in rest {
+            id = *self.messages[id].inner.get(*index)?;
         }
         Some(id)
     }
 
-    /// What stands between the schema id and the data of a message: its indexes, as Confluent's serializers write them. None for
-    /// a message of an imported file.
+    /// Encodes the message indexes that Confluent's serializers write after the schema id. `None` for a message of an
+    /// imported file.
     pub fn indexes_of(&self, id: usize) -> Option<Vec<u8>> {
-        let places = self.places_of(id)?;
-        if places == [0] {
+        let indexes = self.index_path(id)?;
+        if indexes == [0] {
             return Some(vec![0]);
         }
         let mut out = Vec::new();
-        std::iter::once(places.len()).chain(places).for_each(|number| crate::wire::put_count(number, &mut out));
+        std::iter::once(indexes.len()).chain(indexes).for_each(|number| crate::wire::put_count(number, &mut out));
         Some(out)
     }
 
-    /// How [`Schema::message_at`] finds a message.
-    fn places_of(&self, id: usize) -> Option<Vec<usize>> {
-        fn search(schema: &Schema, among: &[usize], id: usize, places: &mut Vec<usize>) -> bool {
-            among.iter().enumerate().any(|(place, own)| {
-                places.push(place);
-                let found = *own == id || search(schema, &schema.messages[*own].inner, id, places);
+    /// The inverse of [`Schema::message_at`].
+    fn index_path(&self, id: usize) -> Option<Vec<usize>> {
+        fn search(schema: &Schema, among: &[usize], id: usize, indexes: &mut Vec<usize>) -> bool {
+            among.iter().enumerate().any(|(index, child)| {
+                indexes.push(index);
+                let found = *child == id || search(schema, &schema.messages[*child].inner, id, indexes);
                 if !found {
-                    places.pop();
+                    indexes.pop();
                 }
                 found
             })
         }
-        let mut places = Vec::new();
-        search(self, &self.own, id, &mut places).then_some(places)
+        let mut indexes = Vec::new();
+        search(self, &self.top_level, id, &mut indexes).then_some(indexes)
     }
 
     /// The full name of a message.
@@ -318,7 +317,7 @@ impl Schema {
     }
 }
 
-/// Files by editions say so in the place of the syntax.
+/// Whether the file uses editions instead of proto2 or proto3.
 fn is_edition(file: &FileDescriptorProto) -> bool {
     file.syntax() == "editions"
 }
@@ -328,30 +327,26 @@ pub(super) fn camel_case(name: &str) -> String {
     let mut words = name.split('_');
     let mut out = words.next().unwrap_or_default().to_owned();
     for word in words {
-        let mut letters = word.chars();
-        out.extend(letters.next().map(|first| first.to_ascii_uppercase()));
-        out.extend(letters);
+        let mut chars = word.chars();
+        out.extend(chars.next().map(|first| first.to_ascii_uppercase()));
+        out.extend(chars);
     }
     out
 }
 
-fn joined(space: &str, name: &str) -> String {
-    if space.is_empty() { name.to_owned() } else { format!("{space}.{name}") }
-}
-
-/// What a name means within a message: itself if it begins with a point, else what the innermost place around knows.
-fn found(known: &HashMap<String, usize>, name: &str, within: &str) -> Option<usize> {
+/// Resolves a name: as a full name if it starts with a dot, otherwise from the innermost scope outwards.
+fn lookup(known: &HashMap<String, usize>, name: &str, scope: &str) -> Option<usize> {
     if let Some(full) = name.strip_prefix('.') {
         return known.get(full).copied();
     }
-    let mut space = within;
+    let mut scope = scope;
     loop {
-        if let Some(id) = known.get(&joined(space, name)) {
+        if let Some(id) = known.get(&join(scope, name)) {
             return Some(*id);
         }
-        if space.is_empty() {
+        if scope.is_empty() {
             return None;
         }
-        space = space.rsplit_once('.').map_or("", |(outer, _)| outer);
+        scope = scope.rsplit_once('.').map_or("", |(outer, _)| outer);
     }
 }

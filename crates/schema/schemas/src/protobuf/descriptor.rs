@@ -1,4 +1,4 @@
-//! File descriptors, in which compilers put schemas: Python's clients send and want them in Base64.
+//! File descriptors, the compiled form of schemas. Python clients send and request them in Base64.
 
 mod from;
 pub(super) mod messages;
@@ -18,7 +18,7 @@ use messages::FileDescriptorProto;
 /// The name of a schema's own file.
 const NAME: &str = "default";
 
-/// Reads a descriptor; none if the text is no Base64 at all.
+/// Parses a Base64 descriptor. `None` if the text is not Base64.
 pub(super) fn read(text: &str) -> Option<Result<File, String>> {
     let bytes = BASE64.decode(text.trim()).ok().filter(|bytes| !bytes.is_empty())?;
     Some(decode(&bytes).map(|file| from::file(&file)))
@@ -52,11 +52,11 @@ pub struct SourceFile {
     pub path: String,
     /// Its descriptor in Base64.
     pub text: String,
-    /// The imports that need a reference: not those that every registry knows.
+    /// The imports that need a reference, which excludes the well-known files.
     pub imports: Vec<String>,
 }
 
-/// The file of a descriptor set that defines a message, after the files that it imports.
+/// Returns the file of a descriptor set that defines `message`, preceded by its transitive imports.
 pub fn source_files(set: &[u8], message: &str) -> Result<Vec<SourceFile>, String> {
     let (encoded, files) = (split_set(set)?, decode_set(set)?);
     let defines = |file: &FileDescriptorProto| {
@@ -64,6 +64,7 @@ pub fn source_files(set: &[u8], message: &str) -> Result<Vec<SourceFile>, String
         file.message_type.iter().any(|outer| Some(outer.name()) == name)
     };
     let main = files.iter().rposition(defines).ok_or_else(|| format!("no file of the descriptor defines {message}"))?;
+
     // Depth first: a file is visited once to find its imports, and again when they are done.
     let (mut steps, mut seen, mut ordered) = (vec![(main, false)], HashSet::new(), Vec::new());
     while let Some((index, is_ready)) = steps.pop() {
@@ -101,7 +102,7 @@ pub(super) fn write(schema: &ProtobufSchema) -> Result<String, String> {
     Ok(BASE64.encode(to::file(schema, NAME)?.encode_to_vec()))
 }
 
-/// The messages of a descriptor that hold other messages.
+/// The descriptor messages that `check_nesting` distinguishes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Part {
     File,

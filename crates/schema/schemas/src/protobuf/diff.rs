@@ -1,4 +1,4 @@
-//! Compares the writer's schema with the reader's: fields by their numbers, messages by their names.
+//! Compares the writer schema with the reader schema. Fields are matched by number, messages by name.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -7,7 +7,7 @@ use super::{Field, Label, Message, ProtobufSchema};
 use crate::limits::{COMPARE_DEPTH_MAX, DIFFERENCES_MAX, recurse};
 use crate::sides::Sides;
 
-/// A change that readers do not bear.
+/// An incompatible change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Change {
     Package,
@@ -26,12 +26,12 @@ enum Change {
 struct Comparison<'a> {
     old: Types<'a>,
     new: Types<'a>,
-    /// Names of messages, numbers of fields.
+    /// The current path: message names and field numbers.
     path: Vec<String>,
-    /// The messages around what is compared.
+    /// The names of the enclosing messages.
     scope: Vec<String>,
     found: Vec<(Change, String)>,
-    /// Messages of other files that were compared, by their places, and whether they are compatible.
+    /// Whether each compared pair of imported messages is compatible, keyed by their addresses.
     compared: HashMap<(usize, usize), bool>,
     depth: usize,
 }
@@ -47,6 +47,7 @@ pub(crate) fn incompatibilities(reader: &ProtobufSchema, writer: &ProtobufSchema
         compared: HashMap::new(),
         depth: 0,
     };
+
     if writer.file.package != reader.file.package {
         comparison.found(Change::Package);
     }
@@ -132,7 +133,7 @@ fn fields(message: &Message) -> Fields<'_> {
     plain.chain(within).collect()
 }
 
-/// Scalars whose values are read for one another.
+/// Scalar types in the same group are compatible.
 fn scalar_group(name: &str) -> &'static str {
     match name {
         "sint32" | "sint64" => "signed",
@@ -141,7 +142,7 @@ fn scalar_group(name: &str) -> &'static str {
         "fixed64" | "sfixed64" => "fixed64",
         "float" => "float",
         "double" => "double",
-        // Enums too.
+        // Includes enums.
         _ => "general",
     }
 }
@@ -182,6 +183,7 @@ impl<'a> Comparison<'a> {
     fn message(&mut self, old: &'a Message, new: &'a Message) {
         let (ours, theirs) = (fields(old), fields(new));
         self.oneofs(&ours, new);
+
         for (tag, (field, oneof)) in &ours {
             let tag_text = tag.to_string();
             match (theirs.get(tag), oneof) {
@@ -190,13 +192,13 @@ impl<'a> Comparison<'a> {
                     self.at(&steps, |this| this.field(field, new_field));
                 }
                 (None, Some(name)) => {
-                    // A oneof may go as a whole, not a part of it.
+                    // A oneof may be removed entirely, but not in part.
                     let members =
                         old.oneofs.iter().find(|oneof| oneof.name == *name).into_iter().flat_map(|o| &o.fields);
                     let mut members = members.map(|member| member.tag);
-                    let is_left = new.oneofs.iter().any(|oneof| oneof.name == *name)
+                    let oneof_remains = new.oneofs.iter().any(|oneof| oneof.name == *name)
                         || members.any(|tag| theirs.contains_key(&tag));
-                    if is_left {
+                    if oneof_remains {
                         self.at(&[name, &tag_text], |this| this.found(Change::OneofFieldRemoved));
                     }
                 }
@@ -206,15 +208,17 @@ impl<'a> Comparison<'a> {
                 (None, None) => {}
             }
         }
+
         for (tag, (field, oneof)) in &theirs {
             if !ours.contains_key(tag) && oneof.is_none() && field.label == Some(Label::Required) {
                 self.at(&[&tag.to_string()], |this| this.found(Change::RequiredFieldAdded));
             }
         }
+
         self.messages(&old.messages, &new.messages);
     }
 
-    /// Fields that could be set together must not exclude one another now.
+    /// Fields that could be set together must not become mutually exclusive.
     fn oneofs(&mut self, old: &Fields<'_>, new: &'a Message) {
         for oneof in &new.oneofs {
             let mut origins = BTreeSet::new();
@@ -231,6 +235,7 @@ impl<'a> Comparison<'a> {
                     None => {}
                 }
             }
+
             if origins.len() > 1 {
                 let change =
                     if moved_in > 1 { Change::MultipleFieldsMovedToOneof } else { Change::FieldMovedToExistingOneof };
@@ -244,12 +249,13 @@ impl<'a> Comparison<'a> {
     }
 
     fn types(&mut self, (old_label, old): (Option<Label>, &str), (new_label, new): (Option<Label>, &str)) {
-        let (old, new) = (self.unfolded(&self.old, old), self.unfolded(&self.new, new));
+        let (old, new) = (self.expand_map_entry(&self.old, old), self.expand_map_entry(&self.new, new));
         let kind = self.kind(&self.old, &old);
         if kind != self.kind(&self.new, &new) {
             self.found(Change::FieldKind);
             return;
         }
+
         match kind {
             Kind::Scalar => {
                 let group = scalar_group(&old);
@@ -269,8 +275,8 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// A type as it is written, or as a map if it is a message for a map's entries.
-    fn unfolded(&self, types: &Types<'_>, name: &str) -> String {
+    /// The type name, or `map<K, V>` for the entry message of a map.
+    fn expand_map_entry(&self, types: &Types<'_>, name: &str) -> String {
         let found = types.find(name, &self.scope);
         match found.as_ref().and_then(|found| found.map_entry()) {
             Some((key, value)) => format!("map<{}, {}>", key.of_type, value.of_type),
@@ -290,7 +296,7 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// Messages go by their names within their packages. Those that come from another file are looked into.
+    /// Compares message types by their names within their packages, and imported ones also by their fields.
     fn named_types(&mut self, old: &str, new: &str) {
         let full = |types: &Types<'a>, name: &str| {
             let full = types.resolve(name, &self.scope)?;
@@ -309,6 +315,7 @@ impl<'a> Comparison<'a> {
             self.found(Change::FieldNamedType);
             return;
         }
+
         let (Element::Message(ours), Element::Message(theirs)) = (old_type.element, new_type.element) else { return };
         let is_same_file = match (old_type.file, new_type.file) {
             (Some(old), Some(new)) => self.is_own_pair(old, new) || old == new,
@@ -330,28 +337,31 @@ impl<'a> Comparison<'a> {
         (new, new_package): (&'a Message, &'a str),
         name: &str,
     ) -> bool {
-        let places = (std::ptr::from_ref(old).addr(), std::ptr::from_ref(new).addr());
-        if let Some(known) = self.compared.get(&places) {
+        let addresses = (std::ptr::from_ref(old).addr(), std::ptr::from_ref(new).addr());
+        if let Some(known) = self.compared.get(&addresses) {
             return *known;
         }
         if self.depth >= COMPARE_DEPTH_MAX {
             return false;
         }
-        // Within itself a message is compatible unless the rest of it is not.
-        self.compared.insert(places, true);
+
+        // A pair that recurs inside itself is assumed to be compatible.
+        self.compared.insert(addresses, true);
         let (mut old_types, mut new_types) = (self.old.within(old_package), self.new.within(new_package));
         std::mem::swap(&mut self.old, &mut old_types);
         std::mem::swap(&mut self.new, &mut new_types);
         let names: Vec<String> = name.split('.').map(str::to_owned).collect();
         let outer_scope = std::mem::replace(&mut self.scope, names.clone());
         let outer_path = std::mem::replace(&mut self.path, names);
+
         let before = self.found.len();
         self.depth += 1;
         recurse(|| self.message(old, new));
         self.depth -= 1;
         let is_compatible = self.found.len() == before;
+
         (self.old, self.new, self.scope, self.path) = (old_types, new_types, outer_scope, outer_path);
-        self.compared.insert(places, is_compatible);
+        self.compared.insert(addresses, is_compatible);
         is_compatible
     }
 }

@@ -20,7 +20,7 @@ struct Encoder<'a> {
     out: Vec<u8>,
 }
 
-/// The record for a value: the indexes of its message, by default the first of the file, and the data.
+/// Encodes a record: the message indexes, then the data. The default message is the first of the file.
 pub(crate) fn encode(schema: &Schema, message: Option<&str>, value: &Json) -> Result<Vec<u8>, Mismatch> {
     let id = message.map_or_else(|| schema.message_at(&[0]), |name| schema.message(name));
     let Some((id, indexes)) = id.and_then(|id| Some((id, schema.indexes_of(id)?))) else {
@@ -32,7 +32,7 @@ pub(crate) fn encode(schema: &Schema, message: Option<&str>, value: &Json) -> Re
 }
 
 impl Encoder<'_> {
-    /// Writes a message within this one.
+    /// Writes a nested message as the field `number`.
     fn nested(&mut self, number: u32, fill: impl FnOnce(&mut Self) -> Result<(), Mismatch>) -> Result<(), Mismatch> {
         let mut inner = Encoder { schema: self.schema, depth: self.depth + 1, out: Vec::new() };
         check_size(inner.depth, self.out.len())?;
@@ -62,6 +62,7 @@ impl Encoder<'_> {
             (Form::Duration, _) => time::parse_duration(text).ok_or("a duration like \"1.5s\""),
             _ => return Err(Mismatch::expected(format_args!("a message {}", self.schema.name(id)), value)),
         };
+
         let (seconds, nanos) = time.map_err(|what| Mismatch::expected(what, value))?;
         self.field(&fields[0], &Json::number(seconds))?;
         self.field(&fields[1], &Json::number(nanos))
@@ -87,11 +88,13 @@ impl Encoder<'_> {
             }
             set.push((field, name, value));
         }
+
         let is_unset = |field: &Field| set.iter().all(|(other, ..)| other.number != field.number);
         if let Some(field) = fields.iter().find(|field| field.is_required && is_unset(field)) {
             return Err(Mismatch::from("the required field is missing").within(&field.name));
         }
-        // Equal keys must have equal bytes, in whatever order their members were typed.
+
+        // Equal Kafka keys must have equal bytes, regardless of the order of their JSON members.
         set.sort_by_key(|(field, ..)| field.number);
         set.into_iter()
             .try_for_each(|(field, name, value)| self.field(field, value).map_err(|error| error.within(name)))
@@ -122,6 +125,7 @@ impl Encoder<'_> {
         {
             return self.map(field.number, &self.schema.messages[id].fields, value);
         }
+
         let mut packed = Vec::new();
         for (index, element) in
             value.as_array().ok_or_else(|| Mismatch::expected("an array", value))?.iter().enumerate()

@@ -1,6 +1,5 @@
 //! The files that every schema may import without a reference: Google's and Confluent's own types.
 
-/// A file: its path, its package, its messages and its enums.
 pub(super) struct KnownFile {
     pub(super) path: &'static str,
     pub(super) package: &'static str,

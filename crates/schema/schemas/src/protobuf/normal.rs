@@ -1,5 +1,4 @@
-//! Puts what has no order into one, and names types in full: with `normalize=true` two schemas that differ in no more than that
-//! are the same.
+//! Normalization for `normalize=true`: sorts declarations whose order is irrelevant and fully qualifies type names.
 
 use indexmap::IndexMap;
 
@@ -8,7 +7,7 @@ use super::{Enum, Extend, Field, File, Message, ProtobufSchema, Range, Setting, 
 
 type NormalizeResult<T> = Result<T, String>;
 
-/// A normalized copy of a schema's file. Fails if a type is not there, which is how new schemas are checked.
+/// A normalized copy of a schema's file. Fails on an unresolved type, so it also validates new schemas.
 pub(super) fn normalize(schema: &ProtobufSchema) -> NormalizeResult<File> {
     let types = Types::new(schema);
     let mut file = schema.file.clone();
@@ -17,12 +16,14 @@ pub(super) fn normalize(schema: &ProtobufSchema) -> NormalizeResult<File> {
         imports.sort();
         imports.dedup();
     }
+
     let scope = &mut Vec::new();
     options(&types, scope, &mut file.options);
     file.messages.retain(|message| !message.is_map_entry());
     file.messages.iter_mut().try_for_each(|inner| message(&types, scope, inner))?;
     file.enums.iter_mut().for_each(|of| enumeration(&types, scope, of));
     file.extends = extends(&types, scope, &file.extends)?;
+
     for service in &mut file.services {
         options(&types, scope, &mut service.options);
         for rpc in &mut service.rpcs {
@@ -41,9 +42,10 @@ fn full_name(types: &Types<'_>, scope: &[String], name: &str) -> NormalizeResult
 
 fn message(types: &Types<'_>, scope: &mut Vec<String>, message: &mut Message) -> NormalizeResult<()> {
     scope.push(message.name.clone());
-    message.reserved = singles(&message.reserved);
+    message.reserved = split_and_sort(&message.reserved);
     options(types, scope, &mut message.options);
     fields(types, scope, &mut message.fields)?;
+
     message.oneofs.retain(|oneof| !oneof.fields.is_empty());
     for oneof in &mut message.oneofs {
         options(types, scope, &mut oneof.options);
@@ -54,12 +56,14 @@ fn message(types: &Types<'_>, scope: &mut Vec<String>, message: &mut Message) ->
     for group in message.groups.iter_mut().chain(message.oneofs.iter_mut().flat_map(|oneof| &mut oneof.groups)) {
         fields(types, scope, &mut group.fields)?;
     }
+
     let extensions = std::mem::take(&mut message.extensions)
         .into_iter()
-        .flat_map(|(ranges, settings)| ranges.into_iter().map(move |range| (vec![single(range)], settings.clone())));
+        .flat_map(|(ranges, settings)| ranges.into_iter().map(move |range| (vec![simplify(range)], settings.clone())));
     message.extensions = extensions.collect();
-    message.extensions.sort_by_key(|(ranges, _)| ranges.first().map(order));
+    message.extensions.sort_by_key(|(ranges, _)| ranges.first().map(sort_key));
     message.extends = extends(types, scope, &message.extends)?;
+
     message.messages.retain(|message| !message.is_map_entry());
     message.messages.iter_mut().try_for_each(|inner| self::message(types, scope, inner))?;
     message.enums.iter_mut().for_each(|of| enumeration(types, scope, of));
@@ -69,7 +73,7 @@ fn message(types: &Types<'_>, scope: &mut Vec<String>, message: &mut Message) ->
 
 fn enumeration(types: &Types<'_>, scope: &mut Vec<String>, of: &mut Enum) {
     scope.push(of.name.clone());
-    of.reserved = singles(&of.reserved);
+    of.reserved = split_and_sort(&of.reserved);
     options(types, scope, &mut of.options);
     of.constants.sort_by(|a, b| (a.tag, &a.name).cmp(&(b.tag, &b.name)));
     of.constants.iter_mut().for_each(|constant| options(types, scope, &mut constant.options));
@@ -83,6 +87,7 @@ fn fields(types: &Types<'_>, scope: &[String], fields: &mut [Field]) -> Normaliz
         if is_scalar(&field.of_type) {
             continue;
         }
+
         let map = match map_parts(&field.of_type) {
             Some((key, value)) => Some((key.to_owned(), value.to_owned())),
             None => {
@@ -102,7 +107,7 @@ fn fields(types: &Types<'_>, scope: &[String], fields: &mut [Field]) -> Normaliz
     Ok(())
 }
 
-/// Extensions of one type stand together.
+/// Merges the `extend` blocks of each type.
 fn extends(types: &Types<'_>, scope: &[String], extends: &[Extend]) -> NormalizeResult<Vec<Extend>> {
     let mut by_name: IndexMap<String, Vec<Field>> = IndexMap::new();
     for extend in extends {
@@ -115,15 +120,16 @@ fn extends(types: &Types<'_>, scope: &[String], extends: &[Extend]) -> Normalize
     extends.collect()
 }
 
-/// Options by their full names, sorted; those that set fields of one message are one.
+/// Qualifies and sorts options, and merges those that set fields of the same message.
 fn options(types: &Types<'_>, scope: &[String], options: &mut Vec<Setting>) {
     for option in options.iter_mut().filter(|option| option.is_custom) {
         if let Some(full) = types.resolve_extension(&option.name, scope) {
             option.name = full;
-            option.value = unfolded(std::mem::replace(&mut option.value, Value::List(Vec::new())));
+            option.value = normalize_value(std::mem::replace(&mut option.value, Value::List(Vec::new())));
         }
     }
     options.sort_by(|a, b| a.name.cmp(&b.name));
+
     let mut merged: Vec<Setting> = Vec::with_capacity(options.len());
     for option in std::mem::take(options) {
         match merged.last_mut().filter(|last| last.name == option.name && last.is_custom) {
@@ -139,31 +145,32 @@ fn options(types: &Types<'_>, scope: &[String], options: &mut Vec<Setting>) {
     *options = merged;
 }
 
-/// `.field = value` as a message with that field.
-fn unfolded(value: Value) -> Value {
+/// Rewrites `.field = value` as a message literal, sorts members and unwraps lists of one value.
+fn normalize_value(value: Value) -> Value {
     match value {
-        Value::Field(inner) => Value::Map(IndexMap::from_iter([(inner.name, unfolded(inner.value))])),
+        Value::Field(inner) => Value::Map(IndexMap::from_iter([(inner.name, normalize_value(inner.value))])),
         Value::Map(members) => {
             let is_empty = |value: &Value| matches!(value, Value::List(values) if values.is_empty());
             let members = members.into_iter().filter(|(_, value)| !is_empty(value));
-            let mut members: IndexMap<String, Value> = members.map(|(name, value)| (name, unfolded(value))).collect();
+            let mut members: IndexMap<String, Value> =
+                members.map(|(name, value)| (name, normalize_value(value))).collect();
             members.sort_keys();
             Value::Map(members)
         }
-        Value::List(mut values) if values.len() == 1 => unfolded(values.remove(0)),
-        Value::List(values) => Value::List(values.into_iter().map(unfolded).collect()),
+        Value::List(mut values) if values.len() == 1 => normalize_value(values.remove(0)),
+        Value::List(values) => Value::List(values.into_iter().map(normalize_value).collect()),
         other => other,
     }
 }
 
-fn single(range: Range) -> Range {
+fn simplify(range: Range) -> Range {
     match range {
         Range::Many(first, last) if first == last => Range::One(first),
         other => other,
     }
 }
 
-fn order(range: &Range) -> (i32, String) {
+fn sort_key(range: &Range) -> (i32, String) {
     match range {
         Range::Name(name) => (i32::MAX, name.clone()),
         Range::One(number) => (*number, String::new()),
@@ -171,13 +178,13 @@ fn order(range: &Range) -> (i32, String) {
     }
 }
 
-fn singles(reserved: &[Vec<Range>]) -> Vec<Vec<Range>> {
-    let mut ranges: Vec<Range> = reserved.iter().flatten().cloned().map(single).collect();
-    ranges.sort_by_key(order);
+fn split_and_sort(reserved: &[Vec<Range>]) -> Vec<Vec<Range>> {
+    let mut ranges: Vec<Range> = reserved.iter().flatten().cloned().map(simplify).collect();
+    ranges.sort_by_key(sort_key);
     ranges.into_iter().map(|range| vec![range]).collect()
 }
 
-/// Removes extensions and the options that they define, but for Confluent's.
+/// Removes extensions and custom options, except Confluent's.
 pub(super) fn drop_extensions(file: &mut File) {
     fn keep(options: &mut Vec<Setting>) {
         options.retain(|option| !option.is_custom || option.name.starts_with("confluent."));
@@ -205,6 +212,7 @@ pub(super) fn drop_extensions(file: &mut File) {
             in_enums(&mut message.enums);
         }
     }
+
     keep(&mut file.options);
     file.extends.clear();
     in_messages(&mut file.messages);

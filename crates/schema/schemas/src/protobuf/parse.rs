@@ -1,4 +1,4 @@
-//! From text to a file, as Wire's parser reads it for Confluent's registry.
+//! Parses a `.proto` file like Wire's parser, which Confluent's registry uses.
 
 use indexmap::IndexMap;
 
@@ -24,6 +24,7 @@ pub(super) fn parse(text: &str) -> ParseResult<File> {
         }
         is_first = false;
     }
+
     if file == File::default() {
         return Err("unexpected end of file".to_owned());
     }
@@ -70,13 +71,13 @@ impl Parser<'_> {
             }
             "message" => {
                 let message = self.message()?;
-                self.refuse_twin(&message.name, file)?;
+                self.check_unique_name(&message.name, file)?;
                 file.messages.push(message);
                 Ok(())
             }
             "enum" => {
                 let of = self.enumeration()?;
-                self.refuse_twin(&of.name, file)?;
+                self.check_unique_name(&of.name, file)?;
                 file.enums.push(of);
                 Ok(())
             }
@@ -93,7 +94,7 @@ impl Parser<'_> {
         }
     }
 
-    fn refuse_twin(&self, name: &str, file: &File) -> ParseResult<()> {
+    fn check_unique_name(&self, name: &str, file: &File) -> ParseResult<()> {
         let mut names = file.messages.iter().map(|m| &m.name).chain(file.enums.iter().map(|e| &e.name));
         if names.any(|known| known == name) {
             return Err(self.reader.error(&format!("{name} is already defined")));
@@ -101,7 +102,7 @@ impl Parser<'_> {
         Ok(())
     }
 
-    fn deeper<T>(&mut self, inner: impl FnOnce(&mut Self) -> ParseResult<T>) -> ParseResult<T> {
+    fn nested<T>(&mut self, inner: impl FnOnce(&mut Self) -> ParseResult<T>) -> ParseResult<T> {
         if self.depth >= DEPTH_MAX {
             return Err(self.reader.error("nested too deeply"));
         }
@@ -111,7 +112,7 @@ impl Parser<'_> {
         read
     }
 
-    /// Whatever stands in braces, one declaration after the other.
+    /// Parses a block in braces, calling `each` for every declaration.
     fn block(&mut self, mut each: impl FnMut(&mut Self) -> ParseResult<()>) -> ParseResult<()> {
         self.reader.require('{')?;
         while !self.reader.take('}')? {
@@ -124,7 +125,7 @@ impl Parser<'_> {
 
     fn message(&mut self) -> ParseResult<Message> {
         let mut message = Message { name: self.reader.word()?, ..Message::default() };
-        self.deeper(|parser| parser.block(|parser| parser.member(&mut message)))?;
+        self.nested(|parser| parser.block(|parser| parser.member(&mut message)))?;
         Ok(message)
     }
 
@@ -156,6 +157,7 @@ impl Parser<'_> {
             "repeated" => Some(Label::Repeated),
             _ => None,
         };
+
         let word = if label.is_some() { self.reader.word()? } else { word };
         let of_type = self.reader.data_type(word)?;
         let is_map = of_type.starts_with("map<");
@@ -165,6 +167,7 @@ impl Parser<'_> {
         if label.is_some() && is_map {
             return Err(self.reader.error("'map' type cannot have label"));
         }
+
         if of_type == "group" {
             Ok(Member::Group(self.group(label)?))
         } else {
@@ -178,14 +181,15 @@ impl Parser<'_> {
         let tag = self.reader.int()?;
         let mut options = self.options()?;
         self.reader.require(';')?;
-        let mut special = |name: &str| {
-            let place = options.iter().position(|option| option.name == name && !option.is_custom)?;
-            match options.remove(place).value {
+
+        let mut take_option = |name: &str| {
+            let index = options.iter().position(|option| option.name == name && !option.is_custom)?;
+            match options.remove(index).value {
                 Value::Text(text) | Value::Word(text) => Some(text),
                 _ => None,
             }
         };
-        let (default, json_name) = (special("default"), special("json_name"));
+        let (default, json_name) = (take_option("default"), take_option("json_name"));
         Ok(Field { label, of_type, name, tag, default, json_name, options })
     }
 
@@ -194,7 +198,7 @@ impl Parser<'_> {
         self.reader.require('=')?;
         let tag = self.reader.int()?;
         let mut fields = Vec::new();
-        self.deeper(|parser| {
+        self.nested(|parser| {
             parser.block(|parser| {
                 let word = parser.reader.word()?;
                 match parser.field_or_group(word)? {
@@ -272,11 +276,12 @@ impl Parser<'_> {
 
     fn rpc(&mut self) -> ParseResult<Rpc> {
         let name = self.reader.word()?;
-        let request = self.streamed()?;
+        let request = self.rpc_type()?;
         if self.reader.word()? != "returns" {
             return Err(self.reader.error("expected 'returns'"));
         }
-        let response = self.streamed()?;
+        let response = self.rpc_type()?;
+
         let mut options = Vec::new();
         if self.reader.peek()? == Some('{') {
             self.block(|parser| {
@@ -292,8 +297,8 @@ impl Parser<'_> {
         Ok(Rpc { name, request, response, options })
     }
 
-    /// A message of a call, and whether there may be many.
-    fn streamed(&mut self) -> ParseResult<(bool, String)> {
+    /// Parses the request or response type of an RPC. Returns whether it is a stream, and its name.
+    fn rpc_type(&mut self) -> ParseResult<(bool, String)> {
         self.reader.require('(')?;
         let word = self.reader.word()?;
         let is_stream = word == "stream";
@@ -339,7 +344,7 @@ impl Parser<'_> {
         Ok((ranges, options))
     }
 
-    /// An option in a declaration of its own.
+    /// Parses an `option` statement.
     fn option(&mut self) -> ParseResult<Setting> {
         let option = self.setting('=')?;
         self.reader.require(';')?;
@@ -369,11 +374,13 @@ impl Parser<'_> {
                 return Err(self.reader.error("nested too deeply"));
             }
         }
+
         // In text format the colon may be left out before a message.
         if !(separator == ':' && self.reader.peek()? == Some('{')) {
             self.reader.require(separator)?;
         }
-        let mut value = self.deeper(Self::value)?;
+        let mut value = self.nested(Self::value)?;
+
         let (name, is_custom) = names.remove(0);
         for (name, is_custom) in names.into_iter().rev() {
             value = Value::Field(Box::new(Setting { name, is_custom, value }));
@@ -388,7 +395,7 @@ impl Parser<'_> {
                 self.reader.require('[')?;
                 let mut values = Vec::new();
                 while !self.reader.take(']')? {
-                    values.push(self.deeper(Self::value)?);
+                    values.push(self.nested(Self::value)?);
                     if !self.reader.take(',')? && self.reader.peek()? != Some(']') {
                         return Err(self.reader.error("expected ',' or ']'"));
                     }
@@ -415,7 +422,7 @@ impl Parser<'_> {
                 (None, value) => {
                     map.insert(name, value);
                 }
-                // A name that comes again means a list.
+                // A repeated name makes a list.
                 (Some(Value::List(values)), Value::List(more)) => values.extend(more),
                 (Some(Value::List(values)), value) => values.push(value),
                 (Some(first), value) => {

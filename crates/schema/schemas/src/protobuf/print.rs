@@ -1,4 +1,4 @@
-//! Writes a file as Confluent's registry does: without comments, in a fixed layout. Its text is part of a schema's identity.
+//! Prints a file like Confluent's registry: in a fixed layout, without comments. The schema id depends on this text.
 
 use std::fmt::Write as _;
 
@@ -14,6 +14,7 @@ pub(super) fn print(file: &File) -> String {
     if let Some(package) = &file.package {
         let _ = writeln!(out, "package {package};");
     }
+
     if !file.imports.is_empty() || !file.public_imports.is_empty() {
         out.push('\n');
     }
@@ -23,7 +24,8 @@ pub(super) fn print(file: &File) -> String {
     for path in &file.public_imports {
         let _ = writeln!(out, "import public \"{path}\";");
     }
-    section(&mut out, &file.options, |out, option| out.push_str(&declared(option)));
+    section(&mut out, &file.options, |out, option| out.push_str(&option_statement(option)));
+
     if !file.messages.is_empty() || !file.enums.is_empty() {
         out.push('\n');
     }
@@ -34,7 +36,7 @@ pub(super) fn print(file: &File) -> String {
     out
 }
 
-/// Parts of one kind, after a line break if there are any.
+/// Appends a newline and the declarations, unless there are none.
 fn section<T>(out: &mut String, parts: &[T], each: impl Fn(&mut String, &T)) {
     if !parts.is_empty() {
         out.push('\n');
@@ -55,7 +57,7 @@ fn block<T>(out: &mut String, parts: &[T], each: impl Fn(&T) -> String) {
 fn message(message: &Message) -> String {
     let mut out = format!("message {} {{", message.name);
     block(&mut out, &message.reserved, |ranges| reserved(ranges));
-    block(&mut out, &message.options, declared);
+    block(&mut out, &message.options, option_statement);
     block(&mut out, &message.fields, field);
     block(&mut out, &message.oneofs, oneof);
     block(&mut out, &message.groups, group);
@@ -63,6 +65,7 @@ fn message(message: &Message) -> String {
         format!("extensions {}{};\n", ranges(values), options(settings))
     });
     block(&mut out, &message.extends, extend);
+
     if !message.messages.is_empty() || !message.enums.is_empty() {
         out.push('\n');
     }
@@ -74,7 +77,7 @@ fn message(message: &Message) -> String {
 
 fn oneof(oneof: &OneOf) -> String {
     let mut out = format!("oneof {} {{", oneof.name);
-    block(&mut out, &oneof.options, declared);
+    block(&mut out, &oneof.options, option_statement);
     block(&mut out, &oneof.fields, field);
     block(&mut out, &oneof.groups, group);
     out.push_str("}\n");
@@ -123,7 +126,7 @@ fn enumeration(of: &Enum) -> String {
         out.push('\n');
     }
     of.reserved.iter().for_each(|ranges| indented(&mut out, &reserved(ranges)));
-    of.options.iter().for_each(|option| indented(&mut out, &declared(option)));
+    of.options.iter().for_each(|option| indented(&mut out, &option_statement(option)));
     of.constants.iter().for_each(|Constant { name, tag, options: settings }| {
         indented(&mut out, &format!("{name} = {tag}{};\n", options(settings)));
     });
@@ -133,19 +136,19 @@ fn enumeration(of: &Enum) -> String {
 
 fn service(service: &Service) -> String {
     let mut out = format!("service {} {{", service.name);
-    block(&mut out, &service.options, declared);
+    block(&mut out, &service.options, option_statement);
     block(&mut out, &service.rpcs, rpc);
     out.push_str("}\n");
     out
 }
 
 fn rpc(rpc: &Rpc) -> String {
-    let streamed =
+    let rpc_type =
         |(is_stream, of_type): &(bool, String)| format!("({}{of_type})", if *is_stream { "stream " } else { "" });
-    let mut out = format!("rpc {} {} returns {}", rpc.name, streamed(&rpc.request), streamed(&rpc.response));
+    let mut out = format!("rpc {} {} returns {}", rpc.name, rpc_type(&rpc.request), rpc_type(&rpc.response));
     if !rpc.options.is_empty() {
         out.push_str(" {\n");
-        rpc.options.iter().for_each(|option| indented(&mut out, &declared(option)));
+        rpc.options.iter().for_each(|option| indented(&mut out, &option_statement(option)));
         out.push('}');
     }
     out.push_str(";\n");
@@ -166,7 +169,7 @@ fn ranges(ranges: &[Range]) -> String {
     texts.collect::<Vec<_>>().join(", ")
 }
 
-fn declared(option: &Setting) -> String {
+fn option_statement(option: &Setting) -> String {
     format!("option {};\n", setting(option))
 }
 
@@ -188,10 +191,10 @@ fn bracketed(parts: &[String]) -> String {
     out
 }
 
-/// Parts on lines of their own, with commas between them.
+/// Appends comma-separated parts, one per line.
 fn lines(out: &mut String, parts: &[String]) {
-    for (place, part) in parts.iter().enumerate() {
-        let comma = if place + 1 < parts.len() { "," } else { "" };
+    for (index, part) in parts.iter().enumerate() {
+        let comma = if index + 1 < parts.len() { "," } else { "" };
         indented(out, &format!("{part}{comma}"));
     }
 }
@@ -228,8 +231,8 @@ fn value(of: &Value) -> String {
 
 fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
-    for letter in text.chars() {
-        let escape = match letter {
+    for c in text.chars() {
+        let escape = match c {
             '\u{7}' => 'a',
             '\u{8}' => 'b',
             '\u{c}' => 'f',
@@ -237,9 +240,9 @@ fn escaped(text: &str) -> String {
             '\r' => 'r',
             '\t' => 't',
             '\u{b}' => 'v',
-            '\\' | '\'' | '"' => letter,
+            '\\' | '\'' | '"' => c,
             _ => {
-                out.push(letter);
+                out.push(c);
                 continue;
             }
         };

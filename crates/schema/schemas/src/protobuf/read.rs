@@ -1,19 +1,19 @@
-//! Reads words, strings and comments of Protobuf's language.
+//! The tokenizer for `.proto` files.
 
 pub(super) struct Reader<'a> {
     text: &'a str,
-    at: usize,
+    offset: usize,
 }
 
 pub(super) type ParseResult<T> = Result<T, String>;
 
 impl<'a> Reader<'a> {
     pub(super) fn new(text: &'a str) -> Self {
-        Reader { text, at: 0 }
+        Reader { text, offset: 0 }
     }
 
     pub(super) fn error(&self, reason: &str) -> String {
-        let before = &self.text[..self.at.min(self.text.len())];
+        let before = &self.text[..self.offset.min(self.text.len())];
         let line = before.matches('\n').count() + 1;
         let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
         format!("Syntax error at {line}:{column}: {reason}")
@@ -23,10 +23,10 @@ impl<'a> Reader<'a> {
     pub(super) fn peek(&mut self) -> ParseResult<Option<char>> {
         let bytes = self.text.as_bytes();
         loop {
-            match bytes.get(self.at) {
-                Some(b' ' | b'\t' | b'\r' | b'\n') => self.at += 1,
+            match bytes.get(self.offset) {
+                Some(b' ' | b'\t' | b'\r' | b'\n') => self.offset += 1,
                 Some(b'/') => {
-                    let rest = &self.text[self.at..];
+                    let rest = &self.text[self.offset..];
                     let length = if rest.starts_with("//") {
                         rest.find('\n').unwrap_or(rest.len())
                     } else if rest.starts_with("/*") {
@@ -34,9 +34,9 @@ impl<'a> Reader<'a> {
                     } else {
                         return Err(self.error("unexpected '/'"));
                     };
-                    self.at += length;
+                    self.offset += length;
                 }
-                _ => return Ok(self.text[self.at..].chars().next()),
+                _ => return Ok(self.text[self.offset..].chars().next()),
             }
         }
     }
@@ -44,7 +44,7 @@ impl<'a> Reader<'a> {
     pub(super) fn take(&mut self, wanted: char) -> ParseResult<bool> {
         let is_next = self.peek()? == Some(wanted);
         if is_next {
-            self.at += wanted.len_utf8();
+            self.offset += wanted.len_utf8();
         }
         Ok(is_next)
     }
@@ -57,16 +57,16 @@ impl<'a> Reader<'a> {
         Err(self.error(&format!("expected '{wanted}' but was {found}")))
     }
 
-    /// Letters, digits, `_`, `-` and, if they are wanted, points.
+    /// Reads letters, digits, `_`, `-` and, with `dots`, also `.`.
     fn word_with(&mut self, dots: bool) -> ParseResult<String> {
         self.peek()?;
-        let rest = &self.text[self.at..];
+        let rest = &self.text[self.offset..];
         let is_part = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-' || (dots && c == '.');
         let end = rest.find(|c| !is_part(c)).unwrap_or(rest.len());
         if end == 0 {
             return Err(self.error("expected a word"));
         }
-        self.at += end;
+        self.offset += end;
         Ok(rest[..end].to_owned())
     }
 
@@ -83,7 +83,7 @@ impl<'a> Reader<'a> {
         Ok(word)
     }
 
-    /// A part of an option's name, and whether it stood in parentheses.
+    /// Reads one part of an option name. The flag tells whether it is in parentheses.
     pub(super) fn option_name(&mut self, dots: bool) -> ParseResult<(String, bool)> {
         if self.take('(')? {
             let name = self.word()?;
@@ -105,7 +105,7 @@ impl<'a> Reader<'a> {
         number.ok_or_else(|| self.error(&format!("expected an integer but was {word}")))
     }
 
-    /// A type as it is written, with its parts if it is a map.
+    /// Reads the rest of a type that starts with `word`: the key and value types of a map.
     pub(super) fn data_type(&mut self, word: String) -> ParseResult<String> {
         if word != "map" || !self.take('<')? {
             return Ok(word);
@@ -117,7 +117,7 @@ impl<'a> Reader<'a> {
         Ok(format!("map<{key}, {value}>"))
     }
 
-    /// One string, or several that follow one another.
+    /// Reads a string literal and concatenates adjacent ones.
     pub(super) fn string(&mut self) -> ParseResult<String> {
         let mut bytes = Vec::new();
         let mut is_first = true;
@@ -128,12 +128,12 @@ impl<'a> Reader<'a> {
                 _ => return Ok(String::from_utf8_lossy(&bytes).into_owned()),
             };
             is_first = false;
-            self.at += 1;
+            self.offset += 1;
             loop {
-                let Some(found) = self.text[self.at..].chars().next() else {
+                let Some(found) = self.text[self.offset..].chars().next() else {
                     return Err(self.error("unterminated string"));
                 };
-                self.at += found.len_utf8();
+                self.offset += found.len_utf8();
                 match found {
                     found if found == quote => break,
                     '\\' => self.escape(&mut bytes)?,
@@ -144,8 +144,8 @@ impl<'a> Reader<'a> {
     }
 
     fn escape(&mut self, bytes: &mut Vec<u8>) -> ParseResult<()> {
-        let Some(letter) = self.text[self.at..].chars().next() else { return Err(self.error("unterminated string")) };
-        let code = match letter {
+        let Some(c) = self.text[self.offset..].chars().next() else { return Err(self.error("unterminated string")) };
+        let code = match c {
             'a' => 0x07,
             'b' => 0x08,
             'f' => 0x0C,
@@ -154,23 +154,23 @@ impl<'a> Reader<'a> {
             't' => b'\t',
             'v' => 0x0B,
             'x' | 'X' | '0'..='7' => {
-                let is_hex = !letter.is_ascii_digit();
-                let start = self.at + usize::from(is_hex);
-                let (radix, longest) = if is_hex { (16, 2) } else { (8, 3) };
+                let is_hex = !c.is_ascii_digit();
+                let start = self.offset + usize::from(is_hex);
+                let (radix, digits_max) = if is_hex { (16, 2) } else { (8, 3) };
                 let rest = &self.text[start..];
-                let length = rest.chars().take(longest).take_while(|c| c.is_digit(radix)).count();
+                let length = rest.chars().take(digits_max).take_while(|c| c.is_digit(radix)).count();
                 let code = u32::from_str_radix(&rest[..length], radix).ok().and_then(|code| u8::try_from(code).ok());
-                self.at = start + length;
+                self.offset = start + length;
                 bytes.push(code.ok_or_else(|| self.error("expected a digit after \\x or \\X"))?);
                 return Ok(());
             }
             other => {
-                self.at += other.len_utf8();
+                self.offset += other.len_utf8();
                 bytes.extend_from_slice(other.encode_utf8(&mut [0; 4]).as_bytes());
                 return Ok(());
             }
         };
-        self.at += 1;
+        self.offset += 1;
         bytes.push(code);
         Ok(())
     }

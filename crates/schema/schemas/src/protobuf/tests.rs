@@ -1,4 +1,4 @@
-//! Protobuf schemas: their text and descriptors, and which changes are compatible, beside Confluent's rule.
+//! Canonical text, descriptors and compatibility of Protobuf schemas, by Confluent's rules.
 
 use super::{DEPTH_MAX, ProtobufSchema, incompatibilities};
 use crate::sides::Sides;
@@ -13,7 +13,7 @@ fn message(body: &str) -> String {
     )
 }
 
-/// The kinds and places of what keeps the new schema from reading data of the old one.
+/// The error types and paths of the backward incompatibilities.
 fn changes(old: &str, new: &str) -> Vec<String> {
     let problems = incompatibilities(&parse(new), &parse(old), Sides::BACKWARD);
     let kind = |problem: &String| problem.split('"').nth(1).unwrap().to_owned();
@@ -22,7 +22,7 @@ fn changes(old: &str, new: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_schema_is_written_in_one_way() {
+fn canonical_text_has_a_fixed_layout() {
     let text = r#"
         // A comment.
         syntax = "proto3";
@@ -76,6 +76,7 @@ service Orders {
   rpc Get (Order) returns (stream Order);
 }
 "#;
+
     // Blank lines within a message carry the message's indentation.
     let written = parse(text).canonical();
     let trimmed: Vec<&str> = written.lines().map(str::trim_end).collect();
@@ -84,7 +85,7 @@ service Orders {
 }
 
 #[test]
-fn a_file_descriptor_is_read_as_its_text() {
+fn a_schema_round_trips_through_its_descriptor() {
     let text =
         message("string a = 1; optional int32 b = 2; map<string, Inner> c = 3; oneof o { E d = 4; bytes e = 5; }");
     let schema = parse(&text);
@@ -109,7 +110,7 @@ fn confluents_options_survive_the_descriptor() {
 }
 
 #[test]
-fn types_come_from_references_and_from_google() {
+fn referenced_and_well_known_types_are_resolved() {
     let money = "syntax = \"proto3\"; package shop; message Money { int64 units = 1; }".to_owned();
     let order = "syntax = \"proto3\"; package shop; import \"money.proto\"; message Order { Money price = 1; }";
     assert_eq!(ProtobufSchema::parse(order, &[], true).unwrap_err(), "Could not resolve type: Money");
@@ -131,10 +132,10 @@ fn a_change_in_a_referenced_file_is_found() {
     assert!(problems[1].contains("FIELD_NAMED_TYPE_CHANGED") && problems[1].contains("#/Order/1"), "{problems:?}");
 }
 
-/// Which types a field may be exchanged for: those of the same group. This table and the next follow Confluent's
+/// A field may change to a type of the same group. This table and the next follow Confluent's
 /// `protobuf.diff.SchemaDiff` and `FieldSchemaDiff`.
 #[test]
-fn field_types_are_exchanged_as_in_the_java_registry() {
+fn field_type_changes_match_confluent() {
     const TYPES: [(&str, &str); 19] = [
         ("int32", "number"),
         ("int64", "number"),
@@ -172,7 +173,7 @@ fn field_types_are_exchanged_as_in_the_java_registry() {
 }
 
 #[test]
-fn fields_and_messages_come_and_go_as_in_the_java_registry() {
+fn added_and_removed_fields_and_messages_match_confluent() {
     let m = |body: &str| message(body);
     let proto2 = |body: &str| format!("syntax = \"proto2\"; package shop; message M {{ {body} }}");
     let cases: [(String, String, &[&str]); 19] = [
@@ -218,7 +219,7 @@ fn fields_and_messages_come_and_go_as_in_the_java_registry() {
 }
 
 #[test]
-fn what_is_no_schema_is_refused_with_its_reason() {
+fn invalid_schemas_are_rejected_with_a_reason() {
     for (text, reason) in [
         ("", "unexpected end of file"),
         ("message M { string a = 1; }", "Syntax error at 1:19: unexpected label: string"),
@@ -238,7 +239,8 @@ fn deep_nesting_is_refused_in_text_and_in_descriptors() {
     let nested = |depth: usize| format!("syntax = \"proto3\"; {}{}", "message M { ".repeat(depth), "}".repeat(depth));
     parse(&nested(DEPTH_MAX)).serialized().unwrap();
     assert!(ProtobufSchema::parse(&nested(10_000), &[], true).unwrap_err().contains("nested too deeply"));
-    // A descriptor of messages within messages, from the inside out.
+
+    // Build a descriptor of nested messages from the inside out.
     let mut bytes = vec![0x0A, 1, b'M'];
     for _ in 0..5_000 {
         let mut length = bytes.len();

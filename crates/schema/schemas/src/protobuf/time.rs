@@ -29,11 +29,11 @@ pub(super) fn format_duration(seconds: i64, nanos: i32) -> Option<String> {
 
 pub(super) fn parse_duration(text: &str) -> Option<(i64, i32)> {
     let text = text.strip_suffix('s')?;
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let (integer, fraction) = text.split_once('.').unwrap_or((text, ""));
     if fraction.len() > 9 || !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
-    let seconds = whole.parse::<i64>().ok().filter(|seconds| seconds.unsigned_abs() <= DURATION_SECONDS_MAX)?;
+    let seconds = integer.parse::<i64>().ok().filter(|seconds| seconds.unsigned_abs() <= DURATION_SECONDS_MAX)?;
     let nanos: i32 = format!("{fraction:0<9}").parse().ok()?;
-    Some((seconds, if whole.starts_with('-') { -nanos } else { nanos }))
+    Some((seconds, if integer.starts_with('-') { -nanos } else { nanos }))
 }

@@ -50,7 +50,8 @@ struct Decoder<'a> {
     out: String,
 }
 
-/// A record, which begins with the indexes of its message, as JSON. Fields without presence are printed with their defaults.
+/// Decodes a record, which starts with its message indexes, to JSON. Fields without presence are printed with their
+/// defaults.
 pub(crate) fn decode(schema: &Schema, record: &[u8]) -> Result<String, String> {
     let mut input = Cursor(record);
     let indexes = match input.count()? {
@@ -58,6 +59,7 @@ pub(crate) fn decode(schema: &Schema, record: &[u8]) -> Result<String, String> {
         count @ ..=DEPTH_MAX => (0..count).map(|_| input.count()).collect::<Result<_, _>>()?,
         _ => return Err("the record does not begin with message indexes".to_owned()),
     };
+
     let id = schema.message_at(&indexes).ok_or_else(|| format!("the schema has no message at {indexes:?}"))?;
     let mut decoder = Decoder { schema, out: String::new() };
     decoder.message(id, input.0, 0)?;
@@ -86,7 +88,7 @@ fn last_bytes<'a>(values: &[WireValue<'a>]) -> &'a [u8] {
     if let Some(WireValue::Bytes(bytes)) = values.last() { bytes } else { &[] }
 }
 
-/// Sorts the values of a message by field. Unknown fields are dropped, and of a `oneof` the last member counts.
+/// Groups the values of a message by field. Unknown fields are dropped, and the last member of a `oneof` wins.
 fn split<'a>(fields: &[Field], message: &'a [u8]) -> Result<Vec<Values<'a>>, String> {
     let (mut input, mut values) = (Cursor(message), vec![Values::new(); fields.len()]);
     while let Some((number, value)) = input.field()? {
@@ -106,6 +108,7 @@ fn split<'a>(fields: &[Field], message: &'a [u8]) -> Result<Vec<Values<'a>>, Str
             }
             _ => return Err(format!("the field {} has the wrong wire type", field.name)),
         }
+
         if field.oneof.is_some() {
             let others = (0..fields.len()).filter(|other| *other != index && fields[*other].oneof == field.oneof);
             others.for_each(|other| values[other].clear());
@@ -195,13 +198,15 @@ impl Decoder<'_> {
         if matches!(fields[0].kind, Kind::Message(_)) {
             return Err("a map has messages as keys".to_owned());
         }
-        // Of equal keys the last counts.
+
+        // For duplicate keys, the last value wins.
         let mut by_key = IndexMap::new();
         for entry in entries.chunks(1) {
             let (mut parts, start) = (split(fields, last_bytes(entry))?, self.out.len());
             self.single(fields[0].kind, &parts[0], depth)?;
             by_key.insert(self.out.split_off(start), parts.swap_remove(1));
         }
+
         self.out.push('{');
         for (key, value) in by_key {
             write_comma(&mut self.out);

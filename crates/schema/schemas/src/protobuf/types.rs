@@ -1,17 +1,17 @@
-//! The types that a schema can use, by their full names, and how a name is understood where it stands.
+//! The types that a schema can use, by full name, and the resolution of names in a scope.
 
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
 
 use super::{Enum, Extend, Field, File, Message, ProtobufSchema, known};
 
-/// The types of a schema and of what it refers to.
+/// The types of a schema and of its dependencies.
 #[derive(Clone)]
 pub(super) struct Types<'a> {
     by_name: Rc<HashMap<String, Type<'a>>>,
-    /// The names of options that files define.
+    /// The full names of the extension fields, which define custom options.
     extensions: Rc<HashSet<String>>,
-    /// The package of the file in which names are understood.
+    /// The package in which names are resolved.
     package: &'a str,
     own: &'a File,
 }
@@ -22,12 +22,12 @@ struct TypeTable<'a> {
     extensions: HashSet<String>,
 }
 
-/// A type and where it comes from.
+/// A type and its origin.
 #[derive(Clone, Copy)]
 pub(super) struct Type<'a> {
     pub(super) element: Element<'a>,
     pub(super) package: &'a str,
-    /// The file; none for those that are always there.
+    /// `None` for well-known types.
     pub(super) file: Option<&'a File>,
 }
 
@@ -53,7 +53,7 @@ pub(super) fn map_parts(of_type: &str) -> Option<(&str, &str)> {
     Some((key.trim(), value.trim()))
 }
 
-fn join(outer: &str, name: &str) -> String {
+pub(super) fn join(outer: &str, name: &str) -> String {
     if outer.is_empty() { name.to_owned() } else { format!("{outer}.{name}") }
 }
 
@@ -68,6 +68,7 @@ impl<'a> Types<'a> {
             file.enums.iter().for_each(|name| add(name, Element::Enum));
         }
         types.extensions.extend(known::EXTENSIONS.map(str::to_owned));
+
         schema.dependencies.iter().for_each(|(_, file)| types.add_file(file));
         types.add_file(&schema.file);
         Types {
@@ -83,27 +84,27 @@ impl<'a> Types<'a> {
         self.own
     }
 
-    fn search(&self, name: &str, scope: &[String], is_there: impl Fn(&str) -> bool) -> Option<String> {
+    fn search(&self, name: &str, scope: &[String], exists: impl Fn(&str) -> bool) -> Option<String> {
         if let Some(full) = name.strip_prefix('.') {
-            return is_there(full).then(|| full.to_owned());
+            return exists(full).then(|| full.to_owned());
         }
         let mut outer: Vec<&str> = self.package.split('.').filter(|part| !part.is_empty()).collect();
         outer.extend(scope.iter().map(String::as_str));
         loop {
             let full = join(&outer.join("."), name);
-            if is_there(&full) {
+            if exists(&full) {
                 return Some(full);
             }
             outer.pop()?;
         }
     }
 
-    /// The full name of a type that is named within messages, from the inside out.
+    /// Resolves a type name to its full name, from the innermost scope outwards.
     pub(super) fn resolve(&self, name: &str, scope: &[String]) -> Option<String> {
         self.search(name, scope, |full| self.by_name.contains_key(full))
     }
 
-    /// The same for a custom option.
+    /// Resolves the name of a custom option.
     pub(super) fn resolve_extension(&self, name: &str, scope: &[String]) -> Option<String> {
         self.search(name, scope, |full| self.extensions.contains(full))
     }
@@ -113,12 +114,12 @@ impl<'a> Types<'a> {
         self.by_name.get(full_name).copied()
     }
 
-    /// A type that is named within messages.
+    /// Looks up a type by its name in a scope.
     pub(super) fn find(&self, name: &str, scope: &[String]) -> Option<Type<'a>> {
         self.get(&self.resolve(name, scope)?)
     }
 
-    /// The same types seen from a file of another package.
+    /// The same types, with names resolved in another package.
     pub(super) fn within(&self, package: &'a str) -> Types<'a> {
         Types { package, ..self.clone() }
     }
@@ -150,7 +151,7 @@ impl<'a> TypeTable<'a> {
 }
 
 impl Type<'_> {
-    /// Key and value, if a compiler made this message for the entries of a map.
+    /// The key and value fields, if this is the entry message of a map.
     pub(super) fn map_entry(&self) -> Option<(&Field, &Field)> {
         match self.element {
             Element::Message(message) if message.is_map_entry() => {

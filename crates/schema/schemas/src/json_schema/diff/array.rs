@@ -1,7 +1,7 @@
-//! Arrays, whose elements have one schema or one each; what is said of further elements works as with objects.
+//! Compares array schemas: lists and tuples. Additional items follow the same rules as additional properties.
 
 use super::super::difference::Change::{self, *};
-use super::super::{ArrayRules, Kind, Others, SchemaId};
+use super::super::{Additional, ArrayRules, Kind, SchemaId};
 use super::{CompareResult, Comparison, Differences, SchemaRef, steps};
 
 impl Comparison<'_> {
@@ -14,7 +14,8 @@ impl Comparison<'_> {
         let at = |at: SchemaRef, id: Option<SchemaId>| id.map(|id| SchemaRef { id, ..at });
         self.maybe_below(out, &steps(["items"]), at(old, ours.items), at(new, theirs.items))?;
         self.tuples(out, (old, ours), (new, theirs))?;
-        self.others(
+
+        self.additional(
             out,
             "additionalItems",
             (old, ours.additional),
@@ -28,6 +29,7 @@ impl Comparison<'_> {
             (new, theirs.unevaluated),
             (UnevaluatedItemsRemoved, UnevaluatedItemsNarrowed),
         )?;
+
         self.limit(out, "maxItems", (ours.max_items, theirs.max_items), (MaxItemsAdded, MaxItemsDecreased));
         self.limit(out, "minItems", (ours.min_items, theirs.min_items), (MinItemsAdded, MinItemsIncreased));
         let maxima = (ours.max_contains, theirs.max_contains);
@@ -46,10 +48,10 @@ impl Comparison<'_> {
         (old, ours): (SchemaRef, &ArrayRules),
         (new, theirs): (SchemaRef, &ArrayRules),
     ) -> CompareResult<()> {
-        for place in 0..ours.tuple.len().max(theirs.tuple.len()) {
-            let path = steps([&format!("items/{place}")]);
-            let before = ours.tuple.get(place).map(|id| SchemaRef { id: *id, ..old });
-            let after = theirs.tuple.get(place).map(|id| SchemaRef { id: *id, ..new });
+        for index in 0..ours.tuple.len().max(theirs.tuple.len()) {
+            let path = steps([&format!("items/{index}")]);
+            let before = ours.tuple.get(index).map(|id| SchemaRef { id: *id, ..old });
+            let after = theirs.tuple.get(index).map(|id| SchemaRef { id: *id, ..new });
             match (before, after) {
                 (Some(before), Some(after)) => self.below(out, &path, before, after)?,
                 (Some(removed), None) if !self.is_open_array(new, theirs) => {
@@ -85,31 +87,31 @@ impl Comparison<'_> {
     }
 
     fn is_open_array(&self, at: SchemaRef, rules: &ArrayRules) -> bool {
-        rules.additional == Others::Allowed && self.allows_all(at, rules.unevaluated)
+        rules.additional == Additional::Allowed && self.allows_all(at, rules.unevaluated)
     }
 
-    /// What is said of members or elements that no other keyword names.
-    pub(super) fn others(
+    /// Compares `additionalProperties` or `additionalItems`.
+    pub(super) fn additional(
         &mut self,
         out: &mut Differences,
         name: &str,
-        (old, ours): (SchemaRef, Others),
-        (new, theirs): (SchemaRef, Others),
+        (old, ours): (SchemaRef, Additional),
+        (new, theirs): (SchemaRef, Additional),
         (removed, narrowed): (Change, Change),
     ) -> CompareResult<()> {
         let path = steps([name]);
         match (ours, theirs) {
-            (Others::Allowed | Others::Like(_), Others::Refused) => self.push(out, removed, &path),
-            (Others::Allowed, Others::Like(_)) => self.push(out, narrowed, &path),
-            (Others::Like(before), Others::Like(after)) => {
+            (Additional::Allowed | Additional::Schema(_), Additional::Forbidden) => self.push(out, removed, &path),
+            (Additional::Allowed, Additional::Schema(_)) => self.push(out, narrowed, &path),
+            (Additional::Schema(before), Additional::Schema(after)) => {
                 self.below(out, &path, SchemaRef { id: before, ..old }, SchemaRef { id: after, ..new })?;
             }
-            (Others::Refused, _) | (_, Others::Allowed) => {}
+            (Additional::Forbidden, _) | (_, Additional::Allowed) => {}
         }
         Ok(())
     }
 
-    /// The same for what is left over after all other keywords; there, `false` and `true` are schemas.
+    /// Compares `unevaluatedProperties` or `unevaluatedItems`, where `false` and `true` are compiled as schemas.
     pub(super) fn unevaluated(
         &mut self,
         out: &mut Differences,

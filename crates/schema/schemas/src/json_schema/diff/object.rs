@@ -1,10 +1,10 @@
-//! Objects. What may be added or removed depends on what a schema says of properties that it does not name: an open one allows
-//! them all, a closed one none, a partially open one those that another schema covers.
+//! Compares object schemas. Which properties may be added or removed depends on the content model: an open one allows
+//! all unnamed properties, a closed one none, and a partially open one those that match a subschema.
 
 use std::rc::Rc;
 
 use super::super::difference::Change::*;
-use super::super::{Kind, ObjectRules, Others, SchemaId};
+use super::super::{Additional, Kind, ObjectRules, SchemaId};
 use super::{CompareResult, Comparison, Differences, SchemaRef, steps};
 
 impl Comparison<'_> {
@@ -28,8 +28,9 @@ impl Comparison<'_> {
             let is_required = theirs.required.contains(name);
             self.property_added(out, name, (old, ours), SchemaRef { id: *their_id, ..new }, is_required)?;
         }
+
         self.dependencies(out, (old, ours), (new, theirs))?;
-        self.others(
+        self.additional(
             out,
             "additionalProperties",
             (old, ours.additional),
@@ -43,6 +44,7 @@ impl Comparison<'_> {
             (new, theirs.unevaluated),
             (UnevaluatedPropertiesRemoved, UnevaluatedPropertiesNarrowed),
         )?;
+
         let maxima = (ours.max_properties, theirs.max_properties);
         self.limit(out, "maxProperties", maxima, (MaxPropertiesAdded, MaxPropertiesDecreased));
         let minima = (ours.min_properties, theirs.min_properties);
@@ -95,8 +97,9 @@ impl Comparison<'_> {
     ) -> CompareResult<()> {
         let path = steps(["properties", name]);
         let (has_default, is_empty) = (self.schema(added).has_default, matches!(self.schema(added).kind, Kind::Empty));
+
         if self.is_open(old, ours) {
-            // Data may have had anything under this name.
+            // Existing data may have any value under this name.
             match (is_required, has_default) {
                 _ if is_empty => {}
                 (true, true) => self.push(out, RequiredPropertyWithDefaultAddedToOpenContentModel, &path),
@@ -105,6 +108,7 @@ impl Comparison<'_> {
             }
             return Ok(());
         }
+
         if let Some(covering) = self.covering(old, ours, name) {
             let covering = SchemaRef { id: covering, ..old };
             self.below(out, &path, covering, added)?;
@@ -119,15 +123,15 @@ impl Comparison<'_> {
     }
 
     fn is_open(&self, at: SchemaRef, rules: &ObjectRules) -> bool {
-        rules.additional == Others::Allowed && rules.patterns.is_empty() && self.allows_all(at, rules.unevaluated)
+        rules.additional == Additional::Allowed && rules.patterns.is_empty() && self.allows_all(at, rules.unevaluated)
     }
 
-    /// Whether a schema for what is left over says nothing.
+    /// Whether `unevaluatedProperties` or `unevaluatedItems` is absent or allows everything.
     pub(super) fn allows_all(&self, at: SchemaRef, unevaluated: Option<SchemaId>) -> bool {
         unevaluated.is_none_or(|id| matches!(self.schema(SchemaRef { id, ..at }).kind, Kind::Empty))
     }
 
-    /// The schema that holds for a property that is not named.
+    /// The subschema that applies to a property that `properties` does not list.
     fn covering(&self, at: SchemaRef, rules: &ObjectRules, name: &str) -> Option<SchemaId> {
         let matches = |pattern: &str| {
             fancy_regex::Regex::new(pattern).ok().and_then(|pattern| pattern.is_match(name).ok()).unwrap_or_default()
@@ -136,17 +140,17 @@ impl Comparison<'_> {
         by_pattern.map(|(_, id)| *id).or_else(|| self.covering_rest(at, rules.additional, rules.unevaluated))
     }
 
-    /// The schema of what no other keyword speaks of, if it is one that allows something and not all.
+    /// The subschema for additional or unevaluated children, if the content model is partially open.
     pub(super) fn covering_rest(
         &self,
         at: SchemaRef,
-        additional: Others,
+        additional: Additional,
         unevaluated: Option<SchemaId>,
     ) -> Option<SchemaId> {
         match additional {
-            Others::Like(id) => Some(id),
-            Others::Refused => None,
-            Others::Allowed => unevaluated
+            Additional::Schema(id) => Some(id),
+            Additional::Forbidden => None,
+            Additional::Allowed => unevaluated
                 .filter(|id| !matches!(self.schema(SchemaRef { id: *id, ..at }).kind, Kind::Empty | Kind::False)),
         }
     }
@@ -166,6 +170,7 @@ impl Comparison<'_> {
             };
             self.push(out, change, &steps(["dependencies", name]));
         }
+
         for (name, id) in &theirs.schema_dependencies {
             let path = steps(["dependencies", name]);
             match ours.schema_dependencies.get(name) {

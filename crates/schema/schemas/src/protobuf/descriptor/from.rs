@@ -1,4 +1,4 @@
-//! From a descriptor to the same parts that a text has.
+//! Converts a file descriptor to the syntax tree that the text parser produces.
 
 use indexmap::IndexMap;
 
@@ -10,15 +10,16 @@ pub(super) fn file(of: &FileDescriptorProto) -> File {
     let numbered = |numbers: &[i32]| numbers.iter().filter_map(|n| usize::try_from(*n).ok()).collect::<Vec<_>>();
     let (public, weak) = (numbered(&of.public_dependency), numbered(&of.weak_dependency));
     let imports = |wanted: &dyn Fn(usize) -> bool| {
-        let wanted = of.dependency.iter().enumerate().filter(|(place, _)| wanted(*place));
+        let wanted = of.dependency.iter().enumerate().filter(|(index, _)| wanted(*index));
         wanted.map(|(_, path)| path.clone()).collect()
     };
+
     let is_proto3_file = is_proto3 == Some(true);
     File {
         is_proto3,
         package: of.package.clone().filter(|package| !package.is_empty()),
-        imports: imports(&|place| !public.contains(&place) && !weak.contains(&place)),
-        public_imports: imports(&|place| public.contains(&place)),
+        imports: imports(&|index| !public.contains(&index) && !weak.contains(&index)),
+        public_imports: imports(&|index| public.contains(&index)),
         options: of.options.as_ref().map(file_options).unwrap_or_default(),
         messages: of.message_type.iter().map(|inner| message(inner, is_proto3_file)).collect(),
         enums: of.enum_type.iter().map(enumeration).collect(),
@@ -27,7 +28,7 @@ pub(super) fn file(of: &FileDescriptorProto) -> File {
     }
 }
 
-/// Options as they come, each if it is set.
+/// Collects the options that are set, in call order.
 #[derive(Default)]
 struct Options(Vec<Setting>);
 
@@ -64,7 +65,7 @@ fn meta(of: &Meta) -> IndexMap<String, Value> {
     if !of.params.is_empty() {
         let params = of.params.iter().map(|(key, value)| {
             let mut param = vec![("key".to_owned(), text(key)), ("value".to_owned(), text(value))];
-            // Decimals have always been written this way round.
+            // Confluent writes the value before the key for the parameters of decimals.
             if matches!(key.as_str(), "precision" | "scale") {
                 param.reverse();
             }
@@ -75,6 +76,7 @@ fn meta(of: &Meta) -> IndexMap<String, Value> {
     if !of.tags.is_empty() {
         members.insert("tags".to_owned(), Value::List(of.tags.iter().map(|tag| text(tag)).collect()));
     }
+
     let rules = of.rules.iter().map(|rule| {
         let parts = [("name", &rule.name), ("doc", &rule.doc), ("expr", &rule.expr), ("sql", &rule.sql)];
         let parts = parts.into_iter().filter(|(_, value)| !value.is_empty());
@@ -111,7 +113,7 @@ fn text(of: &Option<String>) -> String {
     of.clone().unwrap_or_default()
 }
 
-/// A range whose end is one behind the last number, or the last number itself.
+/// Converts a range whose end is exclusive, or inclusive with `includes_end`.
 fn range(of: &NumberRange, includes_end: bool) -> Range {
     let (start, end) = (of.start.unwrap_or_default(), of.end.unwrap_or_default());
     let last = if includes_end { end } else { end.saturating_sub(1) };
@@ -132,8 +134,8 @@ fn message(of: &DescriptorProto, is_proto3: bool) -> Message {
     let mut fields = Vec::new();
     for of in &of.field {
         let mut field = field(of, is_proto3);
-        let place = of.oneof_index.filter(|_| !of.proto3_optional.unwrap_or_default());
-        match place.and_then(|place| oneofs.get_mut(usize::try_from(place).ok()?)) {
+        let index = of.oneof_index.filter(|_| !of.proto3_optional.unwrap_or_default());
+        match index.and_then(|index| oneofs.get_mut(usize::try_from(index).ok()?)) {
             Some(oneof) => {
                 field.label = None;
                 oneof.fields.push(field);
@@ -141,8 +143,9 @@ fn message(of: &DescriptorProto, is_proto3: bool) -> Message {
             None => fields.push(field),
         }
     }
-    // A compiler makes a oneof for every `optional` of proto3.
+    // Drop the synthetic oneofs of proto3 `optional` fields.
     oneofs.retain(|oneof| !oneof.fields.is_empty());
+
     let options = of.options.clone().unwrap_or_default();
     Message {
         name: text(&of.name),
@@ -172,6 +175,7 @@ fn field(of: &FieldDescriptorProto, is_proto3: bool) -> Field {
         Some(LABEL_OPTIONAL) if !is_proto3 => Some(Label::Optional),
         _ => None,
     };
+
     Field {
         label,
         of_type: of.type_name.clone().or(scalar).unwrap_or_default(),

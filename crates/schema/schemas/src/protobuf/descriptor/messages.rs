@@ -1,4 +1,5 @@
-//! The messages of `google/protobuf/descriptor.proto` with the options that Confluent adds. What is not read here is not kept.
+//! The messages of `google/protobuf/descriptor.proto`, with Confluent's options. Fields that are not declared here are
+//! dropped.
 
 use std::collections::BTreeMap;
 
@@ -52,7 +53,7 @@ pub(crate) struct DescriptorProto {
     pub(crate) reserved_name: Vec<String>,
 }
 
-/// The end is left out in messages, and included in enums.
+/// The end is exclusive in messages and inclusive in enums.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(crate) struct NumberRange {
     #[prost(int32, optional, tag = "1")]

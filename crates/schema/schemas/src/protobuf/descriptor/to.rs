@@ -1,7 +1,8 @@
-//! From a schema's parts to a descriptor, with the types' full names.
+//! Converts a syntax tree to a file descriptor, with fully qualified type names.
 
 use std::collections::BTreeMap;
 
+use super::super::data::camel_case;
 use super::super::types::{Element, Types, map_parts};
 use super::super::{
     Enum, Extend, Field, Label, Message, ProtobufSchema, Range, Service, Setting, TAG_MAX, Value, known,
@@ -13,22 +14,24 @@ type WriteResult<T> = Result<T, String>;
 struct Writer<'a> {
     types: Types<'a>,
     is_proto3: bool,
-    /// The messages around what is written.
+    /// The names of the enclosing messages.
     scope: Vec<String>,
 }
 
 pub(super) fn file(schema: &ProtobufSchema, name: &str) -> WriteResult<FileDescriptorProto> {
     let file = &schema.file;
     let mut writer = Writer { types: Types::new(schema), is_proto3: file.is_proto3 == Some(true), scope: Vec::new() };
+
     // Unknown files are left out, as their types are not used.
-    let is_there = |path: &&String| {
+    let exists = |path: &&String| {
         schema.dependencies.iter().any(|(name, _)| name == *path)
             || known::FILES.iter().any(|file| file.path == path.as_str())
     };
-    let mut dependency: Vec<String> = file.imports.iter().filter(is_there).cloned().collect();
+    let mut dependency: Vec<String> = file.imports.iter().filter(exists).cloned().collect();
     let first_public = dependency.len();
-    dependency.extend(file.public_imports.iter().filter(is_there).cloned());
-    let public = (first_public..dependency.len()).filter_map(|place| i32::try_from(place).ok());
+    dependency.extend(file.public_imports.iter().filter(exists).cloned());
+    let public = (first_public..dependency.len()).filter_map(|index| i32::try_from(index).ok());
+
     Ok(FileDescriptorProto {
         name: Some(name.to_owned()),
         package: file.package.clone(),
@@ -91,6 +94,7 @@ fn set_meta(meta: &mut Meta, name: &str, value: &Value) {
         Value::Map(members) => members.get(name).map(word).unwrap_or_default(),
         _ => String::new(),
     };
+
     match name {
         "doc" => meta.doc = word(value),
         "tags" => meta.tags = each(value).iter().map(word).collect(),
@@ -134,7 +138,7 @@ fn file_options(options: &[Setting]) -> Option<FileOptions> {
     (of != FileOptions::default()).then_some(of)
 }
 
-/// The numbers of ranges, up to one behind the last or up to the last.
+/// Converts ranges of numbers. Their ends are exclusive, or inclusive with `includes_end`.
 fn numbers(ranges: &[Range], includes_end: bool) -> Vec<NumberRange> {
     let numbers = ranges.iter().filter_map(|range| match range {
         Range::Name(_) => None,
@@ -155,17 +159,7 @@ fn names(ranges: &[Range]) -> Vec<String> {
 
 /// `FooBarEntry` for the entries of the map `foo_bar`.
 fn entry_name(field: &str) -> String {
-    let mut name = String::new();
-    let mut is_start = true;
-    for letter in field.chars() {
-        if letter == '_' {
-            is_start = true;
-        } else {
-            name.push(if is_start { letter.to_ascii_uppercase() } else { letter });
-            is_start = false;
-        }
-    }
-    name + "Entry"
+    camel_case(&format!("_{field}")) + "Entry"
 }
 
 impl Writer<'_> {
@@ -180,6 +174,7 @@ impl Writer<'_> {
         if !of.groups.is_empty() {
             return Err(format!("{}: groups are not supported", of.name));
         }
+
         let mut message = DescriptorProto {
             name: Some(of.name.clone()),
             nested_type: of.messages.iter().map(|inner| self.message(inner)).collect::<WriteResult<_>>()?,
@@ -197,18 +192,20 @@ impl Writer<'_> {
             meta: meta(&of.options, "message_meta"),
         };
         message.options = (options != MessageOptions::default()).then_some(options);
+
         for field in &of.fields {
             let written = self.field(field, &mut message.nested_type)?;
             message.field.push(written);
         }
-        for (place, oneof) in of.oneofs.iter().enumerate() {
+        for (index, oneof) in of.oneofs.iter().enumerate() {
             message.oneof_decl.push(OneofDescriptorProto { name: Some(oneof.name.clone()) });
             for field in &oneof.fields {
                 let written = self.field(field, &mut message.nested_type)?;
-                message.field.push(FieldDescriptorProto { oneof_index: i32::try_from(place).ok(), ..written });
+                message.field.push(FieldDescriptorProto { oneof_index: i32::try_from(index).ok(), ..written });
             }
         }
-        // An `optional` of proto3 is the only member of a oneof of its own.
+
+        // Each proto3 `optional` field gets a synthetic oneof.
         for field in message.field.iter_mut().filter(|field| field.proto3_optional == Some(true)) {
             field.oneof_index = i32::try_from(message.oneof_decl.len()).ok();
             let name = format!("_{}", field.name.as_deref().unwrap_or_default());
@@ -240,10 +237,12 @@ impl Writer<'_> {
             options: (options != FieldOptions::default()).then_some(options),
             ..FieldDescriptorProto::default()
         };
+
         let Some((key, value)) = map_parts(&of.of_type) else {
             (field.r#type, field.type_name) = self.of_type(&of.of_type)?;
             return Ok(field);
         };
+
         let part = |name: &str, number, of_type: &str| {
             let (r#type, type_name) = self.of_type(of_type)?;
             let (name, label) = (Some(name.to_owned()), Some(LABEL_OPTIONAL));
@@ -263,6 +262,7 @@ impl Writer<'_> {
             options: Some(MessageOptions { map_entry: Some(true), ..MessageOptions::default() }),
             ..DescriptorProto::default()
         });
+
         let package = self.types.own_file().package.as_deref();
         let outer: Vec<&str> = package.into_iter().chain(self.scope.iter().map(String::as_str)).collect();
         field.type_name = Some(format!(".{}.{name}", outer.join(".")));
@@ -270,7 +270,7 @@ impl Writer<'_> {
         Ok(field)
     }
 
-    /// A type's number, and its name if it has one.
+    /// The `FieldDescriptorProto.Type` of a type and, for messages and enums, the full name.
     fn of_type(&self, name: &str) -> WriteResult<(Option<i32>, Option<String>)> {
         if let Some((number, _)) = TYPES.iter().find(|(_, scalar)| *scalar == name) {
             return Ok((Some(*number), None));
@@ -319,6 +319,7 @@ fn enumeration(of: &Enum) -> EnumDescriptorProto {
             options: (options != EnumValueOptions::default()).then_some(options),
         }
     });
+
     let options = EnumOptions {
         allow_alias: flag(&of.options, "allow_alias"),
         deprecated: flag(&of.options, "deprecated"),
