@@ -77,7 +77,7 @@ fn is_date(text: &str, clamps_day: bool) -> bool {
     let unsigned = text.strip_prefix(['+', '-']);
     let Some((year, rest)) = unsigned.unwrap_or(text).split_once('-') else { return false };
     let is_year = is_digits(year) && (year.len() == 4 || (year.len() > 4 && unsigned.is_some()));
-    let (true, Ok(year), Some([month, day])) = (is_year, year.parse::<i64>(), two_digit_fields(rest, '-')) else {
+    let (true, Ok(year), Some([month, day])) = (is_year, year.parse::<i64>(), two_digit_fields::<2>(rest, '-')) else {
         return false;
     };
 
@@ -96,12 +96,12 @@ fn is_date(text: &str, clamps_day: bool) -> bool {
 fn is_time(text: &str) -> bool {
     let local = text.strip_suffix('Z').or_else(|| {
         let (local, offset) = text.split_once(['+', '-'])?;
-        matches!(two_digit_fields(offset, ':'), Some([0..60, 0..60])).then_some(local)
+        matches!(two_digit_fields::<2>(offset, ':'), Some([0..60, 0..60])).then_some(local)
     });
     let Some(local) = local else { return false };
 
     let (clock, fraction) = local.split_once('.').unwrap_or((local, "0"));
-    let is_clock = match two_digit_fields(clock, ':') {
+    let is_clock = match two_digit_fields::<3>(clock, ':') {
         Some([0..24, 0..60, 0..60]) => true,
         Some([24, 0, 0]) => fraction.bytes().all(|digit| digit == b'0'),
         _ => false,
@@ -134,9 +134,13 @@ fn is_hostname(text: &str) -> bool {
 }
 
 /// Commons Validator allows a zone and a prefix length. It parses groups with `Integer.parseInt`, which accepts a sign
-/// and the digits of other scripts.
+/// and the digits of other scripts, and treats a blank group as an empty one.
 fn is_ipv6(text: &str) -> bool {
     let address = text.split(['%', '/']).next().unwrap_or_default();
+    let is_blank = |group: &str| !group.is_empty() && group.bytes().all(|byte| byte <= b' ');
+    if address.contains(':') && address.split(':').any(is_blank) {
+        return true;
+    }
     address.replace(|c: char| matches!(c, '+' | '-') || !c.is_ascii(), "0").parse::<Ipv6Addr>().is_ok()
 }
 

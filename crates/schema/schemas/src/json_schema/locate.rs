@@ -76,6 +76,12 @@ impl<'a> Documents<'a> {
         Location { document: 0, json: self.documents[0].json }
     }
 
+    /// Whether a subschema has an `$id`. [`Documents::find`] does not use it as the base URI of the references inside.
+    pub(super) fn has_embedded_id(&self) -> bool {
+        let is_root = |location: &Location<'_>| std::ptr::eq(location.json, self.json(location.document));
+        self.by_uri.values().any(|location| !is_root(location) && location.json.get("$id").is_some())
+    }
+
     pub(super) fn json(&self, document: usize) -> &'a Json {
         self.documents[document].json
     }

@@ -44,8 +44,10 @@ impl DataSchema {
     pub fn validator(&self) -> Validator<'_> {
         let draft = self.root.get("$schema").and_then(Json::as_str).unwrap_or_default();
         let is_modern = draft.contains("/draft/20");
+        let documents = self.documents();
         Validator {
-            documents: self.documents(),
+            checks_unevaluated: Draft::of(&self.root) == Draft::Modern && !documents.has_embedded_id(),
+            documents,
             draft: Draft::of(&self.root),
             is_modern,
             evaluated: None,
@@ -63,6 +65,8 @@ pub struct Validator<'a> {
     draft: Draft,
     /// Whether the draft is 2019-09 or later, where the siblings of `$ref` apply.
     is_modern: bool,
+    /// False if a reference may resolve differently than in Confluent's validator, and so evaluate other children.
+    checks_unevaluated: bool,
     /// For each child of the current value, whether it has been evaluated. `None` unless a keyword depends on that.
     evaluated: Option<Vec<bool>>,
     patterns: HashMap<&'a str, Option<Regex>>,

@@ -40,6 +40,8 @@ fn formats_are_checked_as_in_java() {
         invalid.iter().for_each(|text| assert!(!has_format("draft-07", format, text), "{format}: {text}"));
     }
 
+    assert!(has_format("draft-07", "ipv6", "1:2: :4"));
+
     let error = validate("draft-07", r#""items":{"format":"date"}"#, r#"[1,"x"]"#).unwrap_err();
     assert_eq!(error, r#"/1: expected the format date, found "x""#);
 }
@@ -92,6 +94,12 @@ fn failed_branches_and_dynamic_references_evaluate_properties() {
     assert_eq!(modern(failed, r#"{"a":1}"#), Ok(()));
     assert!(modern(failed, r#"{"a":2}"#).is_err());
     assert_eq!(modern(r##""$dynamicRef":"#x","unevaluatedProperties":false"##, r#"{"a":1}"#), Ok(()));
+}
+
+#[test]
+fn an_embedded_id_disables_the_unevaluated_keywords() {
+    assert_eq!(modern(r#""$defs":{"x":{"$id":"urn:x"}},"unevaluatedItems":false"#, "[1]"), Ok(()));
+    assert!(modern(r#""$id":"urn:x","unevaluatedItems":false"#, "[1]").is_err());
 }
 
 #[test]

@@ -6,7 +6,6 @@
 
 use super::{Validator, Verdict, check_count, check_object, check_type_and_constants, check_unique};
 use crate::json::{Json, Members};
-use crate::json_schema::format::Draft;
 use crate::json_schema::locate::{Location, is_meta_schema};
 
 /// Children of a value, or keywords of a schema, whose traversal counts as one validation step.
@@ -24,7 +23,7 @@ fn keyword_and_len(value: &Json) -> Option<(&'static str, usize)> {
 impl<'a> Validator<'a> {
     /// Validates `value` if this schema or an enclosing one needs to know its evaluated children. Otherwise `None`.
     pub(super) fn with_tracking(&mut self, schema: Location<'a>, value: &Json) -> Option<Verdict> {
-        let (keyword, len) = keyword_and_len(value).filter(|_| self.draft == Draft::Modern)?;
+        let (keyword, len) = keyword_and_len(value).filter(|_| self.checks_unevaluated)?;
         let unevaluated = schema.child(keyword);
         let is_outermost = self.evaluated.is_none();
         if is_outermost {
