@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use andiron_functions::scalar::cast::{CastRules, cast_array};
+use andiron_functions::scalar::conversion::insert_overflow;
 use andiron_plan::spec::DataType as SparkType;
 use andiron_values::SparkError;
 use arrow::array::{
@@ -132,16 +133,6 @@ fn fitted(input: &ArrayRef, to: &DataType, rules: CastRules) -> Result<ArrayRef,
             Ok(Arc::new(MapArray::try_new(Arc::clone(field), map.offsets().clone(), entries, nulls, *sorted)?))
         }
         _ => cast_array(input, to, rules).map_err(insert_overflow),
-    }
-}
-
-/// The error of a cast as Spark reports it for an INSERT.
-pub(super) fn insert_overflow(error: SparkError) -> SparkError {
-    match error.exception() {
-        andiron_values::Exception::Arithmetic => {
-            SparkError::new(error.exception(), "CAST_OVERFLOW_IN_TABLE_INSERT", "22003", error.message())
-        }
-        _ => error,
     }
 }
 

@@ -8,14 +8,14 @@ use std::sync::Arc;
 use andiron_connectors::connector::{ConnectorSession, RowCounts};
 use andiron_connectors::formats::files::parquet::conversion::field_of;
 use andiron_execution::Resolved;
+use andiron_functions::scalar::conversion::Conversion;
 use andiron_plan::spec::{DataType as SparkType, Expr, Literal, Relation, RelationNode, StructType};
 use andiron_values::{Exception, SparkError};
 use arrow::array::{ArrayRef, AsArray, RecordBatch, StructArray, UInt32Array, new_null_array};
 use arrow::datatypes::{DataType, Fields, Int32Type, SchemaRef};
 
 use super::assign::assigned;
-use super::conversion::Conversion;
-use super::files::Rewrite;
+use super::conversion;
 use super::plan::WritePlan;
 use super::rules::{self, Rules};
 use super::schema::{self, same_name};
@@ -140,7 +140,7 @@ fn origins(
         match (own.as_slice(), field.data_type()) {
             ([], _) => Ok(Origin::Unchanged),
             ([(index, item)], to) if is_whole => {
-                Ok(Origin::Item(*index, Conversion::by_name(&item.data_type, to, evolves)?))
+                Ok(Origin::Item(*index, conversion::by_name(&item.data_type, to, evolves)?))
             }
             _ if is_whole => {
                 let paths: Vec<_> = own.iter().map(|(_, item)| format!("`{}`", item.path.join("."))).collect();
@@ -236,14 +236,13 @@ pub(super) struct Clauses {
 }
 
 impl Clauses {
-    pub(super) fn rewrite(plan: &WritePlan, clauses: Vec<Clause>) -> Result<Rewrite, SparkError> {
-        let clauses = Self { schema: plan.arrow_schema()?, clauses };
-        Ok(Box::new(move |batch, counts| clauses.apply(batch, counts)))
+    pub(super) fn new(plan: &WritePlan, clauses: Vec<Clause>) -> Result<Self, SparkError> {
+        Ok(Self { schema: plan.arrow_schema()?, clauses })
     }
 
     /// The rows to write. The input has the number of each row's clause, then the values of all clauses, then the columns of
     /// the old row, if any.
-    fn apply(&self, batch: &RecordBatch, counts: &mut RowCounts) -> Result<RecordBatch, SparkError> {
+    pub(super) fn apply(&self, batch: &RecordBatch, counts: &mut RowCounts) -> Result<RecordBatch, SparkError> {
         let first_old = 1 + self.clauses.iter().map(|clause| clause.values).sum::<usize>();
         let old = batch.project(&(first_old..batch.num_columns()).collect::<Vec<_>>())?;
         let casts = self.clauses.first().ok_or_else(|| SparkError::internal("no clause"))?.rules.casts();

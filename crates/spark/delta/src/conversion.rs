@@ -3,147 +3,89 @@
 
 use std::sync::Arc;
 
-use andiron_connectors::formats::files::parquet::conversion::field_of;
-use andiron_functions::scalar::cast::{CastRules, cast_array};
 use andiron_functions::scalar::cast_rules::{can_cast, check_cast};
+use andiron_functions::scalar::conversion::Conversion;
 use andiron_functions::scalar::table::pair_of;
 use andiron_plan::types::catalog_string;
 use andiron_values::{SparkError, types};
-use arrow::array::{Array, ArrayRef, AsArray, ListArray, MapArray, StructArray, new_null_array};
 use arrow::datatypes::{DataType, Field, FieldRef, Fields};
 
 use super::schema::same_name;
 
-/// How values of one type become values of another.
-#[derive(Debug, Clone)]
-pub(super) enum Conversion {
-    /// An ANSI cast.
-    Cast(DataType),
-    /// A new struct, each field from a field of the value or null. As in Delta 3.2, a null becomes a struct of nulls.
-    Struct(Fields, Vec<Option<(usize, Conversion)>>),
-    /// Each element.
-    Array(FieldRef, Box<Conversion>),
-    /// Each key and value; the field is that of the entries.
-    Map(FieldRef, Box<[Conversion; 2]>),
+fn cast(from: &DataType, to: &DataType) -> Result<Conversion, SparkError> {
+    check_cast(from, to, true, false)?;
+    Ok(Conversion::Cast(to.clone()))
 }
 
-impl Conversion {
-    fn cast(from: &DataType, to: &DataType) -> Result<Self, SparkError> {
-        check_cast(from, to, true, false)?;
-        Ok(Self::Cast(to.clone()))
-    }
-
-    /// For a value of UPDATE or MERGE. With schema evolution, a struct may lack fields.
-    pub(super) fn by_name(from: &DataType, to: &DataType, evolves: bool) -> Result<Self, SparkError> {
-        // Delta 3.2 casts the structs within maps and nested arrays by position, even if that swaps the values of two fields.
-        let needs_names = |may_differ: bool| (may_differ && !can_cast(from, to)) || is_reordered(from, to);
-        match (from, to) {
-            (DataType::List(own), DataType::List(element)) if is_struct(element) || needs_names(evolves) => {
-                let each = Self::by_name(own.data_type(), element.data_type(), evolves)?;
-                Ok(Self::Array(Arc::clone(element), Box::new(each)))
-            }
-            (DataType::Map(..), DataType::Map(entries, _)) if needs_names(true) => {
-                let (from, to) = (pair_of(from), pair_of(to));
-                let pair = [Self::by_name(&from.0, &to.0, evolves)?, Self::by_name(&from.1, &to.1, evolves)?];
-                Ok(Self::Map(Arc::clone(entries), Box::new(pair)))
-            }
-            (DataType::Struct(own), DataType::Struct(fields)) if !is_same(from, to, same_name) => {
-                let loses_fields = own.iter().any(|field| position(fields, field.name()).is_none());
-                if loses_fields || (own.len() != fields.len() && !evolves) {
-                    return Err(struct_mismatch(from, to));
-                }
-
-                let parts = fields.iter().map(|field| {
-                    let converted =
-                        |at: usize| Ok((at, Self::by_name(own[at].data_type(), field.data_type(), evolves)?));
-                    position(own, field.name()).map(converted).transpose()
-                });
-                Ok(Self::Struct(fields.clone(), parts.collect::<Result<_, SparkError>>()?))
-            }
-            _ => Self::cast(from, to),
+/// For a value of UPDATE or MERGE. With schema evolution, a struct may lack fields.
+pub(super) fn by_name(from: &DataType, to: &DataType, evolves: bool) -> Result<Conversion, SparkError> {
+    // Delta 3.2 casts the structs within maps and nested arrays by position, even if that swaps the values of two fields.
+    let needs_names = |may_differ: bool| (may_differ && !can_cast(from, to)) || is_reordered(from, to);
+    match (from, to) {
+        (DataType::List(own), DataType::List(element)) if is_struct(element) || needs_names(evolves) => {
+            let each = by_name(own.data_type(), element.data_type(), evolves)?;
+            Ok(Conversion::Array(Arc::clone(element), Box::new(each)))
         }
-    }
-
-    /// For a value of INSERT into the column `name`. Further fields of a struct are kept for schema evolution.
-    pub(super) fn by_position(from: &DataType, to: &DataType, name: &str) -> Result<Self, SparkError> {
-        match (from, to) {
-            _ if is_same(from, to, str::eq) => Ok(Self::Cast(to.clone())),
-            (DataType::Struct(own), DataType::Struct(fields)) => Self::struct_by_position(own, fields, name),
-            (DataType::List(own), DataType::List(element)) if own.is_nullable() => {
-                let (DataType::Struct(own), DataType::Struct(fields)) = (own.data_type(), element.data_type()) else {
-                    return Self::cast(from, to);
-                };
-                let each = Self::struct_by_position(own, fields, name)?;
-                Ok(Self::Array(Arc::new(element.as_ref().clone().with_data_type(each.data_type())), Box::new(each)))
+        (DataType::Map(..), DataType::Map(entries, _)) if needs_names(true) => {
+            let (from, to) = (pair_of(from), pair_of(to));
+            let pair = [by_name(&from.0, &to.0, evolves)?, by_name(&from.1, &to.1, evolves)?];
+            Ok(Conversion::Map(Arc::clone(entries), Box::new(pair)))
+        }
+        (DataType::Struct(own), DataType::Struct(fields)) if !is_same(from, to, same_name) => {
+            let loses_fields = own.iter().any(|field| position(fields, field.name()).is_none());
+            if loses_fields || (own.len() != fields.len() && !evolves) {
+                return Err(struct_mismatch(from, to));
             }
-            _ => Self::cast(from, to),
+
+            let parts = fields.iter().map(|field| {
+                let converted = |at: usize| Ok((at, by_name(own[at].data_type(), field.data_type(), evolves)?));
+                position(own, field.name()).map(converted).transpose()
+            });
+            Ok(Conversion::Struct(fields.clone(), parts.collect::<Result<_, SparkError>>()?))
         }
+        _ => cast(from, to),
     }
+}
 
-    fn struct_by_position(own: &Fields, fields: &Fields, name: &str) -> Result<Self, SparkError> {
-        if own.len() < fields.len() {
-            return Err(too_few_columns(&format!("nested fields in {name}"), fields.len(), own.len()));
-        }
-
-        let (mut result, mut parts) = (Vec::new(), Vec::new());
-        for (at, given) in own.iter().enumerate() {
-            let field = fields.get(at).unwrap_or(given);
-            let part = match (given.data_type(), field.data_type()) {
-                (DataType::Struct(own), DataType::Struct(inner)) if at < fields.len() => {
-                    Self::struct_by_position(own, inner, field.name())?
-                }
-                (DataType::Struct(_), _) if at < fields.len() => {
-                    let (given, field) = (given.name(), field.name());
-                    let message =
-                        format!("Struct column {name}.{given} cannot be inserted into the field {name}.{field}.");
-                    return Err(SparkError::analysis("DELTA_COLUMN_STRUCT_TYPE_MISMATCH", "2200G", message));
-                }
-                (from, to) => Self::cast(from, to)?,
+/// For a value of INSERT into the column `name`. Further fields of a struct are kept for schema evolution.
+pub(super) fn by_position(from: &DataType, to: &DataType, name: &str) -> Result<Conversion, SparkError> {
+    match (from, to) {
+        _ if is_same(from, to, str::eq) => Ok(Conversion::Cast(to.clone())),
+        (DataType::Struct(own), DataType::Struct(fields)) => struct_by_position(own, fields, name),
+        (DataType::List(own), DataType::List(element)) if own.is_nullable() => {
+            let (DataType::Struct(own), DataType::Struct(fields)) = (own.data_type(), element.data_type()) else {
+                return cast(from, to);
             };
-            result.push(Field::new(field.name(), part.data_type(), true));
-            parts.push(Some((at, part)));
+            let each = struct_by_position(own, fields, name)?;
+            Ok(Conversion::Array(Arc::new(element.as_ref().clone().with_data_type(each.data_type())), Box::new(each)))
         }
-        Ok(Self::Struct(result.into(), parts))
+        _ => cast(from, to),
+    }
+}
+
+fn struct_by_position(own: &Fields, fields: &Fields, name: &str) -> Result<Conversion, SparkError> {
+    if own.len() < fields.len() {
+        return Err(too_few_columns(&format!("nested fields in {name}"), fields.len(), own.len()));
     }
 
-    /// The type of the result.
-    pub(super) fn data_type(&self) -> DataType {
-        match self {
-            Self::Cast(to) => to.clone(),
-            Self::Struct(fields, _) => DataType::Struct(fields.clone()),
-            Self::Array(element, _) => DataType::List(Arc::clone(element)),
-            Self::Map(entries, _) => DataType::Map(Arc::clone(entries), false),
-        }
+    let (mut result, mut parts) = (Vec::new(), Vec::new());
+    for (at, given) in own.iter().enumerate() {
+        let field = fields.get(at).unwrap_or(given);
+        let part = match (given.data_type(), field.data_type()) {
+            (DataType::Struct(own), DataType::Struct(inner)) if at < fields.len() => {
+                struct_by_position(own, inner, field.name())?
+            }
+            (DataType::Struct(_), _) if at < fields.len() => {
+                let (given, field) = (given.name(), field.name());
+                let message = format!("Struct column {name}.{given} cannot be inserted into the field {name}.{field}.");
+                return Err(SparkError::analysis("DELTA_COLUMN_STRUCT_TYPE_MISMATCH", "2200G", message));
+            }
+            (from, to) => cast(from, to)?,
+        };
+        result.push(Field::new(field.name(), part.data_type(), true));
+        parts.push(Some((at, part)));
     }
-
-    pub(super) fn apply(&self, input: &ArrayRef, rules: CastRules) -> Result<ArrayRef, SparkError> {
-        let unexpected = || SparkError::internal(format!("a value of the unexpected type {}", input.data_type()));
-        let nulls = input.nulls().cloned();
-        Ok(match self {
-            Self::Cast(to) => cast_array(input, to, rules)?,
-            Self::Struct(fields, parts) => {
-                let input = input.as_struct_opt().ok_or_else(unexpected)?;
-                let columns = fields.iter().zip(parts).map(|(field, part)| match part {
-                    Some((at, part)) => part.apply(&field_of(input, *at)?, rules),
-                    None => Ok(new_null_array(field.data_type(), input.len())),
-                });
-                let columns = columns.collect::<Result<_, _>>()?;
-                Arc::new(StructArray::try_new_with_length(fields.clone(), columns, None, input.len())?)
-            }
-            Self::Array(element, each) => {
-                let list = input.as_list_opt::<i32>().ok_or_else(unexpected)?;
-                let values = each.apply(list.values(), rules)?;
-                Arc::new(ListArray::try_new(Arc::clone(element), list.offsets().clone(), values, nulls)?)
-            }
-            Self::Map(entries, pair) => {
-                let map = input.as_map_opt().ok_or_else(unexpected)?;
-                let DataType::Struct(fields) = entries.data_type() else { return Err(unexpected()) };
-                let columns = vec![pair[0].apply(map.keys(), rules)?, pair[1].apply(map.values(), rules)?];
-                let pairs = StructArray::try_new(fields.clone(), columns, None)?;
-                Arc::new(MapArray::try_new(Arc::clone(entries), map.offsets().clone(), pairs, nulls, false)?)
-            }
-        })
-    }
+    Ok(Conversion::Struct(result.into(), parts))
 }
 
 /// Where a field of this name in any case is.

@@ -18,6 +18,7 @@ use parquet::arrow::arrow_writer::ArrowWriterOptions;
 use serde::{Deserialize, Serialize};
 
 use super::assign::assigned;
+use super::clause::Clauses;
 use super::partition_values::{PartitionText, partition_texts};
 use super::stats::{self, FloatStats};
 use super::target::Target;
@@ -37,17 +38,14 @@ impl Written {
     }
 }
 
-/// Turns the rows of a query into those to write, and counts them: the clauses of an UPDATE or MERGE.
-pub(super) type Rewrite = Box<dyn Fn(&RecordBatch, &mut RowCounts) -> Result<RecordBatch, SparkError> + Send + Sync>;
-
 /// Writes all rows. The files are synced by the commit.
 pub(super) async fn write_files(
     rows: WriteInput,
-    rewrite: Option<Rewrite>,
+    clauses: Option<Clauses>,
     target: Arc<Target>,
 ) -> Result<Written, SparkError> {
     let mut all = Written::default();
-    for written in rows.write(Arc::new(DeltaWriter { rewrite, target })).await? {
+    for written in rows.write(Arc::new(DeltaWriter { clauses, target })).await? {
         all.rows += written.rows;
         all.adds.extend(written.adds);
         all.counts.updated += written.counts.updated;
@@ -58,7 +56,7 @@ pub(super) async fn write_files(
 }
 
 struct DeltaWriter {
-    rewrite: Option<Rewrite>,
+    clauses: Option<Clauses>,
     target: Arc<Target>,
 }
 
@@ -69,7 +67,7 @@ impl DataWriter for DeltaWriter {
     const FAILS_IN_ORDER: bool = true;
 
     fn write(&self, _partition: usize, rows: BatchStream) -> Pending<'_, Written> {
-        Box::pin(write_partition(rows, self.rewrite.as_ref(), &self.target))
+        Box::pin(write_partition(rows, self.clauses.as_ref(), &self.target))
     }
 }
 
@@ -85,7 +83,7 @@ struct OpenFile {
 
 async fn write_partition(
     mut rows: BatchStream,
-    rewrite: Option<&Rewrite>,
+    clauses: Option<&Clauses>,
     target: &Target,
 ) -> Result<Written, SparkError> {
     let mut written = Written::default();
@@ -93,8 +91,8 @@ async fn write_partition(
     let kept: Vec<usize> = (0..target.schema.fields().len()).filter(|i| !target.partition_by.contains(i)).collect();
     let file_schema: SchemaRef = Arc::new(target.stored.project(&kept)?);
     while let Some(batch) = rows.next().await {
-        let batch = match rewrite {
-            Some(rewrite) => rewrite(&batch?, &mut written.counts)?,
+        let batch = match clauses {
+            Some(clauses) => clauses.apply(&batch?, &mut written.counts)?,
             None => batch?,
         };
         let batch = target.rules.applied(assigned(&batch, &target.schema, target.rules.casts())?)?;

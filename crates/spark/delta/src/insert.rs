@@ -1,18 +1,17 @@
 //! The rows of an INSERT in the types of a Delta table.
 
-use std::sync::Arc;
-
 use andiron_connectors::connector::ConnectorSession;
 use andiron_execution::Resolved;
 use andiron_functions::scalar::cast::CastRules;
+use andiron_functions::scalar::conversion::Conversion;
+use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
 use andiron_plan::spec::{DataType as SparkType, StructType};
 use andiron_values::datetime::Zone;
 use andiron_values::{SparkError, types};
 use datafusion::common::Column;
-use datafusion::logical_expr::{ColumnarValue, Expr, LogicalPlanBuilder, Volatility, create_udf};
+use datafusion::logical_expr::{Expr, LogicalPlanBuilder};
 
-use super::assign::insert_overflow;
-use super::conversion::{Conversion, too_few_columns};
+use super::conversion::{by_position, too_few_columns};
 use super::schema;
 
 /// The rows with their first columns renamed to `names`, and cast to the table's types. Further columns are left to schema
@@ -50,21 +49,19 @@ pub(super) fn inserted_rows(
         })?;
 
         let to = types::to_arrow(&types::nullable(&own.data_type))?;
-        let conversion = Conversion::by_position(field.data_type(), &to, name)?;
-        let returns = conversion.data_type();
-        let convert = move |arguments: &[ColumnarValue]| {
-            let converted = conversion.apply(&ColumnarValue::values_to_arrays(arguments)?[0], rules);
-            converted.map(ColumnarValue::Array).map_err(|error| insert_overflow(error).into_datafusion())
-        };
-        let inputs = vec![field.data_type().clone()];
-        let cast = create_udf("cast_for_insert", inputs, returns, Volatility::Immutable, Arc::new(convert));
+        let cast = cast_for_insert(value, by_position(field.data_type(), &to, name)?, rules);
 
         column.name.clone_from(&own.name);
         column.interval_fields = None;
         column.internal = ids.column();
-        expressions.push(cast.call(vec![value]).alias(&column.internal));
+        expressions.push(cast.alias(&column.internal));
     }
     Ok(Resolved { plan: LogicalPlanBuilder::from(rows.plan).project(expressions)?.build()?, columns: rows.columns })
+}
+
+fn cast_for_insert(value: Expr, conversion: Conversion, rules: CastRules) -> Expr {
+    let returns = conversion.data_type();
+    SparkFunction::call("cast_for_insert", ScalarKernel::CastForInsert(conversion, rules), returns, vec![value])
 }
 
 /// Whether a type is the table's, apart from further fields and the order of fields.

@@ -67,7 +67,7 @@ pub async fn merge(
         Some(queries.merged(&clauses, &touched.files).await?)
     };
 
-    let writers = Clauses::rewrite(&version.plan, writers)?;
+    let writers = Clauses::new(&version.plan, writers)?;
     let target = version.as_they_are()?;
     let written = match rows {
         Some(rows) => write_files(WriteInput::new(session, &rows).await?, Some(writers), target).await?,

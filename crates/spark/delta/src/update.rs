@@ -52,7 +52,7 @@ pub async fn update(
         let make = |rows| projected(extended(rows, [numbered]), all);
         let rows = replace::some_rows(session, &version.table, alias, &rewritten.removed, make).await?;
 
-        let clauses = Clauses::rewrite(&version.plan, vec![clause])?;
+        let clauses = Clauses::new(&version.plan, vec![clause])?;
         rewritten.written = write_files(rows, Some(clauses), version.as_they_are()?).await?;
         rewritten.counts = rewritten.written.counts;
     }

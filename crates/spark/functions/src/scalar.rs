@@ -8,6 +8,7 @@ pub mod cast_rules;
 pub mod codes;
 pub mod compiled;
 pub mod conditional;
+pub mod conversion;
 pub mod csv;
 pub mod digests;
 pub mod effects;

@@ -158,7 +158,7 @@ fn call_effects(call: &ScalarFunction) -> Effects {
         Some(ScalarKernel::Arithmetic(..)) => Effects::default(),
         Some(ScalarKernel::FromJson(reader, _)) if reader.is_permissive() => expensive(Failure::Never),
         Some(ScalarKernel::FromJson(..) | ScalarKernel::Csv(_)) => expensive(Failure::Common),
-        Some(ScalarKernel::ToJson(_)) => failing(Failure::Rare),
+        Some(ScalarKernel::ToJson(_) | ScalarKernel::CastForInsert(..)) => failing(Failure::Rare),
         Some(ScalarKernel::Bound(call)) if call.kernel().is_deterministic() => expensive(Failure::Common),
         Some(ScalarKernel::Bound(_)) => Effects { determinism: Determinism::Stateful, ..expensive(Failure::Common) },
         Some(ScalarKernel::Lambda(call)) => {

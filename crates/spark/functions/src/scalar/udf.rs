@@ -21,6 +21,7 @@ use super::arithmetic::{Mode, Operator};
 use super::bound::BoundCall;
 use super::cast::{CastRules, cast_array};
 use super::cast_rules::forces_nullable;
+use super::conversion::{Conversion, insert_overflow};
 use super::kernels::KernelId;
 use super::lambda::LambdaCall;
 use super::random::PartitionState;
@@ -30,6 +31,7 @@ use super::table::{Call, KernelFn, Nulls, Settings};
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ScalarKernel {
     Cast(DataType, CastRules),
+    CastForInsert(Conversion, CastRules),
     FromJson(JsonReader, DataType),
     ToJson(JsonWriter),
     Arithmetic(Operator, Mode),
@@ -215,6 +217,7 @@ impl SparkFunction {
         let first = || args.first().ok_or_else(|| SparkError::internal(format!("{} without arguments", self.name)));
         match &self.kernel {
             ScalarKernel::Cast(to, rules) => cast_array(first()?, to, *rules),
+            ScalarKernel::CastForInsert(cast, rules) => cast.apply(first()?, *rules).map_err(insert_overflow),
             ScalarKernel::FromJson(reader, _) => reader.read(first()?),
             ScalarKernel::ToJson(writer) => Ok(Arc::new(writer.write(first()?)?)),
             ScalarKernel::Arithmetic(operator, mode) => match args {
