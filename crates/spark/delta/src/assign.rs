@@ -1,4 +1,4 @@
-//! How written values get the types of the table: columns and fields are found by name, at every depth.
+//! Casts written rows to the table's schema. Columns and nested fields are matched by name.
 
 use std::sync::Arc;
 
@@ -11,19 +11,20 @@ use arrow::array::{
 };
 use arrow::datatypes::{DataType, Fields, SchemaRef};
 
-/// Which values a column takes that have another type than its own.
+/// The store assignment policy: which other types may be written to a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Assignment {
-    /// Those of a type whose every value the column can hold: `df.write.save` and streams. Delta refuses most of these too.
+    /// Types whose every value the column can hold, for `df.write.save` and streams. Delta refuses most of these too.
     Lossless,
-    /// Those that Spark's `spark.sql.storeAssignmentPolicy=ANSI` casts: INSERT and what else writes to a table by its name. A
-    /// value out of range is an error.
+    /// Types that `spark.sql.storeAssignmentPolicy=ANSI` casts, for INSERT and other writes to a named table. A value
+    /// out of range is an error.
     Ansi,
-    /// Those, and text for numbers, times and bytes: Spark's implicit casts, which schema evolution in MERGE allows.
+    /// Spark's implicit casts, which schema evolution in MERGE allows: as `Ansi`, and strings to numbers, times and
+    /// binary.
     Implicit,
 }
 
-/// Digits before the point that hold every value of a whole number's type.
+/// The number of decimal digits that hold every value of an integer type.
 fn digits(data_type: &SparkType) -> Option<u8> {
     match data_type {
         SparkType::Byte => Some(3),
@@ -38,7 +39,7 @@ fn is_number(data_type: &SparkType) -> bool {
     digits(data_type).is_some() || matches!(data_type, SparkType::Float | SparkType::Double | SparkType::Decimal { .. })
 }
 
-/// Whether every value of one type is one of the other.
+/// Whether `to` can represent every value of `from`.
 fn is_wider(from: &SparkType, to: &SparkType) -> bool {
     match (from, to) {
         (SparkType::Float, SparkType::Double) => true,
@@ -55,16 +56,17 @@ fn is_wider(from: &SparkType, to: &SparkType) -> bool {
 }
 
 impl Assignment {
-    /// Whether a column of one type takes values of another. Neither has parts.
+    /// Whether values of `from` may be written to a column of `to`. Different nested types are never allowed.
     pub(super) fn allows(self, from: &SparkType, to: &SparkType) -> bool {
         let is_time = |t: &SparkType| matches!(t, SparkType::Date | SparkType::Timestamp | SparkType::TimestampNtz);
-        let has_parts =
+        let is_nested =
             |t: &SparkType| matches!(t, SparkType::Struct(_) | SparkType::Array { .. } | SparkType::Map { .. });
         if from == to || from == &SparkType::Null {
             return true;
         }
+
         match self {
-            _ if has_parts(from) || has_parts(to) => false,
+            _ if is_nested(from) || is_nested(to) => false,
             Self::Lossless => is_wider(from, to),
             Self::Ansi => is_number(from) && is_number(to) || is_time(from) && is_time(to) || to == &SparkType::String,
             Self::Implicit => {
@@ -75,49 +77,53 @@ impl Assignment {
     }
 }
 
-/// The batch with the columns of the schema, in its order and types: what it has not is null.
-pub(super) fn assigned(batch: &RecordBatch, schema: &SchemaRef, rules: CastRules) -> Result<RecordBatch, SparkError> {
-    let own = batch.schema();
+/// Reorders and casts the columns of a batch to match the schema. Missing columns are null.
+pub(super) fn cast_to_schema(
+    batch: &RecordBatch,
+    schema: &SchemaRef,
+    rules: CastRules,
+) -> Result<RecordBatch, SparkError> {
+    let input_schema = batch.schema();
     let rows = batch.num_rows();
-    let columns = fields_by_name(own.fields(), batch.columns(), schema.fields(), rows, rules)?;
+    let columns = fields_by_name(input_schema.fields(), batch.columns(), schema.fields(), rows, rules)?;
     let options = RecordBatchOptions::new().with_row_count(Some(rows));
     Ok(RecordBatch::try_new_with_options(Arc::clone(schema), columns, &options)?)
 }
 
 fn fields_by_name(
-    own: &Fields,
+    input_fields: &Fields,
     columns: &[ArrayRef],
-    wanted: &Fields,
+    target_fields: &Fields,
     rows: usize,
     rules: CastRules,
 ) -> Result<Vec<ArrayRef>, SparkError> {
     let column = |name: &str| {
-        let exact = own.iter().position(|field| field.name() == name);
-        exact.or_else(|| own.iter().position(|field| same_name(field.name(), name)))
+        let exact = input_fields.iter().position(|field| field.name() == name);
+        exact.or_else(|| input_fields.iter().position(|field| same_name(field.name(), name)))
     };
-    let fitted = wanted.iter().map(|field| match column(field.name()) {
-        Some(i) => fitted(&columns[i], field.data_type(), rules),
+    let cast_columns = target_fields.iter().map(|field| match column(field.name()) {
+        Some(i) => cast_by_name(&columns[i], field.data_type(), rules),
         None => Ok(new_null_array(field.data_type(), rows)),
     });
-    fitted.collect()
+    cast_columns.collect()
 }
 
-/// A column in another type, the fields of structs in it by their names.
-fn fitted(input: &ArrayRef, to: &DataType, rules: CastRules) -> Result<ArrayRef, SparkError> {
+/// Casts a column, matching struct fields by name.
+fn cast_by_name(input: &ArrayRef, to: &DataType, rules: CastRules) -> Result<ArrayRef, SparkError> {
     match (input.data_type(), to) {
         (from, to) if from == to => Ok(Arc::clone(input)),
         (DataType::LargeList(field) | DataType::FixedSizeList(field, _), DataType::List(_)) => {
-            fitted(&arrow::compute::cast(input, &DataType::List(Arc::clone(field)))?, to, rules)
+            cast_by_name(&arrow::compute::cast(input, &DataType::List(Arc::clone(field)))?, to, rules)
         }
-        (DataType::Struct(_), DataType::Struct(wanted)) => {
+        (DataType::Struct(_), DataType::Struct(target_fields)) => {
             let array = input.as_struct();
-            let columns = fields_by_name(array.fields(), array.columns(), wanted, array.len(), rules)?;
+            let columns = fields_by_name(array.fields(), array.columns(), target_fields, array.len(), rules)?;
             let nulls = array.nulls().cloned();
-            Ok(Arc::new(StructArray::try_new_with_length(wanted.clone(), columns, nulls, array.len())?))
+            Ok(Arc::new(StructArray::try_new_with_length(target_fields.clone(), columns, nulls, array.len())?))
         }
         (DataType::List(_), DataType::List(field)) => {
             let list = input.as_list::<i32>();
-            let values = fitted(list.values(), field.data_type(), rules)?;
+            let values = cast_by_name(list.values(), field.data_type(), rules)?;
             Ok(Arc::new(ListArray::try_new(Arc::clone(field), list.offsets().clone(), values, list.nulls().cloned())?))
         }
         (DataType::Map(..), DataType::Map(field, sorted)) => {
@@ -125,9 +131,9 @@ fn fitted(input: &ArrayRef, to: &DataType, rules: CastRules) -> Result<ArrayRef,
             let DataType::Struct(pair) = field.data_type() else {
                 return Err(SparkError::internal("a map without pairs"));
             };
-            // Whatever the pair's fields are called, the first is the key.
+            // The first field is the key, whatever its name.
             let entries = [map.keys(), map.values()].into_iter().zip(pair);
-            let entries = entries.map(|(column, field)| fitted(column, field.data_type(), rules));
+            let entries = entries.map(|(column, field)| cast_by_name(column, field.data_type(), rules));
             let entries = StructArray::try_new(pair.clone(), entries.collect::<Result<_, _>>()?, None)?;
             let nulls = map.nulls().cloned();
             Ok(Arc::new(MapArray::try_new(Arc::clone(field), map.offsets().clone(), entries, nulls, *sorted)?))
@@ -136,22 +142,20 @@ fn fitted(input: &ArrayRef, to: &DataType, rules: CastRules) -> Result<ArrayRef,
     }
 }
 
-/// Whether two names mean the same column: Delta compares them without regard to case.
+/// Compares column names as Delta does, ignoring case.
 pub(super) fn same_name(a: &str, b: &str) -> bool {
     a == b || a.to_lowercase() == b.to_lowercase()
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use andiron_plan::spec::DataType as SparkType;
     use andiron_plan::types::from_ddl;
 
     use super::Assignment;
 
     #[test]
-    fn what_a_column_takes() {
+    fn each_policy_allows_only_its_casts() {
         let of = |text: &str| from_ddl(text).unwrap();
         for (from, to, lossless, ansi) in [
             ("int", "bigint", true, true),

@@ -1,4 +1,4 @@
-//! The change feed of a table: which rows came and went with which version.
+//! The change data feed: the rows that each version inserted, deleted or updated.
 
 use std::sync::Arc;
 
@@ -19,12 +19,12 @@ use super::rules::Rules;
 use super::target::Target;
 use super::{failed, features, mapping, options};
 
-/// What happened to a row: `insert`, `delete`, `update_preimage`, `update_postimage`.
+/// The column with the kind of change: `insert`, `delete`, `update_preimage` or `update_postimage`.
 pub(super) const CHANGE_TYPE: &str = "_change_type";
 const COMMIT_VERSION: &str = "_commit_version";
 const COMMIT_TIMESTAMP: &str = "_commit_timestamp";
 
-/// Refuses a table with a change feed that has a column of the feed's own.
+/// Refuses a table that has a change feed and uses one of the feed's reserved column names.
 pub(super) fn check_columns(
     schema: &StructType,
     before: Option<&TableState>,
@@ -37,6 +37,7 @@ pub(super) fn check_columns(
     if used.is_empty() || !has_feed(after) {
         return Ok(());
     }
+
     let (class, state, message) = if before.is_some_and(has_feed) {
         let message = format!(
             "The write contains reserved columns [{used}] that are used internally as metadata for Change Data Feed. To \
@@ -55,39 +56,40 @@ pub(super) fn check_columns(
     Err(SparkError::new(andiron_values::Exception::Spark, class, state, message))
 }
 
-/// Where files of changes go, for rows with their kind of change in the last column.
-pub(super) fn target(of: &Target) -> Result<Target, SparkError> {
+/// The target for change data files. Their rows have the change type as the last column.
+pub(super) fn target(data: &Target) -> Result<Target, SparkError> {
     let with_change = |schema: &Schema| {
-        let own = schema.fields().iter().cloned();
+        let fields = schema.fields().iter().cloned();
         let change = Arc::new(Field::new(CHANGE_TYPE, DataType::Utf8View, true));
-        Arc::new(Schema::new(own.chain([change]).collect::<Vec<_>>()))
+        Arc::new(Schema::new(fields.chain([change]).collect::<Vec<_>>()))
     };
-    let schema = with_change(&of.schema);
+    let schema = with_change(&data.schema);
     Ok(Target {
         rules: Rules::none(&schema),
         schema,
-        stored: with_change(&of.stored),
-        partition_by: of.partition_by.clone(),
-        compression: of.compression,
+        stored: with_change(&data.stored),
+        partition_by: data.partition_by.clone(),
+        compression: data.compression,
         folder: "_change_data/",
-        files: Arc::clone(&of.files),
+        files: Arc::clone(&data.files),
     })
 }
 
-/// One end of the range of versions that the options ask for, the later version for an instant between two if it begins there.
-fn version(
+/// Reads the `starting` or `ending` bound of the version range from the options. A starting timestamp between two
+/// commits selects the later one.
+fn bound_version(
     session: &dyn ConnectorSession,
     history: &History,
     options: &Options,
-    end: &str,
+    bound: &str,
 ) -> Result<Option<u64>, SparkError> {
-    let (by_version, by_time) = (format!("{end}Version"), format!("{end}Timestamp"));
+    let (by_version, by_time) = (format!("{bound}Version"), format!("{bound}Timestamp"));
     match (options.get(&by_version), options.get(&by_time)) {
         (Some(_), Some(_)) => Err(SparkError::analysis(
             "DELTA_MULTIPLE_CDC_BOUNDARY",
             "42614",
             format!(
-                "Multiple {end} arguments provided for CDC read. Please provide one of either {end}Timestamp or {end}Version."
+                "Multiple {bound} arguments provided for CDC read. Please provide one of either {bound}Timestamp or {bound}Version."
             ),
         )),
         (Some(text), None) => {
@@ -96,28 +98,29 @@ fn version(
         }
         (None, Some(text)) => {
             let time_ms = parse_timestamp_ms(session, text)?;
-            if end == "starting" { history.version_from(time_ms) } else { history.version_at(time_ms) }.map(Some)
+            if bound == "starting" { history.version_from(time_ms) } else { history.version_at(time_ms) }.map(Some)
         }
         (None, None) => Ok(None),
     }
 }
 
-/// The changes of a range of versions as a table.
+/// A table of the changes in a range of versions.
 pub(super) async fn table(
     session: &dyn ConnectorSession,
     table: Table,
-    read: &Options,
+    options: &Options,
 ) -> Result<Arc<dyn TableProvider>, SparkError> {
     let history = History::read(session, &table, true).await?;
-    let Some(start) = version(session, &history, read, "starting")? else {
+    let Some(start) = bound_version(session, &history, options, "starting")? else {
         return Err(SparkError::analysis(
             "DELTA_NO_START_FOR_CDC_READ",
             "42601",
             "No startingVersion or startingTimestamp provided for CDC read.",
         ));
     };
+
     let latest = table.version().unwrap_or(0);
-    let end = version(session, &history, read, "ending")?.unwrap_or(latest).min(latest);
+    let end = bound_version(session, &history, options, "ending")?.unwrap_or(latest).min(latest);
     if start > latest {
         return Err(SparkError::illegal_argument(format!(
             "Provided Start version({start}) for reading change data is invalid. Start version cannot be greater than the \
@@ -144,6 +147,7 @@ pub(super) async fn table(
             return Err(SparkError::analysis("DELTA_MISSING_CHANGE_DATA", "KD002", message));
         }
     }
+
     let state = TableState::of(&table)?;
     if mapping::is_mapped(&state.configuration())? {
         return Err(SparkError::unsupported("readChangeFeed of a table with delta.columnMapping.mode"));
@@ -151,11 +155,11 @@ pub(super) async fn table(
     let feed = log::store::for_change_feed(&table)?.scan_cdf().with_starting_version(start).with_ending_version(end);
     let feed: Arc<dyn TableProvider> = Arc::new(DeltaCdfTableProvider::try_new(feed).map_err(failed)?);
 
-    // The library puts partition columns last; Delta leaves them where the table has them.
-    let own = |name: &str| Expr::Column(Column::new(Some("t"), name));
+    // deltalake puts partition columns last, while Delta keeps the table's column order.
+    let column = |name: &str| Expr::Column(Column::new(Some("t"), name));
     let names = state.schema()?.fields.into_iter().map(|field| field.name).chain([CHANGE_TYPE.to_owned()]);
-    let mut columns: Vec<Expr> = names.map(|name| own(&name).alias(name)).collect();
-    let commit_version = cast(own(COMMIT_VERSION), DataType::Int64);
+    let mut columns: Vec<Expr> = names.map(|name| column(&name).alias(name)).collect();
+    let commit_version = cast(column(COMMIT_VERSION), DataType::Int64);
     let commits = history.commits.iter().filter(|commit| (start..=end).contains(&commit.version));
     let commit_timestamp = timestamp_of(commit_version.clone(), commits);
     columns.extend([commit_version.alias(COMMIT_VERSION), commit_timestamp.alias(COMMIT_TIMESTAMP)]);
@@ -163,7 +167,7 @@ pub(super) async fn table(
     Ok(Arc::new(ViewTable::new(scan.project(columns)?.build()?, None)))
 }
 
-/// The time by which time travel finds a version. The library has the time at which the writer began to commit.
+/// Maps a version to the timestamp that time travel uses. deltalake would report when the writer began to commit.
 fn timestamp_of<'a>(version: Expr, commits: impl Iterator<Item = &'a Commit>) -> Expr {
     let instant = |us: Option<i64>| Box::new(lit(ScalarValue::TimestampMicrosecond(us, Some(types::UTC.into()))));
     let branch = |commit: &Commit| {

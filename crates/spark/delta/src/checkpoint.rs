@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use andiron_store::blocking;
 use andiron_values::SparkError;
+use andiron_values::datetime::now_ms;
 use delta_kernel::table_configuration::TableConfiguration;
 use delta_kernel::{Engine, Snapshot};
 use deltalake::kernel::MetadataExt;
@@ -23,6 +24,7 @@ pub(super) async fn after_commit(table: &Table, state: &TableState, version: u64
     if version == 0 || !version.is_multiple_of(properties.checkpoint_interval()) {
         return;
     }
+
     let written = with_snapshot(table, &properties, version, |snapshot, engine| {
         Ok(snapshot.checkpoint(engine, None).map(drop)?)
     });
@@ -36,7 +38,7 @@ pub(super) async fn after_commit(table: &Table, state: &TableState, version: u64
 async fn remove_expired(table: &Table, properties: &Properties, version: u64) -> Result<(), SparkError> {
     let Some(retention_ms) = properties.log_retention_ms()? else { return Ok(()) };
     // Delta's `MetadataCleanup` rounds down to midnight in UTC.
-    let cutoff_ms = chrono::Utc::now().timestamp_millis().saturating_sub(retention_ms).max(0) / DAY_MS * DAY_MS;
+    let cutoff_ms = now_ms().saturating_sub(retention_ms).max(0) / DAY_MS * DAY_MS;
     // deltalake lists the whole log, which takes one request for every thousand files.
     if let Log::Remote(log) = &table.log
         && !log.has_expired_files(cutoff_ms).await?
@@ -56,6 +58,7 @@ pub(super) async fn transaction_version(table: &Table, app_id: &str) -> Result<O
         let state = table.snapshot().map_err(failed)?;
         return state.transaction_version(table.log_store().as_ref(), app_id).await.map_err(failed);
     }
+
     let app_id = app_id.to_owned();
     with_snapshot(
         table,
@@ -66,16 +69,16 @@ pub(super) async fn transaction_version(table: &Table, app_id: &str) -> Result<O
     .await
 }
 
-/// Runs blocking work on the kernel's snapshot of a version. The kernel understands only intervals of the form
-/// `interval N unit` and takes its default for others, so it is given the retention periods in that form. A checkpoint
-/// still gets the properties as they are in the log.
+/// Runs blocking work on the kernel's snapshot of a version. The kernel parses only intervals of the form `interval N
+/// unit` and uses its default for others, so the retention periods are rewritten in that form. A checkpoint still
+/// stores the properties as they are in the log.
 async fn with_snapshot<T: Send + 'static>(
     table: &Table,
     properties: &Properties,
     version: u64,
     work: impl FnOnce(&Arc<Snapshot>, &dyn Engine) -> DeltaResult<T> + Send + 'static,
 ) -> Result<T, SparkError> {
-    let now_ms = chrono::Utc::now().timestamp_millis();
+    let now_ms = now_ms();
     // Nothing expires under an invalid period.
     let period = |key: &'static str| Some((key, properties.interval_ms(key).unwrap_or(Some(now_ms))?.min(now_ms)));
     let periods: Vec<_> = [DELETED_FILE_RETENTION, TRANSACTION_RETENTION].into_iter().filter_map(period).collect();

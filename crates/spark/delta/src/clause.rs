@@ -1,7 +1,7 @@
 //! The SET and VALUES lists of UPDATE and MERGE, and the rows that they produce.
 //!
-//! A query computes for each row the number of its clause and the values of all clauses, which are null in the rows of other
-//! clauses. The values are cast and put in their columns and fields here.
+//! For each row, a query computes the number of its clause and the values of all clauses, which are null in the rows of
+//! other clauses. This module casts the values and assigns them to their columns and fields.
 
 use std::sync::Arc;
 
@@ -14,13 +14,13 @@ use andiron_values::{Exception, SparkError};
 use arrow::array::{ArrayRef, AsArray, RecordBatch, StructArray, UInt32Array, new_null_array};
 use arrow::datatypes::{DataType, Fields, Int32Type, SchemaRef};
 
-use super::assign::assigned;
+use super::assign::cast_to_schema;
 use super::conversion;
 use super::plan::WritePlan;
 use super::rules::{self, Rules};
 use super::schema::{self, same_name};
 
-/// In place of the number of a clause, which counts from 1: the row is copied, or it is not written.
+/// Special clause numbers for a row that is copied unchanged or is not written. Real clauses count from 1.
 pub(super) const COPY: i32 = 0;
 pub(super) const SKIP: i32 = -1;
 
@@ -32,7 +32,7 @@ pub(super) fn projected(input: Relation, expressions: Vec<Expr>) -> Relation {
     Relation::new(RelationNode::Project { input: Box::new(input), expressions })
 }
 
-/// The relation with further columns.
+/// Appends columns to a relation.
 pub(super) fn extended(input: Relation, columns: impl IntoIterator<Item = Expr>) -> Relation {
     let all = Expr::Star { target: Vec::new(), plan_id: None, except: Vec::new() };
     projected(input, [all].into_iter().chain(columns).collect())
@@ -46,13 +46,13 @@ pub(super) fn only_if(condition: Expr, value: Expr) -> Expr {
 /// One entry of a SET or VALUES list.
 #[derive(Debug, Clone)]
 pub(super) struct SetItem {
-    /// A column and fields within it.
+    /// The column's name, followed by the names of nested fields.
     pub(super) path: Vec<String>,
     pub(super) value: Expr,
     pub(super) data_type: DataType,
 }
 
-/// The items for paths with values, whose names are those of `scope`.
+/// Resolves the assigned values against `scope` to find their types.
 pub(super) async fn set_items(
     session: &dyn ConnectorSession,
     scope: &Resolved,
@@ -68,7 +68,7 @@ pub(super) async fn set_items(
     Ok(typed.map(|((path, value), field)| SetItem { path, value, data_type: field.data_type().clone() }).collect())
 }
 
-/// The column of `rows` and the fields in it that the left side of an assignment names.
+/// Resolves the left side of an assignment to a column of `rows` and its nested fields.
 pub(super) async fn assigned_path(
     session: &dyn ConnectorSession,
     rows: &Resolved,
@@ -79,9 +79,11 @@ pub(super) async fn assigned_path(
     // The resolver reports unknown and ambiguous names.
     session.resolved_over(rows.clone(), |rows| projected(rows, vec![target.clone()])).await?;
 
-    let starts_path = |&at: &usize| {
-        let qualifies = |qualifiers: &[String]| at == 0 || qualifiers.iter().any(|own| same_name(own, &name[at - 1]));
-        rows.columns.iter().any(|column| same_name(&column.name, &name[at]) && qualifies(&column.qualifiers))
+    let starts_path = |&index: &usize| {
+        let qualifies = |qualifiers: &[String]| {
+            index == 0 || qualifiers.iter().any(|qualifier| same_name(qualifier, &name[index - 1]))
+        };
+        rows.columns.iter().any(|column| same_name(&column.name, &name[index]) && qualifies(&column.qualifiers))
     };
     let path = &name[(0..name.len()).rev().find(starts_path).ok_or_else(unsupported)?..];
 
@@ -103,7 +105,7 @@ fn not_a_struct(name: &str) -> SparkError {
     SparkError::analysis("DELTA_UNSUPPORTED_FIELD_UPDATE_NON_STRUCT", "0AKDC", message)
 }
 
-/// Where a column or field of a new row comes from.
+/// The source of a column or field of a new row.
 enum Origin {
     /// The old row; null in an inserted row.
     Unchanged,
@@ -114,7 +116,7 @@ enum Origin {
 }
 
 impl Origin {
-    /// Makes structs of nulls of the structs that are not assigned: Delta's UPDATE sets each field of a new column to null.
+    /// Turns unassigned structs into structs of nulls, because Delta's UPDATE sets each field of a new column to null.
     fn set_each_field(&mut self, data_type: &DataType) {
         let DataType::Struct(fields) = data_type else { return };
         if matches!(self, Self::Unchanged) {
@@ -126,7 +128,7 @@ impl Origin {
     }
 }
 
-/// The origins of the fields at `depth`, given the items with their indexes whose paths lead there.
+/// Finds the origins of the fields at `depth`. `items` are the indexed items whose paths lead to these fields.
 fn origins(
     fields: &Fields,
     items: &[(usize, &SetItem)],
@@ -134,27 +136,26 @@ fn origins(
     evolves: bool,
 ) -> Result<Vec<Origin>, SparkError> {
     let origin = |field: &arrow::datatypes::FieldRef| {
-        let own: Vec<_> =
+        let matching: Vec<_> =
             items.iter().copied().filter(|(_, item)| same_name(&item.path[depth], field.name())).collect();
-        let is_whole = own.iter().any(|(_, item)| item.path.len() == depth + 1);
-        match (own.as_slice(), field.data_type()) {
+        let assigns_field = matching.iter().any(|(_, item)| item.path.len() == depth + 1);
+        match (matching.as_slice(), field.data_type()) {
             ([], _) => Ok(Origin::Unchanged),
-            ([(index, item)], to) if is_whole => {
+            ([(index, item)], to) if assigns_field => {
                 Ok(Origin::Item(*index, conversion::by_name(&item.data_type, to, evolves)?))
             }
-            _ if is_whole => {
-                let paths: Vec<_> = own.iter().map(|(_, item)| format!("`{}`", item.path.join("."))).collect();
+            _ if assigns_field => {
+                let paths: Vec<_> = matching.iter().map(|(_, item)| format!("`{}`", item.path.join("."))).collect();
                 let message = format!("There is a conflict from these SET columns: [{}].", paths.join(", "));
                 Err(SparkError::analysis("DELTA_CONFLICT_SET_COLUMN", "42701", message))
             }
-            (_, DataType::Struct(inner)) => origins(inner, &own, depth + 1, evolves).map(Origin::Fields),
+            (_, DataType::Struct(inner)) => origins(inner, &matching, depth + 1, evolves).map(Origin::Fields),
             _ => Err(not_a_struct(field.name())),
         }
     };
     fields.iter().map(origin).collect()
 }
 
-/// What a clause does to its rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Action {
     Update,
@@ -167,7 +168,7 @@ pub(super) struct Clause {
     pub(super) action: Action,
     /// One for each column of the table.
     origins: Vec<Origin>,
-    /// How many values the query computes for it.
+    /// The number of values that the query computes for this clause.
     values: usize,
     rules: Rules,
 }
@@ -189,11 +190,12 @@ impl Clause {
         }
 
         // Generated columns that are not assigned are computed, and so are defaults in new rows.
-        let given = plan.schema.fields.iter().zip(&origins).filter(|(field, origin)| {
+        let provided = plan.schema.fields.iter().zip(&origins).filter(|(field, origin)| {
             !matches!(origin, Origin::Unchanged) || (action != Action::Insert && rules::generated(field).is_none())
         });
-        let given: Vec<String> = given.map(|(field, _)| field.name.clone()).collect();
-        let rules = Rules::new(session, &plan.schema, &arrow, &plan.after.configuration(), &given, Vec::new()).await?;
+        let provided: Vec<String> = provided.map(|(field, _)| field.name.clone()).collect();
+        let rules =
+            Rules::new(session, &plan.schema, &arrow, &plan.after.configuration(), &provided, Vec::new()).await?;
         Ok(Self { action, origins, values: items.len(), rules })
     }
 
@@ -211,9 +213,9 @@ impl Clause {
             }
             Origin::Fields(origins) => {
                 let old = old.as_struct();
-                let parts = (0..origins.len()).map(|at| field_of(old, at)).collect::<Result<Vec<_>, _>>()?;
-                let parts = self.columns(old.fields(), origins, &parts, values)?;
-                Ok(Arc::new(StructArray::try_new(old.fields().clone(), parts, None)?) as ArrayRef)
+                let children = (0..origins.len()).map(|index| field_of(old, index)).collect::<Result<Vec<_>, _>>()?;
+                let children = self.columns(old.fields(), origins, &children, values)?;
+                Ok(Arc::new(StructArray::try_new(old.fields().clone(), children, None)?) as ArrayRef)
             }
         });
         columns.collect()
@@ -240,15 +242,16 @@ impl Clauses {
         Ok(Self { schema: plan.arrow_schema()?, clauses })
     }
 
-    /// The rows to write. The input has the number of each row's clause, then the values of all clauses, then the columns of
-    /// the old row, if any.
+    /// Builds the rows to write and counts them. The input has the number of each row's clause, then the values of all
+    /// clauses, then the columns of the old row, if any.
     pub(super) fn apply(&self, batch: &RecordBatch, counts: &mut RowCounts) -> Result<RecordBatch, SparkError> {
         let first_old = 1 + self.clauses.iter().map(|clause| clause.values).sum::<usize>();
         let old = batch.project(&(first_old..batch.num_columns()).collect::<Vec<_>>())?;
         let casts = self.clauses.first().ok_or_else(|| SparkError::internal("no clause"))?.rules.casts();
-        let old = assigned(&old, &self.schema, casts)?;
+        let old = cast_to_schema(&old, &self.schema, casts)?;
 
-        // The rows of each clause, and for each row of the result its part and its place there. Part 0 has the old rows.
+        // Group the rows by clause. `order` has the part and the index in that part of each output row. Part 0 has the
+        // old rows.
         let mut rows_of = vec![Vec::new(); self.clauses.len()];
         let mut order = Vec::with_capacity(batch.num_rows());
         for (row, number) in batch.column(0).as_primitive::<Int32Type>().iter().enumerate() {
@@ -266,15 +269,15 @@ impl Clauses {
 
         let (mut parts, mut values) = (vec![old.clone()], &batch.columns()[1..]);
         for (clause, rows) in self.clauses.iter().zip(rows_of) {
-            let own;
-            (own, values) = values.split_at(clause.values);
+            let clause_values;
+            (clause_values, values) = values.split_at(clause.values);
             let count = match clause.action {
                 Action::Update => &mut counts.updated,
                 Action::Delete => &mut counts.deleted,
                 Action::Insert => &mut counts.inserted,
             };
             *count += rows.len() as u64;
-            parts.push(self.new_rows(clause, &old, own, &UInt32Array::from(rows))?);
+            parts.push(self.new_rows(clause, &old, clause_values, &UInt32Array::from(rows))?);
         }
 
         if order.is_empty() {
@@ -300,6 +303,6 @@ impl Clauses {
 
         let values = arrow::compute::take_arrays(values, rows, None)?;
         let columns = clause.columns(self.schema.fields(), &clause.origins, &old, &values)?;
-        clause.rules.applied(RecordBatch::try_new(Arc::clone(&self.schema), columns)?)
+        clause.rules.apply(RecordBatch::try_new(Arc::clone(&self.schema), columns)?)
     }
 }

@@ -1,4 +1,4 @@
-//! The actions of a commit, as the log has them.
+//! The JSON actions of a commit.
 
 use std::collections::HashMap;
 
@@ -10,10 +10,10 @@ use serde_json::{Map, Value, json};
 use super::failed;
 use super::log::Table;
 
-/// What the log says of who wrote.
+/// Identifies the writer in `commitInfo`.
 const ENGINE_INFO: &str = concat!("Andiron/", env!("CARGO_PKG_VERSION"));
 
-/// What a version of a table says about it, besides its files.
+/// The metadata and protocol of a table version.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct TableState {
     /// The action `metaData`.
@@ -25,10 +25,10 @@ pub(super) struct TableState {
 impl TableState {
     pub(super) fn of(table: &Table) -> Result<Self, SparkError> {
         let state = table.snapshot().map_err(failed)?;
-        let text = |error: serde_json::Error| SparkError::internal(format!("a table's metadata: {error}"));
+        let invalid = |error: serde_json::Error| SparkError::internal(format!("a table's metadata: {error}"));
         Ok(Self {
-            metadata: serde_json::to_value(state.metadata()).map_err(text)?,
-            protocol: without_nulls(serde_json::to_value(state.protocol()).map_err(text)?),
+            metadata: serde_json::to_value(state.metadata()).map_err(invalid)?,
+            protocol: without_nulls(serde_json::to_value(state.protocol()).map_err(invalid)?),
         })
     }
 
@@ -54,7 +54,7 @@ pub(super) fn without_nulls(mut value: Value) -> Value {
     value
 }
 
-/// The words of `DESCRIBE HISTORY` about a commit.
+/// The description of a commit that `DESCRIBE HISTORY` shows.
 #[derive(Debug, Clone)]
 pub(super) struct Operation {
     pub(super) name: &'static str,
@@ -62,14 +62,14 @@ pub(super) struct Operation {
     pub(super) metrics: Vec<(&'static str, String)>,
     /// CREATE or REPLACE TABLE, which is committed even if it changes nothing.
     pub(super) is_definition: bool,
-    /// It fails if another writer creates the table first.
+    /// The commit fails if another writer creates the table first.
     pub(super) must_create: bool,
     /// The option `userMetadata`.
     pub(super) user_metadata: Option<String>,
 }
 
 impl Operation {
-    /// The action `commitInfo`, without the fields that the transaction knows.
+    /// The action `commitInfo`, without the fields that the transaction adds.
     pub(super) fn info(&self, read_version: Option<u64>, timestamp: i64) -> Value {
         let object = |pairs: &[(&'static str, String)]| -> Value {
             pairs
@@ -78,6 +78,7 @@ impl Operation {
                 .collect::<Map<_, _>>()
                 .into()
         };
+
         let mut info = json!({
             "timestamp": timestamp,
             "operation": self.name,
@@ -85,6 +86,7 @@ impl Operation {
             "operationMetrics": object(&self.metrics),
             "engineInfo": ENGINE_INFO,
         });
+
         if let Some(version) = read_version {
             info["readVersion"] = version.into();
         }
@@ -95,12 +97,11 @@ impl Operation {
     }
 }
 
-/// An action about a file.
 pub(super) fn add(add: &Add) -> Result<Value, SparkError> {
     action("add", add)
 }
 
-/// An action about a file of changes.
+/// The action `cdc` for a change data file.
 pub(super) fn change(change: &Add) -> Result<Value, SparkError> {
     let mut line = action("cdc", change)?;
     if let Some(cdc) = line["cdc"].as_object_mut() {
@@ -110,7 +111,7 @@ pub(super) fn change(change: &Add) -> Result<Value, SparkError> {
     Ok(line)
 }
 
-/// An action about a file that leaves the table; `raw` has the paths that the log spells in another way than we would.
+/// The action `remove`. `raw` maps decoded paths to their spelling in the log, where that differs from ours.
 pub(super) fn remove(remove: &Remove, raw: &HashMap<String, String>) -> Result<Value, SparkError> {
     let mut line = action("remove", remove)?;
     if let Some(path) = raw.get(&remove.path) {
@@ -119,7 +120,7 @@ pub(super) fn remove(remove: &Remove, raw: &HashMap<String, String>) -> Result<V
     Ok(line)
 }
 
-fn action(name: &str, of: &impl serde::Serialize) -> Result<Value, SparkError> {
-    let value = serde_json::to_value(of).map_err(|e| SparkError::internal(format!("an action of the log: {e}")))?;
+fn action(name: &str, fields: &impl serde::Serialize) -> Result<Value, SparkError> {
+    let value = serde_json::to_value(fields).map_err(|e| SparkError::internal(format!("an action of the log: {e}")))?;
     Ok(json!({ name: without_nulls(value) }))
 }

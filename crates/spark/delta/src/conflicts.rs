@@ -17,7 +17,7 @@ use super::{features, mapping, schema};
 pub(super) const PROTOCOL_CHANGED: &str = "DELTA_PROTOCOL_CHANGED";
 const RETRY: &str = "Please try the operation again.";
 
-/// A commit that came before the transaction's.
+/// A concurrent commit that precedes the transaction's own.
 #[derive(Default)]
 pub(super) struct WinningCommit {
     version: u64,
@@ -81,7 +81,7 @@ impl WinningCommit {
         self.conflict(PROTOCOL_CHANGED, &format!("ProtocolChangedException: {changed} {hint}"))
     }
 
-    /// The error for a change of the metadata. Without a commit: for a table that was deleted.
+    /// The error for changed metadata. The default commit stands for a table that was deleted.
     pub(super) fn metadata_changed(&self) -> SparkError {
         let changed = "The metadata of the Delta table has been changed by a concurrent update.";
         self.conflict("DELTA_METADATA_CHANGED", &format!("MetadataChangedException: {changed} {RETRY}"))
@@ -99,12 +99,12 @@ pub(super) fn concurrent_write() -> SparkError {
     conflict("DELTA_CONCURRENT_WRITE", &format!("ConcurrentWriteException: {written} {RETRY}"))
 }
 
-/// What is known of a transaction when it commits.
+/// The state of a committing transaction.
 pub(super) struct ConflictChecker<'a> {
     pub(super) session: &'a dyn ConnectorSession,
     pub(super) path: String,
     pub(super) start_ms: i64,
-    /// It follows the changes of other writers that do not conflict.
+    /// Updated with the non-conflicting changes of other writers.
     pub(super) plan: WritePlan,
     pub(super) isolation: IsolationLevel,
     pub(super) reads: Vec<Read>,
@@ -142,19 +142,19 @@ impl ConflictChecker<'_> {
         Err(winner.conflict("DELTA_CONCURRENT_DELETE_DELETE", &message))
     }
 
-    /// Checks a commit that the transaction's version has, against the queries that were resolved before that commit.
+    /// Checks a commit that is included in the transaction's version against the queries that were resolved before it.
     pub(super) async fn check_earlier(&self, winner: &WinningCommit) -> Result<(), SparkError> {
         let is_older = |read: &&Read| read.version.is_some_and(|version| version < winner.version);
         self.check_reads(winner, self.reads.iter().filter(is_older).collect()).await
     }
 
-    /// Delta fails on every change of the metadata. Here a blind append goes on if its files fit the changed table.
+    /// Delta fails on every change of the metadata. Here a blind append continues if its files fit the changed table.
     fn check_protocol_and_metadata(&mut self, winner: &WinningCommit) -> Result<(), SparkError> {
         let Some(before) = self.plan.before.clone() else {
             let state = winner.metadata.clone().zip(winner.protocol.clone());
             let state = state.map(|(metadata, protocol)| TableState { metadata, protocol });
             let may_append = self.is_blind_append() && !self.must_create;
-            let state = state.filter(|state| may_append && self.plan.same_table(state));
+            let state = state.filter(|state| may_append && self.plan.creates_same_table(state));
             self.plan.follow(state.ok_or_else(|| winner.protocol_changed())?);
             return Ok(());
         };
@@ -171,7 +171,7 @@ impl ConflictChecker<'_> {
 
         if let Some(metadata) = &winner.metadata {
             let state = TableState { metadata: metadata.clone(), protocol: self.plan.after.protocol.clone() };
-            if !self.is_blind_append() || !self.plan.holds_for(&state) {
+            if !self.is_blind_append() || !self.plan.is_compatible_with(&state) {
                 return Err(winner.metadata_changed());
             }
             self.plan.follow(state);
@@ -193,9 +193,10 @@ impl ConflictChecker<'_> {
         };
         for read in &reads {
             if let Some(file) = matcher.first(&read.predicate, added).await {
-                let place = self.partition_text(file);
-                let message =
-                    format!("ConcurrentAppendException: Files were added to {place} by a concurrent update. {RETRY}");
+                let partition = self.partition_text(file);
+                let message = format!(
+                    "ConcurrentAppendException: Files were added to {partition} by a concurrent update. {RETRY}"
+                );
                 return Err(winner.conflict("DELTA_CONCURRENT_APPEND", &message));
             }
         }

@@ -1,5 +1,5 @@
-//! The casts that Delta adds to the values of UPDATE, MERGE and INSERT. UPDATE and MERGE match the fields of structs by name,
-//! INSERT by position.
+//! Plans the casts that Delta adds to the values of UPDATE, MERGE and INSERT. UPDATE and MERGE match struct fields by
+//! name, INSERT by position.
 
 use std::sync::Arc;
 
@@ -17,78 +17,85 @@ fn cast(from: &DataType, to: &DataType) -> Result<Conversion, SparkError> {
     Ok(Conversion::Cast(to.clone()))
 }
 
-/// For a value of UPDATE or MERGE. With schema evolution, a struct may lack fields.
+/// The conversion of a value of UPDATE or MERGE. With schema evolution, a struct may lack fields.
 pub(super) fn by_name(from: &DataType, to: &DataType, evolves: bool) -> Result<Conversion, SparkError> {
-    // Delta 3.2 casts the structs within maps and nested arrays by position, even if that swaps the values of two fields.
+    // Delta 3.2 casts the structs within maps and nested arrays by position, even if that swaps the values of two
+    // fields.
     let needs_names = |may_differ: bool| (may_differ && !can_cast(from, to)) || is_reordered(from, to);
     match (from, to) {
-        (DataType::List(own), DataType::List(element)) if is_struct(element) || needs_names(evolves) => {
-            let each = by_name(own.data_type(), element.data_type(), evolves)?;
-            Ok(Conversion::Array(Arc::clone(element), Box::new(each)))
+        (DataType::List(source), DataType::List(element)) if is_struct(element) || needs_names(evolves) => {
+            let conversion = by_name(source.data_type(), element.data_type(), evolves)?;
+            Ok(Conversion::Array(Arc::clone(element), Box::new(conversion)))
         }
         (DataType::Map(..), DataType::Map(entries, _)) if needs_names(true) => {
             let (from, to) = (pair_of(from), pair_of(to));
             let pair = [by_name(&from.0, &to.0, evolves)?, by_name(&from.1, &to.1, evolves)?];
             Ok(Conversion::Map(Arc::clone(entries), Box::new(pair)))
         }
-        (DataType::Struct(own), DataType::Struct(fields)) if !is_same(from, to, same_name) => {
-            let loses_fields = own.iter().any(|field| position(fields, field.name()).is_none());
-            if loses_fields || (own.len() != fields.len() && !evolves) {
+        (DataType::Struct(source), DataType::Struct(fields)) if !is_same(from, to, same_name) => {
+            let loses_fields = source.iter().any(|field| position(fields, field.name()).is_none());
+            if loses_fields || (source.len() != fields.len() && !evolves) {
                 return Err(struct_mismatch(from, to));
             }
 
-            let parts = fields.iter().map(|field| {
-                let converted = |at: usize| Ok((at, by_name(own[at].data_type(), field.data_type(), evolves)?));
-                position(own, field.name()).map(converted).transpose()
+            let sources = fields.iter().map(|field| {
+                let converted =
+                    |index: usize| Ok((index, by_name(source[index].data_type(), field.data_type(), evolves)?));
+                position(source, field.name()).map(converted).transpose()
             });
-            Ok(Conversion::Struct(fields.clone(), parts.collect::<Result<_, SparkError>>()?))
+            Ok(Conversion::Struct(fields.clone(), sources.collect::<Result<_, SparkError>>()?))
         }
         _ => cast(from, to),
     }
 }
 
-/// For a value of INSERT into the column `name`. Further fields of a struct are kept for schema evolution.
+/// The conversion of a value that INSERT writes to the column `name`. Extra struct fields are kept for schema
+/// evolution.
 pub(super) fn by_position(from: &DataType, to: &DataType, name: &str) -> Result<Conversion, SparkError> {
     match (from, to) {
         _ if is_same(from, to, str::eq) => Ok(Conversion::Cast(to.clone())),
-        (DataType::Struct(own), DataType::Struct(fields)) => struct_by_position(own, fields, name),
-        (DataType::List(own), DataType::List(element)) if own.is_nullable() => {
-            let (DataType::Struct(own), DataType::Struct(fields)) = (own.data_type(), element.data_type()) else {
+        (DataType::Struct(source), DataType::Struct(fields)) => struct_by_position(source, fields, name),
+        (DataType::List(source), DataType::List(element)) if source.is_nullable() => {
+            let (DataType::Struct(source), DataType::Struct(fields)) = (source.data_type(), element.data_type()) else {
                 return cast(from, to);
             };
-            let each = struct_by_position(own, fields, name)?;
-            Ok(Conversion::Array(Arc::new(element.as_ref().clone().with_data_type(each.data_type())), Box::new(each)))
+            let conversion = struct_by_position(source, fields, name)?;
+            Ok(Conversion::Array(
+                Arc::new(element.as_ref().clone().with_data_type(conversion.data_type())),
+                Box::new(conversion),
+            ))
         }
         _ => cast(from, to),
     }
 }
 
-fn struct_by_position(own: &Fields, fields: &Fields, name: &str) -> Result<Conversion, SparkError> {
-    if own.len() < fields.len() {
-        return Err(too_few_columns(&format!("nested fields in {name}"), fields.len(), own.len()));
+fn struct_by_position(source: &Fields, fields: &Fields, name: &str) -> Result<Conversion, SparkError> {
+    if source.len() < fields.len() {
+        return Err(too_few_columns(&format!("nested fields in {name}"), fields.len(), source.len()));
     }
 
-    let (mut result, mut parts) = (Vec::new(), Vec::new());
-    for (at, given) in own.iter().enumerate() {
-        let field = fields.get(at).unwrap_or(given);
-        let part = match (given.data_type(), field.data_type()) {
-            (DataType::Struct(own), DataType::Struct(inner)) if at < fields.len() => {
-                struct_by_position(own, inner, field.name())?
+    let (mut result, mut sources) = (Vec::new(), Vec::new());
+    for (index, source_field) in source.iter().enumerate() {
+        let field = fields.get(index).unwrap_or(source_field);
+        let conversion = match (source_field.data_type(), field.data_type()) {
+            (DataType::Struct(source), DataType::Struct(inner)) if index < fields.len() => {
+                struct_by_position(source, inner, field.name())?
             }
-            (DataType::Struct(_), _) if at < fields.len() => {
-                let (given, field) = (given.name(), field.name());
-                let message = format!("Struct column {name}.{given} cannot be inserted into the field {name}.{field}.");
+            (DataType::Struct(_), _) if index < fields.len() => {
+                let (source_field, field) = (source_field.name(), field.name());
+                let message =
+                    format!("Struct column {name}.{source_field} cannot be inserted into the field {name}.{field}.");
                 return Err(SparkError::analysis("DELTA_COLUMN_STRUCT_TYPE_MISMATCH", "2200G", message));
             }
             (from, to) => cast(from, to)?,
         };
-        result.push(Field::new(field.name(), part.data_type(), true));
-        parts.push(Some((at, part)));
+        result.push(Field::new(field.name(), conversion.data_type(), true));
+        sources.push(Some((index, conversion)));
     }
-    Ok(Conversion::Struct(result.into(), parts))
+    Ok(Conversion::Struct(result.into(), sources))
 }
 
-/// Where a field of this name in any case is.
+/// The index of a field, ignoring case.
 fn position(fields: &Fields, name: &str) -> Option<usize> {
     fields.iter().position(|field| same_name(field.name(), name))
 }
@@ -115,16 +122,17 @@ fn is_same(a: &DataType, b: &DataType, same_names: fn(&str, &str) -> bool) -> bo
     }
 }
 
-/// Whether a struct within the type has the wanted fields in another order.
+/// Whether a struct nested in `from` has the fields of its counterpart in `to` in another order.
 fn is_reordered(from: &DataType, to: &DataType) -> bool {
     match (from, to) {
-        (DataType::Struct(own), DataType::Struct(fields)) => {
+        (DataType::Struct(source), DataType::Struct(fields)) => {
             let differs = |(a, b): (&FieldRef, &FieldRef)| {
                 !same_name(a.name(), b.name()) || is_reordered(a.data_type(), b.data_type())
             };
-            own.iter().all(|field| position(fields, field.name()).is_some()) && own.iter().zip(fields).any(differs)
+            source.iter().all(|field| position(fields, field.name()).is_some())
+                && source.iter().zip(fields).any(differs)
         }
-        (DataType::List(own), DataType::List(element)) => is_reordered(own.data_type(), element.data_type()),
+        (DataType::List(source), DataType::List(element)) => is_reordered(source.data_type(), element.data_type()),
         (DataType::Map(..), DataType::Map(..)) => {
             let (from, to) = (pair_of(from), pair_of(to));
             is_reordered(&from.0, &to.0) || is_reordered(&from.1, &to.1)
@@ -142,9 +150,9 @@ fn struct_mismatch(from: &DataType, to: &DataType) -> SparkError {
         .with("toCatalog", to)
 }
 
-/// The error of an INSERT that has too few of `what`.
-pub(super) fn too_few_columns(what: &str, wanted: usize, given: usize) -> SparkError {
+/// The error for an INSERT with too few columns or nested fields.
+pub(super) fn too_few_columns(kind: &str, expected: usize, actual: usize) -> SparkError {
     let message =
-        format!("Cannot write to the table, not enough {what}; the table has {wanted} and the data has {given}.");
+        format!("Cannot write to the table, not enough {kind}; the table has {expected} and the data has {actual}.");
     SparkError::analysis("DELTA_INSERT_COLUMN_ARITY_MISMATCH", "42802", message)
 }

@@ -1,13 +1,14 @@
-//! DELETE, UPDATE and MERGE: files with rows that change leave the table, and their rows are rewritten with the changes.
+//! DELETE, and the parts that it shares with UPDATE and MERGE. Files with affected rows are removed and rewritten.
 
 use std::sync::Arc;
 
 use andiron_connectors::connector::{ConnectorSession, RowCounts, TargetTable};
-use andiron_plan::spec::{Expr, Literal, MergeIntoTable, Relation, RelationNode};
+use andiron_plan::spec::{Expr, Literal, MergeIntoTable};
 use andiron_values::{Options, SparkError};
 use deltalake::kernel::LogicalFileView;
 use serde_json::json;
 
+use super::clause::extended;
 use super::commit::{Operation, TableState};
 use super::files::{Written, write_files};
 use super::log::{self, Table};
@@ -19,8 +20,8 @@ use super::target::Target;
 use super::transaction::{FileChanges, Transaction};
 use super::{features, not_a_table, options, replace};
 
-/// A version of the table with what is needed to rewrite its rows.
-pub(super) struct Version<'a> {
+/// A table version and the transaction that rewrites its rows.
+pub(super) struct DmlTransaction<'a> {
     pub(super) session: &'a dyn ConnectorSession,
     pub(super) table: Table,
     pub(super) alias: String,
@@ -28,12 +29,12 @@ pub(super) struct Version<'a> {
     transaction: Transaction<'a>,
 }
 
-/// What a change does to the files of a version.
+/// The files that a statement removes and writes.
 #[derive(Default)]
 pub(super) struct Rewritten {
     pub(super) removed: Vec<LogicalFileView>,
     pub(super) written: Written,
-    /// Files of changes, where the table has a change feed.
+    /// Change data files, if the table has a change feed.
     pub(super) changes: Written,
     pub(super) counts: RowCounts,
 }
@@ -51,11 +52,11 @@ pub(super) async fn open(
     Ok((table, WritePlan { before: Some(state.clone()), after: state, schema, partition_by }))
 }
 
-impl<'a> Version<'a> {
+impl<'a> DmlTransaction<'a> {
     /// Begins a transaction; none if the session's `txnAppId` and `txnVersion` are committed already.
     pub(super) async fn begin(
         session: &'a dyn ConnectorSession,
-        changed: &TargetTable,
+        target: &TargetTable,
         table: Table,
         plan: WritePlan,
     ) -> Result<Option<Self>, SparkError> {
@@ -64,7 +65,7 @@ impl<'a> Version<'a> {
             options::reset_txn_version(session, &Options::default());
             return Ok(None);
         };
-        Ok(Some(Self { session, table, alias: changed.alias.clone(), plan, transaction }))
+        Ok(Some(Self { session, table, alias: target.alias.clone(), plan, transaction }))
     }
 
     /// Whether changes are recorded row by row.
@@ -72,51 +73,46 @@ impl<'a> Version<'a> {
         features::is_on(&self.plan.after.configuration(), "delta.enableChangeDataFeed")
     }
 
-    /// Where rows go that need no more checks.
-    pub(super) fn as_they_are(&self) -> Result<Arc<Target>, SparkError> {
+    /// The target for rows that already satisfy the table's constraints.
+    pub(super) fn unchecked_target(&self) -> Result<Arc<Target>, SparkError> {
         let rules = Rules::none(&self.plan.arrow_schema()?);
         Ok(Arc::new(self.plan.target(self.transaction.files(), rules, &Options::default())?))
     }
 
-    /// The deleted rows for the change feed.
+    /// Writes the deleted rows to change data files.
     async fn deletions(&self, files: &[LogicalFileView], condition: &Expr) -> Result<Written, SparkError> {
         let change = Expr::Literal(Literal::String("delete".to_owned())).alias(super::change_feed::CHANGE_TYPE);
-        let make = |all: Relation| {
-            let deleted = RelationNode::Filter { input: Box::new(all), condition: replace::holds(condition) };
-            let all = Expr::Star { target: Vec::new(), plan_id: None, except: Vec::new() };
-            let expressions = vec![all, change];
-            Relation::new(RelationNode::Project { input: Box::new(Relation::new(deleted)), expressions })
-        };
-        let rows = replace::some_rows(self.session, &self.table, Some(&self.alias), files, make).await?;
-        let target = super::change_feed::target(&*self.as_they_are()?)?;
+        let make = |all| extended(replace::filtered(all, replace::holds(condition)), [change]);
+        let rows = replace::transform_rows(self.session, &self.table, Some(&self.alias), files, make).await?;
+        let target = super::change_feed::target(&*self.unchecked_target()?)?;
         write_files(rows, None, Arc::new(target)).await
     }
 
     /// Records that the statement has read the rows for which a condition is true, or all.
     pub(super) fn record_read(&mut self, condition: Option<&Expr>, files: ReadFiles) {
-        let of =
+        let predicate =
             |condition: &Expr| Predicate::Condition { alias: Some(self.alias.clone()), condition: condition.clone() };
-        self.transaction.record_read(condition.map_or(Predicate::All, of), files);
+        self.transaction.record_read(condition.map_or(Predicate::All, predicate), files);
     }
 
-    /// Commits a MERGE, also one that changes nothing: its `txnVersion` is recorded.
-    pub(super) async fn commit_merge(mut self, merge: &MergeIntoTable, changed: Rewritten) -> Result<(), SparkError> {
+    /// Commits a MERGE even if it changes nothing, so that its `txnVersion` is recorded.
+    pub(super) async fn commit_merge(mut self, merge: &MergeIntoTable, rewritten: Rewritten) -> Result<(), SparkError> {
         self.record_read(
             Some(&merge.condition).filter(|_| merge.not_matched_by_source.is_empty()),
             ReadFiles::Selected,
         );
-        self.commit("MERGE", Some(&merge.condition), changed).await
+        self.commit("MERGE", Some(&merge.condition), rewritten).await
     }
 
     pub(super) async fn commit(
         self,
         name: &'static str,
         condition: Option<&Expr>,
-        changed: Rewritten,
+        rewritten: Rewritten,
     ) -> Result<(), SparkError> {
         let predicate =
             json!(condition.map(|condition| self.session.expression_text(condition)).into_iter().collect::<Vec<_>>());
-        let RowCounts { updated, deleted, inserted } = changed.counts;
+        let RowCounts { updated, deleted, inserted } = rewritten.counts;
         let counts = match name {
             "MERGE" => vec![
                 ("numTargetRowsUpdated", updated),
@@ -126,23 +122,25 @@ impl<'a> Version<'a> {
             "UPDATE" => vec![("numUpdatedRows", updated)],
             _ => Vec::new(),
         };
+
         let mut operation = Operation {
             name,
             parameters: vec![("predicate", predicate.to_string())],
             metrics: vec![
-                ("numRemovedFiles", changed.removed.len().to_string()),
-                ("numAddedFiles", changed.written.adds.len().to_string()),
-                ("numOutputRows", changed.written.rows.to_string()),
+                ("numRemovedFiles", rewritten.removed.len().to_string()),
+                ("numAddedFiles", rewritten.written.adds.len().to_string()),
+                ("numOutputRows", rewritten.written.rows.to_string()),
             ],
             is_definition: false,
             must_create: false,
             user_metadata: options::user_metadata(self.session, &Options::default()),
         };
         operation.metrics.extend(counts.into_iter().map(|(name, count)| (name, count.to_string())));
+
         let changes = FileChanges {
-            removed: changed.removed.iter().map(|file| file.remove_action(true)).collect(),
-            added: changed.written.adds,
-            change_data: changed.changes.adds,
+            removed: rewritten.removed.iter().map(|file| file.remove_action(true)).collect(),
+            added: rewritten.written.adds,
+            change_data: rewritten.changes.adds,
         };
         self.transaction.commit(&self.plan, &operation, &changes).await?;
         options::reset_txn_version(self.session, &Options::default());
@@ -151,26 +149,26 @@ impl<'a> Version<'a> {
 }
 
 /// Deletes the rows for which a condition is true, or all.
-pub async fn delete(
+pub(super) async fn delete(
     session: &dyn ConnectorSession,
-    changed: &TargetTable,
+    target: &TargetTable,
     condition: Option<&Expr>,
 ) -> Result<(), SparkError> {
-    let (table, plan) = open(session, changed).await?;
+    let (table, plan) = open(session, target).await?;
     if let Some(condition) = condition {
-        // Delta reports a mistake in the condition before anything about the table.
-        let columns = replace::no_rows(session, &table, &changed.alias).await?;
+        // Delta reports an invalid condition before any error about the table.
+        let columns = replace::no_rows(session, &table, &target.alias).await?;
         session.resolved_over(columns, |rows| replace::filtered(rows, condition.clone())).await?;
     }
 
-    let Some(mut version) = Version::begin(session, changed, table, plan).await? else { return Ok(()) };
-    Properties::of(&version.plan.after).check_removable()?;
-    version.record_read(condition, ReadFiles::Removed);
+    let Some(mut dml) = DmlTransaction::begin(session, target, table, plan).await? else { return Ok(()) };
+    Properties::of(&dml.plan.after).check_removable()?;
+    dml.record_read(condition, ReadFiles::Removed);
 
-    let alias = Some(changed.alias.as_str());
+    let alias = Some(target.alias.as_str());
     let removed = match condition {
-        None => replace::all_files(&version.table)?,
-        Some(condition) => replace::files_with(session, &version.table, alias, condition).await?,
+        None => replace::all_files(&dml.table)?,
+        Some(condition) => replace::files_with(session, &dml.table, alias, condition).await?,
     };
     // Unlike UPDATE and MERGE, Delta's DELETE records no `txnVersion` if it changes nothing.
     if removed.is_empty() {
@@ -179,11 +177,11 @@ pub async fn delete(
 
     let mut rewritten = Rewritten { removed, ..Rewritten::default() };
     if let Some(condition) = condition {
-        let rest = replace::rest(session, &version.table, alias, &rewritten.removed, condition).await?;
-        rewritten.written = write_files(rest, None, version.as_they_are()?).await?;
-        if !rewritten.written.adds.is_empty() && version.has_feed() {
-            rewritten.changes = version.deletions(&rewritten.removed, condition).await?;
+        let rest = replace::remaining_rows(session, &dml.table, alias, &rewritten.removed, condition).await?;
+        rewritten.written = write_files(rest, None, dml.unchecked_target()?).await?;
+        if !rewritten.written.adds.is_empty() && dml.has_feed() {
+            rewritten.changes = dml.deletions(&rewritten.removed, condition).await?;
         }
     }
-    version.commit("DELETE", condition, rewritten).await
+    dml.commit("DELETE", condition, rewritten).await
 }

@@ -1,6 +1,7 @@
-//! A table's files: each partition of the plan is encoded by a task of its own, so that both cores are at work.
+//! Writes data files. Each partition of the plan is encoded by its own task, so that all cores are used.
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 use andiron_connectors::connector::{DataWriter, Pending, RowCounts, WriteInput};
@@ -17,7 +18,7 @@ use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_writer::ArrowWriterOptions;
 use serde::{Deserialize, Serialize};
 
-use super::assign::assigned;
+use super::assign::cast_to_schema;
 use super::clause::Clauses;
 use super::partition_values::{PartitionText, partition_texts};
 use super::stats::{self, FloatStats};
@@ -28,7 +29,7 @@ use super::target::Target;
 pub(super) struct Written {
     pub(super) adds: Vec<Add>,
     pub(super) rows: u64,
-    /// The rows of the clauses of an UPDATE or MERGE.
+    /// The rows that an UPDATE or MERGE has changed.
     pub(super) counts: RowCounts,
 }
 
@@ -38,7 +39,7 @@ impl Written {
     }
 }
 
-/// Writes all rows. The files are synced by the commit.
+/// Writes all rows, after applying the clauses of an UPDATE or MERGE to them. The commit syncs the files.
 pub(super) async fn write_files(
     rows: WriteInput,
     clauses: Option<Clauses>,
@@ -71,13 +72,12 @@ impl DataWriter for DeltaWriter {
     }
 }
 
-/// An open file.
 struct OpenFile {
     writer: ArrowWriter<Vec<u8>>,
     /// Values of the partition columns as the log keeps them.
     values: HashMap<String, Option<String>>,
     folder: String,
-    /// What the file's own statistics do not say.
+    /// Statistics of floating-point columns, which the Parquet footer lacks.
     floats: Vec<FloatStats>,
 }
 
@@ -88,31 +88,36 @@ async fn write_partition(
 ) -> Result<Written, SparkError> {
     let mut written = Written::default();
     let mut open: HashMap<PartitionText, OpenFile> = HashMap::new();
-    let kept: Vec<usize> = (0..target.schema.fields().len()).filter(|i| !target.partition_by.contains(i)).collect();
-    let file_schema: SchemaRef = Arc::new(target.stored.project(&kept)?);
+    let data_columns: Vec<usize> =
+        (0..target.schema.fields().len()).filter(|i| !target.partition_by.contains(i)).collect();
+    let file_schema: SchemaRef = Arc::new(target.stored.project(&data_columns)?);
+
     while let Some(batch) = rows.next().await {
         let batch = match clauses {
             Some(clauses) => clauses.apply(&batch?, &mut written.counts)?,
             None => batch?,
         };
-        let batch = target.rules.applied(assigned(&batch, &target.schema, target.rules.casts())?)?;
+        let batch = target.rules.apply(cast_to_schema(&batch, &target.schema, target.rules.casts())?)?;
         if batch.num_rows() == 0 {
             continue;
         }
         written.rows += batch.num_rows() as u64;
+
         for (key, part) in split(&batch, &target.partition_by)? {
             if !open.contains_key(&key) && open.len() >= DELTA_PARTITIONS_OPEN_MAX {
                 written.adds.extend(finish_all(std::mem::take(&mut open), &file_schema, target).await?);
             }
             let file = match open.entry(key.clone()) {
-                std::collections::hash_map::Entry::Occupied(entry) => entry.into_mut(),
-                std::collections::hash_map::Entry::Vacant(entry) => entry.insert(start(&key, &file_schema, target)?),
+                Entry::Occupied(entry) => entry.into_mut(),
+                Entry::Vacant(entry) => entry.insert(open_file(&key, &file_schema, target)?),
             };
-            let part = part.project(&kept)?;
+
+            let part = part.project(&data_columns)?;
             for (stats, column) in file.floats.iter_mut().zip(part.columns()) {
                 stats.add(column);
             }
-            file.writer.write(&stored(&part, &file_schema)?).map_err(encoding)?;
+            // Nested fields keep their names, because the writer matches them by position.
+            file.writer.write(&andiron_values::types::under_names(&part, &file_schema)?).map_err(encoding_error)?;
             if file.writer.bytes_written() + file.writer.in_progress_size() >= DELTA_FILE_BYTES_TARGET
                 && let Some(file) = open.remove(&key)
             {
@@ -120,18 +125,14 @@ async fn write_partition(
             }
         }
     }
+
     written.adds.extend(finish_all(open, &file_schema, target).await?);
     Ok(written)
 }
 
-/// The batch under the names of the file. Fields within columns keep theirs: the writer goes by their places.
-fn stored(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch, SparkError> {
-    andiron_values::types::under_names(batch, schema)
-}
-
 type Parts = Vec<(PartitionText, RecordBatch)>;
 
-/// The batch by values of the partition columns.
+/// Splits a batch by the values of the partition columns.
 fn split(batch: &RecordBatch, columns: &[usize]) -> Result<Parts, SparkError> {
     if columns.is_empty() {
         return Ok(vec![(Vec::new(), batch.clone())]);
@@ -146,14 +147,15 @@ fn split(batch: &RecordBatch, columns: &[usize]) -> Result<Parts, SparkError> {
     rows.into_iter().map(take).collect()
 }
 
-fn start(key: &PartitionText, schema: &SchemaRef, target: &Target) -> Result<OpenFile, SparkError> {
+fn open_file(key: &PartitionText, schema: &SchemaRef, target: &Target) -> Result<OpenFile, SparkError> {
     let properties = parquet_properties(schema)?
         .set_compression(target.compression.0)
         .set_created_by(concat!("Andiron version ", env!("CARGO_PKG_VERSION")).to_owned())
         .build();
-    // Arrow's own schema in the file would tell readers of our view types, which are internal.
+    // An Arrow schema in the file would expose our internal view types to readers.
     let options = ArrowWriterOptions::new().with_properties(properties).with_skip_arrow_metadata(true);
-    let writer = ArrowWriter::try_new_with_options(Vec::new(), Arc::clone(schema), options).map_err(encoding)?;
+    let writer = ArrowWriter::try_new_with_options(Vec::new(), Arc::clone(schema), options).map_err(encoding_error)?;
+
     let mut folder = target.folder.to_owned();
     let mut values = HashMap::new();
     for (&column, value) in target.partition_by.iter().zip(key) {
@@ -175,25 +177,27 @@ async fn finish_all(
 }
 
 async fn finish(mut file: OpenFile, schema: &SchemaRef, target: &Target) -> Result<Add, SparkError> {
-    let metadata = file.writer.finish().map_err(encoding)?;
+    let metadata = file.writer.finish().map_err(encoding_error)?;
     let stats = stats::of(&metadata, schema, &file.floats)?;
     let bytes = std::mem::take(file.writer.inner_mut());
     let size = i64::try_from(bytes.len()).unwrap_or(i64::MAX);
+
     let kind = if target.folder.is_empty() { "part" } else { "cdc" };
-    let (id, ending) = (uuid::Uuid::new_v4(), target.compression.1);
-    let name = format!("{}{kind}-00000-{id}-c000{ending}.parquet", file.folder);
+    let (id, extension) = (uuid::Uuid::new_v4(), target.compression.1);
+    let name = format!("{}{kind}-00000-{id}-c000{extension}.parquet", file.folder);
     target.files.write(name.clone(), bytes).await?;
+
     Ok(Add {
         path: name,
         partition_values: file.values,
         size,
-        modification_time: chrono::Utc::now().timestamp_millis(),
+        modification_time: andiron_values::datetime::now_ms(),
         data_change: true,
         stats: Some(stats),
         ..Add::default()
     })
 }
 
-fn encoding(error: parquet::errors::ParquetError) -> SparkError {
+fn encoding_error(error: parquet::errors::ParquetError) -> SparkError {
     SparkError::plain(Exception::Spark, error.to_string())
 }

@@ -11,7 +11,6 @@ use super::features;
 use super::log::{self, Table};
 use super::properties::{IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_VERSION, Properties};
 
-/// The version that a read asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum TimeTravel {
     Version(i64),
@@ -19,14 +18,14 @@ pub(super) enum TimeTravel {
 }
 
 impl TimeTravel {
-    /// Takes it from the options or from the end of the path, and returns the path of the table with it.
+    /// Parses the time travel options or the path's suffix. Also returns the table's path without the suffix.
     pub(super) async fn of<'p>(
         session: &dyn ConnectorSession,
         path: &'p str,
         options: &Options,
     ) -> Result<(&'p str, Option<Self>), SparkError> {
         let illegal = |class, state, message: &str| SparkError::new(Exception::IllegalArgument, class, state, message);
-        let of_options = match (options.get("versionAsOf"), options.get("timestampAsOf")) {
+        let from_options = match (options.get("versionAsOf"), options.get("timestampAsOf")) {
             (Some(_), Some(_)) => {
                 let message = "Please either provide 'timestampAsOf' or 'versionAsOf' for time travel.";
                 return Err(illegal("DELTA_ONEOF_IN_TIMETRAVEL", "42601", message));
@@ -41,7 +40,8 @@ impl TimeTravel {
             (None, Some(text)) => Some(Self::TimestampMs(parse_timestamp_ms(session, text)?)),
             (None, None) => None,
         };
-        match (Self::of_path(session, path).await?, of_options) {
+
+        match (Self::from_path(session, path).await?, from_options) {
             (Some(_), Some(_)) => Err(SparkError::analysis(
                 "DELTA_UNSUPPORTED_TIME_TRAVEL_MULTIPLE_FORMATS",
                 "42613",
@@ -53,7 +53,10 @@ impl TimeTravel {
     }
 
     /// `path@v3` or `path@yyyyMMddHHmmssSSS`, unless a directory has that name.
-    async fn of_path<'p>(session: &dyn ConnectorSession, path: &'p str) -> Result<Option<(&'p str, Self)>, SparkError> {
+    async fn from_path<'p>(
+        session: &dyn ConnectorSession,
+        path: &'p str,
+    ) -> Result<Option<(&'p str, Self)>, SparkError> {
         let Some((table, suffix)) = path.rsplit_once('@') else { return Ok(None) };
         let is_enabled = session.conf().bool("spark.databricks.delta.timeTravel.resolveOnIdentifier.enabled", true);
         let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
@@ -75,7 +78,7 @@ impl TimeTravel {
         Ok(Some((table, Self::TimestampMs(utc_us.div_euclid(1000)))))
     }
 
-    /// Loads that version of a table.
+    /// Loads the requested version of a table.
     pub(super) async fn load(self, session: &dyn ConnectorSession, newest: &Table) -> Result<Table, SparkError> {
         let version = match self {
             Self::Version(version) => History::read(session, newest, false).await?.check_version(version)?,
@@ -131,7 +134,7 @@ impl History {
         let (in_commit, by_file): (Vec<_>, Vec<_>) = listed.partition(|file| file.version >= in_commit_from);
         let mut commits: Vec<Commit> = Vec::new();
         for file in by_file {
-            // File times need not rise with the versions.
+            // Modification times need not increase with the versions.
             let timestamp_ms =
                 commits.last().map_or(file.modified_ms, |last| file.modified_ms.max(last.timestamp_ms + 1));
             commits.push(Commit { version: file.version, timestamp_ms });
@@ -157,7 +160,7 @@ impl History {
         })
     }
 
-    /// The last commit at or before a time among those from version `from` on, or else the first of them.
+    /// The last commit at or before a time, or else the first commit. Versions before `from` are ignored.
     fn commit_at(&self, time_ms: i64, from: u64) -> Result<Commit, SparkError> {
         let commits = &self.commits[self.commits.partition_point(|commit| commit.version < from)..];
         let found = commits.iter().rfind(|commit| commit.timestamp_ms <= time_ms).or(commits.first());
@@ -167,15 +170,15 @@ impl History {
     /// The version that was the newest at a time, which must lie between the first and the last commit.
     pub(super) fn version_at(&self, time_ms: i64) -> Result<u64, SparkError> {
         let Commit { version, timestamp_ms } = self.commit_at(time_ms, self.earliest)?;
-        let (given, found, text) = (self.java_text(time_ms), self.java_text(timestamp_ms), self.text(timestamp_ms));
+        let (requested, found, text) = (self.java_text(time_ms), self.java_text(timestamp_ms), self.text(timestamp_ms));
         let message = if timestamp_ms > time_ms {
             format!(
-                "The provided timestamp ({given}) is before the earliest version available to this\ntable ({found}). \
+                "The provided timestamp ({requested}) is before the earliest version available to this\ntable ({found}). \
                  Please use a timestamp after {text}."
             )
         } else if version == self.latest && timestamp_ms < time_ms {
             format!(
-                "The provided timestamp: {given} is after the latest commit timestamp of\n{found}. If you wish to query \
+                "The provided timestamp: {requested} is after the latest commit timestamp of\n{found}. If you wish to query \
                  this version of the table, please either provide\nthe version with \"VERSION AS OF {version}\" or use \
                  the exact timestamp\nof the last commit: \"TIMESTAMP AS OF '{text}'\"."
             )
@@ -194,9 +197,9 @@ impl History {
         if version < self.latest {
             return Ok(version + 1);
         }
-        let (given, found, text) = (self.java_text(time_ms), self.java_text(timestamp_ms), self.text(timestamp_ms));
+        let (requested, found, text) = (self.java_text(time_ms), self.java_text(timestamp_ms), self.text(timestamp_ms));
         let message = format!(
-            "The provided timestamp ({given}) is after the latest version available to this\ntable ({found}). Please use \
+            "The provided timestamp ({requested}) is after the latest version available to this\ntable ({found}). Please use \
              a timestamp before or at {text}."
         );
         Err(SparkError::analysis("DELTA_TIMESTAMP_GREATER_THAN_COMMIT", "42816", message))
@@ -208,7 +211,7 @@ impl History {
         text
     }
 
-    /// As `java.sql.Timestamp` prints it.
+    /// Formats a time as `java.sql.Timestamp` does.
     fn java_text(&self, time_ms: i64) -> String {
         self.text(time_ms) + if time_ms % 1000 == 0 { ".0" } else { "" }
     }

@@ -1,4 +1,4 @@
-//! The rows of an INSERT in the types of a Delta table.
+//! Casts the rows of an INSERT to the types of a Delta table.
 
 use andiron_connectors::connector::ConnectorSession;
 use andiron_execution::Resolved;
@@ -14,8 +14,8 @@ use datafusion::logical_expr::{Expr, LogicalPlanBuilder};
 use super::conversion::{by_position, too_few_columns};
 use super::schema;
 
-/// The rows with their first columns renamed to `names`, and cast to the table's types. Further columns are left to schema
-/// evolution. As in Delta, fields of structs are matched by name only if no column needs a new name or a cast.
+/// Renames the first columns to `names` and casts them to the table's types. Extra columns are left to schema
+/// evolution. As in Delta, struct fields are matched by name only if no column needs a new name or a cast.
 pub(super) fn inserted_rows(
     session: &dyn ConnectorSession,
     rows: Resolved,
@@ -26,9 +26,10 @@ pub(super) fn inserted_rows(
         return Err(too_few_columns("data columns", names.len(), rows.columns.len()));
     }
 
-    let given = rows.schema()?;
-    let fits = given.fields.iter().zip(names).all(|(column, name)| {
-        &column.name == name && table.field(name).is_some_and(|own| has_all_fields(&column.data_type, &own.data_type))
+    let source = rows.schema()?;
+    let fits = source.fields.iter().zip(names).all(|(column, name)| {
+        &column.name == name
+            && table.field(name).is_some_and(|target| has_all_fields(&column.data_type, &target.data_type))
     });
     if fits {
         return Ok(rows);
@@ -38,20 +39,23 @@ pub(super) fn inserted_rows(
     let ids = andiron_execution::column_ids::ColumnIds::default();
     let mut rows = ids.import(rows)?;
     let mut expressions = Vec::with_capacity(rows.columns.len());
-    for (at, (column, field)) in rows.columns.iter_mut().zip(rows.plan.schema().fields()).enumerate() {
+    for (index, (column, field)) in rows.columns.iter_mut().zip(rows.plan.schema().fields()).enumerate() {
         let value = Expr::Column(Column::new_unqualified(&column.internal));
-        let Some(name) = names.get(at) else {
+        let Some(name) = names.get(index) else {
             expressions.push(value);
             continue;
         };
-        let own = schema::field(table, name).ok_or_else(|| {
-            SparkError::unresolved_column(name, &table.fields.iter().map(|own| own.name.clone()).collect::<Vec<_>>())
+        let target = schema::field(table, name).ok_or_else(|| {
+            SparkError::unresolved_column(
+                name,
+                &table.fields.iter().map(|field| field.name.clone()).collect::<Vec<_>>(),
+            )
         })?;
 
-        let to = types::to_arrow(&types::nullable(&own.data_type))?;
+        let to = types::to_arrow(&types::nullable(&target.data_type))?;
         let cast = cast_for_insert(value, by_position(field.data_type(), &to, name)?, rules);
 
-        column.name.clone_from(&own.name);
+        column.name.clone_from(&target.name);
         column.interval_fields = None;
         column.internal = ids.column();
         expressions.push(cast.alias(&column.internal));
@@ -64,17 +68,46 @@ fn cast_for_insert(value: Expr, conversion: Conversion, rules: CastRules) -> Exp
     SparkFunction::call("cast_for_insert", ScalarKernel::CastForInsert(conversion, rules), returns, vec![value])
 }
 
-/// Whether a type is the table's, apart from further fields and the order of fields.
-fn has_all_fields(given: &SparkType, own: &SparkType) -> bool {
-    match (given, own) {
-        (SparkType::Struct(given), SparkType::Struct(own)) => own
-            .fields
-            .iter()
-            .all(|own| given.field(&own.name).is_some_and(|given| has_all_fields(&given.data_type, &own.data_type))),
-        (SparkType::Array { element: given, .. }, SparkType::Array { element: own, .. }) => has_all_fields(given, own),
-        (SparkType::Map { key, value, .. }, SparkType::Map { key: own_key, value: own_value, .. }) => {
-            has_all_fields(key, own_key) && has_all_fields(value, own_value)
+/// Whether a type equals the table's, apart from extra fields and the order of fields.
+fn has_all_fields(source: &SparkType, target: &SparkType) -> bool {
+    match (source, target) {
+        (SparkType::Struct(source), SparkType::Struct(target)) => target.fields.iter().all(|target| {
+            source.field(&target.name).is_some_and(|source| has_all_fields(&source.data_type, &target.data_type))
+        }),
+        (SparkType::Array { element: source, .. }, SparkType::Array { element: target, .. }) => {
+            has_all_fields(source, target)
         }
-        _ => given == own,
+        (SparkType::Map { key, value, .. }, SparkType::Map { key: target_key, value: target_value, .. }) => {
+            has_all_fields(key, target_key) && has_all_fields(value, target_value)
+        }
+        _ => source == target,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use andiron_functions::scalar::udf::ScalarKernel;
+    use arrow::array::{ArrayRef, AsArray, Int32Array, Int64Array, StructArray};
+    use arrow::datatypes::{DataType, Field, Fields, Int32Type};
+
+    use super::{CastRules, Zone, by_position};
+
+    #[test]
+    fn the_kernel_of_an_insert_is_rebuilt_from_json_and_ignores_the_fields_of_null_structs() {
+        let fields = |name: &str, data_type| Fields::from(vec![Field::new(name, data_type, true)]);
+        let values: ArrayRef = Arc::new(Int64Array::from(vec![1, i64::MAX]));
+        let nulls = Some(vec![true, false].into());
+        let input: ArrayRef = Arc::new(StructArray::new(fields("a", DataType::Int64), vec![values], nulls));
+        let conversion = by_position(input.data_type(), &DataType::Struct(fields("b", DataType::Int32)), "s").unwrap();
+        let rules = CastRules { ansi: true, zone: Zone::UTC };
+
+        let output = conversion.apply(&input, rules).unwrap();
+        assert_eq!(output.as_struct().column(0).as_primitive::<Int32Type>(), &Int32Array::from(vec![Some(1), None]));
+
+        let kernel = ScalarKernel::CastForInsert(conversion, rules);
+        let encoded = serde_json::to_vec(&kernel).unwrap();
+        assert_eq!(serde_json::from_slice::<ScalarKernel>(&encoded).unwrap(), kernel);
     }
 }

@@ -1,7 +1,7 @@
-//! Delta tables: reading them, and the one way in which batch writes and streaming queries change them.
+//! The connector `delta`: reads, batch and streaming writes, DELETE, UPDATE and MERGE.
 //!
-//! Files are written here, straight from the plan's partitions, and so are the entries of the log: what the protocol asks of
-//! writers is checked or done before either. Reading is deltalake's matter.
+//! This crate writes the data files, directly from the plan's partitions, and the log entries, after checking the
+//! protocol's requirements for writers. Reading is left to deltalake.
 
 mod assign;
 mod change_feed;
@@ -75,42 +75,34 @@ pub struct Txn {
 pub struct DeltaWrite {
     /// The table's path or URL.
     pub path: String,
-    /// What is done with rows that are there already.
     pub mode: SaveMode,
     /// Makes the write idempotent.
     pub txn: Option<Txn>,
     /// `partitionBy`; must be the table's if it exists.
     pub partition_by: Vec<String>,
-    /// Columns the table lacks are added to it.
+    /// Adds the columns that the table lacks.
     pub merge_schema: bool,
     /// With overwrite: the table takes the schema of the rows.
     pub overwrite_schema: bool,
     /// With overwrite: only partitions that get rows are overwritten.
     pub dynamic_partitions: bool,
-    /// With overwrite: only rows for which this is true are overwritten, and every new row must be one.
+    /// With overwrite: only rows that match this condition are replaced, and every new row must match it.
     pub replaced: Option<Replaced>,
-    /// Which values of other types columns take.
     pub assignment: Assignment,
     /// `Some((query id, batch id))` for a streaming write, which Spark records as `STREAMING UPDATE`.
     pub streaming: Option<(String, i64)>,
-    /// A text that the commit keeps.
+    /// Stored in `commitInfo`.
     pub user_metadata: Option<String>,
-    /// What belongs to the table besides rows.
+    /// The table's definition and properties.
     pub table: TableWrite,
     /// The writer's options.
     pub options: Options,
 }
 
-/// What became of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DeltaOutcome {
     /// The table has a new version.
-    Committed {
-        /// Its number.
-        version: i64,
-        /// Rows written.
-        rows: u64,
-    },
+    Committed { version: i64, rows: u64 },
     /// The table's log already had the transaction version, the mode was `ignore`, or there was nothing to write.
     Skipped,
 }
@@ -133,7 +125,7 @@ pub async fn write(
     }
 }
 
-/// An error of deltalake in Spark's terms.
+/// Converts an error of deltalake.
 fn failed(error: DeltaTableError) -> SparkError {
     match error {
         DeltaTableError::NotATable(path) => not_a_table(&path),
@@ -172,6 +164,7 @@ impl Connector for Delta {
                 let exists = andiron_store::exists(&log.root()).await?;
                 return Err(if exists { not_a_table(path) } else { SparkError::path_not_found(path) });
             };
+
             if read.options.bool("readChangeFeed")?.or(read.options.bool("readChangeData")?) == Some(true) {
                 return change_feed::table(session, table, &read.options).await;
             }

@@ -33,12 +33,12 @@ use super::failed;
 /// The log of a table, which need not exist.
 #[derive(Clone)]
 pub(super) enum Log {
-    /// By the table's directory.
+    /// Holds the table's directory.
     Local(PathBuf),
     Remote(Arc<RemoteLog>),
 }
 
-/// What distinguishes a log from that of another table, created in its place.
+/// Distinguishes a log from that of a table that was later created at the same path.
 pub(super) enum LogIdentity {
     Directory(DirectoryIdentity),
     /// The version that was read and its commit, if the log has that.
@@ -176,7 +176,7 @@ impl Log {
         futures::stream::iter(versions).map(read).buffered(DELTA_REQUESTS_CONCURRENT_MAX).try_collect().await
     }
 
-    /// Makes the commits durable. Those on an object store are so already.
+    /// Makes the commits durable. On an object store they already are.
     pub(super) async fn sync(&self) -> Result<(), SparkError> {
         match self {
             Self::Local(root) => durable::sync_all([root.join(DIRECTORY)].into()).await,
@@ -209,7 +209,7 @@ impl Log {
         self.table(None)
     }
 
-    /// deltalake is always given its stores: it would take the credentials of its own from the environment.
+    /// Always passes stores to deltalake, whose own stores would take their credentials from the environment.
     fn table(&self, checkpoints_below: Option<u64>) -> Result<Table, SparkError> {
         let config = StorageConfig::default();
         let (log, url, files): (_, _, Arc<dyn ObjectStore>) = match self {
@@ -251,7 +251,7 @@ impl Log {
         let files = table.log.list("").await?;
         let usable =
             checkpoints(&files).into_iter().rev().filter(|&found| version.is_none_or(|version| found <= version));
-        // Without a checkpoint, a log that has lost its first commits would be taken for the whole history.
+        // Without a checkpoint, a log that has lost its first commits would be mistaken for the whole history.
         let from_start = files.iter().any(|file| file.is_commit() && file.version == 0).then_some(0);
         for below in usable.map(|found| found + 1).chain(from_start).take(DELTA_DAMAGED_CHECKPOINTS_MAX + 1) {
             let mut table = self.table(Some(below))?;

@@ -1,4 +1,4 @@
-//! Column mapping: columns have other names in the files than in the table, and numbers by which they are found.
+//! Column mapping: data files identify columns by physical names and ids instead of their logical names.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ pub(super) const MAX_ID: &str = "delta.columnMapping.maxColumnId";
 const ID: &str = "delta.columnMapping.id";
 const PHYSICAL_NAME: &str = "delta.columnMapping.physicalName";
 
-/// Whether the columns of a table with this configuration are mapped, by name or by number.
+/// Whether a table with this configuration maps its columns, by name or by id.
 pub(super) fn is_mapped(configuration: &Map<String, Value>) -> Result<bool, SparkError> {
     match configuration.get(MODE).and_then(Value::as_str).unwrap_or("none").to_ascii_lowercase().as_str() {
         "none" => Ok(false),
@@ -39,10 +39,10 @@ pub(super) fn physical_name(field: &StructField) -> &str {
     field.metadata.get(PHYSICAL_NAME).and_then(Value::as_str).unwrap_or(&field.name)
 }
 
-/// Forgets names and numbers: those of the table that rows came from mean nothing in another one. Nor do its other rules,
-/// unless the columns are `declared` with them.
-pub(super) fn forget(schema: &mut StructType, declared: bool) {
-    each(schema, &mut |field| {
+/// Removes physical names and ids, which are meaningless outside the table that the rows came from. Also removes other
+/// Delta metadata and defaults, unless the user has `declared` the columns.
+pub(super) fn strip_metadata(schema: &mut StructType, declared: bool) {
+    for_each_field(schema, &mut |field| {
         field.metadata.retain(|key, _| {
             let is_rule = key.starts_with("delta.") || key == "CURRENT_DEFAULT" || key == "EXISTS_DEFAULT";
             !key.starts_with("delta.columnMapping.") && (declared || !is_rule)
@@ -50,11 +50,11 @@ pub(super) fn forget(schema: &mut StructType, declared: bool) {
     });
 }
 
-/// Gives a name of its own and the next number to each column and field that has none yet.
+/// Assigns a physical name and the next id to each column and field that has none.
 pub(super) fn assign(schema: &mut StructType, configuration: &mut Map<String, Value>) {
     let mut last = configuration.get(MAX_ID).and_then(Value::as_str).and_then(|id| id.parse::<i64>().ok()).unwrap_or(0);
-    each(schema, &mut |field| last = last.max(field.metadata.get(ID).and_then(Value::as_i64).unwrap_or(0)));
-    each(schema, &mut |field| {
+    for_each_field(schema, &mut |field| last = last.max(field.metadata.get(ID).and_then(Value::as_i64).unwrap_or(0)));
+    for_each_field(schema, &mut |field| {
         if !field.metadata.contains_key(ID) {
             last += 1;
             field.metadata.insert(ID.to_owned(), last.into());
@@ -66,7 +66,7 @@ pub(super) fn assign(schema: &mut StructType, configuration: &mut Map<String, Va
     configuration.insert(MAX_ID.to_owned(), last.to_string().into());
 }
 
-/// Gives the columns and fields that `overwriteSchema` leaves unchanged their old physical names and numbers.
+/// Copies the old physical names and ids to the columns and fields that `overwriteSchema` leaves unchanged.
 pub(super) fn reuse(schema: &mut StructType, old: &StructType) {
     fn within(data_type: &mut SparkType, old: &SparkType) {
         match (data_type, old) {
@@ -79,6 +79,7 @@ pub(super) fn reuse(schema: &mut StructType, old: &StructType) {
             _ => {}
         }
     }
+
     for field in &mut schema.fields {
         let Some(old) = super::schema::field(old, &field.name) else { continue };
         if catalog_string(&old.data_type) == catalog_string(&field.data_type) {
@@ -91,11 +92,11 @@ pub(super) fn reuse(schema: &mut StructType, old: &StructType) {
     }
 }
 
-/// Visits every field, those within others too.
-fn each(schema: &mut StructType, visit: &mut dyn FnMut(&mut StructField)) {
+/// Visits every field, including nested ones.
+fn for_each_field(schema: &mut StructType, visit: &mut dyn FnMut(&mut StructField)) {
     fn within(data_type: &mut SparkType, visit: &mut dyn FnMut(&mut StructField)) {
         match data_type {
-            SparkType::Struct(fields) => each(fields, visit),
+            SparkType::Struct(fields) => for_each_field(fields, visit),
             SparkType::Array { element, .. } => within(element, visit),
             SparkType::Map { key, value, .. } => {
                 within(key, visit);
@@ -104,13 +105,14 @@ fn each(schema: &mut StructType, visit: &mut dyn FnMut(&mut StructField)) {
             _ => {}
         }
     }
+
     for field in &mut schema.fields {
         visit(field);
         within(&mut field.data_type, visit);
     }
 }
 
-/// The columns as files have them: under their physical names and with their numbers, if they are mapped.
+/// The schema of the data files, with physical names and field ids if the columns are mapped.
 pub(super) fn file_schema(schema: &StructType) -> Result<SchemaRef, SparkError> {
     Ok(Arc::new(Schema::new(file_fields(schema)?)))
 }
@@ -141,29 +143,30 @@ fn file_type(data_type: &SparkType) -> Result<DataType, SparkError> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use andiron_plan::types::schema_from_ddl;
     use serde_json::{Map, json};
 
-    use super::{assign, file_schema, forget, physical_name};
+    use super::{assign, file_schema, physical_name, strip_metadata};
 
     #[test]
-    fn new_columns_get_names_and_numbers_and_old_ones_keep_theirs() {
+    fn only_new_columns_get_physical_names_and_ids() {
         let mut schema = schema_from_ddl("a INT, s STRUCT<b: INT, c: ARRAY<STRUCT<d: INT>>>").unwrap();
         let mut configuration = Map::new();
         assign(&mut schema, &mut configuration);
         assert_eq!(configuration["delta.columnMapping.maxColumnId"], json!("5"));
         let first = physical_name(&schema.fields[0]).to_owned();
         assert!(first.starts_with("col-"), "{first}");
+
         schema.fields.push(schema_from_ddl("e INT").unwrap().fields.remove(0));
         assign(&mut schema, &mut configuration);
         assert_eq!(physical_name(&schema.fields[0]), first);
         assert_eq!(schema.fields[2].metadata["delta.columnMapping.id"], json!(6));
+
         let stored = file_schema(&schema).unwrap();
         assert_eq!(stored.field(0).name(), &first);
         assert_eq!(stored.field(2).metadata()["PARQUET:field_id"], "6");
-        forget(&mut schema, false);
+
+        strip_metadata(&mut schema, false);
         assert_eq!(file_schema(&schema).unwrap().field(0).name(), "a");
     }
 }

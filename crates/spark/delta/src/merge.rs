@@ -1,4 +1,4 @@
-//! MERGE INTO: rows of a source are matched with those of a table, which are updated, deleted or joined by new ones.
+//! MERGE INTO: joins a source with the table, and updates, deletes or inserts rows.
 
 mod analysis;
 mod queries;
@@ -12,25 +12,25 @@ use andiron_values::{Options, SparkError};
 use self::analysis::{Analyzer, When, WhenClause, check_clauses};
 use self::queries::Queries;
 use super::clause::{Action, Clause, Clauses, projected};
-use super::dml::{Rewritten, Version};
+use super::dml::{DmlTransaction, Rewritten};
 use super::files::{Written, write_files};
 use super::schema::same_name;
 use super::{options, replace, schema};
 
 /// Merges a source into a table. None if the session's `txnVersion` is committed already.
-pub async fn merge(
+pub(super) async fn merge(
     session: &dyn ConnectorSession,
-    changed: &TargetTable,
+    target_table: &TargetTable,
     merge: &MergeIntoTable,
 ) -> Result<Option<RowCounts>, SparkError> {
     check_clauses(merge)?;
-    let now_ms = chrono::Utc::now().timestamp_millis();
+    let now_ms = andiron_values::datetime::now_ms();
     let source = session.resolve(&merge.source).await?.at_time(now_ms)?;
     andiron_execution::resolved::refuse_streaming(&source)?;
-    let (table, mut plan) = super::dml::open(session, changed).await?;
+    let (table, mut plan) = super::dml::open(session, target_table).await?;
 
     let evolves = options::merge_schema(session, &Options::default())? || merge.with_schema_evolution;
-    let target = replace::no_rows(session, &table, &changed.alias).await?;
+    let target = replace::no_rows(session, &table, &target_table.alias).await?;
     let columns = source::without_rows(session, &source)?;
     let analyzer = Analyzer { session, table: &plan.schema, target: &target, source: &columns, evolves };
     let mut clauses = analyzer.clauses(merge).await?;
@@ -41,17 +41,18 @@ pub async fn merge(
             plan.set_schema(evolved)?;
         }
     }
+
     let mut writers = Vec::with_capacity(clauses.len());
     for clause in &clauses {
         writers.push(Clause::new(session, &plan, clause.action, &clause.items, evolves).await?);
     }
 
-    let Some(version) = Version::begin(session, changed, table, plan).await? else { return Ok(None) };
-    let condition = join_condition(&version, &target, &merge.condition, &clauses).await;
+    let Some(dml) = DmlTransaction::begin(session, target_table, table, plan).await? else { return Ok(None) };
+    let condition = join_condition(&dml, &target, &merge.condition, &clauses).await;
     let source = source::store(session, &source).await?;
-    let queries =
-        Queries { session, table: &version.table, alias: &version.alias, source: &source.rows, condition, now_ms };
+    let queries = Queries { session, table: &dml.table, alias: &dml.alias, source: &source.rows, condition, now_ms };
     let touched = queries.touched(&clauses).await?;
+
     let rows = if touched.files.is_empty() {
         let is_insert_only = clauses.iter().all(|clause| clause.when == When::NotMatched);
         clauses.retain(|clause| clause.action == Action::Insert);
@@ -61,14 +62,14 @@ pub async fn merge(
             false => Some(queries.inserted(&clauses, is_insert_only).await?),
         }
     } else {
-        if version.has_feed() {
+        if dml.has_feed() {
             return Err(SparkError::unsupported("MERGE that changes rows of a table with delta.enableChangeDataFeed"));
         }
         Some(queries.merged(&clauses, &touched.files).await?)
     };
 
-    let writers = Clauses::new(&version.plan, writers)?;
-    let target = version.as_they_are()?;
+    let writers = Clauses::new(&dml.plan, writers)?;
+    let target = dml.unchecked_target()?;
     let written = match rows {
         Some(rows) => write_files(WriteInput::new(session, &rows).await?, Some(writers), target).await?,
         None => Written::default(),
@@ -76,17 +77,18 @@ pub async fn merge(
 
     let counts =
         RowCounts { deleted: written.counts.deleted.saturating_sub(touched.repeated_matches), ..written.counts };
-    version.commit_merge(merge, Rewritten { removed: touched.files, written, counts, ..Rewritten::default() }).await?;
+    dml.commit_merge(merge, Rewritten { removed: touched.files, written, counts, ..Rewritten::default() }).await?;
     Ok(Some(counts))
 }
 
 /// The ON condition. A MERGE with MATCHED clauses alone skips the partitions that their conditions exclude, so several
 /// matches there are no error.
-async fn join_condition(version: &Version<'_>, target: &Resolved, on: &Expr, clauses: &[WhenClause]) -> Expr {
-    let partition_by = &version.plan.partition_by;
+async fn join_condition(dml: &DmlTransaction<'_>, target: &Resolved, on: &Expr, clauses: &[WhenClause]) -> Expr {
+    let partition_by = &dml.plan.partition_by;
     if partition_by.is_empty() || clauses.iter().any(|clause| clause.when != When::Matched) {
         return on.clone();
     }
+
     let mut partition = target.clone();
     for column in partition.columns.iter_mut().filter(|c| !partition_by.iter().any(|name| same_name(name, &c.name))) {
         column.name.clear();
@@ -103,7 +105,7 @@ async fn join_condition(version: &Version<'_>, target: &Resolved, on: &Expr, cla
                 continue;
             }
             let alone = |rows| projected(rows, vec![conjunct.clone()]);
-            if version.session.resolved_over(partition.clone(), alone).await.is_ok() {
+            if dml.session.resolved_over(partition.clone(), alone).await.is_ok() {
                 let and = |all| Expr::function("and", vec![all, conjunct.clone()]);
                 all = Some(all.map_or_else(|| conjunct.clone(), and));
             }

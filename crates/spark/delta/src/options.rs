@@ -1,4 +1,4 @@
-//! Delta's options and session settings, each with what is done with it.
+//! Delta's options and session settings, and how far each is supported.
 
 use andiron_connectors::connector::{ConnectorSession, Replaced, SinkWrite};
 use andiron_plan::spec::SaveMode;
@@ -11,7 +11,7 @@ use super::assign::Assignment;
 use super::{DeltaWrite, Txn, properties};
 
 /// Options of reading a table.
-pub const READ: &OptionTable = &[
+pub(super) const READ: &OptionTable = &[
     ("path", Honoured),
     ("versionAsOf", Honoured),
     ("timestampAsOf", Honoured),
@@ -21,7 +21,7 @@ pub const READ: &OptionTable = &[
     ("startingTimestamp", Honoured),
     ("endingVersion", Honoured),
     ("endingTimestamp", Honoured),
-    // A table's own schema is the newest of all its files.
+    // The table's schema already covers all its files.
     ("mergeSchema", Harmless),
     // These belong to streaming reads, which are refused as such.
     ("maxFilesPerTrigger", Harmless),
@@ -36,7 +36,7 @@ pub const READ: &OptionTable = &[
 ];
 
 /// Options of writing a table.
-pub const WRITE: &OptionTable = &[
+const WRITE: &OptionTable = &[
     ("path", Honoured),
     ("mergeSchema", Honoured),
     ("overwriteSchema", Honoured),
@@ -56,14 +56,14 @@ pub const WRITE: &OptionTable = &[
     ("useNullIntolerantEqualityWithDPO", Refused),
     ("writePartitionColumns", Only("false")),
     ("clusterByAuto", Only("false")),
-    // Those of the stream that writes.
+    // Options of the streaming query that writes.
     ("checkpointLocation", Harmless),
     ("queryName", Harmless),
 ];
 
-/// Session settings that change what is written to a table, beside those that begin with
-/// `spark.databricks.delta.properties.defaults.`, which new tables take as their properties.
-pub const SETTINGS: &OptionTable = &[
+/// Session settings that affect writes. New tables also take their default properties from the settings that begin with
+/// `spark.databricks.delta.properties.defaults.`.
+const SETTINGS: &OptionTable = &[
     ("spark.sql.sources.partitionOverwriteMode", Honoured),
     ("spark.databricks.delta.schema.autoMerge.enabled", Honoured),
     ("spark.databricks.delta.write.txnAppId", Honoured),
@@ -87,7 +87,7 @@ const SKIP_EMPTY_COMMITS: &str = "spark.databricks.delta.skipRecordingEmptyCommi
 const TXN_APP: &str = "spark.databricks.delta.write.txnAppId";
 const TXN_VERSION: &str = "spark.databricks.delta.write.txnVersion";
 
-/// A wrong value of an option, in Delta's words.
+/// Delta's error for an invalid value of an option.
 pub(super) fn illegal(name: &str, value: &str, explain: &str) -> SparkError {
     SparkError::new(
         andiron_values::Exception::IllegalArgument,
@@ -104,7 +104,7 @@ fn number(name: &str, text: &str) -> Result<i64, SparkError> {
     number.ok_or_else(|| illegal(name, text, "must be a non-negative integer"))
 }
 
-/// The application's number of a write: by the writer's options, else by the session's settings.
+/// The transaction identifier of a write, from the writer's options or else the session's settings.
 pub(super) fn txn(session: &dyn ConnectorSession, options: &Options) -> Result<Option<Txn>, SparkError> {
     let refused = |class: &str, names: &str| {
         let message = format!("Invalid options for idempotent DataFrame writes: Both {names} must be specified.");
@@ -115,6 +115,7 @@ pub(super) fn txn(session: &dyn ConnectorSession, options: &Options) -> Result<O
             message,
         )
     };
+
     match (options.get("txnAppId"), options.get("txnVersion")) {
         (Some(app_id), Some(version)) => {
             return Ok(Some(Txn { app_id: app_id.to_owned(), version: number("txnVersion", version)? }));
@@ -122,6 +123,7 @@ pub(super) fn txn(session: &dyn ConnectorSession, options: &Options) -> Result<O
         (None, None) => {}
         _ => return Err(refused("MISSING_DATAFRAME_WRITE_OPTIONS", "txnVersion and txnAppId")),
     }
+
     match (session.conf().get(TXN_APP), session.conf().get(TXN_VERSION)) {
         (Some(app_id), Some(version)) => Ok(Some(Txn { app_id, version: number(TXN_VERSION, &version)? })),
         (None, None) => Ok(None),
@@ -129,14 +131,14 @@ pub(super) fn txn(session: &dyn ConnectorSession, options: &Options) -> Result<O
     }
 }
 
-/// Unsets the session's transaction version after a write, if the session says so.
+/// Unsets the session's transaction version after a write if `autoReset` is enabled.
 pub(super) fn reset_txn_version(session: &dyn ConnectorSession, options: &Options) {
     if options.get("txnVersion").is_none() && session.conf().bool(&format!("{TXN_VERSION}.autoReset.enabled"), false) {
         session.conf().unset(TXN_VERSION);
     }
 }
 
-/// How often a commit is tried again.
+/// The maximum number of retries of a commit.
 pub(super) fn commit_retries_max(session: &dyn ConnectorSession) -> Result<u32, SparkError> {
     let Some(text) = session.conf().get(COMMIT_ATTEMPTS) else { return Ok(DELTA_COMMIT_RETRIES_DEFAULT) };
     let retries = text.trim().parse::<i32>().ok().and_then(|retries| u32::try_from(retries).ok());
@@ -167,21 +169,21 @@ fn dynamic_partitions(session: &dyn ConnectorSession, options: &Options) -> Resu
     }
 }
 
-/// Whether columns that the table lacks are added to it, with the options and settings of the write checked.
-pub fn merge_schema(session: &dyn ConnectorSession, options: &Options) -> Result<bool, SparkError> {
+/// Checks the write's options and settings, and returns whether the columns that the table lacks are added to it.
+pub(super) fn merge_schema(session: &dyn ConnectorSession, options: &Options) -> Result<bool, SparkError> {
     options.check("writing delta", WRITE)?;
     session.conf().check("writing delta", SETTINGS)?;
     let of_session = session.conf().bool("spark.databricks.delta.schema.autoMerge.enabled", false);
     Ok(options.bool("mergeSchema")?.unwrap_or(of_session))
 }
 
-/// The user's text for the commit: the option, else the session's setting.
-pub fn user_metadata(session: &dyn ConnectorSession, options: &Options) -> Option<String> {
+/// The user metadata of the commit, from the option or else the session's setting.
+pub(super) fn user_metadata(session: &dyn ConnectorSession, options: &Options) -> Option<String> {
     let of_session = || session.conf().get("spark.databricks.delta.commitInfo.userMetadata");
     options.get("userMetadata").map(str::to_owned).or_else(of_session)
 }
 
-/// The write that the options and the session ask for.
+/// Builds a write from the options and the session's settings.
 pub(super) fn write(session: &dyn ConnectorSession, path: &str, request: &SinkWrite) -> Result<DeltaWrite, SparkError> {
     let options = &request.options;
     let merge_schema = merge_schema(session, options)?;
@@ -191,6 +193,7 @@ pub(super) fn write(session: &dyn ConnectorSession, path: &str, request: &SinkWr
         Some(sql) => Some(Replaced { sql: sql.to_owned(), condition: andiron_plan::sql::expression(sql)? }),
         None => request.table.replaced.clone(),
     };
+
     let dynamic = overwrite && dynamic_partitions(session, options)?;
     if replaced.is_some() && dynamic && options.get("partitionOverwriteMode").is_some() {
         return Err(SparkError::illegal_argument(
@@ -198,10 +201,11 @@ pub(super) fn write(session: &dyn ConnectorSession, path: &str, request: &SinkWr
              'partitionOverwriteMode'='dynamic' cannot both be set in the DataFrameWriter options.",
         ));
     }
+
     let write = DeltaWrite {
         path: path.to_owned(),
         mode: request.mode,
-        // CREATE TABLE without rows is not numbered.
+        // CREATE TABLE without a query has no transaction identifier.
         txn: if request.table.declared.is_some() { None } else { txn(session, options)? },
         partition_by: request.partition_by.clone(),
         merge_schema,
@@ -214,6 +218,7 @@ pub(super) fn write(session: &dyn ConnectorSession, path: &str, request: &SinkWr
         table: request.table.clone(),
         options: options.clone(),
     };
+
     for (key, value) in table_properties(&write) {
         properties::validate(session, &key, &value)?;
     }

@@ -1,4 +1,4 @@
-//! Values of partition columns: the text that stands for them in the log, and what such a text means.
+//! Converts partition values to and from their strings in the log.
 
 use std::collections::HashMap;
 
@@ -11,18 +11,20 @@ use arrow::datatypes::{DataType, TimeUnit, TimestampMicrosecondType};
 
 use super::mapping::physical_name;
 
-/// The texts of one row's or file's partition columns; none stands for null.
+/// The partition values of one row or file as strings; `None` is null.
 pub(super) type PartitionText = Vec<Option<String>>;
 
-/// The texts of each row of a batch.
+/// The partition values of each row of a batch.
 pub(super) fn partition_texts(batch: &RecordBatch, columns: &[usize]) -> Result<Vec<PartitionText>, SparkError> {
     let printers = columns.iter().map(|&i| Printer::new(batch.column(i), Zone::UTC, false));
     let printers = printers.collect::<Result<Vec<_>, _>>()?;
+
     let text = |row: usize, column: usize, printer: &Printer| {
         let array = batch.column(column);
         if array.is_null(row) {
             return None;
         }
+
         let mut text = String::new();
         match array.data_type() {
             DataType::Timestamp(TimeUnit::Microsecond, Some(_)) => {
@@ -30,9 +32,10 @@ pub(super) fn partition_texts(batch: &RecordBatch, columns: &[usize]) -> Result<
             }
             _ => printer.write_or_null(row, &mut text),
         }
-        // An empty text is null in a path, and so it is in the log.
+        // An empty string is null in a path, and therefore also in the log.
         (!text.is_empty()).then_some(text)
     };
+
     let of_row = |row| columns.iter().zip(&printers).map(|(&column, printer)| text(row, column, printer)).collect();
     Ok((0..batch.num_rows()).map(of_row).collect())
 }
@@ -43,13 +46,13 @@ fn write_instant(out: &mut String, us: i64) {
     out.push_str(&format!("{:03}Z", us.rem_euclid(SECOND_US) % 1000));
 }
 
-/// Whether a file was written by us or by another program that puts instants into partition values as UTC without saying so.
-/// Spark, whose files have a point before `c000`, writes them in the zone of its session.
+/// Whether a file's writer stores partition timestamps without a zone in UTC, as we do. Spark, whose file names have a
+/// dot before `c000`, stores them in the session's time zone.
 pub(super) fn is_utc(path: &str) -> bool {
     path.rsplit('/').next().is_some_and(|name| name.contains("-c000."))
 }
 
-/// The partition of a file in a form in which equal values are equal texts, for every writer.
+/// Normalizes a file's partition values, so that equal values have equal strings whichever program wrote them.
 pub(super) fn partition_key(
     path: &str,
     values: &HashMap<String, Option<String>>,
@@ -78,8 +81,6 @@ pub(super) fn partition_key(
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use std::collections::HashMap;
 
     use andiron_plan::types::schema_from_ddl;
@@ -92,6 +93,7 @@ mod tests {
         let mut text = String::new();
         write_instant(&mut text, 1_704_106_800_000_250);
         assert_eq!(text, "2024-01-01T11:00:00.000250Z");
+
         let schema = schema_from_ddl("t TIMESTAMP, v INT").unwrap();
         let key = |path: &str, text: &str| {
             let values = HashMap::from([("t".to_owned(), Some(text.to_owned()))]);

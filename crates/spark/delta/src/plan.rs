@@ -1,5 +1,5 @@
-//! What a write finds of a table and what it leaves: decided before the first row is written, refused if anything in it is not
-//! done here.
+//! The metadata of a table before and after a write. It is decided, and checked for unsupported features, before the
+//! first row is written.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use super::{DeltaWrite, change_feed, features, mapping, options, schema};
 /// A table before and after a write.
 #[derive(Clone)]
 pub(super) struct WritePlan {
-    /// None if the write makes the table.
+    /// None if the write creates the table.
     pub(super) before: Option<TableState>,
     pub(super) after: TableState,
     pub(super) schema: StructType,
@@ -38,11 +38,13 @@ impl WritePlan {
         let incoming = write.table.declared.as_ref().unwrap_or(incoming);
         schema::check_names(incoming)?;
         let mut incoming = schema::stored(incoming);
-        mapping::forget(&mut incoming, write.table.declared.is_some());
+        mapping::strip_metadata(&mut incoming, write.table.declared.is_some());
+
         let plan = match table {
-            None => made(session, &incoming, write)?,
-            Some(table) => changed(session, TableState::of(table)?, &incoming, write)?,
+            None => plan_new_table(session, &incoming, write)?,
+            Some(table) => plan_existing_table(session, TableState::of(table)?, &incoming, write)?,
         };
+
         schema::check_types(&plan.schema)?;
         if table.is_none() || write.table.replaces {
             properties::Properties::of(&plan.after).check_stats_columns(&plan.schema, &plan.partition_by)?;
@@ -57,15 +59,15 @@ impl WritePlan {
         if mapping::is_mapped(&configuration)? {
             mapping::assign(&mut schema, &mut configuration);
         }
-        self.after.protocol = features::needed(&self.after.protocol, &schema, &configuration);
-        configuration.retain(|key, _| !properties::is_of_protocol(key));
+        self.after.protocol = features::required_protocol(&self.after.protocol, &schema, &configuration);
+        configuration.retain(|key, _| !properties::is_protocol_property(key));
         self.after.metadata["schemaString"] = schema_text(&schema);
         self.after.metadata["configuration"] = configuration.into();
         self.schema = schema;
         change_feed::check_columns(&self.schema, self.before.as_ref(), &self.after)
     }
 
-    /// Takes over the metadata that another writer has committed; the plan then changes none.
+    /// Adopts the metadata that another writer has committed. The plan then changes no metadata.
     pub(super) fn follow(&mut self, state: TableState) {
         self.before = Some(state.clone());
         self.after = state;
@@ -84,68 +86,72 @@ impl WritePlan {
         actions
     }
 
-    /// The table's columns for batches: any may be null, since the rules say which may not.
+    /// The table's Arrow schema with all fields nullable; [`Rules`] enforces NOT NULL.
     pub(super) fn arrow_schema(&self) -> Result<SchemaRef, SparkError> {
         types::arrow_schema(&types::nullable_schema(&self.schema))
     }
 
-    /// Where rows of the table are written, under the rules given.
+    /// The target for the table's data files, whose rows must satisfy `rules`.
     pub(super) fn target(&self, files: &Arc<NewFiles>, rules: Rules, options: &Options) -> Result<Target, SparkError> {
         let partition_by = self
             .partition_by
             .iter()
             .filter_map(|name| self.schema.fields.iter().position(|field| schema::same_name(&field.name, name)));
         let configuration = self.after.configuration();
-        let own = configuration.get("delta.parquet.compression.codec").and_then(Value::as_str);
+        let table_codec = configuration.get("delta.parquet.compression.codec").and_then(Value::as_str);
         Ok(Target {
             schema: self.arrow_schema()?,
             stored: mapping::file_schema(&self.schema)?,
             partition_by: partition_by.collect(),
             rules,
-            compression: parquet_compression(options.get("compression").or(own))?,
+            compression: parquet_compression(options.get("compression").or(table_codec))?,
             folder: "",
             files: Arc::clone(files),
         })
     }
 
-    /// Whether files that were written for this plan are right for what another writer has made of the table since: it may
-    /// have added columns, which these rows have not.
-    pub(super) fn holds_for(&self, now: &TableState) -> bool {
+    /// Whether files written for this plan are still valid after another writer's change of the metadata. That writer
+    /// may only have added columns that these rows can omit.
+    pub(super) fn is_compatible_with(&self, current: &TableState) -> bool {
         let Some(before) = &self.before else { return false };
-        if before == now {
+        if before == current {
             return true;
         }
-        let (Ok(own), Ok(new)) = (before.schema(), now.schema()) else { return false };
+
+        let (Ok(existing), Ok(new)) = (before.schema(), current.schema()) else { return false };
         let same = |field: &StructField| new.fields.iter().any(|other| other == field);
-        let is_added = |field: &StructField| !own.fields.iter().any(|other| other.name == field.name);
-        let is_free = |field: &StructField| {
-            field.nullable && features::check_writable("", &now.protocol, &new).is_ok() && !rules::is_computed(field)
+        let is_added = |field: &StructField| !existing.fields.iter().any(|other| other.name == field.name);
+        let is_optional = |field: &StructField| {
+            field.nullable
+                && features::check_writable("", &current.protocol, &new).is_ok()
+                && !rules::is_computed(field)
         };
         let configuration = |state: &TableState| {
             let mut configuration = state.configuration();
-            configuration.remove("delta.columnMapping.maxColumnId");
+            configuration.remove(mapping::MAX_ID);
             configuration
         };
+
         self.after == *before
-            && before.protocol == now.protocol
-            && before.partition_by() == now.partition_by()
-            && configuration(before) == configuration(now)
-            && own.fields.iter().all(same)
-            && new.fields.iter().filter(|field| is_added(field)).all(is_free)
+            && before.protocol == current.protocol
+            && before.partition_by() == current.partition_by()
+            && configuration(before) == configuration(current)
+            && existing.fields.iter().all(same)
+            && new.fields.iter().filter(|field| is_added(field)).all(is_optional)
     }
 
-    /// Whether a table that another writer made meanwhile is the one that this write would have made.
-    pub(super) fn same_table(&self, now: &TableState) -> bool {
+    /// Whether a table that another writer has created concurrently equals the one that this write would create.
+    pub(super) fn creates_same_table(&self, current: &TableState) -> bool {
         let has_same_columns = |other: StructType| {
             other.fields.len() == self.schema.fields.len()
                 && other.fields.iter().all(|field| self.schema.fields.contains(field))
         };
         self.before.is_none()
-            && self.after.protocol == now.protocol
-            && self.after.partition_by() == now.partition_by()
-            && self.after.configuration() == now.configuration()
-            && !mapping::is_mapped(&now.configuration()).unwrap_or(true)
-            && now.schema().is_ok_and(has_same_columns)
+            && self.after.protocol == current.protocol
+            && self.after.partition_by() == current.partition_by()
+            && self.after.configuration() == current.configuration()
+            && !mapping::is_mapped(&current.configuration()).unwrap_or(true)
+            && current.schema().is_ok_and(has_same_columns)
     }
 }
 
@@ -153,8 +159,12 @@ fn schema_text(schema: &StructType) -> Value {
     andiron_plan::types::to_json(&SparkType::Struct(schema.clone())).into()
 }
 
-/// A table that does not exist yet.
-fn made(session: &dyn ConnectorSession, incoming: &StructType, write: &DeltaWrite) -> Result<WritePlan, SparkError> {
+/// Plans a write that creates the table.
+fn plan_new_table(
+    session: &dyn ConnectorSession,
+    incoming: &StructType,
+    write: &DeltaWrite,
+) -> Result<WritePlan, SparkError> {
     let schema = if write.table.declared.is_some() { incoming.clone() } else { types::nullable_schema(incoming) };
     if schema.fields.is_empty() {
         return Err(SparkError::analysis(
@@ -163,6 +173,7 @@ fn made(session: &dyn ConnectorSession, incoming: &StructType, write: &DeltaWrit
             "Data used in creating the Delta table doesn't have any columns.",
         ));
     }
+
     let partition_by = schema::partition_columns(&schema, &write.partition_by)?;
     let metadata = json!({
         "id": uuid::Uuid::new_v4().to_string(),
@@ -171,7 +182,7 @@ fn made(session: &dyn ConnectorSession, incoming: &StructType, write: &DeltaWrit
         "format": {"provider": "parquet", "options": {}},
         "schemaString": null,
         "partitionColumns": partition_by,
-        "createdTime": chrono::Utc::now().timestamp_millis(),
+        "createdTime": andiron_values::datetime::now_ms(),
         "configuration": properties::of_new_table(session, &options::table_properties(write))?,
     });
     let after = TableState { metadata, protocol: json!({}) };
@@ -180,15 +191,16 @@ fn made(session: &dyn ConnectorSession, incoming: &StructType, write: &DeltaWrit
     Ok(plan)
 }
 
-/// A table that exists, with the columns that this write adds or puts in the place of its own.
-fn changed(
+/// Plans a write to an existing table, which may add columns or replace the schema.
+fn plan_existing_table(
     session: &dyn ConnectorSession,
     before: TableState,
     incoming: &StructType,
     write: &DeltaWrite,
 ) -> Result<WritePlan, SparkError> {
-    let own = before.schema()?;
-    features::check_writable(&write.path, &before.protocol, &own)?;
+    let existing = before.schema()?;
+    features::check_writable(&write.path, &before.protocol, &existing)?;
+
     let mut partition_by = before.partition_by();
     let overwrite = write.mode == SaveMode::Overwrite;
     let schema = if overwrite && write.overwrite_schema && write.replaced.is_none() {
@@ -201,23 +213,24 @@ fn changed(
         partition_by = schema::partition_columns(incoming, &write.partition_by)?;
         let mut new = if write.table.declared.is_some() { incoming.clone() } else { types::nullable_schema(incoming) };
         if !write.table.replaces {
-            mapping::reuse(&mut new, &own);
+            mapping::reuse(&mut new, &existing);
         }
         new
     } else {
-        let merged = schema::merged(&own, incoming, write.assignment)?;
+        let merged = schema::merged(&existing, incoming, write.assignment)?;
         let is_missing = |name: &&String| {
-            schema::field(incoming, name).is_none() && !schema::field(&own, name).is_some_and(rules::is_computed)
+            schema::field(incoming, name).is_none() && !schema::field(&existing, name).is_some_and(rules::is_computed)
         };
         if let Some(name) = write.partition_by.iter().find(is_missing) {
             return Err(schema::partition_column_not_found(incoming, name));
         }
-        if merged != own && !write.merge_schema {
-            return Err(schema::mismatch(&own, incoming, overwrite));
+        if merged != existing && !write.merge_schema {
+            return Err(schema::mismatch(&existing, incoming, overwrite));
         }
-        let wanted = schema::partition_columns(&merged, &write.partition_by)?;
-        if !wanted.is_empty() && wanted != partition_by {
-            return Err(partitions_differ(&wanted, &partition_by));
+
+        let requested = schema::partition_columns(&merged, &write.partition_by)?;
+        if !requested.is_empty() && requested != partition_by {
+            return Err(partitions_differ(&requested, &partition_by));
         }
         // INSERT fills in null for a column that is not listed; `save` needs the partition columns.
         if let Some(name) = partition_by.iter().find(is_missing).filter(|_| !write.table.by_name) {
@@ -226,11 +239,12 @@ fn changed(
         merged
     };
 
-    let is_unchanged = schema == own && partition_by == before.partition_by() && !write.table.replaces;
-    let mut plan = WritePlan { after: before.clone(), before: Some(before), schema: own, partition_by };
+    let is_unchanged = schema == existing && partition_by == before.partition_by() && !write.table.replaces;
+    let mut plan = WritePlan { after: before.clone(), before: Some(before), schema: existing, partition_by };
     if is_unchanged {
         return Ok(plan);
     }
+
     plan.after.metadata["partitionColumns"] = plan.partition_by.clone().into();
     if write.table.replaces {
         let configuration = replaced_configuration(session, &plan.after.configuration(), write)?;
@@ -241,7 +255,7 @@ fn changed(
     Ok(plan)
 }
 
-/// The properties after REPLACE TABLE: those of a new table, and what writers keep about the table's history.
+/// The properties after REPLACE TABLE: those of a new table, and the ones that writers maintain across versions.
 fn replaced_configuration(
     session: &dyn ConnectorSession,
     old: &Map<String, Value>,
@@ -259,14 +273,14 @@ fn replaced_configuration(
     Ok(new)
 }
 
-fn partitions_differ(given: &[String], own: &[String]) -> SparkError {
+fn partitions_differ(requested: &[String], existing: &[String]) -> SparkError {
     SparkError::analysis(
         "DELTA_METADATA_MISMATCH.PARTITIONING_MISMATCH",
         "42KDG",
         format!(
             "Partition columns do not match the partition columns of the table.\nGiven: [{}]\nTable: [{}]",
-            given.join(", "),
-            own.join(", ")
+            requested.join(", "),
+            existing.join(", ")
         ),
     )
 }

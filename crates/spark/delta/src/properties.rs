@@ -28,7 +28,7 @@ const DEFAULTS_PREFIX: &str = "spark.databricks.delta.properties.defaults.";
 const ALLOW_ARBITRARY: &str = "spark.databricks.delta.allowArbitraryProperties.enabled";
 const DAY_MS: i64 = 86_400_000;
 
-/// The values that a property takes.
+/// The valid values of a property.
 #[derive(Debug, Clone, Copy)]
 enum Kind {
     Boolean,
@@ -121,7 +121,7 @@ fn interval_ms(key: &str, value: &str) -> Result<i64, SparkError> {
         return Err(illegal("DELTA_INVALID_CALENDAR_INTERVAL_EMPTY", "2200P", "Interval cannot be null or blank."));
     }
 
-    // The SQL parser also takes abbreviations, which Delta does not.
+    // The SQL parser also accepts abbreviations, which Delta does not.
     let is_spelled_out = |word: &str| {
         !word.contains(char::is_alphabetic)
             || word == "interval"
@@ -142,7 +142,7 @@ fn interval_ms(key: &str, value: &str) -> Result<i64, SparkError> {
     Ok(total_ms)
 }
 
-/// Which commits of other writers conflict with what a transaction has read.
+/// Determines which commits of other writers conflict with a transaction's reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum IsolationLevel {
     Serializable,
@@ -175,6 +175,7 @@ fn validate_value(key: &str, kind: Kind, value: &str) -> Result<String, SparkErr
     let lower = value.to_ascii_lowercase();
     let unsupported = || SparkError::unsupported(format!("the value `{value}` of the table property `{key}`"));
     let require = |holds: bool, help: &str| if holds { Ok(()) } else { Err(requirement_failed(key, help)) };
+
     match kind {
         Kind::Boolean => boolean(value).map(drop)?,
         Kind::OnlyFalse if boolean(value)? => return Err(unsupported()),
@@ -223,6 +224,7 @@ fn validate_feature(name: &str, status: &str) -> Result<String, SparkError> {
             format!("Expecting the status for table feature {name} to be \"supported\", but got \"{status}\".");
         return Err(refused("DELTA_UNSUPPORTED_FEATURE_STATUS", "0AKDE", message));
     }
+
     let known = features::name(name).ok_or_else(|| {
         let message = format!(
             "Table features configured in the following Spark configs or Delta table properties are not recognized by \
@@ -233,7 +235,7 @@ fn validate_feature(name: &str, status: &str) -> Result<String, SparkError> {
     Ok(format!("{FEATURE_PREFIX}{known}"))
 }
 
-/// Checks a property that a user gives, and returns key and value as they are stored.
+/// Validates a property that a user has set, and returns key and value as they are stored.
 pub(super) fn validate(session: &dyn ConnectorSession, key: &str, value: &str) -> Result<(String, String), SparkError> {
     let lower = key.to_ascii_lowercase();
     if let Some(name) = lower.strip_prefix(FEATURE_PREFIX) {
@@ -245,6 +247,7 @@ pub(super) fn validate(session: &dyn ConnectorSession, key: &str, value: &str) -
     if let Some(name) = lower.strip_prefix("delta.constraints.") {
         return Ok((format!("delta.constraints.{}", &key[key.len() - name.len()..]), value.to_owned()));
     }
+
     if lower.starts_with("delta.") && !session.conf().bool(ALLOW_ARBITRARY, false) {
         let message = format!(
             "Unknown configuration was specified: {key}\nTo disable this check, set {ALLOW_ARBITRARY}=true in the Spark \
@@ -256,12 +259,12 @@ pub(super) fn validate(session: &dyn ConnectorSession, key: &str, value: &str) -
 }
 
 /// Whether a property chooses the protocol of a new table; it is not stored.
-pub(super) fn is_of_protocol(key: &str) -> bool {
+pub(super) fn is_protocol_property(key: &str) -> bool {
     key.starts_with(FEATURE_PREFIX)
         || ["delta.minReaderVersion", "delta.minWriterVersion", "delta.ignoreProtocolDefaults"].contains(&key)
 }
 
-/// The properties of a table that is created or replaced: the session's defaults, and over them the given ones.
+/// The properties of a created or replaced table: the session's defaults, overridden by the given ones.
 pub(super) fn of_new_table(
     session: &dyn ConnectorSession,
     given: &[(String, String)],
@@ -280,30 +283,32 @@ pub(super) fn of_new_table(
 
     let ignore = "delta.ignoreProtocolDefaults";
     if features::is_on(if given.contains_key(ignore) { &given } else { &properties }, ignore) {
-        properties.retain(|key, _| !is_of_protocol(key));
+        properties.retain(|key, _| !is_protocol_property(key));
     }
     properties.extend(given);
     Ok(properties)
 }
 
-/// Fails if CREATE TABLE over an existing table states a property that the table does not have.
-pub(super) fn check_stated(
+/// Fails if CREATE TABLE over an existing table specifies a property that the table does not have.
+pub(super) fn check_specified(
     session: &dyn ConnectorSession,
     path: &str,
-    stated: &[(String, String)],
+    specified: &[(String, String)],
     state: &TableState,
 ) -> Result<(), SparkError> {
     let existing = Properties::of(state);
-    let stated = stated.iter().map(|(key, value)| validate(session, key, value)).collect::<Result<Vec<_>, _>>()?;
-    let is_stored = |key: &str, value: &str| existing.get(key).is_some_and(|own| own.eq_ignore_ascii_case(value));
-    if stated.iter().all(|(key, value)| is_of_protocol(key) || is_stored(key, value)) {
+    let specified =
+        specified.iter().map(|(key, value)| validate(session, key, value)).collect::<Result<Vec<_>, _>>()?;
+    let is_stored = |key: &str, value: &str| existing.get(key).is_some_and(|stored| stored.eq_ignore_ascii_case(value));
+    if specified.iter().all(|(key, value)| is_protocol_property(key) || is_stored(key, value)) {
         return Ok(());
     }
-    let stated: String = stated.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
+
+    let specified: String = specified.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
     let existing: String =
         existing.0.iter().map(|(key, value)| format!("{key}={}\n", value.as_str().unwrap_or_default())).collect();
     let message = format!(
-        "The specified properties do not match the existing properties at {path}.\n\n== Specified ==\n{stated}\n\
+        "The specified properties do not match the existing properties at {path}.\n\n== Specified ==\n{specified}\n\
          == Existing ==\n{existing}"
     );
     Err(SparkError::analysis("DELTA_CREATE_TABLE_WITH_DIFFERENT_PROPERTY", "42KD7", message))
@@ -356,6 +361,7 @@ impl Properties {
         let Ok(Expr::Function(call)) = andiron_plan::sql::expression(&format!("columns({list})")) else {
             return Err(invalid());
         };
+
         for argument in &call.arguments {
             let Expr::Attribute { name, .. } = argument else { return Err(invalid()) };
             let text = name.join(".");
@@ -381,7 +387,7 @@ impl Properties {
         stored.filter(|&commits| commits > 0).unwrap_or(DELTA_CHECKPOINT_INTERVAL_DEFAULT)
     }
 
-    /// How long log files are kept; none if they are not to be removed.
+    /// The retention period of log files; none if they must not be removed.
     pub(super) fn log_retention_ms(&self) -> Result<Option<i64>, SparkError> {
         let is_protected = self.get(CHECKPOINT_PROTECTION).is_some_and(|version| version != "0");
         if is_protected || !self.get(LOG_CLEANUP).map_or(Ok(true), boolean)? {

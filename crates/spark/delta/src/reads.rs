@@ -1,4 +1,4 @@
-//! What a transaction has read of its table, and whether a file of another writer belongs to it.
+//! The read set of a transaction, and whether a file of another writer belongs to it.
 
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use andiron_connectors::connector::ConnectorSession;
 use andiron_functions::scalar::cast::{CastRules, cast_array};
-use andiron_plan::spec::{self, Relation, RelationNode};
+use andiron_plan::spec;
 use andiron_values::SparkError;
 use andiron_values::datetime::Zone;
 use arrow::array::{ArrayRef, AsArray, RecordBatch, StringViewArray};
@@ -16,17 +16,18 @@ use datafusion::datasource::MemTable;
 use datafusion::logical_expr::expr_rewriter::unnormalize_col;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
+use super::clause::projected;
 use super::log::Table;
 use super::mapping::physical_name;
 use super::partition_values::{PartitionText, partition_key};
 use super::plan::WritePlan;
 use super::schema::{self, same_name};
 
-/// The rows that a read was about.
+/// The rows that a read selected.
 #[derive(Debug, Clone)]
 pub(super) enum Predicate {
     All,
-    /// A statement's condition, which may call the table by an alias and may also refer to other tables.
+    /// A statement's condition, which may refer to the table by an alias and may also refer to other tables.
     Condition {
         alias: Option<String>,
         condition: spec::Expr,
@@ -44,7 +45,7 @@ pub(super) enum Predicate {
 pub(super) enum ReadFiles {
     /// All in the partitions that the predicate selects.
     Selected,
-    /// Those that the transaction removes: it removes every file with a row that the predicate selects.
+    /// The files that the transaction removes, which are all files with a row that the predicate selects.
     Removed,
     /// No file was opened.
     None,
@@ -86,7 +87,7 @@ fn url_of(table: &Table) -> String {
     }
 }
 
-/// Notes that the running statement took this version for the table's newest.
+/// Records that the running statement resolved this version as the table's newest.
 pub(super) fn record_resolved(table: &Table) {
     // Outside a statement nothing is written.
     let _ = STATEMENT.try_with(|reads| reads.borrow_mut().resolved.push((url_of(table), table.version())));
@@ -126,7 +127,7 @@ struct PartitionFilter {
     variants: Vec<Expr>,
 }
 
-/// Decides which files a read covers. Like Delta it goes by partition values only; in doubt a file is covered.
+/// Decides which files a read covers. Like Delta, it uses only partition values. If in doubt, a file is covered.
 pub(super) struct PartitionMatcher<'a> {
     session: &'a dyn ConnectorSession,
     plan: &'a WritePlan,
@@ -162,13 +163,15 @@ impl<'a> PartitionMatcher<'a> {
 
         let filters = match predicate {
             Predicate::All => Vec::new(),
-            Predicate::Partitions(read) => return keys.iter().position(|key| read.contains(key)).map(|at| &files[at]),
-            Predicate::Filters { schema, filters } => self.of_scan(schema, filters),
-            Predicate::Condition { alias, condition } => self.of_condition(alias.as_deref(), condition).await,
+            Predicate::Partitions(read) => {
+                return keys.iter().position(|key| read.contains(key)).map(|index| &files[index]);
+            }
+            Predicate::Filters { schema, filters } => self.scan_filters(schema, filters),
+            Predicate::Condition { alias, condition } => self.condition_filters(alias.as_deref(), condition).await,
         };
         // A filter that cannot be evaluated, because it needs other columns or fails, excludes nothing.
         let results: Vec<Vec<bool>> = filters.iter().filter_map(|filter| self.evaluate(filter, &keys).ok()).collect();
-        (0..files.len()).find(|&at| results.iter().all(|holds| holds[at])).map(|at| &files[at])
+        (0..files.len()).find(|&index| results.iter().all(|holds| holds[index])).map(|index| &files[index])
     }
 
     fn has_all_columns(&self, values: &HashMap<String, Option<String>>) -> bool {
@@ -176,7 +179,7 @@ impl<'a> PartitionMatcher<'a> {
         fields.map(physical_name).all(|name| values.contains_key(name))
     }
 
-    fn of_scan(&self, schema: &Schema, filters: &[Expr]) -> Vec<PartitionFilter> {
+    fn scan_filters(&self, schema: &Schema, filters: &[Expr]) -> Vec<PartitionFilter> {
         let Ok(schema) = DFSchema::try_from(partition_columns(schema, &self.plan.partition_by)) else {
             return Vec::new();
         };
@@ -185,7 +188,7 @@ impl<'a> PartitionMatcher<'a> {
         filters.iter().map(filter).collect()
     }
 
-    async fn of_condition(&self, alias: Option<&str>, condition: &spec::Expr) -> Vec<PartitionFilter> {
+    async fn condition_filters(&self, alias: Option<&str>, condition: &spec::Expr) -> Vec<PartitionFilter> {
         let (mut pending, mut filters) = (vec![condition], Vec::new());
         while let Some(next) = pending.pop() {
             match next {
@@ -201,13 +204,12 @@ impl<'a> PartitionMatcher<'a> {
         let empty = Arc::new(MemTable::try_new(Arc::clone(&self.schema), vec![Vec::new()]).ok()?);
         let mut input = self.session.table(empty, &[]).ok()?;
         input.columns.iter_mut().for_each(|column| column.qualifiers = alias.map(str::to_owned).into_iter().collect());
-        let expressions = vec![conjunct.clone()];
-        let project = |input| Relation::new(RelationNode::Project { input: Box::new(input), expressions });
+        let project = |input| projected(input, vec![conjunct.clone()]);
         let resolved = self.session.resolved_over(input, project).await.ok()?;
 
         let mut filter = PartitionFilter { schema: DFSchema::empty(), variants: Vec::new() };
         // The statement has evaluated `current_date()` at some time between these two.
-        for now_ms in [self.start_ms, chrono::Utc::now().timestamp_millis()] {
+        for now_ms in [self.start_ms, andiron_values::datetime::now_ms()] {
             let no_stream =
                 |_: &andiron_execution::StreamingSource| Err(SparkError::internal("a stream in a condition"));
             let LogicalPlan::Projection(projection) = resolved.with_bounded_sources(now_ms, no_stream).ok()?.plan
@@ -226,7 +228,7 @@ impl<'a> PartitionMatcher<'a> {
         if fields.len() != self.plan.partition_by.len() || filter.variants.iter().any(Expr::is_volatile) {
             return Err(SparkError::internal("not a partition filter"));
         }
-        let columns = fields.iter().enumerate().map(|(at, field)| self.values(keys, at, field.data_type()));
+        let columns = fields.iter().enumerate().map(|(index, field)| self.values(keys, index, field.data_type()));
         let columns: Vec<ArrayRef> = columns.collect::<Result<_, _>>()?;
         let batch = RecordBatch::try_new(Arc::new(filter.schema.as_arrow().clone()), columns)?;
 
@@ -243,12 +245,12 @@ impl<'a> PartitionMatcher<'a> {
     /// The values of one partition column.
     fn values(&self, keys: &[PartitionText], column: usize, to: &DataType) -> Result<ArrayRef, SparkError> {
         let texts: ArrayRef = Arc::new(keys.iter().map(|key| key[column].as_deref()).collect::<StringViewArray>());
-        let own = self.schema.field(column).data_type();
-        // A key has times as microseconds.
-        let parsed = if matches!(own, DataType::Timestamp(..)) { &DataType::Int64 } else { own };
+        let column_type = self.schema.field(column).data_type();
+        // A partition key holds timestamps as microseconds.
+        let parsed = if matches!(column_type, DataType::Timestamp(..)) { &DataType::Int64 } else { column_type };
         let values = cast_array(&texts, parsed, CastRules { ansi: true, zone: self.zone })?;
         let strict = arrow::compute::CastOptions { safe: false, ..Default::default() };
-        Ok(arrow::compute::cast_with_options(&arrow::compute::cast(&values, own)?, to, &strict)?)
+        Ok(arrow::compute::cast_with_options(&arrow::compute::cast(&values, column_type)?, to, &strict)?)
     }
 }
 

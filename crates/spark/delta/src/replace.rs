@@ -1,5 +1,4 @@
-//! Rows that leave a table: whole files are taken out of the log, and of files that only some rows leave the others are
-//! rewritten.
+//! Finds the files that have rows to remove, and reads the rows of these files that must be rewritten.
 
 use std::collections::{HashMap, HashSet};
 
@@ -17,7 +16,7 @@ use super::failed;
 use super::log::Table;
 use super::scan::{self, FILE_COLUMN, Scan, selected};
 
-/// The condition as one that is never null.
+/// The condition with null turned into false.
 pub(super) fn holds(condition: &Expr) -> Expr {
     Expr::function("coalesce", vec![condition.clone(), Expr::Literal(Literal::Boolean(false))])
 }
@@ -31,7 +30,7 @@ pub(super) fn filtered(input: Relation, condition: Expr) -> Relation {
     Relation::new(RelationNode::Filter { input: Box::new(input), condition })
 }
 
-/// The columns of a table's rows, under the name that conditions may call the table by.
+/// Scans a table, with its columns qualified by the alias.
 pub(super) async fn rows(
     session: &dyn ConnectorSession,
     table: &Table,
@@ -72,6 +71,7 @@ pub(super) async fn files_with(
             within_watermark: false,
         })
     });
+
     let batches: Vec<_> = session.run(&found.await?).await?.try_collect().await?;
     let mut urls = HashSet::new();
     for batch in &batches {
@@ -94,32 +94,33 @@ pub(super) fn files_at(table: &Table, urls: &HashSet<String>) -> Result<Vec<Logi
     Ok(found)
 }
 
-/// The rows of some files that stay when those leave for which the condition is true.
-pub(super) async fn rest(
+/// The rows of the given files for which the condition is not true.
+pub(super) async fn remaining_rows(
     session: &dyn ConnectorSession,
     table: &Table,
     alias: Option<&str>,
     files: &[LogicalFileView],
     condition: &Expr,
 ) -> Result<WriteInput, SparkError> {
-    some_rows(session, table, alias, files, |all| filtered(all, fails(condition))).await
+    transform_rows(session, table, alias, files, |all| filtered(all, fails(condition))).await
 }
 
-/// What is made of the rows of some files.
-pub(super) async fn some_rows(
+/// Applies a transformation to the rows of the given files.
+pub(super) async fn transform_rows(
     session: &dyn ConnectorSession,
     table: &Table,
     alias: Option<&str>,
     files: &[LogicalFileView],
-    make: impl FnOnce(Relation) -> Relation,
+    transform: impl FnOnce(Relation) -> Relation,
 ) -> Result<WriteInput, SparkError> {
     let only = Some(files.iter().map(selected).collect());
     let all = rows(session, table, alias, Scan { only, with_file: false }).await?;
-    let made = session.resolved_over(all, make).await?;
-    WriteInput::new(session, &made).await
+    let transformed = session.resolved_over(all, transform).await?;
+    WriteInput::new(session, &transformed).await
 }
 
-/// Paths that the log spells in another way than we would, by what they mean: a file leaves the table only by its own spelling.
+/// Maps decoded paths to their spelling in the log, if any path needs encoding. A `remove` action must spell a path as
+/// its `add` did.
 pub(super) fn raw_paths(table: &Table) -> Result<HashMap<String, String>, SparkError> {
     let state = table.snapshot().map_err(failed)?;
     let is_plain = |path: &str| path.bytes().all(|b| b.is_ascii_alphanumeric() || b"/_-.=".contains(&b));
@@ -127,6 +128,7 @@ pub(super) fn raw_paths(table: &Table) -> Result<HashMap<String, String>, SparkE
     if state.log_data().iter().all(|file| is_plain(&file.path())) {
         return Ok(raw);
     }
+
     for batch in state.add_actions_batches(false).map_err(failed)? {
         let Some(paths) = batch.column_by_name("path") else { continue };
         let paths = arrow::compute::cast(paths, &DataType::Utf8View)?;

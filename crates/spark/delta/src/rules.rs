@@ -1,5 +1,5 @@
-//! What a table asks of its rows: NOT NULL, lengths of text, CHECK constraints, generated columns, defaults. The log only
-//! keeps these rules; the writer enforces them.
+//! Enforces a table's rules for rows: NOT NULL, CHAR and VARCHAR lengths, CHECK constraints, generated columns and
+//! defaults. The log only stores them.
 
 use std::sync::Arc;
 
@@ -31,15 +31,15 @@ struct Check {
     condition: Arc<dyn PhysicalExpr>,
 }
 
-/// The rules of one table for rows of one shape.
+/// The rules of a table, compiled for rows with a given set of columns.
 pub(super) struct Rules {
     /// The table's columns.
     columns: Vec<StructField>,
-    /// Columns that the rows do not bring, with what they are then.
+    /// The columns that the rows omit, with the expressions that compute them.
     computed: Vec<(usize, Arc<dyn PhysicalExpr>)>,
-    /// Text of limited length.
+    /// The columns that contain CHAR or VARCHAR, with their declared types.
     lengths: Vec<(usize, SparkType)>,
-    /// Columns that forbid null, themselves or within.
+    /// The columns that are NOT NULL or have a nested part that is.
     not_null: Vec<usize>,
     checks: Vec<Check>,
     /// The schema under which the conditions see a batch.
@@ -47,18 +47,18 @@ pub(super) struct Rules {
     zone: Zone,
 }
 
-/// An expression of a table's metadata, with the words for messages.
-struct Stated {
+/// A constraint as the table's metadata stores it.
+struct Constraint {
     name: String,
     sql: String,
 }
 
-/// What the metadata of the table says about its rows.
-fn stated(schema: &StructType, configuration: &serde_json::Map<String, Value>) -> Vec<Stated> {
+/// The CHECK constraints, sorted by name, followed by the column invariants.
+fn constraints(schema: &StructType, configuration: &serde_json::Map<String, Value>) -> Vec<Constraint> {
     let mut all = Vec::new();
     for (key, value) in configuration {
         if let (Some(name), Some(sql)) = (key.strip_prefix(CONSTRAINTS), value.as_str()) {
-            all.push(Stated { name: name.to_owned(), sql: sql.to_owned() });
+            all.push(Constraint { name: name.to_owned(), sql: sql.to_owned() });
         }
     }
     all.sort_by(|a, b| a.name.cmp(&b.name));
@@ -66,13 +66,13 @@ fn stated(schema: &StructType, configuration: &serde_json::Map<String, Value>) -
         let invariant = field.metadata.get(INVARIANT).and_then(Value::as_str);
         let invariant = invariant.and_then(|text| serde_json::from_str::<Value>(text).ok());
         if let Some(sql) = invariant.as_ref().and_then(|v| v["expression"]["expression"].as_str()) {
-            all.push(Stated { name: "EXPRESSION".to_owned(), sql: sql.to_owned() });
+            all.push(Constraint { name: "EXPRESSION".to_owned(), sql: sql.to_owned() });
         }
     }
     all
 }
 
-/// The text by which a column is generated.
+/// The SQL expression of a generated column.
 pub(super) fn generated(field: &StructField) -> Option<&str> {
     field.metadata.get(GENERATED).and_then(Value::as_str)
 }
@@ -81,7 +81,7 @@ fn default(field: &StructField) -> Option<&str> {
     field.metadata.get(DEFAULT).and_then(Value::as_str)
 }
 
-/// Whether writers compute the column where rows do not bring it.
+/// Whether writers compute the column when rows omit it.
 pub(super) fn is_computed(field: &StructField) -> bool {
     generated(field).is_some() || default(field).is_some()
 }
@@ -99,47 +99,49 @@ fn forbids_null(field: &StructField) -> bool {
 }
 
 impl Rules {
-    /// The rules of a table with this schema and configuration, for rows that bring the named columns. `more` are conditions
-    /// of this write alone.
+    /// Compiles the rules of a table for rows that have the `provided` columns. `write_conditions` apply to this write
+    /// only.
     pub(super) async fn new(
         session: &dyn ConnectorSession,
         schema: &StructType,
         arrow: &SchemaRef,
         configuration: &serde_json::Map<String, Value>,
-        given: &[String],
-        more: Vec<(String, Expr)>,
+        provided: &[String],
+        write_conditions: Vec<(String, Expr)>,
     ) -> Result<Self, SparkError> {
         let (mut targets, mut names, mut expressions) = (Vec::new(), Vec::new(), Vec::new());
         for (i, field) in schema.fields.iter().enumerate() {
-            let is_given = given.iter().any(|name| same_name(name, &field.name));
-            let own = || Expr::attribute([field.name.clone()]);
+            let is_provided = provided.iter().any(|name| same_name(name, &field.name));
+            let column = || Expr::attribute([field.name.clone()]);
             let cast = |sql: &str| -> Result<Expr, SparkError> {
                 let expr = Box::new(andiron_plan::sql::expression(sql)?);
                 let mode = andiron_plan::spec::CastMode::Ansi;
                 Ok(Expr::Cast { expr, data_type: field.data_type.clone(), mode })
             };
             match (generated(field), default(field)) {
-                (Some(sql), _) if is_given => {
-                    let same = Expr::function("<=>", vec![own(), cast(sql)?]);
+                (Some(sql), _) if is_provided => {
+                    let same = Expr::function("<=>", vec![column(), cast(sql)?]);
                     names.push((String::from("Generated Column"), format!("({} <=> {sql})", field.name)));
                     expressions.push(same);
                 }
-                (Some(sql), _) | (None, Some(sql)) if !is_given => {
+                (Some(sql), _) | (None, Some(sql)) if !is_provided => {
                     targets.push(i);
                     expressions.insert(targets.len() - 1, cast(sql)?);
                 }
                 _ => {}
             }
         }
-        for Stated { name, sql } in stated(schema, configuration) {
+
+        for Constraint { name, sql } in constraints(schema, configuration) {
             expressions.push(andiron_plan::sql::expression(&sql)?);
             names.push((name, format!("({sql})")));
         }
-        for (sql, expression) in more {
+        for (sql, expression) in write_conditions {
             expressions.push(expression);
             names.push((String::new(), sql));
         }
-        let (compiled, scope) = compiled(session, arrow, expressions).await?;
+
+        let (compiled, scope) = compile(session, arrow, expressions).await?;
         let mut compiled = compiled.into_iter();
         let computed = targets.into_iter().zip(&mut compiled).collect();
         let checks = names.into_iter().zip(compiled);
@@ -168,16 +170,17 @@ impl Rules {
         }
     }
 
-    /// The casts of values into the table's types: a value that does not fit is an error in every mode.
+    /// The rules for casts to the table's types. A value that does not fit is an error in every mode.
     pub(super) fn casts(&self) -> CastRules {
         CastRules { ansi: true, zone: self.zone }
     }
 
-    /// The batch, which has the table's columns, with what is computed for it; an error if a row breaks a rule.
-    pub(super) fn applied(&self, batch: RecordBatch) -> Result<RecordBatch, SparkError> {
+    /// Fills in the computed columns of a batch that has the table's schema. Fails if a row violates a rule.
+    pub(super) fn apply(&self, batch: RecordBatch) -> Result<RecordBatch, SparkError> {
         if batch.num_rows() == 0 {
             return Ok(batch);
         }
+
         let mut batch = batch;
         if !self.computed.is_empty() || !self.lengths.is_empty() {
             let mut columns = batch.columns().to_vec();
@@ -189,16 +192,18 @@ impl Rules {
                 }
             }
             for (i, declared) in &self.lengths {
-                columns[*i] = sized(&columns[*i], declared)?;
+                columns[*i] = enforce_lengths(&columns[*i], declared)?;
             }
             batch = RecordBatch::try_new(batch.schema(), columns)?;
         }
+
         for &i in &self.not_null {
             let field = &self.columns[i];
             if let Some(path) = forbidden_null(batch.column(i), &field.data_type, field.nullable, None) {
-                return Err(null_refused(&format!("{}{path}", field.name)));
+                return Err(not_null_violation(&format!("{}{path}", field.name)));
             }
         }
+
         if !self.checks.is_empty() {
             let scope = self.scoped(&batch)?;
             self.checks.iter().try_for_each(|check| self.check(check, &scope))?;
@@ -212,10 +217,13 @@ impl Rules {
     }
 
     fn check(&self, check: &Check, scope: &RecordBatch) -> Result<(), SparkError> {
-        let kept = check.condition.evaluate(scope)?.into_array(scope.num_rows())?;
-        let kept = arrow::compute::cast(&kept, &DataType::Boolean)?;
-        let kept = kept.as_boolean();
-        let Some(row) = (0..kept.len()).find(|&row| kept.is_null(row) || !kept.value(row)) else { return Ok(()) };
+        let satisfied = check.condition.evaluate(scope)?.into_array(scope.num_rows())?;
+        let satisfied = arrow::compute::cast(&satisfied, &DataType::Boolean)?;
+        let satisfied = satisfied.as_boolean();
+        let Some(row) = (0..satisfied.len()).find(|&row| satisfied.is_null(row) || !satisfied.value(row)) else {
+            return Ok(());
+        };
+
         if check.name.is_empty() {
             return Err(SparkError::analysis(
                 "DELTA_REPLACE_WHERE_MISMATCH",
@@ -227,6 +235,7 @@ impl Rules {
             )
             .with("replaceWhere", &check.sql));
         }
+
         let mut values = Vec::new();
         for (field, column) in self.columns.iter().zip(scope.columns()) {
             if check.sql.to_lowercase().contains(&field.name.to_lowercase()) {
@@ -236,6 +245,7 @@ impl Rules {
             }
         }
         values.sort();
+
         Err(SparkError::new(
             Exception::Spark,
             "DELTA_VIOLATE_CONSTRAINT_WITH_VALUES",
@@ -252,8 +262,8 @@ impl Rules {
     }
 }
 
-/// Expressions over the columns of a schema, ready to be computed, and the schema under which they see them.
-async fn compiled(
+/// Compiles expressions over a schema. Also returns the schema that their input must have.
+async fn compile(
     session: &dyn ConnectorSession,
     schema: &SchemaRef,
     expressions: Vec<Expr>,
@@ -261,6 +271,7 @@ async fn compiled(
     if expressions.is_empty() {
         return Ok((Vec::new(), Arc::clone(schema)));
     }
+
     let empty = Arc::new(MemTable::try_new(Arc::clone(schema), vec![Vec::new()])?);
     let input = session.table(empty, &[])?;
     let rows = session
@@ -269,6 +280,7 @@ async fn compiled(
     let LogicalPlan::Projection(projection) = &rows.plan else {
         return Err(SparkError::unsupported("a constraint or generated column over more than one row"));
     };
+
     let input = projection.input.schema();
     let expressions = projection
         .expr
@@ -277,7 +289,7 @@ async fn compiled(
     Ok((expressions.collect::<Result<_, _>>()?, Arc::new(input.as_arrow().clone())))
 }
 
-fn null_refused(column: &str) -> SparkError {
+fn not_null_violation(column: &str) -> SparkError {
     SparkError::new(
         Exception::Spark,
         "DELTA_NOT_NULL_CONSTRAINT_VIOLATED",
@@ -287,7 +299,7 @@ fn null_refused(column: &str) -> SparkError {
     .with("columnName", column)
 }
 
-/// The path within a column at which a null stands that the type forbids. `present` are the rows whose parent is there.
+/// The path of a null that the type forbids within a column. `present` marks the rows whose parent is not null.
 fn forbidden_null(
     array: &ArrayRef,
     data_type: &SparkType,
@@ -298,34 +310,36 @@ fn forbidden_null(
     if !nullable && array.null_count() > 0 && (0..array.len()).any(|row| array.is_null(row) && is_present(row)) {
         return Some(String::new());
     }
-    let own = NullBuffer::union(present, array.nulls());
-    // The values that lists refer to: those between them belong to no row.
-    let referred = |offsets: &[i32], length: usize| {
+
+    let valid = NullBuffer::union(present, array.nulls());
+    // Marks the elements of non-null lists. Other elements belong to no row.
+    let referenced = |offsets: &[i32], length: usize| {
         let mut used = vec![false; length];
         for (row, range) in offsets.windows(2).enumerate() {
-            if own.as_ref().is_none_or(|own| own.is_valid(row)) {
-                let at = |i: i32| usize::try_from(i).unwrap_or(0);
-                used[at(range[0])..at(range[1])].fill(true);
+            if valid.as_ref().is_none_or(|valid| valid.is_valid(row)) {
+                let offset = |i: i32| usize::try_from(i).unwrap_or(0);
+                used[offset(range[0])..offset(range[1])].fill(true);
             }
         }
         NullBuffer::new(BooleanBuffer::from(used))
     };
+
     match data_type {
         SparkType::Struct(fields) => {
             fields.fields.iter().zip(array.as_struct_opt()?.columns()).find_map(|(f, column)| {
-                let path = forbidden_null(column, &f.data_type, f.nullable, own.as_ref())?;
+                let path = forbidden_null(column, &f.data_type, f.nullable, valid.as_ref())?;
                 Some(format!(".{}{path}", f.name))
             })
         }
         SparkType::Array { element, contains_null } => {
             let list = array.as_list_opt::<i32>()?;
-            let used = referred(list.value_offsets(), list.values().len());
+            let used = referenced(list.value_offsets(), list.values().len());
             let path = forbidden_null(list.values(), element, *contains_null, Some(&used))?;
             Some(format!(".element{path}"))
         }
         SparkType::Map { value, value_contains_null, .. } => {
             let map = array.as_map_opt()?;
-            let used = referred(map.value_offsets(), map.values().len());
+            let used = referenced(map.value_offsets(), map.values().len());
             let path = forbidden_null(map.values(), value, *value_contains_null, Some(&used))?;
             Some(format!(".value{path}"))
         }
@@ -333,14 +347,14 @@ fn forbidden_null(
     }
 }
 
-/// Text within its declared length: blanks beyond it are cut off, CHAR is filled up with them, and anything else is an error.
-fn sized(array: &ArrayRef, declared: &SparkType) -> Result<ArrayRef, SparkError> {
+/// Enforces declared string lengths: excess trailing spaces are trimmed, CHAR is padded, and other excess is an error.
+fn enforce_lengths(array: &ArrayRef, declared: &SparkType) -> Result<ArrayRef, SparkError> {
     match declared {
-        SparkType::Char(length) => sized_text(array, usize::try_from(*length).unwrap_or(0), true),
-        SparkType::VarChar(length) => sized_text(array, usize::try_from(*length).unwrap_or(0), false),
+        SparkType::Char(length) => enforce_length(array, usize::try_from(*length).unwrap_or(0), true),
+        SparkType::VarChar(length) => enforce_length(array, usize::try_from(*length).unwrap_or(0), false),
         SparkType::Struct(fields) => {
             let array = array.as_struct();
-            let columns = array.columns().iter().zip(&fields.fields).map(|(c, f)| sized(c, &f.data_type));
+            let columns = array.columns().iter().zip(&fields.fields).map(|(c, f)| enforce_lengths(c, &f.data_type));
             let columns = columns.collect::<Result<Vec<_>, _>>()?;
             let nulls = array.nulls().cloned();
             let rebuilt =
@@ -350,22 +364,22 @@ fn sized(array: &ArrayRef, declared: &SparkType) -> Result<ArrayRef, SparkError>
         SparkType::Array { element, .. } => {
             let DataType::List(field) = array.data_type() else { return Ok(Arc::clone(array)) };
             let list = array.as_list::<i32>();
-            let (values, offsets) = (sized(list.values(), element)?, list.offsets().clone());
+            let (values, offsets) = (enforce_lengths(list.values(), element)?, list.offsets().clone());
             let rebuilt = arrow::array::ListArray::try_new(Arc::clone(field), offsets, values, list.nulls().cloned())?;
             Ok(Arc::new(rebuilt))
         }
         SparkType::Map { key, value, .. } => {
             let map = array.as_map();
-            // Checked only: keys and values of CHAR stay as they are.
-            sized(map.keys(), key)?;
-            sized(map.values(), value)?;
+            // Maps are only checked: their CHAR keys and values are not padded.
+            enforce_lengths(map.keys(), key)?;
+            enforce_lengths(map.values(), value)?;
             Ok(Arc::clone(array))
         }
         _ => Ok(Arc::clone(array)),
     }
 }
 
-fn sized_text(array: &ArrayRef, length: usize, fill: bool) -> Result<ArrayRef, SparkError> {
+fn enforce_length(array: &ArrayRef, length: usize, pad: bool) -> Result<ArrayRef, SparkError> {
     let text = arrow::compute::cast(array, &DataType::Utf8View)?;
     let text = text.as_string_view();
     let mut out = StringViewBuilder::with_capacity(text.len());
@@ -374,8 +388,9 @@ fn sized_text(array: &ArrayRef, length: usize, fill: bool) -> Result<ArrayRef, S
             out.append_null();
             continue;
         };
-        // A text has at least as many bytes as characters.
-        let characters = if value.len() <= length && !fill { 0 } else { value.chars().count() };
+
+        // A string has at least as many bytes as characters.
+        let characters = if value.len() <= length && !pad { 0 } else { value.chars().count() };
         if characters > length {
             let end = value.char_indices().nth(length).map_or(value.len(), |(i, _)| i);
             if !value[end..].bytes().all(|b| b == b' ') {
@@ -388,12 +403,13 @@ fn sized_text(array: &ArrayRef, length: usize, fill: bool) -> Result<ArrayRef, S
                 .with("value", value));
             }
             out.append_value(&value[..end]);
-        } else if fill && characters < length {
+        } else if pad && characters < length {
             out.append_value(format!("{value}{}", " ".repeat(length - characters)));
         } else {
             out.append_value(value);
         }
     }
-    let sized: ArrayRef = Arc::new(out.finish());
-    Ok(arrow::compute::cast(&sized, array.data_type())?)
+
+    let result: ArrayRef = Arc::new(out.finish());
+    Ok(arrow::compute::cast(&result, array.data_type())?)
 }

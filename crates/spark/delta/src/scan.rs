@@ -1,4 +1,4 @@
-//! The rows of a version of a table, all of them or those of some files.
+//! Scans a version of a table, or some of its files.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -35,19 +35,18 @@ use super::mapping::physical_name;
 use super::partition_values::is_utc;
 use super::reads::{self, Predicate};
 
-/// The column with each row's file, where one is asked for.
+/// The optional column with the URL of each row's file.
 pub(super) const FILE_COLUMN: &str = "__andiron_file";
 
-/// Which rows.
 #[derive(Debug, Default)]
 pub(super) struct Scan {
-    /// Only those of these files.
+    /// Restricts the scan to these files.
     pub(super) only: Option<Vec<Add>>,
-    /// Each with the URL of its file in the last column.
+    /// Appends [`FILE_COLUMN`].
     pub(super) with_file: bool,
 }
 
-/// A file as the library selects files: by its path alone.
+/// A file for deltalake's file selection, which uses only the path.
 pub(super) fn selected(file: &LogicalFileView) -> Add {
     Add { path: file.path().into_owned(), ..Add::default() }
 }
@@ -80,10 +79,12 @@ async fn rows(
     let state = TableState::of(table)?;
     super::features::check_readable(table.table_url().as_str(), &state.protocol)?;
     super::mapping::check_readable(&state.configuration())?;
+
     let instants = if zone.is_utc() { Vec::new() } else { partition_instants(&state)? };
     if instants.is_empty() {
         return provider(table, scan.only, scan.with_file, is_tracked).await;
     }
+
     let state = table.snapshot().map_err(failed)?;
     let is_wanted = |file: &LogicalFileView| match &scan.only {
         Some(only) => only.iter().any(|wanted| wanted.path == file.path()),
@@ -98,6 +99,7 @@ async fn rows(
     if local.is_empty() {
         return provider(table, scan.only, scan.with_file, is_tracked).await;
     }
+
     let names: Vec<&str> = instants.iter().map(|(name, _)| name.as_str()).collect();
     let local = provider(table, Some(local.iter().map(selected).collect()), scan.with_file, is_tracked).await?;
     let mut plan = in_zone(local, &names, zone)?;
@@ -124,8 +126,8 @@ async fn provider(
     Ok(Arc::new(Filtered { rows: Arc::new(builder.build().await?), table: table.clone(), only, is_tracked }))
 }
 
-/// The library's table, whose filters are computed again over its rows: it says that it has done those over partition
-/// columns, and leaves out the ones that it cannot put to its own use.
+/// Wraps deltalake's table so that filters are evaluated again over its rows. deltalake reports filters on partition
+/// columns as exact, but ignores those that it cannot use.
 #[derive(Debug)]
 struct Filtered {
     rows: Arc<dyn TableProvider>,
@@ -134,7 +136,7 @@ struct Filtered {
     is_tracked: bool,
 }
 
-/// Takes a table that an earlier statement opened for the newest version; false if it has to be opened again.
+/// Reuses a table that an earlier statement opened as the newest version. Returns false if it must be opened again.
 pub(super) fn reuse(table: &dyn TableProvider) -> bool {
     let delta = (table as &dyn Any).downcast_ref::<Filtered>();
     delta.inspect(|delta| reads::record_resolved(&delta.table)).is_some()
@@ -186,6 +188,7 @@ impl Filtered {
             let filters = if self.only.is_some() { Vec::new() } else { filters.to_vec() };
             reads::record_scan(&self.table, Predicate::Filters { schema: self.schema(), filters });
         }
+
         let limit = limit.filter(|_| filters.is_empty());
         let plan: Planned<'a> =
             match self.table.log.remote() {
@@ -194,6 +197,7 @@ impl Filtered {
                     self.rows.scan(&with_own_registry(state, root)?, projection, filters, limit).await
                 }),
             };
+
         if self.schema().fields().iter().any(|field| has_struct_in_map(field.data_type(), false)) {
             return Box::pin(plan.map(|plan| with_fields_by_name(plan?)));
         }
@@ -201,8 +205,8 @@ impl Filtered {
     }
 }
 
-/// The state for planning the scan of a table on an object store. It has an empty registry of stores, to which the
-/// library adds the table's client, and the scan keeps that client. The session's registry has one store for a host,
+/// The state for planning the scan of a table on an object store. It has an empty registry of stores, to which
+/// deltalake adds the table's client, and the scan keeps that client. The session's registry has one store for a host,
 /// whatever the credentials, the endpoint or Azure's container, and its cache of Parquet footers ignores even the host.
 fn with_own_registry(state: &dyn PlanSession, root: &Remote) -> DataFusionResult<SessionState> {
     // DataFusion looks up a store when it runs the scan, but does not use it.
@@ -227,8 +231,8 @@ fn has_struct_in_map(data_type: &DataType, is_in_map: bool) -> bool {
     }
 }
 
-/// The scan with the fields of structs within maps matched by name. The library matches them by position, which fails
-/// for files that were written before a field was added.
+/// Makes a scan match the fields of structs within maps by name. deltalake matches them by position, which fails for
+/// files that were written before a field was added.
 fn with_fields_by_name(plan: Arc<dyn ExecutionPlan>) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
     let replaced = plan.transform_up(|step| {
         let source = step.downcast_ref::<DataSourceExec>().map(DataSourceExec::data_source);
@@ -241,7 +245,7 @@ fn with_fields_by_name(plan: Arc<dyn ExecutionPlan>) -> DataFusionResult<Arc<dyn
     Ok(replaced?.data)
 }
 
-/// Partition columns of instants, by their names and those of the log.
+/// The logical and physical names of the partition columns of type TIMESTAMP.
 fn partition_instants(state: &TableState) -> Result<Vec<(String, String)>, SparkError> {
     let partition_by = state.partition_by();
     if partition_by.is_empty() {
@@ -255,17 +259,17 @@ fn partition_instants(state: &TableState) -> Result<Vec<(String, String)>, Spark
     Ok(partition_by.iter().filter_map(is_instant).collect())
 }
 
-/// The rows with some columns, which were read as if they were in UTC, taken for wall-clock times of the zone.
+/// Reinterprets the named columns, which were read as UTC, as wall-clock times in `zone`.
 fn in_zone(provider: Arc<dyn TableProvider>, names: &[&str], zone: Zone) -> Result<LogicalPlan, SparkError> {
     let schema = provider.schema();
     let scan = LogicalPlanBuilder::scan("t", provider_as_source(provider), None)?;
     let instant = types::to_arrow(&SparkType::Timestamp)?;
     let columns = schema.fields().iter().map(|field| {
-        let own = Expr::Column(Column::new(Some("t"), field.name()));
+        let column = Expr::Column(Column::new(Some("t"), field.name()));
         if !names.contains(&field.name().as_str()) {
-            return own.alias(field.name());
+            return column.alias(field.name());
         }
-        let utc = Expr::Cast(Cast::new(Box::new(own), instant.clone()));
+        let utc = Expr::Cast(Cast::new(Box::new(column), instant.clone()));
         let wall_clock = DataType::Timestamp(arrow::datatypes::TimeUnit::Microsecond, None);
         let local = Expr::Cast(Cast::new(Box::new(utc), wall_clock));
         let kernel = ScalarKernel::Cast(instant.clone(), CastRules { ansi: false, zone });

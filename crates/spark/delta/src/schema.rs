@@ -1,49 +1,51 @@
-//! The schema of a table: the form in which the log keeps it, and how the columns of written rows become part of it.
+//! The schema of a table as the log stores it, and how the schema of written rows is merged into it.
 
 use std::collections::HashSet;
 
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_plan::types::{catalog_string, from_ddl, simple_string};
+use andiron_values::SparkError;
 use serde_json::Value;
 
 use super::assign::Assignment;
 pub(super) use super::assign::same_name;
-use andiron_values::SparkError;
 
-/// Where Spark keeps the length of CHAR and VARCHAR columns, whose type in the log is `string`.
+/// The metadata key for the declared type of CHAR and VARCHAR columns, whose type in the log is `string`.
 const LENGTH_KEY: &str = "__CHAR_VARCHAR_TYPE_STRING";
 
-/// A field by its name in any case.
+/// Finds a field, ignoring case unless there is an exact match.
 pub(super) fn field<'a>(schema: &'a StructType, name: &str) -> Option<&'a StructField> {
     schema.field(name).or_else(|| schema.fields.iter().find(|field| same_name(&field.name, name)))
 }
 
-/// The type with its parts replaced by what `change` gives for them, the innermost first.
-fn rebuilt(data_type: &SparkType, change: &dyn Fn(SparkType) -> SparkType) -> SparkType {
+/// Applies `change` to a type and all its nested types, innermost first.
+fn transform_type(data_type: &SparkType, change: &dyn Fn(SparkType) -> SparkType) -> SparkType {
     change(match data_type {
         SparkType::Struct(fields) => SparkType::structure(
-            fields.fields.iter().map(|f| StructField { data_type: rebuilt(&f.data_type, change), ..f.clone() }),
+            fields.fields.iter().map(|f| StructField { data_type: transform_type(&f.data_type, change), ..f.clone() }),
         ),
-        SparkType::Array { element, contains_null } => SparkType::array(rebuilt(element, change), *contains_null),
+        SparkType::Array { element, contains_null } => {
+            SparkType::array(transform_type(element, change), *contains_null)
+        }
         SparkType::Map { key, value, value_contains_null } => {
-            SparkType::map(rebuilt(key, change), rebuilt(value, change), *value_contains_null)
+            SparkType::map(transform_type(key, change), transform_type(value, change), *value_contains_null)
         }
         other => other.clone(),
     })
 }
 
-/// The type without lengths of text.
-fn plain(data_type: &SparkType) -> SparkType {
-    rebuilt(data_type, &|part| match part {
+/// Replaces CHAR and VARCHAR with STRING.
+fn without_lengths(data_type: &SparkType) -> SparkType {
+    transform_type(data_type, &|part| match part {
         SparkType::Char(_) | SparkType::VarChar(_) => SparkType::String,
         other => other,
     })
 }
 
-/// The schema as the log keeps it: text has the type `string`, and its length stands in the metadata of the column.
+/// The schema as the log stores it: CHAR and VARCHAR become `string`, and the column's metadata has the declared type.
 pub(super) fn stored(schema: &StructType) -> StructType {
     StructType::new(schema.fields.iter().map(|field| {
-        let data_type = plain(&field.data_type);
+        let data_type = without_lengths(&field.data_type);
         if data_type == field.data_type {
             return field.clone();
         }
@@ -53,12 +55,12 @@ pub(super) fn stored(schema: &StructType) -> StructType {
     }))
 }
 
-/// The type that a column was declared with, if it has text of limited length.
+/// The declared type of a column that contains CHAR or VARCHAR.
 pub(super) fn declared(field: &StructField) -> Option<SparkType> {
     from_ddl(field.metadata.get(LENGTH_KEY)?.as_str()?).ok()
 }
 
-/// Refuses two columns of one name, which no Delta table can have.
+/// Refuses duplicate column names, which no Delta table can have.
 pub(super) fn check_names(schema: &StructType) -> Result<(), SparkError> {
     let mut seen = HashSet::new();
     for field in &schema.fields {
@@ -77,7 +79,7 @@ pub(super) fn check_names(schema: &StructType) -> Result<(), SparkError> {
     Ok(())
 }
 
-/// Refuses types that Delta has no form for.
+/// Refuses types that Delta cannot store.
 pub(super) fn check_types(schema: &StructType) -> Result<(), SparkError> {
     fn check(name: &str, data_type: &SparkType) -> Result<(), SparkError> {
         match data_type {
@@ -102,14 +104,14 @@ pub(super) fn check_types(schema: &StructType) -> Result<(), SparkError> {
     schema.fields.iter().try_for_each(|field| check(&field.name, &field.data_type))
 }
 
-/// The table's schema with the columns and fields in it that only the rows have, at every depth; those that both have keep
-/// the table's type, into which the rows' must fit.
+/// Adds the columns and nested fields that only the rows have to the table's schema. Existing ones keep the table's
+/// type, to which the rows' type must be assignable.
 pub(super) fn merged(
-    own: &StructType,
+    existing: &StructType,
     incoming: &StructType,
     assignment: Assignment,
 ) -> Result<StructType, SparkError> {
-    let mut out = own.clone();
+    let mut out = existing.clone();
     for new in &incoming.fields {
         let Some(known) = out.fields.iter_mut().find(|known| same_name(&known.name, &new.name)) else {
             out.fields.push(StructField {
@@ -119,15 +121,20 @@ pub(super) fn merged(
             });
             continue;
         };
-        known.data_type = merged_type(&known.data_type, &new.data_type, assignment)
-            .map_err(|types| types.unwrap_or_else(|| does_not_fit(&known.name, &known.data_type, &new.data_type)))?;
+        known.data_type = merged_type(&known.data_type, &new.data_type, assignment).map_err(|types| {
+            types.unwrap_or_else(|| incompatible_types(&known.name, &known.data_type, &new.data_type))
+        })?;
     }
     Ok(out)
 }
 
-/// An error without text is one about these very types.
-fn merged_type(own: &SparkType, incoming: &SparkType, assignment: Assignment) -> Result<SparkType, Option<SparkError>> {
-    match (own, incoming) {
+/// `Err(None)` means that these two types are incompatible; the caller adds the field's name.
+fn merged_type(
+    existing: &SparkType,
+    incoming: &SparkType,
+    assignment: Assignment,
+) -> Result<SparkType, Option<SparkError>> {
+    match (existing, incoming) {
         (SparkType::Struct(a), SparkType::Struct(b)) => merged(a, b, assignment).map(SparkType::Struct).map_err(Some),
         (SparkType::Array { element: a, contains_null }, SparkType::Array { element: b, .. }) => {
             Ok(SparkType::array(merged_type(a, b, assignment)?, *contains_null))
@@ -135,18 +142,20 @@ fn merged_type(own: &SparkType, incoming: &SparkType, assignment: Assignment) ->
         (SparkType::Map { key: a, value: c, value_contains_null }, SparkType::Map { key: b, value: d, .. }) => {
             Ok(SparkType::map(merged_type(a, b, assignment)?, merged_type(c, d, assignment)?, *value_contains_null))
         }
-        (own, incoming) if assignment.allows(&plain(incoming), &plain(own)) => Ok(own.clone()),
+        (existing, incoming) if assignment.allows(&without_lengths(incoming), &without_lengths(existing)) => {
+            Ok(existing.clone())
+        }
         _ => Err(None),
     }
 }
 
-fn does_not_fit(name: &str, own: &SparkType, incoming: &SparkType) -> SparkError {
+fn incompatible_types(name: &str, existing: &SparkType, incoming: &SparkType) -> SparkError {
     SparkError::analysis(
         "DELTA_FAILED_TO_MERGE_FIELDS",
         "22005",
         format!(
             "Failed to merge fields '{name}' and '{name}'. Failed to merge incompatible data types {} and {}",
-            simple_string(own),
+            simple_string(existing),
             simple_string(incoming)
         ),
     )
@@ -154,10 +163,10 @@ fn does_not_fit(name: &str, own: &SparkType, incoming: &SparkType) -> SparkError
     .with("updateField", name)
 }
 
-/// What Delta answers to rows with columns that the table has not.
-pub(super) fn mismatch(own: &StructType, incoming: &StructType, overwrite: bool) -> SparkError {
+/// Delta's error for rows with columns that the table lacks.
+pub(super) fn mismatch(existing: &StructType, incoming: &StructType, overwrite: bool) -> SparkError {
     let tree = |schema: &StructType| andiron_plan::types::tree_string(schema, None);
-    let more = if overwrite {
+    let hint = if overwrite {
         "\nTo overwrite your schema or change partitioning, please set:\n'.option(\"overwriteSchema\", \"true\")'.\n"
     } else {
         ""
@@ -168,8 +177,8 @@ pub(super) fn mismatch(own: &StructType, incoming: &StructType, overwrite: bool)
         format!(
             "A schema mismatch detected when writing to the Delta table.\n\
              To enable schema migration using DataFrameWriter or DataStreamWriter, please set:\n\
-             '.option(\"mergeSchema\", \"true\")'.\n\nTable schema:\n{}\n\nData schema:\n{}\n{more}",
-            tree(own),
+             '.option(\"mergeSchema\", \"true\")'.\n\nTable schema:\n{}\n\nData schema:\n{}\n{hint}",
+            tree(existing),
             tree(incoming)
         ),
     )
@@ -181,9 +190,9 @@ pub(super) fn partition_column_not_found(schema: &StructType, name: &str) -> Spa
     SparkError::analysis("DELTA_PARTITION_COLUMN_NOT_FOUND", "42703", message).with("columnName", name)
 }
 
-/// Names of `partitionBy` as the schema has them.
-pub(super) fn partition_columns(schema: &StructType, wanted: &[String]) -> Result<Vec<String>, SparkError> {
-    let columns = wanted.iter().map(|name| {
+/// Checks the columns of `partitionBy` and returns their names in the schema's spelling.
+pub(super) fn partition_columns(schema: &StructType, requested: &[String]) -> Result<Vec<String>, SparkError> {
+    let columns = requested.iter().map(|name| {
         let found = field(schema, name).ok_or_else(|| partition_column_not_found(schema, name))?;
         if matches!(found.data_type, SparkType::Struct(_) | SparkType::Array { .. } | SparkType::Map { .. }) {
             let shown = simple_string(&found.data_type);
@@ -196,6 +205,7 @@ pub(super) fn partition_columns(schema: &StructType, wanted: &[String]) -> Resul
         Ok(found.name.clone())
     });
     let columns = columns.collect::<Result<Vec<_>, SparkError>>()?;
+
     if !columns.is_empty() && columns.len() == schema.fields.len() {
         return Err(SparkError::analysis(
             "DELTA_CANNOT_USE_ALL_COLUMNS_FOR_PARTITION",

@@ -1,5 +1,5 @@
-//! The streaming sink: each batch is one commit that carries the query's id and the batch's number, by which a batch that
-//! is written again after a crash is recognised and left out.
+//! The streaming sink. Each batch is one commit with the query id and batch id, so a batch that runs again after a
+//! crash is recognised and skipped.
 
 use andiron_connectors::connector::{
     Batch, ConnectorSession, MicroBatchSink, Pending, StreamWrite, TableWrite, WriteInput, path_missing,
@@ -44,6 +44,7 @@ impl MicroBatchSink for DeltaSink {
                 tracing::info!("batch {} of query {} is in {} already", batch.id, batch.query_id, self.path);
                 return Ok(None);
             }
+
             let write = DeltaWrite {
                 path: self.path.clone(),
                 mode: SaveMode::Append,
@@ -59,6 +60,7 @@ impl MicroBatchSink for DeltaSink {
                 table: TableWrite::default(),
                 options: self.options.clone(),
             };
+
             let rows = WriteInput::new(batch.session, batch.rows).await?;
             let Some(prepared) = prepare_at(batch.session, &self.log, &batch.rows.schema()?, &write).await? else {
                 return Ok(None);

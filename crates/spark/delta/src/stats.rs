@@ -1,6 +1,6 @@
-//! What the log says about a file: rows, least and greatest value and nulls of its first columns. Taken from the file's own
-//! statistics, so that no value is looked at twice. Readers leave out a file by these bounds: one that does not hold for every
-//! value hides rows, and none at all hides nothing.
+//! File statistics for the log: the row count, and the minimum, maximum and null count of the first columns. They come
+//! from the Parquet footer, so that no value is read twice. Readers skip files by these bounds: a wrong bound hides
+//! rows, while a missing one is safe.
 
 use andiron_values::SparkError;
 use andiron_values::datetime::{DAY_US, Zone, write_json_timestamp};
@@ -12,25 +12,25 @@ use parquet::arrow::arrow_reader::statistics::StatisticsConverter;
 use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 use serde_json::{Map, Value, json};
 
-/// Columns of a table that have statistics, as Delta's `dataSkippingNumIndexedCols` has it.
+/// The number of columns with statistics; the default of Delta's `dataSkippingNumIndexedCols`.
 const COLUMNS_MAX: usize = 32;
-/// Characters of a text that are kept.
+/// The longest string prefix that is stored.
 const TEXT_CHARS_MAX: usize = 32;
-/// Digits of a decimal that survive as a number in JSON.
+/// The most digits of a decimal that a JSON number preserves.
 const DECIMAL_DIGITS_MAX: usize = 15;
-/// Microseconds of 0001-01-01 and 10000-01-01: what lies outside has a text that not every reader understands.
+/// From 0001-01-01 to 10000-01-01, in microseconds. Not every reader can parse dates outside this range.
 const YEARS_US: std::ops::Range<i64> = -62_135_596_800_000_000..253_402_300_800_000_000;
 
-/// Nulls and bounds of a column of floating-point numbers, for which parquet's own are not written: they leave out NaN.
+/// The null count and bounds of a floating-point column. Parquet's own statistics ignore NaN and are not written.
 #[derive(Debug, Clone, Default)]
 pub(super) struct FloatStats {
     nulls: usize,
-    /// The least and the greatest number, NaN above all.
+    /// The minimum and maximum. NaN is greater than all numbers.
     bounds: Option<(f64, f64)>,
 }
 
 impl FloatStats {
-    /// Takes in more values; those of other types are not looked at.
+    /// Adds the values of a column. Columns of other types are ignored.
     pub(super) fn add(&mut self, column: &ArrayRef) {
         match column.data_type() {
             DataType::Float32 => self.numbers(column.as_primitive::<Float32Type>().iter().map(|v| v.map(f64::from))),
@@ -49,9 +49,9 @@ impl FloatStats {
             let (low, high) = if value == 0.0 { (-0.0, 0.0) } else { (value, value) };
             self.bounds = Some(match self.bounds {
                 None => (low, high),
-                Some((least, greatest)) => (
-                    if low.is_nan() || least < low { least } else { low },
-                    if greatest.is_nan() || greatest > high { greatest } else { high },
+                Some((min, max)) => (
+                    if low.is_nan() || min < low { min } else { low },
+                    if max.is_nan() || max > high { max } else { high },
                 ),
             });
         }
@@ -68,23 +68,26 @@ impl FloatStats {
 pub(super) fn of(metadata: &ParquetMetaData, schema: &Schema, floats: &[FloatStats]) -> Result<String, SparkError> {
     let groups = metadata.row_groups();
     let rows: i64 = groups.iter().map(RowGroupMetaData::num_rows).sum();
-    let (mut least, mut greatest, mut nulls) = (Map::new(), Map::new(), Map::new());
+    let (mut min, mut max, mut nulls) = (Map::new(), Map::new(), Map::new());
     let file_schema = metadata.file_metadata().schema_descr();
+
     let columns = schema.fields().iter().zip(floats).take(COLUMNS_MAX);
     for (field, float) in columns.filter(|(field, _)| !field.data_type().is_nested()) {
         if field.data_type().is_floating() {
             let (count, low, high) = float.json();
             nulls.insert(field.name().clone(), count);
-            least.extend(low.map(|low| (field.name().clone(), low)));
-            greatest.extend(high.map(|high| (field.name().clone(), high)));
+            min.extend(low.map(|low| (field.name().clone(), low)));
+            max.extend(high.map(|high| (field.name().clone(), high)));
             continue;
         }
+
         let Ok(converter) = StatisticsConverter::try_new(field.name(), schema, file_schema) else { continue };
         let Ok(counts) = converter.row_group_null_counts(groups) else { continue };
         if counts.null_count() > 0 {
             continue;
         }
         nulls.insert(field.name().clone(), json!(counts.values().iter().sum::<u64>()));
+
         if !is_ordered(field.data_type()) {
             continue;
         }
@@ -94,16 +97,17 @@ pub(super) fn of(metadata: &ParquetMetaData, schema: &Schema, floats: &[FloatSta
             continue;
         }
         if let Some(value) = extreme(&mins, false)? {
-            least.insert(field.name().clone(), value);
+            min.insert(field.name().clone(), value);
         }
         if let Some(value) = extreme(&maxes, true)? {
-            greatest.insert(field.name().clone(), value);
+            max.insert(field.name().clone(), value);
         }
     }
-    Ok(json!({"numRecords": rows, "minValues": least, "maxValues": greatest, "nullCount": nulls}).to_string())
+
+    Ok(json!({"numRecords": rows, "minValues": min, "maxValues": max, "nullCount": nulls}).to_string())
 }
 
-/// Whether a column of the type is a leaf whose least and greatest value help a reader.
+/// Whether the minimum and maximum of this type are useful to readers.
 fn is_ordered(data_type: &DataType) -> bool {
     data_type.is_integer()
         || matches!(
@@ -118,12 +122,13 @@ fn covers(bounds: &ArrayRef, nulls: &UInt64Array, groups: &[RowGroupMetaData]) -
     bounds.len() == groups.len() && (0..bounds.len()).all(|i| bounds.is_valid(i) || nulls.value(i) == rows(i))
 }
 
-/// The least or greatest of the row groups' values in JSON; none if there is none, or if JSON cannot say it.
-fn extreme(values: &ArrayRef, greatest: bool) -> Result<Option<Value>, SparkError> {
+/// The minimum or maximum of the row groups' bounds; none if all are null or JSON cannot represent it.
+fn extreme(values: &ArrayRef, is_max: bool) -> Result<Option<Value>, SparkError> {
     if values.is_empty() || values.null_count() == values.len() {
         return Ok(None);
     }
-    let order = SortOptions { descending: greatest, nulls_first: false };
+
+    let order = SortOptions { descending: is_max, nulls_first: false };
     let first = sort_to_indices(values, Some(order), Some(1))?.value(0) as usize;
     let mut text = String::new();
     Ok(match values.data_type() {
@@ -134,8 +139,8 @@ fn extreme(values: &ArrayRef, greatest: bool) -> Result<Option<Value>, SparkErro
         DataType::Timestamp(_, zone) => {
             let micros = arrow::compute::cast(values, &DataType::Int64)?;
             let us = micros.as_primitive::<Int64Type>().value(first);
-            // The log keeps milliseconds: a greatest value must not become smaller by that.
-            let us = us.div_euclid(1000) * 1000 + if greatest && us.rem_euclid(1000) > 0 { 1000 } else { 0 };
+            // The log stores milliseconds, so a maximum is rounded up.
+            let us = us.div_euclid(1000) * 1000 + if is_max && us.rem_euclid(1000) > 0 { 1000 } else { 0 };
             write_json_timestamp(&mut text, us, zone.as_ref().map(|_| Zone::UTC));
             YEARS_US.contains(&us).then_some(Value::String(text))
         }
@@ -146,17 +151,36 @@ fn extreme(values: &ArrayRef, greatest: bool) -> Result<Option<Value>, SparkErro
         }
         DataType::Date32 => {
             let days = i64::from(values.as_primitive::<Date32Type>().value(first));
+            if !YEARS_US.contains(&days.saturating_mul(DAY_US)) {
+                return Ok(None);
+            }
             Printer::new(values, Zone::UTC, false)?.write_or_null(first, &mut text);
-            YEARS_US.contains(&(days * DAY_US)).then_some(Value::String(text))
+            Some(Value::String(text))
         }
         _ => {
             Printer::new(values, Zone::UTC, false)?.write_or_null(first, &mut text);
             if text.chars().count() > TEXT_CHARS_MAX {
-                // A least value may be cut, a greatest one may not without becoming a smaller one.
-                (!greatest).then(|| Value::String(text.chars().take(TEXT_CHARS_MAX).collect()))
+                // A prefix is a valid lower bound but not a valid upper bound.
+                (!is_max).then(|| Value::String(text.chars().take(TEXT_CHARS_MAX).collect()))
             } else {
                 Some(Value::String(text))
             }
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use arrow::array::{ArrayRef, Date32Array};
+
+    use super::extreme;
+
+    #[test]
+    fn a_date_whose_microseconds_overflow_has_no_bound() {
+        // With wrapping arithmetic this day would fall into 1970.
+        let dates: ArrayRef = Arc::new(Date32Array::from(vec![213_503_983]));
+        assert_eq!(extreme(&dates, true).unwrap(), None);
+    }
 }

@@ -130,7 +130,7 @@ async fn create_table(
         return Delta.write(session, &session.resolve(query).await?, &request).await;
     }
 
-    // An existing table only gets a name, so the statement must describe it correctly.
+    // An existing table is only registered, so the statement must describe it correctly.
     let path = request.options.get("path").ok_or_else(path_missing)?;
     if !replaces && let Some(existing) = schema_at(path, session.conf()).await? {
         return match &create.schema {
@@ -185,18 +185,18 @@ async fn schema_at(path: &str, conf: &Conf) -> Result<Option<StructType>, SparkE
     Ok(Some(StructType::new(schema.fields.iter().map(declared))))
 }
 
-/// Fails if CREATE TABLE over the table at a path states other partition columns or properties than it has.
+/// Fails if CREATE TABLE over an existing table specifies other partition columns or properties than it has.
 async fn check_definition(session: &dyn ConnectorSession, path: &str, create: &CreateTable) -> Result<(), SparkError> {
     let state = TableState::of(&open(path, session.conf()).await?.ok_or_else(|| not_a_table(path))?)?;
-    let (stated, existing) = (create.partitioning.join(", "), state.partition_by().join(", "));
-    if !stated.is_empty() && !schema::same_name(&stated, &existing) {
+    let (specified, existing) = (create.partitioning.join(", "), state.partition_by().join(", "));
+    if !specified.is_empty() && !schema::same_name(&specified, &existing) {
         let message = format!(
-            "The specified partitioning does not match the existing partitioning at {path}.\n\n== Specified ==\n{stated}\n\n\
+            "The specified partitioning does not match the existing partitioning at {path}.\n\n== Specified ==\n{specified}\n\n\
              == Existing ==\n{existing}"
         );
         return Err(SparkError::analysis("DELTA_CREATE_TABLE_WITH_DIFFERENT_PARTITIONING", "42KD7", message));
     }
-    properties::check_stated(session, path, &create.properties, &state)
+    properties::check_specified(session, path, &create.properties, &state)
 }
 
 async fn details_at(path: &str, conf: &Conf) -> Result<TableDetails, SparkError> {

@@ -1,4 +1,4 @@
-//! Where a write puts its data files, and which of them no commit names yet.
+//! The destination of a write's data files, and the files that are not committed yet.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -16,17 +16,17 @@ use parquet::basic::Compression;
 
 use super::rules::Rules;
 
-/// Where files go and what they hold.
+/// The location, schema and rules of the files to write.
 pub(super) struct Target {
-    /// All columns of the table, partition columns among them, as users know them.
+    /// All columns of the table, including partition columns, under their logical names.
     pub(super) schema: SchemaRef,
-    /// The same columns as files, statistics and the log know them.
+    /// The same columns under their physical names, as in files, statistics and the log.
     pub(super) stored: SchemaRef,
-    /// Places of the partition columns.
+    /// The indexes of the partition columns.
     pub(super) partition_by: Vec<usize>,
     pub(super) rules: Rules,
     pub(super) compression: (Compression, &'static str),
-    /// A folder below the table's, with a slash; empty for the table's own files.
+    /// A subdirectory of the table with a trailing slash; empty for data files.
     pub(super) folder: &'static str,
     pub(super) files: Arc<NewFiles>,
 }
@@ -45,7 +45,7 @@ impl NewFiles {
         Self { root, names: Mutex::new(Some(Vec::new())), is_in_doubt: AtomicBool::new(false) }
     }
 
-    /// How many files a task writes at a time.
+    /// The number of files that a task writes concurrently.
     pub(super) fn concurrency(&self) -> usize {
         if self.root.remote().is_some() { DELTA_REQUESTS_CONCURRENT_MAX } else { 1 }
     }
@@ -63,7 +63,7 @@ impl NewFiles {
                 .await
             }
             Location::Remote(object) => {
-                // A task of its own, so that a file whose writer is cancelled is still recorded and removed.
+                // Upload in a separate task, so that the file is still recorded and removed if its writer is cancelled.
                 let task = tokio::spawn(async move {
                     let written = upload::put(&object, content).await;
                     files.record(name);

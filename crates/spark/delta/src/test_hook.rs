@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 tokio::task_local! {
-    /// Only tests give it a value.
+    /// Only tests set it.
     pub static IS_PAUSED: Arc<AtomicBool>;
 }
 
-/// Gives control back to the test, if there is one.
+/// Yields to the test, if one is running.
 pub(crate) async fn pause() {
     if IS_PAUSED.try_with(|is_paused| is_paused.store(true, Ordering::Relaxed)).is_ok() {
         tokio::task::yield_now().await;

@@ -28,7 +28,7 @@ use super::reads::{self, Predicate, Read, ReadFiles};
 use super::target::NewFiles;
 use super::{Txn, checkpoint, features, options, replace};
 
-/// What a commit does to the files of a table.
+/// The files that a commit adds and removes.
 #[derive(Debug, Default)]
 pub(super) struct FileChanges {
     pub(super) removed: Vec<Remove>,
@@ -74,8 +74,8 @@ pub(super) async fn has_txn(log: &Log, txn: &Txn) -> Result<bool, SparkError> {
 /// Whether the table has this version of the application or a later one. If so, that commit is durable on return: its
 /// writer may have been killed before it synced the log.
 async fn is_committed(table: &Table, txn: &Txn) -> Result<bool, SparkError> {
-    let known = checkpoint::transaction_version(table, &txn.app_id).await?;
-    let is_committed = known.is_some_and(|known| known >= txn.version);
+    let committed = checkpoint::transaction_version(table, &txn.app_id).await?;
+    let is_committed = committed.is_some_and(|committed| committed >= txn.version);
     if is_committed {
         table.log.sync().await?;
     }
@@ -98,6 +98,7 @@ impl<'a> Transaction<'a> {
         {
             return Ok(None);
         }
+
         Ok(Some(Self {
             session,
             table: table.clone(),
@@ -110,7 +111,7 @@ impl<'a> Transaction<'a> {
         }))
     }
 
-    /// Where data files are written.
+    /// The data files that the transaction has written.
     pub(super) fn files(&self) -> &Arc<NewFiles> {
         &self.files
     }
@@ -133,6 +134,7 @@ impl<'a> Transaction<'a> {
         if let Some(before) = plan.before.as_ref().filter(|_| changes.removed.iter().any(|file| file.data_change)) {
             Properties::of(before).check_removable()?;
         }
+
         let actions = self.actions(changes)?;
         let may_skip = !operation.is_definition && options::skips_empty_commits(self.session);
         if may_skip && actions.is_empty() && plan.actions().is_empty() {
@@ -196,6 +198,7 @@ impl<'a> Transaction<'a> {
                 durable::open_directory(&root.join(log::DIRECTORY)).await?;
             }
         }
+
         let mut version = first;
         let mut entry = self.stage(checker, operation, actions, version, self.files.unsynced()).await?;
 
@@ -259,7 +262,7 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// Makes the log entry. A local one is written under a temporary name, and synced together with `referred`.
+    /// Builds the log entry. A local one is written under a temporary name and synced together with `referred`.
     async fn stage(
         &self,
         checker: &ConflictChecker<'_>,
@@ -301,9 +304,9 @@ impl<'a> Transaction<'a> {
     /// The in-commit timestamp of the version before this one, or else the time of its file.
     async fn previous_timestamp(&self, version: u64) -> Result<i64, SparkError> {
         let Some(previous) = version.checked_sub(1) else { return Ok(0) };
-        let own =
+        let in_commit =
             WinningCommit::read(&self.table.log, previous).await?.and_then(|c| c.info["inCommitTimestamp"].as_i64());
-        match own {
+        match in_commit {
             Some(timestamp) => Ok(timestamp),
             None => Ok(self.table.log.commit_file(previous).await?.map_or(0, |file| file.modified_ms)),
         }

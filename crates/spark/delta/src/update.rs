@@ -5,7 +5,7 @@ use andiron_plan::spec::{Expr, Literal};
 use andiron_values::SparkError;
 
 use super::clause::{Action, COPY, Clause, Clauses, assigned_path, extended, number, only_if, projected, set_items};
-use super::dml::{Rewritten, Version};
+use super::dml::{DmlTransaction, Rewritten};
 use super::files::write_files;
 use super::properties::Properties;
 use super::reads::ReadFiles;
@@ -14,50 +14,52 @@ use super::replace;
 /// The column with the number of a row's clause: 1 if it is updated.
 const CLAUSE: &str = "__andiron_clause";
 
-/// Gives columns and fields new values in the rows for which a condition is true, or in all. None if the session's
-/// `txnVersion` is committed already.
-pub async fn update(
+/// Assigns new values to columns and fields in the rows that match the condition, or in all rows. Returns none if the
+/// session's `txnVersion` is already committed.
+pub(super) async fn update(
     session: &dyn ConnectorSession,
-    changed: &TargetTable,
+    target_table: &TargetTable,
     assignments: &[(Expr, Expr)],
     condition: Option<&Expr>,
 ) -> Result<Option<RowCounts>, SparkError> {
-    let (table, plan) = super::dml::open(session, changed).await?;
-    let columns = replace::no_rows(session, &table, &changed.alias).await?;
+    let (table, plan) = super::dml::open(session, target_table).await?;
+    let columns = replace::no_rows(session, &table, &target_table.alias).await?;
     let mut paths = Vec::with_capacity(assignments.len());
     for (target, value) in assignments {
         paths.push((assigned_path(session, &columns, target).await?, value.clone()));
     }
     let items = set_items(session, &columns, paths).await?;
+
     let chosen = condition.cloned().unwrap_or(Expr::Literal(Literal::Boolean(true)));
     session.resolved_over(columns.clone(), |rows| replace::filtered(rows, chosen.clone())).await?;
     let clause = Clause::new(session, &plan, Action::Update, &items, false).await?;
 
-    let Some(mut version) = Version::begin(session, changed, table, plan).await? else { return Ok(None) };
-    Properties::of(&version.plan.after).check_removable()?;
-    if version.has_feed() {
+    let Some(mut dml) = DmlTransaction::begin(session, target_table, table, plan).await? else { return Ok(None) };
+    Properties::of(&dml.plan.after).check_removable()?;
+    if dml.has_feed() {
         return Err(SparkError::unsupported("UPDATE of a table with delta.enableChangeDataFeed"));
     }
-    version.record_read(condition, ReadFiles::Removed);
-    let alias = Some(changed.alias.as_str());
-    let removed = replace::files_with(session, &version.table, alias, &chosen).await?;
+
+    dml.record_read(condition, ReadFiles::Removed);
+    let alias = Some(target_table.alias.as_str());
+    let removed = replace::files_with(session, &dml.table, alias, &chosen).await?;
     let mut rewritten = Rewritten { removed, ..Rewritten::default() };
 
     if !rewritten.removed.is_empty() {
         let numbered = Expr::function("if", vec![replace::holds(&chosen), number(1), number(COPY)]).alias(CLAUSE);
         let is_chosen = Expr::function("==", vec![Expr::attribute([CLAUSE]), number(1)]);
         let values = items.into_iter().map(|item| only_if(is_chosen.clone(), item.value));
-        let old = columns.columns.iter().map(|column| Expr::attribute([&changed.alias, &column.name]));
+        let old = columns.columns.iter().map(|column| Expr::attribute([&target_table.alias, &column.name]));
         let all = [Expr::attribute([CLAUSE])].into_iter().chain(values).chain(old).collect();
         let make = |rows| projected(extended(rows, [numbered]), all);
-        let rows = replace::some_rows(session, &version.table, alias, &rewritten.removed, make).await?;
+        let rows = replace::transform_rows(session, &dml.table, alias, &rewritten.removed, make).await?;
 
-        let clauses = Clauses::new(&version.plan, vec![clause])?;
-        rewritten.written = write_files(rows, Some(clauses), version.as_they_are()?).await?;
+        let clauses = Clauses::new(&dml.plan, vec![clause])?;
+        rewritten.written = write_files(rows, Some(clauses), dml.unchecked_target()?).await?;
         rewritten.counts = rewritten.written.counts;
     }
 
     let counts = rewritten.counts;
-    version.commit("UPDATE", condition, rewritten).await?;
+    dml.commit("UPDATE", condition, rewritten).await?;
     Ok(Some(counts))
 }

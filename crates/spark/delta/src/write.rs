@@ -23,7 +23,7 @@ use super::target::Target;
 use super::transaction::{FileChanges, Transaction};
 use super::{DeltaOutcome, DeltaWrite, features, replace};
 
-/// A write that has been checked: from here on, rows are computed.
+/// A write that has passed its checks and whose rows can now be computed.
 pub struct Prepared<'a> {
     session: &'a dyn ConnectorSession,
     write: &'a DeltaWrite,
@@ -58,6 +58,7 @@ pub(super) async fn prepare_at<'a>(
             (log.unloaded()?, Some(plan))
         }
     };
+
     let Some(transaction) = Transaction::begin(session, &table, write.txn.clone()).await? else { return Ok(None) };
     let plan = match (new_table, write.mode) {
         (Some(plan), _) => plan,
@@ -71,10 +72,10 @@ pub(super) async fn prepare_at<'a>(
     };
 
     let conditions = write.replaced.iter().map(|replaced| (replaced.sql.clone(), replaced.condition.clone()));
-    let given: Vec<String> = incoming.fields.iter().map(|field| field.name.clone()).collect();
+    let provided: Vec<String> = incoming.fields.iter().map(|field| field.name.clone()).collect();
     let arrow = plan.arrow_schema()?;
     let configuration = plan.after.configuration();
-    let rules = Rules::new(session, &plan.schema, &arrow, &configuration, &given, conditions.collect()).await?;
+    let rules = Rules::new(session, &plan.schema, &arrow, &configuration, &provided, conditions.collect()).await?;
     let target = Arc::new(plan.target(transaction.files(), rules, &write.options)?);
     Ok(Some(Prepared { session, write, table, transaction, plan, target }))
 }
@@ -109,7 +110,7 @@ impl Prepared<'_> {
         }
     }
 
-    /// The changes by which old rows leave the table.
+    /// The file changes that remove the overwritten rows.
     async fn replaced_rows(&mut self, written: &Written) -> Result<FileChanges, SparkError> {
         let write = self.write;
         let is_overwrite = write.mode == SaveMode::Overwrite;
@@ -122,8 +123,10 @@ impl Prepared<'_> {
 
         match &write.replaced {
             _ if !is_overwrite => Ok(FileChanges::default()),
-            Some(replaced) => self.rows_where(&replaced.condition).await,
-            None if write.dynamic_partitions && !self.plan.partition_by.is_empty() => self.same_partitions(written),
+            Some(replaced) => self.remove_rows_where(&replaced.condition).await,
+            None if write.dynamic_partitions && !self.plan.partition_by.is_empty() => {
+                self.remove_written_partitions(written)
+            }
             None => Ok(removals(&self.all_files()?)),
         }
     }
@@ -133,7 +136,7 @@ impl Prepared<'_> {
         replace::all_files(&self.table)
     }
 
-    /// Writes rows that are in the table already.
+    /// Rewrites rows that are already in the table.
     async fn copy(&self, rows: WriteInput) -> Result<Vec<Add>, SparkError> {
         let rules = Rules::none(&self.target.schema);
         let target = self.plan.target(self.transaction.files(), rules, &self.write.options)?;
@@ -141,7 +144,7 @@ impl Prepared<'_> {
     }
 
     /// Removes the rows for which a condition is true.
-    async fn rows_where(&mut self, condition: &Expr) -> Result<FileChanges, SparkError> {
+    async fn remove_rows_where(&mut self, condition: &Expr) -> Result<FileChanges, SparkError> {
         let predicate = Predicate::Condition { alias: None, condition: condition.clone() };
         self.transaction.record_read(predicate, ReadFiles::Removed);
         let files = replace::files_with(self.session, &self.table, None, condition).await?;
@@ -149,7 +152,8 @@ impl Prepared<'_> {
             return Ok(FileChanges::default());
         }
 
-        let added = self.copy(replace::rest(self.session, &self.table, None, &files, condition).await?).await?;
+        let added =
+            self.copy(replace::remaining_rows(self.session, &self.table, None, &files, condition).await?).await?;
         if !added.is_empty() && features::is_on(&self.plan.after.configuration(), "delta.enableChangeDataFeed") {
             return Err(SparkError::unsupported(
                 "replaceWhere on a part of a file of a table with delta.enableChangeDataFeed",
@@ -159,7 +163,7 @@ impl Prepared<'_> {
     }
 
     /// Removes the table's files in partitions that were written.
-    fn same_partitions(&mut self, written: &Written) -> Result<FileChanges, SparkError> {
+    fn remove_written_partitions(&mut self, written: &Written) -> Result<FileChanges, SparkError> {
         let zone = Zone::of_session(&self.session.conf().time_zone_name())?;
         let key =
             |path: &str, values: &_| partition_key(path, values, &self.plan.schema, &self.plan.partition_by, zone);
@@ -178,6 +182,7 @@ impl Prepared<'_> {
             ("numOutputRows", written.rows.to_string()),
             ("numOutputBytes", written.bytes().to_string()),
         ];
+
         let (name, parameters) = match &write.streaming {
             Some((query_id, epoch_id)) => (
                 "STREAMING UPDATE",
@@ -200,6 +205,7 @@ impl Prepared<'_> {
                 (write.table.operation.unwrap_or("WRITE"), parameters)
             }
         };
+
         Operation {
             name,
             parameters,

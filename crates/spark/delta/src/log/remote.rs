@@ -18,14 +18,14 @@ use tokio::sync::OnceCell;
 
 use super::file::{DIRECTORY, LogFile, commit_name};
 
-/// What an entry of the cache counts for besides its content.
+/// The overhead of a cache entry, in addition to its content.
 const ENTRY_BYTES: u64 = 512;
 const RECENT_TABLES_MAX: usize = 4;
 
 type Cache = HashMap<Path, Arc<CachedFile>>;
 
-/// The caches of the tables that were listed last, newest first. With them a statement, such as the append of a
-/// `foreachBatch`, does not fetch again what the one before it fetched.
+/// The caches of the most recently listed tables, newest first. They keep a statement, such as the append of a
+/// `foreachBatch`, from fetching the same files as the previous one.
 static RECENT: Mutex<VecDeque<(Remote, Cache)>> = Mutex::new(VecDeque::new());
 
 pub(crate) struct RemoteLog {

@@ -1,5 +1,5 @@
-//! The stores that deltalake and the Delta kernel are given: the local file system with durable writes, or the client
-//! of a bucket; both for any name of a directory.
+//! The object stores for deltalake and the Delta kernel: the local file system with durable writes, or the client of a
+//! bucket. Both accept any directory name.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -176,8 +176,8 @@ impl MultipartUpload for Upload {
     }
 }
 
-/// The table as deltalake's reader of the change feed needs it. That reader encodes the paths of files once too often,
-/// and names the table's store by a URL that is invalid for some directories and equal for others.
+/// Adapts a table for deltalake's change feed reader. That reader encodes file paths once too often, and registers the
+/// table's store under a URL that is invalid for some directories and ambiguous for others.
 pub(crate) fn for_change_feed(table: &Table) -> Result<DeltaTable, SparkError> {
     let mut hasher = DefaultHasher::new();
     table.table_url().hash(&mut hasher);

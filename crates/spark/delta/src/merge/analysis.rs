@@ -1,4 +1,4 @@
-//! The clauses of a MERGE with their names resolved and their stars expanded, and the columns that schema evolution adds.
+//! Resolves the clauses of a MERGE, expands their stars, and finds the columns that schema evolution adds.
 
 use andiron_connectors::connector::ConnectorSession;
 use andiron_execution::Resolved;
@@ -16,7 +16,7 @@ use super::super::schema::{self, same_name};
 use super::super::{mapping, replace, rules};
 use super::queries::{SOURCE, joined};
 
-/// Which rows a clause is for. Its expressions see only the sides that these rows have.
+/// The kind of rows that a clause applies to. Its expressions see only the sides of the join that these rows have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum When {
     Matched,
@@ -64,7 +64,7 @@ pub(super) fn check_clauses(merge: &MergeIntoTable) -> Result<(), SparkError> {
     Ok(())
 }
 
-/// What the names of a MERGE can refer to.
+/// The relations that the names in a MERGE can refer to.
 pub(super) struct Analyzer<'a> {
     pub(super) session: &'a dyn ConnectorSession,
     /// The schema in the log.
@@ -106,27 +106,28 @@ impl Analyzer<'_> {
             return Err(SparkError::unsupported(format!("this {name} in this kind of WHEN clause")));
         }
 
-        let place = format!("{name} clause");
+        let clause_name = format!("{name} clause");
         let items = match &clause.kind {
             MergeActionKind::Delete => Vec::new(),
             MergeActionKind::Update(list) | MergeActionKind::Insert(list) => {
-                self.listed(when, list, scope, &place).await?
+                self.listed_items(when, list, scope, &clause_name).await?
             }
-            MergeActionKind::UpdateStar | MergeActionKind::InsertStar => self.star(action, &place).await?,
+            MergeActionKind::UpdateStar | MergeActionKind::InsertStar => self.star_items(action, &clause_name).await?,
         };
         if let Some(condition) = &clause.condition {
             self.check_condition(condition, scope, name).await?;
         }
-        let items = if action == Action::Insert { inserted(items)? } else { items };
+
+        let items = if action == Action::Insert { insert_items(items)? } else { items };
         Ok(WhenClause { when, condition: clause.condition.clone(), action, items })
     }
 
-    async fn listed(
+    async fn listed_items(
         &self,
         when: When,
         list: &[(Expr, Expr)],
         scope: &Resolved,
-        place: &str,
+        clause_name: &str,
     ) -> Result<Vec<SetItem>, SparkError> {
         let mut assignments = Vec::with_capacity(list.len());
         for (column, value) in list {
@@ -135,18 +136,18 @@ impl Analyzer<'_> {
                     if self.evolves && when != When::NotMatchedBySource && error.exception() == Exception::Analysis =>
                 {
                     let path = assigned_path(self.session, self.source, column).await;
-                    path.map_err(|error| unresolved(error, place, self.source))?
+                    path.map_err(|error| unresolved(error, clause_name, self.source))?
                 }
-                path => path.map_err(|error| unresolved(error, place, self.target))?,
+                path => path.map_err(|error| unresolved(error, clause_name, self.target))?,
             };
             assignments.push((path, value.clone()));
         }
-        set_items(self.session, scope, assignments).await.map_err(|error| unresolved(error, place, scope))
+        set_items(self.session, scope, assignments).await.map_err(|error| unresolved(error, clause_name, scope))
     }
 
-    /// A star means the table's columns; with schema evolution the source's, and in an UPDATE each of their fields, so that
-    /// fields that the source lacks keep their values.
-    async fn star(&self, action: Action, place: &str) -> Result<Vec<SetItem>, SparkError> {
+    /// Expands a star to the table's columns. With schema evolution it expands to the source's columns, and in an
+    /// UPDATE to each of their fields, so that fields that the source lacks keep their values.
+    async fn star_items(&self, action: Action, clause_name: &str) -> Result<Vec<SetItem>, SparkError> {
         let source = self.source.schema()?;
         let column = |field: &StructField| vec![field.name.clone()];
         let paths: Vec<Vec<String>> = match (self.evolves, action) {
@@ -161,20 +162,20 @@ impl Analyzer<'_> {
 
         let assignments = paths.into_iter().map(|path| (path.clone(), Expr::attribute(path))).collect();
         let items = set_items(self.session, self.source, assignments).await;
-        let mut items = items.map_err(|error| unresolved(error, place, self.source))?;
+        let mut items = items.map_err(|error| unresolved(error, clause_name, self.source))?;
         for item in &mut items {
             item.value = Expr::attribute([SOURCE.to_owned()].into_iter().chain(item.path.clone()));
         }
         Ok(items)
     }
 
-    /// A condition is computed more than once for a row, and must give the same answer.
+    /// Refuses aggregates and non-deterministic functions: a condition is evaluated more than once for a row.
     async fn check_condition(&self, condition: &Expr, scope: &Resolved, name: &str) -> Result<(), SparkError> {
         let filter = |rows| replace::filtered(rows, condition.clone());
-        let refused = |class: &str, state: &'static str, what: &str| {
+        let refused = |class: &str, state: &'static str, kind: &str| {
             let shown = self.session.expression_text(condition);
             let message = format!(
-                "{what} functions are not supported in the {name} condition of MERGE operation (condition = {shown})."
+                "{kind} functions are not supported in the {name} condition of MERGE operation (condition = {shown})."
             );
             SparkError::analysis(class, state, message)
         };
@@ -201,7 +202,7 @@ impl Analyzer<'_> {
         let paths: Vec<&[String]> =
             with_source.flat_map(|clause| &clause.items).map(|item| item.path.as_slice()).collect();
         let mut assigned = schema::stored(&assigned_fields(&self.source.schema()?, &paths));
-        mapping::forget(&mut assigned, false);
+        mapping::strip_metadata(&mut assigned, false);
         schema::check_names(&assigned)?;
 
         let evolved = schema::merged(self.table, &assigned, Assignment::Implicit)?;
@@ -215,7 +216,7 @@ impl Analyzer<'_> {
 }
 
 /// Delta's error for a column that is not among those of `scope`; other errors are unchanged.
-fn unresolved(error: SparkError, place: &str, scope: &Resolved) -> SparkError {
+fn unresolved(error: SparkError, clause_name: &str, scope: &Resolved) -> SparkError {
     let is_column = error.class().is_some_and(|class| class.starts_with("UNRESOLVED_COLUMN"));
     let Some(name) = error.parameters().get("objectName").filter(|_| is_column) else { return error };
 
@@ -224,15 +225,15 @@ fn unresolved(error: SparkError, place: &str, scope: &Resolved) -> SparkError {
         None => quote_name(&column.name),
     });
     let columns = format!("columns {}", columns.collect::<Vec<_>>().join(", "));
-    let message = format!("Cannot resolve {name} in {place} given {columns}");
+    let message = format!("Cannot resolve {name} in {clause_name} given {columns}");
     SparkError::analysis("DELTA_MERGE_UNRESOLVED_EXPRESSION", "42601", message)
         .with("sqlExpr", name)
-        .with("clause", place)
+        .with("clause", clause_name)
         .with("cols", columns)
 }
 
-/// The items of an INSERT. As in Delta, the first counts if a column is listed in two spellings.
-fn inserted(items: Vec<SetItem>) -> Result<Vec<SetItem>, SparkError> {
+/// Checks the items of an INSERT. As in Delta, the first one wins if a column is listed in two spellings.
+fn insert_items(items: Vec<SetItem>) -> Result<Vec<SetItem>, SparkError> {
     if let Some(nested) = items.iter().find(|item| item.path.len() > 1) {
         let field = quote_name(&nested.path.join("."));
         let message =
@@ -254,7 +255,7 @@ fn inserted(items: Vec<SetItem>) -> Result<Vec<SetItem>, SparkError> {
     Ok(distinct)
 }
 
-/// The paths of all columns and fields that are no structs.
+/// The paths of all columns and fields that are not structs.
 fn leaves(schema: &StructType) -> Vec<Vec<String>> {
     let paths = schema.fields.iter().flat_map(|field| {
         let below = match &field.data_type {
@@ -269,8 +270,9 @@ fn leaves(schema: &StructType) -> Vec<Vec<String>> {
 /// The fields that one of the paths leads to or through.
 fn assigned_fields(schema: &StructType, paths: &[&[String]]) -> StructType {
     StructType::new(schema.fields.iter().filter_map(|field| {
-        let own = paths.iter().filter_map(|path| path.split_first()).filter(|(first, _)| same_name(first, &field.name));
-        let below: Vec<&[String]> = own.map(|(_, rest)| rest).collect();
+        let matching =
+            paths.iter().filter_map(|path| path.split_first()).filter(|(first, _)| same_name(first, &field.name));
+        let below: Vec<&[String]> = matching.map(|(_, rest)| rest).collect();
         match &field.data_type {
             _ if below.iter().any(|rest| rest.is_empty()) => Some(field.clone()),
             SparkType::Struct(inner) if !below.is_empty() => {

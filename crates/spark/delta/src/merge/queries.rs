@@ -18,7 +18,7 @@ use super::super::scan::{FILE_COLUMN, Scan, selected};
 use super::analysis::{When, WhenClause};
 use crate::log::Table;
 
-/// Qualifiers of the two sides, whatever users call them.
+/// Internal qualifiers of the two sides, independent of the user's aliases.
 pub(super) const SOURCE: &str = "__andiron_source";
 const TARGET: &str = "__andiron_target";
 /// Columns that are null in rows that the outer join found only on the other side.
@@ -45,7 +45,7 @@ fn qualified(mut rows: Resolved, qualifier: &str) -> Resolved {
 
 /// The number of the first of these clauses whose condition is true, or null.
 fn first_clause<'a>(clauses: impl Iterator<Item = (i32, &'a WhenClause)>) -> Expr {
-    let branches = clauses.map(|(own, clause)| (clause.condition.clone().unwrap_or_else(always), number(own)));
+    let branches = clauses.map(|(ordinal, clause)| (clause.condition.clone().unwrap_or_else(always), number(ordinal)));
     Expr::Case { operand: None, branches: branches.collect(), otherwise: None }
 }
 
@@ -83,8 +83,8 @@ impl Queries<'_> {
         joined(sides, kind, JoinCriteria::On(self.condition.clone()))
     }
 
-    /// The files whose rows may change. As in Delta, several source rows may match one row of the table only if the MERGE
-    /// just inserts, or deletes all matched rows; the conditions of the clauses do not matter for that.
+    /// The files whose rows may change. As in Delta, several source rows may match one row of the table only if the
+    /// MERGE just inserts, or deletes all matched rows; the conditions of the clauses do not matter for that.
     pub(super) async fn touched(&self, clauses: &[WhenClause]) -> Result<Touched, SparkError> {
         let has = |when: When| clauses.iter().any(|clause| clause.when == when);
         if !has(When::Matched) && !has(When::NotMatchedBySource) {
@@ -134,7 +134,7 @@ impl Queries<'_> {
         let (mut matched, mut changed, mut pairs) = (HashSet::new(), HashSet::new(), 0);
         for batch in &batches {
             let urls = arrow::compute::cast(batch.column(0), &DataType::Utf8View)?;
-            let [all, changing] = [1, 2].map(|at| batch.column(at).as_primitive::<Int64Type>());
+            let [all, changing] = [1, 2].map(|index| batch.column(index).as_primitive::<Int64Type>());
             for (row, url) in urls.as_string_view().iter().enumerate() {
                 let url = unescaped(url.unwrap_or_default());
                 pairs += all.value(row);
@@ -147,8 +147,8 @@ impl Queries<'_> {
         Ok((replace::files_at(self.table, &matched)?, replace::files_at(self.table, &changed)?, pairs))
     }
 
-    /// The input of [`super::super::clause::Clauses::apply`] for INSERT clauses alone. `may_match` is false if it is known
-    /// that no source row has a match.
+    /// The input of [`super::super::clause::Clauses::apply`] for INSERT clauses alone. `may_match` is false if it is
+    /// known that no source row has a match.
     pub(super) async fn inserted(&self, clauses: &[WhenClause], may_match: bool) -> Result<Resolved, SparkError> {
         let mut rows = self.source();
         if may_match {
@@ -158,7 +158,7 @@ impl Queries<'_> {
         self.with_clauses(rows, clauses, |_| always(), number(SKIP)).await
     }
 
-    /// The same for all clauses and the rows of some files.
+    /// Like [`Self::inserted`], for all clauses and the rows of the given files.
     pub(super) async fn merged(
         &self,
         clauses: &[WhenClause],
@@ -183,8 +183,8 @@ impl Queries<'_> {
         self.with_clauses(rows.await?, clauses, is_for, otherwise).await
     }
 
-    /// The number of each row's clause, the values of all clauses, and the table's columns. A condition is computed only for
-    /// the rows that no earlier clause took, and a value only for the rows of its clause.
+    /// Selects the number of each row's clause, the values of all clauses, and the table's columns. A condition is
+    /// evaluated only for rows that no earlier clause matched, and a value only for the rows of its clause.
     async fn with_clauses(
         &self,
         mut rows: Resolved,
@@ -192,24 +192,24 @@ impl Queries<'_> {
         is_for: impl Fn(When) -> Expr,
         otherwise: Expr,
     ) -> Result<Resolved, SparkError> {
-        let old = rows.columns.iter().filter(|column| column.qualifiers.iter().any(|own| own == TARGET));
+        let old = rows.columns.iter().filter(|column| column.qualifiers.iter().any(|qualifier| qualifier == TARGET));
         let old: Vec<Expr> = old.map(|column| Expr::attribute([TARGET, &column.name])).collect();
 
         let (mut numbers, mut values) = (Vec::new(), Vec::new());
         for when in When::ALL {
-            let own = || (1..).zip(clauses).filter(|(_, clause)| clause.when == when);
-            if own().next().is_none() {
+            let of_kind = || (1..).zip(clauses).filter(|(_, clause)| clause.when == when);
+            if of_kind().next().is_none() {
                 continue;
             }
             let chosen = format!("__andiron_clause_{}", numbers.len());
-            rows = self.extend(rows, when, vec![only_if(is_for(when), first_clause(own())).alias(&chosen)]).await?;
+            rows = self.extend(rows, when, vec![only_if(is_for(when), first_clause(of_kind())).alias(&chosen)]).await?;
 
             let mut columns = Vec::new();
-            for (own, clause) in own() {
-                let is_own = Expr::function("==", vec![Expr::attribute([&chosen]), number(own)]);
+            for (ordinal, clause) in of_kind() {
+                let is_chosen = Expr::function("==", vec![Expr::attribute([&chosen]), number(ordinal)]);
                 for item in &clause.items {
                     let name = format!("__andiron_value_{}", values.len());
-                    columns.push(only_if(is_own.clone(), item.value.clone()).alias(&name));
+                    columns.push(only_if(is_chosen.clone(), item.value.clone()).alias(&name));
                     values.push(Expr::attribute([name]));
                 }
             }
@@ -222,7 +222,7 @@ impl Queries<'_> {
         self.session.resolved_over(rows, |rows| projected(rows, columns)).await?.at_time(self.now_ms)
     }
 
-    /// The rows with further columns, whose expressions do not see the side that this kind of clause lacks.
+    /// Appends columns whose expressions cannot see the side that this kind of clause lacks.
     async fn extend(&self, mut rows: Resolved, when: When, columns: Vec<Expr>) -> Result<Resolved, SparkError> {
         let hidden = match when {
             When::Matched => None,
@@ -230,9 +230,9 @@ impl Queries<'_> {
             When::NotMatchedBySource => Some(SOURCE),
         };
         let before = rows.columns.clone();
-        for (at, column) in rows.columns.iter_mut().enumerate() {
-            if column.qualifiers.iter().any(|own| Some(own.as_str()) == hidden) {
-                (column.name, column.qualifiers) = (format!("__andiron_hidden_{at}"), Vec::new());
+        for (index, column) in rows.columns.iter_mut().enumerate() {
+            if column.qualifiers.iter().any(|qualifier| Some(qualifier.as_str()) == hidden) {
+                (column.name, column.qualifiers) = (format!("__andiron_hidden_{index}"), Vec::new());
             }
         }
 

@@ -1,5 +1,5 @@
-//! The source of a MERGE. It is joined with the table several times and must have the same rows each time, so it is computed
-//! once and kept: in memory if it is small, else in a spill file.
+//! The source of a MERGE. It is joined with the table several times and must have the same rows each time, so it is
+//! computed once and kept: in memory if it is small, else in a spill file.
 
 use std::fmt;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(super) struct StoredSource {
     _memory: MemoryReservation,
 }
 
-/// A relation with the columns of the source and no rows, for checks before it is computed.
+/// An empty relation with the source's columns, for analysis before the source is computed.
 pub(super) fn without_rows(session: &dyn ConnectorSession, source: &Resolved) -> Result<Resolved, SparkError> {
     with_columns_of(session, Arc::new(MemTable::try_new(numbered(source), vec![Vec::new()])?), source)
 }
@@ -39,7 +39,7 @@ pub(super) async fn store(session: &dyn ConnectorSession, source: &Resolved) -> 
     let schema = numbered(source);
     let pool = Arc::clone(&session.context().runtime_env().memory_pool);
     let memory = MemoryConsumer::new("the source of a MERGE").register(&pool);
-    // The joins need the rest.
+    // Leave the rest of the pool to the joins.
     let bytes_max = match pool.memory_limit() {
         MemoryLimit::Finite(bytes) => MERGE_SOURCE_KEPT_BYTES_MAX.min(bytes / 4),
         _ => MERGE_SOURCE_KEPT_BYTES_MAX,
@@ -63,10 +63,10 @@ pub(super) async fn store(session: &dyn ConnectorSession, source: &Resolved) -> 
     Ok(StoredSource { rows: with_columns_of(session, table, source)?, _memory: memory })
 }
 
-/// The types of the source under names that are unique.
+/// The source's schema with unique column names.
 fn numbered(source: &Resolved) -> SchemaRef {
     let fields = source.plan.schema().fields().iter().enumerate();
-    let fields = fields.map(|(at, field)| Field::new(format!("c{at}"), field.data_type().clone(), true));
+    let fields = fields.map(|(index, field)| Field::new(format!("c{index}"), field.data_type().clone(), true));
     Arc::new(Schema::new(fields.collect::<Vec<_>>()))
 }
 
@@ -76,9 +76,9 @@ fn with_columns_of(
     source: &Resolved,
 ) -> Result<Resolved, SparkError> {
     let mut rows = session.table(table, &[])?;
-    for (column, of) in rows.columns.iter_mut().zip(&source.columns) {
+    for (column, original) in rows.columns.iter_mut().zip(&source.columns) {
         let internal = std::mem::take(&mut column.internal);
-        *column = andiron_execution::resolved::OutputColumn { internal, ..of.clone() };
+        *column = andiron_execution::resolved::OutputColumn { internal, ..original.clone() };
     }
     Ok(rows)
 }
