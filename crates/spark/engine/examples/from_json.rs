@@ -1,4 +1,5 @@
-//! How fast `from_json` is: rows like the flights of nycflights13, from a Kafka-like column of bytes, alone and into Delta.
+//! Measures `from_json` on rows like those of nycflights13 in a Kafka-like binary column, alone and with a write to
+//! Delta.
 //!
 //! `cargo run --release -p andiron-engine --example from_json [rows]`
 #![expect(clippy::disallowed_methods, reason = "removes its temporary directory")]
@@ -19,16 +20,16 @@ const SCHEMA: &str = "year int, month int, day int, dep_time int, sched_dep_time
     sched_arr_time int, arr_delay int, carrier string, flight int, tailnum string, origin string, dest string, \
     air_time int, distance int, hour int, minute int, time_hour string";
 
-/// Rows in one Kafka batch, more or less.
+/// The approximate number of rows in a Kafka batch.
 const BATCH_ROWS: usize = 8192;
 
 fn flights(rows: usize) -> Vec<ArrayRef> {
     let mut batches: Vec<ArrayRef> = Vec::new();
-    let mut made = 0;
-    while made < rows {
+    let mut generated = 0;
+    while generated < rows {
         let mut builder = BinaryViewBuilder::new().with_fixed_block_size(4 * 1024 * 1024);
         let mut text = String::new();
-        for i in made..(made + BATCH_ROWS).min(rows) {
+        for i in generated..(generated + BATCH_ROWS).min(rows) {
             text.clear();
             let _ = write!(
                 text,
@@ -45,7 +46,7 @@ fn flights(rows: usize) -> Vec<ArrayRef> {
             );
             builder.append_value(text.as_bytes());
         }
-        made += BATCH_ROWS;
+        generated += BATCH_ROWS;
         batches.push(Arc::new(builder.finish()));
     }
     batches
@@ -59,18 +60,18 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     let schema = andiron_plan::types::schema_from_text(SCHEMA)?;
     let reader = JsonReader::new(&schema, JsonReadOptions::new(Zone::UTC))?;
-    for wanted in ["all 19 fields", "one field"] {
-        let reader = if wanted == "one field" {
+    for selection in ["all 19 fields", "one field"] {
+        let reader = if selection == "one field" {
             reader.with_fields(|f| f == "dep_time").unwrap_or(reader.clone())
         } else {
             reader.clone()
         };
-        let began = Instant::now();
+        let start = Instant::now();
         for batch in &batches {
             std::hint::black_box(reader.read(batch)?);
         }
-        let seconds = began.elapsed().as_secs_f64();
-        println!("from_json, {wanted}, one core: {:.2} M rows/s", rows as f64 / seconds / 1e6);
+        let seconds = start.elapsed().as_secs_f64();
+        println!("from_json, {selection}, one core: {:.2} M rows/s", rows as f64 / seconds / 1e6);
     }
 
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
@@ -86,6 +87,7 @@ async fn into_delta(rows: usize, batches: Vec<ArrayRef>) -> Result<(), Box<dyn E
         .into_iter()
         .map(|b| RecordBatch::try_new(Arc::clone(&column), vec![b]))
         .collect::<Result<Vec<_>, _>>()?;
+
     // As many partitions as the topic would have.
     let mut partitions: Vec<Vec<RecordBatch>> = vec![Vec::new(); 3];
     for (i, batch) in batches.into_iter().enumerate() {
@@ -94,6 +96,7 @@ async fn into_delta(rows: usize, batches: Vec<ArrayRef>) -> Result<(), Box<dyn E
     let table = datafusion::datasource::MemTable::try_new(column, partitions)?;
     let resolved = andiron_resolver::resolve::table(&session, Arc::new(table), &[])?;
     session.catalog().remember("batch", resolved)?;
+
     let folder = std::env::temp_dir().join(format!("andiron-bench-{}", std::process::id()));
     let parsed = format!("from_json(cast(value as string), '{SCHEMA}') as data");
     let project = |input: Relation, text: &str| -> Result<Relation, Box<dyn Error>> {
@@ -107,6 +110,7 @@ async fn into_delta(rows: usize, batches: Vec<ArrayRef>) -> Result<(), Box<dyn E
         condition: andiron_plan::sql::expression("dep_time is not null")?,
     }
     .into();
+
     for run in 0..3 {
         let write = SaveRows {
             input: input.clone(),
@@ -119,9 +123,9 @@ async fn into_delta(rows: usize, batches: Vec<ArrayRef>) -> Result<(), Box<dyn E
             options: Vec::new(),
             clustering_columns: Vec::new(),
         };
-        let began = Instant::now();
+        let start = Instant::now();
         session.command(&Command::Write(write)).await?;
-        let seconds = began.elapsed().as_secs_f64();
+        let seconds = start.elapsed().as_secs_f64();
         println!("bytes to Delta, run {run}: {:.2} M rows/s ({seconds:.3} s)", rows as f64 / seconds / 1e6);
     }
     std::fs::remove_dir_all(folder)?;

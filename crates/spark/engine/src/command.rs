@@ -1,9 +1,9 @@
-//! Commands that change something: views, writes, SQL statements. Streaming queries are the query driver's matter.
+//! Runs commands: views, writes and SQL statements. The commands of streaming queries are handled by [`crate::query`].
 
 pub(crate) mod catalog_command;
 pub(crate) mod table_command;
 
-use andiron_connectors::connector::{Capability, Replaced, SinkWrite, TableWrite};
+use andiron_connectors::connector::{Capability, Replaced, RowCounts, SinkWrite, TableWrite};
 use andiron_execution::resolved::refuse_streaming;
 use andiron_plan::spec::{
     Command, DropKind, Expr, Literal, MergeIntoTable, Relation, RelationNode, SaveMode, Statement, Write, WriteTarget,
@@ -14,16 +14,15 @@ use andiron_resolver::metastore::{databases, views};
 use andiron_resolver::show::ExplainMode;
 use andiron_values::{Options, SparkError};
 
-use self::table_command::Place;
+use self::table_command::ColumnMatching;
 
-/// What became of a command.
 #[derive(Debug)]
 pub enum CommandOutcome {
-    /// It is done and there is nothing to tell.
+    /// The command has no result.
     Done,
-    /// A SQL query: the relation is to be run when its rows are asked for.
+    /// A SQL query, which runs when the client requests its rows.
     Query(Box<Relation>),
-    /// A statement that yields rows, which are here.
+    /// The rows of a statement that has already run.
     Rows(Box<Relation>),
     /// `checkpoint`: the rows are kept under this id.
     Remembered {
@@ -45,8 +44,7 @@ pub(crate) async fn run(session: &ResolverSession, command: &Command) -> Result<
             session.catalog().forget(relation_id);
             Ok(CommandOutcome::Done)
         }
-        Command::MlCleanCache => Ok(CommandOutcome::Done),
-        Command::GetResources => Ok(CommandOutcome::Done),
+        Command::MlCleanCache | Command::GetResources => Ok(CommandOutcome::Done),
         Command::Checkpoint { input, .. } => {
             // A plan over fixed inputs can be run again, as a checkpoint can be read again.
             let rows = session.resolve(input).await?;
@@ -58,7 +56,7 @@ pub(crate) async fn run(session: &ResolverSession, command: &Command) -> Result<
         | Command::StreamingQuery(_)
         | Command::StreamingQueryManager(_)
         | Command::StreamingListenerBus { .. } => {
-            Err(SparkError::internal("a streaming command is the query driver's and came to the session"))
+            Err(SparkError::internal("a streaming command was sent to the session instead of the query manager"))
         }
         Command::RegisterFunction(udf) => {
             session.user_code().register(udf.clone());
@@ -77,6 +75,7 @@ async fn save(session: &ResolverSession, write: &Write) -> Result<CommandOutcome
     if !write.clustering_columns.is_empty() {
         return Err(SparkError::unsupported("clusterBy"));
     }
+
     let mut options = Options::new(write.options.iter().cloned());
     match &write.target {
         WriteTarget::None => {}
@@ -86,9 +85,10 @@ async fn save(session: &ResolverSession, write: &Write) -> Result<CommandOutcome
         }
         WriteTarget::InsertInto(name) => {
             let entry = table_command::target(session, name, "INSERT").await?;
-            return table_command::insert(session, write, &entry, Place::ByPosition).await;
+            return table_command::insert(session, write, &entry, ColumnMatching::ByPosition).await;
         }
     }
+
     let format = write.source.clone().filter(|f| !f.is_empty()).unwrap_or_else(|| session.conf().default_format());
     let sink = session.connectors().get(&format, Capability::Write)?;
     let rows = session.resolve(&write.input).await?;
@@ -100,7 +100,7 @@ async fn save(session: &ResolverSession, write: &Write) -> Result<CommandOutcome
 
 async fn save_v2(session: &ResolverSession, write: &WriteV2) -> Result<CommandOutcome, SparkError> {
     let (mode, mut options) = (&write.mode, write.options.clone());
-    let known = match mode {
+    let existing = match mode {
         WriteV2Mode::Create | WriteV2Mode::CreateOrReplace => None,
         WriteV2Mode::Replace => Some(table_command::get(session, &write.table).await?),
         _ if views::temporary(session, &write.table).is_some() => {
@@ -108,6 +108,7 @@ async fn save_v2(session: &ResolverSession, write: &WriteV2) -> Result<CommandOu
         }
         _ => Some(table_command::target(session, &write.table, "writeTo").await?),
     };
+
     let partition_by = write.partitioning.iter().map(|column| match column {
         Expr::Attribute { name, .. } => Ok(name.join(".")),
         _ => Err(SparkError::unsupported("partitionedBy with anything but columns")),
@@ -120,7 +121,8 @@ async fn save_v2(session: &ResolverSession, write: &WriteV2) -> Result<CommandOu
     if *mode == WriteV2Mode::OverwritePartitions {
         options.push(("partitionOverwriteMode".to_owned(), "dynamic".to_owned()));
     }
-    let own = Write {
+
+    let request = Write {
         input: write.input.clone(),
         source: write.provider.clone(),
         target: WriteTarget::SaveAsTable(write.table.clone()),
@@ -135,36 +137,42 @@ async fn save_v2(session: &ResolverSession, write: &WriteV2) -> Result<CommandOu
         options,
         clustering_columns: write.clustering_columns.clone(),
     };
-    if !own.clustering_columns.is_empty() {
+    if !request.clustering_columns.is_empty() {
         return Err(SparkError::unsupported("clusterBy"));
     }
-    match (mode, known) {
+
+    match (mode, existing) {
         (WriteV2Mode::Overwrite(condition), Some(entry)) => {
             let replaced = Replaced { sql: "overwrite(condition)".to_owned(), condition: condition.clone() };
-            table_command::insert_where(session, &own, &entry, Place::ByName, Some(replaced)).await
+            table_command::insert_where(session, &request, &entry, ColumnMatching::ByName, Some(replaced)).await
         }
         (WriteV2Mode::OverwritePartitions, Some(entry)) => {
-            table_command::insert(session, &own, &entry, Place::ByName).await
+            table_command::insert(session, &request, &entry, ColumnMatching::ByName).await
         }
-        _ => table_command::save_as_table(session, &own, &write.table, &write.properties, replaces).await,
+        _ => table_command::save_as_table(session, &request, &write.table, &write.properties, replaces).await,
     }
 }
 
 async fn merge_into(session: &ResolverSession, merge: &MergeIntoTable) -> Result<CommandOutcome, SparkError> {
-    let (format, changed) =
-        table_command::changed(session, &merge.target, merge.target_alias.as_deref(), "MERGE").await?;
-    let counts = format.merge(session, &changed, merge).await?;
+    let (format, target) =
+        table_command::dml_target(session, &merge.target, merge.target_alias.as_deref(), "MERGE").await?;
+    let counts = format.merge(session, &target, merge).await?;
     let schema = "num_affected_rows long, num_updated_rows long, num_deleted_rows long, num_inserted_rows long";
-    counted(schema, counts.map(|of| vec![of.updated + of.deleted + of.inserted, of.updated, of.deleted, of.inserted]))
+    counted(
+        schema,
+        counts.map(|RowCounts { updated, deleted, inserted }| {
+            vec![updated + deleted + inserted, updated, deleted, inserted]
+        }),
+    )
 }
 
-/// The result of a statement that changes rows; it has no row if the statement was skipped.
+/// The row counts of a DML statement. The result is empty if the statement was skipped.
 fn counted(schema: &str, counts: Option<Vec<u64>>) -> Result<CommandOutcome, SparkError> {
     let long = |count: u64| Expr::Literal(Literal::Long(i64::try_from(count).unwrap_or(i64::MAX)));
     catalog_command::rows(schema, counts.map(|counts| counts.into_iter().map(long).collect())).map(rows)
 }
 
-/// Runs a statement for the catalog, which statements call in turn.
+/// Boxes [`run_statement`], because statements and catalog operations call each other recursively.
 pub(crate) fn boxed_statement<'a>(
     session: &'a ResolverSession,
     statement: &'a Statement,
@@ -214,17 +222,17 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
         Statement::Explain { query, extended } => {
             let mode = if *extended { ExplainMode::Extended } else { ExplainMode::Simple };
             let text = andiron_resolver::show::explain(session, query, mode).await?;
-            catalog_command::rows("plan string", [vec![table_command::text(text)]]).map(rows)
+            catalog_command::rows("plan string", [vec![catalog_command::text(text)]]).map(rows)
         }
         Statement::Truncate { table } => table_command::truncate(session, table).await.map(done),
         Statement::Delete { table, alias, condition } => {
-            let (format, changed) = table_command::changed(session, table, alias.as_deref(), "DELETE").await?;
-            format.delete(session, &changed, condition.as_ref()).await?;
+            let (format, target) = table_command::dml_target(session, table, alias.as_deref(), "DELETE").await?;
+            format.delete(session, &target, condition.as_ref()).await?;
             Ok(CommandOutcome::Done)
         }
         Statement::Update { table, alias, assignments, condition } => {
-            let (format, changed) = table_command::changed(session, table, alias.as_deref(), "UPDATE").await?;
-            let counts = format.update(session, &changed, assignments, condition.as_ref()).await?;
+            let (format, target) = table_command::dml_target(session, table, alias.as_deref(), "UPDATE").await?;
+            let counts = format.update(session, &target, assignments, condition.as_ref()).await?;
             counted("num_affected_rows long", counts.map(|counts| vec![counts.updated]))
         }
         Statement::Merge(merge) => merge_into(session, merge).await,

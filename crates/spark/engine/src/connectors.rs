@@ -1,4 +1,5 @@
-//! The list of connectors. Everything else finds them by name and calls them through [`andiron_connectors::connector::Connector`].
+//! The list of connectors. Everything else finds them by name and calls them through
+//! [`andiron_connectors::connector::Connector`].
 
 mod console;
 pub(crate) mod memory;

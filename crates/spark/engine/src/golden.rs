@@ -1,5 +1,5 @@
-//! Runs the golden corpus, `testdata/golden`: SQL with Apache Spark's recorded answers. docs/development/golden.md has the format.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+//! Runs the golden corpus, `testdata/golden`: SQL with Apache Spark's recorded answers. docs/development/golden.md has
+//! the format.
 
 mod calls;
 mod corpus;
@@ -37,12 +37,14 @@ async fn answer(session: &Session, text: &str) -> Result<String, SparkError> {
     };
     let resolved = session.resolve(&relation).await?;
     calls::check_round_trips(session, &resolved.plan);
+
     let schema = resolved.schema()?;
     let header = |part: fn(&StructField) -> String| schema.fields.iter().map(part).collect::<Vec<_>>();
     let mut lines = vec![
         header(|field| field.name.clone()),
         header(|f| andiron_plan::types::simple_string(&f.data_type) + if f.nullable { "" } else { " not null" }),
     ];
+
     let zone = Zone::of_session(&session.conf().time_zone_name())?;
     for batch in session.runner().run(&resolved).await?.try_collect::<Vec<RecordBatch>>().await? {
         let printers = batch
@@ -81,6 +83,7 @@ impl Report {
                 Ok(Err(e)) => (e.class().unwrap_or("UNCLASSIFIED").to_owned(), corpus::escape(e.message())),
                 Err(_) => ("PANIC".to_owned(), String::new()),
             };
+
             let aspects = corpus::compare(spark, &ours, ordered);
             if aspects.iter().any(|a| !found.contains(a) && !entry.differs.iter().any(|known| known == a)) {
                 *failure.get_or_insert_with(|| query.to_owned()) +=
@@ -88,6 +91,7 @@ impl Report {
             }
             found.extend(aspects);
         }
+
         self.failures.extend(failure);
         for key in found.iter().chain(&["cases"]).chain(found.is_empty().then_some(&"same")) {
             *self.counts.entry(key).or_default() += 1;
@@ -98,7 +102,8 @@ impl Report {
     async fn check_file(&mut self, entries: &mut [Entry]) {
         let warehouse = tempfile::tempdir().unwrap();
         let session = session(warehouse.path());
-        // What follows a select list; none while the cases are whole statements.
+
+        // The text after the select list; none while the cases are whole statements.
         let mut from = Some(String::new());
         for entry in entries.iter_mut().filter(|entry| !entry.line.is_empty() && !entry.line.starts_with('#')) {
             let line = entry.line.clone();
@@ -142,6 +147,7 @@ fn answers_are_sparks() {
         Ok(names) => names.split(',').map(|name| corpus::folder().join(name).with_extension("txt")).collect(),
         Err(_) => corpus::files(),
     };
+
     let check = |files: Vec<&std::path::PathBuf>| {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let mut report = Report::default();
@@ -154,6 +160,7 @@ fn answers_are_sparks() {
         }
         report
     };
+
     let [mut report, other] = std::thread::scope(|scope| {
         let halves = [0, 1].map(|first| {
             let half = files.iter().skip(first).step_by(2).collect();
@@ -161,6 +168,7 @@ fn answers_are_sparks() {
         });
         halves.map(|half| half.join().unwrap())
     });
+
     other.counts.into_iter().for_each(|(key, count)| *report.counts.entry(key).or_default() += count);
     report.failures.extend(other.failures);
     println!("{}\n{:?}", report.failures.join("\n"), report.counts);
@@ -181,6 +189,7 @@ async fn every_function_has_cases_or_is_refused_by_name() {
         entries.iter().filter(proves).map(|entry| format!(" {}\n", entry.line.to_lowercase())).collect();
     let is_word = |c: char| c.is_alphanumeric() || c == '_';
     let called: BTreeSet<&str> = cases.split('(').filter_map(|before| before.rsplit(|c| !is_word(c)).next()).collect();
+
     let list = entries.iter().find(|entry| entry.line == "SHOW SYSTEM FUNCTIONS").unwrap();
     let warehouse = tempfile::tempdir().unwrap();
     let (session, mut missing) = (session(warehouse.path()), Vec::new());

@@ -1,5 +1,7 @@
-//! Rows for a Spark Connect client: each message carries a complete Arrow IPC stream, schema and one batch, small enough for
-//! any client's limits.
+//! Encodes rows for a Spark Connect client. Each message is a complete Arrow IPC stream with the schema and one batch,
+//! small enough for any client's limits.
+
+use std::task::Poll;
 
 use andiron_values::SparkError;
 use andiron_values::limits::{CLIENT_CHUNK_BYTES, CLIENT_CHUNK_ROWS_MAX};
@@ -14,36 +16,35 @@ use crate::Execution;
 /// Some rows as an Arrow IPC stream.
 #[derive(Debug, Clone)]
 pub struct Chunk {
-    /// How many.
     pub rows: usize,
-    /// The stream.
     pub data: Bytes,
 }
 
 impl Execution {
-    /// The rows in chunks; one without rows when there are none, since a client takes the schema from it.
+    /// Splits the rows into chunks. An empty result has one empty chunk, from which the client takes the schema.
     pub fn into_chunks(self) -> impl Stream<Item = Result<Chunk, SparkError>> + Send {
         let schema = self.arrow_schema;
         let rows = self.batches.map_ok(|batch| stream::iter(slices(&batch).into_iter().map(Ok))).try_flatten();
         let chunks = rows.and_then(|batch| async move { encode(&batch.schema(), &[batch]) });
         let empty = move || encode(&schema, &[]);
-        let mut any = false;
+
+        let mut has_chunks = false;
         let mut chunks = Box::pin(chunks);
         let mut ended = false;
         stream::poll_fn(move |context| {
             if ended {
-                return std::task::Poll::Ready(None);
+                return Poll::Ready(None);
             }
             match chunks.as_mut().poll_next(context) {
-                std::task::Poll::Ready(None) => {
+                Poll::Ready(None) => {
                     ended = true;
-                    std::task::Poll::Ready((!any).then(&empty))
+                    Poll::Ready((!has_chunks).then(&empty))
                 }
-                std::task::Poll::Ready(Some(chunk)) => {
-                    any = true;
-                    std::task::Poll::Ready(Some(chunk))
+                Poll::Ready(Some(chunk)) => {
+                    has_chunks = true;
+                    Poll::Ready(Some(chunk))
                 }
-                std::task::Poll::Pending => std::task::Poll::Pending,
+                Poll::Pending => Poll::Pending,
             }
         })
     }
@@ -59,7 +60,7 @@ impl Execution {
     }
 }
 
-/// A batch in parts of bounded size, without empty ones.
+/// Splits a batch into non-empty slices of bounded size.
 fn slices(batch: &RecordBatch) -> Vec<RecordBatch> {
     let rows = batch.num_rows();
     if rows == 0 {
@@ -67,7 +68,7 @@ fn slices(batch: &RecordBatch) -> Vec<RecordBatch> {
     }
     let row_bytes = (batch.get_array_memory_size() / rows).max(1);
     let step = (CLIENT_CHUNK_BYTES / row_bytes).clamp(1, CLIENT_CHUNK_ROWS_MAX);
-    (0..rows).step_by(step).map(|at| batch.slice(at, step.min(rows - at))).collect()
+    (0..rows).step_by(step).map(|offset| batch.slice(offset, step.min(rows - offset))).collect()
 }
 
 fn encode(schema: &SchemaRef, batches: &[RecordBatch]) -> Result<Chunk, SparkError> {

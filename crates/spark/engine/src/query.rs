@@ -1,7 +1,7 @@
-//! Streaming queries: the driver that does what the micro-batch machine says, and what clients ask and tell a query.
+//! Streaming queries: how they start, and the driver that executes the actions of the micro-batch state machine.
 //!
-//! Nothing here decides when to write a checkpoint or how far a batch reads: that is `andiron-streaming`'s. Nothing there
-//! knows of files, plans or tasks: that is here.
+//! `andiron-streaming` decides when to write a checkpoint and how far a batch reads. This module supplies the files,
+//! plans and tasks.
 
 mod driver;
 mod progress;

@@ -6,17 +6,16 @@ mod runner;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use andiron_connectors::connector::ConnectorSession;
+use andiron_execution::resolved::BatchStream;
 use andiron_plan::spec::{Command, Relation, StructType};
 use andiron_resolver::ResolverSession;
+use andiron_resolver::show::{self, ExplainMode};
+use andiron_values::{SparkError, types};
 use arrow::datatypes::SchemaRef;
 use futures::StreamExt;
 
 pub use self::engine::{Engine, EngineOptions};
-use andiron_connectors::connector::ConnectorSession;
-use andiron_execution::resolved::BatchStream;
-use andiron_resolver::show::{self, ExplainMode};
-use andiron_values::{SparkError, types};
-
 use self::runner::LocalRunner;
 use crate::command::CommandOutcome;
 use crate::query_manager::QueryManager;
@@ -28,7 +27,7 @@ pub struct Session {
     queries: QueryManager,
 }
 
-/// Rows on their way to a client, in the types that Spark's clients expect.
+/// A running query's rows, in the types that Spark's clients expect.
 pub struct Execution {
     /// The schema as Spark shows it.
     pub schema: StructType,
@@ -75,12 +74,12 @@ impl Session {
         Ok(self.resolve(relation).await?.is_streaming())
     }
 
-    /// What `printSchema` prints.
+    /// The output of `printSchema`.
     pub async fn tree_string(&self, relation: &Relation, level: Option<usize>) -> Result<String, SparkError> {
         Ok(andiron_plan::types::tree_string(&self.analyze_schema(relation).await?, level))
     }
 
-    /// What `explain` prints.
+    /// The output of `explain`.
     pub async fn explain(&self, relation: &Relation, mode: ExplainMode) -> Result<String, SparkError> {
         show::explain(self, relation, mode).await
     }

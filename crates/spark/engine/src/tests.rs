@@ -8,3 +8,14 @@ mod optimizer;
 mod physical;
 pub(crate) mod power_loss;
 mod resolver;
+
+use andiron_plan::spec::{Relation, Statement};
+use andiron_plan::sql::{Parameters, statement};
+
+/// Parses a SQL query.
+pub(crate) fn query(text: &str) -> Relation {
+    match statement(text, &Parameters::default()).unwrap() {
+        Statement::Query(relation) => *relation,
+        other => panic!("{other:?}"),
+    }
+}

@@ -1,4 +1,4 @@
-//! `spark.catalog`, and the statements that list what the catalog has.
+//! The operations of `spark.catalog`, and the SHOW and DESCRIBE statements.
 
 use andiron_plan::spec::{
     CatalogOperation as Op, CreateTable, DataType, Expr, Literal, LocalRelation, NameParts, Relation, RelationNode,
@@ -13,7 +13,7 @@ use andiron_resolver::{ResolverSession, bindings};
 use andiron_values::SparkError;
 use andiron_values::conf::redacted;
 
-use crate::command::table_command::{self, matches, read, text};
+use crate::command::table_command::{self, read};
 
 type Rows = Result<Relation, SparkError>;
 
@@ -22,10 +22,10 @@ const TABLE: &str =
 const DATABASE: &str = "name string, catalog string, description string, locationUri string";
 const COLUMN: &str = "name string, description string, dataType string, nullable boolean, isPartition boolean, isBucket boolean, isCluster boolean";
 
-/// Rows of constants, with their schema in DDL.
+/// A relation of literal rows. The schema is in DDL.
 pub(crate) fn rows(schema: &str, rows: impl IntoIterator<Item = Vec<Expr>>) -> Rows {
     let DataType::Struct(schema) = schema_from_text(schema)? else {
-        return Err(SparkError::internal("a result's schema"));
+        return Err(SparkError::internal("the schema of a result is not a struct"));
     };
     let rows: Vec<_> = rows.into_iter().collect();
     if rows.is_empty() {
@@ -33,6 +33,10 @@ pub(crate) fn rows(schema: &str, rows: impl IntoIterator<Item = Vec<Expr>>) -> R
     }
     let columns = schema.fields.into_iter().map(|field| field.name).collect();
     Ok(RelationNode::ToDf { input: Box::new(RelationNode::Values { rows }.into()), columns }.into())
+}
+
+pub(crate) fn text(value: impl Into<String>) -> Expr {
+    Expr::Literal(Literal::String(value.into()))
 }
 
 fn boolean(value: bool) -> Expr {
@@ -51,17 +55,26 @@ fn flag(value: bool) -> Rows {
     rows("value boolean", [vec![boolean(value)]])
 }
 
+/// Matches a pattern of SHOW, in which `*` stands for any characters and `|` separates alternatives.
+fn matches(pattern: &str, name: &str) -> bool {
+    pattern.split('|').any(|pattern| {
+        let pattern = regex::escape(pattern.trim()).replace("\\*", ".*");
+        regex::Regex::new(&format!("(?i)^(?:{pattern})$")).is_ok_and(|pattern| pattern.is_match(name))
+    })
+}
+
 fn matching(mut names: Vec<String>, pattern: Option<&str>) -> Vec<String> {
     names.retain(|name| pattern.is_none_or(|pattern| matches(pattern, name)));
     names.sort();
     names
 }
 
-/// An operation's result.
+/// Runs an operation and returns its result.
 pub(crate) async fn run(session: &ResolverSession, operation: &Op) -> Rows {
     let catalog = session.catalog();
-    let within =
+    let qualified =
         |database: &Option<String>, name: &NameParts| database.iter().chain(name).cloned().collect::<NameParts>();
+
     match operation {
         Op::CurrentDatabase => rows("current_database string", [vec![text(catalog.database())]]),
         Op::CurrentCatalog => rows("current_catalog string", [vec![text(CATALOG)]]),
@@ -79,26 +92,24 @@ pub(crate) async fn run(session: &ResolverSession, operation: &Op) -> Rows {
         Op::DatabaseExists { database } => flag(databases::exists(session, &name_parts(database)?).await?),
         Op::ListTables { database, pattern } | Op::ListViews { database, pattern } => {
             let (database, mut found) = (database.as_deref().map(name_parts).transpose()?, Vec::new());
-            for name in
-                listed(session, database.as_ref(), pattern.as_deref(), matches!(operation, Op::ListViews { .. }))
-                    .await?
-            {
+            let only_views = matches!(operation, Op::ListViews { .. });
+            for name in listed(session, database.as_ref(), pattern.as_deref(), only_views).await? {
                 found.push(table_row(session, &name).await?);
             }
             rows(TABLE, found)
         }
-        Op::GetTable { table, database } => rows(TABLE, [table_row(session, &within(database, table)).await?]),
+        Op::GetTable { table, database } => rows(TABLE, [table_row(session, &qualified(database, table)).await?]),
         Op::TableExists { table, .. } if table_command::as_path(session, table).is_some() => {
             flag(session.resolve(&read(table)).await.is_ok())
         }
-        Op::TableExists { table, database } => flag(exists(session, &within(database, table)).await?),
-        Op::ListColumns { table, database } => columns(session, &within(database, table)).await,
+        Op::TableExists { table, database } => flag(exists(session, &qualified(database, table)).await?),
+        Op::ListColumns { table, database } => columns(session, &qualified(database, table)).await,
         Op::TableProperties { table } => {
             let properties = described(session, table).await?.into_iter().flat_map(|entry| entry.properties);
             rows("key string, value string", properties.map(|(key, value)| vec![text(key), text(value)]))
         }
         Op::FunctionExists { function, database } => {
-            flag(andiron_resolver::resolve::function_exists(session, &within(database, function).join("."))?)
+            flag(andiron_resolver::resolve::function_exists(session, &qualified(database, function).join("."))?)
         }
         Op::DropTempView { view } => flag(catalog.drop_view(view)),
         Op::DropGlobalTempView { view } => {
@@ -113,13 +124,7 @@ pub(crate) async fn run(session: &ResolverSession, operation: &Op) -> Rows {
             let has_log = session.connectors().table_format(&provider).is_some();
             let create = CreateTable {
                 name: table.clone(),
-                schema: schema.clone().map(|own| {
-                    StructType::new(
-                        own.fields
-                            .into_iter()
-                            .map(|field| StructField { nullable: field.nullable || !has_log, ..field }),
-                    )
-                }),
+                schema: schema.as_ref().map(|schema| if has_log { schema.clone() } else { nullable_columns(schema) }),
                 provider: Some(provider),
                 location: path.clone(),
                 options: options.clone(),
@@ -133,12 +138,17 @@ pub(crate) async fn run(session: &ResolverSession, operation: &Op) -> Rows {
             table_command::create_table(session, &create).await?;
             Ok(read(table))
         }
-        other => change(session, other).await.map(|()| RelationNode::OneRow.into()),
+        other => run_without_result(session, other).await.map(|()| RelationNode::OneRow.into()),
     }
 }
 
-/// The operations without a result.
-async fn change(session: &ResolverSession, operation: &Op) -> Result<(), SparkError> {
+/// Makes the top-level columns nullable, because file-based tables do not enforce NOT NULL.
+fn nullable_columns(schema: &StructType) -> StructType {
+    StructType::new(schema.fields.iter().map(|field| StructField { nullable: true, ..field.clone() }))
+}
+
+/// Runs an operation that has no result.
+async fn run_without_result(session: &ResolverSession, operation: &Op) -> Result<(), SparkError> {
     let cached = &session.catalog().cached;
     match operation {
         Op::SetCurrentDatabase { database } => databases::set_current(session, &name_parts(database)?).await?,
@@ -168,7 +178,7 @@ fn is_temporary(session: &ResolverSession, name: &[String]) -> bool {
     views::temporary(session, name).is_some()
 }
 
-/// The table of a name, or nothing for a view.
+/// The catalog entry of a table; none for a view.
 pub(crate) async fn entry(
     session: &ResolverSession,
     name: &[String],
@@ -179,7 +189,7 @@ pub(crate) async fn entry(
     table_command::get(session, name).await.map(Some)
 }
 
-/// Whether a name is that of a table or view. An object store that does not answer is an error.
+/// Whether a table or view exists. An unreachable object store is an error.
 async fn exists(session: &ResolverSession, name: &[String]) -> Result<bool, SparkError> {
     match entry(session, name).await {
         Err(error)
@@ -191,7 +201,7 @@ async fn exists(session: &ResolverSession, name: &[String]) -> Result<bool, Spar
     }
 }
 
-/// As [`entry`], with the metadata in the table's transaction log.
+/// Like [`entry`], with the metadata from the table's transaction log.
 async fn described(session: &ResolverSession, name: &[String]) -> Result<Option<tables::TableEntry>, SparkError> {
     let mut found = entry(session, name).await?;
     if let Some(table) = &mut found {
@@ -214,12 +224,14 @@ async fn listed(
         Some(name) => databases::get(session, name).await?,
         None => session.catalog().database(),
     };
+
     let mut names = views::stored_names(session, &database).await?;
     if database == GLOBAL_DATABASE {
         names.extend(session.shared().global_views.read().keys().cloned());
     } else if !only_views {
         names.extend(tables::names(session, &database).await?);
     }
+
     let temporary = matching(session.catalog().view_names(), pattern).into_iter().map(|name| vec![name]);
     Ok(matching(names, pattern).into_iter().map(|name| vec![database.clone(), name]).chain(temporary).collect())
 }
@@ -240,7 +252,8 @@ async fn table_row(session: &ResolverSession, name: &[String]) -> Result<Vec<Exp
         Ok(table) => table,
         Err(_) => entry(session, name).await?,
     };
-    let (is_temporary, (database, own)) = (is_temporary(session, name), tables::parts(session, name)?);
+
+    let (is_temporary, (database, table_name)) = (is_temporary(session, name), tables::parts(session, name)?);
     let kind = match &table {
         Some(table) if table.external => "EXTERNAL",
         Some(_) => "MANAGED",
@@ -250,8 +263,9 @@ async fn table_row(session: &ResolverSession, name: &[String]) -> Result<Vec<Exp
     let elements = if is_temporary && name.len() == 1 { Vec::new() } else { vec![Literal::String(database)] };
     let namespace = Expr::Literal(Literal::Array { element_type: DataType::String, elements });
     let description = optional(table.and_then(|table| table.comment).as_deref());
+
     Ok(vec![
-        text(own),
+        text(table_name),
         optional((!is_temporary).then_some(CATALOG)),
         namespace,
         description,
@@ -266,7 +280,8 @@ async fn columns(session: &ResolverSession, name: &NameParts) -> Rows {
         None => (session.analyze_schema(&read(name)).await?, Vec::new()),
     };
     let row = |field: &StructField| {
-        let flags = [field.nullable, partitions.iter().any(|own| own.eq_ignore_ascii_case(&field.name)), false, false];
+        let flags =
+            [field.nullable, partitions.iter().any(|column| column.eq_ignore_ascii_case(&field.name)), false, false];
         [text(&field.name), comment(field), text(simple_string(&field.data_type))]
             .into_iter()
             .chain(flags.map(boolean))
@@ -283,8 +298,8 @@ pub(crate) async fn show_tables(
     only_views: bool,
 ) -> Rows {
     let row = |name: NameParts| {
-        let (namespace, own) = name.split_at(name.len() - 1);
-        vec![text(namespace.concat()), text(own.concat()), boolean(is_temporary(session, &name))]
+        let (namespace, table_name) = name.split_at(name.len() - 1);
+        vec![text(namespace.concat()), text(table_name.concat()), boolean(is_temporary(session, &name))]
     };
     let schema =
         format!("namespace string, {}Name string, isTemporary boolean", if only_views { "view" } else { "table" });
@@ -309,7 +324,7 @@ pub(crate) async fn describe_query(session: &ResolverSession, query: &Relation) 
     rows("col_name string, data_type string, comment string", schema.fields.iter().map(row))
 }
 
-/// What SET shows: one setting, or all that were set.
+/// The result of SET: one setting, or all that were set.
 pub(crate) fn settings(session: &ResolverSession, key: Option<&str>) -> Rows {
     let conf = session.conf();
     let value = |key: &str| match key {

@@ -1,11 +1,12 @@
-//! Statements about tables: CREATE, INSERT, DROP, DESCRIBE and SHOW, and writes that name a table.
+//! CREATE, INSERT, TRUNCATE, DROP and DESCRIBE of tables, and writes to a named table.
 
 use andiron_connectors::connector::{
     Capability, Connector, Replaced, SinkWrite, TableDetails, TableFormat, TableWrite, TargetTable,
 };
+use andiron_execution::resolved::{Resolved, refuse_streaming};
 use andiron_plan::spec::{
-    CastMode, CreateTable, DataType, Expr, Literal, LocalRelation, NameParts, Relation, RelationNode, SaveMode,
-    StructField, StructType, Write,
+    CastMode, CreateTable, DataType, Expr, Literal, NameParts, Relation, RelationNode, SaveMode, StructField,
+    StructType, Write,
 };
 use andiron_plan::types::{schema_from_json, simple_string, to_json};
 use andiron_resolver::metastore::tables::{self, TableEntry};
@@ -14,9 +15,10 @@ use andiron_resolver::{ResolverSession, bindings};
 use andiron_store::{Location, catalog};
 use andiron_values::{Options, SparkError};
 
+use super::catalog_command::{self, text};
 use crate::CommandOutcome;
 
-/// A format and a path where a table's name is expected: ``delta.`/path` ``.
+/// The format and path of a name such as ``delta.`/path` ``.
 pub(crate) fn as_path(session: &ResolverSession, name: &[String]) -> Option<(String, String)> {
     match name {
         [format, path] if path.contains('/') && session.connectors().get(format, Capability::Write).is_ok() => {
@@ -41,8 +43,8 @@ pub(crate) async fn get(session: &ResolverSession, name: &[String]) -> Result<Ta
     }
 }
 
-/// The table that an operation writes to. A temporary view hides a table of its name, and stands for a table only if it
-/// is that table as a whole.
+/// The table that an operation writes to. A temporary view hides a table of the same name, and is writable only if it
+/// is an unmodified read of one table.
 pub(crate) async fn target(
     session: &ResolverSession,
     name: &NameParts,
@@ -58,7 +60,7 @@ pub(crate) async fn target(
 }
 
 /// The table of a DELETE, UPDATE or MERGE, with its format. Tables of plain files are refused.
-pub(crate) async fn changed(
+pub(crate) async fn dml_target(
     session: &ResolverSession,
     name: &NameParts,
     alias: Option<&str>,
@@ -76,11 +78,11 @@ pub(crate) fn read(name: &NameParts) -> Relation {
     Relation::new(RelationNode::ReadTable { name: name.clone(), options: Vec::new(), is_streaming: false })
 }
 
-/// The schema with its partition columns last, where tables of files have them.
+/// Moves the partition columns to the end, as in file-based tables.
 fn partitions_last(schema: &StructType, partition_by: &[String]) -> StructType {
     let is_partition = |field: &&StructField| partition_by.iter().any(|name| name.eq_ignore_ascii_case(&field.name));
-    let own = schema.fields.iter().filter(|field| !is_partition(field));
-    StructType::new(own.chain(schema.fields.iter().filter(is_partition)).cloned())
+    let data_columns = schema.fields.iter().filter(|field| !is_partition(field));
+    StructType::new(data_columns.chain(schema.fields.iter().filter(is_partition)).cloned())
 }
 
 pub(crate) async fn create_table(
@@ -94,15 +96,17 @@ pub(crate) async fn create_table(
             Err(tables::exists(&create.name))
         };
     }
+
     let path = as_path(session, &create.name);
     let provider = create.provider.clone().or_else(|| path.as_ref().map(|(format, _)| format.clone()));
     let provider = provider.unwrap_or_else(|| session.shared().default_provider.to_owned()).to_lowercase();
     let sink = session.connectors().get(&provider, Capability::Write)?;
-    let known = if path.is_some() { None } else { tables::find(session, &create.name).await? };
-    if path.is_none() && known.is_none() {
+
+    let existing = if path.is_some() { None } else { tables::find(session, &create.name).await? };
+    if path.is_none() && existing.is_none() {
         tables::check_database(session, &create.name).await?;
     }
-    match (&known, create.mode) {
+    match (&existing, create.mode) {
         (Some(_), SaveMode::Ignore) => return Ok(CommandOutcome::Done),
         (Some(_), SaveMode::ErrorIfExists) => return Err(tables::exists(&create.name)),
         (_, SaveMode::Overwrite) if sink.table_format().is_none() => {
@@ -110,13 +114,14 @@ pub(crate) async fn create_table(
         }
         _ => {}
     }
+
     let location = create.location.clone().or_else(|| path.as_ref().map(|(_, path)| path.clone()));
     let mut entry = TableEntry {
         provider: provider.clone(),
         external: location.is_some(),
-        location: match (location, &known) {
+        location: match (location, &existing) {
             (Some(location), _) => location,
-            (None, Some(known)) => known.location.clone(),
+            (None, Some(existing)) => existing.location.clone(),
             (None, None) => tables::managed_location(session, &create.name)?.plain(),
         },
         options: create.options.clone(),
@@ -125,6 +130,7 @@ pub(crate) async fn create_table(
         properties: create.properties.clone(),
         schema: None,
     };
+
     let mut options = Options::new(create.options.iter().cloned());
     Location::check_options(&entry.location, &options, "a table")?;
     options.set("path", &entry.location);
@@ -139,6 +145,7 @@ pub(crate) async fn create_table(
             ..TableWrite::default()
         },
     };
+
     if let Some(format) = sink.table_format() {
         format.create(session, create, request, path.is_none()).await?;
         entry = TableEntry::new(provider, entry.location, entry.external);
@@ -151,11 +158,7 @@ pub(crate) async fn create_table(
     Ok(CommandOutcome::Done)
 }
 
-fn empty(schema: &StructType) -> Relation {
-    RelationNode::LocalRelation(LocalRelation { data: None, schema: Some(schema.clone()) }).into()
-}
-
-/// Makes a table of files; its columns as JSON.
+/// Creates a file-based table and returns its schema as JSON.
 async fn create_files(
     session: &ResolverSession,
     create: &CreateTable,
@@ -169,6 +172,7 @@ async fn create_files(
         sink.write(session, &rows, request).await?;
         return Ok(text(&rows.schema()?));
     }
+
     let schema = match &create.schema {
         Some(schema) => schema.clone(),
         None => {
@@ -184,6 +188,7 @@ async fn create_files(
             session.analyze_schema(&RelationNode::ReadSource(read).into()).await?
         }
     };
+
     for name in &create.partitioning {
         if !schema.fields.iter().any(|field| field.name.eq_ignore_ascii_case(name)) {
             return Err(SparkError::unresolved_column(
@@ -195,6 +200,7 @@ async fn create_files(
     if schema.fields.iter().any(|field| !field.nullable) {
         return Err(SparkError::unsupported(format!("NOT NULL in a table of the format {}", entry.provider)));
     }
+
     catalog::create_directory(&entry.folder(session)?).await?;
     Ok(text(&schema))
 }
@@ -210,44 +216,50 @@ pub(crate) async fn save_as_table(
     if views::is_stored(session, name).await? {
         return Err(tables::exists(name));
     }
-    let known = find(session, name).await?;
-    if known.is_none() {
+    let existing = find(session, name).await?;
+    if existing.is_none() {
         tables::check_database(session, name).await?;
     }
-    let asked = write.source.clone().filter(|format| !format.is_empty()).map(|format| format.to_lowercase());
-    if let Some(known) = known.as_ref().filter(|_| as_path(session, name).is_none()) {
+
+    let requested = write.source.clone().filter(|format| !format.is_empty()).map(|format| format.to_lowercase());
+    if let Some(existing) = existing.as_ref().filter(|_| as_path(session, name).is_none()) {
         match write.mode {
             SaveMode::Ignore => return Ok(CommandOutcome::Done),
             SaveMode::ErrorIfExists => return Err(tables::exists(name)),
-            SaveMode::Append if asked.as_ref().is_some_and(|asked| !asked.eq_ignore_ascii_case(&known.provider)) => {
+            SaveMode::Append
+                if requested.as_ref().is_some_and(|requested| !requested.eq_ignore_ascii_case(&existing.provider)) =>
+            {
                 return Err(SparkError::plain(
                     andiron_values::Exception::Analysis,
                     format!(
                         "The format of the existing table {} is `{}`. It doesn't match the specified format `{}`.",
                         name.join("."),
-                        known.provider,
-                        asked.unwrap_or_default()
+                        existing.provider,
+                        requested.unwrap_or_default()
                     ),
                 ));
             }
-            SaveMode::Append => return insert(session, write, known, Place::ByName).await,
+            SaveMode::Append => return insert(session, write, existing, ColumnMatching::ByName).await,
             SaveMode::Overwrite => {}
         }
     }
+
     let default = || {
         session.conf().get("spark.sql.sources.default").unwrap_or_else(|| session.shared().default_provider.to_owned())
     };
-    let provider = asked.or_else(|| known.as_ref().map(|known| known.provider.clone())).unwrap_or_else(default);
+    let provider =
+        requested.or_else(|| existing.as_ref().map(|existing| existing.provider.clone())).unwrap_or_else(default);
     let mut options = Options::new(write.options.iter().cloned());
     let external = options.get("path").map(str::to_owned);
-    let location = match (&external, &known) {
+    let location = match (&external, &existing) {
         (Some(path), _) => path.clone(),
-        (None, Some(known)) => known.location.clone(),
+        (None, Some(existing)) => existing.location.clone(),
         (None, None) => tables::managed_location(session, name)?.plain(),
     };
     options.set("path", &location);
+
     let rows = session.resolve(&write.input).await?;
-    andiron_execution::resolved::refuse_streaming(&rows)?;
+    refuse_streaming(&rows)?;
     let request = SinkWrite {
         options,
         mode: write.mode,
@@ -258,7 +270,8 @@ pub(crate) async fn save_as_table(
     if as_path(session, name).is_some() {
         return Ok(CommandOutcome::Done);
     }
-    let is_external = external.is_some() || known.as_ref().is_some_and(|known| known.external);
+
+    let is_external = external.is_some() || existing.as_ref().is_some_and(|existing| existing.external);
     let mut entry = TableEntry::new(provider, location, is_external);
     if entry.format(session).is_none() {
         let schema = partitions_last(&rows.schema()?, &write.partitioning_columns);
@@ -270,52 +283,46 @@ pub(crate) async fn save_as_table(
     Ok(CommandOutcome::Done)
 }
 
-/// Which value of a row belongs to which column of the table.
+/// How the columns of inserted rows are matched with the table's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Place {
-    /// The one of the same name.
+pub(crate) enum ColumnMatching {
     ByName,
-    /// The one at the same place.
     ByPosition,
 }
 
-/// Adds rows to a table, or puts them in the place of others.
+/// Appends rows to a table or overwrites it.
 pub(crate) async fn insert(
     session: &ResolverSession,
     write: &Write,
     entry: &TableEntry,
-    place: Place,
+    matching: ColumnMatching,
 ) -> Result<CommandOutcome, SparkError> {
-    insert_where(session, write, entry, place, None).await
+    insert_where(session, write, entry, matching, None).await
 }
 
 pub(crate) async fn insert_where(
     session: &ResolverSession,
     write: &Write,
     entry: &TableEntry,
-    place: Place,
+    matching: ColumnMatching,
     replaced: Option<Replaced>,
 ) -> Result<CommandOutcome, SparkError> {
     let mut rows = session.resolve(&write.input).await?;
-    if place == Place::ByPosition {
-        let own = columns(session, entry).await?;
-        let names: Vec<String> = own.fields.iter().map(|field| field.name.clone()).collect();
+    if matching == ColumnMatching::ByPosition {
+        let schema = columns(session, entry).await?;
+        let names: Vec<String> = schema.fields.iter().map(|field| field.name.clone()).collect();
         rows = match entry.format(session) {
-            Some(format) => format.inserted_rows(session, rows, &own, &names)?,
+            Some(format) => format.inserted_rows(session, rows, &schema, &names)?,
             None => renamed(rows, &names, &entry.location)?,
         };
     }
     write_rows(session, write, entry, rows, replaced).await
 }
 
-/// The rows with one of the names for each column.
-fn renamed(
-    mut rows: andiron_execution::resolved::Resolved,
-    names: &[String],
-    table: &str,
-) -> Result<andiron_execution::resolved::Resolved, SparkError> {
+/// Renames all columns. Fails if the number of names differs.
+fn renamed(mut rows: Resolved, names: &[String], table: &str) -> Result<Resolved, SparkError> {
     if names.len() != rows.columns.len() {
-        return Err(arity(table, names.len(), rows.columns.len()));
+        return Err(arity_mismatch(table, names.len(), rows.columns.len()));
     }
     for (column, name) in rows.columns.iter_mut().zip(names) {
         column.name.clone_from(name);
@@ -329,12 +336,13 @@ async fn write_rows(
     session: &ResolverSession,
     write: &Write,
     entry: &TableEntry,
-    mut rows: andiron_execution::resolved::Resolved,
+    mut rows: Resolved,
     replaced: Option<Replaced>,
 ) -> Result<CommandOutcome, SparkError> {
     let mut options = Options::new(entry.options.iter().chain(&write.options).cloned());
     options.set("path", &entry.location);
-    andiron_execution::resolved::refuse_streaming(&rows)?;
+    refuse_streaming(&rows)?;
+
     let has_log = entry.format(session).is_some();
     if !has_log {
         if replaced.is_some() {
@@ -342,6 +350,7 @@ async fn write_rows(
         }
         rows = as_stored(session, rows, &columns(session, entry).await?).await?;
     }
+
     let mode = if write.mode == SaveMode::Overwrite { SaveMode::Overwrite } else { SaveMode::Append };
     let partition_by = if has_log { write.partitioning_columns.clone() } else { entry.partition_by.clone() };
     let table = TableWrite { by_name: true, replaced, ..TableWrite::default() };
@@ -350,28 +359,25 @@ async fn write_rows(
     Ok(CommandOutcome::Done)
 }
 
-fn arity(table: &str, own: usize, given: usize) -> SparkError {
-    let which = if given > own { "TOO_MANY_DATA_COLUMNS" } else { "NOT_ENOUGH_DATA_COLUMNS" };
+fn arity_mismatch(table: &str, expected: usize, actual: usize) -> SparkError {
+    let which = if actual > expected { "TOO_MANY_DATA_COLUMNS" } else { "NOT_ENOUGH_DATA_COLUMNS" };
     SparkError::analysis(
         &format!("INSERT_COLUMN_ARITY_MISMATCH.{which}"),
         "21S01",
-        format!("Cannot write to {table}: the table has {own} columns and the data {given}."),
+        format!("Cannot write to {table}: the table has {expected} columns and the data {actual}."),
     )
 }
 
-/// The rows in the columns and types that a table of files has.
-async fn as_stored(
-    session: &ResolverSession,
-    rows: andiron_execution::resolved::Resolved,
-    schema: &StructType,
-) -> Result<andiron_execution::resolved::Resolved, SparkError> {
-    let given: Vec<String> = rows.columns.iter().map(|column| column.name.to_lowercase()).collect();
-    if let Some(extra) = given.iter().find(|name| !schema.fields.iter().any(|f| f.name.eq_ignore_ascii_case(name))) {
+/// Reorders and casts the columns to the schema of a file-based table. Missing columns are null.
+async fn as_stored(session: &ResolverSession, rows: Resolved, schema: &StructType) -> Result<Resolved, SparkError> {
+    let provided: Vec<String> = rows.columns.iter().map(|column| column.name.to_lowercase()).collect();
+    if let Some(extra) = provided.iter().find(|name| !schema.fields.iter().any(|f| f.name.eq_ignore_ascii_case(name))) {
         let names: Vec<_> = schema.fields.iter().map(|field| field.name.clone()).collect();
         return Err(SparkError::unresolved_column(extra, &names));
     }
+
     let expressions = schema.fields.iter().map(|field| {
-        let value = match given.contains(&field.name.to_lowercase()) {
+        let value = match provided.contains(&field.name.to_lowercase()) {
             true => Expr::attribute([field.name.clone()]),
             false => Expr::Literal(Literal::Null(DataType::Null)),
         };
@@ -415,17 +421,18 @@ pub(crate) async fn insert_statement(
     overwrite: bool,
 ) -> Result<CommandOutcome, SparkError> {
     let entry = target(session, table, "INSERT").await?;
-    let own = columns(session, &entry).await?;
-    let typed = |name: &str, value: Expr| match own.fields.iter().find(|field| field.name.eq_ignore_ascii_case(name)) {
+    let schema = columns(session, &entry).await?;
+    let typed = |name: &str, value: Expr| match schema.fields.iter().find(|field| field.name.eq_ignore_ascii_case(name))
+    {
         Some(field) => Expr::Cast { expr: Box::new(value), data_type: field.data_type.clone(), mode: CastMode::Ansi },
         None => value,
     };
-    let fixed: Vec<(&str, Expr)> =
+    let static_partitions: Vec<(&str, Expr)> =
         partition.iter().filter_map(|(name, value)| Some((name.as_str(), typed(name, value.clone()?)))).collect();
     let is_listed = !names.is_empty();
-    let is_fixed = |name: &str| fixed.iter().any(|(fixed, _)| fixed.eq_ignore_ascii_case(name));
+    let is_static = |name: &str| static_partitions.iter().any(|(column, _)| column.eq_ignore_ascii_case(name));
     let names: Vec<String> = match names {
-        [] => own.fields.iter().map(|field| field.name.clone()).filter(|name| !is_fixed(name)).collect(),
+        [] => schema.fields.iter().map(|field| field.name.clone()).filter(|name| !is_static(name)).collect(),
         names => names.to_vec(),
     };
 
@@ -435,11 +442,11 @@ pub(crate) async fn insert_statement(
         rows = renamed(rows, &names, &table.join("."))?;
     }
     if let Some(format) = format {
-        rows = format.inserted_rows(session, rows, &own, &names)?;
+        rows = format.inserted_rows(session, rows, &schema, &names)?;
     }
-    if !fixed.is_empty() {
+    if !static_partitions.is_empty() {
         let mut expressions = vec![Expr::Star { target: Vec::new(), plan_id: None, except: Vec::new() }];
-        expressions.extend(fixed.iter().map(|(name, value)| value.clone().alias(*name)));
+        expressions.extend(static_partitions.iter().map(|(name, value)| value.clone().alias(*name)));
         let make = |input| Relation::new(RelationNode::Project { input: Box::new(input), expressions });
         rows = session.resolved_over(rows, make).await?;
     }
@@ -447,15 +454,16 @@ pub(crate) async fn insert_statement(
     // In dynamic mode only the partitions that get rows are replaced, whatever PARTITION says.
     let mode = session.conf().get("spark.sql.sources.partitionOverwriteMode");
     let is_dynamic = format.is_some() && mode.is_some_and(|mode| mode.eq_ignore_ascii_case("dynamic"));
-    let replaced = (overwrite && !fixed.is_empty() && !is_dynamic).then(|| {
+    let replaced = (overwrite && !static_partitions.is_empty() && !is_dynamic).then(|| {
         let equal = |(name, value): &(&str, Expr)| Expr::function("<=>", vec![Expr::attribute([*name]), value.clone()]);
-        let condition = fixed.iter().map(equal).reduce(|a, b| Expr::function("and", vec![a, b]));
-        let sql: Vec<&str> = fixed.iter().map(|(name, _)| *name).collect();
+        let condition = static_partitions.iter().map(equal).reduce(|a, b| Expr::function("and", vec![a, b]));
+        let sql: Vec<&str> = static_partitions.iter().map(|(name, _)| *name).collect();
         Replaced {
             sql: format!("PARTITION ({})", sql.join(", ")),
             condition: condition.unwrap_or_else(|| Expr::Literal(Literal::Boolean(true))),
         }
     });
+
     let write = Write {
         input: query.clone(),
         source: None,
@@ -472,11 +480,11 @@ pub(crate) async fn insert_statement(
 
 /// TRUNCATE TABLE.
 pub(crate) async fn truncate(session: &ResolverSession, name: &NameParts) -> Result<(), SparkError> {
-    let Some(entry) = crate::command::catalog_command::entry(session, name).await? else {
+    let Some(entry) = catalog_command::entry(session, name).await? else {
         return Err(views::not_a_table(name, "TRUNCATE TABLE"));
     };
     if entry.format(session).is_some() || entry.external {
-        let (format, table) = changed(session, name, None, "TRUNCATE TABLE").await?;
+        let (format, table) = dml_target(session, name, None, "TRUNCATE TABLE").await?;
         return format.delete(session, &table, None).await;
     }
     catalog::clear_directory(&entry.folder(session)?).await
@@ -495,6 +503,7 @@ pub(crate) async fn drop_table(
     if views::is_stored(session, name).await? {
         return Err(views::wrong_command(name, ("DROP TABLE", "EXTERNAL or MANAGED"), ("DROP VIEW", "VIEW")));
     }
+
     match tables::find(session, name).await? {
         Some(entry) => {
             if !entry.external && catalog::is_directory(&entry.folder(session)?).await? {
@@ -508,51 +517,33 @@ pub(crate) async fn drop_table(
     Ok(CommandOutcome::Done)
 }
 
-/// Rows of text as the result of a statement.
-pub(crate) fn text_rows(names: &[&str], rows: Vec<Vec<Expr>>) -> CommandOutcome {
-    let columns: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-    if rows.is_empty() {
-        let fields = names.iter().map(|name| StructField::new(*name, DataType::String, true));
-        return CommandOutcome::Rows(Box::new(empty(&StructType::new(fields))));
-    }
-    let values = Relation::new(RelationNode::Values { rows });
-    CommandOutcome::Rows(Box::new(Relation::new(RelationNode::ToDf { input: Box::new(values), columns })))
-}
-
-pub(crate) fn text(value: impl Into<String>) -> Expr {
-    Expr::Literal(Literal::String(value.into()))
-}
-
-/// `*` for any characters and `|` for either, as Spark's SHOW has it.
-pub(crate) fn matches(pattern: &str, name: &str) -> bool {
-    pattern.split('|').any(|pattern| {
-        let pattern = regex::escape(pattern.trim()).replace("\\*", ".*");
-        regex::Regex::new(&format!("(?i)^(?:{pattern})$")).is_ok_and(|pattern| pattern.is_match(name))
-    })
-}
-
 /// DESCRIBE TABLE.
 pub(crate) async fn describe(
     session: &ResolverSession,
     name: &NameParts,
     extended: bool,
 ) -> Result<CommandOutcome, SparkError> {
-    let row = |a: &str, b: &str, c: Option<&str>| {
-        let comment = c.map_or(Expr::Literal(Literal::Null(DataType::Null)), text);
+    let row = |name: &str, data_type: &str, comment: Option<&str>| {
+        let comment = comment.map_or(Expr::Literal(Literal::Null(DataType::Null)), text);
         let comment = Expr::Cast { expr: Box::new(comment), data_type: DataType::String, mode: CastMode::Session };
-        vec![text(a), text(b), comment]
+        vec![text(name), text(data_type), comment]
     };
     let of_field = |field: &StructField| {
         let comment = field.metadata.get("comment").and_then(|comment| comment.as_str());
         row(&field.name, &simple_string(&field.data_type), comment)
     };
-    let entry = crate::command::catalog_command::entry(session, name).await?;
+    let result = |rows: Vec<Vec<Expr>>| {
+        catalog_command::rows("col_name string, data_type string, comment string", rows).map(super::rows)
+    };
+
+    let entry = catalog_command::entry(session, name).await?;
     let schema = match &entry {
         Some(entry) => columns(session, entry).await?,
         None => session.analyze_schema(&read(name)).await?,
     };
     let mut rows: Vec<_> = schema.fields.iter().map(of_field).collect();
-    let Some(entry) = entry else { return Ok(text_rows(&["col_name", "data_type", "comment"], rows)) };
+    let Some(entry) = entry else { return result(rows) };
+
     let TableDetails { partition_by, comment, properties } = details(session, &entry).await?;
     if !partition_by.is_empty() {
         rows.push(row("# Partition Information", "", Some("")));
@@ -561,6 +552,7 @@ pub(crate) async fn describe(
             |field: &&StructField| partition_by.iter().any(|name| name.eq_ignore_ascii_case(&field.name));
         rows.extend(schema.fields.iter().filter(is_partition).map(of_field));
     }
+
     if extended {
         rows.push(row("", "", Some("")));
         rows.push(row("# Detailed Table Information", "", Some("")));
@@ -577,5 +569,5 @@ pub(crate) async fn describe(
             rows.push(row("Table Properties", &format!("[{}]", shown.join(",")), Some("")));
         }
     }
-    Ok(text_rows(&["col_name", "data_type", "comment"], rows))
+    result(rows)
 }

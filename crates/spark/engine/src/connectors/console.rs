@@ -1,4 +1,4 @@
-//! The connector `console`: each batch as a table on the server's standard output.
+//! The connector `console`, which prints each batch as a table on the server's standard output.
 
 use andiron_connectors::connector::{
     Batch, Capability, Connector, ConnectorSession, MicroBatchSink, Pending, StreamWrite,
@@ -37,7 +37,7 @@ struct ConsoleSink {
 impl ConsoleSink {
     fn new(options: &Options) -> Result<Self, SparkError> {
         let rows = options.integer("numRows")?.unwrap_or(20).max(0) as usize;
-        // 20 characters a cell, unless the cells are to be whole.
+        // Cells are truncated to 20 characters; 0 disables truncation.
         let truncate = if options.bool("truncate")?.unwrap_or(true) { 20 } else { 0 };
         Ok(Self { rows, truncate })
     }
@@ -56,17 +56,18 @@ impl MicroBatchSink for ConsoleSink {
         Box::pin(async move {
             let mut stream = batch.session.run(batch.rows).await?;
             let (mut shown, mut total, mut bytes) = (Vec::<RecordBatch>::new(), 0usize, 0usize);
-            // One row more than is shown tells that there are more; the rest is counted and let go.
+            // Keep one extra row to detect that the output is cut off. The remaining rows are only counted.
             while let Some(batch) = stream.next().await {
                 let batch = batch?;
-                let had = total;
+                let previous_total = total;
                 total += batch.num_rows();
-                if had <= self.rows && bytes < CONSOLE_BYTES_MAX {
-                    let part = batch.slice(0, batch.num_rows().min(self.rows + 1 - had));
+                if previous_total <= self.rows && bytes < CONSOLE_BYTES_MAX {
+                    let part = batch.slice(0, batch.num_rows().min(self.rows + 1 - previous_total));
                     bytes += part.get_array_memory_size();
                     shown.push(part);
                 }
             }
+
             let zone = batch.session.conf().time_zone_name();
             let table =
                 andiron_resolver::show::show_batches(&shown, &batch.rows.columns, self.rows, self.truncate, &zone)?;

@@ -46,7 +46,7 @@ impl Connector for Memory {
 struct SinkTable {
     schema: SchemaRef,
     batches: RwLock<Vec<(i64, Vec<RecordBatch>)>>,
-    /// The rows count towards what queries may hold, as long as the view is there.
+    /// The rows count towards the memory pool of queries as long as the view exists.
     reservation: MemoryReservation,
 }
 
@@ -78,7 +78,7 @@ impl SinkTable {
 }
 
 struct MemorySink {
-    kept: Arc<SinkTable>,
+    table: Arc<SinkTable>,
     bytes: usize,
 }
 
@@ -91,8 +91,9 @@ impl MemorySink {
                 "queryName must be specified for memory sink",
             ));
         }
+
         let names: Vec<String> = rows.columns.iter().map(|c| c.name.clone()).collect();
-        // Two columns may have one name, which a table must not: they are numbered until the view names them.
+        // A table cannot have duplicate column names, so the columns are numbered and the view restores their names.
         let fields = rows
             .arrow_schema()
             .fields()
@@ -100,14 +101,15 @@ impl MemorySink {
             .enumerate()
             .map(|(i, f)| f.as_ref().clone().with_name(format!("c{i}")))
             .collect::<Vec<_>>();
+
         let runtime = session.context().runtime_env();
         let consumer = MemoryConsumer::new(format!("the memory sink {}", start.query_name));
         let reservation = consumer.register(&runtime.memory_pool);
-        let kept =
+        let sink_table =
             Arc::new(SinkTable { schema: Arc::new(Schema::new(fields)), batches: RwLock::default(), reservation });
-        let view = session.table(Arc::clone(&kept) as Arc<dyn TableProvider>, &names)?;
+        let view = session.table(Arc::clone(&sink_table) as Arc<dyn TableProvider>, &names)?;
         session.replace_view(&start.query_name, view)?;
-        Ok(Self { kept, bytes: 0 })
+        Ok(Self { table: sink_table, bytes: 0 })
     }
 }
 
@@ -124,8 +126,8 @@ impl MicroBatchSink for MemorySink {
             while let Some(batch) = stream.next().await {
                 let batch = batch?;
                 rows += batch.num_rows() as i64;
-                // Views would hold whole fetches for the few rows that a filter left.
-                let batch = conformed(&compact(&batch)?, &self.kept.schema)?;
+                // String views would keep whole fetches alive for the few rows that passed a filter.
+                let batch = conformed(&compact(&batch)?, &self.table.schema)?;
                 let bytes = batch.get_array_memory_size();
                 self.bytes += bytes;
                 if self.bytes > MEMORY_SINK_BYTES_MAX {
@@ -135,11 +137,12 @@ impl MicroBatchSink for MemorySink {
                     ));
                 }
                 if batch.num_rows() > 0 {
-                    self.kept.reservation.try_grow(bytes)?;
+                    self.table.reservation.try_grow(bytes)?;
                     kept.push(batch);
                 }
             }
-            let mut batches = self.kept.batches.write();
+
+            let mut batches = self.table.batches.write();
             if batches.last().is_none_or(|(id, _)| *id < batch.id) {
                 batches.push((batch.id, kept));
             }
@@ -148,7 +151,7 @@ impl MicroBatchSink for MemorySink {
     }
 }
 
-/// A batch in exactly these types: a plan may promise `Utf8View` and yield `Utf8`.
+/// Casts a batch to exactly this schema: a plan may declare `Utf8View` and produce `Utf8`.
 pub(crate) fn conformed(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch, SparkError> {
     let columns = batch
         .columns()

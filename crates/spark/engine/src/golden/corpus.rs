@@ -1,4 +1,4 @@
-//! The files of the corpus and how two answers are compared.
+//! Reads and writes the files of the corpus, and compares answers.
 
 use std::path::{Path, PathBuf};
 

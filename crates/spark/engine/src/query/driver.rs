@@ -25,7 +25,7 @@ use super::progress::{BatchStats, ProgressReporter};
 use crate::Session;
 use crate::query_manager::StreamingQuery;
 
-/// A source of the plan and the one that reads for it.
+/// A streaming leaf of the plan and the source that reads its rows.
 pub(super) struct PlannedSource {
     pub leaf: Arc<StreamingSource>,
     pub source: Box<dyn MicroBatchSource>,
@@ -36,13 +36,13 @@ pub(super) struct Driver {
     pub query: Arc<StreamingQuery>,
     pub session: Weak<Session>,
     /// The session with the settings that it had when the query started, under which the batches run.
-    pub at_start: ResolverSession,
+    pub start_session: ResolverSession,
     pub rows: Resolved,
     pub sources: Vec<PlannedSource>,
     pub sink: Box<dyn MicroBatchSink>,
     pub store: CheckpointStore,
     pub trigger: Trigger,
-    /// When the batch under way was planned, milliseconds since the epoch; after a crash what its offsets say.
+    /// When the current batch was planned, in milliseconds since the epoch. After a crash it comes from the offset log.
     pub batch_time_ms: i64,
     /// The checkpoint is deleted when the query has stopped without an error.
     pub is_temporary: bool,
@@ -55,13 +55,14 @@ impl Driver {
     /// Runs the query to its end and notifies its waiters and listeners.
     pub(super) async fn run(mut self) {
         let query = Arc::clone(&self.query);
-        let mut stop = query.stop_asked();
+        let mut stop = query.stop_requested();
         // A stop cancels the current action; the next run repeats it from the checkpoint.
         let outcome = tokio::select! {
             outcome = self.run_to_end() => outcome,
             _ = stop.wait_for(|stop| *stop) => Ok(()),
         };
         self.sink.close().await;
+
         let (name, id, run_id, batch) = (query.name(), query.id(), query.run_id(), self.batch);
         let failure = match outcome {
             Ok(()) => {
@@ -76,6 +77,7 @@ impl Driver {
                 Some(error)
             }
         };
+
         let failure = query.end(failure);
         if let Some(session) = self.session.upgrade() {
             session.queries().ended(&query);
@@ -90,7 +92,7 @@ impl Driver {
     }
 
     fn long_conf(&self, name: &str, default: i64) -> i64 {
-        self.at_start.conf().get(name).and_then(|v| v.trim().parse().ok()).unwrap_or(default)
+        self.start_session.conf().get(name).and_then(|v| v.trim().parse().ok()).unwrap_or(default)
     }
 
     /// Initializes the sources and builds the machine from the checkpoint.
@@ -103,6 +105,7 @@ impl Driver {
                 Trigger::ProcessingTime { .. } => {}
             }
         }
+
         let state = self.store.state(self.sources.len()).await?;
         if let Some(metadata) = state.latest_offsets.as_ref().and_then(|(_, seq)| seq.metadata.as_ref()) {
             self.batch_time_ms = metadata.batch_timestamp_ms;
@@ -112,6 +115,7 @@ impl Driver {
         })?;
         self.log_start(&start);
         self.progress.start_trigger();
+
         let mut settings = Settings::new(self.trigger);
         settings.polling_delay_ms = self.long_conf("spark.sql.streaming.pollingDelay", POLLING_DELAY_MS);
         settings.min_batches_to_retain =
@@ -121,7 +125,7 @@ impl Driver {
 
     /// Normalizes the offsets' JSON, because Spark orders partitions of two digits differently.
     fn normalized(&self, mut state: CheckpointState) -> Result<CheckpointState, SparkError> {
-        let respell = |seq: &mut OffsetSeq| -> Result<(), SparkError> {
+        let normalize_all = |seq: &mut OffsetSeq| -> Result<(), SparkError> {
             for (text, planned) in seq.sources.iter_mut().zip(&self.sources) {
                 if let Some(offset) = text {
                     *text = Some(planned.source.normalize(offset)?);
@@ -130,10 +134,10 @@ impl Driver {
             Ok(())
         };
         if let Some((_, seq)) = &mut state.latest_offsets {
-            respell(seq)?;
+            normalize_all(seq)?;
         }
         if let Some(seq) = &mut state.previous_offsets {
-            respell(seq)?;
+            normalize_all(seq)?;
         }
         Ok(state)
     }
@@ -162,7 +166,7 @@ impl Driver {
         let mut poll = None;
         let outcome = match action {
             Action::AskSources { from } => {
-                poll = Some(self.query.asked());
+                poll = Some(self.query.drain_requests());
                 Outcome::Latest(self.latest_offsets(&from).await?)
             }
             Action::WriteOffsets { batch, end, prune_below } => {
@@ -184,12 +188,13 @@ impl Driver {
             }
             Action::Sleep { until } => {
                 self.progress.sleeping();
-                let left = until.saturating_sub(now_ms()).max(0) as u64;
-                tokio::time::sleep(Duration::from_millis(left)).await;
+                let remaining_ms = until.saturating_sub(now_ms()).max(0) as u64;
+                tokio::time::sleep(Duration::from_millis(remaining_ms)).await;
                 Outcome::Woken
             }
             Action::Stop => return Ok(ControlFlow::Break(())),
         };
+
         machine.complete(now_ms(), outcome).map_err(|e| SparkError::internal(format!("action {number}: {e}")))?;
         if let Some(poll) = poll.filter(|_| machine.nothing_new()) {
             let session = self.session()?;
@@ -202,7 +207,7 @@ impl Driver {
         Ok(ControlFlow::Continue(()))
     }
 
-    /// As in Spark, a run that finds no new data still has a `lastProgress`, with the number of the next batch.
+    /// As in Spark, a run that finds no new data still has a `lastProgress`, with the id of the next batch.
     fn report_no_rows(&mut self, machine: &MicroBatch) {
         let (start, input_rows) = (machine.committed().to_vec(), vec![0; self.sources.len()]);
         let sink = SinkProgress { description: self.sink.description(), num_output_rows: 0 };
@@ -212,7 +217,7 @@ impl Driver {
     }
 
     fn offset_metadata(&self) -> OffsetSeqMetadata {
-        let conf = pinned_confs(|name| self.at_start.conf().get(name));
+        let conf = pinned_confs(|name| self.start_session.conf().get(name));
         OffsetSeqMetadata { batch_watermark_ms: 0, batch_timestamp_ms: self.batch_time_ms, conf }
     }
 
@@ -236,6 +241,7 @@ impl Driver {
     ) -> Result<(), SparkError> {
         self.batch = Some(batch);
         self.progress.processing();
+
         let mut bounded: HashMap<u64, Arc<dyn TableProvider>> = HashMap::new();
         let mut counters = Vec::with_capacity(self.sources.len());
         for ((planned, start), end) in self.sources.iter_mut().zip(&start).zip(&end) {
@@ -250,8 +256,9 @@ impl Driver {
             };
             counters.push(counted);
         }
+
         let plan = async {
-            let rows = bindings::current(&self.at_start, &self.rows, false).await?;
+            let rows = bindings::current(&self.start_session, &self.rows, false).await?;
             rows.with_bounded_sources(self.batch_time_ms, |leaf| {
                 let table = bounded.get(&leaf.id).cloned();
                 Ok(table.unwrap_or_else(|| Arc::new(EmptyTable::new(Arc::clone(&leaf.schema)))))
@@ -259,7 +266,8 @@ impl Driver {
         };
         let rows = self.progress.time("queryPlanning", plan).await?;
         self.query.set_explain(rows.plan.display_indent().to_string());
-        let request = Batch { id: batch, again, rows: &rows, session: &self.at_start, query_id: self.query.id() };
+
+        let request = Batch { id: batch, again, rows: &rows, session: &self.start_session, query_id: self.query.id() };
         let written = self.progress.time("addBatch", self.sink.add_batch(&request)).await?;
         let input_rows = counters.iter().map(|counted| counted.as_ref().map_or(0, |counted| counted())).collect();
         let sink = SinkProgress { description: self.sink.description(), num_output_rows: written.unwrap_or(-1) };

@@ -121,9 +121,11 @@ impl ProgressReporter {
         sources: impl Iterator<Item = &'a dyn MicroBatchSource>,
         listeners: Option<&ListenerBus>,
     ) {
-        let took = self.trigger_clock.elapsed().as_millis() as i64;
-        self.durations_ms.insert("triggerExecution", took);
-        let since_last = self.last_trigger_ms.replace(self.trigger_start_ms).map(|last| self.trigger_start_ms - last);
+        let elapsed_ms = self.trigger_clock.elapsed().as_millis() as i64;
+        self.durations_ms.insert("triggerExecution", elapsed_ms);
+        let since_last_ms =
+            self.last_trigger_ms.replace(self.trigger_start_ms).map(|last| self.trigger_start_ms - last);
+
         let BatchStats { start, end, input_rows, sink } = std::mem::take(&mut self.stats);
         let sources =
             sources.zip(start).zip(end).zip(input_rows).map(|(((source, start), end), rows)| SourceProgress {
@@ -133,9 +135,10 @@ impl ProgressReporter {
                 metrics: source.metrics(end.as_deref()),
                 end_offset: end,
                 num_input_rows: rows,
-                input_rows_per_second: rows_per_second(rows, since_last),
-                processed_rows_per_second: rows_per_second(rows, Some(took)),
+                input_rows_per_second: rows_per_second(rows, since_last_ms),
+                processed_rows_per_second: rows_per_second(rows, Some(elapsed_ms)),
             });
+
         let progress = Progress {
             id: self.query.id().to_owned(),
             run_id: self.query.run_id().to_owned(),
@@ -147,6 +150,7 @@ impl ProgressReporter {
             sources: sources.collect(),
             sink,
         };
+
         if let Some(listeners) = listeners.filter(|listeners| listeners.is_open()) {
             listeners.post(events::progress(&progress));
         }

@@ -1,4 +1,4 @@
-//! `start()`: everything that Spark refuses before a query runs, then the query's task.
+//! `writeStream.start()`: validates a query as Spark does, then spawns its task.
 
 use std::sync::Arc;
 
@@ -20,9 +20,7 @@ use crate::Session;
 use crate::query::sink;
 use crate::query_manager::StreamingQuery;
 
-/// A query that runs.
 pub struct Started {
-    /// The query.
     pub query: Arc<StreamingQuery>,
     /// The event for the client's listeners, when there are any.
     pub event_json: Option<String>,
@@ -30,8 +28,7 @@ pub struct Started {
 
 /// Starts a streaming query. Must be called within the engine's runtime.
 ///
-/// # Errors
-/// When the relation, an option or the checkpoint is not what a streaming query needs.
+/// If the relation, an option or the checkpoint is invalid for a streaming query.
 pub async fn start(session: &Arc<Session>, start: &WriteStreamStart) -> Result<Started, SparkError> {
     let rows = andiron_resolver::resolve::stored(session, &start.input).await?;
     start_resolved(session, start, rows).await
@@ -49,11 +46,12 @@ pub(crate) async fn start_resolved(
         .listeners()
         .is_open()
         .then(|| events::started(query.id(), query.run_id(), query.name(), now_ms()));
+
     let watched = Arc::clone(&query);
     tokio::spawn(async move {
         // Waiters must see the query end even if its task panicked.
-        if let Err(broken) = tokio::spawn(driver.run()).await {
-            watched.end(Some(SparkError::internal(format!("the task of the query ended: {broken}"))));
+        if let Err(join_error) = tokio::spawn(driver.run()).await {
+            watched.end(Some(SparkError::internal(format!("the task of the query ended: {join_error}"))));
         }
     });
     Ok(Started { query, event_json })
@@ -72,7 +70,8 @@ pub(super) async fn prepare(
             "`writeStream` can be called only on streaming Dataset/DataFrame.",
         ));
     }
-    supported(&rows, &start.output_mode)?;
+
+    check_supported(&rows, &start.output_mode)?;
     let trigger = trigger(&start.trigger)?;
     let connector = sink::connector(session, start).await?;
     let name = (!start.query_name.is_empty()).then(|| start.query_name.clone());
@@ -102,19 +101,19 @@ pub(super) async fn prepare(
     }
 
     let metadata = store.metadata().await?;
-    // Spark's spark.sql.streaming.stopActiveRunOnRestart: the new run takes over.
+    // As with `spark.sql.streaming.stopActiveRunOnRestart`, the new run replaces the active one.
     if let Some(running) = session.queries().get(&metadata.id) {
         running.stop().await;
     }
 
     let query = StreamingQuery::new(metadata.id, name.clone());
     let sink = sink::create(session, start, connector, &rows, query.id()).await?;
-    session.queries().admit(&query)?;
+    session.queries().register(&query)?;
     Ok(Driver {
         progress: ProgressReporter::new(Arc::clone(&query)),
         query,
         session: Arc::downgrade(session),
-        at_start: session.with_settings(&session.conf().settings()),
+        start_session: session.with_settings(&session.conf().settings()),
         rows,
         sources,
         sink,
@@ -143,14 +142,14 @@ fn trigger(trigger: &spec::Trigger) -> Result<Trigger, SparkError> {
     }
 }
 
-/// The option, else a directory under the session's setting.
+/// The option `checkpointLocation`, or else a directory below the session's default location.
 fn checkpoint_location(
     session: &Session,
     start: &WriteStreamStart,
     name: Option<&str>,
 ) -> Result<Option<Location>, SparkError> {
-    if let Some(given) = start.option("checkpointLocation").filter(|given| !given.is_empty()) {
-        return Location::parse_streaming(given, session.conf()).map(Some);
+    if let Some(path) = start.option("checkpointLocation").filter(|path| !path.is_empty()) {
+        return Location::parse_streaming(path, session.conf()).map(Some);
     }
     let Some(root) = session.conf().get("spark.sql.streaming.checkpointLocation") else { return Ok(None) };
     let directory = name.map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned);
@@ -168,8 +167,9 @@ fn temporary_checkpoint(connector: &dyn Connector) -> Result<Location, SparkErro
     ))
 }
 
-/// Refuses what needs state, which this engine does not keep yet, in Spark's words where Spark would refuse it too.
-fn supported(rows: &Resolved, output_mode: &str) -> Result<(), SparkError> {
+/// Refuses operations that need state, which this engine does not keep yet. Uses Spark's message where Spark refuses
+/// them too.
+fn check_supported(rows: &Resolved, output_mode: &str) -> Result<(), SparkError> {
     match output_mode.to_ascii_lowercase().as_str() {
         "" | "append" | "update" | "complete" => {}
         other => {
@@ -178,12 +178,13 @@ fn supported(rows: &Resolved, output_mode: &str) -> Result<(), SparkError> {
             )));
         }
     }
+
     let mut refused = None;
-    let walked = rows.plan.apply_with_subqueries(|node| {
+    rows.plan.apply_with_subqueries(|node| {
         if let Some(message) = repeats_static_rows(node)? {
             return Err(SparkError::plain(Exception::Analysis, message).into_datafusion());
         }
-        let what = match node {
+        let operation = match node {
             LogicalPlan::Aggregate(_) => "streaming aggregation",
             LogicalPlan::Distinct(_) => "dropping duplicates of a stream",
             LogicalPlan::Window(_) => "window functions over a stream",
@@ -191,19 +192,19 @@ fn supported(rows: &Resolved, output_mode: &str) -> Result<(), SparkError> {
                 "Sorting is not supported on streaming DataFrames/Datasets, unless it is on aggregated DataFrame/Dataset in Complete output mode"
             }
             LogicalPlan::Limit(_) => "limits of a stream",
-            LogicalPlan::Join(join) if streams(&join.left)? && streams(&join.right)? => "joins of two streams",
+            LogicalPlan::Join(join) if is_stream(&join.left)? && is_stream(&join.right)? => "joins of two streams",
             _ => return Ok(TreeNodeRecursion::Continue),
         };
-        if streams(node)? {
-            refused = Some(what);
+        if is_stream(node)? {
+            refused = Some(operation);
             return Ok(TreeNodeRecursion::Stop);
         }
         Ok(TreeNodeRecursion::Continue)
-    });
-    walked?;
-    if let Some(what) = refused {
-        return Err(SparkError::unsupported(what));
+    })?;
+    if let Some(operation) = refused {
+        return Err(SparkError::unsupported(operation));
     }
+
     if is_complete(output_mode) {
         return Err(SparkError::analysis(
             "STREAMING_OUTPUT_MODE.UNSUPPORTED_OPERATION",
@@ -214,10 +215,10 @@ fn supported(rows: &Resolved, output_mode: &str) -> Result<(), SparkError> {
     Ok(())
 }
 
-/// Spark's message for a union or join that would give rows of its static input again in each micro-batch.
+/// Spark's message for a union or join that would emit the rows of its static input again in each micro-batch.
 fn repeats_static_rows(plan: &LogicalPlan) -> datafusion::common::Result<Option<String>> {
     let streaming = match plan {
-        LogicalPlan::Union(_) | LogicalPlan::Join(_) => plan.inputs().into_iter().map(streams),
+        LogicalPlan::Union(_) | LogicalPlan::Join(_) => plan.inputs().into_iter().map(is_stream),
         _ => return Ok(None),
     };
     let streaming = streaming.collect::<Result<Vec<_>, _>>()?;
@@ -250,6 +251,6 @@ fn is_sort(plan: &LogicalPlan) -> bool {
     }
 }
 
-fn streams(plan: &LogicalPlan) -> datafusion::common::Result<bool> {
+fn is_stream(plan: &LogicalPlan) -> datafusion::common::Result<bool> {
     plan.exists(|node| Ok(andiron_execution::resolved::streaming_scan(node).is_some()))
 }

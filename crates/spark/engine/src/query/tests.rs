@@ -1,7 +1,7 @@
-//! A query from a Kafka in memory to real sinks, and a crash at every action of it.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+//! Tests of streaming queries from an in-memory Kafka to real sinks, including a crash after each action.
 
 mod delta_requests;
+mod order;
 mod outages;
 mod power_loss;
 
@@ -25,8 +25,6 @@ use super::start::{prepare, start_resolved};
 use crate::tests::fake_kafka::FakeKafka;
 use crate::{Engine, EngineOptions, Session};
 
-mod order;
-
 struct World {
     kafka: FakeKafka,
     engine: Arc<Engine>,
@@ -45,7 +43,7 @@ impl World {
         self.engine.session("tester", "s")
     }
 
-    fn place(&self, name: &str) -> String {
+    fn path(&self, name: &str) -> String {
         self.folder.path().join(name).display().to_string()
     }
 
@@ -73,6 +71,7 @@ fn kafka(options: &[(&str, &str)]) -> Resolved {
         },
         schema: Arc::clone(&schema),
     };
+
     let table = Arc::new(StreamingTable { source: Arc::new(source) });
     let plan = LogicalPlanBuilder::scan("s", provider_as_source(table), None).unwrap().build().unwrap();
     let columns = schema.fields().iter().map(|field| OutputColumn {
@@ -122,18 +121,23 @@ async fn rows_of(session: &Session, name: &str) -> BTreeSet<(i32, i64)> {
     seen
 }
 
-/// The offsets in the files of a parquet sink, as often as they are there.
-fn written(folder: &str) -> Vec<(i32, i64)> {
-    let mut seen = Vec::new();
+fn committed_batches(folder: &str) -> Vec<arrow::array::RecordBatch> {
+    let mut batches = Vec::new();
     for file in andiron_connectors::formats::files::committed_files(Path::new(folder)).unwrap().unwrap_or_default() {
         let file = std::fs::File::open(file).unwrap();
         let reader = parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder::try_new(file).unwrap();
-        for batch in reader.build().unwrap() {
-            let batch = batch.unwrap();
-            let partitions = batch.column(3).as_primitive::<Int32Type>();
-            let offsets = batch.column(4).as_primitive::<Int64Type>();
-            seen.extend((0..batch.num_rows()).map(|row| (partitions.value(row), offsets.value(row))));
-        }
+        batches.extend(reader.build().unwrap().map(Result::unwrap));
+    }
+    batches
+}
+
+/// The partition and offset of every row in a Parquet sink, including duplicates.
+fn written(folder: &str) -> Vec<(i32, i64)> {
+    let mut seen = Vec::new();
+    for batch in committed_batches(folder) {
+        let partitions = batch.column(3).as_primitive::<Int32Type>();
+        let offsets = batch.column(4).as_primitive::<Int64Type>();
+        seen.extend((0..batch.num_rows()).map(|row| (partitions.value(row), offsets.value(row))));
     }
     seen.sort_unstable();
     seen
@@ -144,7 +148,7 @@ fn all(counts: [i64; 3]) -> Vec<(i32, i64)> {
 }
 
 #[tokio::test]
-async fn a_running_query_takes_in_what_comes_and_says_so() {
+async fn a_running_query_processes_new_records_and_reports_progress() {
     let world = World::new();
     world.orders([50, 20, 0]);
     let session = world.session();
@@ -153,9 +157,11 @@ async fn a_running_query_takes_in_what_comes_and_says_so() {
     assert!(started.event_json.is_none(), "no listener is registered");
     query.process_all_available().await.unwrap();
     assert!(rows_of(&session, "t").await.is_empty(), "startingOffsets is latest");
+
     world.kafka.append("orders", 1, ["x".to_owned(), "y".to_owned()]);
     query.process_all_available().await.unwrap();
     assert_eq!(rows_of(&session, "t").await, BTreeSet::from([(1, 20), (1, 21)]));
+
     let progress: serde_json::Value = serde_json::from_str(&query.last_progress().unwrap()).unwrap();
     let source = &progress["sources"][0];
     assert_eq!(source["description"], "KafkaV2[Subscribe[orders]]");
@@ -168,6 +174,7 @@ async fn a_running_query_takes_in_what_comes_and_says_so() {
     {
         assert!(progress["durationMs"][step].is_i64(), "{step}");
     }
+
     assert!(query.is_active() && session.queries().get(query.id()).is_some());
     assert!(!query.await_termination(Some(10)).await.unwrap());
     query.stop().await;
@@ -178,34 +185,38 @@ async fn a_running_query_takes_in_what_comes_and_says_so() {
 }
 
 #[tokio::test]
-async fn available_now_ends_by_itself_and_the_next_run_goes_on() {
+async fn available_now_terminates_and_the_next_run_resumes() {
     let world = World::new();
     world.orders([100, 10, 1]);
-    let (out, at) = (world.place("out"), world.place("checkpoint"));
+    let (out, checkpoint) = (world.path("out"), world.path("checkpoint"));
     let options = [("startingOffsets", "earliest"), ("maxOffsetsPerTrigger", "30")];
     let run = || async {
-        let start = write("parquet", &out, &at, Trigger::AvailableNow);
+        let start = write("parquet", &out, &checkpoint, Trigger::AvailableNow);
         let query = start_resolved(&world.session(), &start, kafka(&options)).await.unwrap().query;
         query.await_termination(None).await.unwrap();
         query
     };
+
     let first = run().await;
     assert_eq!(written(&out), all([100, 10, 1]));
     assert_eq!(first.recent_progress().len(), 4, "111 rows by 30");
+
     let files: Vec<String> = ["metadata", "offsets/0", "sources/0/0", "commits/3"]
         .iter()
-        .map(|f| String::from_utf8(std::fs::read(Path::new(&at).join(f)).unwrap()).unwrap())
+        .map(|f| String::from_utf8(std::fs::read(Path::new(&checkpoint).join(f)).unwrap()).unwrap())
         .collect();
     assert_eq!(files[0], format!("{{\"id\":\"{}\"}}", first.id()));
     assert!(files[1].starts_with("v1\n{\"batchWatermarkMs\":0,\"batchTimestampMs\":"), "{}", files[1]);
     assert!(files[1].ends_with("}\n{\"orders\":{\"0\":27,\"1\":2,\"2\":1}}"), "{}", files[1]);
     assert_eq!(files[2], "\0v1\n{\"orders\":{\"0\":0,\"1\":0,\"2\":0}}");
     assert_eq!(files[3], "v1\n{\"nextBatchWatermarkMs\":0}");
+
     world.orders([5, 0, 0]);
     let second = run().await;
     assert_eq!(second.id(), first.id());
     assert_ne!(second.run_id(), first.run_id());
     assert_eq!(written(&out), all([105, 10, 1]));
+
     let idle: serde_json::Value = serde_json::from_str(&run().await.recent_progress().concat()).unwrap();
     assert_eq!((idle["batchId"].as_i64(), idle["numInputRows"].as_i64()), (Some(5), Some(0)), "nothing new, no batch");
 }
@@ -216,7 +227,7 @@ async fn a_crash_after_any_action_leaves_every_row_once() {
     world.orders([40, 10, 1]);
     let options = [("startingOffsets", "earliest"), ("maxOffsetsPerTrigger", "20")];
     for steps in 0.. {
-        let (out, checkpoint) = (world.place(&format!("out {steps}")), world.place(&format!("c {steps}")));
+        let (out, checkpoint) = (world.path(&format!("out {steps}")), world.path(&format!("c {steps}")));
         let start = write("parquet", &out, &checkpoint, Trigger::AvailableNow);
         let crashed = run_until_crash(&world, &start, kafka(&options), |done| done == steps).await;
         let session = world.session();
@@ -230,8 +241,8 @@ async fn a_crash_after_any_action_leaves_every_row_once() {
     }
 }
 
-/// Steps a query and drops it without any clean-up once `crash` holds for the number of actions done. Returns false if the
-/// query ended first.
+/// Steps a query and drops it without any clean-up once `crash` holds for the number of actions done. Returns false if
+/// the query ended first.
 async fn run_until_crash(world: &World, start: &WriteStreamStart, rows: Resolved, crash: impl Fn(u32) -> bool) -> bool {
     let session = world.session();
     let mut driver = prepare(&session, start, rows).await.unwrap();
@@ -243,6 +254,7 @@ async fn run_until_crash(world: &World, start: &WriteStreamStart, rows: Resolved
         }
         done += 1;
     }
+
     // A restarted process would not have the query in its session.
     driver.query.end(None);
     session.queries().ended(&driver.query);
@@ -253,8 +265,9 @@ async fn run_until_crash(world: &World, start: &WriteStreamStart, rows: Resolved
 async fn a_batch_that_is_run_again_has_the_time_of_its_offsets() {
     let world = World::new();
     world.orders([5, 0, 0]);
-    let (out, checkpoint) = (world.place("out"), world.place("c"));
-    // The records' timestamp gives way to now().
+    let (out, checkpoint) = (world.path("out"), world.path("c"));
+
+    // Replace the records' timestamp with `now()`.
     let stamped = || {
         let mut rows = kafka(&[("startingOffsets", "earliest")]);
         let instant = rows.plan.schema().field(5).data_type().clone();
@@ -265,37 +278,36 @@ async fn a_batch_that_is_run_again_has_the_time_of_its_offsets() {
         rows.plan = LogicalPlanBuilder::from(rows.plan).project(columns).unwrap().build().unwrap();
         rows
     };
+
     let start = write("parquet", &out, &checkpoint, Trigger::AvailableNow);
     let (offsets, commit) = (Path::new(&checkpoint).join("offsets/0"), Path::new(&checkpoint).join("commits/0"));
     assert!(run_until_crash(&world, &start, stamped(), |_| offsets.exists()).await);
-    assert!(!commit.exists(), "it died before its batch");
+    assert!(!commit.exists(), "the query crashed before its batch");
+
     let text = std::fs::read_to_string(&offsets).unwrap();
     let (before, after) = text.split_once("\"batchTimestampMs\":").unwrap();
     let then = 1_600_000_000_123_i64;
     let after = after.trim_start_matches(|c: char| c.is_ascii_digit());
     std::fs::write(&offsets, format!("{before}\"batchTimestampMs\":{then}{after}")).unwrap();
+
     let query = start_resolved(&world.session(), &start, stamped()).await.unwrap().query;
     query.await_termination(None).await.unwrap();
     let mut times = Vec::new();
-    for file in andiron_connectors::formats::files::committed_files(Path::new(&out)).unwrap().unwrap() {
-        let file = std::fs::File::open(file).unwrap();
-        let reader = parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder::try_new(file).unwrap();
-        for batch in reader.build().unwrap() {
-            times.extend(batch.unwrap().column(5).as_primitive::<TimestampMicrosecondType>().values().iter().copied());
-        }
+    for batch in committed_batches(&out) {
+        times.extend(batch.column(5).as_primitive::<TimestampMicrosecondType>().values().iter().copied());
     }
     assert_eq!(times, [then * 1000; 5]);
 }
 
 #[tokio::test]
-async fn gone_offsets_fail_by_name_or_are_passed_over() {
+async fn deleted_offsets_fail_the_query_or_are_skipped() {
     for fail in [true, false] {
         let world = World::new();
         world.orders([50, 50, 50]);
-        let (out, at) = (world.place("out"), world.place("c"));
+        let (out, checkpoint) = (world.path("out"), world.path("c"));
         let fail_text = fail.to_string();
         let options = [("startingOffsets", "earliest"), ("failOnDataLoss", fail_text.as_str())];
-        let start = write("parquet", &out, &at, Trigger::AvailableNow);
+        let start = write("parquet", &out, &checkpoint, Trigger::AvailableNow);
         let run = || start_resolved_and_wait(&world, &start, &options);
         run().await.unwrap();
         world.orders([50, 50, 50]);
@@ -337,7 +349,7 @@ async fn new_partitions_are_read_from_their_beginning() {
 }
 
 #[tokio::test]
-async fn what_cannot_start_says_why() {
+async fn invalid_queries_fail_with_the_reason() {
     let world = World::new();
     world.orders([1, 1, 1]);
     let session = world.session();
@@ -345,15 +357,17 @@ async fn what_cannot_start_says_why() {
         let session = Arc::clone(&session);
         async move { start_resolved(&session, &start, rows).await.err().map(|e| e.to_string()).unwrap_or_default() }
     };
-    let out = world.place("out");
-    let said = refused(write("parquet", &out, "", Trigger::Default), kafka(&[])).await;
-    assert!(said.contains("checkpointLocation must be specified"), "{said}");
-    let said = refused(write("memory", "", "", Trigger::Default), kafka(&[])).await;
-    assert!(said.contains("queryName must be specified for memory sink"), "{said}");
-    let said = refused(write("nowhere", &out, "", Trigger::Default), kafka(&[])).await;
-    assert!(said.contains("nowhere"), "{said}");
-    let said = refused(write("noop", &out, "", Trigger::ProcessingTime("soon".to_owned())), kafka(&[])).await;
-    assert!(said.contains("soon"), "{said}");
+
+    let out = world.path("out");
+    let message = refused(write("parquet", &out, "", Trigger::Default), kafka(&[])).await;
+    assert!(message.contains("checkpointLocation must be specified"), "{message}");
+    let message = refused(write("memory", "", "", Trigger::Default), kafka(&[])).await;
+    assert!(message.contains("queryName must be specified for memory sink"), "{message}");
+    let message = refused(write("nowhere", &out, "", Trigger::Default), kafka(&[])).await;
+    assert!(message.contains("nowhere"), "{message}");
+    let message = refused(write("noop", &out, "", Trigger::ProcessingTime("soon".to_owned())), kafka(&[])).await;
+    assert!(message.contains("soon"), "{message}");
+
     let query = start_resolved(
         &session,
         &write("noop", &out, "", Trigger::Default),
@@ -362,8 +376,8 @@ async fn what_cannot_start_says_why() {
     .await
     .unwrap()
     .query;
-    let said = query.process_all_available().await.unwrap_err().to_string();
-    assert!(said.contains("orders-1"), "{said}");
+    let message = query.process_all_available().await.unwrap_err().to_string();
+    assert!(message.contains("orders-1"), "{message}");
     assert!(
         query
             .exception()
@@ -375,7 +389,7 @@ async fn what_cannot_start_says_why() {
 }
 
 #[tokio::test]
-async fn listeners_hear_of_progress_and_the_end() {
+async fn listeners_receive_progress_and_termination_events() {
     let world = World::new();
     world.orders([5, 5, 5]);
     let session = world.session();
@@ -393,7 +407,7 @@ async fn listeners_hear_of_progress_and_the_end() {
 }
 
 #[tokio::test]
-async fn a_session_takes_its_queries_with_it() {
+async fn stop_all_stops_the_queries_of_a_session() {
     let world = World::new();
     world.orders([5, 5, 5]);
     let session = world.session();

@@ -1,4 +1,4 @@
-//! One streaming query as clients see it: asked for its status, told to stop, waited for.
+//! The handle through which clients inspect, stop and await a streaming query.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,12 +13,11 @@ use andiron_values::{Exception, SparkError};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-/// How a query failed.
+/// The failure of a query.
 #[derive(Debug, Clone)]
 pub struct QueryFailure {
-    /// What went wrong, as the cause had it.
     pub cause: SparkError,
-    /// The message of the exception: names the query and the cause.
+    /// The exception's message, which names the query and the cause.
     pub message: String,
 }
 
@@ -29,7 +28,7 @@ impl QueryFailure {
         SparkError::new(Exception::StreamingQuery, "STREAM_FAILED", "XXKST", text)
     }
 
-    /// What `exception()` sends to a client.
+    /// The text that `exception()` sends to a client.
     pub fn exception_text(&self) -> String {
         events::exception_text(&self.message)
     }
@@ -55,8 +54,8 @@ pub struct StreamingQuery {
     state: Mutex<QueryState>,
     stopping: watch::Sender<bool>,
     ended: watch::Sender<bool>,
-    /// How many have asked to hear when all data is processed, and up to which of them that has been so.
-    asked: AtomicU64,
+    /// The number of calls of `processAllAvailable`, and the last of them that has been satisfied.
+    drain_requests: AtomicU64,
     drained: watch::Sender<u64>,
 }
 
@@ -74,52 +73,46 @@ impl StreamingQuery {
             }),
             stopping: watch::Sender::new(false),
             ended: watch::Sender::new(false),
-            asked: AtomicU64::new(0),
+            drain_requests: AtomicU64::new(0),
             drained: watch::Sender::new(0),
         })
     }
 
-    /// The id that its checkpoint keeps.
+    /// The query id, which is stored in the checkpoint.
     pub fn id(&self) -> &str {
         &self.id
     }
 
-    /// The id of this run.
     pub fn run_id(&self) -> &str {
         &self.run_id
     }
 
-    /// Both ids.
     pub fn instance(&self) -> QueryInstanceId {
         QueryInstanceId { id: self.id.clone(), run_id: self.run_id.clone() }
     }
 
-    /// Its name, if it has one.
     pub fn name(&self) -> Option<&str> {
         self.name.as_deref()
     }
 
-    /// Whether it has not ended.
     pub fn is_active(&self) -> bool {
         !*self.ended.borrow()
     }
 
-    /// What it does just now.
     pub fn status(&self) -> QueryStatus {
         self.state.lock().status.clone()
     }
 
-    /// The last reports, oldest first, as JSON.
+    /// The recent progress reports as JSON, oldest first.
     pub fn recent_progress(&self) -> Vec<String> {
         self.state.lock().recent.iter().map(Progress::to_json).collect()
     }
 
-    /// The last report as JSON.
+    /// The latest progress report as JSON.
     pub fn last_progress(&self) -> Option<String> {
         self.state.lock().recent.back().map(Progress::to_json)
     }
 
-    /// How it failed, if it did.
     pub fn exception(&self) -> Option<QueryFailure> {
         self.state.lock().failure.clone()
     }
@@ -129,26 +122,26 @@ impl StreamingQuery {
         self.state.lock().explain.clone()
     }
 
-    /// Tells the query to stop and waits until it has. A batch that is under way is cut; it is run again by the next run.
+    /// Stops the query and waits for its end. A running batch is cancelled, and the next run repeats it.
     pub async fn stop(&self) {
         self.stopping.send_replace(true);
         self.wait_ended().await;
     }
 
-    /// Tells the query to stop, without waiting.
+    /// Requests a stop without waiting.
     pub fn stop_soon(&self) {
         self.stopping.send_replace(true);
     }
 
     async fn wait_ended(&self) {
-        // The sender lives as long as the query, so the wait can only end by the end.
+        // The sender lives as long as the query, so the wait cannot fail.
         let _ = self.ended.subscribe().wait_for(|ended| *ended).await;
     }
 
-    /// Waits until the query has ended, or so many ms at most: whether it has.
+    /// Waits for the query to end. Returns false if the timeout passes first.
     ///
     /// # Errors
-    /// The query's own, if it failed.
+    /// The query's error, if it failed.
     pub async fn await_termination(&self, timeout_ms: Option<i64>) -> Result<bool, SparkError> {
         match timeout_ms {
             None => self.wait_ended().await,
@@ -165,12 +158,12 @@ impl StreamingQuery {
         }
     }
 
-    /// Waits until a look at the sources that began after this call has found nothing new.
+    /// Waits until a poll of the sources that began after this call has found no new data.
     ///
     /// # Errors
-    /// The query's own, if it fails meanwhile.
+    /// The query's error, if it fails meanwhile.
     pub async fn process_all_available(&self) -> Result<(), SparkError> {
-        let ticket = self.asked.fetch_add(1, Ordering::SeqCst) + 1;
+        let ticket = self.drain_requests.fetch_add(1, Ordering::SeqCst) + 1;
         let mut drained = self.drained.subscribe();
         tokio::select! {
             _ = drained.wait_for(|done| *done >= ticket) => {}
@@ -182,19 +175,19 @@ impl StreamingQuery {
         }
     }
 
-    pub(crate) fn asked(&self) -> u64 {
-        self.asked.load(Ordering::SeqCst)
+    pub(crate) fn drain_requests(&self) -> u64 {
+        self.drain_requests.load(Ordering::SeqCst)
     }
 
     pub(crate) fn drained(&self, up_to: u64) {
         self.drained.send_if_modified(|done| {
-            let news = *done < up_to;
+            let is_modified = *done < up_to;
             *done = (*done).max(up_to);
-            news
+            is_modified
         });
     }
 
-    pub(crate) fn stop_asked(&self) -> watch::Receiver<bool> {
+    pub(crate) fn stop_requested(&self) -> watch::Receiver<bool> {
         self.stopping.subscribe()
     }
 

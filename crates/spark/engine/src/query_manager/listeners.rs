@@ -1,11 +1,11 @@
-//! The listener bus of a session: what happens to its queries, for the clients that want to hear it.
+//! The listener bus, which sends the events of a session's queries to its client.
 
 use andiron_streaming::events::Event;
 use andiron_values::limits::LISTENER_EVENTS_MAX;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-/// Events as they happen; ends when the listener is removed.
+/// A stream of events, which ends when the listener is removed.
 pub type EventStream = mpsc::Receiver<Event>;
 
 /// One session's bus. Spark's clients open one stream per session and share it among their listeners.
@@ -15,7 +15,7 @@ pub struct ListenerBus {
 }
 
 impl ListenerBus {
-    /// Opens the stream of events; one that was open ends.
+    /// Opens the stream of events, and ends the previous one.
     pub fn add(&self) -> EventStream {
         let (sender, receiver) = mpsc::channel(LISTENER_EVENTS_MAX);
         *self.listener.lock() = Some(sender);
@@ -27,17 +27,17 @@ impl ListenerBus {
         *self.listener.lock() = None;
     }
 
-    /// Whether anybody listens, so that `start()` must tell of itself.
+    /// Whether a client is listening, in which case `start()` must return a start event.
     pub fn is_open(&self) -> bool {
         self.listener.lock().as_ref().is_some_and(|l| !l.is_closed())
     }
 
-    /// Passes an event on. A client that does not read loses events rather than hold up the query.
+    /// Sends an event. A slow client loses events instead of delaying the query.
     pub fn post(&self, event: Event) {
         if let Some(listener) = &*self.listener.lock()
             && let Err(mpsc::error::TrySendError::Full(event)) = listener.try_send(event)
         {
-            tracing::warn!(kind = ?event.kind, "a streaming listener does not keep up: an event is dropped");
+            tracing::warn!(kind = ?event.kind, "streaming listener is too slow; event dropped");
         }
     }
 }

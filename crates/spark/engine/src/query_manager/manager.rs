@@ -20,7 +20,7 @@ pub struct QueryManager {
 }
 
 impl QueryManager {
-    /// All queries that it knows, ended ones included.
+    /// All queries, including ended ones.
     pub fn all(&self) -> Vec<Arc<StreamingQuery>> {
         self.queries.lock().clone()
     }
@@ -30,20 +30,20 @@ impl QueryManager {
         self.queries.lock().iter().filter(|q| q.is_active()).cloned().collect()
     }
 
-    /// The active query of an id.
+    /// The active query with this id.
     pub fn get(&self, id: &str) -> Option<Arc<StreamingQuery>> {
         self.queries.lock().iter().find(|q| q.id() == id && q.is_active()).cloned()
     }
 
-    /// A run by both ids, ended ones included: their progress and exception can still be asked for.
+    /// Finds a run, even an ended one: clients can still request its progress and exception.
     pub fn find(&self, id: &str, run_id: &str) -> Option<Arc<StreamingQuery>> {
         self.queries.lock().iter().find(|q| q.id() == id && q.run_id() == run_id).cloned()
     }
 
-    /// Waits until any query ends, or one has since `reset_terminated`: whether one has.
+    /// Waits until a query has ended since the last `reset_terminated`. Returns false if the timeout passes first.
     ///
     /// # Errors
-    /// The query's own, if it failed.
+    /// The query's error, if it failed.
     pub async fn await_any_termination(&self, timeout_ms: Option<i64>) -> Result<bool, SparkError> {
         let mut terminated = self.terminated.subscribe();
         let wait = terminated.wait_for(Option::is_some);
@@ -54,6 +54,7 @@ impl QueryManager {
                 Err(_) => return Ok(false),
             },
         };
+
         let ended = ended.ok().and_then(|query| query.clone());
         match ended.and_then(|query| query.exception()) {
             Some(failure) => Err(failure.error()),
@@ -66,12 +67,11 @@ impl QueryManager {
         self.terminated.send_replace(None);
     }
 
-    /// The bus of the session's events.
     pub fn listeners(&self) -> &ListenerBus {
         &self.listeners
     }
 
-    /// Stops every query and waits for their ends: a session takes its queries with it.
+    /// Stops all queries and waits for them. Called when the session ends.
     pub async fn stop_all(&self) {
         let active = self.active();
         for query in &active {
@@ -83,8 +83,8 @@ impl QueryManager {
         self.listeners.remove();
     }
 
-    /// Takes a new query in: refuses a second one of a name or beyond the limit.
-    pub(crate) fn admit(&self, query: &Arc<StreamingQuery>) -> Result<(), SparkError> {
+    /// Adds a query. Fails if its name is in use or the session has reached its limit.
+    pub(crate) fn register(&self, query: &Arc<StreamingQuery>) -> Result<(), SparkError> {
         let mut queries = self.queries.lock();
         let active = queries.iter().filter(|q| q.is_active());
         if let Some(name) = query.name()
@@ -99,6 +99,7 @@ impl QueryManager {
                 "a session runs at most {SESSION_QUERIES_MAX} streaming queries"
             )));
         }
+
         let ended = queries.iter().filter(|q| !q.is_active()).count();
         if ended >= ENDED_QUERIES_MAX
             && let Some(oldest) = queries.iter().position(|q| !q.is_active())

@@ -1,5 +1,5 @@
-//! What all sessions of a server share: limits, and who is there. It is cheap to make: nothing of DataFusion
-//! exists before a session asks for it.
+//! The state that all sessions of a server share. It is cheap to create, because DataFusion is initialized only when a
+//! session needs it.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -13,17 +13,16 @@ use parking_lot::{Mutex, RwLock};
 use crate::connectors;
 use crate::session::Session;
 
-/// How an engine is set up.
 #[derive(Debug, Clone)]
 pub struct EngineOptions {
-    /// How many partitions of a plan run side by side: the number of cores unless said otherwise.
+    /// The number of partitions of a plan that run in parallel. The default is the number of cores.
     pub partitions: usize,
-    /// Where tables without a path live, as Spark's `spark.sql.warehouse.dir`.
+    /// The directory of managed tables; Spark's `spark.sql.warehouse.dir`.
     pub warehouse_dir: PathBuf,
-    /// Memory that the queries of all sessions may hold together before they spill; none means half of what the process may use.
+    /// The memory that the queries of all sessions may hold together before they spill. The default is half of the
+    /// process's limit.
     pub memory_bytes_max: Option<usize>,
-    /// Where queries put what does not fit into memory, as Spark's `spark.local.dir`; without any, the system's folder for temporary
-    /// files.
+    /// The directories for spill files; Spark's `spark.local.dir`. The default is the system's temporary directory.
     pub local_dirs: Vec<PathBuf>,
 }
 
@@ -48,7 +47,6 @@ pub struct Engine {
 }
 
 impl Engine {
-    /// An engine without sessions.
     pub fn new(options: EngineOptions) -> Arc<Self> {
         let shared = SharedState {
             warehouse_dir: options.warehouse_dir.clone(),
@@ -66,7 +64,6 @@ impl Engine {
         })
     }
 
-    /// How the engine was set up.
     pub fn options(&self) -> &EngineOptions {
         &self.options
     }
@@ -75,28 +72,27 @@ impl Engine {
         &self.shared
     }
 
-    /// What queries share, made when the first one runs.
+    /// The memory pool of all queries, created when the first one runs.
     pub(crate) fn memory(&self) -> &QueryMemory {
         self.memory.get_or_init(|| QueryMemory::new(self.options.memory_bytes_max, &self.options.local_dirs))
     }
 
-    /// Reaches Kafka in another way from now on, such as a broker in the same process.
+    /// Replaces the connection to Kafka, for example with a broker in the same process.
     pub fn set_kafka(&self, connector: Arc<dyn KafkaConnector>) {
         *self.shared.kafka.write() = connector;
     }
 
-    /// Our own Spark Connect door, such as `sc://localhost:15002`, by which foreachBatch workers come back; none until it is
-    /// open.
+    /// The URL of this server's Spark Connect listener, such as `sc://localhost:15002`, to which `foreachBatch` workers
+    /// connect. None until the listener is open.
     pub fn connect_url(&self) -> Option<String> {
         self.connect_url.read().clone()
     }
 
-    /// Says where the Spark Connect door is.
     pub fn set_connect_url(&self, url: impl Into<String>) {
         *self.connect_url.write() = Some(url.into());
     }
 
-    /// The session of a user's client, made when it is first asked for.
+    /// Returns a session, creating it on first use.
     pub fn session(self: &Arc<Self>, user: &str, session_id: &str) -> Arc<Session> {
         let key = (user.to_owned(), session_id.to_owned());
         Arc::clone(
@@ -107,20 +103,19 @@ impl Engine {
         )
     }
 
-    /// The session, if it is there.
     pub fn find_session(&self, user: &str, session_id: &str) -> Option<Arc<Session>> {
         self.sessions.lock().get(&(user.to_owned(), session_id.to_owned())).cloned()
     }
 
-    /// Forgets a session; what it still runs is the caller's to stop.
+    /// Removes a session. The caller must stop its queries.
     pub fn release_session(&self, user: &str, session_id: &str) -> Option<Arc<Session>> {
         self.sessions.lock().remove(&(user.to_owned(), session_id.to_owned()))
     }
 
-    /// A copy of a session under another id, with its settings and views as they are now.
-    pub fn clone_session(self: &Arc<Self>, of: &Session, session_id: &str) -> Arc<Session> {
-        let session = Arc::new(of.cloned_as(session_id));
-        self.sessions.lock().insert((of.user().to_owned(), session_id.to_owned()), Arc::clone(&session));
+    /// Copies a session, with its current settings and views, under another id.
+    pub fn clone_session(self: &Arc<Self>, original: &Session, session_id: &str) -> Arc<Session> {
+        let session = Arc::new(original.cloned_as(session_id));
+        self.sessions.lock().insert((original.user().to_owned(), session_id.to_owned()), Arc::clone(&session));
         session
     }
 }

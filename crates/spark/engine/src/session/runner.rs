@@ -73,7 +73,7 @@ impl PlanRunner for LocalRunner {
     }
 }
 
-/// Gives batches the names the user sees; the types are those of the batches.
+/// Renames the columns to the names that the user sees, without changing their types.
 fn renamed(stream: datafusion::execution::SendableRecordBatchStream, schema: SchemaRef) -> BatchStream {
     stream
         .map(move |batch| {

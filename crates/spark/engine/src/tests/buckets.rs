@@ -1,7 +1,6 @@
 //! Buckets in memory that record their requests and can lose the response to a commit.
 //!
 //! They stand in for the client of every bucket whose name begins with `memory`, one for each endpoint.
-#![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -28,11 +27,11 @@ const ENDPOINT: &str = "fs.s3a.endpoint";
 /// By endpoint and URL.
 static BUCKETS: Mutex<BTreeMap<(String, String), Arc<Bucket>>> = Mutex::new(BTreeMap::new());
 
-/// What the client reports of a conditional put that took effect.
+/// How the client reports a conditional put that took effect.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum LostResponse {
     Error,
-    /// The answer to a retry.
+    /// The response to a retry.
     AlreadyExists,
     Never,
 }
@@ -48,7 +47,7 @@ pub(crate) struct Bucket {
 }
 
 impl Bucket {
-    /// Gives the session an endpoint of its own, and returns the bucket at a URL such as `s3a://memory/`.
+    /// Gives the session a unique endpoint, and returns the bucket at a URL such as `s3a://memory/`.
     pub(crate) fn new(conf: &Conf, url: &str) -> Arc<Self> {
         andiron_store::TEST_CLIENTS.get_or_init(|| {
             |url, conf| match url {

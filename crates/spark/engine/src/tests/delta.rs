@@ -1,5 +1,4 @@
-//! Stories of Delta writes: what is in the log and what a reader gets.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+//! Tests of Delta writes: the contents of the log and the rows that a reader gets.
 
 mod concurrent;
 mod history;
@@ -89,6 +88,7 @@ async fn numbers(path: &std::path::Path) -> Vec<i32> {
         is_streaming: false,
     };
     let relation = andiron_plan::spec::RelationNode::ReadSource(read).into();
+
     let execution = session.execute(&relation).await.unwrap();
     let batches: Vec<RecordBatch> = execution.batches.try_collect().await.unwrap();
     let mut all: Vec<i32> = batches
@@ -100,10 +100,11 @@ async fn numbers(path: &std::path::Path) -> Vec<i32> {
 }
 
 #[tokio::test]
-async fn the_same_number_of_an_application_is_written_once() {
+async fn a_transaction_version_is_written_once() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("t");
     let schema = batch(&[]).schema();
+
     let first = write(streams(&[&[1, 2], &[3]]), schema.clone(), &request(&path, SaveMode::Append, Some(("app", 7))))
         .await
         .unwrap();
@@ -112,12 +113,14 @@ async fn the_same_number_of_an_application_is_written_once() {
         .await
         .unwrap();
     assert_eq!(again, DeltaOutcome::Skipped);
+
     let next =
         write(streams(&[&[4]]), schema.clone(), &request(&path, SaveMode::Append, Some(("app", 8)))).await.unwrap();
     assert_eq!(next, DeltaOutcome::Committed { version: 1, rows: 1 });
     let other = write(streams(&[&[5]]), schema, &request(&path, SaveMode::Append, Some(("other", 0)))).await.unwrap();
     assert_eq!(other, DeltaOutcome::Committed { version: 2, rows: 1 });
     assert_eq!(numbers(&path).await, [1, 2, 3, 4, 5]);
+
     let at = |app: &str, version| Txn { app_id: app.to_owned(), version };
     let text = path.to_str().unwrap();
     let session = Engine::new(EngineOptions::default()).session("u", "s");
@@ -127,15 +130,17 @@ async fn the_same_number_of_an_application_is_written_once() {
 }
 
 #[tokio::test]
-async fn the_log_names_us_and_what_the_files_hold() {
+async fn the_log_has_engine_info_and_file_statistics() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("t");
     write(streams(&[&[1, 2]]), batch(&[]).schema(), &request(&path, SaveMode::Append, Some(("app", 7)))).await.unwrap();
+
     let log = std::fs::read_to_string(path.join("_delta_log/00000000000000000000.json")).unwrap();
     let actions: Vec<serde_json::Value> = log.lines().map(|l| serde_json::from_str(l).unwrap()).collect();
     let find = |name: &str| actions.iter().find_map(|a| a.get(name)).unwrap();
     assert!(find("commitInfo")["engineInfo"].as_str().unwrap().starts_with("Andiron/"), "{log}");
     assert_eq!(find("txn")["appId"], "app");
+
     let stats: serde_json::Value = serde_json::from_str(find("add")["stats"].as_str().unwrap()).unwrap();
     assert_eq!(stats["numRecords"], 2);
     assert_eq!(
@@ -147,7 +152,7 @@ async fn the_log_names_us_and_what_the_files_hold() {
 }
 
 #[tokio::test]
-async fn modes_do_what_their_names_say() {
+async fn each_save_mode_handles_an_existing_table() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("t");
     let schema = batch(&[]).schema();
@@ -164,15 +169,17 @@ async fn modes_do_what_their_names_say() {
 }
 
 #[tokio::test]
-async fn new_columns_want_merge_schema() {
+async fn new_columns_require_merge_schema() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("t");
     let narrow = batch(&[1]).project(&[0]).unwrap();
     let stream = || input(std::slice::from_ref(&narrow));
     write(stream(), narrow.schema(), &request(&path, SaveMode::Append, None)).await.unwrap();
+
     let wide = batch(&[]).schema();
     let refused = write(streams(&[&[2]]), wide.clone(), &request(&path, SaveMode::Append, None)).await.unwrap_err();
     assert!(refused.to_string().contains("A schema mismatch detected when writing to the Delta table"), "{refused}");
+
     let merging = DeltaWrite { merge_schema: true, ..request(&path, SaveMode::Append, None) };
     write(streams(&[&[2]]), wide, &merging).await.unwrap();
     write(stream(), narrow.schema(), &request(&path, SaveMode::Append, None)).await.unwrap();
@@ -194,7 +201,7 @@ async fn partition_columns_are_folders() {
     assert_eq!(numbers(&path).await, [1, 1, 2]);
 }
 
-/// A session over a warehouse of its own, which is told SQL and writes as programs are.
+/// A session with its own warehouse, which runs SQL and DataFrame writes as a user's program does.
 struct Program {
     folder: tempfile::TempDir,
     session: Arc<crate::Session>,
@@ -213,7 +220,7 @@ impl Program {
         Engine::new(options).session("u", "s")
     }
 
-    /// Another server over the same warehouse.
+    /// Starts a new engine over the same warehouse.
     fn restart(&mut self) {
         self.session = Self::session(&self.folder);
         self.session.conf().set("spark.sql.session.timeZone", "UTC");
@@ -246,6 +253,7 @@ impl Program {
     async fn rows(&self, relation: &andiron_plan::spec::Relation) -> Result<Vec<String>, SparkError> {
         let rows = self.session.resolve(relation).await?;
         let batches: Vec<RecordBatch> = self.session.runner().run(&rows).await?.try_collect().await?;
+
         let mut out = Vec::new();
         for batch in batches {
             let columns =
@@ -266,11 +274,9 @@ impl Program {
 
     /// `spark.sql(query).write.format("delta").mode(..).options(..).save(path)`.
     async fn save(&self, query: &str, path: &str, mode: SaveMode, options: &[(&str, &str)]) -> Result<(), SparkError> {
-        let statement = andiron_plan::sql::statement(query, &andiron_plan::sql::Parameters::default())?;
-        let andiron_plan::spec::Statement::Query(input) = statement else { panic!("{query}") };
         let (partitioning, options): (Vec<_>, Vec<_>) = options.iter().partition(|(key, _)| *key == "partitionBy");
         let write = andiron_plan::spec::Write {
-            input: *input,
+            input: super::query(query),
             source: Some("delta".to_owned()),
             target: andiron_plan::spec::WriteTarget::Path(self.path(path)),
             mode,

@@ -1,5 +1,4 @@
-//! Kafka in memory, for tests: topics of partitions of records, appended to and cut off at the front.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+//! An in-memory Kafka for tests. Records can be appended to a partition and deleted from its start.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,13 +19,13 @@ use indexmap::IndexMap;
 use parking_lot::Mutex;
 
 /// Timestamp, key, value.
-type Kept = (i64, Option<Vec<u8>>, Option<Vec<u8>>);
+type StoredRecord = (i64, Option<Vec<u8>>, Option<Vec<u8>>);
 
 /// Records of a partition, the first of them at `start`.
 #[derive(Debug, Default, Clone)]
 struct Partition {
     start: i64,
-    records: Vec<Kept>,
+    records: Vec<StoredRecord>,
 }
 
 impl Partition {
@@ -35,33 +34,32 @@ impl Partition {
     }
 }
 
-/// What goes wrong, and what the cluster was asked with.
+/// The faults to inject, and the settings that the engine passed.
 #[derive(Debug, Default)]
 pub(crate) struct Faults {
-    /// How often the topics are not known yet.
+    /// The number of metadata requests that fail with an unknown topic.
     pub(crate) unknown_topics: u32,
-    /// How often partitions are said to end seven records earlier.
+    /// The number of offset requests that report a log end seven records too early.
     pub(crate) earlier_ends: u32,
     pub(crate) properties: IndexMap<String, String>,
-    pub(crate) patience: Option<Duration>,
+    pub(crate) poll_timeout: Option<Duration>,
 }
 
-/// The cluster.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct FakeKafka {
     topics: Arc<Mutex<BTreeMap<String, Vec<Partition>>>>,
     faults: Arc<Mutex<Faults>>,
 }
 
-/// True as often as it was asked for.
-fn happens(left: &mut u32) -> bool {
-    let happens = *left > 0;
+/// Decrements a counter; true unless it was zero.
+fn take_fault(left: &mut u32) -> bool {
+    let is_due = *left > 0;
     *left = left.saturating_sub(1);
-    happens
+    is_due
 }
 
-/// Records in one of Kafka's batches; few, so that ranges cut through them.
-const BATCH: usize = 7;
+/// The number of records in a batch. It is small, so that ranges begin and end within batches.
+const BATCH_RECORDS: usize = 7;
 
 impl FakeKafka {
     pub(crate) fn faults<T>(&self, act: impl FnOnce(&mut Faults) -> T) -> T {
@@ -95,6 +93,7 @@ impl FakeKafka {
             let topic = at.topic.to_string();
             return vec![Err(FetchError::Metadata(MetadataError::UnknownTopic { topic }))];
         };
+
         if range.start < partition.start || range.end > partition.end() {
             return vec![Err(FetchError::OffsetOutOfRange {
                 partition: at.clone(),
@@ -103,9 +102,10 @@ impl FakeKafka {
                 high_watermark: partition.end(),
             })];
         }
+
         let mut runs = Vec::new();
-        for (number, records) in partition.records.chunks(BATCH).enumerate() {
-            let base = partition.start + (number * BATCH) as i64;
+        for (number, records) in partition.records.chunks(BATCH_RECORDS).enumerate() {
+            let base = partition.start + (number * BATCH_RECORDS) as i64;
             let next = base + records.len() as i64;
             if next <= range.start || base >= range.end {
                 continue;
@@ -128,9 +128,9 @@ impl FakeKafka {
 
 #[async_trait]
 impl KafkaAccess for FakeKafka {
-    async fn topics(&self, which: &Topics) -> Result<Vec<Arc<TopicInfo>>, MetadataError> {
+    async fn topics(&self, selection: &Topics) -> Result<Vec<Arc<TopicInfo>>, MetadataError> {
         let topics = self.topics.lock();
-        let wanted: Vec<String> = match which {
+        let names: Vec<String> = match selection {
             Topics::Names(names) => names.clone(),
             Topics::Pattern(pattern) => {
                 let pattern = regex::Regex::new(&format!("^(?:{pattern})$")).unwrap();
@@ -138,10 +138,11 @@ impl KafkaAccess for FakeKafka {
             }
             Topics::All => topics.keys().cloned().collect(),
         };
-        if let Some(topic) = wanted.first().filter(|_| self.faults(|faults| happens(&mut faults.unknown_topics))) {
+        if let Some(topic) = names.first().filter(|_| self.faults(|faults| take_fault(&mut faults.unknown_topics))) {
             return Err(MetadataError::UnknownTopic { topic: topic.clone() });
         }
-        wanted
+
+        names
             .into_iter()
             .map(|name| {
                 let Some(partitions) = topics.get(&name) else {
@@ -167,13 +168,13 @@ impl KafkaAccess for FakeKafka {
 
     async fn list_offsets(
         &self,
-        asked: &[(TopicPartition, OffsetSpec)],
+        requests: &[(TopicPartition, OffsetSpec)],
         _isolation: Isolation,
     ) -> Result<Vec<ListedOffset>, ListOffsetsError> {
         let topics = self.topics.lock();
-        let latest = asked.iter().any(|(_, spec)| *spec == OffsetSpec::Latest);
-        let behind = if latest && self.faults(|faults| happens(&mut faults.earlier_ends)) { 7 } else { 0 };
-        asked
+        let latest = requests.iter().any(|(_, spec)| *spec == OffsetSpec::Latest);
+        let behind = if latest && self.faults(|faults| take_fault(&mut faults.earlier_ends)) { 7 } else { 0 };
+        requests
             .iter()
             .map(|(at, spec)| {
                 let partition =
@@ -194,8 +195,8 @@ impl KafkaAccess for FakeKafka {
             .collect()
     }
 
-    fn read(&self, ranges: Vec<ReadRange>, _isolation: Isolation, patience: Duration) -> Vec<RunStream> {
-        self.faults(|faults| faults.patience = Some(patience));
+    fn read(&self, ranges: Vec<ReadRange>, _isolation: Isolation, poll_timeout: Duration) -> Vec<RunStream> {
+        self.faults(|faults| faults.poll_timeout = Some(poll_timeout));
         ranges.iter().map(|range| futures::stream::iter(self.runs(range)).boxed()).collect()
     }
 }

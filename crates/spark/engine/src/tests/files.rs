@@ -1,12 +1,11 @@
-//! Folders of files through a session: what is written is read back, folders are columns, JSON is read as Spark 3.5 reads it.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+//! Tests of file formats through a session: round trips, partition columns, and agreement with Spark 3.5.
 
 use std::path::Path;
 use std::sync::Arc;
 
 use andiron_connectors::connector::{Capability, SinkWrite, TableWrite};
 use andiron_connectors::formats::files::paths;
-use andiron_plan::spec::{ReadSource, Relation, RelationNode, SaveMode, Statement};
+use andiron_plan::spec::{ReadSource, Relation, RelationNode, SaveMode};
 use andiron_values::datetime::Zone;
 use andiron_values::print::Printer;
 use andiron_values::{Options, SparkError};
@@ -56,7 +55,7 @@ async fn shown(session: &Session, relation: &Relation) -> Result<String, SparkEr
     Ok(format!("{schema} {}", rows.join(" ")))
 }
 
-/// The schema, and for each row the text of its cells between bars.
+/// The schema, and the cells of each row separated by `|`.
 async fn cells(session: &Session, relation: &Relation) -> Result<(String, Vec<String>), SparkError> {
     let execution = session.execute(relation).await?;
     let schema = andiron_plan::types::catalog_string(&andiron_plan::spec::DataType::Struct(execution.schema));
@@ -81,7 +80,8 @@ async fn small_files_are_read_as_spark_reads_them() {
     let cases: Vec<serde_json::Value> = serde_json::from_str(include_str!("../../testdata/files.json")).unwrap();
     let session = session();
     let folder = tempfile::tempdir().unwrap();
-    let mut wrong = Vec::new();
+
+    let mut mismatches = Vec::new();
     for case in cases.iter().filter(|case| case["query"].is_null()) {
         let text = |key: &str| case[key].as_str();
         let bytes = match text("bytes") {
@@ -92,9 +92,10 @@ async fn small_files_are_read_as_spark_reads_them() {
         std::fs::write(&path, bytes).unwrap();
         let options = case["options"].as_object().into_iter().flatten();
         let options: Vec<_> = options.map(|(key, value)| (key.as_str(), value.as_str().unwrap())).collect();
-        let seen = cells(&session, &reading(text("format").unwrap(), &path, text("schema"), &options)).await;
+        let actual = cells(&session, &reading(text("format").unwrap(), &path, text("schema"), &options)).await;
+
         let spark = &case["spark"];
-        let same = match (&seen, spark["error"].as_str()) {
+        let same = match (&actual, spark["error"].as_str()) {
             (Ok((schema, rows)), None) => spark["schema"] == **schema && spark["rows"] == serde_json::json!(rows),
             (Err(error), Some("AnalysisException")) => error.exception() == andiron_values::Exception::Analysis,
             (Err(error), Some("MALFORMED_RECORD_IN_PARSING")) => {
@@ -104,10 +105,10 @@ async fn small_files_are_read_as_spark_reads_them() {
             _ => false,
         };
         if !same {
-            wrong.push(format!("{case}\n    here: {seen:?}"));
+            mismatches.push(format!("{case}\n    here: {actual:?}"));
         }
     }
-    assert!(wrong.is_empty(), "{} of {} differ:\n{}", wrong.len(), cases.len(), wrong.join("\n"));
+    assert!(mismatches.is_empty(), "{} of {} differ:\n{}", mismatches.len(), cases.len(), mismatches.join("\n"));
 }
 
 #[tokio::test]
@@ -115,7 +116,7 @@ async fn text_is_written_as_spark_writes_it() {
     let cases: Vec<serde_json::Value> = serde_json::from_str(include_str!("../../testdata/files.json")).unwrap();
     let session = session();
     let folder = tempfile::tempdir().unwrap();
-    let mut wrong = Vec::new();
+    let mut mismatches = Vec::new();
     for case in &cases {
         let Some(query) = case["query"].as_str() else { continue };
         let format = case["format"].as_str().unwrap();
@@ -123,18 +124,19 @@ async fn text_is_written_as_spark_writes_it() {
         let options: Vec<_> = options.map(|(key, value)| (key.as_str(), value.as_str().unwrap())).collect();
         let saved = save(&session, format, folder.path(), query, SaveMode::Overwrite, &options, &[]).await;
         let files = files_in(folder.path()).await;
-        let seen =
+        let actual =
             saved.map(|()| files.iter().map(|file| std::fs::read_to_string(file.path()).unwrap()).collect::<String>());
+
         let spark = &case["spark"];
-        let same = match &seen {
+        let same = match &actual {
             Ok(text) => spark["text"] == **text,
             Err(error) => !spark["error"].is_null() && error.exception() == andiron_values::Exception::Analysis,
         };
         if !same {
-            wrong.push(format!("{case}\n    here: {seen:?}"));
+            mismatches.push(format!("{case}\n    here: {actual:?}"));
         }
     }
-    assert!(wrong.is_empty(), "{} differ:\n{}", wrong.len(), wrong.join("\n"));
+    assert!(mismatches.is_empty(), "{} differ:\n{}", mismatches.len(), mismatches.join("\n"));
 }
 
 async fn files_in(folder: &Path) -> Vec<paths::FoundFile> {
@@ -151,10 +153,7 @@ async fn save(
     options: &[(&str, &str)],
     by: &[&str],
 ) -> Result<(), SparkError> {
-    let relation = match andiron_plan::sql::statement(query, &andiron_plan::sql::Parameters::default()).unwrap() {
-        Statement::Query(relation) => *relation,
-        other => panic!("{other:?}"),
-    };
+    let relation = super::query(query);
     let mut options = Options::new(options.iter().copied());
     options.set("path", path.to_str().unwrap());
     let rows = session.resolve(&relation).await?;
@@ -173,7 +172,7 @@ async fn save(
 const ROWS: &str = "SELECT * FROM VALUES (1, 'x y', date'1400-01-02'), (2, NULL, date'2024-01-31'), (3, 'a/b=c', NULL) AS t(n, word, day)";
 
 #[tokio::test]
-async fn what_is_written_is_read_back_with_its_partitions() {
+async fn partitioned_files_round_trip() {
     let session = session();
     for (format, options, reads) in [
         ("parquet", &[("compression", "gzip")][..], &[][..]),
@@ -185,6 +184,7 @@ async fn what_is_written_is_read_back_with_its_partitions() {
         let path = folder.path().join("t");
         save(&session, format, &path, ROWS, SaveMode::ErrorIfExists, options, &["word"]).await.unwrap();
         assert!(path.join("word=a%2Fb%3Dc").is_dir() && path.join("word=__HIVE_DEFAULT_PARTITION__").is_dir());
+
         let day = if format == "json" { "string" } else { "date" };
         let columns = if format == "json" { format!("day:{day},n:bigint") } else { format!("n:int,day:{day}") };
         let read = shown(&session, &reading(format, &path, None, reads)).await.unwrap();
@@ -193,8 +193,10 @@ async fn what_is_written_is_read_back_with_its_partitions() {
             _ => "{1, 1400-01-02, x y} {2, 2024-01-31, NULL} {3, NULL, a/b=c}",
         };
         assert_eq!(read, format!("struct<{columns},word:string> {rows}"), "{format:?}");
+
         let again = save(&session, format, &path, ROWS, SaveMode::ErrorIfExists, options, &[]).await.unwrap_err();
         assert_eq!(again.class(), Some("PATH_ALREADY_EXISTS"));
+
         let one = "SELECT 4 AS n, date'2024-02-01' AS day, 'x y' AS word";
         let dynamic: Vec<_> = options.iter().copied().chain([("partitionOverwriteMode", "dynamic")]).collect();
         save(&session, format, &path, one, SaveMode::Overwrite, &dynamic, &["word"]).await.unwrap();
@@ -205,29 +207,32 @@ async fn what_is_written_is_read_back_with_its_partitions() {
 }
 
 #[tokio::test]
-async fn partitions_have_types_and_choose_files() {
+async fn partition_columns_are_typed_and_prune_files() {
     let session = session();
     let folder = tempfile::tempdir().unwrap();
-    for (place, text) in [
+    for (name, text) in [
         ("k=1/d=2024-01-01/a.csv", "1,x"),
         ("k=22222222222/d=2024-01-02/b.csv", "2,y"),
         ("k=3/d=2024-01-03/c.csv", "3,z"),
     ] {
-        let path = folder.path().join(place);
+        let path = folder.path().join(name);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(path, text).unwrap();
     }
+
     let all = reading("csv", folder.path(), None, &[]);
     assert_eq!(
         shown(&session, &all).await.unwrap(),
         "struct<_c0:string,_c1:string,k:bigint,d:date> {1, x, 1, 2024-01-01} {2, y, 22222222222, 2024-01-02} {3, z, 3, 2024-01-03}"
     );
-    let given = reading("csv", folder.path(), Some("k string, a int, b string"), &[]);
+
+    let with_schema = reading("csv", folder.path(), Some("k string, a int, b string"), &[]);
     assert_eq!(
-        shown(&session, &given).await.unwrap(),
+        shown(&session, &with_schema).await.unwrap(),
         "struct<a:int,b:string,k:string,d:date> {1, x, 1, 2024-01-01} {2, y, 22222222222, 2024-01-02} {3, z, 3, 2024-01-03}"
     );
-    // The other file is not looked at: it is gone.
+
+    // The filter prunes this file, so deleting it does not fail the query.
     let filter = RelationNode::Filter {
         input: Box::new(all),
         condition: andiron_plan::sql::expression("k = 3 AND d > '2024-01-01'").unwrap(),
@@ -239,21 +244,22 @@ async fn partitions_have_types_and_choose_files() {
 }
 
 #[tokio::test]
-async fn text_is_lines_or_files() {
+async fn text_is_read_by_line_or_by_file() {
     let session = session();
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("a.txt");
     std::fs::write(&path, "a\r\nb\n\nc").unwrap();
-    for (options, wanted) in [
+    for (options, expected) in [
         (&[][..], "{a} {b} {c} {}"),
         (&[("wholetext", "true")], "{a\r\nb\n\nc}"),
         (&[("lineSep", "\r\n")], "{a} {b\n\nc}"),
     ] {
         let read = shown(&session, &reading("text", &path, None, options)).await.unwrap();
-        let mut rows: Vec<&str> = wanted.split_inclusive("} ").map(str::trim_end).collect();
+        let mut rows: Vec<&str> = expected.split_inclusive("} ").map(str::trim_end).collect();
         rows.sort_unstable();
         assert_eq!(read, format!("struct<value:string> {}", rows.join(" ")));
     }
+
     let out = folder.path().join("out");
     save(&session, "text", &out, "SELECT 'x' AS a", SaveMode::Append, &[], &[]).await.unwrap();
     assert!(shown(&session, &reading("text", &out, None, &[])).await.unwrap().ends_with("{x}"));

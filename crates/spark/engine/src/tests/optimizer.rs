@@ -1,9 +1,8 @@
-//! What the golden corpus cannot show: the shape of plans, their size, and limits.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+//! Tests of the shape and size of plans, which the golden corpus cannot check.
 
 use std::sync::Arc;
 
-use andiron_plan::spec::{Command, Relation, Statement};
+use andiron_plan::spec::Command;
 use andiron_plan::sql::{Parameters, statement};
 use andiron_resolver::show::ExplainMode;
 use andiron_values::SparkError;
@@ -11,6 +10,7 @@ use arrow::array::RecordBatch;
 use arrow::util::display::array_value_to_string;
 use futures::TryStreamExt as _;
 
+use super::query;
 use crate::{Engine, EngineOptions, Session};
 
 fn session(warehouse: &tempfile::TempDir) -> Arc<Session> {
@@ -31,13 +31,6 @@ fn with_session(test: impl AsyncFnOnce(&Session) + Send + 'static) {
         runtime.block_on(test(&session(&warehouse)));
     };
     std::thread::Builder::new().stack_size(STACK_BYTES).spawn(run).unwrap().join().unwrap();
-}
-
-fn query(text: &str) -> Relation {
-    match statement(text, &Parameters::default()).unwrap() {
-        Statement::Query(relation) => *relation,
-        other => panic!("{other:?}"),
-    }
 }
 
 async fn run(session: &Session, text: &str) -> Result<(), SparkError> {

@@ -1,25 +1,18 @@
-//! The order of rows, and joins beyond memory.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+//! Tests of row order, and of queries whose data exceeds memory.
 
 use std::sync::Arc;
 
 use andiron_execution::physical::MemoryTable;
-use andiron_plan::spec::{Relation, RelationNode, Statement};
+use andiron_plan::spec::{Relation, RelationNode};
 use arrow::array::{ArrayRef, AsArray, Int64Array, RecordBatch, StringViewArray};
 use arrow::datatypes::{DataType, Field, Int64Type, Schema};
 use futures::TryStreamExt;
 
+use super::query;
 use crate::{Engine, EngineOptions, Session};
 
 fn session(memory_bytes_max: Option<usize>) -> Arc<Session> {
     Engine::new(EngineOptions { partitions: 2, memory_bytes_max, ..EngineOptions::default() }).session("u", "s")
-}
-
-fn query(text: &str) -> Relation {
-    match andiron_plan::sql::statement(text, &andiron_plan::sql::Parameters::default()).unwrap() {
-        Statement::Query(relation) => *relation,
-        other => panic!("{other:?}"),
-    }
 }
 
 /// A view with the columns n, k = n % keys and v; its batches have various sizes.
@@ -27,6 +20,7 @@ fn view(session: &Session, name: &str, partitions: i64, rows: i64, keys: i64) {
     let fields = [("n", DataType::Int64), ("k", DataType::Int64), ("v", DataType::Utf8View)];
     let schema = Arc::new(Schema::new(fields.map(|(name, kind)| Field::new(name, kind, true)).to_vec()));
     let share = rows / partitions;
+
     let partition = |number: i64| {
         let (mut from, until, mut batches) = (number * share, (number + 1) * share, Vec::new());
         while from < until {
@@ -41,6 +35,7 @@ fn view(session: &Session, name: &str, partitions: i64, rows: i64, keys: i64) {
         }
         batches
     };
+
     let table = MemoryTable::new(Arc::clone(&schema), (0..partitions).map(partition).collect());
     let rows = andiron_resolver::resolve::table(session, Arc::new(table), &[]).unwrap();
     session.catalog().create_view(name, rows, true).unwrap();
@@ -74,6 +69,7 @@ async fn first_and_last_see_the_rows_in_order() {
     view(&session, "t", 3, 60_000, 10);
     assert_eq!(numbers(&session, &query("SELECT first(n) FROM t")).await, [0]);
     assert_eq!(numbers(&session, &query("SELECT last(n) FROM t")).await, [59_999]);
+
     let after_sort = "(SELECT * FROM t ORDER BY n DESC)";
     assert_eq!(numbers(&session, &query(&format!("SELECT first(n) FROM {after_sort}"))).await, [59_999]);
     let by_key = format!("SELECT first(n) FROM {after_sort} GROUP BY k");
@@ -85,14 +81,14 @@ async fn first_and_last_see_the_rows_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn coalesce_joins_neighbours_and_sort_within_partitions_leaves_them() {
+async fn coalesce_merges_adjacent_partitions_and_a_local_sort_keeps_them() {
     let session = session(None);
     view(&session, "t", 6, 60_000, 10);
     let coalesced = |input: Relation, num_partitions| -> Relation {
         RelationNode::Repartition { input: Box::new(input), num_partitions, shuffle: false }.into()
     };
-    for (wanted, partitions) in [(1, 1), (2, 2), (4, 4), (9, 6)] {
-        let relation = coalesced(query("SELECT n, upper(v) FROM t"), wanted);
+    for (requested, partitions) in [(1, 1), (2, 2), (4, 4), (9, 6)] {
+        let relation = coalesced(query("SELECT n, upper(v) FROM t"), requested);
         assert!(numbers(&session, &relation).await.into_iter().eq(0..60_000));
         let rows = session.resolve(&relation).await.unwrap();
         assert_eq!(
@@ -100,6 +96,7 @@ async fn coalesce_joins_neighbours_and_sort_within_partitions_leaves_them() {
             partitions
         );
     }
+
     let order = match &query("SELECT * FROM t SORT BY n DESC").node {
         RelationNode::Sort { order, is_global: false, .. } => order.clone(),
         other => panic!("{other:?}"),
@@ -110,12 +107,13 @@ async fn coalesce_joins_neighbours_and_sort_within_partitions_leaves_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn joins_give_the_same_rows_beyond_memory() {
+async fn spilling_joins_return_the_same_rows() {
     let (small, large) = (session(Some(8 << 20)), session(Some(1 << 30)));
     for session in [&small, &large] {
         view(session, "l", 2, 200_000, 150_000);
         view(session, "r", 2, 300_000, 250_000);
     }
+
     for join in ["JOIN", "LEFT JOIN", "RIGHT JOIN", "FULL JOIN", "LEFT SEMI JOIN", "LEFT ANTI JOIN"] {
         let right = if join.contains("SEMI") || join.contains("ANTI") { "0" } else { "coalesce(r.n, -2)" };
         let text = format!("SELECT coalesce(l.n, -1) * 1000000 + {right} FROM l {join} r ON l.k = r.k AND l.v <> r.v");
@@ -126,12 +124,13 @@ async fn joins_give_the_same_rows_beyond_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_with_more_rows_than_memory_is_joined_piece_by_piece() {
+async fn a_key_with_more_rows_than_memory_is_joined_in_chunks() {
     let session = session(Some(8 << 20));
     view(&session, "l", 2, 200_000, 1);
     view(&session, "r", 2, 400_000, 200_000);
     let text = "SELECT count(*), min(l.n), max(l.n) FROM l JOIN r ON l.k = r.k";
     assert_eq!(numbers(&session, &query(text)).await, [400_000]);
+
     let outer = query("SELECT l.n FROM l FULL JOIN r ON l.k = r.k");
     let rows = session.resolve(&outer).await.unwrap();
     let error = session.runner().run(&rows).await.unwrap().try_collect::<Vec<_>>().await.unwrap_err();
@@ -146,16 +145,17 @@ async fn sorts_aggregations_and_windows_stay_within_memory() {
     let mut expected: Vec<i64> = (0..1_200_000).collect();
     expected.sort_by_key(|n| n.to_string());
     assert!(sorted == expected);
+
     let sums = "SELECT count(*) FROM (SELECT k, sum(n) s, max(v) FROM t GROUP BY k) WHERE s = 2 * k + 600000";
     assert_eq!(numbers(&session, &query(sums)).await, [600_000]);
     assert_eq!(numbers(&session, &query("SELECT count(*) FROM (SELECT DISTINCT n, v FROM t)")).await, [1_200_000]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_window_over_more_rows_than_memory_fails_by_name() {
+async fn a_window_over_more_rows_than_memory_is_a_memory_error() {
     let session = session(Some(16 << 20));
     view(&session, "t", 2, 600_000, 300_000);
-    // Every row needs the sum of all, so that all are held.
+    // Every row needs the sum of all rows, so all are buffered.
     let rows = session.resolve(&query("SELECT sum(n) OVER (), v FROM t")).await.unwrap();
     let held = session.runner().run(&rows).await.unwrap().try_collect::<Vec<_>>().await;
     assert_eq!(held.unwrap_err().class(), Some("UNABLE_TO_ACQUIRE_MEMORY"));

@@ -1,7 +1,7 @@
-//! A model of a disk below one directory: it follows the syncs, and says what a power loss at each operation can leave.
+//! A model of the disk below one directory. It tracks syncs and computes the states that a power loss at each operation
+//! can leave.
 //!
-//! It looks at the real directory instead of recording writes, so it also covers files that libraries write.
-#![allow(clippy::unwrap_used)]
+//! It reads the real directory instead of recording writes, so it also covers files that libraries write.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::File;
@@ -30,15 +30,15 @@ pub(crate) struct CrashPoint {
     synced: HashMap<Inode, Node>,
 }
 
-/// What is on a disk after a power loss: files with their content, and directories.
+/// The files and directories that survive a power loss. A directory has no content.
 pub(crate) type Image = BTreeMap<PathBuf, Option<Vec<u8>>>;
 
-/// What happens at an operation.
+/// A fault that is injected at an operation.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Fault {
-    /// It fails, and so do all later ones.
+    /// The operation and all later ones fail.
     Kill,
-    /// Only this one fails.
+    /// Only this operation fails.
     Error,
 }
 
@@ -163,8 +163,8 @@ impl CrashPoint {
         let written = match written {
             Node::Directory(written) => written,
             Node::File(content) => {
-                let is_whole = synced == Some(written) || keeps(false);
-                let length = if is_whole { content.len() } else { content.len() / 2 };
+                let is_complete = synced == Some(written) || keeps(false);
+                let length = if is_complete { content.len() } else { content.len() / 2 };
                 image.insert(path, Some(content[..length].to_vec()));
                 return;
             }

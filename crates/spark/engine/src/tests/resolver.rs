@@ -1,27 +1,20 @@
-//! Stories of resolution: what a plan means, what its columns are called, and what is refused with which error class.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+//! Tests of resolution: results, column names and error classes.
 
 use std::sync::Arc;
 
-use andiron_plan::spec::{Command, Expr, Literal, NamedExpr, Relation, RelationNode, Statement};
+use andiron_plan::spec::{Command, Expr, Literal, NamedExpr, Relation, RelationNode};
 use andiron_values::SparkError;
 use andiron_values::conf::SparkVersion;
 use arrow::array::RecordBatch;
 use futures::TryStreamExt;
 
+use super::query;
 use crate::{CommandOutcome, Engine, EngineOptions, Session};
 
 fn session() -> Arc<Session> {
     let session = Engine::new(EngineOptions { partitions: 2, ..EngineOptions::default() }).session("u", "s");
     session.conf().set("spark.sql.session.timeZone", "UTC");
     session
-}
-
-fn query(text: &str) -> Relation {
-    match andiron_plan::sql::statement(text, &andiron_plan::sql::Parameters::default()).unwrap() {
-        Statement::Query(relation) => *relation,
-        other => panic!("{other:?}"),
-    }
 }
 
 fn expr(text: &str) -> Expr {
@@ -32,10 +25,11 @@ fn select(input: Relation, expressions: &[&str]) -> Relation {
     RelationNode::Project { input: Box::new(input), expressions: expressions.iter().map(|e| expr(e)).collect() }.into()
 }
 
-/// The rows as `show` would print them, one text a row.
+/// The rows as `show` prints them, one string for each.
 async fn rows(session: &Session, relation: &Relation) -> Result<Vec<String>, SparkError> {
     let execution = session.execute(relation).await?;
     let batches: Vec<RecordBatch> = execution.batches.try_collect().await?;
+
     let mut all = Vec::new();
     for batch in &batches {
         let printers: Vec<_> = batch
@@ -77,9 +71,9 @@ async fn refused(session: &Session, text: &str) -> SparkError {
 const PEOPLE: &str = "(values (1, 'Ann', 10.5D), (2, 'Bob', null), (3, null, 2.0D)) as people(id, name, score)";
 
 #[tokio::test]
-async fn values_casts_and_functions_give_what_spark_gives() {
+async fn values_casts_and_functions_match_spark() {
     let session = session();
-    for (text, wanted) in [
+    for (text, expected) in [
         ("1 + 1", "2"),
         ("1 / 0", "NULL"),
         ("7 / 2", "3.5"),
@@ -132,13 +126,13 @@ async fn values_casts_and_functions_give_what_spark_gives() {
         ("round(2.5D)", "3.0"),
         ("abs(-3)", "3"),
     ] {
-        let got = rows(&session, &query(&format!("select {text}"))).await;
-        assert_eq!(got, Ok(vec![wanted.to_owned()]), "{text}");
+        let actual = rows(&session, &query(&format!("select {text}"))).await;
+        assert_eq!(actual, Ok(vec![expected.to_owned()]), "{text}");
     }
 }
 
 #[tokio::test]
-async fn ansi_mode_refuses_what_spark_3_makes_null() {
+async fn ansi_mode_raises_errors_instead_of_returning_null() {
     let session = session();
     session.conf().set_version(SparkVersion { major: 4, minor: 1 });
     for (text, class) in [
@@ -154,10 +148,10 @@ async fn ansi_mode_refuses_what_spark_3_makes_null() {
 }
 
 #[tokio::test]
-async fn columns_without_a_name_get_sparks() {
+async fn unnamed_columns_are_named_as_in_spark() {
     let session = session();
     let people = || query(&format!("select * from {PEOPLE}"));
-    for (text, wanted) in [
+    for (text, expected) in [
         ("id + 1", "(id + 1)"),
         ("cast(id as string)", "id"),
         ("cast(id + 1 as string)", "CAST((id + 1) AS STRING)"),
@@ -170,7 +164,7 @@ async fn columns_without_a_name_get_sparks() {
         ("'text'", "text"),
         ("NAME", "NAME"),
     ] {
-        assert_eq!(names(&session, &select(people(), &[text])).await, [wanted], "{text}");
+        assert_eq!(names(&session, &select(people(), &[text])).await, [expected], "{text}");
     }
     assert_eq!(
         names(&session, &query(&format!("select count(*), sum(id), max(name) m from {PEOPLE}"))).await,
@@ -179,17 +173,17 @@ async fn columns_without_a_name_get_sparks() {
 }
 
 #[tokio::test]
-async fn two_columns_may_have_one_name() {
+async fn duplicate_column_names_are_allowed() {
     let session = session();
     let twice = select(query(&format!("select * from {PEOPLE}")), &["id", "id as id", "name as id"]);
     assert_eq!(names(&session, &twice).await, ["id", "id", "id"]);
     assert_eq!(rows(&session, &twice).await.unwrap()[0], "1|1|Ann");
-    let asked = rows(&session, &select(twice, &["id"])).await.unwrap_err();
-    assert_eq!(asked.class(), Some("AMBIGUOUS_REFERENCE"));
+    let error = rows(&session, &select(twice, &["id"])).await.unwrap_err();
+    assert_eq!(error.class(), Some("AMBIGUOUS_REFERENCE"));
 }
 
 #[tokio::test]
-async fn what_cannot_be_resolved_is_refused_by_name() {
+async fn resolution_errors_have_the_classes_of_spark() {
     let session = session();
     let error = refused(&session, &format!("select nam from {PEOPLE}")).await;
     assert_eq!(error.class(), Some("UNRESOLVED_COLUMN.WITH_SUGGESTION"));
@@ -211,9 +205,9 @@ async fn what_cannot_be_resolved_is_refused_by_name() {
 }
 
 #[tokio::test]
-async fn groups_joins_and_sets() {
+async fn aggregates_joins_and_set_operations_return_the_expected_rows() {
     let session = session();
-    for (text, wanted) in [
+    for (text, expected) in [
         (
             format!("select name, count(*) c from {PEOPLE} group by name having count(*) > 0 order by name"),
             vec!["Ann|1", "Bob|1", "NULL|1"],
@@ -236,17 +230,17 @@ async fn groups_joins_and_sets() {
         ("select explode(array(1, 2))".to_owned(), vec!["1", "2"]),
         ("with w as (select 5 v) select v + 1 from w".to_owned(), vec!["6"]),
     ] {
-        let mut wanted = wanted.iter().map(|w| (*w).to_owned()).collect::<Vec<_>>();
-        wanted.sort();
-        assert_eq!(sorted(&session, &text).await, wanted, "{text}");
+        let mut expected = expected.iter().map(|w| (*w).to_owned()).collect::<Vec<_>>();
+        expected.sort();
+        assert_eq!(sorted(&session, &text).await, expected, "{text}");
     }
 }
 
 #[tokio::test]
-async fn rows_are_sorted_by_what_is_not_selected() {
+async fn order_by_may_use_an_unselected_column() {
     let session = session();
-    let got = rows(&session, &query(&format!("select name from {PEOPLE} order by id desc"))).await.unwrap();
-    assert_eq!(got, ["NULL", "Bob", "Ann"]);
+    let actual = rows(&session, &query(&format!("select name from {PEOPLE} order by id desc"))).await.unwrap();
+    assert_eq!(actual, ["NULL", "Bob", "Ann"]);
 }
 
 #[tokio::test]
@@ -283,23 +277,26 @@ async fn columns_are_added_replaced_renamed_and_dropped() {
         renames: vec![("ID".to_owned(), "key".to_owned())],
     }
     .into();
+
     assert_eq!(names(&session, &renamed).await, ["key", "NAME", "more"]);
     assert_eq!(rows(&session, &renamed).await.unwrap()[0], "1|ANN|9");
 }
 
 #[tokio::test]
-async fn a_parsed_column_is_opened_and_only_what_is_used_is_read() {
+async fn a_json_column_is_expanded_and_parsed_once() {
     let session = session();
     let raw = query("select '{\"a\":1,\"b\":\"x\",\"c\":2.5}' as value");
     let data = select(raw, &["from_json(value, 'a int, b string, c double') as data"]);
     let opened = select(data.clone(), &["data.*"]);
     assert_eq!(names(&session, &opened).await, ["a", "b", "c"]);
     assert_eq!(rows(&session, &opened).await.unwrap(), ["1|x|2.5"]);
+
     let one: Relation =
         RelationNode::Filter { input: Box::new(select(data, &["data.B", "data.a"])), condition: expr("a is not null") }
             .into();
     assert_eq!(names(&session, &one).await, ["B", "a"]);
     assert_eq!(rows(&session, &one).await.unwrap(), ["x|1"]);
+
     let resolved = session.resolve(&one).await.unwrap();
     let optimized = session.runner().context().state().optimize(&resolved.plan).unwrap().display_indent().to_string();
     assert_eq!(optimized.matches("from_json").count(), 1, "the filter must not parse a second time:\n{optimized}");
@@ -308,7 +305,7 @@ async fn a_parsed_column_is_opened_and_only_what_is_used_is_read() {
 }
 
 #[tokio::test]
-async fn views_show_and_the_schema_tree() {
+async fn a_view_is_shown_and_its_schema_is_printed() {
     let session = session();
     let view = Command::CreateView {
         input: query(&format!("select * from {PEOPLE}")),
@@ -318,6 +315,7 @@ async fn views_show_and_the_schema_tree() {
     };
     assert!(matches!(session.command(&view).await.unwrap(), CommandOutcome::Done));
     assert_eq!(sorted(&session, "select people.id from PEOPLE where id > 2").await, ["3"]);
+
     let shown: Relation = RelationNode::ShowString {
         input: Box::new(query("select * from people order by id")),
         num_rows: 2,
@@ -332,6 +330,7 @@ async fn views_show_and_the_schema_tree() {
             "+---+----+-----+\n| id|name|score|\n+---+----+-----+\n|  1| Ann| 10.5|\n|  2| Bob| NULL|\n+---+----+-----+\nonly showing top 2 rows\n"
         ]
     );
+
     let tree = session.tree_string(&query("select * from people"), None).await.unwrap();
     assert_eq!(
         tree,
@@ -348,9 +347,11 @@ async fn a_bound_on_a_float_prunes_parquet_files() {
     let mut writer = parquet::arrow::ArrowWriter::try_new(file, batch.schema(), None).unwrap();
     writer.write(&batch).unwrap();
     writer.close().unwrap();
+
     let filtered = |condition: &str| format!("select d from parquet.`{}` where {condition}", folder.path().display());
     assert_eq!(sorted(&session, &filtered("d < 5")).await, ["1.0"]);
     assert_eq!(sorted(&session, &filtered("d > 5")).await, ["NaN", "NaN"]);
+
     let plan =
         session.runner().physical_plan(&session.resolve(&query(&filtered("d < 5"))).await.unwrap()).await.unwrap();
     let plan = datafusion::physical_plan::get_plan_string(&plan).concat();

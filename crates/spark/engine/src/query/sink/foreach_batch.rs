@@ -1,5 +1,5 @@
-//! foreachBatch: each batch is registered in the session under an id and the query's Python worker is told the id and the
-//! batch's number. The function's actions come back to the server as plans over that id.
+//! The sink of `foreachBatch`. It registers each batch as a cached relation and sends the relation id and batch id to
+//! the query's Python worker. The function's actions return to the server as plans over that relation.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,8 +15,8 @@ use futures::future::BoxFuture;
 use super::kept::KeptRows;
 use crate::Session;
 
-/// The capabilities of `writeStream.foreachBatch`. It is not in the list, so `format(name)` does not find it, and its sink
-/// is created with the whole session.
+/// The capabilities of `writeStream.foreachBatch`. It is not in the list, so `format(name)` does not find it, and its
+/// sink is created with the whole session.
 #[derive(Debug)]
 pub(super) struct ForeachBatch;
 
@@ -32,11 +32,11 @@ impl Connector for ForeachBatch {
 
 pub(super) struct ForeachBatchSink {
     /// The session with the settings that it had when the query started.
-    at_start: ResolverSession,
+    start_session: ResolverSession,
     worker: BatchWorker,
     /// From PySpark 4.3 on the function runs in a copy of the session, made at the query's start.
     copy: Option<Arc<Session>>,
-    /// A frame of this query was too large to be kept: the next ones are not tried.
+    /// Set once a batch was too large to cache; later batches are then not cached.
     too_large: Arc<AtomicBool>,
 }
 
@@ -49,8 +49,9 @@ impl ForeachBatchSink {
         let function =
             start.foreach_batch.as_ref().ok_or_else(|| SparkError::internal("foreachBatch without function"))?;
         let connect_url = session.engine().connect_url().ok_or_else(|| {
-            SparkError::unsupported("foreachBatch without a Spark Connect door that the Python worker can come back to")
+            SparkError::unsupported("foreachBatch without a Spark Connect listener for the Python worker")
         })?;
+
         let setup = WorkerSetup {
             connect_url,
             user: session.user().to_owned(),
@@ -59,13 +60,14 @@ impl ForeachBatchSink {
             command: function.command.clone(),
         };
         let worker = BatchWorker::start(setup).await?;
+
         let copy = worker.wants_session_copy().then(|| {
             let id = uuid::Uuid::new_v4().to_string();
             session.engine().clone_session(session, &id)
         });
         tracing::debug!(query = query_id, pid = worker.pid(), "foreachBatch worker is ready");
-        let at_start = session.with_settings(&session.conf().settings());
-        Ok(Self { at_start, worker, copy, too_large: Arc::default() })
+        let start_session = session.with_settings(&session.conf().settings());
+        Ok(Self { start_session, worker, copy, too_large: Arc::default() })
     }
 }
 
@@ -76,17 +78,17 @@ impl MicroBatchSink for ForeachBatchSink {
 
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
         Box::pin(async move {
-            let session: &ResolverSession = self.copy.as_ref().map_or(&self.at_start, |copy| copy);
-            let frame = uuid::Uuid::new_v4().to_string();
+            let session: &ResolverSession = self.copy.as_ref().map_or(&self.start_session, |copy| copy);
+            let relation_id = uuid::Uuid::new_v4().to_string();
             let rows = if self.too_large.load(Ordering::Relaxed) {
                 batch.rows.clone()
             } else {
                 KeptRows::relation(session, batch.rows, FOREACH_BATCH_KEPT_BYTES_MAX, Arc::clone(&self.too_large))?
             };
-            session.catalog().remember(&frame, rows)?;
-            // The frame goes with the batch, also when the query is stopped in its midst.
-            let _forget = Forget { session, frame: &frame };
-            self.worker.call(&frame, batch.id, self.copy.as_ref().map(|s| s.id())).await?;
+            session.catalog().remember(&relation_id, rows)?;
+            // Removes the relation when the batch ends, even if the query is stopped during the batch.
+            let _guard = RelationGuard { session, relation_id: &relation_id };
+            self.worker.call(&relation_id, batch.id, self.copy.as_ref().map(|s| s.id())).await?;
             Ok(None)
         })
     }
@@ -101,13 +103,13 @@ impl MicroBatchSink for ForeachBatchSink {
     }
 }
 
-struct Forget<'a> {
+struct RelationGuard<'a> {
     session: &'a ResolverSession,
-    frame: &'a str,
+    relation_id: &'a str,
 }
 
-impl Drop for Forget<'_> {
+impl Drop for RelationGuard<'_> {
     fn drop(&mut self) {
-        self.session.catalog().forget(self.frame);
+        self.session.catalog().forget(self.relation_id);
     }
 }

@@ -1,5 +1,5 @@
-//! A foreachBatch frame whose rows are kept for its next action, within a bound. The usual function writes the good rows
-//! to one place and the bad ones to another: without this every record would be fetched and parsed twice.
+//! Caches the rows of a `foreachBatch` DataFrame for its next action, up to a limit. A typical function writes valid
+//! and invalid rows to different sinks, and would otherwise fetch and parse every record twice.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -30,11 +30,10 @@ enum State {
     Unread,
     /// All rows, by partition.
     Kept(MemoryTable),
-    /// More than may be kept: recomputed by every action, as Spark does.
+    /// The rows exceed the limit, so every action computes them again, as in Spark.
     TooLarge,
 }
 
-/// The frame's rows.
 pub(super) struct KeptRows {
     plan: LogicalPlan,
     schema: SchemaRef,
@@ -50,7 +49,7 @@ impl std::fmt::Debug for KeptRows {
 }
 
 impl KeptRows {
-    /// A relation of the same rows and names that keeps up to `limit_bytes` of them; `too_large` is set when there are more.
+    /// Wraps `rows` in a relation that caches up to `limit_bytes` of them. Sets `too_large` if there are more.
     pub(super) fn relation(
         session: &ResolverSession,
         rows: &Resolved,
@@ -63,13 +62,13 @@ impl KeptRows {
         let plan = rows.plan.clone();
         let kept = Self { plan, schema, limit_bytes, state: Mutex::new(State::Unread), too_large };
         let mut relation = andiron_resolver::resolve::table(session, Arc::new(kept), &names)?;
-        for (column, of) in relation.columns.iter_mut().zip(&rows.columns) {
-            column.metadata = of.metadata.clone();
+        for (column, original) in relation.columns.iter_mut().zip(&rows.columns) {
+            column.metadata = original.metadata.clone();
         }
         Ok(relation)
     }
 
-    /// Computes all rows; nothing if they are too large.
+    /// Computes all rows; none if they exceed the limit.
     async fn collect(
         &self,
         plan: Arc<dyn ExecutionPlan>,
@@ -91,22 +90,24 @@ impl KeptRows {
                 Ok(Some((partition, batches)))
             });
         }
+
         let mut partitions = Vec::new();
         while let Some(done) = tasks.join_next().await {
             match done.map_err(|e| datafusion::error::DataFusionError::External(Box::new(e)))?? {
                 Some(partition) => partitions.push(partition),
-                // The other tasks end with the set.
+                // Dropping the set aborts the other tasks.
                 None => return Ok(None),
             }
         }
+
         partitions.sort_by_key(|(number, _)| *number);
         let partitions = partitions.into_iter().map(|(_, batches)| batches).collect();
         Ok(Some(MemoryTable::new(Arc::clone(&self.schema), partitions)))
     }
 
-    /// Whether an action asks for so much of the frame that its rows are worth keeping.
+    /// Whether an action reads enough of the columns to make caching worthwhile.
     fn is_wide(&self, projection: Option<&Vec<usize>>) -> bool {
-        projection.is_none_or(|wanted| wanted.len() * 2 >= self.schema.fields().len())
+        projection.is_none_or(|projected| projected.len() * 2 >= self.schema.fields().len())
     }
 }
 
@@ -146,23 +147,26 @@ impl KeptRows {
                 return table.plan(projection);
             }
             drop(state);
-            // The columns that are not wanted are left out before planning, so that they are not computed.
-            let Some(wanted) = projection else { return session.create_physical_plan(&self.plan).await };
+
+            // Project before planning, so that unused columns are not computed.
+            let Some(projected) = projection else { return session.create_physical_plan(&self.plan).await };
             let columns = self.plan.schema().columns();
-            let exprs: Vec<Expr> = wanted.iter().filter_map(|i| columns.get(*i).cloned()).map(Expr::Column).collect();
+            let exprs: Vec<Expr> =
+                projected.iter().filter_map(|i| columns.get(*i).cloned()).map(Expr::Column).collect();
             if exprs.is_empty() {
-                // No column at all still means that rows are counted; the constant keeps the others from being computed.
+                // An empty projection still counts rows. The constant keeps the columns from being computed.
                 let counted = LogicalPlanBuilder::from(self.plan.clone()).project([lit(true)])?.build()?;
                 let plan = session.create_physical_plan(&counted).await?;
                 let none = Vec::<(Arc<dyn PhysicalExpr>, String)>::new();
                 return Ok(Arc::new(ProjectionExec::try_new(none, plan)?) as Arc<dyn ExecutionPlan>);
             }
+
             let narrowed = LogicalPlanBuilder::from(self.plan.clone()).project(exprs)?.build()?;
             let plan = session.create_physical_plan(&narrowed).await?;
-            let names = wanted.iter().enumerate().filter_map(|(at, i)| {
+            let names = projected.iter().enumerate().filter_map(|(index, i)| {
                 let name = self.schema.fields().get(*i)?.name().clone();
-                let came = plan.schema().field(at).name().clone();
-                Some((Arc::new(Column::new(&came, at)) as Arc<dyn PhysicalExpr>, name))
+                let planned_name = plan.schema().field(index).name().clone();
+                Some((Arc::new(Column::new(&planned_name, index)) as Arc<dyn PhysicalExpr>, name))
             });
             Ok(Arc::new(ProjectionExec::try_new(names.collect::<Vec<_>>(), Arc::clone(&plan))?))
         })

@@ -1,4 +1,4 @@
-//! The folder that a sink writes to: that of `start(path)`, or that of the table of `toTable(name)`.
+//! Resolves the directory that a sink writes to, from `start(path)` or `toTable(name)`.
 
 use andiron_connectors::connector::StreamWrite;
 use andiron_plan::spec::{CreateTable, SaveMode, StreamTarget, WriteStreamStart};
@@ -7,7 +7,8 @@ use andiron_values::{Exception, Options, SparkError};
 
 use crate::command::table_command;
 
-/// The sink's format in lower case. An existing table is written in its own format: its readers would not see other files.
+/// The sink's format in lower case. An existing table is written in its own format: its readers would not see other
+/// files.
 pub(super) async fn format(session: &ResolverSession, start: &WriteStreamStart) -> Result<String, SparkError> {
     let format = start.format.to_ascii_lowercase();
     if let StreamTarget::Table(name) = &start.target
@@ -26,8 +27,8 @@ pub(super) async fn format(session: &ResolverSession, start: &WriteStreamStart) 
     Ok(if format.is_empty() { session.conf().default_format().to_ascii_lowercase() } else { format })
 }
 
-/// Sets the path of a write, and the options and partition columns of its table. Creates the table if it does not exist,
-/// so that it can be read as soon as the query has started.
+/// Sets the path of a write, and the options and partition columns of its table. Creates the table if it does not
+/// exist, so that it can be read as soon as the query has started.
 pub(super) async fn resolve(session: &ResolverSession, request: &mut StreamWrite<'_>) -> Result<(), SparkError> {
     let location = request.options.get("path").map(str::to_owned);
     let name = match &request.start.target {

@@ -10,7 +10,7 @@ async fn a_micro_batch_takes_six_requests_however_long_the_log_is() {
     let session = world.session();
     let bucket = Bucket::new(session.conf(), "s3a://memory/");
     session.conf().set("spark.databricks.delta.properties.defaults.checkpointInterval", "5");
-    let start = write("delta", "s3a://memory/t", &world.place("c"), Trigger::Default);
+    let start = write("delta", "s3a://memory/t", &world.path("c"), Trigger::Default);
     let query = start_resolved(&session, &start, kafka(&[])).await.unwrap().query;
     query.process_all_available().await.unwrap();
 
@@ -28,7 +28,7 @@ async fn a_micro_batch_takes_six_requests_however_long_the_log_is() {
     assert_eq!(counts, [6, 6, 6, 6, 13, 6, 6, 6, 6, 13, 6, 6], "{batches:#?}");
 
     // The last batch runs again and is recognised by its transaction version.
-    std::fs::remove_file(world.place("c/commits/12")).unwrap();
+    std::fs::remove_file(world.path("c/commits/12")).unwrap();
     bucket.requests.lock().clear();
     start_resolved_and_wait(&world, &WriteStreamStart { trigger: Trigger::AvailableNow, ..start }, &[]).await.unwrap();
     let requests = bucket.requests.lock().clone();

@@ -1,4 +1,4 @@
-//! The order of a topic's records on their way through streaming queries.
+//! Tests that streaming queries preserve the order of a topic's records.
 
 use andiron_plan::spec::ReadSource;
 use arrow::array::RecordBatch;
@@ -8,7 +8,7 @@ use super::*;
 
 const RECORDS: i64 = 100_000;
 
-/// `readStream.format("kafka")` with these expressions selected, and those rows that pass.
+/// `readStream.format("kafka")` with a filter and a projection.
 fn stream(subscription: (&str, &str), expressions: &[&str], condition: &str) -> Relation {
     let options = [("kafka.bootstrap.servers", "fake:1"), subscription, ("startingOffsets", "earliest")];
     let read = ReadSource {
@@ -37,7 +37,7 @@ async fn collected(session: &Arc<Session>, input: Relation, name: &str) -> Vec<i
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn partitions_come_one_after_another_with_their_records_in_order() {
+async fn records_are_ordered_by_partition_and_offset() {
     for partitions in [1, 3, 12] {
         let world = World::new();
         world.kafka.topic("orders", partitions);
@@ -50,6 +50,7 @@ async fn partitions_come_one_after_another_with_their_records_in_order() {
                 (from..from + share).map(|n| format!("{{\"n\":{n},\"s\":\"x{n}\"}}")),
             );
         }
+
         let session = world.session();
         let all = share * partitions as i64;
         let number = "from_json(cast(value as string), 'n bigint, s string').n";
@@ -62,12 +63,13 @@ async fn partitions_come_one_after_another_with_their_records_in_order() {
 }
 
 #[tokio::test]
-async fn a_pattern_is_looked_for_within_names() {
+async fn a_subscribe_pattern_matches_substrings_of_topic_names() {
     let world = World::new();
     for topic in ["orders", "orders-eu", "my-orders", "payments"] {
         world.kafka.topic(topic, 1);
         world.kafka.append(topic, 0, [topic.to_owned()]);
     }
+
     let session = world.session();
     for (number, (pattern, count)) in
         [("orders", 3), ("^orders$", 1), ("orders-.*", 1), ("^orders|ments$", 3), ("order(?!s-)", 2), ("none", 0)]
@@ -77,8 +79,9 @@ async fn a_pattern_is_looked_for_within_names() {
         let found = stream(("subscribePattern", pattern), &["offset"], "true");
         assert_eq!(collected(&session, found, &format!("t{number}")).await.len(), count, "{pattern}");
     }
-    let wrong = stream(("subscribePattern", "orders("), &["offset"], "true");
-    let start = WriteStreamStart { input: wrong, ..write("memory", "wrong", "", Trigger::AvailableNow) };
+
+    let invalid = stream(("subscribePattern", "orders("), &["offset"], "true");
+    let start = WriteStreamStart { input: invalid, ..write("memory", "wrong", "", Trigger::AvailableNow) };
     let query = crate::query::start(&session, &start).await.unwrap().query;
     let error = query.await_termination(None).await.unwrap_err().to_string();
     assert!(error.contains("orders("), "{error}");

@@ -21,7 +21,7 @@ impl Scenario {
     fn new(format: &str, is_partitioned: bool, random: &mut Random) -> Self {
         let world = World::new();
         world.orders(RECORDS);
-        let mut start = write(format, &world.place("a/b/out"), &world.place("c/d"), Trigger::AvailableNow);
+        let mut start = write(format, &world.path("a/b/out"), &world.path("c/d"), Trigger::AvailableNow);
         start.partitioning_columns = if is_partitioned { vec!["topic".into(), "partition".into()] } else { Vec::new() };
 
         let mut settings = Vec::new();
@@ -42,9 +42,8 @@ impl Scenario {
 
     /// Partition and offset of the sink's rows.
     async fn rows(&self) -> Result<Vec<(i32, i64)>, SparkError> {
-        let text = format!("SELECT `partition`, `offset` FROM {}.`{}`", self.start.format, self.world.place("a/b/out"));
-        let statement = andiron_plan::sql::statement(&text, &andiron_plan::sql::Parameters::default())?;
-        let andiron_plan::spec::Statement::Query(query) = statement else { panic!("{text}") };
+        let text = format!("SELECT `partition`, `offset` FROM {}.`{}`", self.start.format, self.world.path("a/b/out"));
+        let query = crate::tests::query(&text);
         let batches: Vec<_> = self.world.session().execute(&query).await?.batches.try_collect().await?;
 
         let mut rows = Vec::new();
@@ -110,13 +109,14 @@ async fn a_power_loss_leaves_every_row_once() {
 }
 
 #[tokio::test]
-async fn a_run_syncs_the_names_that_a_killed_run_has_not() {
+async fn a_run_syncs_the_renames_of_a_killed_run() {
     for format in ["delta", "parquet"] {
         let scenario = || Scenario::new(format, false, &mut Random(0));
         let operations = scenario().record(None, "100").await;
-        for (at, rename) in operations.iter().enumerate().filter(|(_, point)| point.operation.contains("the rename")) {
+        for (index, rename) in operations.iter().enumerate().filter(|(_, point)| point.operation.contains("the rename"))
+        {
             let scenario = scenario();
-            let points = scenario.record(Some((Fault::Kill, at + 1)), "100").await;
+            let points = scenario.record(Some((Fault::Kill, index + 1)), "100").await;
             let images = points.iter().map(|point| (point, point.image(&mut |_| false))).collect();
             scenario.check(images, &format!("{format}, killed after {}", rename.operation)).await;
         }

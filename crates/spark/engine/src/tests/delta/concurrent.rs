@@ -50,7 +50,7 @@ impl Condition {
 enum Statement {
     Append(Row),
     /// An append with `txnAppId` and this `txnVersion`.
-    Numbered(Row, usize),
+    IdempotentAppend(Row, usize),
     /// Appends a row whose `v` is the number of rows that meet the condition.
     AppendCount(Row, Condition),
     Overwrite(Row),
@@ -84,7 +84,7 @@ impl Statement {
             Condition { partition, parity: random.one_in(2).then(|| random.below(2)), is_or: random.one_in(6) };
         match random.below(15) {
             0 | 1 => Self::Append(row),
-            2 | 3 => Self::Numbered(row, round + 1),
+            2 | 3 => Self::IdempotentAppend(row, round + 1),
             4 | 5 => Self::AppendCount(row, condition),
             6 if random.one_in(2) => Self::Overwrite(row),
             6 => Self::Keep(condition),
@@ -99,9 +99,10 @@ impl Statement {
     async fn run(&self, program: &Program) -> Result<(), SparkError> {
         let table = format!("delta.`{}`", program.path("t"));
         let select = |Row { id, p, v }: &Row| format!("SELECT {id} id, {p} p, {v} v");
+
         let text = match self {
             Self::Append(row) => return program.save(&select(row), "t", Append, &[]).await,
-            Self::Numbered(row, version) => {
+            Self::IdempotentAppend(row, version) => {
                 let options = [("txnAppId", "app"), ("txnVersion", &version.to_string())];
                 return program.save(&select(row), "t", Append, &options).await;
             }
@@ -139,8 +140,8 @@ impl Statement {
     fn apply(&self, table: &mut Table) {
         let rows = &mut table.rows;
         match *self {
-            Self::Numbered(_, version) if table.txn_version >= version => {}
-            Self::Numbered(row, version) => {
+            Self::IdempotentAppend(_, version) if table.txn_version >= version => {}
+            Self::IdempotentAppend(row, version) => {
                 rows.push(row);
                 table.txn_version = version;
             }
@@ -178,7 +179,7 @@ impl Statement {
         let of = |only: Option<usize>| only.map_or_else(|| (0..PARTITIONS).collect(), |p| BTreeSet::from([p]));
         let both = |only: Option<usize>| [of(only), of(only)];
         match *self {
-            Self::Append(row) | Self::Numbered(row, _) => [BTreeSet::new(), of(Some(row.p))],
+            Self::Append(row) | Self::IdempotentAppend(row, _) => [BTreeSet::new(), of(Some(row.p))],
             Self::AppendCount(row, condition) => [of(condition.only_partition()), of(Some(row.p))],
             Self::Overwrite(_) | Self::Keep(_) => both(None),
             Self::ReplaceWhere(row) | Self::DynamicOverwrite(row) => both(Some(row.p)),
@@ -192,7 +193,7 @@ impl Statement {
 
     fn may_fail_after(&self, winner: &Self, is_partitioned: bool) -> bool {
         let ([read, _], [_, written]) = (self.partitions(), winner.partitions());
-        matches!((self, winner), (Self::Numbered(..), Self::Numbered(..)))
+        matches!((self, winner), (Self::IdempotentAppend(..), Self::IdempotentAppend(..)))
             || if is_partitioned { !read.is_disjoint(&written) } else { !read.is_empty() }
     }
 }
@@ -203,7 +204,7 @@ fn texts(table: &Table) -> Vec<String> {
     texts
 }
 
-/// The table after an order of the statements that gives these rows.
+/// Finds a serial order of the statements that produces these rows, and returns the resulting table.
 fn serial_order(table: &Table, statements: &[&Statement], rows: &[String]) -> Option<Table> {
     if statements.is_empty() {
         return (texts(table) == rows).then(|| table.clone());
@@ -215,8 +216,8 @@ fn serial_order(table: &Table, statements: &[&Statement], rows: &[String]) -> Op
     })
 }
 
-/// Runs the statements in a random interleaving. Returns their results in the order of their ends, without cancelled
-/// ones.
+/// Runs the statements in a random interleaving. Returns the results of those that were not cancelled, in order of
+/// completion.
 async fn interleave<'s>(
     program: &Program,
     statements: &'s [Statement],
@@ -237,7 +238,7 @@ async fn interleave<'s>(
 }
 
 #[tokio::test]
-async fn the_table_is_that_of_a_serial_order() {
+async fn concurrent_statements_are_serializable() {
     let (mut commits, mut conflicts) = (0, std::collections::BTreeMap::<String, usize>::new());
     for seed in seeds(24) {
         let (mut random, program) = (Random(seed), Program::new());

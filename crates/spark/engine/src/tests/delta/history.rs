@@ -116,7 +116,7 @@ async fn properties_are_stored_under_the_keys_of_delta_and_replaced_with_the_tab
 }
 
 #[tokio::test]
-async fn an_append_only_table_takes_only_new_rows_however_its_key_is_spelled() {
+async fn append_only_is_enforced_whatever_the_case_of_its_key() {
     let program = Program::new();
     program.sql("CREATE TABLE t AS SELECT 1 n").await.unwrap();
     program.store_properties("warehouse/t", &[("delta.appendonly", "true")]);
@@ -169,7 +169,7 @@ async fn checkpoints_keep_tombstones_and_transaction_ids_as_long_as_the_properti
 }
 
 #[tokio::test]
-async fn a_table_opens_without_its_last_checkpoint_if_its_log_is_whole() {
+async fn a_table_opens_without_its_last_checkpoint_if_its_log_is_complete() {
     let damages: [fn(PathBuf) -> std::io::Result<()>; 3] =
         [|file| std::fs::write(file, ""), |file| std::fs::write(file, "PAR1 torn"), std::fs::remove_file];
     for damage in damages {
@@ -197,6 +197,7 @@ async fn time_travel_stays_within_the_history() {
     for (version, day) in [(0, 0), (1, 2), (2, 1)] {
         program.set_time("t", version, SystemTime::UNIX_EPOCH + Duration::from_secs(NEW_YEAR) + DAY * day);
     }
+
     let feed = ("readChangeFeed", "true");
     let cases: [(&str, Pairs<'_>, &str); 15] = [
         ("t", &[("timestampAsOf", "2024-01-02 12:00:00")], "0"),
@@ -274,7 +275,7 @@ async fn the_change_feed_has_partitions_of_any_name() {
 }
 
 #[tokio::test]
-async fn create_table_over_an_existing_one_states_only_what_is_true() {
+async fn create_table_must_match_an_existing_table() {
     let program = Program::new();
     program.save("SELECT 1 n, 2 p", "t", Append, &[("delta.appendOnly", "false"), ("partitionBy", "p")]).await.unwrap();
     for (clause, class) in [

@@ -54,7 +54,7 @@ async fn several_matches_are_refused_whatever_the_conditions() {
 }
 
 #[tokio::test]
-async fn a_clause_sees_the_sides_that_its_rows_have() {
+async fn a_clause_resolves_only_against_its_sides_of_the_join() {
     let program = Program::with_table(NUMBERS).await;
     let source = "SELECT * FROM VALUES (1, 0), (3, 4), (4, 0) v(id, n)";
     for (clauses, class) in [
@@ -85,7 +85,7 @@ async fn a_clause_sees_the_sides_that_its_rows_have() {
 }
 
 #[tokio::test]
-async fn fields_are_assigned() {
+async fn nested_fields_can_be_assigned() {
     let home = "named_struct('city', 'Oslo', 'at', named_struct('x', 1, 'y', 2))";
     let program = Program::with_table(&format!("SELECT * FROM VALUES (1, {home}), (2, null) v(id, home)")).await;
     assert_eq!(program.outcome("UPDATE t SET home.at.x = id * 7").await, "2");
@@ -107,7 +107,7 @@ async fn fields_are_assigned() {
 }
 
 #[tokio::test]
-async fn schema_evolution_adds_what_is_assigned() {
+async fn schema_evolution_adds_assigned_columns() {
     let columns = "named_struct('a', 1, 'b', 2) s, array(named_struct('a', 1)) l, map('k', named_struct('a', 1)) m";
     let program = Program::with_table(&format!("SELECT 1 id, 'old' note, {columns}")).await;
     program.sql(&format!("INSERT INTO t SELECT 9, 'other file', {columns}")).await.unwrap();
@@ -159,7 +159,7 @@ async fn a_source_that_is_spilled_is_computed_once() {
 }
 
 #[tokio::test]
-async fn a_table_that_only_grows_takes_a_merge_that_only_inserts() {
+async fn an_append_only_table_accepts_a_merge_that_only_inserts() {
     let program = Program::new();
     program
         .sql(&format!("CREATE TABLE t USING delta TBLPROPERTIES (delta.appendOnly = true) AS {NUMBERS}"))
@@ -170,7 +170,7 @@ async fn a_table_that_only_grows_takes_a_merge_that_only_inserts() {
 }
 
 #[tokio::test]
-async fn insert_goes_by_position() {
+async fn insert_matches_columns_by_position() {
     let program = Program::with_table("SELECT 1 id, named_struct('a', 1, 'b', 2) s").await;
     program.sql("INSERT INTO t VALUES ('2', struct(3, '4'))").await.unwrap();
     assert_eq!(program.outcome("INSERT INTO t VALUES (3, struct(1))").await, "DELTA_INSERT_COLUMN_ARITY_MISMATCH");

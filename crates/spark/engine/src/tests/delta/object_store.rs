@@ -83,7 +83,7 @@ async fn the_last_checkpoint_is_found_under_a_key_with_reserved_characters() {
 }
 
 #[tokio::test]
-async fn a_table_with_a_name_is_at_its_location() {
+async fn a_named_table_is_stored_at_its_location() {
     let (program, _) = start();
     let feed = "TBLPROPERTIES ('delta.enableChangeDataFeed' = 'true')";
     program.sql(&format!("CREATE TABLE t (n INT) USING delta LOCATION '{TABLE}' {feed}")).await.unwrap();
@@ -182,7 +182,7 @@ async fn a_url_is_read_through_the_client_of_the_current_settings() {
 }
 
 #[tokio::test]
-async fn a_failed_request_is_reported_as_it_is() {
+async fn a_failed_request_is_reported_with_its_own_error() {
     let (program, bucket) = start();
     program.save("SELECT 1 n", TABLE, Append, &[]).await.unwrap();
     *bucket.is_down.lock() = true;

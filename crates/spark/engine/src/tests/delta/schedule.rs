@@ -9,7 +9,7 @@ use andiron_values::SparkError;
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 
-/// A statement under way. Dropping it cancels the statement.
+/// A running statement. Dropping it cancels the statement.
 pub(super) struct Writer<'a> {
     statement: LocalBoxFuture<'a, Result<(), SparkError>>,
     is_paused: Arc<AtomicBool>,
@@ -22,7 +22,7 @@ impl<'a> Writer<'a> {
         Self { statement: statement.boxed_local(), is_paused }
     }
 
-    /// Runs to the next pause; the result if the statement ends first.
+    /// Runs to the next pause. Returns the result if the statement ends first.
     pub(super) async fn step(&mut self) -> Option<Result<(), SparkError>> {
         std::future::poll_fn(|context| match self.statement.poll_unpin(context) {
             Poll::Pending if self.is_paused.swap(false, Ordering::Relaxed) => Poll::Ready(None),

@@ -1,15 +1,16 @@
-//! Tables that Apache Spark 3.5 with Delta 3.2 wrote, one for each feature: read, and appended to or refused by name.
+//! Tests with tables that Apache Spark 3.5 and Delta 3.2 wrote, one for each feature. Each is read, and appended to or
+//! refused by name.
 
 use andiron_plan::spec::SaveMode::{Append, Overwrite};
 
 use super::Program;
 
-fn copied(from: &std::path::Path, to: &std::path::Path) {
+fn copy_directory(from: &std::path::Path, to: &std::path::Path) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap().flatten() {
         let to = to.join(entry.file_name());
         if entry.path().is_dir() {
-            copied(&entry.path(), &to);
+            copy_directory(&entry.path(), &to);
         } else {
             std::fs::copy(entry.path(), to).unwrap();
         }
@@ -19,7 +20,7 @@ fn copied(from: &std::path::Path, to: &std::path::Path) {
 fn with_table(name: &str) -> Program {
     let program = Program::new();
     let from = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/delta").join(name);
-    copied(&from, &program.folder.path().join(name));
+    copy_directory(&from, &program.folder.path().join(name));
     program
 }
 
@@ -48,7 +49,7 @@ async fn tables_of_spark_are_read_and_appended_to() {
 }
 
 #[tokio::test]
-async fn rules_of_spark_hold() {
+async fn constraints_and_features_of_spark_tables_are_enforced() {
     for (name, row, class) in [
         ("not_null", "SELECT int(null) id", "DELTA_NOT_NULL_CONSTRAINT_VIOLATED"),
         ("check", "SELECT 20 id, 'x' name", "DELTA_VIOLATE_CONSTRAINT_WITH_VALUES"),
@@ -61,16 +62,18 @@ async fn rules_of_spark_hold() {
         let refused = with_table(name).save(row, name, Append, &[]).await.unwrap_err();
         assert_eq!(refused.class(), Some(class), "{name}: {refused}");
     }
+
     let program = with_table("widened");
     let refused = program.sql(&format!("SELECT * FROM delta.`{}`", program.path("widened"))).await.unwrap_err();
     assert!(refused.to_string().contains("typeWidening"), "{refused}");
+
     let program = with_table("append_only");
     let refused = program.save("SELECT 7 id", "append_only", Overwrite, &[]).await.unwrap_err();
     assert_eq!(refused.class(), Some("DELTA_CANNOT_MODIFY_APPEND_ONLY"));
 }
 
 #[tokio::test]
-async fn rows_of_spark_are_deleted_under_any_name() {
+async fn rows_of_spark_tables_are_deleted_whatever_their_file_paths() {
     let program = with_table("times");
     program.session.conf().set("spark.sql.session.timeZone", "Europe/Berlin");
     let table = format!("delta.`{}`", program.path("times"));
@@ -78,10 +81,13 @@ async fn rows_of_spark_are_deleted_under_any_name() {
     assert_eq!(program.sql(&format!("SELECT id, string(t), s FROM {table}")).await.unwrap(), rows);
     let condition = "id = 1 AND NOT coalesce(s = 'ö ä', false)";
     assert!(program.sql(&format!("SELECT id FROM {table} WHERE {condition}")).await.unwrap().is_empty());
+
     program.sql(&format!("DELETE FROM {table} WHERE s = 'ö ä'")).await.unwrap();
     assert_eq!(program.sql(&format!("SELECT id FROM {table}")).await.unwrap(), ["2"]);
+
     program.save("SELECT 3 id, timestamp'2024-01-01 12:00:00' t, 'z' s", "times", Overwrite, &[]).await.unwrap();
     assert_eq!(program.sql(&format!("SELECT id, string(t) FROM {table}")).await.unwrap(), ["3 2024-01-01 12:00:00"]);
+
     for name in ["feed", "deletion_vectors", "mapped_by_name"] {
         let program = with_table(name);
         program.sql(&format!("DELETE FROM delta.`{}` WHERE true", program.path(name))).await.unwrap();

@@ -1,41 +1,45 @@
-//! Tables by SQL: made, found again, changed.
+//! Tests of SQL statements that create, read and change tables.
 
 use andiron_plan::spec::SaveMode::Append;
 
 use super::Program;
 
 #[tokio::test]
-async fn a_table_keeps_its_words_and_outlives_the_server() {
+async fn a_table_and_its_metadata_survive_a_restart() {
     let mut program = Program::new();
-    let words = "COMMENT 'all of it' PARTITIONED BY (day) TBLPROPERTIES ('delta.appendOnly' = 'true', own.key = 5)";
+    let clauses = "COMMENT 'all of it' PARTITIONED BY (day) TBLPROPERTIES ('delta.appendOnly' = 'true', own.key = 5)";
     program
-        .sql(&format!("CREATE TABLE t (id INT NOT NULL COMMENT 'the key', day STRING) {words} USING delta"))
+        .sql(&format!("CREATE TABLE t (id INT NOT NULL COMMENT 'the key', day STRING) {clauses} USING delta"))
         .await
         .unwrap();
     let metadata = program.action("warehouse/t", "metaData");
     assert_eq!(metadata["description"], "all of it");
     assert_eq!(metadata["partitionColumns"], serde_json::json!(["day"]));
     assert_eq!(metadata["configuration"], serde_json::json!({"delta.appendOnly": "true", "own.key": "5"}));
+
     program.sql("INSERT INTO t VALUES (1, 'mon')").await.unwrap();
     for text in ["INSERT OVERWRITE t VALUES (2, 'tue')", "DELETE FROM t WHERE id = 1", "UPDATE t SET id = 2"] {
         let refused = program.sql(text).await.unwrap_err();
         assert_eq!(refused.class(), Some("DELTA_CANNOT_MODIFY_APPEND_ONLY"), "{text}: {refused}");
     }
+
     let refused = program.sql("CREATE TABLE t (id INT) USING delta").await.unwrap_err();
     assert_eq!(refused.class(), Some("TABLE_OR_VIEW_ALREADY_EXISTS"));
     program.sql("CREATE TABLE IF NOT EXISTS t (id INT) USING delta").await.unwrap();
+
     program.restart();
     assert_eq!(program.sql("SELECT * FROM t").await.unwrap(), ["1 mon"]);
     assert_eq!(program.sql("SHOW TABLES").await.unwrap(), ["default t false"]);
     let described = program.sql("DESCRIBE t").await.unwrap();
     assert!(described.contains(&"id int the key".to_owned()), "{described:?}");
+
     program.sql("DROP TABLE t").await.unwrap();
     assert!(program.sql("SELECT * FROM t").await.is_err());
     program.sql("DROP TABLE IF EXISTS t").await.unwrap();
 }
 
 #[tokio::test]
-async fn tables_of_files_are_found_again() {
+async fn file_based_tables_survive_a_restart() {
     let mut program = Program::new();
     for format in ["parquet", "csv", "json"] {
         let table = format!("t_{format}");
@@ -56,7 +60,7 @@ async fn tables_of_files_are_found_again() {
 }
 
 #[tokio::test]
-async fn a_location_is_a_table_that_dropping_leaves_alone() {
+async fn dropping_an_external_table_keeps_its_files() {
     let program = Program::new();
     program.save("SELECT 1 id", "place", Append, &[]).await.unwrap();
     let location = program.path("place");
@@ -70,7 +74,7 @@ async fn a_location_is_a_table_that_dropping_leaves_alone() {
 }
 
 #[tokio::test]
-async fn tables_are_replaced_whole() {
+async fn replace_table_replaces_schema_and_rows() {
     let program = Program::new();
     program.session.conf().set("spark.sql.sources.partitionOverwriteMode", "dynamic");
     program.sql("CREATE TABLE t USING delta PARTITIONED BY (a) AS SELECT 1 a, 2 b").await.unwrap();
@@ -117,6 +121,7 @@ async fn a_source_is_merged() {
         .sql("CREATE TEMP VIEW s AS SELECT * FROM VALUES ('B', 2, 20), ('D', 4, 40), ('C', 3, 0) v(name, id, n)")
         .await
         .unwrap();
+
     let clauses = "WHEN MATCHED AND s.n = 0 THEN DELETE WHEN MATCHED THEN UPDATE SET * WHEN NOT MATCHED THEN INSERT *";
     program.sql(&format!("MERGE INTO t USING s ON t.id = s.id {clauses}")).await.unwrap();
     assert_eq!(program.sql("SELECT * FROM t").await.unwrap(), ["1 a 1", "2 B 20", "4 D 40"]);
@@ -130,6 +135,7 @@ async fn a_source_is_merged() {
         .await
         .unwrap();
     assert_eq!(program.sql("SELECT * FROM t").await.unwrap(), ["1 a -1", "2 B 40", "3 new -1", "4 D -1"]);
+
     program.sql("CREATE TEMP VIEW twice AS SELECT * FROM VALUES (2, 1), (2, 2) v(id, n)").await.unwrap();
     let refused = program
         .sql("MERGE INTO t USING twice s ON t.id = s.id WHEN MATCHED THEN UPDATE SET n = s.n")
@@ -139,13 +145,14 @@ async fn a_source_is_merged() {
 }
 
 #[tokio::test]
-async fn the_change_feed_tells_what_came_and_went() {
+async fn the_change_feed_reports_inserts_and_deletes() {
     let program = Program::new();
     let table = "CREATE TABLE t (part STRING, id INT) USING delta PARTITIONED BY (part)";
     program.sql(&format!("{table} TBLPROPERTIES (delta.enableChangeDataFeed = true)")).await.unwrap();
     program.sql("INSERT INTO t VALUES ('x', 1), ('x', 2), ('y', 3)").await.unwrap();
     program.sql("DELETE FROM t WHERE id = 1").await.unwrap();
     program.sql("DELETE FROM t WHERE part = 'y'").await.unwrap();
+
     let changes = |options: &[(&str, &str)]| {
         let read = andiron_plan::spec::ReadSource {
             format: Some("delta".to_owned()),
@@ -162,6 +169,7 @@ async fn the_change_feed_tells_what_came_and_went() {
             expressions: names.map(|name| andiron_plan::spec::Expr::attribute([name])).to_vec(),
         })
     };
+
     let all = program.rows(&changes(&[("readChangeFeed", "true"), ("startingVersion", "0")])).await.unwrap();
     assert_eq!(all, ["x 1 delete 2", "x 1 insert 1", "x 2 insert 1", "y 3 delete 3", "y 3 insert 1"]);
     let one = &[("readChangeFeed", "true"), ("startingVersion", "2"), ("endingVersion", "2")];

@@ -112,7 +112,7 @@ async fn under_write_serializable_only_blind_appends_are_no_conflict() {
 }
 
 #[tokio::test]
-async fn of_two_writers_that_create_a_table_only_an_append_follows_the_other() {
+async fn only_an_append_succeeds_after_losing_the_race_to_create_a_table() {
     let refused = Some("DELTA_PROTOCOL_CHANGED");
     for (mode, class, rows) in
         [(Append, None, 2), (Ignore, None, 1), (Overwrite, refused, 1), (ErrorIfExists, refused, 1)]

@@ -1,4 +1,4 @@
-//! Several writers on one table, and what other writers did to it.
+//! Tests of several writers on one table, and of metadata that other programs commit.
 
 use std::sync::Arc;
 
@@ -14,13 +14,14 @@ fn commit(program: &Program, path: &str, version: u64, actions: &[serde_json::Va
 }
 
 #[tokio::test]
-async fn a_column_of_another_writer_stays() {
+async fn an_append_keeps_a_column_that_another_writer_added() {
     let program = Program::new();
     program.save("SELECT 1 n", "t", Append, &[]).await.unwrap();
     let table = program.path("t");
     let append = super::DeltaWrite { path: table, ..request(std::path::Path::new("-"), Append, None) };
     let schema = andiron_values::types::struct_from_arrow(batch(&[]).project(&[0]).unwrap().schema().fields()).unwrap();
     let prepared = andiron_delta::prepare(program.session.for_connectors(), &schema, &append).await.unwrap().unwrap();
+
     // The files are written for the old schema; then another writer adds a column.
     let mut metadata = program.action("t", "metaData");
     let columns = metadata["schemaString"]
@@ -32,7 +33,8 @@ async fn a_column_of_another_writer_stays() {
     let rows = super::input(&[batch(&[2]).project(&[0]).unwrap()]);
     prepared.run(rows).await.unwrap();
     assert_eq!(program.at("t").await, ["1 NULL", "2 NULL"]);
-    // One that the rows would have to fill makes the write fail.
+
+    // A new constraint makes the write fail.
     let prepared = andiron_delta::prepare(program.session.for_connectors(), &schema, &append).await.unwrap().unwrap();
     let mut metadata = program.action("t", "metaData");
     metadata["configuration"]["delta.constraints.c"] = "n > 5".into();
@@ -42,12 +44,13 @@ async fn a_column_of_another_writer_stays() {
 }
 
 #[tokio::test]
-async fn features_that_are_not_done_are_refused_before_anything_is_written() {
+async fn unsupported_features_are_refused_before_anything_is_written() {
     let program = Program::new();
     program.save("SELECT 1 n", "t", Append, &[]).await.unwrap();
     let features = ["appendOnly", "invariants", "rowTracking", "domainMetadata"];
     let protocol = serde_json::json!({"minReaderVersion": 1, "minWriterVersion": 7, "writerFeatures": features});
     commit(&program, "t", 1, &[serde_json::json!({"protocol": protocol})]);
+
     let files = || std::fs::read_dir(program.folder.path().join("t")).unwrap().count();
     let before = files();
     for mode in [Append, Overwrite] {
@@ -59,7 +62,7 @@ async fn features_that_are_not_done_are_refused_before_anything_is_written() {
 }
 
 #[tokio::test]
-async fn a_new_schema_brings_its_feature_and_its_partitions() {
+async fn overwrite_schema_updates_protocol_and_partitioning() {
     let program = Program::new();
     program.save("SELECT 1 a, 2 p", "t", Append, &[("partitionBy", "p")]).await.unwrap();
     program
@@ -72,9 +75,10 @@ async fn a_new_schema_brings_its_feature_and_its_partitions() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn writers_and_deletions_at_once_lose_nothing() {
+async fn concurrent_appends_and_updates_lose_no_rows() {
     let program = Arc::new(Program::new());
     program.save("SELECT -1 id, 'start' who", "t", Append, &[]).await.unwrap();
+
     let mut tasks = tokio::task::JoinSet::new();
     for who in 0..2 {
         let program = Arc::clone(&program);
@@ -84,16 +88,18 @@ async fn writers_and_deletions_at_once_lose_nothing() {
             }
         });
     }
-    let deleting = Arc::clone(&program);
+
+    let updating = Arc::clone(&program);
     tasks.spawn(async move {
         for id in 0..4 {
-            let table = deleting.path("t");
+            let table = updating.path("t");
             let update = format!("UPDATE delta.`{table}` SET who = 'gone' WHERE id = {}", -1 - id);
-            while let Err(error) = deleting.sql(&update).await {
+            while let Err(error) = updating.sql(&update).await {
                 assert_eq!(error.class(), Some("DELTA_CONCURRENT_APPEND"), "{error}");
             }
         }
     });
+
     while let Some(done) = tasks.join_next().await {
         done.unwrap();
     }
