@@ -29,7 +29,7 @@ impl ColumnIds {
         format!("#{}", self.next())
     }
 
-    /// A name that can stand among the user's names.
+    /// A column name that cannot collide with the user's names.
     pub fn alias(&self) -> String {
         format!("__andiron_{}", self.next())
     }
@@ -39,7 +39,7 @@ impl ColumnIds {
         TableReference::bare(format!("t{}", self.next()))
     }
 
-    /// Continues after the ids that these fields have as names.
+    /// Advances the counter past the ids that these fields have as names.
     pub fn skip(&self, fields: &Fields) {
         let ids = fields.iter().filter_map(|field| field.name().strip_prefix('#')?.parse::<i64>().ok());
         self.last.fetch_max(ids.max().unwrap_or(0).max(0).cast_unsigned(), Ordering::Relaxed);
@@ -76,7 +76,7 @@ fn is_qualified(plan: &LogicalPlan) -> bool {
     plan.schema().iter().any(|(qualifier, _)| qualifier.is_some())
 }
 
-/// A node that refers to tables by their new names.
+/// Rewrites a node to refer to tables by their new names.
 fn with_qualifiers(
     node: LogicalPlan,
     tables: &HashMap<TableReference, TableReference>,

@@ -61,7 +61,8 @@ impl OptimizerRule for Unless {
     }
 }
 
-/// Below such a projection an offset would change the row ids and seeded random numbers.
+/// Whether a limit is above a stateful projection. Pushed below it, an offset would change row ids and seeded random
+/// numbers.
 fn is_limit_over_state(plan: &LogicalPlan) -> Result<bool> {
     Ok(match plan {
         LogicalPlan::Limit(limit) => {
@@ -71,7 +72,7 @@ fn is_limit_over_state(plan: &LogicalPlan) -> Result<bool> {
     })
 }
 
-/// No effects for any other operator.
+/// The effects of a projection's expressions; none for any other operator.
 fn projection_effects(plan: &LogicalPlan) -> Effects {
     match plan {
         LogicalPlan::Projection(projection) => Effects::of_all(&projection.expr),
@@ -79,13 +80,15 @@ fn projection_effects(plan: &LogicalPlan) -> Effects {
     }
 }
 
-/// The search for an outer join below a filter inlines all projections on the way into the condition, without a limit.
+/// Whether a filter is above several computing projections. The search for an outer join below a filter inlines all
+/// projections on the way into the condition, without a size limit.
 fn is_filter_over_computations(plan: &LogicalPlan) -> Result<bool> {
     let LogicalPlan::Filter(filter) = plan else { return Ok(false) };
     let is_column = |expr: &Expr| match expr {
         Expr::Alias(alias) => matches!(*alias.expr, Expr::Column(_)),
         other => matches!(other, Expr::Column(_)),
     };
+
     let (mut below, mut computing) = (&*filter.input, 0);
     while let LogicalPlan::Projection(projection) = below {
         computing += usize::from(!projection.expr.iter().all(is_column));
@@ -94,7 +97,8 @@ fn is_filter_over_computations(plan: &LogicalPlan) -> Result<bool> {
     Ok(computing > 1)
 }
 
-/// Reordering inner joins reverses the order of their conditions, and takes keys from the filter above them.
+/// Whether the order of join conditions matters. Reordering inner joins reverses their conditions, and takes keys from
+/// the filter above them.
 fn has_ordered_join_conditions(plan: &LogicalPlan) -> Result<bool> {
     let found = plan.apply_with_subqueries(|node| {
         let is_ordered = match node {

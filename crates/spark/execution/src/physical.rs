@@ -1,5 +1,5 @@
-//! What Spark promises of a running query and DataFusion does not: the order of rows, and an end within the memory
-//! there is. Operators of our own take the place of DataFusion's after it has planned.
+//! Physical operators and rules for what Spark guarantees and DataFusion does not: the order of rows, and completion
+//! within the memory limit. They replace DataFusion's operators after it has planned.
 
 mod batch_size;
 mod coalesce;
@@ -31,12 +31,12 @@ pub use memory_table::MemoryTable;
 pub use sort::compact;
 pub(crate) use steps::execute_unsliced;
 
-/// Adds the rules and the planner for operators of our own.
+/// Adds the rules and the planner for our operators.
 pub(crate) fn planned(state: SessionStateBuilder) -> SessionStateBuilder {
     let rules = PhysicalOptimizer::new().rules.into_iter().map(crate::optimizer::restricted);
     let mut rules = workarounds::physical_rules(rules);
 
-    let first = rules.iter().position(|rule| rule.name() == names::OUTPUT_REQUIREMENTS).map_or(0, |at| at + 1);
+    let first = rules.iter().position(|rule| rule.name() == names::OUTPUT_REQUIREMENTS).map_or(0, |index| index + 1);
     rules.insert(first, Arc::new(order::KeepSorts));
     rules.insert(first, Arc::new(crate::physical::per_partition::StatePerPartition));
 
@@ -47,7 +47,7 @@ pub(crate) fn planned(state: SessionStateBuilder) -> SessionStateBuilder {
     state.with_physical_optimizer_rules(rules).with_query_planner(Arc::new(layout::Planner))
 }
 
-/// Replaces operators that hold rows without a bound.
+/// Replaces operators that buffer rows without a memory limit.
 #[derive(Debug)]
 struct StayWithinMemory;
 

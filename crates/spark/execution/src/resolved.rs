@@ -1,5 +1,6 @@
-//! A relation after resolution: a DataFusion plan whose columns have names of our own, and the names the user sees.
-//! Spark allows two columns of one name and names of any characters; DataFusion does not, so the user's names never enter a plan.
+//! A resolved relation: a DataFusion plan whose columns have internal names, and the names that the user sees. Spark
+//! allows duplicate column names and any characters in them; DataFusion does not, so the user's names never enter a
+//! plan.
 
 use std::any::Any;
 use std::pin::Pin;
@@ -28,11 +29,11 @@ pub struct OutputColumn {
     pub name: String,
     /// The name in the plan.
     pub internal: String,
-    /// Under which names of relations it can be asked for: `t` in `t.a`.
+    /// The relation names that can qualify it: `t` in `t.a`.
     pub qualifiers: Vec<String>,
-    /// The client's numbers of the relations that have this column.
+    /// The client's plan ids of the relations that have this column.
     pub plan_ids: Vec<i64>,
-    /// Metadata as Spark keeps it in a field.
+    /// Spark's field metadata.
     pub metadata: andiron_plan::types::Metadata,
     /// The fields of an interval, which its Arrow type does not hold.
     pub interval_fields: Option<types::IntervalFields>,
@@ -61,7 +62,7 @@ impl Resolved {
         Ok(StructType { fields: fields.collect::<Result<_, SparkError>>()? })
     }
 
-    /// The Arrow schema of what runs, under the names the user sees.
+    /// The Arrow schema of the plan's output, with the names that the user sees.
     pub fn arrow_schema(&self) -> SchemaRef {
         let fields = self
             .plan
@@ -73,7 +74,7 @@ impl Resolved {
         Arc::new(Schema::new(fields.collect::<Vec<_>>()))
     }
 
-    /// The streaming sources in the order of the plan, each one once: their place is their number in the checkpoint.
+    /// The distinct streaming sources in plan order. A source's index here is its number in the checkpoint.
     pub fn streaming_sources(&self) -> Vec<Arc<StreamingSource>> {
         let mut found: Vec<Arc<StreamingSource>> = Vec::new();
         // The visitor cannot fail.
@@ -93,9 +94,11 @@ impl Resolved {
         !self.streaming_sources().is_empty()
     }
 
-    /// The same relation over bounded rows: `table` gives for each streaming source the rows of this batch. The table's
-    /// columns must be those of the source's schema. `now_ms` is what `current_timestamp()` gives in it, milliseconds since the
-    /// epoch: a batch that is run again has the time that its offsets were written with (Spark's `batchTimestampMs`).
+    /// Binds the relation to one micro-batch. `table` returns the batch's rows for each streaming source, with the
+    /// columns of the source's schema.
+    ///
+    /// `now_ms` is the value of `current_timestamp()` in milliseconds since the epoch. A batch that runs again has the
+    /// time that its offsets were written with (Spark's `batchTimestampMs`).
     pub fn with_bounded_sources(
         &self,
         now_ms: i64,
@@ -106,7 +109,8 @@ impl Resolved {
             .clone()
             .transform_up_with_subqueries(|node| {
                 let Some(source) = streaming_scan(&node) else {
-                    return node.map_expressions(|expression| expression.transform_up(|leaf| at(leaf, now_ms)));
+                    return node
+                        .map_expressions(|expression| expression.transform_up(|leaf| bind_to_batch(leaf, now_ms)));
                 };
                 let LogicalPlan::TableScan(scan) = node else { return Ok(Transformed::no(node)) };
                 let rows = table(&source).map_err(SparkError::into_datafusion)?;
@@ -119,19 +123,20 @@ impl Resolved {
         Ok(Self { plan, columns: self.columns.clone() })
     }
 
-    /// The same relation with this value of `current_timestamp()`, for a statement that runs several queries.
+    /// Fixes the value of `current_timestamp()`, for a statement that runs several queries.
     pub fn at_time(self, now_ms: i64) -> Result<Self, SparkError> {
         let fixed = |leaf: Expr| match &leaf {
-            Expr::ScalarFunction(call) if call.name() == "now" => at(leaf, now_ms),
+            Expr::ScalarFunction(call) if call.name() == "now" => bind_to_batch(leaf, now_ms),
             _ => Ok(Transformed::no(leaf)),
         };
-        let plan = self.plan.transform_up_with_subqueries(|node| node.map_expressions(|of| of.transform_up(fixed)))?;
+        let plan =
+            self.plan.transform_up_with_subqueries(|node| node.map_expressions(|expr| expr.transform_up(fixed)))?;
         Ok(Self { plan: plan.data, columns: self.columns })
     }
 }
 
-/// `now()` as the literal of that instant, random functions with a new seed; anything else as it is.
-fn at(expression: Expr, now_ms: i64) -> DataFusionResult<Transformed<Expr>> {
+/// Replaces `now()` with a literal, and gives a random function a new seed. Other expressions are unchanged.
+fn bind_to_batch(expression: Expr, now_ms: i64) -> DataFusionResult<Transformed<Expr>> {
     match &expression {
         Expr::ScalarFunction(call) if call.func.name() == "now" && call.args.is_empty() => {
             let nanos = ScalarValue::TimestampNanosecond(Some(now_ms.saturating_mul(1_000_000)), None);
@@ -152,13 +157,12 @@ fn at(expression: Expr, now_ms: i64) -> DataFusionResult<Transformed<Expr>> {
 pub struct SourceRead {
     /// The format's name as the user wrote it.
     pub format: String,
-    /// The reader's options.
     pub options: Options,
     /// The schema the user gave.
     pub schema: Option<StructType>,
     /// `load(paths)`; the option `path` is not in here.
     pub paths: Vec<String>,
-    /// A name for the source's place in the checkpoint.
+    /// The name of the source in the checkpoint.
     pub source_name: Option<String>,
 }
 
@@ -176,11 +180,9 @@ impl SourceRead {
 /// A streaming read as the user wrote it. Its leaf in a plan has no rows until a batch bounds it.
 #[derive(Debug, Clone)]
 pub struct StreamingSource {
-    /// Tells two reads of one plan apart.
+    /// Distinguishes the reads of one plan.
     pub id: u64,
-    /// What is read, with which options.
     pub read: SourceRead,
-    /// The columns it yields.
     pub schema: SchemaRef,
 }
 
@@ -211,7 +213,7 @@ impl TableProvider for StreamingTable {
     }
 }
 
-/// What Spark answers when a stream is collected or shown.
+/// Spark's error for collecting or showing a stream.
 pub fn streaming_must_be_started(format: &str) -> SparkError {
     SparkError::analysis(
         "STREAMING_FROM_BATCH",

@@ -1,10 +1,10 @@
 //! `TableProvider::scan` of our tables, without `async_trait`.
 //!
-//! The compiler proves for every boxed future that it may go to another thread. With the lifetime bounds that
-//! `async_trait` writes, it does so again for each method, and a proof about DataFusion's plans takes seconds; without
-//! bounds it remembers the first. Methods of our own traits return a `BoxFuture<'a, _>` for the same reason.
+//! The compiler proves for every boxed future that it is `Send`. With the lifetime bounds that `async_trait` writes, it
+//! does so again for each method, and a proof about DataFusion's plans takes seconds; without bounds it caches the
+//! first. Methods of our own traits return a `BoxFuture<'a, _>` for the same reason.
 
-/// The method `scan`, which hands over to an inherent method with one lifetime.
+/// Defines the method `scan`, which delegates to an inherent method with one lifetime.
 #[macro_export]
 macro_rules! table_scan {
     ($planned:ident) => {

@@ -37,15 +37,15 @@ struct Binding {
     entry: Option<TableEntry>,
     /// The settings at the time of the read.
     settings: Settings,
-    /// Columns that were appended for `input_file_name` and its likes.
+    /// Columns that were appended for `input_file_name` and similar functions.
     properties: Vec<(FileProperty, String)>,
 }
 
-/// The rows of a read as they were when it was last opened.
+/// The table provider from the last time that a read was opened.
 #[derive(Debug, Clone)]
 struct Opened {
     table: Arc<dyn TableProvider>,
-    /// [`Binding::state`] before it was opened.
+    /// The value of [`Binding::state`] just before the read was opened.
     state: Option<u64>,
 }
 
@@ -58,12 +58,12 @@ pub(crate) struct BoundTable {
 }
 
 impl Binding {
-    /// The table format, if the read is of the latest version of a table that has one.
+    /// The table format, if the connector has one and the read is of the latest version.
     fn latest_format(&self) -> Option<&dyn TableFormat> {
         self.connector.table_format().filter(|format| format.reads_latest(&self.read))
     }
 
-    /// A value that changes when the read has to be opened again; none if it always has to.
+    /// A fingerprint that changes when the read must be opened again. `None` if it must be opened every time.
     fn state(&self, session: &ResolverSession) -> Option<u64> {
         if self.connector.has(Capability::ListsFiles) && self.entry.is_none() {
             // Spark lists the files of a path once.
@@ -79,8 +79,8 @@ impl Binding {
 
     async fn open(&self, session: &ResolverSession) -> Result<Opened, SparkError> {
         let state = self.state(session);
-        let own = session.with_settings(&self.settings);
-        let mut table = self.connector.table(&own, &self.read).await?;
+        let read_session = session.with_settings(&self.settings);
+        let mut table = self.connector.table(&read_session, &self.read).await?;
         for (property, name) in &self.properties {
             table = self.connector.with_file_property(&*table, *property, name).await?.unwrap_or(table);
         }
@@ -116,7 +116,7 @@ impl BoundTable {
         table.downcast().ok()
     }
 
-    /// The same table with a property of its files as the last column; none if it has no files.
+    /// Appends a file property as the last column. `None` if the table has no files.
     fn with_property<'a>(
         &'a self,
         property: FileProperty,
@@ -133,12 +133,12 @@ impl BoundTable {
         })
     }
 
-    /// The rows that the table has now, in columns that can be read as the old ones.
+    /// Opens the table again if it has changed. Fails if its new schema cannot be read as the old one.
     async fn latest(&self, session: &ResolverSession) -> Result<Opened, SparkError> {
-        let known = self.opened.lock().clone();
-        let is_unchanged = known.state.is_some() && known.state == self.binding.state(session);
-        if is_unchanged && self.binding.latest_format().is_none_or(|format| format.reuse(&*known.table)) {
-            return Ok(known);
+        let cached = self.opened.lock().clone();
+        let is_unchanged = cached.state.is_some() && cached.state == self.binding.state(session);
+        if is_unchanged && self.binding.latest_format().is_none_or(|format| format.reuse(&*cached.table)) {
+            return Ok(cached);
         }
 
         let columns = |schema: &SchemaRef| types::struct_from_arrow(schema.fields());
@@ -153,6 +153,7 @@ impl BoundTable {
         {
             return Err(schema_changed(&change));
         }
+
         *self.opened.lock() = opened.clone();
         Ok(opened)
     }
@@ -186,7 +187,7 @@ impl TableProvider for BoundTable {
     table_scan!(planned);
 }
 
-/// The table with a property of its files as the last column; none if it has no files. No column is called `name` yet.
+/// Appends a file property as the last column, under a `name` that no column has yet. `None` if the table has no files.
 pub(crate) async fn with_file_property(
     connectors: Connectors,
     table: &dyn TableProvider,
@@ -216,7 +217,7 @@ fn schema_changed(change: &str) -> SparkError {
     )
 }
 
-/// Why rows of the latest schema cannot be read in the existing one. Fields may be added and reordered.
+/// Describes why rows of the latest schema cannot be read with the existing one. Fields may be added and reordered.
 fn incompatibility(existing: &StructType, latest: &StructType) -> Option<String> {
     existing.fields.iter().find_map(|old| {
         let name = &old.name;
@@ -258,7 +259,7 @@ fn leaves(plan: &LogicalPlan) -> Result<Vec<Arc<BoundTable>>, SparkError> {
     Ok(found)
 }
 
-/// A stored plan over the rows that its tables have now. With `is_stored` the result can be brought up to date in turn.
+/// Binds a stored plan to the current rows of its tables. With `is_stored`, the result can itself be bound again.
 pub async fn current(session: &ResolverSession, rows: &Resolved, is_stored: bool) -> Result<Resolved, SparkError> {
     // A table that the plan reads twice is read in one version.
     let key = |leaf: &BoundTable| format!("{:?}", leaf.binding);
@@ -295,7 +296,7 @@ pub async fn current(session: &ResolverSession, rows: &Resolved, is_stored: bool
     Ok(Resolved { plan: plan.data, columns: rows.columns.clone() })
 }
 
-/// A scan of `table` with the columns of an older scan.
+/// Scans `table` and projects it to the columns of an older scan.
 fn scan_as(old: &TableScan, table: Arc<dyn TableProvider>) -> DataFusionResult<LogicalPlan> {
     let (existing, latest, name) = (old.source.schema(), table.schema(), &old.table_name);
     let scan = LogicalPlan::TableScan(TableScanBuilder::new(name.clone(), provider_as_source(table)).build()?);
@@ -312,7 +313,7 @@ fn scan_as(old: &TableScan, table: Arc<dyn TableProvider>) -> DataFusionResult<L
     Ok(LogicalPlan::Projection(Projection::try_new(columns.collect(), Arc::new(scan))?))
 }
 
-/// REFRESH TABLE: the files of a stored plan are listed again.
+/// REFRESH TABLE: makes the next run of a stored plan list its files again.
 pub fn refresh(rows: &Resolved) -> Result<(), SparkError> {
     for leaf in leaves(&rows.plan)? {
         leaf.opened.lock().state = None;
@@ -320,8 +321,7 @@ pub fn refresh(rows: &Resolved) -> Result<(), SparkError> {
     Ok(())
 }
 
-/// The table of a stored plan that is nothing but the latest version of that table, so that it can be written through
-/// it.
+/// Returns the table if a stored plan only reads all of its latest version. Writes to such a view go to the table.
 pub fn sole_table(rows: &Resolved) -> Option<TableEntry> {
     let mut plan = &rows.plan;
     while let LogicalPlan::Projection(projection) = plan {
@@ -336,11 +336,11 @@ pub fn sole_table(rows: &Resolved) -> Option<TableEntry> {
 
     let leaf = BoundTable::of(plan)?;
     let Binding { connector, read, entry, .. } = &leaf.binding;
-    let has_names =
+    let keeps_names =
         rows.columns.iter().map(|column| &column.name).eq(leaf.schema.fields().iter().map(|field| field.name()));
     let has_log = connector.table_format().is_some();
-    let is_whole = !has_log || leaf.binding.latest_format().is_some();
+    let is_latest = !has_log || leaf.binding.latest_format().is_some();
     let by_path =
         || read.all_paths().pop().filter(|_| has_log).map(|path| TableEntry::new(connector.name(), path, true));
-    entry.clone().or_else(by_path).filter(|_| has_names && is_whole)
+    entry.clone().or_else(by_path).filter(|_| keeps_names && is_latest)
 }

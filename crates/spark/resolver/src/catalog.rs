@@ -1,4 +1,4 @@
-//! What a session knows by name: temporary views, tables, and the relations a client may refer to by id.
+//! The catalog of a session: temporary views, the current database, and relations that a client refers to by id.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::path::PathBuf;
@@ -16,10 +16,10 @@ use parking_lot::RwLock;
 /// The database of the temporary views that all sessions see.
 pub const GLOBAL_DATABASE: &str = "global_temp";
 
-/// The database of names without one.
+/// The database of unqualified names in a new session.
 pub const DEFAULT_DATABASE: &str = "default";
 
-/// A view of a session, or of all sessions.
+/// A temporary view, local to a session or global.
 #[derive(Debug, Clone)]
 pub struct TemporaryView {
     /// The plan at the view's creation.
@@ -34,7 +34,7 @@ pub struct Definition {
     /// The view's full name in lower case.
     pub name: String,
     pub query: Relation,
-    /// The names that CREATE VIEW gives the columns, if it does.
+    /// The column list of CREATE VIEW; empty if there is none.
     pub(crate) aliases: Vec<String>,
     /// The columns of the query; unknown for a new view and for one that an older version stored.
     pub columns: Option<StructType>,
@@ -45,9 +45,9 @@ pub struct Definition {
     pub(crate) temporary_views: Option<BTreeSet<String>>,
 }
 
-/// What the sessions of one engine share.
+/// State that all sessions of an engine share.
 pub struct SharedState {
-    /// Where tables without a path live, unless a session sets `spark.sql.warehouse.dir`.
+    /// The directory of managed tables, unless a session sets `spark.sql.warehouse.dir`.
     pub warehouse_dir: PathBuf,
     pub connectors: Connectors,
     /// The provider of a table that is created without one.
@@ -93,7 +93,7 @@ impl Catalog {
         *self.database.write() = Some(name);
     }
 
-    /// Makes a temporary view; an old one of the name goes only with `replace`.
+    /// Creates a temporary view. An existing view of that name is an error unless `replace` is set.
     pub fn create_view(&self, name: &str, rows: Resolved, replace: bool) -> Result<(), SparkError> {
         self.add_view(name, TemporaryView { rows, definition: None }, replace)
     }
@@ -103,7 +103,7 @@ impl Catalog {
         if !replace && views.contains_key(&name.to_lowercase()) {
             return Err(view_exists(name));
         }
-        bounded(&views, name)?;
+        check_capacity(&views, name)?;
         views.insert(name.to_lowercase(), view);
         Ok(())
     }
@@ -113,7 +113,7 @@ impl Catalog {
         self.views.write().remove(&name.to_lowercase()).is_some()
     }
 
-    /// The plan that the view of a name, in any case, was created with.
+    /// The plan that a view was created with. The name is case-insensitive.
     pub fn view(&self, name: &str) -> Option<Resolved> {
         self.temporary_view(name).map(|view| view.rows)
     }
@@ -129,10 +129,10 @@ impl Catalog {
         names
     }
 
-    /// Remembers a relation under an id: a micro-batch over fixed offsets, which each action may run again.
+    /// Registers a relation under an id, such as a micro-batch over fixed offsets, which each action may run again.
     pub fn remember(&self, relation_id: &str, rows: Resolved) -> Result<(), SparkError> {
         let mut remembered = self.remembered.write();
-        bounded(&remembered, relation_id)?;
+        check_capacity(&remembered, relation_id)?;
         remembered.insert(relation_id.to_owned(), rows);
         Ok(())
     }
@@ -142,13 +142,12 @@ impl Catalog {
         self.remembered.write().remove(relation_id).is_some()
     }
 
-    /// The relation of an id.
     pub fn remembered(&self, relation_id: &str) -> Option<Resolved> {
         self.remembered.read().get(relation_id).cloned()
     }
 }
 
-fn bounded<T>(map: &HashMap<String, T>, name: &str) -> Result<(), SparkError> {
+fn check_capacity<T>(map: &HashMap<String, T>, name: &str) -> Result<(), SparkError> {
     if map.len() >= SESSION_RELATIONS_MAX && !map.contains_key(name) {
         return Err(SparkError::internal(format!(
             "A session holds at most {SESSION_RELATIONS_MAX} views or cached relations."

@@ -21,7 +21,7 @@ impl ResolverSession {
         resolve::relation(self, relation).await
     }
 
-    /// Resolves the relation that `make` builds over rows that are resolved already.
+    /// Resolves the relation that `make` builds on top of an already resolved input.
     pub async fn resolved_over(
         &self,
         rows: Resolved,

@@ -11,7 +11,7 @@ use crate::metastore::{databases, tables, views};
 use crate::resolve;
 use crate::session::ResolverSession;
 
-/// `createTempView` and its likes.
+/// `createTempView` and its variants.
 pub async fn from_dataframe(
     session: &ResolverSession,
     input: &Relation,
@@ -31,12 +31,12 @@ pub async fn from_statement(session: &ResolverSession, statement: &Statement) ->
     };
     let full_name = match (scope, name.as_slice()) {
         (ViewScope::Permanent, _) => views::full_name(session, name)?,
-        (ViewScope::Session, [own]) => vec![own.clone()],
-        (ViewScope::Global, [own]) => vec![GLOBAL_DATABASE.to_owned(), own.clone()],
+        (ViewScope::Session, [view_name]) => vec![view_name.clone()],
+        (ViewScope::Global, [view_name]) => vec![GLOBAL_DATABASE.to_owned(), view_name.clone()],
         _ => {
-            let shown = quote_name(&name.join("."));
+            let quoted = quote_name(&name.join("."));
             let message = format!(
-                "CREATE TEMPORARY VIEW or the corresponding Dataset APIs only accept single-part view names, but got: {shown}."
+                "CREATE TEMPORARY VIEW or the corresponding Dataset APIs only accept single-part view names, but got: {quoted}."
             );
             return Err(SparkError::new(Exception::Parse, "TEMP_VIEW_NAME_TOO_MANY_NAME_PARTS", "428EK", message));
         }
@@ -62,6 +62,7 @@ pub async fn from_statement(session: &ResolverSession, statement: &Statement) ->
         settings: Some(session.conf().settings()),
         temporary_views: (!is_permanent).then(|| session.catalog().view_names().into_iter().collect()),
     };
+
     let rows = resolve::new_view(session, &definition).await?;
     definition.columns = Some(rows.schema()?);
     let rows = match columns.is_empty() {

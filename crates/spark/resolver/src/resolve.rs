@@ -1,5 +1,5 @@
-//! From Spark's unresolved plan to DataFusion's logical plan. Every column gets a name of our own, so that the user's names may
-//! be any, twice or in any case.
+//! Converts Spark's unresolved plan to DataFusion's logical plan. Every column gets a generated internal name, so
+//! user-visible names may be arbitrary, duplicated or differ only in case.
 
 mod aggregates;
 mod calls;
@@ -40,10 +40,10 @@ use andiron_execution::column_ids::ColumnIds;
 use andiron_execution::physical::layout;
 use andiron_execution::resolved::OutputColumn;
 use andiron_functions::scalar::cast::CastRules;
-use andiron_plan::spec::{GroupKind, Relation, RelationNode as Node};
-use andiron_values::SparkError;
+use andiron_plan::spec::{self, GroupKind, Relation, RelationNode as Node};
 use andiron_values::datetime::Zone;
 use andiron_values::limits::PLAN_DEPTH_MAX;
+use andiron_values::{Exception, SparkError};
 use datafusion::common::DFSchema;
 use datafusion::execution::context::SessionState;
 use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder, Partitioning, Repartition};
@@ -55,7 +55,7 @@ use crate::session::ResolverSession;
 use hidden::Hidden;
 pub(crate) use names::pretty;
 use scope::Scope;
-use subqueries::{Known, Outer};
+use subqueries::{Outer, ResolvedSubquery};
 
 /// Resolves a relation within a session.
 pub async fn relation(session: &ResolverSession, relation: &Relation) -> Result<Resolved, SparkError> {
@@ -76,8 +76,8 @@ pub(crate) async fn new_view(
     Resolver::new(session)?.view_query(view, true, &Names { is_stored: true, ..Names::default() }, 0).await
 }
 
-/// A table as a relation, for views that come from no plan of the user's; `names` are the columns' names, which may be
-/// any; those left out keep the table's.
+/// Makes a relation from a table provider, for views without a user plan. `names` renames the leading columns; the
+/// others keep the table's names.
 pub fn table(
     session: &ResolverSession,
     table: Arc<dyn datafusion::catalog::TableProvider>,
@@ -90,37 +90,32 @@ pub fn table(
     Ok(rows)
 }
 
-/// Whether a function of this name is offered or registered.
+/// Whether a built-in or registered function of this name exists.
 pub fn function_exists(session: &ResolverSession, name: &str) -> Result<bool, SparkError> {
     let resolver = Resolver::new(session)?;
-    let is_known = |count: usize| {
-        let argument = andiron_plan::spec::Expr::Literal(andiron_plan::spec::Literal::Integer(1));
-        match resolver
-            .scope_of(&[], &DFSchema::empty())
-            .expr(&andiron_plan::spec::Expr::function(name, vec![argument; count]))
-        {
-            Ok(_) => true,
-            Err(error) => {
-                error.class() != Some("UNRESOLVED_ROUTINE")
-                    && error.exception() != andiron_values::Exception::Unsupported
-            }
-        }
+    let schema = DFSchema::empty();
+    let scope = resolver.scope_of(&[], &schema);
+    let is_known_with = |argument_count: usize| {
+        let arguments = vec![spec::Expr::Literal(spec::Literal::Integer(1)); argument_count];
+        scope.expr(&spec::Expr::function(name, arguments)).err().is_none_or(|error| {
+            error.class() != Some("UNRESOLVED_ROUTINE") && error.exception() != Exception::Unsupported
+        })
     };
-    Ok((0..4).any(is_known))
+    Ok((0..4).any(is_known_with))
 }
 
-/// Named relations in reach: `WITH name AS (..)`.
+/// The named relations in scope, such as those of `WITH name AS (..)`.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Names {
     definitions: HashMap<String, Resolved>,
-    /// What subqueries refer to by number.
+    /// The relations that subqueries refer to by plan id.
     references: Vec<Relation>,
     view: Option<named::ViewContext>,
     /// Whether the plan outlives the statement.
     is_stored: bool,
 }
 
-/// What resolving one plan needs.
+/// The state of the resolution of one plan.
 pub(crate) struct Resolver<'a> {
     session: &'a ResolverSession,
     state: SessionState,
@@ -128,7 +123,7 @@ pub(crate) struct Resolver<'a> {
     case_sensitive: bool,
     ids: ColumnIds,
     outer: Outer,
-    known: Mutex<Vec<Known>>,
+    known: Mutex<Vec<ResolvedSubquery>>,
     size: size::PlanSize,
 }
 
@@ -147,9 +142,9 @@ impl<'a> Resolver<'a> {
         })
     }
 
-    /// Where expressions over a relation are resolved.
-    fn scope<'b>(&'b self, of: &'b Resolved) -> Scope<'b> {
-        self.scope_of(&of.columns, of.plan.schema())
+    /// The scope for expressions over a relation.
+    fn scope<'b>(&'b self, input: &'b Resolved) -> Scope<'b> {
+        self.scope_of(&input.columns, input.plan.schema())
     }
 
     fn scope_of<'b>(&'b self, columns: &'b [OutputColumn], schema: &'b DFSchema) -> Scope<'b> {
@@ -171,7 +166,7 @@ impl<'a> Resolver<'a> {
         Ok(self.with_hidden(relation, names, depth).await?.0)
     }
 
-    /// Resolves a relation; its columns can afterwards be asked for by its number.
+    /// Resolves a relation, tags its columns with its plan id, and returns its hidden columns too.
     fn with_hidden<'b>(
         &'b self,
         relation: &'b Relation,
@@ -182,6 +177,7 @@ impl<'a> Resolver<'a> {
             if depth > PLAN_DEPTH_MAX {
                 return Err(SparkError::unsupported(format!("a plan of more than {PLAN_DEPTH_MAX} levels")));
             }
+
             let (node, depth) = (&relation.node, depth + 1);
             let size_before = self.size.get();
             let (mut resolved, hidden) = match (node, node.input()) {
@@ -203,13 +199,14 @@ impl<'a> Resolver<'a> {
             } else {
                 self.size.recount(size_before, &resolved.plan)?;
             }
+
             add_plan_id(&mut resolved, relation.plan_id);
             Ok((resolved, hidden))
         }
         .boxed()
     }
 
-    /// A node with a single input, which is resolved already.
+    /// Resolves a unary node over its resolved input.
     fn over_input<'b>(
         &'b self,
         node: &'b Node,
@@ -223,7 +220,7 @@ impl<'a> Resolver<'a> {
             let aggregated = sorting::is_aggregation(node).then(|| Box::new((input.clone(), hidden.clone())));
             let (before, expressions) = (input.columns.clone(), node.expressions());
 
-            let input = self.revealed(input, &hidden, node, &expressions)?;
+            let input = self.reveal_hidden(input, &hidden, node, &expressions)?;
             let input = self.with_file_properties(input, &expressions).boxed().await?;
             self.subqueries(&input, &expressions, names, depth).boxed().await?;
             let output = hidden::trimmed(self.unary(node, input, below, names, depth).boxed().await?)?;
@@ -233,7 +230,7 @@ impl<'a> Resolver<'a> {
         .boxed()
     }
 
-    /// A node that is not made from a single input.
+    /// Resolves a node that has no single input: a leaf, a set operation or a node that defines names.
     async fn source(&self, node: &Node, names: &Names, depth: usize) -> Result<Resolved, SparkError> {
         match node {
             Node::ReadTable { name, options, is_streaming } => {
@@ -275,7 +272,7 @@ impl<'a> Resolver<'a> {
                 let rows = self.session.catalog().remembered(relation_id).ok_or_else(|| {
                     let message =
                         format!("No DataFrame with id {relation_id} is found in the session {}", self.session.id());
-                    SparkError::plain(andiron_values::Exception::InvalidPlan, message)
+                    SparkError::plain(Exception::InvalidPlan, message)
                 })?;
                 self.distinct_from_outer(self.ids.import(rows)?)
             }
@@ -293,7 +290,8 @@ impl<'a> Resolver<'a> {
         }
     }
 
-    /// A node over its resolved input. Those that may have to run the input or resolve it again are here.
+    /// Resolves the unary nodes that may have to run their input or resolve it again; [`Self::transformed`] has the
+    /// others.
     async fn unary(
         &self,
         node: &Node,
@@ -370,7 +368,7 @@ impl<'a> Resolver<'a> {
                 };
                 Ok(input)
             }
-            // How rows are spread is a matter of speed only.
+            // Partitioning affects only performance.
             Node::RepartitionByExpression { .. } | Node::Hint { .. } => Ok(input),
             Node::WithWatermark { event_time, .. } if !input.is_streaming() => {
                 self.scope(&input).attribute(&andiron_plan::sql::name_parts(event_time)?, None)?;
@@ -400,13 +398,13 @@ impl<'a> Resolver<'a> {
         if self.case_sensitive { a == b } else { a.to_lowercase() == b.to_lowercase() }
     }
 
-    /// A number of rows that must be constant.
-    fn row_count(&self, expr: &andiron_plan::spec::Expr) -> Result<usize, SparkError> {
+    /// Evaluates the argument of LIMIT or OFFSET, which must be a non-negative constant.
+    fn row_count(&self, expr: &spec::Expr) -> Result<usize, SparkError> {
         let schema = DFSchema::empty();
         let scope = self.scope_of(&[], &schema);
         let value = scope.expr(expr)?;
         let (subclass, rule) =
-            match scope.evaluated(&value.expr)?.map(|value| scope::Typed::literal(value).as_integer()) {
+            match scope.constant_value(&value.expr)?.map(|value| scope::Typed::literal(value).as_integer()) {
                 None => ("IS_UNFOLDABLE", "evaluate to a constant value"),
                 _ if !value.data_type.is_integer() => ("DATA_TYPE", "be integer type"),
                 Some(None) => ("IS_NULL", "not be null"),
@@ -419,7 +417,7 @@ impl<'a> Resolver<'a> {
     }
 }
 
-/// Lets the columns be asked for by the client's number of their relation.
+/// Tags the columns with the plan id of their relation, by which the client can refer to them.
 fn add_plan_id(rows: &mut Resolved, id: Option<i64>) {
     let Some(id) = id else { return };
     for column in rows.columns.iter_mut().filter(|column| !column.plan_ids.contains(&id)) {
@@ -427,7 +425,7 @@ fn add_plan_id(rows: &mut Resolved, id: Option<i64>) {
     }
 }
 
-/// All but the first `skip` rows, `fetch` of them at most.
+/// Skips `skip` rows and returns at most `fetch`.
 fn limited(plan: LogicalPlan, skip: usize, fetch: Option<usize>) -> Result<LogicalPlan, SparkError> {
     Ok(LogicalPlanBuilder::from(plan).limit(skip, fetch)?.build()?)
 }

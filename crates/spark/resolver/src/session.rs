@@ -1,4 +1,4 @@
-//! All that the resolver knows of a client's session: settings, a catalog, registered functions, and a way to run plans.
+//! The resolver's view of a client session: settings, a catalog, registered functions, and a way to run plans.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::catalog::{Catalog, SharedState};
 pub trait PlanRunner: Send + Sync {
     fn context(&self) -> &SessionContext;
 
-    /// How many partitions of a plan run side by side.
+    /// The number of partitions of a plan that run concurrently.
     fn partitions(&self) -> usize;
 
     fn physical_plan<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, Arc<dyn ExecutionPlan>>;
@@ -59,7 +59,7 @@ impl ResolverSession {
         Self { id: id.to_owned(), catalog, runner, ..self.with_conf(self.conf.clone()) }
     }
 
-    /// The same session under settings that no longer follow those of its client.
+    /// The same session with fixed settings, which later changes by the client do not affect.
     pub fn with_settings(&self, settings: &Settings) -> Self {
         self.with_conf(self.conf.with_settings(settings))
     }
@@ -116,12 +116,13 @@ impl ResolverSession {
         &*self.runner
     }
 
-    /// Whether it has temporary views, cached relations, registered functions or another current database than the default.
+    /// Whether the session has temporary views, cached relations, registered functions or a non-default current
+    /// database.
     pub fn has_state(&self) -> bool {
         !self.catalog.is_initial() || self.user_code.has_functions()
     }
 
-    /// Where tables without a path live.
+    /// The directory of managed tables.
     pub fn warehouse(&self) -> Result<Location, SparkError> {
         let default = &self.shared.warehouse_dir;
         match self.conf.get("spark.sql.warehouse.dir") {

@@ -1,4 +1,4 @@
-//! What people look at: `show`, `explain`.
+//! The text output of `show` and `explain`.
 
 use andiron_execution::Resolved;
 use andiron_execution::resolved::OutputColumn;
@@ -14,14 +14,14 @@ use futures::TryStreamExt;
 
 use crate::session::ResolverSession;
 
-/// How much `explain` tells.
+/// The level of detail of `explain`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ExplainMode {
     /// The physical plan.
     Simple,
     /// All plans.
     Extended,
-    /// All plans and what is generated.
+    /// All plans and the generated code.
     Codegen,
     /// All plans with their statistics.
     Cost,
@@ -29,13 +29,13 @@ pub enum ExplainMode {
     Formatted,
 }
 
-/// What `explain` prints.
+/// The output of `explain`.
 pub async fn explain(session: &ResolverSession, relation: &Relation, mode: ExplainMode) -> Result<String, SparkError> {
     let resolved = session.resolve(relation).await?;
     explain_resolved(session, &resolved, mode).await
 }
 
-/// What `explain` prints of a resolved relation; a stream has no physical plan before a batch bounds it.
+/// The output of `explain` for a resolved relation. A stream has no physical plan until a micro-batch bounds it.
 pub async fn explain_resolved(
     session: &ResolverSession,
     rows: &Resolved,
@@ -50,6 +50,7 @@ pub async fn explain_resolved(
     if mode == ExplainMode::Simple {
         return Ok(format!("== Physical Plan ==\n{physical}\n"));
     }
+
     let optimized = if rows.is_streaming() {
         rows.plan.display_indent().to_string()
     } else {
@@ -61,7 +62,7 @@ pub async fn explain_resolved(
     ))
 }
 
-/// The first rows as text, and whether there are more.
+/// The first rows as strings, and whether there are more.
 struct Cells {
     header: Vec<String>,
     rows: Vec<Vec<String>>,
@@ -74,46 +75,47 @@ async fn cells(
     num_rows: i32,
     truncate: usize,
 ) -> Result<Cells, SparkError> {
-    let wanted = usize::try_from(num_rows.max(0)).unwrap_or(0).min(SHOW_ROWS_MAX);
-    let plan = LogicalPlanBuilder::from(rows.plan.clone()).limit(0, Some(wanted + 1))?.build()?;
+    let row_limit = usize::try_from(num_rows.max(0)).unwrap_or(0).min(SHOW_ROWS_MAX);
+    let plan = LogicalPlanBuilder::from(rows.plan.clone()).limit(0, Some(row_limit + 1))?.build()?;
     let limited = Resolved { plan, columns: rows.columns.clone() };
     let batches: Vec<RecordBatch> = session.runner().run(&limited).await?.try_collect().await?;
-    cells_of(&batches, &rows.columns, wanted, truncate, Zone::of_session(&session.conf().time_zone_name())?)
+    cells_of(&batches, &rows.columns, row_limit, truncate, Zone::of_session(&session.conf().time_zone_name())?)
 }
 
 fn cells_of(
     batches: &[RecordBatch],
     columns: &[OutputColumn],
-    wanted: usize,
+    row_limit: usize,
     truncate: usize,
     zone: Zone,
 ) -> Result<Cells, SparkError> {
-    let mut shown = Vec::new();
+    let mut rows = Vec::new();
     let mut more = false;
+
     for batch in batches {
         let printers = batch
             .columns()
             .iter()
             .zip(columns)
-            .map(|(c, of)| Printer::of_column(c, zone, of.interval_fields))
+            .map(|(c, column)| Printer::of_column(c, zone, column.interval_fields))
             .collect::<Result<Vec<_>, _>>()?;
         for row in 0..batch.num_rows() {
-            if shown.len() == wanted {
+            if rows.len() == row_limit {
                 more = true;
                 break;
             }
             let line = printers.iter().map(|printer| {
                 let mut text = String::new();
                 printer.write_or_null(row, &mut text);
-                cut(escaped(&text), truncate)
+                truncated(escaped(&text), truncate)
             });
-            shown.push(line.collect());
+            rows.push(line.collect());
         }
     }
-    Ok(Cells { header: columns.iter().map(|c| escaped(&c.name)).collect(), rows: shown, more })
+    Ok(Cells { header: columns.iter().map(|c| escaped(&c.name)).collect(), rows, more })
 }
 
-/// What `show()` prints.
+/// The output of `show()`.
 pub async fn show_string(
     session: &ResolverSession,
     rows: &Resolved,
@@ -126,7 +128,7 @@ pub async fn show_string(
     Ok(if vertical { vertical_text(&cells) } else { table_text(&cells, truncate) })
 }
 
-/// What `show()` prints of rows that are there already: the console sink's table.
+/// The output of `show()` for batches in memory, as the console sink prints it.
 pub fn show_batches(
     batches: &[RecordBatch],
     columns: &[OutputColumn],
@@ -138,7 +140,7 @@ pub fn show_batches(
     Ok(table_text(&cells, truncate))
 }
 
-/// What a notebook shows.
+/// The HTML table for notebooks.
 pub(crate) async fn html_string(
     session: &ResolverSession,
     rows: &Resolved,
@@ -151,6 +153,7 @@ pub(crate) async fn html_string(
         let cells: String = cells.iter().map(|c| format!("<{tag}>{}</{tag}>", html(c))).collect();
         format!("<tr>{cells}</tr>\n")
     };
+
     let mut out = "<table border='1'>\n".to_owned();
     out.push_str(&line("th", &cells.header));
     for row in &cells.rows {
@@ -167,7 +170,7 @@ fn only_top(rows: usize) -> String {
     format!("only showing top {rows} {}\n", if rows == 1 { "row" } else { "rows" })
 }
 
-/// Characters that would break a line of the table.
+/// Escapes the control characters that would break a line of the table.
 fn escaped(text: &str) -> String {
     if !text.contains(|c: char| c.is_control()) {
         return text.to_owned();
@@ -188,7 +191,7 @@ fn escaped(text: &str) -> String {
     out
 }
 
-fn cut(text: String, truncate: usize) -> String {
+fn truncated(text: String, truncate: usize) -> String {
     if truncate == 0 || text.chars().count() <= truncate {
         return text;
     }
@@ -199,29 +202,34 @@ fn cut(text: String, truncate: usize) -> String {
     text.chars().take(truncate - 3).chain("...".chars()).collect()
 }
 
-/// Half the terminal columns that a text takes: characters of East Asia take two.
+/// The number of terminal columns that a text takes. East Asian wide characters take two.
 fn width(text: &str) -> usize {
-    text.chars().map(|c| if matches!(u32::from(c), 0x1100..=0x115F | 0x2E80..=0xA4CF | 0xAC00..=0xD7A3 | 0xF900..=0xFAFF | 0xFE30..=0xFE6F | 0xFF00..=0xFF60 | 0xFFE0..=0xFFE6) { 2 } else { 1 }).sum()
+    let is_wide = |c: char| {
+        matches!(u32::from(c), 0x1100..=0x115F | 0x2E80..=0xA4CF | 0xAC00..=0xD7A3 | 0xF900..=0xFAFF)
+            || matches!(u32::from(c), 0xFE30..=0xFE6F | 0xFF00..=0xFF60 | 0xFFE0..=0xFFE6)
+    };
+    text.chars().map(|c| if is_wide(c) { 2 } else { 1 }).sum()
 }
 
 fn table_text(cells: &Cells, truncate: usize) -> String {
-    const LEAST_WIDTH: usize = 3;
-    let mut widths: Vec<usize> = cells.header.iter().map(|c| width(c).max(LEAST_WIDTH)).collect();
+    const MIN_WIDTH: usize = 3;
+    let mut widths: Vec<usize> = cells.header.iter().map(|c| width(c).max(MIN_WIDTH)).collect();
     for row in &cells.rows {
         for (w, cell) in widths.iter_mut().zip(row) {
             *w = (*w).max(width(cell));
         }
     }
-    let rule: String = {
-        let mut rule = "+".to_owned();
+
+    let separator: String = {
+        let mut separator = "+".to_owned();
         for w in &widths {
-            rule.push_str(&"-".repeat(*w));
-            rule.push('+');
+            separator.push_str(&"-".repeat(*w));
+            separator.push('+');
         }
-        rule.push('\n');
-        rule
+        separator.push('\n');
+        separator
     };
-    // Cut tables stand at the right, whole ones at the left.
+    // Cells are right-aligned if truncation is on, and left-aligned otherwise.
     let line = |cells: &[String]| {
         let mut line = "|".to_owned();
         for (cell, w) in cells.iter().zip(&widths) {
@@ -238,7 +246,8 @@ fn table_text(cells: &Cells, truncate: usize) -> String {
         line.push('\n');
         line
     };
-    let mut out = rule.clone();
+
+    let mut out = separator.clone();
     if cells.header.is_empty() {
         // Spark prints `++` and `||` for a relation without columns.
         "++\n".clone_into(&mut out);
@@ -249,11 +258,11 @@ fn table_text(cells: &Cells, truncate: usize) -> String {
         out.push_str("++\n");
     } else {
         out.push_str(&line(&cells.header));
-        out.push_str(&rule);
+        out.push_str(&separator);
         for row in &cells.rows {
             out.push_str(&line(row));
         }
-        out.push_str(&rule);
+        out.push_str(&separator);
     }
     if cells.more {
         out.push_str(&only_top(cells.rows.len()));
@@ -267,6 +276,7 @@ fn vertical_text(cells: &Cells) -> String {
     }
     let name_width = cells.header.iter().map(|c| width(c)).max().unwrap_or(0).max(3);
     let value_width = cells.rows.iter().flatten().map(|c| width(c)).max().unwrap_or(0).max(3);
+
     let mut out = String::new();
     for (i, row) in cells.rows.iter().enumerate() {
         let head = format!("-RECORD {i}");

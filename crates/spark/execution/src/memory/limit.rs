@@ -33,20 +33,21 @@ fn group_limit(line: &str, read: &dyn Fn(&Path) -> Option<String>) -> Option<u64
         list if list.split(',').any(|name| name == "memory") => (&["/sys/fs/cgroup/memory"], "memory.limit_in_bytes"),
         _ => return None,
     };
-    let mut least = None;
+
+    let mut lowest = None;
     for root in roots {
         // In a container this may be a host path that does not exist; the root is then the container's own cgroup.
         let mut folder = PathBuf::from(format!("{root}{group}"));
         loop {
             // `max` means unlimited and parses to `None`.
             let limit = read(&folder.join(file)).and_then(|text| text.trim().parse::<u64>().ok());
-            least = least.into_iter().chain(limit).min();
+            lowest = lowest.into_iter().chain(limit).min();
             if folder == Path::new(root) || !folder.pop() {
                 break;
             }
         }
     }
-    least
+    lowest
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! One bound for everything that queries hold, shared fairly among many of them.
+//! The memory pool: one limit for all queries, shared fairly among their operators.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -9,9 +9,9 @@ use parking_lot::Mutex;
 
 use crate::workarounds::names;
 
-/// Operators that can spill take what they like while there is plenty. When less than half is left, one that holds more
-/// than an equal share is refused, and spills; the last three eighths are left to what cannot spill, above all to the
-/// merges that spilling needs: they hold the sort keys of all batches once more.
+/// Operators that can spill grow freely while more than half of the pool is free. After that, one that holds more than
+/// an equal share is refused, and spills. The last three eighths are reserved for operators that cannot spill, above
+/// all for the merges that spilling needs, which hold a second copy of the sort keys of all batches.
 #[derive(Debug)]
 pub(super) struct SharedPool {
     bytes: usize,
@@ -21,10 +21,10 @@ pub(super) struct SharedPool {
 #[derive(Debug, Default)]
 struct State {
     used: usize,
-    /// The part of `used` that the merges of sorts hold. It counts half: they reserve each batch for its rows and again
+    /// The part of `used` that sort merges hold. It counts half, because they reserve each batch for its rows and again
     /// for its cursor.
     merging: usize,
-    /// What each operator that can spill holds, if it holds anything.
+    /// The bytes of each spillable consumer that holds any, by consumer id.
     spillable: HashMap<usize, usize>,
 }
 
@@ -64,18 +64,20 @@ impl SharedPool {
         Self { bytes, state: Mutex::default() }
     }
 
-    /// How much an operator may take now.
+    /// The number of bytes by which a consumer may grow now.
     fn available(&self, state: &State, consumer: &MemoryConsumer, additional: usize) -> usize {
         let free = self.bytes.saturating_sub(state.used.saturating_sub(state.merging / 2));
         let held = state.spillable.get(&consumer.id()).copied().unwrap_or(0);
-        // One that holds nothing has nothing to spill: it would fail. A sort that asks for much at once is spilling a
-        // merged batch, whose string views count the buffers of all its inputs; if it is refused, it writes the batch
-        // at once.
+
+        // A consumer that holds nothing cannot spill, so a refusal would fail it. A sort that requests much at once is
+        // spilling a merged batch, whose string views count the buffers of all its inputs; if it is refused, it writes
+        // the batch immediately.
         let is_merged_batch = is_sort(consumer) && additional > self.bytes / 16;
         if !consumer.can_spill() || (held == 0 && !is_merged_batch) {
             return free;
         }
-        // Even one that is alone has another to come.
+
+        // Assume at least two holders, so that a single one leaves room for the next.
         let holders = state.spillable.len().max(2);
         let is_fair = held + additional <= self.bytes / holders;
         free.saturating_sub(if is_fair { self.bytes / 8 * 3 } else { self.bytes / 2 })
@@ -105,7 +107,7 @@ impl MemoryPool for SharedPool {
         let mut state = self.state.lock();
         let available = self.available(&state, reservation.consumer(), additional);
         if additional > available {
-            // Spark's words for it, and what can be done.
+            // Spark's message, followed by the remedy.
             return Err(DataFusionError::ResourcesExhausted(format!(
                 "Unable to acquire {additional} bytes of memory, got {available}. Queries share {} bytes: \
                  andiron.query.memory.bytes gives them more.",

@@ -32,34 +32,33 @@ impl TempFileFactory for SpillFolders {
     #[expect(clippy::disallowed_methods, reason = "spill files are local and temporary")]
     fn create_temp_file(&self, _description: &str) -> DataFusionResult<Arc<dyn SpillFile>> {
         let folder = &self.folders[self.next.fetch_add(1, Ordering::Relaxed) % self.folders.len()];
-        let made = std::fs::create_dir_all(folder).and_then(|()| tempfile::tempfile_in(folder));
-        let file = made.map_err(|error| {
+        let created = std::fs::create_dir_all(folder).and_then(|()| tempfile::tempfile_in(folder));
+        let file = created.map_err(|error| {
             let text = format!("cannot make a temporary file in {} (spark.local.dir): {error}", folder.display());
             DataFusionError::IoError(io::Error::new(error.kind(), text))
         })?;
-        Ok(Arc::new(Spilled { file: Arc::new(file), bytes: Arc::default() }))
+        Ok(Arc::new(UnlinkedFile { file: Arc::new(file), bytes: Arc::default() }))
     }
 }
 
-/// An unlinked spill file.
-struct Spilled {
+struct UnlinkedFile {
     file: Arc<File>,
     bytes: Arc<AtomicU64>,
 }
 
-impl SpillFile for Spilled {
+impl SpillFile for UnlinkedFile {
     fn size(&self) -> Option<u64> {
         Some(self.bytes.load(Ordering::Relaxed))
     }
 
     fn read_stream(&self) -> DataFusionResult<Pin<Box<dyn Stream<Item = DataFusionResult<Bytes>> + Send>>> {
         let file = Arc::clone(&self.file);
-        let chunks = futures::stream::try_unfold(0, move |at| {
+        let chunks = futures::stream::try_unfold(0, move |offset| {
             let file = Arc::clone(&file);
             async move {
-                let read = tokio::task::spawn_blocking(move || chunk(&file, at)).await;
+                let read = tokio::task::spawn_blocking(move || chunk(&file, offset)).await;
                 let chunk = read.map_err(|e| DataFusionError::External(Box::new(e)))??;
-                let next = at + chunk.len() as u64;
+                let next = offset + chunk.len() as u64;
                 Ok((!chunk.is_empty()).then_some((chunk, next)))
             }
         });
@@ -67,17 +66,17 @@ impl SpillFile for Spilled {
     }
 
     fn open_writer(&self) -> DataFusionResult<Box<dyn SpillWriter>> {
-        let end = End { file: Arc::clone(&self.file), bytes: Arc::clone(&self.bytes), checked: None };
+        let end = Appender { file: Arc::clone(&self.file), bytes: Arc::clone(&self.bytes), checked: None };
         Ok(Box::new(Writer(BufWriter::with_capacity(SPILL_CHUNK_BYTES, end))))
     }
 }
 
-/// Reads one chunk at position `at`; empty at end of file.
-fn chunk(file: &File, at: u64) -> io::Result<Bytes> {
+/// Reads one chunk at position `offset`; empty at end of file.
+fn chunk(file: &File, offset: u64) -> io::Result<Bytes> {
     let mut bytes = vec![0; SPILL_CHUNK_BYTES];
     let mut read = 0;
     while read < bytes.len() {
-        match file.read_at(&mut bytes[read..], at + read as u64) {
+        match file.read_at(&mut bytes[read..], offset + read as u64) {
             Ok(0) => break,
             Ok(count) => read += count,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -88,23 +87,24 @@ fn chunk(file: &File, at: u64) -> io::Result<Bytes> {
     Ok(bytes.into())
 }
 
-/// Writes at the end of a file.
-struct End {
+/// Appends to a spill file.
+struct Appender {
     file: Arc<File>,
     bytes: Arc<AtomicU64>,
     /// The file size at the last successful free space check.
     checked: Option<u64>,
 }
 
-impl End {
+impl Appender {
     /// Fails if free space is low, because the broker's logs may be on the same disk.
-    fn check(&mut self, size: u64) -> io::Result<()> {
+    fn check_free_space(&mut self, size: u64) -> io::Result<()> {
         if self.checked.is_some_and(|checked| size < checked + SPILL_DISK_CHECK_BYTES) {
             return Ok(());
         }
+
         let disk = rustix::fs::fstatvfs(&*self.file)?;
-        let (free, all) = (disk.f_bavail * disk.f_frsize, disk.f_blocks * disk.f_frsize);
-        if free < SPILL_DISK_FREE_BYTES_MIN.min(all / 20) {
+        let (free, total) = (disk.f_bavail * disk.f_frsize, disk.f_blocks * disk.f_frsize);
+        if free < SPILL_DISK_FREE_BYTES_MIN.min(total / 20) {
             return Err(io::Error::new(
                 io::ErrorKind::StorageFull,
                 format!("No space left on device: a query that needs more than memory stops with {free} bytes free"),
@@ -115,12 +115,12 @@ impl End {
     }
 }
 
-impl Write for End {
+impl Write for Appender {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let at = self.bytes.load(Ordering::Relaxed);
-        self.check(at)?;
-        self.file.write_all_at(bytes, at)?;
-        self.bytes.store(at + bytes.len() as u64, Ordering::Relaxed);
+        let offset = self.bytes.load(Ordering::Relaxed);
+        self.check_free_space(offset)?;
+        self.file.write_all_at(bytes, offset)?;
+        self.bytes.store(offset + bytes.len() as u64, Ordering::Relaxed);
         Ok(bytes.len())
     }
 
@@ -129,7 +129,7 @@ impl Write for End {
     }
 }
 
-struct Writer(BufWriter<End>);
+struct Writer(BufWriter<Appender>);
 
 impl Write for Writer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {

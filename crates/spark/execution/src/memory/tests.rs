@@ -1,5 +1,4 @@
-//! How queries share memory, and continue on disk.
-#![allow(clippy::unwrap_used)]
+//! Tests of the memory pool and of spill files.
 
 use std::io::Write as _;
 use std::sync::Arc;
@@ -18,14 +17,14 @@ fn pool() -> Arc<dyn MemoryPool> {
     Arc::new(SharedPool::new(80 * MIB))
 }
 
-fn spiller(pool: &Arc<dyn MemoryPool>, name: &str) -> MemoryReservation {
+fn spillable(pool: &Arc<dyn MemoryPool>, name: &str) -> MemoryReservation {
     MemoryConsumer::new(name).with_can_spill(true).register(pool)
 }
 
 #[test]
-fn one_operator_takes_half() {
+fn single_operator_gets_half_of_the_pool() {
     let pool = pool();
-    let sort = spiller(&pool, "sort");
+    let sort = spillable(&pool, "sort");
     sort.try_grow(40 * MIB).unwrap();
     let error = sort.try_grow(MIB).unwrap_err();
     assert!(
@@ -36,12 +35,13 @@ fn one_operator_takes_half() {
 }
 
 #[test]
-fn a_newcomer_gets_its_share_and_the_largest_one_spills() {
+fn new_consumer_gets_its_share_and_the_largest_spills() {
     let pool = pool();
-    let (sort, join) = (spiller(&pool, "sort"), spiller(&pool, "join"));
+    let (sort, join) = (spillable(&pool, "sort"), spillable(&pool, "join"));
     sort.try_grow(40 * MIB).unwrap();
     join.try_grow(10 * MIB).unwrap();
     join.try_grow(MIB).unwrap_err();
+
     // The sort holds half: it is refused, spills, and there is room for both.
     sort.try_grow(1).unwrap_err();
     sort.free();
@@ -53,15 +53,16 @@ fn a_newcomer_gets_its_share_and_the_largest_one_spills() {
 }
 
 #[test]
-fn what_cannot_spill_has_room_beside_what_can() {
+fn memory_is_reserved_for_unspillable_consumers() {
     let pool = pool();
-    let (sort, other) = (spiller(&pool, "sort"), spiller(&pool, "other"));
+    let (sort, other) = (spillable(&pool, "sort"), spillable(&pool, "other"));
     sort.try_grow(40 * MIB).unwrap();
     other.try_grow(10 * MIB).unwrap();
     let merge = MemoryConsumer::new("merge").register(&pool);
     merge.try_grow(25 * MIB).unwrap();
-    // What holds nothing could only fail.
-    spiller(&pool, "late").try_grow(5 * MIB).unwrap();
+
+    // A consumer that holds nothing cannot spill, so it is not refused.
+    spillable(&pool, "late").try_grow(5 * MIB).unwrap();
     merge.try_grow(5 * MIB).unwrap();
     merge.try_grow(1).unwrap_err();
 }
@@ -71,31 +72,33 @@ fn a_sort_that_spills_leaves_room_for_the_merge_of_another() {
     let pool = pool();
     let merge = |name: &str| MemoryConsumer::new(name).register(&pool);
     let (first, second) = (merge("ExternalSorterMerge[0]"), merge("ExternalSorterMerge[1]"));
-    let buffer = spiller(&pool, "ExternalSorter[1]");
+    let buffer = spillable(&pool, "ExternalSorter[1]");
     first.try_grow(40 * MIB).unwrap();
     buffer.try_grow(20 * MIB).unwrap();
-    spiller(&pool, "ExternalSorter[0]").try_grow(20 * MIB).unwrap_err();
+    spillable(&pool, "ExternalSorter[0]").try_grow(20 * MIB).unwrap_err();
     second.try_grow(30 * MIB).unwrap();
     drop((first, second, buffer));
     merge("other").try_grow(81 * MIB).unwrap_err();
 }
 
 #[tokio::test]
-async fn a_spilled_file_is_read_back_and_leaves_nothing() {
+async fn spill_file_is_read_back_and_has_no_directory_entry() {
     let folder = tempfile::tempdir().unwrap();
     let folders = SpillFolders::new(&[folder.path().join("made")]);
     let file = folders.create_temp_file("test").unwrap();
     let bytes: Vec<u8> = (0..3_000_000u32).map(|i| (i % 251) as u8).collect();
+
     let mut writer = file.open_writer().unwrap();
     for part in bytes.chunks(70_001) {
         writer.write_all(part).unwrap();
     }
     writer.finish().unwrap();
+
     for _ in 0..2 {
         let read: Vec<bytes::Bytes> = file.read_stream().unwrap().try_collect().await.unwrap();
         assert!(read.concat() == bytes);
     }
     assert_eq!(file.size(), Some(3_000_000));
-    // Not even a kill leaves anything behind: there is no name that could stay.
+    // The file is unlinked, so not even a killed process leaves it behind.
     assert_eq!(std::fs::read_dir(folder.path().join("made")).unwrap().count(), 0);
 }

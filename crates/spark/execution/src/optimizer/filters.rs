@@ -20,11 +20,11 @@ use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
 use super::Rule;
 
-/// Takes the place of DataFusion's rule, and calls it for single steps.
+/// Replaces DataFusion's rule, and calls it for single steps.
 #[derive(Debug)]
 pub(super) struct PushDownFilters(pub(super) Rule);
 
-/// One operand of the ANDs at the top of a filter.
+/// One conjunct of a filter.
 #[derive(Debug, Clone)]
 pub(super) struct Condition {
     pub(super) expr: Expr,
@@ -40,14 +40,14 @@ impl Condition {
         split_conjunction_owned(predicate).into_iter().map(Self::new).collect()
     }
 
-    /// Whether the condition may be evaluated before `earlier` ones in any case.
+    /// Whether the condition may always be evaluated before the `earlier` ones.
     pub(super) fn is_free(&self, earlier: &[Self]) -> bool {
-        self.effects.is_pure() && !earlier.iter().any(|own| own.effects.is_stateful())
+        self.effects.is_pure() && !earlier.iter().any(|condition| condition.effects.is_stateful())
     }
 
     /// Whether Spark would evaluate the condition before `earlier` ones that cannot move.
     fn moves_in_spark(&self, earlier: &[Self]) -> bool {
-        self.effects.is_deterministic() && earlier.iter().all(|own| own.effects.is_deterministic())
+        self.effects.is_deterministic() && earlier.iter().all(|condition| condition.effects.is_deterministic())
     }
 
     fn is_over(&self, schema: &DFSchema) -> bool {
@@ -68,7 +68,7 @@ impl Condition {
     }
 }
 
-/// The rows that meet all conditions.
+/// Adds a filter with all conditions, if there are any.
 pub(super) fn filtered(input: Arc<LogicalPlan>, conditions: impl IntoIterator<Item = Expr>) -> Arc<LogicalPlan> {
     match conjunction(conditions) {
         Some(predicate) => Arc::new(LogicalPlan::Filter(Filter::new(predicate, input))),
@@ -76,8 +76,8 @@ pub(super) fn filtered(input: Arc<LogicalPlan>, conditions: impl IntoIterator<It
     }
 }
 
-fn under(plan: LogicalPlan, conditions: Vec<Condition>) -> LogicalPlan {
-    Arc::unwrap_or_clone(filtered(Arc::new(plan), conditions.into_iter().map(|own| own.expr)))
+fn with_filter(plan: LogicalPlan, conditions: Vec<Condition>) -> LogicalPlan {
+    Arc::unwrap_or_clone(filtered(Arc::new(plan), conditions.into_iter().map(|condition| condition.expr)))
 }
 
 /// The conditions of the filters at the top of a plan in the order of their evaluation, and the plan below them.
@@ -90,23 +90,24 @@ fn conditions_of(mut plan: LogicalPlan) -> (Vec<Condition>, LogicalPlan) {
     let all: Vec<Condition> = predicates.into_iter().rev().flat_map(Condition::split).collect();
 
     let mut seen = HashSet::new();
-    let needed: Vec<bool> = all.iter().map(|own| !own.effects.is_deterministic() || seen.insert(&own.expr)).collect();
-    (all.into_iter().zip(needed).filter_map(|(own, is_needed)| is_needed.then_some(own)).collect(), plan)
+    let needed: Vec<bool> =
+        all.iter().map(|condition| !condition.effects.is_deterministic() || seen.insert(&condition.expr)).collect();
+    (all.into_iter().zip(needed).filter_map(|(condition, is_needed)| is_needed.then_some(condition)).collect(), plan)
 }
 
-/// Whether a plan has an operator that meets a condition and that a filter above the plan can reach.
-fn reaches(plan: &LogicalPlan, is_wanted: impl Fn(&LogicalPlan) -> bool) -> Result<bool> {
+/// Whether a filter above a plan can be pushed down to an operator that satisfies `is_match`.
+fn reaches(plan: &LogicalPlan, is_match: impl Fn(&LogicalPlan) -> bool) -> Result<bool> {
     let found = plan.apply(|node| {
         Ok(match node {
             LogicalPlan::Limit(_) => TreeNodeRecursion::Jump,
-            _ if is_wanted(node) => TreeNodeRecursion::Stop,
+            _ if is_match(node) => TreeNodeRecursion::Stop,
             _ => TreeNodeRecursion::Continue,
         })
     })?;
     Ok(found == TreeNodeRecursion::Stop)
 }
 
-/// Whether a projection or the keys of a join fail for values that queries filter out first.
+/// Whether a projection or the keys of a join fail for values that queries usually filter out first.
 fn rejects_values(node: &LogicalPlan) -> bool {
     match node {
         LogicalPlan::Projection(projection) => Effects::of_all(&projection.expr).failure == Failure::Common,
@@ -140,9 +141,9 @@ impl OptimizerRule for PushDownFilters {
         Ok(Transformed::yes(match input {
             LogicalPlan::Projection(projection) => through_projection(conditions, projection)?,
             LogicalPlan::Join(join) => self.through_join(conditions, join, config)?,
-            LogicalPlan::TableScan(scan) => under(with_scan_filters(scan, &conditions)?, conditions),
-            // It has a row even for no input, so a false condition below it would be lost.
-            LogicalPlan::Aggregate(ref aggregate) if aggregate.group_expr.is_empty() => under(input, conditions),
+            LogicalPlan::TableScan(scan) => with_filter(with_scan_filters(scan, &conditions)?, conditions),
+            // A global aggregation has a row even for empty input, so a false condition below it would be lost.
+            LogicalPlan::Aggregate(ref aggregate) if aggregate.group_expr.is_empty() => with_filter(input, conditions),
             other => self.through_other(conditions, other, config)?,
         }))
     }
@@ -166,23 +167,23 @@ impl PushDownFilters {
                 staying.push(condition);
                 continue;
             }
-            let (kept, below) = conditions_of(self.0.rewrite(under(plan, vec![condition]), config)?.data);
+            let (kept, below) = conditions_of(self.0.rewrite(with_filter(plan, vec![condition]), config)?.data);
             staying.extend(kept);
             plan = below;
         }
-        Ok(under(plan, staying))
+        Ok(with_filter(plan, staying))
     }
 
     fn through_join(&self, above: Vec<Condition>, mut join: Join, config: &dyn OptimizerConfig) -> Result<LogicalPlan> {
-        let own = join.filter.take().map_or_else(Vec::new, Condition::split);
-        let mut sides = Sides::of(&join, own.iter().chain(&above))?;
+        let join_conditions = join.filter.take().map_or_else(Vec::new, Condition::split);
+        let mut sides = Sides::of(&join, join_conditions.iter().chain(&above))?;
 
-        let (mut pure_own, mut pure_above) = (Vec::new(), Vec::new());
+        let (mut pure_in_join, mut pure_above) = (Vec::new(), Vec::new());
         let (mut in_join, mut staying) = (Vec::new(), Vec::new());
-        for condition in own {
+        for condition in join_conditions {
             let has_moved = sides.offer(&condition, join.join_type.on_lr_is_preserved(), &in_join)?;
             if condition.is_free(&in_join) {
-                pure_own.push(condition.expr);
+                pure_in_join.push(condition.expr);
             } else if !has_moved {
                 in_join.push(condition);
             }
@@ -200,12 +201,13 @@ impl PushDownFilters {
         // DataFusion places the pure conditions again, and infers more for the other side. The copies are dropped
         // below.
         [join.left, join.right] = sides.inputs;
-        join.filter = conjunction(pure_own);
-        let (mut kept, plan) = conditions_of(self.0.rewrite(under(LogicalPlan::Join(join), pure_above), config)?.data);
+        join.filter = conjunction(pure_in_join);
+        let (mut kept, plan) =
+            conditions_of(self.0.rewrite(with_filter(LogicalPlan::Join(join), pure_above), config)?.data);
         let LogicalPlan::Join(mut join) = plan else { return internal_err!("filter pushdown replaced a join") };
-        join.filter = conjunction(join.filter.into_iter().chain(in_join.into_iter().map(|own| own.expr)));
+        join.filter = conjunction(join.filter.into_iter().chain(in_join.into_iter().map(|condition| condition.expr)));
         kept.extend(staying);
-        Ok(under(LogicalPlan::Join(join), kept))
+        Ok(with_filter(LogicalPlan::Join(join), kept))
     }
 }
 
@@ -228,22 +230,24 @@ struct Sides {
 
 impl Sides {
     fn of<'c>(join: &Join, mut conditions: impl Iterator<Item = &'c Condition>) -> Result<Self> {
-        let is_future_key = |own: &Condition| {
-            own.is_equality() && !own.is_over(join.left.schema()) && !own.is_over(join.right.schema())
+        let is_future_key = |condition: &Condition| {
+            condition.is_equality() && !condition.is_over(join.left.schema()) && !condition.is_over(join.right.schema())
         };
-        let of_keys = keys_reject_values(join)
-            || conditions.any(|own| own.effects.failure == Failure::Common && is_future_key(own));
-        let need_guards =
-            [of_keys || reaches(&join.left, rejects_values)?, of_keys || reaches(&join.right, rejects_values)?];
+        let keys_can_fail = keys_reject_values(join)
+            || conditions.any(|condition| condition.effects.failure == Failure::Common && is_future_key(condition));
+        let need_guards = [
+            keys_can_fail || reaches(&join.left, rejects_values)?,
+            keys_can_fail || reaches(&join.right, rejects_values)?,
+        ];
         let mut inputs = [Arc::clone(&join.left), Arc::clone(&join.right)];
 
         // Spark infers that the keys are not null, so that functions below the join never see such rows.
         let drops_null_keys: [bool; 2] = join.join_type.on_lr_is_preserved().into();
-        for at in (0..2).filter(|at| need_guards[*at] && drops_null_keys[*at]) {
+        for side in (0..2).filter(|side| need_guards[*side] && drops_null_keys[*side]) {
             if join.null_equality == NullEquality::NullEqualsNothing && !join.null_aware {
-                let keys = join.on.iter().map(|(left, right)| [left, right][at]);
+                let keys = join.on.iter().map(|(left, right)| [left, right][side]);
                 let columns = keys.filter(|key| matches!(key, Expr::Column(_)));
-                inputs[at] = filtered(Arc::clone(&inputs[at]), columns.map(|key| key.clone().is_not_null()));
+                inputs[side] = filtered(Arc::clone(&inputs[side]), columns.map(|key| key.clone().is_not_null()));
             }
         }
         Ok(Self { inputs, need_guards })
@@ -253,32 +257,33 @@ impl Sides {
     /// Returns whether the condition itself was added.
     fn offer(&mut self, condition: &Condition, allowed: (bool, bool), earlier: &[Condition]) -> Result<bool> {
         let allowed: [bool; 2] = allowed.into();
-        let Some(at) = (0..2).find(|at| allowed[*at] && condition.is_over(self.inputs[*at].schema())) else {
+        let Some(side) = (0..2).find(|side| allowed[*side] && condition.is_over(self.inputs[*side].schema())) else {
             return Ok(false);
         };
-        let input = Arc::clone(&self.inputs[at]);
+        let input = Arc::clone(&self.inputs[side]);
 
         let added = if condition.is_free(earlier) {
             Some(condition.expr.clone())
         } else if !condition.moves_in_spark(earlier) {
             None
-        } else if self.need_guards[at] || (condition.is_equality() && reaches(&input, is_cross_join)?) {
+        } else if self.need_guards[side] || (condition.is_equality() && reaches(&input, is_cross_join)?) {
             Some(condition.expr.clone())
         } else {
             let lenient = condition.lenient(input.schema())?;
-            self.inputs[at] = filtered(input, lenient);
+            self.inputs[side] = filtered(input, lenient);
             return Ok(false);
         };
         let has_moved = added.is_some();
-        self.inputs[at] = filtered(input, added);
+        self.inputs[side] = filtered(input, added);
         Ok(has_moved)
     }
 }
 
-/// The scan with the conditions by which it can skip files and rows. All of them are evaluated again above it.
+/// Gives a scan the conditions by which it can skip files and rows. All of them are evaluated again above it.
 fn with_scan_filters(mut scan: TableScan, conditions: &[Condition]) -> Result<LogicalPlan> {
     let mut offered = Vec::new();
-    for condition in conditions.iter().take_while(|own| scan.fetch.is_none() && !own.effects.is_stateful()) {
+    for condition in conditions.iter().take_while(|condition| scan.fetch.is_none() && !condition.effects.is_stateful())
+    {
         if condition.effects.is_pure() && !has_conditional(&condition.expr) && !has_subquery(&condition.expr) {
             offered.push(condition.expr.clone());
         } else {
@@ -298,7 +303,7 @@ fn with_scan_filters(mut scan: TableScan, conditions: &[Condition]) -> Result<Lo
 fn through_projection(conditions: Vec<Condition>, mut projection: Projection) -> Result<LogicalPlan> {
     let effects = Effects::of_all(&projection.expr);
     if effects.is_stateful() {
-        return Ok(under(LogicalPlan::Projection(projection), conditions));
+        return Ok(with_filter(LogicalPlan::Projection(projection), conditions));
     }
 
     let (mut moved, mut staying) = (Vec::new(), Vec::new());
@@ -315,10 +320,11 @@ fn through_projection(conditions: Vec<Condition>, mut projection: Projection) ->
         }
     }
     projection.input = filtered(projection.input, moved);
-    Ok(under(LogicalPlan::Projection(projection), staying))
+    Ok(with_filter(LogicalPlan::Projection(projection), staying))
 }
 
-/// The condition over the input of a projection, unless that would repeat what is expensive, random or large.
+/// Rewrites a condition over the input of a projection, unless that would repeat an expensive, random or large
+/// expression.
 fn inlined(condition: &Expr, projection: &Projection) -> Result<Option<Expr>> {
     let definition = |part: &Expr| -> Result<Option<&Expr>> {
         let Expr::Column(column) = part else { return Ok(None) };
@@ -333,7 +339,8 @@ fn inlined(condition: &Expr, projection: &Projection) -> Result<Option<Expr>> {
         let definition = definition(part)?;
         before += 1;
         after += definition.map_or(1, node_count);
-        is_repeatable &= definition.is_none_or(|own| Effects::of(own).is_repeatable() && !has_subquery(own));
+        is_repeatable &=
+            definition.is_none_or(|definition| Effects::of(definition).is_repeatable() && !has_subquery(definition));
         Ok(TreeNodeRecursion::Continue)
     })?;
     if !is_repeatable || after > INLINED_CONDITION_NODES_MAX.max(before) {
@@ -341,7 +348,8 @@ fn inlined(condition: &Expr, projection: &Projection) -> Result<Option<Expr>> {
     }
 
     let replace = |part: Expr| {
-        Ok(definition(&part)?.map_or(Transformed::no(part), |own| Transformed::yes(own.clone().unalias_nested().data)))
+        Ok(definition(&part)?
+            .map_or(Transformed::no(part), |definition| Transformed::yes(definition.clone().unalias_nested().data)))
     };
     condition.clone().transform_up(replace).data().map(Some)
 }

@@ -12,7 +12,7 @@ use datafusion::logical_expr::{Expr, Filter, Join, LogicalPlan};
 
 use super::filters::{Condition, filtered};
 
-/// An optimized plan as DataFusion's physical planner can take it.
+/// Prepares an optimized plan for DataFusion's physical planner.
 pub fn lowered(plan: LogicalPlan) -> Result<LogicalPlan> {
     let lower = |node: LogicalPlan| {
         let schema = match node.inputs().as_slice() {
@@ -38,8 +38,8 @@ pub fn lowered(plan: LogicalPlan) -> Result<LogicalPlan> {
     plan.transform_up_with_subqueries(lower).data()
 }
 
-/// A column of a projection or the key of a join. The physical rules substitute these into filters unless they are
-/// compiled.
+/// Lowers a column of a projection or the key of a join. The physical rules substitute these into filters unless they
+/// are compiled.
 fn output(expr: Expr, schema: &DFSchema) -> Result<Expr> {
     if let Expr::Alias(_) = expr {
         return expr.map_children(|inner| output(inner, schema).map(Transformed::yes)).data();
@@ -47,7 +47,7 @@ fn output(expr: Expr, schema: &DFSchema) -> Result<Expr> {
     let expr = lazy(expr, schema)?;
     let effects = Effects::of(&expr);
     let is_pinned = matches!(&expr, Expr::ScalarFunction(call)
-        if Compiled::of(&call.func).is_some_and(|own| !own.effects().is_pure()));
+        if Compiled::of(&call.func).is_some_and(|compiled| !compiled.effects().is_pure()));
 
     // With several columns a filter would grow by a factor in each projection.
     let mut columns = 0;
@@ -58,7 +58,7 @@ fn output(expr: Expr, schema: &DFSchema) -> Result<Expr> {
     if is_pinned || (effects.is_pure() && columns < 2) { Ok(expr) } else { compile(Kind::Pinned, vec![expr], schema) }
 }
 
-/// The conditions that can be evaluated first and in any order, and the others in their order.
+/// Separates the conditions that can be evaluated first and in any order from the others, which keep their order.
 fn separated(predicate: Expr, schema: &DFSchema) -> Result<(Vec<Expr>, Vec<Expr>)> {
     let (mut free, mut ordered) = (Vec::new(), Vec::new());
     for condition in Condition::split(predicate) {
@@ -68,7 +68,7 @@ fn separated(predicate: Expr, schema: &DFSchema) -> Result<(Vec<Expr>, Vec<Expr>
             ordered.push(condition);
         }
     }
-    let ordered = ordered.into_iter().map(|own| lazy(own.expr, schema));
+    let ordered = ordered.into_iter().map(|condition| lazy(condition.expr, schema));
     Ok((free, ordered.collect::<Result<_>>()?))
 }
 

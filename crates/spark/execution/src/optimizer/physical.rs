@@ -1,4 +1,4 @@
-//! Keeps DataFusion's physical rules from undoing the order that the logical plan has.
+//! Keeps DataFusion's physical rules from changing the evaluation order of the logical plan.
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::workarounds::names;
 type Plan = Arc<dyn ExecutionPlan>;
 type Rule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 
-/// One of DataFusion's physical rules as it may run.
+/// Wraps one of DataFusion's physical rules, if it needs a restriction.
 pub(crate) fn restricted(rule: Rule) -> Rule {
     match rule.name() {
         // It would move the projection below a filter or a limit, or into a scan.
@@ -44,7 +44,7 @@ impl PhysicalOptimizerRule for StopAtProjections {
         let separated = plan.transform_up(|node| {
             let input = node
                 .downcast_ref::<ProjectionExec>()
-                .filter(|projection| projection.expr().iter().any(|own| (self.having)(&own.expr)))
+                .filter(|projection| projection.expr().iter().any(|column| (self.having)(&column.expr)))
                 .map(|projection| Arc::new(BarrierExec(Arc::clone(projection.input()))) as Plan);
             match input {
                 Some(input) => replace_children_if_necessary(node, vec![input]).map(Transformed::yes),
@@ -71,7 +71,7 @@ impl PhysicalOptimizerRule for StopAtProjections {
     }
 }
 
-/// Passes rows on. No rule moves anything past an operator that it does not know.
+/// Passes rows through. No rule moves anything past an operator that it does not know.
 #[derive(Debug)]
 struct BarrierExec(Plan);
 

@@ -38,9 +38,11 @@ impl OptimizerRule for OptimizeProjections {
                 projection.input = filtered(projection.input, [lit(true)]);
                 depths.clear();
             }
+
             let columns = projection.schema.fields().iter().zip(&projection.expr);
-            let own = columns.map(|(field, expr)| (field.name(), depth(expr, &depths))).filter(|(_, depth)| *depth > 0);
-            depths = own.map(|(name, depth)| (name.clone(), depth)).collect();
+            let merged =
+                columns.map(|(field, expr)| (field.name(), depth(expr, &depths))).filter(|(_, depth)| *depth > 0);
+            depths = merged.map(|(name, depth)| (name.clone(), depth)).collect();
             Ok(Transformed::new_transformed(LogicalPlan::Projection(projection), separates))
         })?;
 

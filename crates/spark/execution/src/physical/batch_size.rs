@@ -37,7 +37,7 @@ use super::steps::{StepsExec, is_step, split_steps};
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// Rewrites an optimized plan.
+/// Rewrites an optimized plan so that its batches are bounded by bytes.
 pub(super) async fn bound_batches(plan: Plan, session: &dyn Session) -> DataFusionResult<Plan> {
     let mut scans = Vec::new();
     plan.apply(|node| {
@@ -77,14 +77,15 @@ fn bound(plan: Plan) -> DataFusionResult<Plan> {
         let plan = with_children(plan, |input| Ok(BatchSizeExec::around(input, Role::Input)))?;
         return Ok(BatchSizeExec::around(plan, Role::Repartition));
     }
+
     match plan.downcast_ref::<FilterExec>() {
-        // It has a limit, and so is no step.
+        // This filter has a limit, so `StepsExec` does not run it.
         Some(filter) => Ok(Arc::new(filter.with_batch_size(1)?)),
         None => Ok(plan),
     }
 }
 
-/// How many rows of this size make a batch.
+/// The number of rows of this size that fill a batch.
 fn rows_for(row_bytes: usize) -> usize {
     (BATCH_BYTES / row_bytes.max(1)).clamp(1, BATCH_ROWS)
 }
@@ -116,7 +117,7 @@ async fn parquet_row_bytes(scan: &FileScanConfig, session: &dyn Session) -> Data
     Ok(usize::try_from(row_bytes).unwrap_or(0))
 }
 
-/// Reads the first batch of a stream, and returns how many such rows make a batch, and the whole stream.
+/// Reads the first batch of a stream. Returns the number of such rows that fill a batch, and the complete stream.
 pub(super) async fn sample(
     mut rows: SendableRecordBatchStream,
 ) -> DataFusionResult<(usize, SendableRecordBatchStream)> {
@@ -129,19 +130,19 @@ pub(super) async fn sample(
     Ok((batch_rows, Box::pin(RecordBatchStreamAdapter::new(schema, rows))))
 }
 
-/// The bytes of a batch's own rows. Slices and views may keep much larger buffers.
+/// The bytes that the rows of a batch use. Slices and views may keep much larger buffers alive.
 pub fn used_bytes(batch: &RecordBatch) -> usize {
-    fn of(data: &arrow::array::ArrayData) -> usize {
+    fn array_bytes(data: &arrow::array::ArrayData) -> usize {
         use arrow::datatypes::DataType::{BinaryView, Utf8View};
         match data.data_type() {
             // The low 32 bits of a view are its length.
             Utf8View | BinaryView => data.buffer::<u128>(0).iter().take(data.len()).map(|v| *v as u32 as usize).sum(),
             _ if data.child_data().is_empty() => data.get_slice_memory_size().unwrap_or(0),
-            // A sliced list keeps all elements, so this may be too much.
-            _ => data.child_data().iter().map(of).sum(),
+            // A sliced list keeps all elements, so this may overestimate.
+            _ => data.child_data().iter().map(array_bytes).sum(),
         }
     }
-    batch.columns().iter().map(|column| of(&column.to_data())).sum()
+    batch.columns().iter().map(|column| array_bytes(&column.to_data())).sum()
 }
 
 /// A context for one operator with another batch size.
@@ -156,7 +157,7 @@ enum Role {
     Query(usize),
     Repartition,
     Join,
-    /// Below the two above: runs their input in the context that they were given.
+    /// An input of a repartitioning or a join. It runs in the context that their wrapper received.
     Input,
 }
 
@@ -164,12 +165,12 @@ enum Role {
 struct BatchSizeExec {
     plan: Plan,
     role: Role,
-    handed: Mutex<Handed>,
+    handoff: Mutex<Handoff>,
 }
 
-/// What an input gets from the `BatchSizeExec` above its consumer.
+/// State that the `BatchSizeExec` above an operator passes to the one below it.
 #[derive(Default)]
-struct Handed {
+struct Handoff {
     context: Option<Arc<TaskContext>>,
     /// Partitions that were started for a sample.
     started: Vec<(usize, SendableRecordBatchStream)>,
@@ -177,7 +178,7 @@ struct Handed {
 
 impl BatchSizeExec {
     fn around(plan: Plan, role: Role) -> Plan {
-        Arc::new(Self { plan, role, handed: Mutex::default() })
+        Arc::new(Self { plan, role, handoff: Mutex::default() })
     }
 
     /// Samples the probe side, and then starts the join.
@@ -189,7 +190,7 @@ impl BatchSizeExec {
         let probe = Arc::clone(join.children()[1]);
         let (rows, started) = sample(probe.execute(partition, Arc::clone(&context))?).await?;
         if let Some(input) = probe.downcast_ref::<Self>() {
-            input.handed.lock().started.push((partition, started));
+            input.handoff.lock().started.push((partition, started));
         }
         let is_smaller = rows < context.session_config().batch_size();
         join.execute(partition, if is_smaller { with_batch_size(&context, rows) } else { context })
@@ -235,24 +236,25 @@ impl ExecutionPlan for BatchSizeExec {
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DataFusionResult<SendableRecordBatchStream> {
         if matches!(self.role, Role::Repartition | Role::Join) {
             for input in self.plan.children().into_iter().filter_map(|input| input.downcast_ref::<Self>()) {
-                input.handed.lock().context = Some(Arc::clone(&context));
+                input.handoff.lock().context = Some(Arc::clone(&context));
             }
         }
+
         match self.role {
             Role::Query(rows) => self.plan.execute(partition, with_batch_size(&context, rows)),
-            // At this size DataFusion's coalescer passes every batch on as it is.
+            // At this size DataFusion's coalescer passes every batch through unchanged.
             Role::Repartition => Ok(coalesced(self.plan.execute(partition, with_batch_size(&context, 1))?, &context)),
             Role::Join => {
                 let rows = futures::stream::once(Self::join(Arc::clone(&self.plan), partition, context)).try_flatten();
                 Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)))
             }
             Role::Input => {
-                let mut handed = self.handed.lock();
-                if let Some(at) = handed.started.iter().position(|(started, _)| *started == partition) {
-                    return Ok(handed.started.swap_remove(at).1);
+                let mut handoff = self.handoff.lock();
+                if let Some(index) = handoff.started.iter().position(|(started, _)| *started == partition) {
+                    return Ok(handoff.started.swap_remove(index).1);
                 }
-                let context = handed.context.clone().unwrap_or(context);
-                drop(handed);
+                let context = handoff.context.clone().unwrap_or(context);
+                drop(handoff);
                 self.plan.execute(partition, context)
             }
         }

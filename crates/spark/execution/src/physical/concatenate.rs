@@ -87,6 +87,7 @@ impl ExecutionPlan for ConcatenateExec {
         if to - from == 1 {
             return self.input.execute(from, context);
         }
+
         let bytes = CONCATENATE_AHEAD_BYTES / (to - from).max(1);
         let streams = (from..to).map(|number| {
             let (input, context) = (Arc::clone(&self.input), Arc::clone(&context));
@@ -113,7 +114,7 @@ impl ExecutionPlan for ConcatenateExec {
 }
 
 /// The semaphore permits for a batch: its size, capped at the partition's prefetch budget.
-fn room_of(batch: &RecordBatch, bytes: usize) -> u32 {
+fn permits_for(batch: &RecordBatch, bytes: usize) -> u32 {
     u32::try_from(batch.get_array_memory_size().clamp(1, bytes.max(1))).unwrap_or(u32::MAX)
 }
 
@@ -123,15 +124,16 @@ pub fn ahead(
     bytes: usize,
     open: impl FnOnce() -> DataFusionResult<SendableRecordBatchStream> + Send + 'static,
 ) -> SendableRecordBatchStream {
-    let room = Arc::new(Semaphore::new(bytes.max(1)));
-    let taken = Arc::clone(&room);
+    let budget = Arc::new(Semaphore::new(bytes.max(1)));
+    let producer_budget = Arc::clone(&budget);
     let mut builder = RecordBatchReceiverStreamBuilder::new(Arc::clone(&schema), CONCATENATE_AHEAD_BATCHES);
     let out = builder.tx();
+
     builder.spawn(async move {
         let mut rows = open()?;
         while let Some(batch) = rows.next().await {
             let batch = batch?;
-            if let Ok(permit) = taken.acquire_many(room_of(&batch, bytes)).await {
+            if let Ok(permit) = producer_budget.acquire_many(permits_for(&batch, bytes)).await {
                 // The reader returns the permits when it receives the batch.
                 permit.forget();
             }
@@ -141,9 +143,10 @@ pub fn ahead(
         }
         Ok(())
     });
+
     let rows = builder.build().inspect(move |batch| {
         if let Ok(batch) = batch {
-            room.add_permits(room_of(batch, bytes) as usize);
+            budget.add_permits(permits_for(batch, bytes) as usize);
         }
     });
     Box::pin(RecordBatchStreamAdapter::new(schema, rows))

@@ -95,6 +95,7 @@ impl ExecutionPlan for SpillingJoinExec {
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DataFusionResult<SendableRecordBatchStream> {
         let left = self.join.left.execute(partition, Arc::clone(&context))?;
         let right = self.join.right.execute(partition, Arc::clone(&context))?;
+
         // This operator reserves memory for the wrapped join, which gets an unbounded pool so that it cannot fail
         // midway.
         let unbounded = TaskContext::default().with_session_config(context.session_config().clone());
@@ -105,6 +106,7 @@ impl ExecutionPlan for SpillingJoinExec {
             metrics: SpillMetrics::new(&self.metrics, partition),
             name: format!("SpillingJoinExec[{partition}]"),
         });
+
         let rows = work.joined(Side::Stream(left), Side::Stream(right), 0);
         let rows = Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows));
         // The wrapped join applies `fetch` per spill partition, so apply it again to the combined output.
@@ -162,12 +164,12 @@ impl Work {
             let left = self.open(left, self.join.left.schema())?;
             let build = self.build(left).await?;
             if build.rest.is_none() {
-                return self.in_memory(build, right).await;
+                return self.join_in_memory(build, right).await;
             }
             if level < JOIN_LEVELS_MAX {
-                return self.in_parts(build, right, level).await;
+                return self.join_partitioned(build, right, level).await;
             }
-            self.in_pieces(build, right)
+            self.join_in_chunks(build, right)
         };
         futures::stream::once(rows).try_flatten().boxed()
     }
@@ -190,7 +192,7 @@ impl Work {
         Ok(Build { batches, reservation, rest: None })
     }
 
-    async fn in_memory(&self, build: Build, right: Side) -> DataFusionResult<Rows> {
+    async fn join_in_memory(&self, build: Build, right: Side) -> DataFusionResult<Rows> {
         let (left_schema, right_schema) = (self.join.left.schema(), self.join.right.schema());
         let held = futures::stream::iter(build.batches.into_iter().map(Ok));
         let left = StreamInput::plan(Box::pin(RecordBatchStreamAdapter::new(left_schema, held)))?;
@@ -208,15 +210,17 @@ impl Work {
     }
 
     /// Hash-partitions both sides into spill files and joins each pair recursively.
-    async fn in_parts(self: Arc<Self>, build: Build, right: Side, level: u32) -> DataFusionResult<Rows> {
+    async fn join_partitioned(self: Arc<Self>, build: Build, right: Side, level: u32) -> DataFusionResult<Rows> {
         let (left_schema, right_schema) = (self.join.left.schema(), self.join.right.schema());
         let (left_keys, right_keys): (Vec<_>, Vec<_>) = self.join.on.iter().cloned().unzip();
+
         let read = futures::stream::iter(build.batches.into_iter().map(Ok));
         let left = read.chain(build.rest.map_or_else(|| futures::stream::empty().boxed(), StreamExt::boxed)).boxed();
-        let left = self.parted(left, left_schema, &left_keys, level).await?;
+        let left = self.spill_partitions(left, left_schema, &left_keys, level).await?;
         drop(build.reservation);
         let right = self.open(right, Arc::clone(&right_schema))?.boxed();
-        let right = self.parted(right, right_schema, &right_keys, level).await?;
+        let right = self.spill_partitions(right, right_schema, &right_keys, level).await?;
+
         let parts = futures::stream::iter(left.into_iter().zip(right));
         Ok(parts
             .map(move |(left, right)| Arc::clone(&self).joined(Side::File(left), Side::File(right), level + 1))
@@ -225,7 +229,7 @@ impl Work {
     }
 
     /// Writes one spill file per hash partition; `None` for an empty partition.
-    async fn parted(
+    async fn spill_partitions(
         &self,
         mut rows: Rows,
         schema: SchemaRef,
@@ -237,26 +241,28 @@ impl Work {
         let spills = self.spills(Arc::clone(&schema));
         let mut parts = Vec::with_capacity(JOIN_PARTS);
         for _ in 0..JOIN_PARTS {
-            let small = BatchCoalescer::new(Arc::clone(&schema), JOIN_PART_BATCH_ROWS);
-            parts.push((small, spills.create_in_progress_file("joining")?));
+            let buffer = BatchCoalescer::new(Arc::clone(&schema), JOIN_PART_BATCH_ROWS);
+            parts.push((buffer, spills.create_in_progress_file("joining")?));
         }
+
         while let Some(batch) = rows.next().await {
             let batch = batch?;
-            for (rows, (small, file)) in by_part(&batch, keys, &state)?.into_iter().zip(&mut parts) {
+            for (rows, (buffer, file)) in rows_by_partition(&batch, keys, &state)?.into_iter().zip(&mut parts) {
                 if !rows.is_empty() {
-                    small.push_batch(take_record_batch(&batch, &UInt32Array::from(rows))?)?;
+                    buffer.push_batch(take_record_batch(&batch, &UInt32Array::from(rows))?)?;
                 }
-                if small.size() > BATCH_BYTES / 4 {
-                    small.finish_buffered_batch()?;
+                if buffer.size() > BATCH_BYTES / 4 {
+                    buffer.finish_buffered_batch()?;
                 }
-                while let Some(batch) = small.next_completed_batch() {
+                while let Some(batch) = buffer.next_completed_batch() {
                     file.append_batch(&batch)?;
                 }
             }
         }
-        let finished = parts.into_iter().map(|(mut small, mut file)| {
-            small.finish_buffered_batch()?;
-            while let Some(batch) = small.next_completed_batch() {
+
+        let finished = parts.into_iter().map(|(mut buffer, mut file)| {
+            buffer.finish_buffered_batch()?;
+            while let Some(batch) = buffer.next_completed_batch() {
                 file.append_batch(&batch)?;
             }
             file.finish()
@@ -266,39 +272,40 @@ impl Work {
 
     /// Fallback for a skewed key whose rows exceed memory: joins each chunk of the build side with the whole probe
     /// side. Valid only for join types that do not track whether a probe row was matched.
-    fn in_pieces(self: Arc<Self>, first: Build, right: Side) -> DataFusionResult<Rows> {
+    fn join_in_chunks(self: Arc<Self>, first: Build, right: Side) -> DataFusionResult<Rows> {
         use JoinType::{Inner, Left, LeftAnti, LeftMark, LeftSemi};
         let Side::File(right) = right else {
-            return Err(DataFusionError::Internal("a join in pieces needs its right side in a file".to_owned()));
+            return Err(DataFusionError::Internal("a chunked join needs its right side in a file".to_owned()));
         };
         if !matches!(self.join.join_type, Inner | Left | LeftSemi | LeftAnti | LeftMark) {
             let text = "one key of the join has more rows on the side that is held in memory than fit there";
             return Err(DataFusionError::ResourcesExhausted(text.to_owned()));
         }
-        let pieces = futures::stream::try_unfold(Some(Piece::Held(first)), move |piece| {
+
+        let chunks = futures::stream::try_unfold(Some(Chunk::Held(first)), move |chunk| {
             let (work, right) = (Arc::clone(&self), right.clone());
             async move {
-                let mut build = match piece {
-                    Some(Piece::Held(build)) => build,
-                    Some(Piece::Unread(rows)) => work.build(rows).await?,
+                let mut build = match chunk {
+                    Some(Chunk::Held(build)) => build,
+                    Some(Chunk::Unread(rows)) => work.build(rows).await?,
                     None => return Ok(None),
                 };
-                let rest = build.rest.take().map(Piece::Unread);
-                Ok::<_, DataFusionError>(Some((work.in_memory(build, Side::File(right)).await?, rest)))
+                let rest = build.rest.take().map(Chunk::Unread);
+                Ok::<_, DataFusionError>(Some((work.join_in_memory(build, Side::File(right)).await?, rest)))
             }
         });
-        Ok(pieces.try_flatten().boxed())
+        Ok(chunks.try_flatten().boxed())
     }
 }
 
-/// The next build-side chunk for [`Work::in_pieces`].
-enum Piece {
+/// The next build-side chunk for [`Work::join_in_chunks`].
+enum Chunk {
     Held(Build),
     Unread(SendableRecordBatchStream),
 }
 
 /// Groups the batch's row indices by hash partition.
-fn by_part(
+fn rows_by_partition(
     batch: &RecordBatch,
     keys: &[Arc<dyn PhysicalExpr>],
     state: &RandomState,
@@ -307,6 +314,7 @@ fn by_part(
     let columns = columns.collect::<DataFusionResult<Vec<_>>>()?;
     let mut hashes = vec![0; batch.num_rows()];
     create_hashes(&columns, state, &mut hashes)?;
+
     let mut parts = vec![Vec::new(); JOIN_PARTS];
     for (row, hash) in (0..).zip(hashes) {
         parts[(hash >> 32) as usize % JOIN_PARTS].push(row);

@@ -44,12 +44,12 @@ impl PartialOrd for Layout {
     }
 }
 
-/// The same rows in at most `partitions` partitions, in their order.
+/// Merges adjacent partitions down to at most `partitions`, keeping the row order.
 pub fn coalesced(input: LogicalPlan, partitions: usize) -> LogicalPlan {
     LogicalPlan::Extension(Extension { node: Arc::new(Layout { input, change: Change::Coalesce(partitions.max(1)) }) })
 }
 
-/// The same partitions, each of them sorted.
+/// Sorts each partition independently.
 pub fn sorted_within_partitions(input: LogicalPlan, order: Vec<Sort>) -> LogicalPlan {
     LogicalPlan::Extension(Extension { node: Arc::new(Layout { input, change: Change::Sort(order) }) })
 }
@@ -107,7 +107,7 @@ impl UserDefinedLogicalNodeCore for Layout {
         };
         match inputs.pop() {
             Some(input) => Ok(Self { input, change }),
-            None => Err(DataFusionError::Internal("partitions of no relation".to_owned())),
+            None => Err(DataFusionError::Internal("a partition operation has no input".to_owned())),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Batches in memory as a table. DataFusion's own redistributes them by their size, so that rows lose their order.
+//! A table of in-memory batches. DataFusion's `MemTable` redistributes them by size, which loses the row order.
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use datafusion::physical_plan::{
 
 use crate::table_scan::{Planned, table_scan};
 
-/// Batches by partition; partitions and the rows in them stay in their order.
+/// Batches by partition. Partitions and the rows in them keep their order.
 #[derive(Debug)]
 pub struct MemoryTable {
     schema: SchemaRef,
@@ -29,7 +29,7 @@ pub struct MemoryTable {
 }
 
 impl MemoryTable {
-    /// The table of these partitions; without any it has an empty one.
+    /// Creates a table. It has at least one partition, which may be empty.
     pub fn new(schema: SchemaRef, mut partitions: Vec<Vec<RecordBatch>>) -> Self {
         if partitions.is_empty() {
             partitions.push(Vec::new());
@@ -37,7 +37,7 @@ impl MemoryTable {
         Self { schema, partitions: partitions.into() }
     }
 
-    /// A single batch in as many partitions as Spark makes of local rows on this number of cores.
+    /// Splits a table of a single batch into as many partitions as Spark makes of local rows on this number of cores.
     pub fn sliced(&self, cores: usize) -> Option<Self> {
         let [partition] = &*self.partitions else { return None };
         let [batch] = partition.as_slice() else { return None };
@@ -47,12 +47,13 @@ impl MemoryTable {
         Some(Self::new(Arc::clone(&self.schema), partitions.collect()))
     }
 
-    /// The plan that reads some of the columns.
+    /// The plan that scans the projected columns.
     pub fn plan(&self, projection: Option<&Vec<usize>>) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
         let schema = match projection {
-            Some(wanted) => Arc::new(self.schema.project(wanted)?),
+            Some(columns) => Arc::new(self.schema.project(columns)?),
             None => Arc::clone(&self.schema),
         };
+
         let properties = PlanProperties::new(
             EquivalenceProperties::new(schema),
             Partitioning::UnknownPartitioning(self.partitions.len()),
@@ -94,7 +95,7 @@ impl MemoryTable {
 
 /// Reads a [`MemoryTable`].
 struct MemoryScan {
-    /// The schema of the batches, of which `projection` takes some columns.
+    /// The schema of the batches before `projection`.
     stored: SchemaRef,
     partitions: Arc<[Vec<RecordBatch>]>,
     projection: Option<Vec<usize>>,
@@ -149,7 +150,7 @@ impl ExecutionPlan for MemoryScan {
             .ok_or_else(|| DataFusionError::Internal(format!("a scan has no partition {partition}")))?;
         let batches = (0..count).map(move |number| {
             let batch = &partitions[partition][number];
-            let batch = projection.as_ref().map_or_else(|| Ok(batch.clone()), |wanted| batch.project(wanted))?;
+            let batch = projection.as_ref().map_or_else(|| Ok(batch.clone()), |columns| batch.project(columns))?;
             Ok::<_, DataFusionError>(batch)
         });
         let schema = Arc::clone(self.properties.eq_properties.schema());

@@ -1,7 +1,7 @@
-//! The order of rows. Spark reads one task per partition of a topic, keeps a partition's order through every narrow
-//! operation and takes partitions one after another; `union`, `coalesce`, `limit`, `first` and a write after `orderBy`
-//! depend on it. DataFusion treats rows as a set unless the plan sorts them, so two rules around its own put the order
-//! back.
+//! Preserves the order of rows. Spark reads one task per partition of a topic, keeps a partition's order through every
+//! narrow operation and concatenates partitions; `union`, `coalesce`, `limit`, `first` and a write after `orderBy`
+//! depend on it. DataFusion treats rows as a set unless the plan sorts them, so two rules, before and after its own,
+//! restore the order.
 
 use std::sync::Arc;
 
@@ -40,7 +40,7 @@ const ORDERED_FUNCTIONS: [&str; 11] = [
     "min_by",
 ];
 
-/// Whether an aggregation gives another result when its rows come in another order.
+/// Whether the result of an aggregation depends on the order of its rows.
 fn is_ordered(aggregate: &AggregateExec) -> bool {
     aggregate.aggr_expr().iter().any(|call| ORDERED_FUNCTIONS.contains(&call.fun().name().to_lowercase().as_str()))
 }
@@ -51,43 +51,45 @@ fn merges_moments(aggregate: &AggregateExec) -> bool {
         && aggregate.aggr_expr().iter().any(|call| andiron_functions::aggregates::uses_moments(call.fun()))
 }
 
-/// Whether a plan takes the first rows and leaves the others out.
+/// Whether an operator keeps only its first rows.
 fn is_limit(plan: &dyn ExecutionPlan) -> bool {
     plan.is::<GlobalLimitExec>() || plan.is::<LocalLimitExec>() || plan.fetch().is_some()
 }
 
 type Plan = Arc<dyn ExecutionPlan>;
 
-/// The plan with each child changed.
+/// Rebuilds a plan with `change` applied to each child.
 pub(super) fn with_children(plan: Plan, change: impl Fn(Plan) -> DataFusionResult<Plan>) -> DataFusionResult<Plan> {
     let children = plan.children().into_iter().map(|child| change(Arc::clone(child)));
     let children = children.collect::<DataFusionResult<Vec<_>>>()?;
     if children.is_empty() { Ok(plan) } else { replace_children_if_necessary(plan, children) }
 }
 
-/// Keeps DataFusion from dropping an `orderBy` whose order some operator above it needs without saying so. It drops the
-/// others, as Spark's `EliminateSorts` does.
+/// Keeps DataFusion from dropping an `orderBy` whose order an operator above it needs but does not declare. It still
+/// drops the others, as Spark's `EliminateSorts` does.
 #[derive(Debug)]
 pub(super) struct KeepSorts;
 
 impl KeepSorts {
-    fn apply(plan: Plan, matters: bool) -> DataFusionResult<Plan> {
+    fn apply(plan: Plan, order_matters: bool) -> DataFusionResult<Plan> {
         if let Some(sort) = plan.downcast_ref::<SortExec>() {
             let (order, fetch) = (sort.expr().clone(), sort.fetch());
-            // What an inner sort did is done again here, except that it may have chosen rows.
+            // This sort overrides the order of an inner one, which matters only if it has a limit.
             let plan = with_children(plan, |child| Self::apply(child, false))?;
-            if !matters {
+            if !order_matters {
                 return Ok(plan);
             }
             let required = Some(OrderingRequirements::from(order));
             return Ok(Arc::new(OutputRequirementExec::new(plan, required, Distribution::SinglePartition, fetch)));
         }
+
         let below = match plan.downcast_ref::<AggregateExec>() {
             Some(aggregate) => is_ordered(aggregate),
             None if plan.is::<HashJoinExec>() || plan.is::<CrossJoinExec>() || plan.is::<NestedLoopJoinExec>() => false,
-            None => matters || is_limit(plan.as_ref()) || plan.is::<PerPartitionExec>(),
+            None => order_matters || is_limit(plan.as_ref()) || plan.is::<PerPartitionExec>(),
         };
-        // The requirement of the whole query is there already.
+
+        // This is the ordering requirement of the whole query, which needs no second one.
         if plan.is::<OutputRequirementExec>() {
             return with_children(plan, |child| match child.is::<SortExec>() {
                 true => with_children(child, |below| Self::apply(below, false)),
@@ -112,49 +114,51 @@ impl PhysicalOptimizerRule for KeepSorts {
     }
 }
 
-/// Takes out what mixes the rows of a partition, and joins partitions in their order, wherever the result shows it.
-/// Work on few partitions is spread over the cores by batches instead.
+/// Removes round-robin repartitioning and concatenates partitions in order, wherever the order is visible in the
+/// result. Work on few partitions is spread over the cores by batches instead.
 #[derive(Debug)]
 pub(super) struct KeepOrder;
 
 impl KeepOrder {
-    fn apply(plan: Plan, matters: bool, cores: usize) -> DataFusionResult<Plan> {
-        if matters && plan.name() == names::DELTA_SCAN {
-            return with_children(plan, |files| match one_after_another(&files) {
+    fn apply(plan: Plan, order_matters: bool, cores: usize) -> DataFusionResult<Plan> {
+        if order_matters && plan.name() == names::DELTA_SCAN {
+            return with_children(plan, |files| match sequential_scan(&files) {
                 Some(in_order) => Ok(in_order),
                 None if files.is::<CoalescePartitionsExec>() => Ok(files),
                 None => Self::apply(files, true, cores),
             });
         }
-        if matters {
-            if let Some(input) = dealt_out(&plan) {
+        if order_matters {
+            if let Some(input) = round_robin_input(&plan) {
                 return Self::apply(input, true, cores);
             }
             if is_step(plan.as_ref()) {
                 return Self::steps(plan, cores);
             }
         }
+
         let below = match plan.downcast_ref::<AggregateExec>() {
             Some(aggregate) => is_ordered(aggregate) || merges_moments(aggregate),
             None if plan.is::<SortExec>() => false,
-            None => matters || is_limit(plan.as_ref()),
+            None => order_matters || is_limit(plan.as_ref()),
         };
         let plan = with_children(plan, |child| Self::apply(child, below, cores))?;
-        let Some(joined) = plan.downcast_ref::<CoalescePartitionsExec>().filter(|_| below) else { return Ok(plan) };
-        if joined.input().output_partitioning().partition_count() == 1 {
+
+        let Some(merged) = plan.downcast_ref::<CoalescePartitionsExec>().filter(|_| below) else { return Ok(plan) };
+        if merged.input().output_partitioning().partition_count() == 1 {
             return Ok(plan);
         }
-        let in_order: Plan = Arc::new(ConcatenateExec::new(Arc::clone(joined.input()), 1));
+        let in_order: Plan = Arc::new(ConcatenateExec::new(Arc::clone(merged.input()), 1));
         Ok(match plan.fetch() {
             Some(fetch) => Arc::new(GlobalLimitExec::new(in_order, 0, Some(fetch))),
             None => in_order,
         })
     }
 
-    /// Projections and filters, of which there may be several, and what they read from.
+    /// Rewrites a chain of projections and filters, and its input.
     fn steps(plan: Plan, cores: usize) -> DataFusionResult<Plan> {
         let (steps, input) = split_steps(plan);
-        let spread = dealt_out(&input);
+        let spread = round_robin_input(&input);
         let is_spread = spread.is_some();
         let mut plan = Self::apply(spread.unwrap_or(input), true, cores)?;
         for step in steps {
@@ -164,11 +168,11 @@ impl KeepOrder {
     }
 }
 
-/// Files that are read at the same time and joined, read by one task instead. A Delta table with deletion vectors takes
-/// its files in no other form.
-fn one_after_another(plan: &Plan) -> Option<Plan> {
-    let joined = plan.downcast_ref::<CoalescePartitionsExec>().filter(|joined| joined.fetch().is_none())?;
-    let source = joined.input().downcast_ref::<DataSourceExec>()?;
+/// Turns a concurrent scan whose partitions are merged into a scan by one task. A Delta table with deletion vectors
+/// accepts its files in no other form.
+fn sequential_scan(plan: &Plan) -> Option<Plan> {
+    let merged = plan.downcast_ref::<CoalescePartitionsExec>().filter(|merged| merged.fetch().is_none())?;
+    let source = merged.input().downcast_ref::<DataSourceExec>()?;
     let scan = source.data_source().downcast_ref::<FileScanConfig>()?;
     let files = scan.file_groups.iter().flat_map(|group| group.files().iter().cloned()).collect();
     let scan = FileScanConfigBuilder::from(scan.clone())
@@ -178,8 +182,8 @@ fn one_after_another(plan: &Plan) -> Option<Plan> {
     Some(DataSourceExec::from_data_source(scan))
 }
 
-/// What an operator reads from that deals batches out to partitions in turn.
-fn dealt_out(plan: &Plan) -> Option<Plan> {
+/// The input of a round-robin repartitioning; `None` for other operators.
+fn round_robin_input(plan: &Plan) -> Option<Plan> {
     let repartition = plan.downcast_ref::<RepartitionExec>()?;
     matches!(repartition.partitioning(), Partitioning::RoundRobinBatch(_)).then(|| Arc::clone(repartition.input()))
 }

@@ -1,5 +1,5 @@
-//! Gives `rand`, `monotonically_increasing_id` and their like a new state for each partition of a projection or filter.
-//! DataFusion does not tell a function which partition it computes.
+//! Gives `rand`, `monotonically_increasing_id` and similar functions a new state for each partition of a projection or
+//! filter. DataFusion does not pass the partition number to a function.
 
 use std::fmt;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ fn has_state(expr: &Part) -> bool {
     !effects_of(expr).is_deterministic()
 }
 
-/// The expression with its functions as they are at the start of a partition.
+/// Resets the stateful functions in an expression for the start of a partition.
 fn restarted(expr: &Part, partition: usize, options: &Arc<ConfigOptions>) -> Result<Part> {
     let restart = |part: Part| {
         let Some(call) = part.downcast_ref::<ScalarFunctionExpr>() else { return Ok(Transformed::no(part)) };
@@ -73,7 +73,7 @@ impl PhysicalOptimizerRule for StatePerPartition {
     }
 }
 
-/// Takes the place of a projection or filter.
+/// Replaces a projection or filter that has stateful functions.
 #[derive(Debug)]
 pub(crate) struct PerPartitionExec(Plan);
 
@@ -96,7 +96,7 @@ impl ExecutionPlan for PerPartitionExec {
         self.0.children()
     }
 
-    // It does, but DataFusion would then move a sort below it and give the rows other values.
+    // It does maintain the order, but DataFusion would then move a sort below it and give the rows other values.
     fn maintains_input_order(&self) -> Vec<bool> {
         vec![false]
     }
@@ -119,10 +119,12 @@ impl ExecutionPlan for PerPartitionExec {
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let (input, options) = (Arc::clone(self.children()[0]), Arc::clone(context.session_config().options()));
         let restarted = |expr: &Part| restarted(expr, partition, &options);
+
         if let Some(filter) = self.0.downcast_ref::<FilterExec>() {
             let filter = FilterExecBuilder::from(filter).with_predicate(restarted(filter.predicate())?).build()?;
             return crate::physical::execute_unsliced(&filter, partition, context);
         }
+
         let exprs = self.0.downcast_ref::<ProjectionExec>().into_iter().flat_map(ProjectionExec::expr);
         let exprs = exprs.map(|e| Ok((restarted(&e.expr)?, e.alias.clone()))).collect::<Result<Vec<_>>>()?;
         ProjectionExec::try_new(exprs, input)?.execute(partition, context)

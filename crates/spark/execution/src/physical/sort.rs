@@ -1,4 +1,4 @@
-//! Sorts of many rows. DataFusion sorts the batches as they come and merges them; merging costs less when they are
+//! Sorts of many rows. DataFusion sorts the batches as they arrive and merges them; merging costs less when they are
 //! larger and fewer.
 
 use std::fmt;
@@ -24,7 +24,7 @@ use super::batch_size::with_batch_size;
 use super::stream_input::StreamInput;
 use crate::memory::{pool_bytes, sort_batch_bytes};
 
-/// A sort of all rows on larger batches.
+/// A full sort that works on larger batches.
 #[derive(Debug)]
 pub(super) struct LargeSortExec {
     sort: Arc<dyn ExecutionPlan>,
@@ -33,7 +33,7 @@ pub(super) struct LargeSortExec {
 }
 
 impl LargeSortExec {
-    /// In the place of a sort of all rows; one that keeps only the first ones stays as it is.
+    /// Replaces a sort without a limit. Other plans are unchanged.
     pub(super) fn replace(plan: Arc<dyn ExecutionPlan>) -> DataFusionResult<Transformed<Arc<dyn ExecutionPlan>>> {
         let Some(sort) = plan.downcast_ref::<SortExec>().filter(|sort| sort.fetch().is_none()) else {
             return Ok(Transformed::no(plan));
@@ -83,7 +83,7 @@ impl ExecutionPlan for LargeSortExec {
     }
 }
 
-/// The rows in order; what does not fit into memory is merged from files.
+/// Sorts a stream. Rows that do not fit in memory are merged from spill files.
 pub(super) fn sorted(
     mut rows: SendableRecordBatchStream,
     order: LexOrdering,
@@ -93,38 +93,41 @@ pub(super) fn sorted(
     if schema.fields().is_empty() {
         return rows;
     }
-    let none = Arc::clone(&schema);
+
+    let input_schema = Arc::clone(&schema);
     let result = async move {
         let first = loop {
             match rows.next().await.transpose()? {
                 Some(batch) if batch.num_rows() == 0 => {}
                 Some(batch) => break batch,
                 None => {
-                    let none = RecordBatchStreamAdapter::new(none, futures::stream::empty());
-                    return Ok(Box::pin(none) as SendableRecordBatchStream);
+                    let empty = RecordBatchStreamAdapter::new(input_schema, futures::stream::empty());
+                    return Ok(Box::pin(empty) as SendableRecordBatchStream);
                 }
             }
         };
+
         let batch_rows = batch_rows(&first, &context)?;
         let rows = futures::stream::iter([Ok(first)]).chain(rows).boxed();
-        let input = StreamInput::plan(larger(rows, none, batch_rows))?;
+        let input = StreamInput::plan(rebatched(rows, input_schema, batch_rows))?;
         let sorted = SortExec::new(order, input).execute(0, with_batch_size(&context, batch_rows))?;
         Ok::<SendableRecordBatchStream, DataFusionError>(sorted)
     };
+
     let sorted = futures::stream::once(result).try_flatten();
-    // The texts of a merged batch lie in the buffers of all batches that were merged: keeping it would keep them all in
+    // The strings of a merged batch point into the buffers of all merged batches, so keeping it would keep them all in
     // memory.
     let compacted = sorted.and_then(|batch| std::future::ready(compact(&batch).map_err(DataFusionError::from)));
-    let usual = compacted.map_ok(|batch| {
+    let sliced = compacted.map_ok(|batch| {
         let starts = (0..batch.num_rows()).step_by(BATCH_ROWS);
-        let cut = starts
+        let slices = starts
             .map(move |from| Ok::<_, DataFusionError>(batch.slice(from, (batch.num_rows() - from).min(BATCH_ROWS))));
-        futures::stream::iter(cut)
+        futures::stream::iter(slices)
     });
-    Box::pin(RecordBatchStreamAdapter::new(schema, usual.try_flatten()))
+    Box::pin(RecordBatchStreamAdapter::new(schema, sliced.try_flatten()))
 }
 
-/// How many rows a batch is to have, by the length of the first ones: a small part of the memory that there is.
+/// The number of rows per batch, estimated from the first batch so that a batch takes a small part of the pool.
 fn batch_rows(first: &RecordBatch, context: &TaskContext) -> DataFusionResult<usize> {
     let bytes = sort_batch_bytes(pool_bytes(context.memory_pool().as_ref()));
     let row = compact(first)?.get_array_memory_size().div_ceil(first.num_rows().max(1)).max(1);
@@ -133,8 +136,8 @@ fn batch_rows(first: &RecordBatch, context: &TaskContext) -> DataFusionResult<us
 
 type Rows = futures::stream::BoxStream<'static, DataFusionResult<RecordBatch>>;
 
-/// The same rows in batches of another size.
-fn larger(rows: Rows, schema: SchemaRef, batch_rows: usize) -> SendableRecordBatchStream {
+/// Regroups a stream into batches of `batch_rows` rows.
+fn rebatched(rows: Rows, schema: SchemaRef, batch_rows: usize) -> SendableRecordBatchStream {
     let batches = BatchCoalescer::new(Arc::clone(&schema), batch_rows);
     let rows = futures::stream::try_unfold((rows, batches, false), |(mut rows, mut batches, mut ended)| async move {
         loop {
@@ -156,7 +159,7 @@ fn larger(rows: Rows, schema: SchemaRef, batch_rows: usize) -> SendableRecordBat
     Box::pin(RecordBatchStreamAdapter::new(schema, rows))
 }
 
-/// The same rows without the bytes that only others need: a view of a text keeps the whole buffer that the text is in.
+/// Drops the bytes that only other rows need: a string view keeps the whole buffer that it points into alive.
 pub fn compact(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
     let columns = batch.columns().iter().map(|column| -> ArrayRef {
         match column.data_type() {

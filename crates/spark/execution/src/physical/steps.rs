@@ -59,12 +59,12 @@ impl Step {
                 Ok(RecordBatch::try_new_with_options(Arc::clone(schema), columns, &options)?)
             }
             Self::Filter { predicate, columns, schema } => {
-                let wanted = predicate.evaluate(batch)?.into_array(rows)?;
+                let mask = predicate.evaluate(batch)?.into_array(rows)?;
                 let kept = match columns {
                     Some(columns) => batch.project(columns)?,
                     None => batch.clone(),
                 };
-                let kept = filter_record_batch(&kept, as_boolean_array(&wanted)?)?;
+                let kept = filter_record_batch(&kept, as_boolean_array(&mask)?)?;
                 let options = RecordBatchOptions::new().with_row_count(Some(kept.num_rows()));
                 Ok(RecordBatch::try_new_with_options(Arc::clone(schema), kept.columns().to_vec(), &options)?)
             }
@@ -89,10 +89,10 @@ pub(super) fn split_steps(plan: Plan) -> (Vec<Plan>, Plan) {
     (steps, input)
 }
 
-/// The results of the steps for one input batch, computed as they are taken.
+/// An iterator that lazily computes the results of the steps for one input batch.
 struct Evaluation {
     steps: Arc<[Step]>,
-    /// Slices with the index of their next step, the first rows last.
+    /// A stack of slices with the index of their next step. The earliest rows are on top.
     pending: Vec<(usize, RecordBatch)>,
     /// The limit for a function's result when there is only one row.
     row_bytes_max: usize,
@@ -143,7 +143,7 @@ pub(super) struct StepsExec {
     /// The chain's operations in execution order, applied to batches from `input`.
     steps: Arc<[Step]>,
     input: Plan,
-    /// How many batches are evaluated at once.
+    /// The number of batches that are evaluated concurrently.
     width: usize,
 }
 

@@ -11,7 +11,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use parking_lot::Mutex;
 
-/// Rows that are there already, as the input of an operator that reads them once.
+/// Wraps an open stream as the input of an operator, which may execute it only once.
 pub(super) struct StreamInput {
     schema: SchemaRef,
     rows: Mutex<Option<SendableRecordBatchStream>>,
@@ -20,8 +20,8 @@ pub(super) struct StreamInput {
 impl StreamInput {
     pub(super) fn plan(rows: SendableRecordBatchStream) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
         let schema = rows.schema();
-        let given = Arc::new(Self { schema: Arc::clone(&schema), rows: Mutex::new(Some(rows)) });
-        Ok(Arc::new(StreamingTableExec::try_new(schema, vec![given], None, Vec::new(), false, None)?))
+        let partition = Arc::new(Self { schema: Arc::clone(&schema), rows: Mutex::new(Some(rows)) });
+        Ok(Arc::new(StreamingTableExec::try_new(schema, vec![partition], None, Vec::new(), false, None)?))
     }
 }
 
@@ -38,8 +38,8 @@ impl PartitionStream for StreamInput {
 
     fn execute(&self, _context: Arc<TaskContext>) -> SendableRecordBatchStream {
         self.rows.lock().take().unwrap_or_else(|| {
-            let twice = DataFusionError::Internal("rows that are read once were asked for again".to_owned());
-            let failed = futures::stream::once(async { Err(twice) });
+            let error = DataFusionError::Internal("a stream input was executed twice".to_owned());
+            let failed = futures::stream::once(async { Err(error) });
             Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&self.schema), failed))
         })
     }

@@ -1,4 +1,4 @@
-//! DataFusion answers aggregations from statistics, and gives one with FILTER the result of another one below it.
+//! DataFusion computes aggregations from statistics, and gives one with FILTER the result of another one below it.
 
 use std::sync::Arc;
 

@@ -32,7 +32,7 @@ rules! {
     PROJECTION_PUSHDOWN = "ProjectionPushdown",
 }
 
-/// What the names of a sort's two memory consumers begin with.
+/// The prefix of the names of a sort's two memory consumers.
 pub(crate) const SORT_CONSUMER_PREFIX: &str = "ExternalSorter";
 
 /// The operator of the Delta library that reads a table's files. The engine's tests check this name.

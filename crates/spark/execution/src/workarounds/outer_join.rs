@@ -1,5 +1,5 @@
-//! DataFusion takes a column that is constant below an outer join for constant above it, although the join adds nulls.
-//! It would then drop the column from the keys of sorts and windows.
+//! DataFusion assumes that a column that is constant below an outer join is constant above it, although the join adds
+//! nulls. It would then drop the column from the keys of sorts and windows.
 
 use std::fmt;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ impl PhysicalOptimizerRule for OuterJoinRule {
     }
 }
 
-/// Passes rows on, without claims about constant, equal or sorted columns.
+/// Passes rows through, without any properties about constant, equal or sorted columns.
 #[derive(Debug)]
 struct OuterJoinOutputExec {
     input: Plan,

@@ -189,7 +189,7 @@ fn find_in_set(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 /// The Levenshtein distance.
-pub(crate) fn distance(a: &str, b: &str) -> usize {
+pub fn distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (i, ca) in a.chars().enumerate() {

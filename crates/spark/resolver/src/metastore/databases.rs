@@ -1,4 +1,4 @@
-//! Databases, which are the folders `NAME.db` of the warehouse.
+//! Databases. Each is a directory `NAME.db` in the warehouse.
 
 use andiron_store::{Location, catalog};
 use andiron_values::{Exception, SparkError};
@@ -9,9 +9,9 @@ use crate::metastore::views;
 use crate::session::ResolverSession;
 
 /// The name of a database without its catalog, in lower case.
-fn own_name(name: &[String]) -> String {
+fn normalized_name(name: &[String]) -> String {
     match name {
-        [catalog, own] if catalog.eq_ignore_ascii_case(CATALOG) => own.to_lowercase(),
+        [catalog, database] if catalog.eq_ignore_ascii_case(CATALOG) => database.to_lowercase(),
         other => other.join(".").to_lowercase(),
     }
 }
@@ -35,18 +35,18 @@ pub async fn names(session: &ResolverSession) -> Result<Vec<String>, SparkError>
     Ok(names)
 }
 
-/// Whether a database has a folder or a table.
+/// Whether a database has a directory or a table.
 pub async fn exists(session: &ResolverSession, name: &[String]) -> Result<bool, SparkError> {
-    let name = own_name(name);
+    let name = normalized_name(name);
     Ok(name == DEFAULT_DATABASE
         || names(session).await?.contains(&name)
         || is_valid(&name) && !tables::names(session, &name).await?.is_empty())
 }
 
-/// The name of a database that exists.
+/// Returns the normalized name of a database, or an error if it does not exist.
 pub async fn get(session: &ResolverSession, name: &[String]) -> Result<String, SparkError> {
-    let own = own_name(name);
-    if exists(session, name).await? { Ok(own) } else { Err(not_found(&own)) }
+    let database = normalized_name(name);
+    if exists(session, name).await? { Ok(database) } else { Err(not_found(&database)) }
 }
 
 pub fn not_found(name: &str) -> SparkError {
@@ -70,25 +70,28 @@ pub async fn set_current(session: &ResolverSession, name: &[String]) -> Result<(
 }
 
 pub async fn create(session: &ResolverSession, name: &[String], if_not_exists: bool) -> Result<(), SparkError> {
-    let own = own_name(name);
-    if !is_valid(&own) {
+    let database = normalized_name(name);
+    if !is_valid(&database) {
         let message = format!(
-            "`{own}` is not a valid name for tables/schemas. Valid names only contain alphabet characters, numbers and _."
+            "`{database}` is not a valid name for tables/schemas. Valid names only contain alphabet characters, numbers and _."
         );
         return Err(SparkError::analysis("INVALID_SCHEMA_OR_RELATION_NAME", "42602", message));
     }
-    if own == crate::catalog::GLOBAL_DATABASE {
-        let message = format!("{own} is a system preserved database, you cannot create a database with this name.");
+    if database == crate::catalog::GLOBAL_DATABASE {
+        let message =
+            format!("{database} is a system preserved database, you cannot create a database with this name.");
         return Err(SparkError::plain(Exception::Analysis, message));
     }
+
     if !if_not_exists && exists(session, name).await? {
         return Err(SparkError::analysis(
             "SCHEMA_ALREADY_EXISTS",
             "42P06",
-            format!("Cannot create schema `{own}` because it already exists."),
+            format!("Cannot create schema `{database}` because it already exists."),
         ));
     }
-    catalog::create_directory(&folder(session, &own)?).await
+
+    catalog::create_directory(&folder(session, &database)?).await
 }
 
 pub async fn remove(
@@ -116,14 +119,14 @@ pub async fn remove(
         return Err(SparkError::analysis("SCHEMA_NOT_EMPTY", "2BP01", message));
     }
 
-    for own in contents {
-        let own = [name.clone(), own];
-        views::drop_stored(session, &own).await?;
-        tables::forget(session, &own).await?;
+    for object in contents {
+        let object = [name.clone(), object];
+        views::drop_stored(session, &object).await?;
+        tables::forget(session, &object).await?;
     }
     if catalog::is_directory(&folder).await? {
         catalog::remove_directory(&folder).await?;
     }
-    // As in Spark it stays the current database, so that bare names do not begin to mean the tables of another.
+    // As in Spark, it stays the current database, so that unqualified names do not resolve in another one.
     Ok(())
 }

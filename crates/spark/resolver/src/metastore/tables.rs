@@ -1,5 +1,5 @@
-//! Tables by name. A Delta table in the warehouse tells all about itself; of any other table a file beside them says where it
-//! is and what its columns are, so that it is there after a restart too.
+//! Tables by name. A Delta table in the warehouse describes itself. Any other table has an entry file in the warehouse
+//! with its location and schema, so that it survives a restart.
 
 use andiron_connectors::connector::TableFormat;
 use andiron_connectors::formats::files::partitions::{escaped, unescaped};
@@ -13,29 +13,28 @@ use crate::catalog::DEFAULT_DATABASE;
 use crate::metastore::databases;
 use crate::session::ResolverSession;
 
-/// The folder of a warehouse that holds what is known of tables; listings of tables leave out names that begin like this.
-const KNOWN: &str = "_andiron_tables";
-/// The end of the name of a table's entry.
+/// The warehouse directory of entry files. Table listings skip names with its leading underscore.
+const ENTRIES_DIRECTORY: &str = "_andiron_tables";
+/// The file name suffix of a table's entry.
 const SUFFIX: &str = ".json";
-/// Directories that are checked for a table at the same time.
-const CHECKS_AT_ONCE: usize = 16;
+/// The number of directories that are checked for a table concurrently.
+const CONCURRENT_CHECKS: usize = 16;
 /// The prefixes of Hadoop's settings for object stores, which include credentials.
 const STORE_SETTINGS: [&str; 4] = ["fs.s3", "fs.azure.", "fs.gs.", "google.cloud.auth."];
-/// The catalog that names may begin with.
+/// The only catalog name that may qualify a table.
 pub const CATALOG: &str = "spark_catalog";
 
-/// A table as its name leads to it.
+/// The catalog entry of a table.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableEntry {
     /// The format: `delta`, `parquet`, `csv`, `json`, `text`.
     pub provider: String,
-    /// Its folder.
+    /// The table's directory.
     pub location: String,
-    /// DROP TABLE leaves the folder alone.
+    /// Whether DROP TABLE keeps the directory.
     pub external: bool,
-    /// Its columns as Spark's JSON; none if the files tell.
+    /// The schema in Spark's JSON form; `None` if it is inferred from the files.
     pub schema: Option<String>,
-    /// Columns that are folders.
     #[serde(default)]
     pub partition_by: Vec<String>,
     /// Options for reading and writing its files.
@@ -74,29 +73,29 @@ impl TableEntry {
         Location::parse_catalog(&self.location, session.conf())
     }
 
-    /// The columns, where they are known here.
+    /// The schema, if the entry has one.
     pub fn columns(&self) -> Result<Option<StructType>, SparkError> {
         Ok(self.schema.as_deref().map(andiron_plan::types::schema_from_json).transpose()?)
     }
 }
 
-/// Database and table of a name, lower case.
+/// Splits a name into database and table, both in lower case.
 pub fn parts(session: &ResolverSession, name: &[String]) -> Result<(String, String), SparkError> {
-    let own = match name {
+    let without_catalog = match name {
         [catalog, rest @ ..] if rest.len() > 1 && catalog.eq_ignore_ascii_case(CATALOG) => rest,
         all => all,
     };
-    match own {
+    match without_catalog {
         [table] => Ok((session.catalog().database(), table.to_lowercase())),
         [database, table] => Ok((database.to_lowercase(), table.to_lowercase())),
         _ => Err(SparkError::table_not_found(&name.join("."))),
     }
 }
 
-/// The place of a table that was given none: Spark's, `warehouse/table` or `warehouse/database.db/table`.
+/// The location of a managed table. As in Spark, it is `warehouse/table` or `warehouse/database.db/table`.
 pub fn managed_location(session: &ResolverSession, name: &[String]) -> Result<Location, SparkError> {
     let (database, table) = parts(session, name)?;
-    // Names come from users: none may lead out of the warehouse.
+    // Names come from users and must not escape the warehouse.
     if table.is_empty() || [&database, &table].iter().any(|part| part.contains('/') || part.starts_with('.')) {
         return Err(SparkError::analysis(
             "INVALID_SCHEMA_OR_RELATION_NAME",
@@ -107,10 +106,10 @@ pub fn managed_location(session: &ResolverSession, name: &[String]) -> Result<Lo
     Ok(databases::folder(session, &database)?.join(&table))
 }
 
-/// The file of a table or view; `suffix` tells which.
-pub(crate) fn known_file(session: &ResolverSession, name: &[String], suffix: &str) -> Result<Location, SparkError> {
+/// The entry file of a table or view; `suffix` selects which.
+pub(crate) fn entry_file(session: &ResolverSession, name: &[String], suffix: &str) -> Result<Location, SparkError> {
     let (database, table) = parts(session, name)?;
-    Ok(session.warehouse()?.join(KNOWN).join(format!("{}.{}{suffix}", escaped(&database), escaped(&table))))
+    Ok(session.warehouse()?.join(ENTRIES_DIRECTORY).join(format!("{}.{}{suffix}", escaped(&database), escaped(&table))))
 }
 
 /// The provider of the table with a transaction log in a directory, if there is one.
@@ -125,18 +124,18 @@ async fn provider_at(session: &ResolverSession, directory: &Location) -> Result<
     Ok(None)
 }
 
-/// The table of a name, if there is one.
+/// Looks up a table.
 pub async fn find(session: &ResolverSession, name: &[String]) -> Result<Option<TableEntry>, SparkError> {
-    if let Some(text) = catalog::read(&known_file(session, name, SUFFIX)?).await? {
+    if let Some(text) = catalog::read(&entry_file(session, name, SUFFIX)?).await? {
         return serde_json::from_slice(&text).map(Some).map_err(|error| {
-            SparkError::internal(format!("what is known of the table {} is damaged: {error}", name.join(".")))
+            SparkError::internal(format!("the catalog entry of the table {} is damaged: {error}", name.join(".")))
         });
     }
     let location = managed_location(session, name)?;
     Ok(provider_at(session, &location).await?.map(|provider| TableEntry::new(provider, location.plain(), false)))
 }
 
-/// The table of a name, or Spark's error.
+/// Looks up a table; fails with Spark's error if it does not exist.
 pub async fn get(session: &ResolverSession, name: &[String]) -> Result<TableEntry, SparkError> {
     match find(session, name).await? {
         Some(table) => Ok(table),
@@ -153,15 +152,15 @@ pub async fn not_found(session: &ResolverSession, name: &[String]) -> SparkError
     }
 }
 
-/// Versions without databases stored a Delta table under the last part of its name. Says so if such a table may be
-/// meant.
+/// Versions without databases stored a Delta table under the last part of its name. Returns a note for the error if
+/// `name` may refer to such a table.
 async fn bare_name_note(session: &ResolverSession, name: &[String]) -> Option<String> {
     let (table, database) = name.split_last()?;
     let bare = managed_location(session, &[DEFAULT_DATABASE.to_owned(), table.clone()]).ok()?;
-    let is_meant = !database.is_empty()
+    let may_be_meant = !database.is_empty()
         && provider_at(session, &bare).await.ok()?.is_some()
         && !databases::exists(session, database).await.ok()?;
-    is_meant.then(|| {
+    may_be_meant.then(|| {
         format!(
             "There is no database `{}`, but the database `default` has a table `{table}`. If a version of Andiron without \
              databases stored it as `{}`, use its bare name `{table}`.",
@@ -182,9 +181,9 @@ pub async fn check_database(session: &ResolverSession, name: &[String]) -> Resul
     }
 }
 
-/// Makes a table known under its name. A managed table with a transaction log needs no entry.
+/// Registers a table under its name. A managed table with a transaction log needs no entry.
 pub async fn remember(session: &ResolverSession, name: &[String], mut entry: TableEntry) -> Result<(), SparkError> {
-    let file = known_file(session, name, SUFFIX)?;
+    let file = entry_file(session, name, SUFFIX)?;
     if entry.format(session).is_some() && !entry.external {
         return forget(session, name).await;
     }
@@ -200,56 +199,57 @@ fn is_store_setting(key: &str) -> bool {
     STORE_SETTINGS.iter().any(|prefix| key.trim_start_matches("spark.hadoop.").starts_with(prefix))
 }
 
-/// Writes a file of JSON atomically and durably.
+/// Writes a JSON file atomically and durably.
 pub(crate) async fn store(file: &Location, entry: &(impl Serialize + Sync)) -> Result<(), SparkError> {
-    let text = serde_json::to_vec_pretty(entry).map_err(|e| SparkError::internal(format!("a table's entry: {e}")))?;
+    let text = serde_json::to_vec_pretty(entry)
+        .map_err(|e| SparkError::internal(format!("cannot serialize a catalog entry: {e}")))?;
     catalog::replace(file, text).await
 }
 
-/// Forgets what is known of a name; the table's folder stays.
+/// Removes the entry of a table, but not its directory.
 pub async fn forget(session: &ResolverSession, name: &[String]) -> Result<(), SparkError> {
-    catalog::remove_file(&known_file(session, name, SUFFIX)?).await
+    catalog::remove_file(&entry_file(session, name, SUFFIX)?).await
 }
 
-/// The tables of a database by name.
+/// The sorted names of the tables in a database.
 pub async fn names(session: &ResolverSession, database: &str) -> Result<Vec<String>, SparkError> {
     let database = database.to_lowercase();
     let folder = &databases::folder(session, &database)?;
     let if_table =
         |name: String| async move { provider_at(session, &folder.join(&name)).await.map(|found| found.map(|_| name)) };
     let checks = futures::stream::iter(catalog::names(folder).await?).map(if_table);
-    let with_log: Vec<_> = checks.buffered(CHECKS_AT_ONCE).try_collect().await?;
+    let with_log: Vec<_> = checks.buffered(CONCURRENT_CHECKS).try_collect().await?;
 
-    let mut names = known_names(session, &database, SUFFIX).await?;
+    let mut names = entry_names(session, &database, SUFFIX).await?;
     names.extend(with_log.into_iter().flatten());
     names.sort();
     names.dedup();
     Ok(names)
 }
 
-/// The names in a database that have a file with this suffix.
-pub(crate) async fn known_names(
+/// The names in a database that have an entry file with this suffix.
+pub(crate) async fn entry_names(
     session: &ResolverSession,
     database: &str,
     suffix: &str,
 ) -> Result<Vec<String>, SparkError> {
     let prefix = format!("{}.", escaped(database));
-    let files = catalog::names(&session.warehouse()?.join(KNOWN)).await?;
+    let files = catalog::names(&session.warehouse()?.join(ENTRIES_DIRECTORY)).await?;
     Ok(files.iter().filter_map(|file| file.strip_prefix(&prefix)?.strip_suffix(suffix).map(unescaped)).collect())
 }
 
-/// What Spark answers to a second table of one name.
+/// Spark's error for a name that is already in use.
 pub fn exists(name: &[String]) -> SparkError {
-    let shown = andiron_values::error::quote_name(&name.join("."));
+    let quoted = andiron_values::error::quote_name(&name.join("."));
     SparkError::new(
         Exception::Analysis,
         "TABLE_OR_VIEW_ALREADY_EXISTS",
         "42P07",
         format!(
-            "Cannot create table or view {shown} because it already exists.\n\
+            "Cannot create table or view {quoted} because it already exists.\n\
              Choose a different name, drop or replace the existing object, or add the IF NOT EXISTS clause to tolerate \
              pre-existing objects."
         ),
     )
-    .with("relationName", shown)
+    .with("relationName", quoted)
 }

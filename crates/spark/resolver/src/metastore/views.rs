@@ -13,7 +13,7 @@ use crate::catalog::{Definition, GLOBAL_DATABASE, TemporaryView, view_exists};
 use crate::metastore::tables::{self, CATALOG};
 use crate::session::ResolverSession;
 
-/// The end of the name of a view's file.
+/// The file name suffix of a view's entry.
 const SUFFIX: &str = ".view";
 
 /// A permanent view in the warehouse.
@@ -22,14 +22,14 @@ struct StoredView {
     /// The current database when it was created.
     database: String,
     statement: String,
-    /// The columns of its query as Spark's JSON.
+    /// The schema of the query in Spark's JSON form.
     #[serde(default)]
     columns: Option<String>,
     #[serde(default)]
     settings: Option<Settings>,
 }
 
-/// The temporary view of a name.
+/// Looks up a temporary view, local or global.
 pub fn temporary(session: &ResolverSession, name: &[String]) -> Option<TemporaryView> {
     match name {
         [view] => session.catalog().temporary_view(view),
@@ -50,6 +50,7 @@ pub(crate) fn add_temporary(
     if !is_global {
         return session.catalog().add_view(name, view, replace);
     }
+
     let mut views = session.shared().global_views.write();
     if !replace && views.contains_key(&name.to_lowercase()) {
         return Err(view_exists(name));
@@ -71,33 +72,34 @@ pub(crate) fn parse(statement: &str) -> Result<(Relation, Vec<String>), SparkErr
 }
 
 pub(crate) fn full_name(session: &ResolverSession, name: &[String]) -> Result<Vec<String>, SparkError> {
-    let (database, own) = tables::parts(session, name)?;
-    Ok(vec![CATALOG.to_owned(), database, own])
+    let (database, view) = tables::parts(session, name)?;
+    Ok(vec![CATALOG.to_owned(), database, view])
 }
 
 fn file(session: &ResolverSession, name: &[String]) -> Result<Location, SparkError> {
-    tables::known_file(session, name, SUFFIX)
+    tables::entry_file(session, name, SUFFIX)
 }
 
 /// The permanent views of a database.
 pub async fn stored_names(session: &ResolverSession, database: &str) -> Result<Vec<String>, SparkError> {
-    tables::known_names(session, database, SUFFIX).await
+    tables::entry_names(session, database, SUFFIX).await
 }
 
-/// Whether a name is that of a permanent view.
+/// Whether a permanent view of this name exists.
 pub async fn is_stored(session: &ResolverSession, name: &[String]) -> Result<bool, SparkError> {
-    // A path in place of a name must work whatever the warehouse is.
-    if tables::parts(session, name).map_or(true, |(_, own)| own.contains('/')) {
+    // A path used as a name must work without access to the warehouse.
+    if tables::parts(session, name).map_or(true, |(_, view)| view.contains('/')) {
         return Ok(false);
     }
     catalog::is_file(&file(session, name)?).await
 }
 
-/// The permanent view of a name.
+/// Looks up a permanent view.
 pub async fn stored(session: &ResolverSession, name: &[String]) -> Result<Option<Definition>, SparkError> {
     if !is_stored(session, name).await? {
         return Ok(None);
     }
+
     let Some(text) = catalog::read(&file(session, name)?).await? else { return Ok(None) };
     let stored: StoredView = serde_json::from_slice(&text)
         .map_err(|error| SparkError::internal(format!("the stored view {} is damaged: {error}", name.join("."))))?;
@@ -147,7 +149,7 @@ pub async fn drop(session: &ResolverSession, name: &[String], if_exists: bool) -
     }
 }
 
-/// The error of a command for another type of object. Each pair is a command and the type that it is for.
+/// The error for a command applied to the wrong type of object. Each pair is a command and the type that it applies to.
 pub fn wrong_command(name: &[String], (used, required): (&str, &str), (right, found): (&str, &str)) -> SparkError {
     let name = name.join(".");
     let message = format!("The operation {used} requires a {required}. But {name} is a {found}. Use {right} instead.");
@@ -156,10 +158,10 @@ pub fn wrong_command(name: &[String], (used, required): (&str, &str), (right, fo
 
 /// The error of an operation that writes to a view.
 pub fn not_a_table(name: &[String], operation: &str) -> SparkError {
-    let shown = quote_name(&name.join("."));
-    let message = format!("'{operation}' expects a table but {shown} is a view.");
+    let quoted = quote_name(&name.join("."));
+    let message = format!("'{operation}' expects a table but {quoted} is a view.");
     SparkError::analysis("EXPECT_TABLE_NOT_VIEW.NO_ALTERNATIVE", "42809", message)
-        .with("viewName", shown)
+        .with("viewName", quoted)
         .with("operation", operation)
 }
 

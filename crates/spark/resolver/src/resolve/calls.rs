@@ -1,5 +1,5 @@
-//! Calls of functions, operators included. Most functions are rows of the tables in `functions`; those whose type depends on more
-//! than that have a rule in the file of their family here.
+//! Resolves calls of functions and operators. Most functions are entries of the tables in `andiron_functions`. Those
+//! whose types a table cannot express have a rule in the submodule of their family.
 
 mod arguments;
 mod arithmetic;
@@ -25,15 +25,16 @@ use andiron_functions::scalar::table::{Nulls, Settings};
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction, TableKernel};
 use andiron_plan::spec::{self, Function};
 use andiron_values::SparkError;
+use andiron_values::error::quote_name;
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 
 use super::aggregates::is_aggregate;
 use super::names::{column_name, defaults, pretty};
-use super::scope::{Scope, Typed, column, is_shown};
+use super::scope::{Scope, Typed, column, is_visible};
 use arguments::Args;
 
-/// Whether a name that no table has is one of Spark's functions, which is then refused by name.
+/// Whether an unknown name is a Spark function that is not implemented, which gets a more specific error.
 fn is_unsupported(name: &str) -> bool {
     const FAMILIES: [&str; 11] =
         ["aes", "hll", "kll", "nanos", "sketch", "st", "theta", "tuple", "variant", "xml", "xpath"];
@@ -44,7 +45,7 @@ fn is_unsupported(name: &str) -> bool {
         || OTHERS.split(' ').any(|start| name.trim_start_matches("try_").starts_with(start))
 }
 
-/// A function whose types depend on more than a `FunctionDef` can say. It takes precedence over a row of the same name.
+/// A function whose types a `FunctionDef` cannot express. It takes precedence over a `FunctionDef` of the same name.
 struct Rule {
     names: &'static [&'static str],
     arity: RangeInclusive<usize>,
@@ -54,7 +55,7 @@ struct Rule {
 type Resolve = fn(&Scope<'_>, &mut Args<'_>) -> Resolution;
 type Resolution = Result<Typed, SparkError>;
 
-/// The end of an arity without a limit.
+/// The upper bound of the arity of a variadic function.
 const MANY: usize = usize::MAX;
 
 const fn rule(names: &'static [&'static str], arity: RangeInclusive<usize>, resolve: Resolve) -> Rule {
@@ -74,7 +75,7 @@ static RULES: LazyLock<HashMap<&'static str, &'static Rule>> = LazyLock::new(|| 
     tables.into_iter().flatten().flat_map(|rule| rule.names.iter().map(move |name| (*name, rule))).collect()
 });
 
-/// Spark's other names for functions.
+/// Maps Spark's aliases of functions to one name.
 pub(super) fn canonical(name: &str) -> &str {
     match name {
         "ucase" => "upper",
@@ -116,32 +117,34 @@ pub(super) fn canonical(name: &str) -> &str {
 }
 
 impl Scope<'_> {
-    pub(crate) fn function(&self, call: &Function, whole: &spec::Expr) -> Result<Typed, SparkError> {
+    pub(crate) fn function(&self, call: &Function, call_expr: &spec::Expr) -> Result<Typed, SparkError> {
         let lower = call.name.to_lowercase();
         if let Some(udf) = self.session.user_code().function(&lower) {
             return self.python_call(&udf, &call.arguments);
         }
+
         let name = canonical(&lower);
         if is_aggregate(name) {
-            return self.aggregate_call(call, whole, None);
+            return self.aggregate_call(call, call_expr, None);
         }
         if name == "distributed_sequence_id" {
             return self.row_index();
         }
         if super::windows::is_window_function(name) {
-            return Err(super::windows::without_over(&pretty(whole)));
+            return Err(super::windows::without_over(&pretty(call_expr)));
         }
         if super::generators::is_generator(name) {
-            return Err(super::generators::nested(&pretty(whole)));
+            return Err(super::generators::nested(&pretty(call_expr)));
         }
         match (super::typed_names::cast_by_name(name), call.arguments.as_slice()) {
-            (Some(target), [value]) => return self.written_cast(value, &target, spec::CastMode::Session),
+            (Some(target), [value]) => return self.explicit_cast(value, &target, spec::CastMode::Session),
             (Some(_), arguments) => return Err(SparkError::wrong_num_args(name, "1", arguments.len())),
             _ => {}
         }
-        if let Some(special) = self.unevaluated(name, call, whole)? {
+        if let Some(special) = self.unevaluated(name, call, call_expr)? {
             return Ok(special);
         }
+
         let mut args = Vec::with_capacity(call.arguments.len());
         let arguments = super::names::positional(name, &call.arguments)?;
         for argument in arguments.iter() {
@@ -152,6 +155,7 @@ impl Scope<'_> {
                 other => args.push(self.expr(other)?),
             }
         }
+
         if let ("lpad" | "rpad", [value, _]) = (name, args.as_slice())
             && super::scope::is_bytes(&value.data_type)
         {
@@ -160,119 +164,119 @@ impl Scope<'_> {
         for default in defaults(name, args.len()) {
             args.push(self.expr(&default)?);
         }
-        restrictions::check(self, name, &args, whole)?;
-        self.call(name, args, whole)
+
+        restrictions::check(self, name, &args, call_expr)?;
+        self.call(name, args, call_expr)
     }
 
-    /// Functions that look at their arguments before these become values.
-    fn unevaluated(&self, name: &str, call: &Function, whole: &spec::Expr) -> Result<Option<Typed>, SparkError> {
+    /// Resolves the functions that need their arguments as unresolved expressions. `None` for any other function.
+    fn unevaluated(&self, name: &str, call: &Function, call_expr: &spec::Expr) -> Result<Option<Typed>, SparkError> {
         Ok(Some(match (name, call.arguments.as_slice()) {
-            ("struct", arguments) => {
-                let mut members = Vec::new();
-                for (i, argument) in arguments.iter().enumerate() {
-                    match argument {
-                        spec::Expr::Star { .. } => members.extend(self.star(argument)?),
-                        spec::Expr::LambdaVariable { name } => members.push((name.clone(), self.expr(argument)?)),
-                        spec::Expr::Attribute { .. } | spec::Expr::Alias { .. } => {
-                            members.push((column_name(argument), self.expr(argument)?));
-                        }
-                        spec::Expr::ExtractValue { extraction, .. } => {
-                            let value = self.expr(argument)?;
-                            let field = self.expr(extraction).ok().and_then(|e| e.as_text().map(str::to_owned));
-                            members.push((field.unwrap_or_else(|| format!("col{}", i + 1)), value));
-                        }
-                        other => members.push((format!("col{}", i + 1), self.expr(other)?)),
-                    }
-                }
-                self.named_struct(members)?
-            }
-            ("when", branches) => {
-                let mut conditions = Vec::new();
-                let mut values = Vec::new();
-                let mut otherwise = None;
-                for pair in branches.chunks(2) {
-                    match pair {
-                        [condition, value] => {
-                            conditions.push(self.boolean(self.expr(condition)?, &pretty(whole))?);
-                            values.push(self.expr(value)?);
-                        }
-                        [value] => otherwise = Some(self.expr(value)?),
-                        _ => {}
-                    }
-                }
-                values.extend(otherwise);
-                self.case(conditions, values, &pretty(whole))?
-            }
-
+            ("struct", arguments) => self.struct_call(arguments)?,
+            ("when", branches) => self.when_call(branches, call_expr)?,
             ("assert_true", [condition]) => {
                 let message = Typed::text(&format!("'{}' is not true!", pretty(condition)));
-                return self.call(name, vec![self.expr(condition)?, message], whole).map(Some);
+                return self.call(name, vec![self.expr(condition)?, message], call_expr).map(Some);
             }
             (_, arguments) => {
-                if let Some(found) = self.record_call(name, arguments, whole)? {
+                if let Some(found) = self.record_call(name, arguments, call_expr)? {
                     return Ok(Some(found));
                 }
-                if let Some(found) = self.format_call(name, arguments, whole)? {
+                if let Some(found) = self.format_call(name, arguments, call_expr)? {
                     return Ok(Some(found));
                 }
-                return self.lambda_call(name, arguments, whole);
+                return self.lambda_call(name, arguments, call_expr);
             }
         }))
     }
 
-    /// The fields or columns of a star, with their names.
+    fn struct_call(&self, arguments: &[spec::Expr]) -> Resolution {
+        let mut members = Vec::new();
+        for (i, argument) in arguments.iter().enumerate() {
+            let default_name = || format!("col{}", i + 1);
+            match argument {
+                spec::Expr::Star { .. } => members.extend(self.star(argument)?),
+                spec::Expr::LambdaVariable { name } => members.push((name.clone(), self.expr(argument)?)),
+                spec::Expr::Attribute { .. } | spec::Expr::Alias { .. } => {
+                    members.push((column_name(argument), self.expr(argument)?));
+                }
+                spec::Expr::ExtractValue { extraction, .. } => {
+                    let value = self.expr(argument)?;
+                    let field = self.expr(extraction).ok().and_then(|e| e.as_text().map(str::to_owned));
+                    members.push((field.unwrap_or_else(default_name), value));
+                }
+                other => members.push((default_name(), self.expr(other)?)),
+            }
+        }
+        self.named_struct(members)
+    }
+
+    /// `when(condition, value, ..., otherwise)`.
+    fn when_call(&self, branches: &[spec::Expr], call_expr: &spec::Expr) -> Resolution {
+        let (mut conditions, mut values) = (Vec::new(), Vec::new());
+        for branch in branches.chunks(2) {
+            match branch {
+                [condition, value] => {
+                    conditions.push(self.boolean(self.expr(condition)?, &pretty(call_expr))?);
+                    values.push(self.expr(value)?);
+                }
+                [otherwise] => values.push(self.expr(otherwise)?),
+                _ => {}
+            }
+        }
+        self.case(conditions, values, &pretty(call_expr))
+    }
+
+    /// Expands a star to named columns or struct fields.
     pub(crate) fn star(&self, star: &spec::Expr) -> Result<Vec<(String, Typed)>, SparkError> {
         let spec::Expr::Star { target, plan_id, except } = star else { return Ok(Vec::new()) };
         let is_excepted = |name: &str| except.iter().any(|e| e.last().is_some_and(|e| self.same_name(e, name)));
+        let columns: Vec<_> = match target.last() {
+            Some(qualifier) => self.columns.iter().filter(|c| self.has_qualifier(c, qualifier)).collect(),
+            None => self
+                .columns
+                .iter()
+                .filter(|c| is_visible(c) && plan_id.is_none_or(|id| c.plan_ids.contains(&id)))
+                .collect(),
+        };
+
         let mut found = Vec::new();
-        if let Some(qualifier) = target.last() {
-            let of_qualifier: Vec<_> =
-                self.columns.iter().filter(|c| c.qualifiers.iter().any(|q| self.same_name(q, qualifier))).collect();
-            if of_qualifier.is_empty() {
-                let (of, _) = self.attribute(target, *plan_id)?;
-                let DataType::Struct(fields) = of.data_type.clone() else {
-                    return Err(SparkError::analysis(
-                        "CANNOT_RESOLVE_STAR_EXPAND",
-                        "42704",
-                        format!(
-                            "Cannot resolve {}.* given input columns {}. Please check that the specified table or struct exists and is accessible in the input columns.",
-                            andiron_values::error::quote_name(&target.join(".")),
-                            self.suggestions("")
-                                .iter()
-                                .map(|n| andiron_values::error::quote_name(n))
-                                .collect::<Vec<_>>()
-                                .join(", ")
-                        ),
-                    ));
-                };
-                for field in &fields {
-                    if !is_excepted(field.name()) {
-                        found.push((field.name().clone(), self.field(of.clone(), field.name())?));
-                    }
-                }
-                return Ok(found);
+        if columns.is_empty() && !target.is_empty() {
+            // The target is not a qualifier, so it must be a struct.
+            let (value, _) = self.attribute(target, *plan_id)?;
+            let DataType::Struct(fields) = &value.data_type else { return Err(self.cannot_expand_star(target)) };
+            for field in fields.iter().filter(|field| !is_excepted(field.name())) {
+                found.push((field.name().clone(), self.field(value.clone(), field.name())?));
             }
-            for c in of_qualifier {
-                found.push((c.name.clone(), Typed { expr: column(&c.internal), data_type: self.type_of(c)? }));
-            }
-        } else {
-            for c in self.columns.iter().filter(|c| is_shown(c) && plan_id.is_none_or(|id| c.plan_ids.contains(&id))) {
-                found.push((c.name.clone(), Typed { expr: column(&c.internal), data_type: self.type_of(c)? }));
-            }
+            return Ok(found);
+        }
+
+        for c in columns {
+            found.push((c.name.clone(), Typed { expr: column(&c.internal), data_type: self.type_of(c)? }));
         }
         found.retain(|(name, _)| !is_excepted(name));
         Ok(found)
     }
 
-    /// A call over values.
-    pub(super) fn call(&self, name: &str, values: Vec<Typed>, whole: &spec::Expr) -> Resolution {
+    fn cannot_expand_star(&self, target: &[String]) -> SparkError {
+        let columns: Vec<_> = self.suggestions("").iter().map(|name| quote_name(name)).collect();
+        let message = format!(
+            "Cannot resolve {}.* given input columns {}. Please check that the specified table or struct exists and is accessible in the input columns.",
+            quote_name(&target.join(".")),
+            columns.join(", ")
+        );
+        SparkError::analysis("CANNOT_RESOLVE_STAR_EXPAND", "42704", message)
+    }
+
+    /// Resolves a call whose arguments are already resolved.
+    pub(super) fn call(&self, name: &str, values: Vec<Typed>, call_expr: &spec::Expr) -> Resolution {
         if let Some((name, rule)) = RULES.get_key_value(name) {
-            let mut args = Args::new(name, values, whole);
+            let mut args = Args::new(name, values, call_expr);
             args.check_arity(&rule.arity)?;
             return (rule.resolve)(self, &mut args);
         }
         match kernels::definition(name) {
-            Some(definition) => self.tabled(&mut Args::new(definition.name, values, whole)),
+            Some(definition) => self.call_definition(&mut Args::new(definition.name, values, call_expr)),
             None if matches!(name, "java_method" | "reflect" | "try_reflect") => {
                 Err(SparkError::unsupported(format!("the function {name}, which needs a JVM")))
             }
@@ -281,7 +285,7 @@ impl Scope<'_> {
         }
     }
 
-    /// A call that the user did not write.
+    /// Resolves a call that the resolver generates, so it has no source expression.
     pub(crate) fn call_named(&self, name: &str, values: Vec<Typed>) -> Resolution {
         self.call(name, values, &spec::Expr::function(name, Vec::new()))
     }
@@ -296,12 +300,12 @@ impl Scope<'_> {
         }
     }
 
-    /// [`Self::run`] over typed values.
+    /// Like [`Self::run`], for typed arguments.
     fn apply(&self, name: &'static str, id: KernelId, nulls: Nulls, returns: DataType, args: Vec<Typed>) -> Resolution {
         Ok(self.run(name, id, nulls, returns, args.into_iter().map(|value| value.expr).collect()))
     }
 
-    /// A call of a function of ours.
+    /// Builds a call of a kernel.
     pub(super) fn run(
         &self,
         name: &'static str,

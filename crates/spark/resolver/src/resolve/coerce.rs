@@ -1,4 +1,4 @@
-//! Types brought together as Spark brings them together, before DataFusion sees the expression.
+//! Spark's type coercion, applied before DataFusion sees an expression.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub(crate) fn sql_name(data_type: &DataType) -> String {
         .map_or_else(|_| data_type.to_string(), |spark| andiron_plan::types::sql_string(&spark))
 }
 
-/// Where a numeric type stands among those that widen.
+/// The precedence of a numeric type for widening.
 fn rank(data_type: &DataType) -> Option<u8> {
     Some(match data_type {
         DataType::Int8 => 1,
@@ -34,7 +34,7 @@ fn rank(data_type: &DataType) -> Option<u8> {
     })
 }
 
-/// A whole number's type as a decimal.
+/// The precision and scale of an integer or decimal type.
 pub(crate) fn as_decimal(data_type: &DataType) -> Option<(u8, i8)> {
     Some(match data_type {
         DataType::Int8 => (3, 0),
@@ -46,23 +46,28 @@ pub(crate) fn as_decimal(data_type: &DataType) -> Option<(u8, i8)> {
     })
 }
 
-/// The type that holds values of both types without looking at text: Spark's tightest common type.
+/// Spark's tightest common type, which does not promote to or from strings.
 pub(crate) fn tightest(a: &DataType, b: &DataType) -> Option<DataType> {
-    merged(a, b, &tightest_leaf)
+    common_type(a, b, &tightest_leaf)
 }
 
-/// Whether two types have a common one for which no decimal changes its type.
+/// Whether two types have a common type that leaves every decimal unchanged.
 pub(super) fn has_exact_common_type(a: &DataType, b: &DataType) -> bool {
     let leaf = |a: &DataType, b: &DataType| {
-        tightest_leaf(a, b)
-            .filter(|common| [a, b].into_iter().all(|own| own == common || !matches!(own, DataType::Decimal128(..))))
+        tightest_leaf(a, b).filter(|common| {
+            [a, b].into_iter().all(|data_type| data_type == common || !matches!(data_type, DataType::Decimal128(..)))
+        })
     };
-    merged(a, b, &leaf).is_some()
+    common_type(a, b, &leaf).is_some()
 }
 
-/// The common type of nested types, by that of their leaves.
-fn merged(a: &DataType, b: &DataType, leaf: &dyn Fn(&DataType, &DataType) -> Option<DataType>) -> Option<DataType> {
-    let inner = |a: &DataType, b: &DataType| merged(a, b, leaf);
+/// The common type of nested types; `leaf` finds it for the other types.
+fn common_type(
+    a: &DataType,
+    b: &DataType,
+    leaf: &dyn Fn(&DataType, &DataType) -> Option<DataType>,
+) -> Option<DataType> {
+    let inner = |a: &DataType, b: &DataType| common_type(a, b, leaf);
     match (a, b) {
         _ if a == b => Some(a.clone()),
         (DataType::List(x), DataType::List(y)) => Some(DataType::List(Arc::new(Field::new(
@@ -91,9 +96,11 @@ fn tightest_leaf(a: &DataType, b: &DataType) -> Option<DataType> {
         (a, b) if is_bytes(a) && is_bytes(b) => return Some(DataType::BinaryView),
         _ => {}
     }
+
     if let (Some(ra), Some(rb)) = (rank(a), rank(b)) {
         return Some(if ra >= rb { a.clone() } else { b.clone() });
     }
+
     match (a, b) {
         (DataType::Decimal128(..), other) | (other, DataType::Decimal128(..)) if other.is_floating() => {
             Some(DataType::Float64)
@@ -101,8 +108,8 @@ fn tightest_leaf(a: &DataType, b: &DataType) -> Option<DataType> {
         (DataType::Decimal128(..), _) | (_, DataType::Decimal128(..)) => {
             let ((p1, s1), (p2, s2)) = (as_decimal(a)?, as_decimal(b)?);
             let scale = s1.max(s2);
-            let whole = (i16::from(p1) - i16::from(s1)).max(i16::from(p2) - i16::from(s2));
-            let precision = u8::try_from((whole + i16::from(scale)).min(38)).ok()?;
+            let integer_digits = (i16::from(p1) - i16::from(s1)).max(i16::from(p2) - i16::from(s2));
+            let precision = u8::try_from((integer_digits + i16::from(scale)).min(38)).ok()?;
             Some(DataType::Decimal128(precision, scale))
         }
         (DataType::Duration(_), DataType::Duration(_)) => Some(DataType::Duration(TimeUnit::Microsecond)),
@@ -126,16 +133,16 @@ pub(super) fn decimal_for(data_type: &DataType) -> DataType {
 }
 
 pub(super) fn operand_mismatch(sql: &str, left: &DataType, right: &DataType) -> SparkError {
-    let [left, right] = [left, right].map(|own| format!("\"{}\"", sql_name(own)));
+    let [left, right] = [left, right].map(|data_type| format!("\"{}\"", sql_name(data_type)));
     if left == right {
         return mismatch("BINARY_OP_WRONG_TYPE", sql, format!("the binary operator does not take the type {left}"));
     }
-    let why =
+    let reason =
         format!("the left and right operands of the binary operator have incompatible types ({left} and {right})");
-    mismatch("BINARY_OP_DIFF_TYPES", sql, why).with("left", left).with("right", right)
+    mismatch("BINARY_OP_DIFF_TYPES", sql, reason).with("left", left).with("right", right)
 }
 
-/// Refuses a type whose values cannot be compared.
+/// Rejects a type whose values cannot be ordered.
 pub(super) fn check_ordered(data_type: &DataType, sql: &str) -> Result<(), SparkError> {
     match andiron_values::keys::has_map(data_type) || data_type == &CALENDAR {
         true => {
@@ -146,13 +153,13 @@ pub(super) fn check_ordered(data_type: &DataType, sql: &str) -> Result<(), Spark
 }
 
 impl Scope<'_> {
-    /// The value in another type.
+    /// Casts a value in the session's ANSI mode.
     pub(crate) fn cast(&self, value: Typed, to: &DataType) -> Result<Typed, SparkError> {
-        self.cast_by(value, to, self.rules.ansi)
+        self.cast_with_mode(value, to, self.rules.ansi)
     }
 
-    /// The value in another type, by ANSI's rules or not.
-    pub(crate) fn cast_by(&self, value: Typed, to: &DataType, ansi: bool) -> Result<Typed, SparkError> {
+    /// Casts a value in the given ANSI mode.
+    pub(crate) fn cast_with_mode(&self, value: Typed, to: &DataType, ansi: bool) -> Result<Typed, SparkError> {
         let from = &value.data_type;
         if from == to {
             return Ok(value);
@@ -160,6 +167,7 @@ impl Scope<'_> {
         if !can_cast(from, to) {
             return Err(cannot_cast("CAST_WITHOUT_SUGGESTION", from, to));
         }
+
         if let (DataType::Null, Expr::Literal(..)) = (from, &value.expr) {
             return Ok(Typed::literal(ScalarValue::try_new_null(to)?));
         }
@@ -167,18 +175,19 @@ impl Scope<'_> {
             let expr = Expr::Cast(datafusion::logical_expr::Cast::new(Box::new(value.expr), to.clone()));
             return Ok(Typed { expr, data_type: to.clone() });
         }
+
         let rules = andiron_functions::scalar::cast::CastRules { ansi, zone: self.rules.zone };
         let name = if value.is_text() && !is_bytes(to) { "cast_string" } else { "cast" };
         let expr = SparkFunction::call(name, ScalarKernel::Cast(to.clone(), rules), to.clone(), vec![value.expr]);
         Ok(Typed { expr, data_type: to.clone() })
     }
 
-    /// The value as text.
+    /// Casts a value to STRING, unless it is one.
     pub(crate) fn to_text(&self, value: Typed) -> Result<Typed, SparkError> {
         if value.is_text() { Ok(value) } else { self.cast(value, &DataType::Utf8View) }
     }
 
-    /// A condition: only BOOLEAN is one.
+    /// Checks that a value is a BOOLEAN or NULL, for use as a condition.
     pub(crate) fn boolean(&self, value: Typed, sql: &str) -> Result<Expr, SparkError> {
         match &value.data_type {
             DataType::Boolean => Ok(value.expr),
@@ -187,13 +196,13 @@ impl Scope<'_> {
         }
     }
 
-    /// Brings values to one type.
+    /// Casts values to their common type.
     pub(crate) fn unify(&self, values: Vec<Typed>, sql: &str) -> Result<Vec<Typed>, SparkError> {
-        self.unify_by(values, true, sql)
+        self.unify_with(values, true, sql)
     }
 
-    pub(super) fn unify_by(&self, values: Vec<Typed>, with_text: bool, sql: &str) -> Result<Vec<Typed>, SparkError> {
-        // Types that have no common one may each have one with text.
+    pub(super) fn unify_with(&self, values: Vec<Typed>, with_text: bool, sql: &str) -> Result<Vec<Typed>, SparkError> {
+        // Start with a string, because types without a common type may each have one with STRING.
         let text = values.iter().find(|value| value.is_text() && !self.rules.ansi);
         let mut target = DataType::Null;
         for value in text.into_iter().chain(&values) {
@@ -209,9 +218,9 @@ impl Scope<'_> {
         values.into_iter().map(|value| self.cast(value, &target)).collect()
     }
 
-    /// The common type in the session's mode. `with_text`: text and another type have one too.
+    /// The common type in the session's ANSI mode. `with_text` allows promotion between strings and other types.
     pub(crate) fn wider_type(&self, a: &DataType, b: &DataType, with_text: bool) -> Option<DataType> {
-        merged(a, b, &|a, b| {
+        common_type(a, b, &|a, b| {
             let other = if is_text(a) { b } else { a };
             match tightest(a, b) {
                 Some(DataType::Float32) if self.rules.ansi && (a.is_integer() || b.is_integer()) => {
@@ -219,8 +228,8 @@ impl Scope<'_> {
                 }
                 // Spark 4 gives up fractional digits rather than integral ones.
                 Some(DataType::Decimal128(38, scale)) if self.settings().spark_4 => {
-                    let room = [a, b].into_iter().filter_map(as_decimal).map(|(p, s)| 38 - p as i8 + s);
-                    Some(DataType::Decimal128(38, room.fold(scale, i8::min)))
+                    let max_scales = [a, b].into_iter().filter_map(as_decimal).map(|(p, s)| 38 - p as i8 + s);
+                    Some(DataType::Decimal128(38, max_scales.fold(scale, i8::min)))
                 }
                 Some(common) => Some(common),
                 None if !with_text || !(is_text(a) || is_text(b)) || other.is_nested() => None,
@@ -236,11 +245,12 @@ impl Scope<'_> {
 
     /// The error for the operands of arithmetic. It names their types after the casts that Spark tries first.
     pub(super) fn operand_error(&self, sql: &str, left: &DataType, right: &DataType) -> SparkError {
-        let [left, right] =
-            [left, right].map(|own| if is_text(own) && !self.rules.ansi { &DataType::Float64 } else { own });
+        let [left, right] = [left, right]
+            .map(|data_type| if is_text(data_type) && !self.rules.ansi { &DataType::Float64 } else { data_type });
         let has = |test: fn(&DataType) -> bool| test(left) || test(right);
         let is_promoted = has(is_text)
-            || (has(|own| own == &DataType::Float64) && has(|own| matches!(own, DataType::Decimal128(..))));
+            || (has(|data_type| data_type == &DataType::Float64)
+                && has(|data_type| matches!(data_type, DataType::Decimal128(..))));
         match self.wider_type(left, right, true).filter(|_| is_promoted) {
             Some(common) => operand_mismatch(sql, &common, &common),
             None => operand_mismatch(sql, left, right),
@@ -249,10 +259,11 @@ impl Scope<'_> {
 
     /// The value as a literal, if it is constant.
     pub(crate) fn folded(&self, value: &Typed) -> Result<Option<Typed>, SparkError> {
-        Ok(self.evaluated(&value.expr)?.map(Typed::literal))
+        Ok(self.constant_value(&value.expr)?.map(Typed::literal))
     }
 
-    /// Whether a part of a nested value must be nullable. One with a column is: a rollup makes its keys null afterwards.
+    /// Whether a field or element with this value must be nullable. That includes any value that refers to a column,
+    /// because a rollup makes its keys null afterwards.
     pub(super) fn is_nullable(&self, value: &Typed) -> bool {
         let is_variable = |name: &str| self.variables.iter().any(|variable| variable.internal == name);
         self.may_be_null(value) || value.expr.column_refs().iter().any(|column| !is_variable(&column.name))
@@ -274,16 +285,18 @@ impl Scope<'_> {
         if let Some(common) = self.wider_type(a, b, false) {
             return Some(common);
         }
+
         let (text, other) = if is_text(a) { (a, b) } else { (b, a) };
         if !is_text(text) {
             return match (a, b) {
-                // Spark compares a truth value with a number as a number.
+                // Spark compares a Boolean with a number as that number's type.
                 (DataType::Boolean, n) | (n, DataType::Boolean) if n.is_numeric() && !self.rules.ansi => {
                     Some(n.clone())
                 }
                 _ => None,
             };
         }
+
         match other {
             o if o.is_integer() && self.rules.ansi => Some(DataType::Int64),
             o if o.is_integer() || o.is_floating() => Some(if self.rules.ansi { DataType::Float64 } else { o.clone() }),

@@ -1,4 +1,4 @@
-//! Expressions: names become columns, functions become DataFusion's or ours, types are brought together.
+//! Resolves expressions: binds names to columns, resolves calls and coerces types.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -19,7 +19,6 @@ use super::names::pretty;
 use super::scope::{Aggregates, Scope, Typed, column};
 
 impl Scope<'_> {
-    /// Resolves an expression to a value.
     pub(crate) fn expr(&self, expr: &spec::Expr) -> Result<Typed, SparkError> {
         use spec::Expr as E;
         match expr {
@@ -34,15 +33,16 @@ impl Scope<'_> {
                 }
             }
             E::Function(function) => self.function(function, expr),
-            E::Cast { expr, data_type, mode } => self.written_cast(expr, data_type, *mode),
+            E::Cast { expr, data_type, mode } => self.explicit_cast(expr, data_type, *mode),
             E::Alias { expr, .. } => self.expr(expr),
             E::ExtractValue { child, extraction } => self.extract(self.expr(child)?, extraction),
             E::Case { operand: None, branches, otherwise } => {
-                self.written_case(None, branches, otherwise.as_deref(), expr)
+                self.case_expression(None, branches, otherwise.as_deref(), expr)
             }
-            E::Case { operand: Some(operand), branches, otherwise } => self.reusing(self.expr(operand)?, |operand| {
-                self.written_case(Some(&operand), branches, otherwise.as_deref(), expr)
-            }),
+            E::Case { operand: Some(operand), branches, otherwise } => self
+                .with_shared_value(self.expr(operand)?, |operand| {
+                    self.case_expression(Some(&operand), branches, otherwise.as_deref(), expr)
+                }),
             E::NamedArgument { value, .. } => self.expr(value),
             E::SortOrder(order) => self.expr(&order.child),
             E::Window(window) => self.window(window),
@@ -69,15 +69,15 @@ impl Scope<'_> {
 
     /// The function that a name without parentheses calls, unless a column has that name.
     pub(super) fn bare_function(&self, name: &[String]) -> Option<&'static str> {
-        let is_meant = |function: &&str| {
+        let is_called = |function: &&str| {
             matches!(name, [word] if word.eq_ignore_ascii_case(function)) && self.attribute(name, None).is_err()
         };
         ["current_user", "session_user", "current_date", "current_timestamp", "localtimestamp"]
             .into_iter()
-            .find(is_meant)
+            .find(is_called)
     }
 
-    fn written_case(
+    fn case_expression(
         &self,
         operand: Option<&Typed>,
         branches: &[(spec::Expr, spec::Expr)],
@@ -98,7 +98,7 @@ impl Scope<'_> {
         let mut values = branches.iter().map(|(_, v)| self.expr(v)).collect::<Result<Vec<_>, _>>()?;
         values.extend(otherwise.iter().map(|v| self.expr(v)).collect::<Result<Vec<_>, _>>()?);
 
-        // Spark 4 takes the branch of a literal TRUE for the ELSE.
+        // Spark 4 treats the branch of a literal TRUE as the ELSE branch.
         if let Some(last) = conditions.iter().position(|condition| *condition == datafusion::logical_expr::lit(true))
             && self.settings().spark_4
         {
@@ -109,7 +109,7 @@ impl Scope<'_> {
         self.case(conditions, values, &sql)
     }
 
-    /// CASE over conditions; one value more than conditions is ELSE.
+    /// Builds a CASE. If there is one value more than conditions, it is the ELSE value.
     pub(crate) fn case(&self, conditions: Vec<Expr>, values: Vec<Typed>, sql: &str) -> Result<Typed, SparkError> {
         let values = self.unify(values, sql)?;
         let data_type = values.first().map_or(DataType::Null, |value| value.data_type.clone());
@@ -128,7 +128,7 @@ impl Scope<'_> {
                     format!("Field name should be a non-null string literal, but it's {}.", pretty(extraction)),
                 )),
             },
-            // A field of every struct of an array, or an element, counted from 0.
+            // A field of every struct in the array, or an element by its zero-based index.
             DataType::List(element) => {
                 let element = element.data_type().clone();
                 let index = self.expr(extraction)?;
@@ -145,6 +145,7 @@ impl Scope<'_> {
                         "STRING",
                     ));
                 }
+
                 let nulls =
                     if self.element_may_be_null(&child, index.as_integer()) { Nulls::Always } else { Nulls::Never };
                 let index = self.cast(index, &DataType::Int32)?;
@@ -161,59 +162,61 @@ impl Scope<'_> {
         }
     }
 
-    /// The value of a map's key, or null.
+    /// Looks up a key in a map; null if it is absent.
     pub(crate) fn map_value(&self, map: Typed, key: Typed) -> Result<Typed, SparkError> {
         let (key_type, value_type) = pair_of(&map.data_type);
         let key = self.cast(key, &key_type)?;
         Ok(self.run("map_value", KernelId::MapValue, Nulls::Always, value_type, vec![map.expr, key.expr]))
     }
 
-    fn update_fields(&self, of: Typed, field: &str, value: Option<&spec::Expr>) -> Result<Typed, SparkError> {
-        let DataType::Struct(fields) = of.data_type.clone() else {
+    fn update_fields(&self, parent: Typed, field: &str, value: Option<&spec::Expr>) -> Result<Typed, SparkError> {
+        let DataType::Struct(fields) = parent.data_type.clone() else {
             return Err(SparkError::unexpected_input_type(
                 "update_fields",
                 "first",
                 "\"STRUCT\"",
                 "",
-                &super::coerce::sql_name(&of.data_type),
+                &super::coerce::sql_name(&parent.data_type),
             ));
         };
-        self.reusing(of, |of| {
+
+        self.with_shared_value(parent, |parent| {
             if let Some((outer, inner)) = field.split_once('.') {
-                // The struct within changes, and then the field that it is.
-                let within = self.update_fields(self.field(of.clone(), outer)?, inner, value)?;
-                return self.with_field(of, &fields, outer, Some(within));
+                // Update the nested struct, then replace the field that holds it.
+                let updated = self.update_fields(self.field(parent.clone(), outer)?, inner, value)?;
+                return self.with_field(parent, &fields, outer, Some(updated));
             }
             let value = value.map(|v| self.expr(v)).transpose()?;
-            self.with_field(of, &fields, field, value)
+            self.with_field(parent, &fields, field, value)
         })
     }
 
     fn with_field(
         &self,
-        of: Typed,
+        parent: Typed,
         fields: &arrow::datatypes::Fields,
         field: &str,
         value: Option<Typed>,
     ) -> Result<Typed, SparkError> {
         let mut members: Vec<(String, Typed)> = Vec::new();
         let mut replaced = false;
-        for own in fields {
-            if self.same_name(own.name(), field) {
+        for existing in fields {
+            if self.same_name(existing.name(), field) {
                 replaced = true;
                 if let Some(value) = &value {
-                    members.push((own.name().clone(), value.clone()));
+                    members.push((existing.name().clone(), value.clone()));
                 }
                 continue;
             }
-            members.push((own.name().clone(), self.field(of.clone(), own.name())?));
+            members.push((existing.name().clone(), self.field(parent.clone(), existing.name())?));
         }
         if let (false, Some(value)) = (replaced, value) {
             members.push((field.to_owned(), value));
         }
+
         let changed = self.named_struct(members)?;
-        if self.may_be_null(&of) {
-            self.case(vec![of.expr.is_not_null()], vec![changed], "update_fields")
+        if self.may_be_null(&parent) {
+            self.case(vec![parent.expr.is_not_null()], vec![changed], "update_fields")
         } else {
             Ok(changed)
         }
@@ -223,7 +226,7 @@ impl Scope<'_> {
     pub(crate) fn named_struct(&self, members: Vec<(String, Typed)>) -> Result<Typed, SparkError> {
         let (mut fields, mut args) = (Vec::with_capacity(members.len()), Vec::with_capacity(members.len()));
         for (name, value) in members {
-            // What is an aggregate's result is not in the schema yet, and can be null.
+            // The result of an aggregate is not in the schema yet, and may be null.
             let nullable = value.expr.nullable(self.schema).unwrap_or(true);
             fields.push(Field::new(name, value.data_type, nullable));
             args.push(value.expr);
@@ -232,7 +235,6 @@ impl Scope<'_> {
         Ok(self.run("struct", KernelId::Struct, Nulls::Never, returns, args))
     }
 
-    /// A constant.
     pub(crate) fn literal(&self, literal: &Literal) -> Result<ScalarValue, SparkError> {
         use ScalarValue as S;
         Ok(match literal {
@@ -273,13 +275,15 @@ impl Scope<'_> {
             }
             Literal::Map { key_type, value_type, entries } => {
                 let data_type = types::to_arrow(&literal.data_type())?;
-                let DataType::Map(field, sorted) = &data_type else { return Err(SparkError::internal("a map's type")) };
+                let DataType::Map(field, sorted) = &data_type else {
+                    return Err(SparkError::internal("a map literal does not have a map type"));
+                };
                 let keys = entries.iter().map(|(k, _)| self.literal(k)).collect::<Result<Vec<_>, _>>()?;
                 let values = entries.iter().map(|(_, v)| self.literal(v)).collect::<Result<Vec<_>, _>>()?;
                 let keys = self.array_of(keys, &types::to_arrow(key_type)?)?;
                 let values = self.array_of(values, &types::to_arrow(value_type)?)?;
                 let DataType::Struct(pair) = field.data_type() else {
-                    return Err(SparkError::internal("a map's entries"));
+                    return Err(SparkError::internal("the entries of a map type are not structs"));
                 };
                 let len = keys.len();
                 let entries = arrow::array::StructArray::try_new(pair.clone(), vec![keys, values], None)?;
@@ -306,17 +310,16 @@ impl Scope<'_> {
         cast_array(&ScalarValue::iter_to_array(values)?, data_type, self.rules)
     }
 
-    /// An order.
     pub(crate) fn sort(&self, order: &spec::SortOrder) -> Result<Sort, SparkError> {
         self.sort_key(self.expr(&order.child)?, order)
     }
 
-    /// The same place with aggregate functions allowed, whose calls are gathered.
-    pub(crate) fn gathering<'b>(&'b self, aggregates: &'b RefCell<Aggregates>) -> Scope<'b> {
+    /// The same scope with aggregate functions allowed. Their calls are collected in `aggregates`.
+    pub(crate) fn with_aggregates<'b>(&'b self, aggregates: &'b RefCell<Aggregates>) -> Scope<'b> {
         Scope { aggregates: Some(aggregates), ..*self }
     }
 
-    /// Microseconds of the instant of a value, as engine timestamps are.
+    /// Casts a value to TIMESTAMP.
     pub(crate) fn timestamp(&self, value: Typed) -> Result<Typed, SparkError> {
         self.cast(value, &DataType::Timestamp(TimeUnit::Microsecond, Some(types::UTC.into())))
     }

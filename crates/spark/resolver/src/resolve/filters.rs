@@ -19,21 +19,22 @@ use super::operands::mismatch;
 use super::scope::{Scope, Typed, column};
 use super::{Resolver, generators, subqueries, windows};
 
-/// Beyond this mean the probability of no copy is too small for a double.
+/// Above this mean, the Poisson probability of zero copies underflows a double.
 const SAMPLE_FRACTION_MAX: f64 = 700.0;
 
 impl Resolver<'_> {
     pub(super) fn filter(&self, mut input: Resolved, condition: &E) -> Result<Resolved, SparkError> {
-        windows::refuse_windows(condition, "WHERE clause")?;
+        windows::check_no_windows(condition, "WHERE clause")?;
         let (scope, sql) = (self.scope(&input), pretty(condition));
         let value = scope.expr(condition)?;
         if !matches!(value.data_type, DataType::Boolean | DataType::Null) {
-            let shown = sql_name(&value.data_type);
-            let reason = format!("Filter expression \"{sql}\" of type \"{shown}\" is not a boolean");
+            let type_name = sql_name(&value.data_type);
+            let reason = format!("Filter expression \"{sql}\" of type \"{type_name}\" is not a boolean");
             return Err(mismatch("FILTER_NOT_BOOLEAN", &sql, reason)
                 .with("filter", format!("\"{sql}\""))
-                .with("type", format!("\"{shown}\"")));
+                .with("type", format!("\"{type_name}\"")));
         }
+
         let condition = scope.boolean(value, &sql)?;
         let bounds: Vec<Expr> =
             split_conjunction(&condition).into_iter().filter_map(|part| scope.pruning_bound(part)).collect();
@@ -54,7 +55,7 @@ impl Resolver<'_> {
         }
     }
 
-    /// The rows whose random number lies between the bounds.
+    /// Keeps the rows whose random number lies between the bounds.
     pub(super) fn sample(
         &self,
         input: Resolved,
@@ -70,7 +71,7 @@ impl Resolver<'_> {
         self.filter(input, &E::function("and", vec![compared(">=", from), compared("<", to)]))
     }
 
-    /// Each row a random number of times, `fraction` on average.
+    /// Repeats each row a random number of times, `fraction` on average.
     pub(super) fn sample_with_replacement(
         &self,
         input: Resolved,
@@ -92,8 +93,8 @@ impl Resolver<'_> {
 }
 
 impl Scope<'_> {
-    /// A condition that follows from a comparison of normalised floats and that the statistics of files can decide. There is none
-    /// for `>`: NaN is greater than every number, and statistics leave it out.
+    /// A condition that a comparison of normalized floats implies and that file statistics can evaluate. There is none
+    /// for `>`: NaN is greater than every number, but statistics exclude it.
     fn pruning_bound(&self, condition: &Expr) -> Option<Expr> {
         let Expr::BinaryExpr(BinaryExpr { left, op, right }) = condition else { return None };
         let (value, op, bound) = if left.any_column_refs() { (left, *op, right) } else { (right, op.swap()?, left) };
@@ -101,20 +102,20 @@ impl Scope<'_> {
             return None;
         };
         let ("normalize", [stored @ Expr::Column(_)]) = (call.name(), call.args.as_slice()) else { return None };
-        let bound = self.evaluated(bound).ok()??;
+        let bound = self.constant_value(bound).ok()??;
         let is_ordinary =
             matches!(bound.cast_to(&DataType::Float64), Ok(ScalarValue::Float64(Some(number))) if number.is_normal());
         is_ordinary.then(|| binary_expr(stored.clone(), op, lit(bound)))
     }
 }
 
-fn check_fraction(fraction: f64, most: f64) -> Result<(), SparkError> {
+fn check_fraction(fraction: f64, max: f64) -> Result<(), SparkError> {
     const ROUNDING: f64 = 1e-6;
-    if (-ROUNDING..=most + ROUNDING).contains(&fraction) {
+    if (-ROUNDING..=max + ROUNDING).contains(&fraction) {
         return Ok(());
     }
     Err(SparkError::illegal_argument(format!(
-        "requirement failed: Sampling fraction ({fraction}) must be on interval [0, {most}]"
+        "requirement failed: Sampling fraction ({fraction}) must be on interval [0, {max}]"
     )))
 }
 

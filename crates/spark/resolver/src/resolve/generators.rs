@@ -1,4 +1,4 @@
-//! Functions that make rows: `explode` and its kin, in a select list, in LATERAL VIEW and in FROM.
+//! Generator functions such as `explode`, in a select list, in LATERAL VIEW and in FROM.
 
 use andiron_execution::Resolved;
 use andiron_execution::column_ids::ColumnIds;
@@ -18,13 +18,14 @@ use super::project::Item;
 use super::scope::{Scope, Typed, column};
 use super::{Resolver, subqueries, windows};
 
-/// The most rows of one call of `stack`.
+/// The largest number of rows that `stack` produces.
 const STACK_ROWS_MAX: i32 = 100_000;
 
 /// Builds a generator's rows from its arguments and its SQL text.
 type Build = fn(&Scope<'_>, Vec<Typed>, &str) -> Result<Generated, SparkError>;
 
-/// Names, and the least and most arguments. With the suffix `_outer`, no rows become one row of nulls.
+/// Each entry has the names, the minimum and maximum number of arguments, and the builder. With the suffix `_outer`, an
+/// empty result becomes one row of nulls.
 const TABLE: &[(&[&str], usize, usize, Build)] = &[
     (&["explode", "explode_outer"], 1, 1, explode),
     (&["posexplode", "posexplode_outer"], 1, 1, posexplode),
@@ -34,10 +35,10 @@ const TABLE: &[(&[&str], usize, usize, Build)] = &[
 ];
 
 pub(super) fn is_generator(name: &str) -> bool {
-    TABLE.iter().flat_map(|row| row.0).any(|own| own.eq_ignore_ascii_case(name))
+    TABLE.iter().flat_map(|row| row.0).any(|alias| alias.eq_ignore_ascii_case(name))
 }
 
-/// The generator that an element of a select list is, with the names that it is given.
+/// Returns the call and its aliases if an element of a select list is a generator.
 pub(super) fn generator(expr: &spec::Expr) -> Option<(&Function, &[String])> {
     match expr {
         spec::Expr::Function(f) if is_generator(&f.name) => Some((f, &[])),
@@ -51,13 +52,13 @@ pub(super) fn nested(sql: &str) -> SparkError {
     SparkError::analysis("UNSUPPORTED_GENERATOR.NESTED_IN_EXPRESSIONS", "42K0E", message)
 }
 
-/// What a generator yields for a row.
+/// The output of a generator for one input row.
 pub(super) struct Generated {
-    /// An element for each new row.
+    /// An array with one element for each output row.
     list: Typed,
     /// The name of each column, and whether it is nullable.
     columns: Vec<(String, bool)>,
-    /// The columns are the fields of the elements; otherwise the element is the only column.
+    /// Whether the columns are the fields of the elements. Otherwise the element is the only column.
     are_fields: bool,
 }
 
@@ -106,26 +107,32 @@ fn inline(scope: &Scope<'_>, mut args: Vec<Typed>, sql: &str) -> Result<Generate
     Err(SparkError::unexpected_input_type(sql, "first", "\"ARRAY<STRUCT>\"", sql, &sql_name(&args[0].data_type)))
 }
 
-/// So many rows of the values in turn; what is missing at the end is null.
+/// `stack(n, ...)` distributes the values over `n` rows and pads the last with nulls.
 fn stack(scope: &Scope<'_>, mut args: Vec<Typed>, sql: &str) -> Result<Generated, SparkError> {
-    let count = scope.bounded(&args.remove(0), "n", 1..=STACK_ROWS_MAX, sql)? as usize;
+    let count = scope.integer_in_range(&args.remove(0), "n", 1..=STACK_ROWS_MAX, sql)? as usize;
     let width = args.len().div_ceil(count);
     args.resize(count * width, Typed::literal(ScalarValue::Null));
-    for at in 0..width {
-        let common = args[at..]
+
+    for index in 0..width {
+        let common = args[index..]
             .iter()
             .step_by(width)
             .try_fold(DataType::Null, |common, value| tightest(&common, &value.data_type));
         let common = common.ok_or_else(|| {
-            mismatch("STACK_COLUMN_DIFF_TYPES", sql, format!("The values of the column {at} do not have the same type"))
+            mismatch(
+                "STACK_COLUMN_DIFF_TYPES",
+                sql,
+                format!("The values of the column {index} do not have the same type"),
+            )
         })?;
-        for value in args[at..].iter_mut().step_by(width) {
+        for value in args[index..].iter_mut().step_by(width) {
             *value = scope.cast(value.clone(), &common)?;
         }
     }
+
     scope.generated_rows(
         args.chunks(width).map(<[Typed]>::to_vec).collect(),
-        (0..width).map(|at| (format!("col{at}"), true)).collect(),
+        (0..width).map(|index| (format!("col{index}"), true)).collect(),
     )
 }
 
@@ -136,7 +143,7 @@ fn json_tuple(scope: &Scope<'_>, args: Vec<Typed>, sql: &str) -> Result<Generate
     let values = args[1..].iter().map(|key| scope.call_named("json_field", vec![args[0].clone(), key.clone()]));
     scope.generated_rows(
         vec![values.collect::<Result<_, _>>()?],
-        (0..args.len() - 1).map(|at| (format!("c{at}"), true)).collect(),
+        (0..args.len() - 1).map(|index| (format!("c{index}"), true)).collect(),
     )
 }
 
@@ -144,35 +151,35 @@ impl Scope<'_> {
     fn generated(&self, call: &Function) -> Result<Generated, SparkError> {
         let name = call.name.to_lowercase();
         let row = TABLE.iter().find(|row| row.0.contains(&name.as_str()));
-        let (_, least, most, build) = row.ok_or_else(|| SparkError::unresolved_routine(&name))?;
-        check_arity(&name, *least, *most, call.arguments.len())?;
+        let (_, min_args, max_args, build) = row.ok_or_else(|| SparkError::unresolved_routine(&name))?;
+        check_arity(&name, *min_args, *max_args, call.arguments.len())?;
         let args = call.arguments.iter().map(|a| self.expr(a)).collect::<Result<_, _>>()?;
         build(self, args, &pretty(&spec::Expr::Function(call.clone())))
     }
 
-    /// A fixed number of rows.
+    /// A generator of a fixed number of rows.
     pub(super) fn generated_rows(
         &self,
         rows: Vec<Vec<Typed>>,
         columns: Vec<(String, bool)>,
     ) -> Result<Generated, SparkError> {
-        let member = |(at, value)| (format!("c{at}"), self.declared(value, true));
+        let member = |(index, value)| (format!("c{index}"), self.with_nullability(value, true));
         let rows = rows.into_iter().map(|row| self.named_struct(row.into_iter().enumerate().map(member).collect()));
         Ok(Generated { list: self.call_named("array", rows.collect::<Result<_, _>>()?)?, columns, are_fields: true })
     }
 }
 
-/// Each row once for every element of a list, with the element as the column `name`.
+/// Repeats each row for every element of a list, with the element as the column `name`.
 pub(super) fn unnested(
     ids: &ColumnIds,
     plan: LogicalPlan,
     mut list: Expr,
     name: &str,
 ) -> Result<LogicalPlan, SparkError> {
-    let own = plan.schema().columns().into_iter().map(Expr::Column);
+    let input_columns = plan.schema().columns().into_iter().map(Expr::Column);
     let plan = subqueries::computed(ids, plan, std::iter::once(&mut list))?;
     let plan = windows::computed(ids, plan, std::iter::once(&mut list))?;
-    let plan = LogicalPlanBuilder::from(projected(plan, own.chain([list.alias(name)]))?);
+    let plan = LogicalPlanBuilder::from(projected(plan, input_columns.chain([list.alias(name)]))?);
     Ok(plan
         .unnest_column_with_options(Column::new_unqualified(name), UnnestOptions::new().with_preserve_nulls(false))?
         .build()?)
@@ -183,7 +190,7 @@ fn is_outer(call: &Function) -> bool {
 }
 
 impl Resolver<'_> {
-    /// A function in FROM as the call of a generator, if it is one or is a registered `udtf`.
+    /// Converts a function in FROM to a generator call, if it is a generator or a registered `udtf`.
     pub(super) fn generator_call(&self, name: &str, arguments: &[spec::Expr]) -> Option<spec::Expr> {
         let arguments = arguments.to_vec();
         match self.session.user_code().table_function(name) {
@@ -195,7 +202,7 @@ impl Resolver<'_> {
         }
     }
 
-    /// The plan with a generator's rows, and the generator's columns.
+    /// Unnests a generator's rows. Returns the new plan and the generated columns.
     pub(super) fn unnest(
         &self,
         plan: LogicalPlan,
@@ -211,6 +218,7 @@ impl Resolver<'_> {
             );
             return Err(SparkError::analysis("UDTF_ALIAS_NUMBER_MISMATCH", "42802", message));
         }
+
         let (name, data_type) = (self.ids.column(), element_of(&list.data_type));
         if outer {
             list = self.scope_of(&[], plan.schema()).run(
@@ -222,19 +230,21 @@ impl Resolver<'_> {
             );
         }
         let plan = unnested(&self.ids, plan, list.expr, &name)?;
+
         let (scope, element) = (self.scope_of(&[], plan.schema()), Typed { expr: column(&name), data_type });
         let mut items = Vec::with_capacity(columns.len());
-        for (at, (name, nullable)) in columns.iter().enumerate() {
+        for (index, (name, nullable)) in columns.iter().enumerate() {
             let value = match &element.data_type {
-                DataType::Struct(fields) if are_fields => scope.field(element.clone(), fields[at].name())?,
+                DataType::Struct(fields) if are_fields => scope.field(element.clone(), fields[index].name())?,
                 _ => element.clone(),
             };
-            items.push(Item::new(aliases.get(at).unwrap_or(name), scope.declared(value, *nullable || outer)));
+            items
+                .push(Item::new(aliases.get(index).unwrap_or(name), scope.with_nullability(value, *nullable || outer)));
         }
         Ok((plan, items))
     }
 
-    /// A select list, which may have generators. The other elements do not see what they make.
+    /// Resolves a select list that may contain generators. Other elements cannot refer to the generated columns.
     pub(super) fn generate(&self, input: Resolved, list: &[spec::Expr]) -> Result<Resolved, SparkError> {
         let (scope, mut plan, mut items) = (self.scope(&input), input.plan.clone(), Vec::new());
         for element in list {
@@ -249,23 +259,27 @@ impl Resolver<'_> {
         self.projection(plan, items)
     }
 
-    /// A select list over groups: `select` computes the argument of its generator, which runs afterwards.
+    /// Resolves a select list over groups. `select` computes the arguments of its generator, which runs afterwards.
     pub(super) fn with_generators(
         &self,
         input: Resolved,
         list: &[spec::Expr],
         select: impl Fn(Resolved, &[spec::Expr]) -> Result<Resolved, SparkError>,
     ) -> Result<Resolved, SparkError> {
-        let Some((at, (call, aliases))) = list.iter().enumerate().find_map(|(at, e)| Some((at, generator(e)?))) else {
+        let Some((index, (call, aliases))) =
+            list.iter().enumerate().find_map(|(index, e)| Some((index, generator(e)?)))
+        else {
             return select(input, list);
         };
+
         let (name, mut list, mut call) = (self.ids.alias(), list.to_vec(), call.clone());
         let mut members = Vec::new();
         for argument in call.arguments.iter_mut().filter(|a| !matches!(a, spec::Expr::Literal(_))) {
             let field = self.ids.alias();
             members.push(std::mem::replace(argument, spec::Expr::attribute([&name, &field])).alias(field));
         }
-        list[at] = spec::Expr::function("struct", members).alias(&name);
+        list[index] = spec::Expr::function("struct", members).alias(&name);
+
         let groups = select(input, &list)?;
         let scope = self.scope(&groups);
         let (plan, mut generated) =
@@ -277,7 +291,7 @@ impl Resolver<'_> {
         self.projection(plan, items.collect())
     }
 
-    /// LATERAL VIEW: the generator's columns behind the relation's own.
+    /// LATERAL VIEW: appends the generator's columns to those of the input.
     pub(super) fn lateral_view(
         &self,
         input: Resolved,
@@ -290,6 +304,7 @@ impl Resolver<'_> {
             let message = format!("The generator is not supported: {} is expected to be a generator.", pretty(call));
             return Err(SparkError::analysis("UNSUPPORTED_GENERATOR.NOT_GENERATOR", "42K0E", message));
         };
+
         let scope = self.scope(&input);
         let (plan, generated) =
             self.unnest(input.plan.clone(), scope.generated(call)?, outer || is_outer(call), columns)?;

@@ -1,4 +1,4 @@
-//! Groups: GROUP BY through Connect and SQL, `count()` over everything, duplicates.
+//! Aggregation: GROUP BY from Connect and SQL, global aggregates, and deduplication.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -15,14 +15,14 @@ use super::hidden::projected;
 use super::names::pretty;
 use super::project::Item;
 use super::scope::{Aggregates, Scope, Typed, column};
-use super::walk::with_parts;
+use super::walk::map_children;
 use super::{Resolver, subqueries, windows};
 
 /// A grouping expression, and its column.
 type Key = (Expr, OutputColumn);
 
 impl Resolver<'_> {
-    /// A select list of aggregates over all rows.
+    /// A global aggregation: a select list of aggregates without GROUP BY.
     pub(super) fn aggregate_all(&self, input: Resolved, expressions: &[spec::Expr]) -> Result<Resolved, SparkError> {
         let aggregate = spec::Aggregate {
             input: Box::new(spec::RelationNode::OneRow.into()),
@@ -49,53 +49,56 @@ impl Resolver<'_> {
         if let Some([grouping, aggregates]) = windowed {
             return self.aggregate_list(input, &spec::Aggregate { grouping, aggregates, ..aggregate.clone() });
         }
+
         let scope = self.scope(&input);
         let is_plain =
             aggregate.grouping.is_empty() || matches!(aggregate.kind, GroupKind::GroupBy | GroupKind::Pivot { .. });
-        let of_expressions = self.grouping_keys(&scope, aggregate, is_plain)?;
-        let mut keys = of_expressions.concat();
+        let keys_by_expression = self.grouping_keys(&scope, aggregate, is_plain)?;
+        let mut keys = keys_by_expression.concat();
         let mut seen = std::collections::HashSet::new();
-        keys.retain(|(_, own)| seen.insert(own.internal.clone()));
+        keys.retain(|(_, key_column)| seen.insert(key_column.internal.clone()));
+
         let aggregates = RefCell::new(Aggregates::default());
-        let gathering = scope.gathering(&aggregates);
+        let aggregate_scope = scope.with_aggregates(&aggregates);
         let mut items: Vec<Item> = Vec::new();
         for expression in &aggregate.aggregates {
-            items.extend(self.items(&gathering, expression)?);
+            items.extend(self.items(&aggregate_scope, expression)?);
         }
-        let having =
-            aggregate.having.as_ref().map(|having| self.having(&gathering, having, aggregate, &keys)).transpose()?;
+        let having = aggregate
+            .having
+            .as_ref()
+            .map(|having| self.having(&aggregate_scope, having, aggregate, &keys))
+            .transpose()?;
+
         let calls = aggregates
             .into_inner()
             .found
             .into_iter()
-            .map(|(expr, name, _)| Ok(of_keys(expr, &keys, is_plain)?.alias(name)));
+            .map(|(expr, name, _)| Ok(bind_grouping_call(expr, &keys, is_plain)?.alias(name)));
         let mut calls = calls.collect::<Result<Vec<_>, SparkError>>()?;
-        let rows = self.ids.column();
+        let row_count = self.ids.column();
         if !is_plain || keys.is_empty() && calls.is_empty() {
-            calls.push(datafusion::functions_aggregate::count::count(lit(1i64)).alias(&rows));
+            calls.push(datafusion::functions_aggregate::count::count(lit(1i64)).alias(&row_count));
         }
-        // Grouping expressions become columns first, so that everything afterwards compares columns.
-        let mut exprs: Vec<Expr> = input.columns.iter().map(|c| column(&c.internal)).collect();
-        for (expr, own) in keys.iter().filter(|(expr, own)| *expr != column(&own.internal)) {
-            exprs.push(scope.key(scope.typed(expr.clone())?).expr.alias(&own.internal));
-        }
-        let keyed = projected(subqueries::computed(&self.ids, input.plan.clone(), exprs.iter_mut())?, exprs)?;
-        let mut keyed = subqueries::computed(&self.ids, keyed, calls.iter_mut())?;
-        if keys.is_empty() && calls.iter().any(uses_moments) {
-            keyed = self.in_local_partitions(&keyed).unwrap_or(keyed);
-        }
-        let groups = if is_plain { key_columns(&keys) } else { vec![grouping_sets(aggregate, &of_expressions)] };
+
+        let keyed = self.aggregation_input(&input, &keys, &mut calls)?;
+        let groups = if is_plain { key_columns(&keys) } else { vec![grouping_sets(aggregate, &keys_by_expression)] };
         let grouped = Aggregate::try_new(Arc::new(keyed), groups, calls)?;
-        let mut plan =
-            if is_plain { LogicalPlan::Aggregate(grouped) } else { self.of_grouping_sets(grouped, &keys, &rows)? };
+        let mut plan = if is_plain {
+            LogicalPlan::Aggregate(grouped)
+        } else {
+            self.finish_grouping_sets(grouped, &keys, &row_count)?
+        };
+
         if let Some(having) = having {
             let (groups, condition) =
                 subqueries::in_condition(&self.ids, plan, self.over_groups(having, &keys, &input, "HAVING")?)?;
             plan = LogicalPlan::Filter(Filter::try_new(condition, Arc::new(groups))?);
         }
+
         let mut output = Vec::new();
-        for (expr, own) in of_expressions.iter().flatten().filter(|_| !aggregate.is_select_list) {
-            output.push(Item::kept(own, scope.typed(expr.clone())?.data_type));
+        for (expr, key_column) in keys_by_expression.iter().flatten().filter(|_| !aggregate.is_select_list) {
+            output.push(Item::kept(key_column, scope.typed(expr.clone())?.data_type));
         }
         for mut item in items {
             item.value.expr = self.over_groups(item.value.expr, &keys, &input, &item.name)?;
@@ -104,8 +107,26 @@ impl Resolver<'_> {
         self.projection(plan, output)
     }
 
-    /// In Spark not even the empty set has a row for no input, and a key that is in every set does not become nullable.
-    fn of_grouping_sets(&self, grouped: Aggregate, keys: &[Key], count: &str) -> Result<LogicalPlan, SparkError> {
+    /// Computes the grouping expressions as columns, so that everything afterwards compares columns, and the subqueries
+    /// of the aggregate `calls`.
+    fn aggregation_input(&self, input: &Resolved, keys: &[Key], calls: &mut [Expr]) -> Result<LogicalPlan, SparkError> {
+        let scope = self.scope(input);
+        let mut exprs: Vec<Expr> = input.columns.iter().map(|c| column(&c.internal)).collect();
+        for (expr, key_column) in keys.iter().filter(|(expr, key_column)| *expr != column(&key_column.internal)) {
+            exprs.push(scope.key(scope.typed(expr.clone())?).expr.alias(&key_column.internal));
+        }
+
+        let keyed = projected(subqueries::computed(&self.ids, input.plan.clone(), exprs.iter_mut())?, exprs)?;
+        let mut keyed = subqueries::computed(&self.ids, keyed, calls.iter_mut())?;
+        if keys.is_empty() && calls.iter().any(uses_moments) {
+            keyed = self.in_local_partitions(&keyed).unwrap_or(keyed);
+        }
+        Ok(keyed)
+    }
+
+    /// Adapts DataFusion's grouping sets to Spark's: not even the empty set has a row for empty input, and a key that
+    /// is in every set does not become nullable.
+    fn finish_grouping_sets(&self, grouped: Aggregate, keys: &[Key], count: &str) -> Result<LogicalPlan, SparkError> {
         let scope = self.scope_of(&[], &grouped.schema);
         let is_required = |name: &str| match grouped.group_expr.as_slice() {
             [Expr::GroupingSet(GroupingSet::GroupingSets(sets))] => {
@@ -114,6 +135,7 @@ impl Resolver<'_> {
             }
             _ => false,
         };
+
         let mut exprs = Vec::new();
         for name in grouped
             .schema
@@ -123,17 +145,19 @@ impl Resolver<'_> {
             .filter(|name| *name != Aggregate::INTERNAL_GROUPING_ID)
         {
             exprs.push(if is_required(name) {
-                scope.declared(scope.typed(column(name))?, false).expr.alias(name)
+                scope.with_nullability(scope.typed(column(name))?, false).expr.alias(name)
             } else {
                 column(name)
             });
         }
+
         for (_, unused) in
-            keys.iter().filter(|(_, own)| !grouped.schema.has_column_with_unqualified_name(&own.internal))
+            keys.iter().filter(|(_, key_column)| !grouped.schema.has_column_with_unqualified_name(&key_column.internal))
         {
             let field = grouped.input.schema().field_with_unqualified_name(&unused.internal)?;
             exprs.push(lit(datafusion::common::ScalarValue::try_new_null(field.data_type())?).alias(&unused.internal));
         }
+
         let found = Filter::try_new(column(count).gt(lit(0i64)), Arc::new(LogicalPlan::Aggregate(grouped)))?;
         projected(LogicalPlan::Filter(found), exprs)
     }
@@ -147,7 +171,7 @@ impl Resolver<'_> {
     ) -> Result<Vec<Vec<Key>>, SparkError> {
         let mut all: Vec<Vec<Key>> = Vec::new();
         for expression in &aggregate.grouping {
-            windows::refuse_windows(expression, "GROUP BY clause")?;
+            windows::check_no_windows(expression, "GROUP BY clause")?;
             let items = self.grouping_items(scope, expression, aggregate).map_err(|error| match error.class() {
                 Some("INVALID_WHERE_CONDITION") => {
                     let class = if let spec::Expr::Literal(_) = expression {
@@ -161,6 +185,7 @@ impl Resolver<'_> {
                 }
                 _ => error,
             })?;
+
             let keys =
                 items.into_iter().map(|Item { value, name, qualifiers, plan_ids, metadata, interval_fields }| {
                     let internal = match (
@@ -168,7 +193,7 @@ impl Resolver<'_> {
                         scope.key(value.clone()).expr,
                     ) {
                         (Some((_, known)), _) => known.internal.clone(),
-                        (None, Expr::Column(own)) if is_plain => own.name,
+                        (None, Expr::Column(plain)) if is_plain => plain.name,
                         _ => self.ids.column(),
                     };
                     (value.expr, OutputColumn { name, internal, qualifiers, plan_ids, metadata, interval_fields })
@@ -178,7 +203,7 @@ impl Resolver<'_> {
         Ok(all)
     }
 
-    /// The items of a grouping expression: in SQL a number or an alias refers to the select list.
+    /// Resolves a grouping expression. In SQL, an ordinal or an alias refers to the select list.
     fn grouping_items(
         &self,
         scope: &Scope<'_>,
@@ -187,8 +212,8 @@ impl Resolver<'_> {
     ) -> Result<Vec<Item>, SparkError> {
         if aggregate.is_select_list {
             if let spec::Expr::Literal(spec::Literal::Integer(position)) = expression {
-                let at = usize::try_from(*position).ok().and_then(|p| p.checked_sub(1));
-                return match at.and_then(|at| aggregate.aggregates.get(at)) {
+                let index = usize::try_from(*position).ok().and_then(|p| p.checked_sub(1));
+                return match index.and_then(|index| aggregate.aggregates.get(index)) {
                     Some(element) => self.items(scope, element),
                     None => Err(SparkError::analysis(
                         "GROUP_BY_POS_OUT_OF_RANGE",
@@ -200,6 +225,7 @@ impl Resolver<'_> {
                     )),
                 };
             }
+
             if super::sorting::is_all(expression) && scope.expr(expression).is_err() {
                 let plain = aggregate.aggregates.iter().filter(|e| !has_aggregate(e));
                 return Ok(plain
@@ -209,6 +235,7 @@ impl Resolver<'_> {
                     .flatten()
                     .collect());
             }
+
             if let spec::Expr::Attribute { name, .. } = expression
                 && let [name] = name.as_slice()
                 && scope.attribute(std::slice::from_ref(name), None).is_err()
@@ -225,7 +252,7 @@ impl Resolver<'_> {
         self.items(scope, expression)
     }
 
-    /// A condition over groups, in which aliases of the select list may stand.
+    /// Resolves HAVING, which may use the aliases of the select list.
     fn having(
         &self,
         scope: &Scope<'_>,
@@ -233,7 +260,7 @@ impl Resolver<'_> {
         aggregate: &spec::Aggregate,
         keys: &[Key],
     ) -> Result<Expr, SparkError> {
-        windows::refuse_windows(having, "HAVING clause")?;
+        windows::check_no_windows(having, "HAVING clause")?;
         let is_key = |name: &[String]| {
             scope.attribute(name, None).is_ok_and(|(value, _)| keys.iter().any(|(key, _)| *key == value.expr))
         };
@@ -242,52 +269,59 @@ impl Resolver<'_> {
         scope.boolean(value, &pretty(having))
     }
 
-    /// An expression over the input as one over groups: what is a key becomes its column, anything else of the input is refused.
+    /// Rewrites an expression over the input into one over groups. Grouping expressions become their columns; any other
+    /// input column is an error.
     fn over_groups(&self, expr: Expr, keys: &[Key], input: &Resolved, name: &str) -> Result<Expr, SparkError> {
         let rewritten = expr
             .transform_down(|e| match keys.iter().find(|(key, _)| *key == e) {
-                Some((_, own)) => Ok(Transformed::new(column(&own.internal), true, TreeNodeRecursion::Jump)),
+                Some((_, key_column)) => {
+                    Ok(Transformed::new(column(&key_column.internal), true, TreeNodeRecursion::Jump))
+                }
                 None => Ok(Transformed::no(e)),
             })?
             .data;
-        let mut stray = None;
+
+        let mut ungrouped = None;
         rewritten.apply(|e| {
             if let Expr::Column(c) = e
-                && !keys.iter().any(|(_, own)| own.internal == c.name)
-                && let Some(of) = input.columns.iter().find(|own| own.internal == c.name)
+                && !keys.iter().any(|(_, key_column)| key_column.internal == c.name)
+                && let Some(input_column) = input.columns.iter().find(|key_column| key_column.internal == c.name)
             {
-                stray = Some(of.name.clone());
+                ungrouped = Some(input_column.name.clone());
             }
             Ok(TreeNodeRecursion::Continue)
         })?;
-        match stray {
+
+        match ungrouped {
             None => Ok(rewritten),
-            Some(stray) if name == "HAVING" => Err(SparkError::unresolved_column(&stray, &keys.iter().map(|(_, own)| own.name.clone()).collect::<Vec<_>>())),
+            Some(ungrouped) if name == "HAVING" => Err(SparkError::unresolved_column(&ungrouped, &keys.iter().map(|(_, key_column)| key_column.name.clone()).collect::<Vec<_>>())),
             Some(_) if keys.is_empty() => Err(SparkError::analysis("MISSING_GROUP_BY", "42803", "The query does not include a GROUP BY clause. Add GROUP BY or turn it into the window functions using OVER clauses.")),
-            Some(stray) => Err(SparkError::analysis(
+            Some(ungrouped) => Err(SparkError::analysis(
                 "MISSING_AGGREGATION",
                 "42803",
                 format!(
-                    "The non-aggregating expression \"{stray}\" is based on columns which are not participating in the GROUP BY clause.\n\
-                     Add the columns or the expression to the GROUP BY, aggregate the expression, or use \"any_value({stray})\" if you do not care which of the values within a group is returned."
+                    "The non-aggregating expression \"{ungrouped}\" is based on columns which are not participating in the GROUP BY clause.\n\
+                     Add the columns or the expression to the GROUP BY, aggregate the expression, or use \"any_value({ungrouped})\" if you do not care which of the values within a group is returned."
                 ),
             )
             .with("expression", format!("\"{name}\""))
-            .with("expressionAnyValue", format!("\"any_value({stray})\""))),
+            .with("expressionAnyValue", format!("\"any_value({ungrouped})\""))),
         }
     }
 
-    /// The first row for each value of the named columns, or of all columns if none is named.
+    /// Keeps the first row for each value of the named columns, or of all columns if none is named.
     pub(super) fn deduplicate(&self, input: Resolved, names: &[String]) -> Result<Resolved, SparkError> {
         let scope = self.scope(&input);
         let mut items = scope.kept_items()?;
         if let Some(missing) = names.iter().find(|name| !items.iter().any(|item| self.same_name(name, &item.name))) {
             return Err(SparkError::unresolved_column(missing, &scope.suggestions(missing)));
         }
-        let is_key = |own: &str| names.is_empty() || names.iter().any(|name| self.same_name(name, own));
+
+        let is_key = |column_name: &str| names.is_empty() || names.iter().any(|name| self.same_name(name, column_name));
         for item in items.iter_mut().filter(|item| is_key(&item.name)) {
             item.value = scope.key(item.value.clone());
         }
+
         let Resolved { plan, columns } = self.projection(input.plan.clone(), items)?;
         if names.is_empty() {
             return Ok(Resolved { plan: LogicalPlan::Distinct(Distinct::All(Arc::new(plan))), columns });
@@ -303,13 +337,13 @@ fn uses_moments(call: &Expr) -> bool {
 }
 
 fn key_columns(keys: &[Key]) -> Vec<Expr> {
-    keys.iter().map(|(_, own)| column(&own.internal)).collect()
+    keys.iter().map(|(_, key_column)| column(&key_column.internal)).collect()
 }
 
 fn grouping_sets(aggregate: &spec::Aggregate, keys: &[Vec<Key>]) -> Expr {
     let of_set = |set: &Vec<spec::Expr>| {
         let members =
-            aggregate.grouping.iter().zip(keys).filter(|(own, _)| set.iter().any(|e| pretty(e) == pretty(own)));
+            aggregate.grouping.iter().zip(keys).filter(|(key, _)| set.iter().any(|e| pretty(e) == pretty(key)));
         members.flat_map(|(_, keys)| key_columns(keys)).collect()
     };
     Expr::GroupingSet(match &aggregate.kind {
@@ -324,8 +358,9 @@ pub(super) fn no_grouping_sets() -> SparkError {
     SparkError::analysis("UNSUPPORTED_GROUPING_EXPRESSION", "42K0E", message)
 }
 
-/// `grouping(..)` asks about keys, without arguments about all of them; any other aggregate stays as it is.
-fn of_keys(expr: Expr, keys: &[Key], is_plain: bool) -> Result<Expr, SparkError> {
+/// Binds the arguments of `grouping(..)` to key columns; without arguments it refers to all keys. Other aggregates are
+/// unchanged.
+fn bind_grouping_call(expr: Expr, keys: &[Key], is_plain: bool) -> Result<Expr, SparkError> {
     let Expr::AggregateFunction(mut call) = expr else { return Ok(expr) };
     if call.func.name() != "grouping" {
         return Ok(Expr::AggregateFunction(call));
@@ -333,10 +368,12 @@ fn of_keys(expr: Expr, keys: &[Key], is_plain: bool) -> Result<Expr, SparkError>
     if is_plain {
         return Err(no_grouping_sets());
     }
+
     call.params.args = if matches!(call.params.args.as_slice(), [] | [Expr::Literal(..)]) {
-        keys.iter().map(|(_, own)| column(&own.internal)).collect()
+        keys.iter().map(|(_, key_column)| column(&key_column.internal)).collect()
     } else {
-        let of_key = |arg: &Expr| keys.iter().find(|(key, _)| key == arg).map(|(_, own)| column(&own.internal));
+        let of_key =
+            |arg: &Expr| keys.iter().find(|(key, _)| key == arg).map(|(_, key_column)| column(&key_column.internal));
         call.params.args.iter().map(of_key).collect::<Option<Vec<_>>>().ok_or_else(|| {
             SparkError::analysis(
                 "GROUPING_COLUMN_MISMATCH",
@@ -348,7 +385,7 @@ fn of_keys(expr: Expr, keys: &[Key], is_plain: bool) -> Result<Expr, SparkError>
     Ok(Expr::AggregateFunction(call))
 }
 
-/// Puts select-list elements in the place of their aliases, except in the arguments of aggregate functions.
+/// Replaces aliases with their select-list elements, except in the arguments of aggregate functions.
 pub(super) fn replace_aliases(
     expr: &spec::Expr,
     list: &[spec::Expr],
@@ -359,14 +396,15 @@ pub(super) fn replace_aliases(
     match expr {
         E::Function(call) if is_aggregate(&call.name) => return expr.clone(),
         E::Window(_) => {
-            return with_parts(expr, &|part| {
-                if let E::Function(_) = part { with_parts(part, &replace) } else { replace(part) }
+            return map_children(expr, &|part| {
+                if let E::Function(_) = part { map_children(part, &replace) } else { replace(part) }
             });
         }
         _ => {}
     }
+
     let E::Attribute { name, .. } = expr else {
-        return with_parts(expr, &replace);
+        return map_children(expr, &replace);
     };
     let Some((alias, fields)) = name.split_first().filter(|_| !is_column(name)) else { return expr.clone() };
     let found = list.iter().find_map(|element| match element {

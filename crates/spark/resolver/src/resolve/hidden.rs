@@ -1,5 +1,5 @@
-//! Columns that a relation does not show, but that an expression above it may still name: the two sides' keys of a join with USING,
-//! and, for a filter or a sort, what a projection below has dropped.
+//! Columns that are not in a relation's output but that an expression above it may still refer to: the keys of both
+//! sides of a join with USING and, for a filter or a sort, the columns that a projection below has dropped.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -13,20 +13,20 @@ use andiron_values::SparkError;
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 
 use super::Resolver;
-use super::scope::{HIDDEN, column, is_shown};
+use super::scope::{HIDDEN, column, is_visible};
 use super::walk::parts;
 
 #[derive(Debug, Default, Clone)]
 pub(super) struct Hidden {
     pub(super) join_keys: Vec<OutputColumn>,
-    /// The one that was dropped last comes last.
+    /// In the order in which they were dropped.
     pub(super) dropped: Vec<OutputColumn>,
-    /// Directly above an aggregation: its input, over which a filter or sort can compute more aggregates.
+    /// The input of an aggregation directly below, over which a filter or sort can compute more aggregates.
     pub(super) aggregated: Option<Box<(Resolved, Hidden)>>,
 }
 
 impl Hidden {
-    /// What is hidden above a node with these columns as input and output.
+    /// The hidden columns above a node with this input and output.
     pub(super) fn above(mut self, node: &Node, input: Vec<OutputColumn>, output: &[OutputColumn]) -> Self {
         if matches!(node, Node::SubqueryAlias { .. } | Node::Aggregate(_)) {
             return Self::default();
@@ -38,8 +38,8 @@ impl Hidden {
 }
 
 impl Resolver<'_> {
-    /// The input of a node with the hidden columns that its expressions name. A plain star does not mean them.
-    pub(super) fn revealed(
+    /// Adds to the input of a node the hidden columns that its expressions refer to. An unqualified star excludes them.
+    pub(super) fn reveal_hidden(
         &self,
         input: Resolved,
         hidden: &Hidden,
@@ -47,10 +47,10 @@ impl Resolver<'_> {
         expressions: &[&spec::Expr],
     ) -> Result<Resolved, SparkError> {
         let dropped = hidden.dropped.iter().rev().filter(|_| matches!(node, Node::Filter { .. } | Node::Sort { .. }));
-        self.with_named(input, &hidden.join_keys.iter().chain(dropped).collect::<Vec<_>>(), expressions)
+        self.add_referenced(input, &hidden.join_keys.iter().chain(dropped).collect::<Vec<_>>(), expressions)
     }
 
-    pub(super) fn with_named(
+    pub(super) fn add_referenced(
         &self,
         mut input: Resolved,
         hidden: &[&OutputColumn],
@@ -59,23 +59,23 @@ impl Resolver<'_> {
         let mut pending = if hidden.is_empty() { Vec::new() } else { expressions.to_vec() };
         while let Some(expr) = pending.pop() {
             pending.extend(parts(expr));
-            for wanted in hidden.iter().filter(|c| self.names_column(expr, c)) {
-                if input.columns.iter().any(|c| self.same_name(&c.name, &wanted.name) && self.names_column(expr, c)) {
+            for referenced in hidden.iter().filter(|c| self.refers_to(expr, c)) {
+                if input.columns.iter().any(|c| self.same_name(&c.name, &referenced.name) && self.refers_to(expr, c)) {
                     continue;
                 }
-                let Some(plan) = carried(&input.plan, &wanted.internal)? else { continue };
-                let mut added = OutputColumn { internal: self.ids.column(), ..(*wanted).clone() };
+                let Some(plan) = pull_up_column(&input.plan, &referenced.internal)? else { continue };
+                let mut added = OutputColumn { internal: self.ids.column(), ..(*referenced).clone() };
                 added.qualifiers.push(HIDDEN.to_owned());
-                let own = input.columns.iter().map(|c| column(&c.internal));
-                input.plan = projected(plan, own.chain([column(&wanted.internal).alias(&added.internal)]))?;
+                let existing = input.columns.iter().map(|c| column(&c.internal));
+                input.plan = projected(plan, existing.chain([column(&referenced.internal).alias(&added.internal)]))?;
                 input.columns.push(added);
             }
         }
         Ok(input)
     }
 
-    fn names_column(&self, expr: &spec::Expr, c: &OutputColumn) -> bool {
-        let qualifies = |name: &String| c.qualifiers.iter().any(|own| self.same_name(own, name));
+    fn refers_to(&self, expr: &spec::Expr, c: &OutputColumn) -> bool {
+        let qualifies = |name: &String| c.qualifiers.iter().any(|qualifier| self.same_name(qualifier, name));
         match expr {
             spec::Expr::Attribute { plan_id: Some(id), .. } if !c.plan_ids.contains(id) => false,
             spec::Expr::Attribute { name, .. } => match name.as_slice() {
@@ -88,7 +88,7 @@ impl Resolver<'_> {
         }
     }
 
-    /// The relation with one more hidden column, and the expression that names it.
+    /// Appends a hidden column, and returns an expression that refers to it.
     pub(super) fn with_hidden_column(
         &self,
         input: Resolved,
@@ -105,8 +105,8 @@ impl Resolver<'_> {
     }
 }
 
-/// The plan with a column from further down, if nothing on the way merges rows.
-fn carried(plan: &LogicalPlan, name: &str) -> Result<Option<LogicalPlan>, SparkError> {
+/// Passes a column from further down up to the plan's output. `None` if a node in between merges rows.
+fn pull_up_column(plan: &LogicalPlan, name: &str) -> Result<Option<LogicalPlan>, SparkError> {
     use LogicalPlan as P;
     if plan.schema().has_column_with_unqualified_name(name) {
         return Ok(Some(plan.clone()));
@@ -114,21 +114,22 @@ fn carried(plan: &LogicalPlan, name: &str) -> Result<Option<LogicalPlan>, SparkE
     if matches!(plan, P::Aggregate(_) | P::Distinct(_) | P::Union(_)) {
         return Ok(None);
     }
+
     let mut inputs: Vec<P> = plan.inputs().into_iter().cloned().collect();
-    for at in 0..inputs.len() {
-        // The right side of a join was renumbered. A column of this name further down there is another column.
-        if at > 0 && !inputs[at].schema().has_column_with_unqualified_name(name) {
+    for index in 0..inputs.len() {
+        // The right side of a join has new internal names, so the same name further down there is a different column.
+        if index > 0 && !inputs[index].schema().has_column_with_unqualified_name(name) {
             continue;
         }
-        let Some(input) = carried(&inputs[at], name)? else { continue };
-        inputs[at] = input;
-        return passing_on(plan, inputs, name);
+        let Some(input) = pull_up_column(&inputs[index], name)? else { continue };
+        inputs[index] = input;
+        return propagate_column(plan, inputs, name);
     }
     Ok(None)
 }
 
-/// A node over new inputs, if it can pass on their additional column.
-pub(super) fn passing_on(
+/// Rebuilds a node over new inputs, if it can pass their additional column `name` through.
+pub(super) fn propagate_column(
     plan: &LogicalPlan,
     inputs: Vec<LogicalPlan>,
     name: &str,
@@ -160,16 +161,17 @@ pub(super) fn evaluated_once<'e>(
             added.push(std::mem::replace(expr, column(&name)).alias(name));
         }
     }
+
     if added.is_empty() {
         return Ok(plan);
     }
-    let own = plan.schema().columns().into_iter().map(Expr::Column);
-    projected(plan, own.chain(added))
+    let existing = plan.schema().columns().into_iter().map(Expr::Column);
+    projected(plan, existing.chain(added))
 }
 
-/// The relation without hidden columns, and without those that only its plan has.
+/// Removes the hidden columns, and the columns of the plan that are not output columns.
 pub(super) fn trimmed(mut rows: Resolved) -> Result<Resolved, SparkError> {
-    rows.columns.retain(is_shown);
+    rows.columns.retain(is_visible);
     if rows.columns.len() != rows.plan.schema().fields().len() {
         rows.plan = projected(rows.plan, rows.columns.iter().map(|c| column(&c.internal)))?;
     }

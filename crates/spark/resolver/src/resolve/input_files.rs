@@ -1,4 +1,5 @@
-//! `input_file_name` and the functions of a file's block. The scan produces their value, which reaches the call as a hidden column.
+//! `input_file_name` and the file block functions. The scan produces their value, which reaches the call as a hidden
+//! column.
 
 use andiron_connectors::connector::{Connectors, FileProperty};
 use andiron_execution::Resolved;
@@ -12,7 +13,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
 use super::Resolver;
-use super::hidden::{passing_on, projected};
+use super::hidden::{projected, propagate_column};
 use super::project::Item;
 use super::scope::{HIDDEN, Scope, Typed, column};
 use super::walk::parts;
@@ -28,7 +29,7 @@ fn column_name(property: FileProperty) -> String {
 }
 
 impl Resolver<'_> {
-    /// The input with a hidden column for each of these functions that the expressions call.
+    /// Adds a hidden column for each file property that the expressions use.
     pub(super) async fn with_file_properties(
         &self,
         mut input: Resolved,
@@ -42,6 +43,7 @@ impl Resolver<'_> {
             let Some(plan) = with_property(&self.ids, connectors, &input.plan, property, &name).await? else {
                 continue;
             };
+
             let value = Typed {
                 expr: coalesce(vec![column(&name), lit(property.absent())], property.absent().data_type()),
                 data_type: property.absent().data_type(),
@@ -61,12 +63,12 @@ impl Scope<'_> {
     }
 }
 
-/// The columns of `original` and one more, from a plan that has them.
+/// Projects `plan` to the columns of `original`, plus `added`.
 fn extended(original: &LogicalPlan, plan: LogicalPlan, added: Expr) -> Result<LogicalPlan, SparkError> {
     projected(plan, original.schema().columns().into_iter().map(Expr::Column).chain([added]))
 }
 
-/// The plan with the property as the column `name`; none if its rows are not those of files.
+/// Adds the property to a plan as the column `name`. `None` if its rows do not come from files.
 fn with_property<'a>(
     ids: &'a ColumnIds,
     connectors: Connectors,
@@ -101,7 +103,7 @@ fn with_property<'a>(
     .boxed()
 }
 
-/// A node over its inputs, some of which were given the column `name`.
+/// Rebuilds a node over its inputs, some of which have gained the column `name`.
 fn over_inputs(
     plan: &LogicalPlan,
     changed: Vec<Option<LogicalPlan>>,
@@ -120,7 +122,7 @@ fn over_inputs(
             let sides = sides.map(|side| side.map(std::sync::Arc::new)).collect::<Result<_, _>>()?;
             Ok(Some(LogicalPlan::Union(Union::try_new_with_loose_types(sides)?)))
         }
-        (_, 1) => passing_on(plan, inputs.map(|(old, new)| new.unwrap_or_else(|| old.clone())).collect(), name),
+        (_, 1) => propagate_column(plan, inputs.map(|(old, new)| new.unwrap_or_else(|| old.clone())).collect(), name),
         _ => {
             let message =
                 format!("The expression \"{}()\" does not support more than one source.", property.function());

@@ -1,5 +1,6 @@
-//! The first and last field of an interval's type, such as `HOUR TO MINUTE`. Arrow's types do not hold them, so they are derived
-//! from the expression and kept with the column. Where they are not known, the interval has all fields of its Arrow type.
+//! The first and last field of an interval's type, such as `HOUR TO MINUTE`. Arrow's types do not hold them, so they
+//! are derived from the expression and kept with the column. Where they are not known, the interval has all fields of
+//! its Arrow type.
 
 use andiron_functions::scalar::intervals::{WHOLE_DAYS, is_ansi_interval};
 use andiron_plan::spec::{DataType as SparkType, Expr, Literal};
@@ -14,7 +15,7 @@ pub(super) fn widest(a: Option<IntervalFields>, b: Option<IntervalFields>) -> Op
 }
 
 impl Scope<'_> {
-    /// The fields of expressions that have this common type.
+    /// The interval fields of expressions whose common type is `common`.
     pub(super) fn interval_fields<'e>(
         &self,
         exprs: impl IntoIterator<Item = &'e Expr>,

@@ -14,13 +14,13 @@ use datafusion::logical_expr::{Expr, Join, JoinConstraint, JoinType, LogicalPlan
 use super::coerce::sql_name;
 use super::hidden::{Hidden, trimmed};
 use super::project::Item;
-use super::scope::{column, is_shown};
+use super::scope::{column, is_visible};
 use super::{Names, Resolver, decorrelate, pretty};
 
-/// The columns of one name of USING.
+/// The left and the right column for one name in USING.
 type KeyPair = [OutputColumn; 2];
 
-/// A join by a condition, in which the optimiser finds the keys.
+/// Builds a join from a condition. The optimizer extracts the equi-join keys.
 pub(super) fn joined(
     left: LogicalPlan,
     right: LogicalPlan,
@@ -59,31 +59,36 @@ impl Resolver<'_> {
             JoinKind::LeftAnti => JoinType::LeftAnti,
             JoinKind::LeftSemi => JoinType::LeftSemi,
         };
+
         let on = if let JoinCriteria::On(condition) = &join.criteria { vec![condition] } else { Vec::new() };
         let (left, hidden) = self.with_hidden(&join.left, names, depth).await?;
         let mut hidden = Hidden { join_keys: hidden.join_keys, ..Hidden::default() };
-        let left = self.with_named(left, &hidden.join_keys.iter().collect::<Vec<_>>(), &on)?;
+        let left = self.add_referenced(left, &hidden.join_keys.iter().collect::<Vec<_>>(), &on)?;
+
         let right = if join.is_lateral {
             if let Some(rows) = self.lateral_generator(&left, join, kind)? {
                 return Ok((rows, hidden));
             }
-            self.within(&left)?.relation(&join.right, names, depth).await?
+            self.subquery_resolver(&left)?.relation(&join.right, names, depth).await?
         } else {
             self.relation(&join.right, names, depth).await?
         };
         // A relation that is joined with itself has the same internal names on both sides.
         let right = self.renumbered(right)?;
+
         let columns = left.columns.iter().chain(&right.columns).cloned().collect();
         let both = Resolved { plan: joined(left.plan.clone(), right.plan.clone(), JoinType::Inner, None)?, columns };
         self.subqueries(&both, &on, names, depth).await?;
         let keys = self.using(&join.criteria, &left, &right)?;
         let condition = self.join_condition(&both, &keys, &on)?;
+
         let plan = match join.is_lateral {
             true => {
                 decorrelate::dependent_join(&self.ids, left.plan.clone(), &left.plan, &right.plan, kind, condition)?
             }
             false => joined(left.plan, right.plan, kind, condition)?,
         };
+
         let columns = if matches!(kind, JoinType::LeftAnti | JoinType::LeftSemi) { left.columns } else { both.columns };
         let rows = self.with_merged_keys(Resolved { plan, columns }, &keys, kind)?;
         let is_hidden = |key: &OutputColumn| rows.columns.iter().all(|c| c.internal != key.internal);
@@ -104,6 +109,7 @@ impl Resolver<'_> {
             );
             return Err(SparkError::analysis("INVALID_LATERAL_JOIN_TYPE", "42613", message));
         }
+
         let (node, alias, columns) = match &join.right.node {
             Node::SubqueryAlias { input, alias, columns } => (&input.node, Some(alias.as_str()), columns.as_slice()),
             other => (other, None, &[][..]),
@@ -119,9 +125,9 @@ impl Resolver<'_> {
 
     fn using(&self, criteria: &JoinCriteria, left: &Resolved, right: &Resolved) -> Result<Vec<KeyPair>, SparkError> {
         let find = |side: &Resolved, name: &str, label: &str| {
-            side.columns.iter().find(|c| is_shown(c) && self.same_name(&c.name, name)).cloned().ok_or_else(|| {
-                let known = side.columns.iter().map(|c| andiron_values::error::quote_name(&c.name)).collect::<Vec<_>>().join(", ");
-                let message = format!("USING column `{name}` cannot be resolved on the {label} side of the join. The {label}-side columns: [{known}].");
+            side.columns.iter().find(|c| is_visible(c) && self.same_name(&c.name, name)).cloned().ok_or_else(|| {
+                let available = side.columns.iter().map(|c| andiron_values::error::quote_name(&c.name)).collect::<Vec<_>>().join(", ");
+                let message = format!("USING column `{name}` cannot be resolved on the {label} side of the join. The {label}-side columns: [{available}].");
                 SparkError::analysis("UNRESOLVED_USING_COLUMN_FOR_JOIN", "42703", message)
             })
         };
@@ -145,6 +151,7 @@ impl Resolver<'_> {
                 scope.compare(scope.column_value(left)?, Operator::Eq, scope.column_value(right)?, &left.name)?.expr,
             );
         }
+
         for condition in on {
             let (value, sql) = (scope.expr(condition)?, pretty(condition));
             if !matches!(value.data_type, DataType::Boolean | DataType::Null) {
@@ -159,7 +166,7 @@ impl Resolver<'_> {
         Ok(conjunction(conditions))
     }
 
-    /// The columns of USING occur once, and come first.
+    /// The columns of USING appear once, before all others.
     fn with_merged_keys(&self, rows: Resolved, keys: &[KeyPair], kind: JoinType) -> Result<Resolved, SparkError> {
         if keys.is_empty() {
             return Ok(rows);
@@ -180,16 +187,16 @@ impl Resolver<'_> {
         self.projection(rows.plan.clone(), items)
     }
 
-    /// The relation under new internal names.
-    pub(super) fn renumbered(&self, of: Resolved) -> Result<Resolved, SparkError> {
-        let mut columns = of.columns;
+    /// Gives all columns new internal names.
+    pub(super) fn renumbered(&self, input: Resolved) -> Result<Resolved, SparkError> {
+        let mut columns = input.columns;
         let mut exprs = Vec::with_capacity(columns.len());
         for c in &mut columns {
             let new = self.ids.column();
             exprs.push(column(&c.internal).alias(&new));
             c.internal = new;
         }
-        let plan = LogicalPlanBuilder::from(of.plan).project(exprs)?.build()?;
+        let plan = LogicalPlanBuilder::from(input.plan).project(exprs)?.build()?;
         Ok(Resolved { plan, columns })
     }
 }

@@ -11,7 +11,7 @@ use super::Resolver;
 use super::project::Item;
 use super::scope::{Scope, Typed, column};
 
-/// The columns or fields of these names.
+/// Resolves the names of columns or nested fields.
 fn named(scope: &Scope<'_>, names: &[String]) -> Result<Vec<Expr>, SparkError> {
     let find = |name: &String| {
         scope
@@ -29,16 +29,17 @@ impl Resolver<'_> {
         values: &[Literal],
     ) -> Result<Resolved, SparkError> {
         let scope = self.scope(&input);
-        let (chosen, mut items) = (named(&scope, columns)?, Vec::new());
-        for own in &input.columns {
-            let data_type = scope.type_of(own)?;
-            let listed = chosen.iter().position(|c| *c == column(&own.internal));
+        let (selected, mut items) = (named(&scope, columns)?, Vec::new());
+        for input_column in &input.columns {
+            let data_type = scope.type_of(input_column)?;
+            let listed = selected.iter().position(|c| *c == column(&input_column.internal));
             let value = match (columns.is_empty(), listed, values) {
                 (true, _, [value]) | (false, Some(_), [value]) => Some(value),
                 (false, Some(i), several) => several.get(i),
                 _ => None,
             };
-            let mut item = Item::kept(own, data_type.clone());
+
+            let mut item = Item::kept(input_column, data_type.clone());
             if let Some(value) = value {
                 let value = Typed::literal(scope.literal(value)?);
                 let same_kind = (value.is_text() && super::scope::is_text(&data_type))
@@ -46,11 +47,11 @@ impl Resolver<'_> {
                     || value.data_type == data_type;
                 // With a value for each column, each is cast to its column's type.
                 if same_kind || values.len() > 1 {
-                    let value = scope.cast_by(value, &data_type, false)?;
+                    let value = scope.cast_with_mode(value, &data_type, false)?;
                     if data_type.is_floating() {
                         item.value = scope.call_named("nanvl", vec![item.value, value.clone()])?;
                     }
-                    // `df.column` still means the values before they were filled.
+                    // `df.column` still refers to the values before they were filled.
                     item.plan_ids.clear();
                     let filled = coalesce(vec![item.value.expr, value.expr], data_type.clone());
                     item.value = Typed { expr: filled, data_type };
@@ -65,45 +66,47 @@ impl Resolver<'_> {
         &self,
         mut input: Resolved,
         columns: &[String],
-        least: Option<i32>,
+        min_non_nulls: Option<i32>,
     ) -> Result<Resolved, SparkError> {
         let scope = self.scope(&input);
-        let chosen: Vec<Expr> = if columns.is_empty() {
+        let selected: Vec<Expr> = if columns.is_empty() {
             input.columns.iter().map(|c| column(&c.internal)).collect()
         } else {
             named(&scope, columns)?
         };
-        let all = i32::try_from(chosen.len()).unwrap_or(i32::MAX);
-        let least = least.unwrap_or(all);
-        // NaN counts as missing.
-        let present = chosen
+        let all = i32::try_from(selected.len()).unwrap_or(i32::MAX);
+        let min_non_nulls = min_non_nulls.unwrap_or(all);
+
+        let present = selected
             .into_iter()
             .map(|c| {
                 let value = scope.typed(c)?;
-                let given = Expr::IsNotNull(Box::new(value.expr.clone()));
+                let is_not_null = Expr::IsNotNull(Box::new(value.expr.clone()));
                 if !value.data_type.is_floating() {
-                    return Ok(given);
+                    return Ok(is_not_null);
                 }
                 let is_nan = scope.call_named("isnan", vec![value])?;
-                Ok(given.and(Expr::Not(Box::new(is_nan.expr))))
+                Ok(is_not_null.and(Expr::Not(Box::new(is_nan.expr))))
             })
             .collect::<Result<Vec<_>, SparkError>>()?;
-        let condition = if least >= all {
+
+        let condition = if min_non_nulls >= all {
             present.into_iter().reduce(Expr::and)
         } else {
             let count = present
                 .into_iter()
                 .map(|present| Expr::Cast(datafusion::logical_expr::Cast::new(Box::new(present), DataType::Int32)))
                 .reduce(|a, b| a + b);
-            count.map(|count| count.gt_eq(datafusion::logical_expr::lit(least)))
+            count.map(|count| count.gt_eq(datafusion::logical_expr::lit(min_non_nulls)))
         };
+
         if let Some(condition) = condition {
             input.plan = LogicalPlanBuilder::from(input.plan).filter(condition)?.build()?;
         }
         Ok(input)
     }
 
-    /// `replace` of the DataFrame: values by others, in the columns whose type they have.
+    /// `DataFrame.replace`. Each replacement applies to the selected columns of a matching type.
     pub(super) fn replace_na(
         &self,
         input: Resolved,
@@ -112,12 +115,12 @@ impl Resolver<'_> {
     ) -> Result<Resolved, SparkError> {
         let scope = self.scope(&input);
         let mut items = Vec::new();
-        for own in &input.columns {
-            let data_type = scope.type_of(own)?;
-            let mut item = Item::kept(own, data_type.clone());
-            let chosen = columns.is_empty() || columns.iter().any(|c| self.same_name(c, &own.name));
+        for input_column in &input.columns {
+            let data_type = scope.type_of(input_column)?;
+            let mut item = Item::kept(input_column, data_type.clone());
+            let selected = columns.is_empty() || columns.iter().any(|c| self.same_name(c, &input_column.name));
             let (mut conditions, mut values) = (Vec::new(), Vec::new());
-            for (old, new) in replacements.iter().filter(|_| chosen) {
+            for (old, new) in replacements.iter().filter(|_| selected) {
                 let (old, new) = (Typed::literal(scope.literal(old)?), Typed::literal(scope.literal(new)?));
                 let fits = old.is_text() && super::scope::is_text(&data_type)
                     || old.data_type.is_numeric() && data_type.is_numeric()
@@ -126,9 +129,10 @@ impl Resolver<'_> {
                     let same =
                         scope.compare(item.value.clone(), datafusion::logical_expr::Operator::Eq, old, "replace")?;
                     conditions.push(same.expr);
-                    values.push(scope.cast_by(new, &data_type, false)?);
+                    values.push(scope.cast_with_mode(new, &data_type, false)?);
                 }
             }
+
             if !conditions.is_empty() {
                 values.push(item.value.clone());
                 item.value = scope.case(conditions, values, "replace")?;

@@ -24,13 +24,13 @@ use crate::session::ResolverSession;
 /// Spark's `spark.sql.view.maxNestedViewDepth`.
 const VIEW_DEPTH_MAX: usize = 100;
 
-/// Nested views that are resolved on one stack.
+/// The number of nested views that are resolved on one stack before a new task is spawned.
 const VIEWS_PER_TASK: usize = 8;
 
-/// The view in SQL whose query is being resolved.
+/// The SQL view whose query is being resolved.
 #[derive(Debug, Clone)]
 pub(super) struct ViewContext {
-    /// The full names of the views around, and last its own.
+    /// The full names of the enclosing views, followed by this view's.
     path: Vec<String>,
     database: String,
     /// None in a permanent view.
@@ -49,27 +49,27 @@ impl Resolver<'_> {
         depth: usize,
     ) -> Result<Resolved, SparkError> {
         let Some(last) = name.last() else { return Err(SparkError::table_not_found("")) };
-        if let Some(mut known) = self.temporary(name, names, depth).await? {
-            refuse_time_travel(name, options)?;
-            if is_streaming && !known.is_streaming() {
+        if let Some(mut view) = self.temporary(name, names, depth).await? {
+            check_no_time_travel(name, options)?;
+            if is_streaming && !view.is_streaming() {
                 let message = format!(
                     "{last} is not a temp view of streaming logical plan, please use batch API such as `DataFrameReader.table` to read it."
                 );
                 return Err(SparkError::plain(Exception::Analysis, message));
             }
-            for column in &mut known.columns {
+            for column in &mut view.columns {
                 column.qualifiers = vec![last.clone()];
                 column.plan_ids.clear();
             }
-            return self.distinct_from_outer(known);
+            return self.distinct_from_outer(view);
         }
 
         let qualified = match (name, &names.view) {
-            ([own], Some(view)) => vec![view.database.clone(), own.clone()],
+            ([table], Some(view)) => vec![view.database.clone(), table.clone()],
             _ => name.to_vec(),
         };
         if let Some(view) = views::stored(self.session, &qualified).await? {
-            refuse_time_travel(name, options)?;
+            check_no_time_travel(name, options)?;
             if is_streaming {
                 let message = format!(
                     "{} is a permanent view, which is not supported by streaming reading API such as `DataStreamReader.table` yet.",
@@ -80,35 +80,36 @@ impl Resolver<'_> {
             return self.alias(self.view(&view, names, depth).await?, last, &[]);
         }
 
-        let request = |format: &str, path: &str, own: &[(String, String)], schema| SourceRead {
+        let request = |format: &str, path: &str, table_options: &[(String, String)], schema| SourceRead {
             format: format.to_owned(),
-            options: Options::new(own.iter().chain(options).cloned()),
+            options: Options::new(table_options.iter().chain(options).cloned()),
             schema,
             paths: vec![path.to_owned()],
             source_name: None,
         };
-        // delta.`path` and its likes, unless a database has the name of the format.
+        // A path after a format, as in delta.`path`, unless a database has the name of the format.
         if let [format, path] = name
             && let Ok(connector) = self.session.connectors().get(format, Capability::Read)
             && (path.contains('/') || !matches!(tables::find(self.session, name).await, Ok(Some(_))))
         {
             if !connector.has(Capability::TimeTravel) {
-                refuse_time_travel(name, options)?;
+                check_no_time_travel(name, options)?;
             }
             return self.read(request(format, path, &[], None), None, is_streaming, names).await;
         }
+
         let table = tables::get(self.session, &qualified).await?;
         if self.session.connectors().get(&table.provider, Capability::TimeTravel).is_err() {
-            refuse_time_travel(name, options)?;
+            check_no_time_travel(name, options)?;
         }
         let request = request(&table.provider, &table.location, &table.options, table.columns()?);
         self.alias(self.read(request, Some(table), is_streaming, names).await?, last, &[])
     }
 
-    /// The common table expression or temporary view of a name.
+    /// Looks up a common table expression or a temporary view.
     async fn temporary(&self, name: &[String], names: &Names, depth: usize) -> Result<Option<Resolved>, SparkError> {
-        if let [own] = name
-            && let Some(defined) = names.definitions.get(&own.to_lowercase())
+        if let [view_name] = name
+            && let Some(defined) = names.definitions.get(&view_name.to_lowercase())
         {
             return Ok(Some(defined.clone()));
         }
@@ -120,7 +121,9 @@ impl Resolver<'_> {
                 return Err(temporary_in_permanent(&path.concat(), name));
             }
             (_, Some(ViewContext { temporary_views: None, .. })) => return Ok(None),
-            ([own], Some(ViewContext { temporary_views: Some(known), .. })) if !known.contains(&own.to_lowercase()) => {
+            ([view_name], Some(ViewContext { temporary_views: Some(visible), .. }))
+                if !visible.contains(&view_name.to_lowercase()) =>
+            {
                 return Ok(None);
             }
             _ => {}
@@ -135,7 +138,7 @@ impl Resolver<'_> {
         }
     }
 
-    /// The rows of a view in SQL, in the columns that it was created with.
+    /// Resolves a SQL view and projects it to the columns that it was created with.
     async fn view(&self, view: &Definition, names: &Names, depth: usize) -> Result<Resolved, SparkError> {
         let mut rows = self.view_query(view, false, names, depth).await?;
         if let Some(columns) = &view.columns {
@@ -174,11 +177,11 @@ impl Resolver<'_> {
         if !needs_task {
             return rows.await;
         }
-        let ended = |error| SparkError::internal(format!("the task that resolves a view ended: {error}"));
-        SpawnedTask::spawn(rows).await.map_err(ended)?
+        let failed = |error| SparkError::internal(format!("the task that resolves a view ended: {error}"));
+        SpawnedTask::spawn(rows).await.map_err(failed)?
     }
 
-    /// Finds the columns of a view by name among those that its query has now.
+    /// Matches the stored columns of a view by name with the current columns of its query.
     fn in_view_columns(&self, view: &Definition, rows: Resolved, columns: &StructType) -> Result<Resolved, SparkError> {
         let described = |schema: &StructType| -> Vec<_> {
             schema.fields.iter().map(|field| (field.name.clone(), simple_string(&field.data_type))).collect()
@@ -191,26 +194,26 @@ impl Resolver<'_> {
         let scope = self.scope(&rows);
         let mut unused: Vec<Option<Item>> = scope.kept_items()?.into_iter().map(Some).collect();
         let mut items = Vec::with_capacity(columns.fields.len());
-        for (place, field) in columns.fields.iter().enumerate() {
+        for (position, field) in columns.fields.iter().enumerate() {
             let by_name = unused
                 .iter()
                 .position(|item| item.as_ref().is_some_and(|item| self.same_name(&item.name, &field.name)));
             // The generated name of an expression may differ between versions.
-            let at = by_name.or((field.name.contains('(') && expected.len() == actual.len()).then_some(place));
-            let Some((at, mut item)) = at.and_then(|at| Some((at, unused[at].take()?))) else {
-                return Err(column_is_gone(&view.name, &field.name));
+            let index = by_name.or((field.name.contains('(') && expected.len() == actual.len()).then_some(position));
+            let Some((index, mut item)) = index.and_then(|index| Some((index, unused[index].take()?))) else {
+                return Err(missing_view_column(&view.name, &field.name));
             };
 
-            if actual[at].1 != expected[place].1 {
-                let wanted = types::to_arrow(&types::nullable(&field.data_type))?;
-                // From Spark 4 on a permanent view casts whatever can be cast.
-                let compensates = view.temporary_views.is_none() && self.session.conf().version().major >= 4;
-                if !compensates && !is_up_cast(&item.value.data_type, &wanted) {
-                    let (name, from, to) = (&field.name, sql_name(&item.value.data_type), sql_name(&wanted));
+            if actual[index].1 != expected[position].1 {
+                let target = types::to_arrow(&types::nullable(&field.data_type))?;
+                // Since Spark 4, a permanent view allows any valid cast.
+                let casts_freely = view.temporary_views.is_none() && self.session.conf().version().major >= 4;
+                if !casts_freely && !is_up_cast(&item.value.data_type, &target) {
+                    let (name, from, to) = (&field.name, sql_name(&item.value.data_type), sql_name(&target));
                     let message = format!("Cannot up cast {name} from \"{from}\" to \"{to}\".");
                     return Err(SparkError::analysis("CANNOT_UP_CAST_DATATYPE", "42846", message));
                 }
-                item.value = scope.cast_by(item.value, &wanted, compensates)?;
+                item.value = scope.cast_with_mode(item.value, &target, casts_freely)?;
             }
             item.name.clone_from(&field.name);
             items.push(item);
@@ -232,9 +235,11 @@ fn resolve_owned(
     })
 }
 
-/// Views and tables of files have no versions.
-fn refuse_time_travel(view: &[String], options: &spec::Options) -> Result<(), SparkError> {
-    if !options.iter().any(|(key, _)| ["versionAsOf", "timestampAsOf"].iter().any(|own| key.eq_ignore_ascii_case(own)))
+/// Views and file tables have no versions.
+fn check_no_time_travel(view: &[String], options: &spec::Options) -> Result<(), SparkError> {
+    if !options
+        .iter()
+        .any(|(key, _)| ["versionAsOf", "timestampAsOf"].iter().any(|option| key.eq_ignore_ascii_case(option)))
     {
         return Ok(());
     }
@@ -244,10 +249,10 @@ fn refuse_time_travel(view: &[String], options: &spec::Options) -> Result<(), Sp
 }
 
 fn check_cycle(view: &str, names: &Names) -> Result<(), SparkError> {
-    let Some(around) = names.view.as_ref().filter(|around| around.path.iter().any(|name| name == view)) else {
+    let Some(outer) = names.view.as_ref().filter(|outer| outer.path.iter().any(|name| name == view)) else {
         return Ok(());
     };
-    let cycle: Vec<String> = around.path.iter().map(String::as_str).chain([view]).map(quote_name).collect();
+    let cycle: Vec<String> = outer.path.iter().map(String::as_str).chain([view]).map(quote_name).collect();
     let message = format!("Recursive view {} detected (cycle: {}).", quote_name(view), cycle.join(" -> "));
     Err(SparkError::analysis("RECURSIVE_VIEW", "42K0H", message))
 }
@@ -262,7 +267,7 @@ fn temporary_in_permanent(permanent: &str, temporary: &[String]) -> SparkError {
     SparkError::analysis("INVALID_TEMP_OBJ_REFERENCE", "42K0F", message)
 }
 
-fn column_is_gone(view: &str, column: &str) -> SparkError {
+fn missing_view_column(view: &str, column: &str) -> SparkError {
     let message = format!(
         "The SQL query of view {} has an incompatible schema change and column {column} cannot be resolved. Expected 1 columns \
          named {column} but got [].\nPlease try to re-create the view by running: CREATE OR REPLACE VIEW.",

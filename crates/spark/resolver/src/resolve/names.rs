@@ -1,4 +1,4 @@
-//! The name that Spark gives to a column without one: the expression, printed in its way.
+//! The default names of columns: expressions printed as Spark prints them.
 
 use std::borrow::Cow;
 
@@ -7,7 +7,7 @@ use andiron_plan::types::sql_string;
 use andiron_values::SparkError;
 use andiron_values::print::interval_text;
 
-/// The name of a select list's element.
+/// The column name of an element of a select list.
 pub(crate) fn column_name(expr: &Expr) -> String {
     match expr {
         Expr::Alias { names, .. } => names.first().cloned().unwrap_or_default(),
@@ -20,56 +20,62 @@ pub(crate) fn column_name(expr: &Expr) -> String {
     }
 }
 
-/// The arguments that Spark adds to a call that leaves them out; they are part of the column's name.
+/// The default arguments that Spark appends to a call with `count` arguments. They are part of the column name.
 pub(crate) fn defaults(name: &str, count: usize) -> Vec<Expr> {
     let text = |value: &str| Expr::Literal(Literal::String(value.to_owned()));
-    let whole = |value: i32| Expr::Literal(Literal::Integer(value));
+    let int = |value: i32| Expr::Literal(Literal::Integer(value));
     let all = match name {
         "lpad" | "rpad" => vec![text(" ")],
-        "substring" | "substr" => vec![whole(i32::MAX)],
-        "locate" | "position" | "regexp_replace" | "regexp_extract" | "regexp_extract_all" => vec![whole(1)],
-        "split" | "overlay" => vec![whole(-1)],
-        "regexp_instr" | "round" | "bround" => vec![whole(0)],
+        "substring" | "substr" => vec![int(i32::MAX)],
+        "locate" | "position" | "regexp_replace" | "regexp_extract" | "regexp_extract_all" => vec![int(1)],
+        "split" | "overlay" => vec![int(-1)],
+        "regexp_instr" | "round" | "bround" => vec![int(0)],
         "months_between" | "sort_array" => vec![Expr::Literal(Literal::Boolean(true))],
         "replace" => vec![text("")],
-        "instr" if count == 3 => return vec![whole(1)],
+        "instr" if count == 3 => return vec![int(1)],
         "hmac" => vec![text("SHA-256")],
         "vector_norm" | "vector_normalize" if count == 1 => return vec![Expr::Literal(Literal::Float(2.0))],
-        "make_ym_interval" => return (count..2).map(|_| whole(0)).collect(),
+        "make_ym_interval" => return (count..2).map(|_| int(0)).collect(),
         "make_interval" | "try_make_interval" | "make_dt_interval" => {
             let seconds = Expr::Literal(Literal::Decimal { unscaled: 0, precision: 18, scale: 6 });
             let fields = if name == "make_dt_interval" { 3 } else { 6 };
-            return std::iter::repeat_n(whole(0), fields).chain([seconds]).skip(count).collect();
+            return std::iter::repeat_n(int(0), fields).chain([seconds]).skip(count).collect();
         }
         "str_to_map" => vec![text(","), text(":")],
         "sentences" => vec![text(""), text("")],
         "mask" => vec![text("X"), text("x"), text("n"), Expr::Literal(Literal::Null(DataType::Null))],
         "from_unixtime" | "unix_timestamp" | "to_unix_timestamp" => vec![text("yyyy-MM-dd HH:mm:ss")],
-        "percentile" => vec![whole(1)],
-        "percentile_approx" | "approx_percentile" => vec![whole(10_000)],
-        "lag" | "lead" => vec![whole(1), Expr::Literal(Literal::Null(DataType::Null))],
+        "percentile" => vec![int(1)],
+        "percentile_approx" | "approx_percentile" => vec![int(10_000)],
+        "lag" | "lead" => vec![int(1), Expr::Literal(Literal::Null(DataType::Null))],
         _ => return Vec::new(),
     };
-    // How many arguments a full call has.
-    let full = match name {
+
+    // The number of arguments when none is omitted.
+    let full_count = match name {
         "round" | "bround" | "sort_array" | "from_unixtime" | "unix_timestamp" | "to_unix_timestamp" => 2,
         "regexp_replace" | "overlay" => 4,
         "mask" => 5,
         _ => 3,
     };
-    let missing = if count + all.len() < full { 0 } else { usize::min(full - usize::min(full, count), all.len()) };
+    let missing = if count + all.len() < full_count {
+        0
+    } else {
+        usize::min(full_count - usize::min(full_count, count), all.len())
+    };
     all[all.len() - missing..].to_vec()
 }
 
 pub(super) const MASK_PARAMETERS: [&str; 5] = ["str", "upperChar", "lowerChar", "digitChar", "otherChar"];
 
-/// The arguments of a scalar function with the named ones in their places.
+/// Moves named arguments to their positions. Only `mask` has named parameters.
 pub(super) fn positional<'a>(function: &str, arguments: &'a [Expr]) -> Result<Cow<'a, [Expr]>, SparkError> {
     if function != "mask" || arguments.len() > MASK_PARAMETERS.len() || arguments.is_empty() {
         return Ok(arguments.into());
     }
+
     let mut all = [vec![Expr::Literal(Literal::Null(DataType::Null))], defaults(function, 1)].concat();
-    for (mut at, argument) in arguments.iter().enumerate() {
+    for (mut index, argument) in arguments.iter().enumerate() {
         if let Expr::NamedArgument { name, .. } = argument {
             let unknown = || {
                 SparkError::analysis(
@@ -78,15 +84,15 @@ pub(super) fn positional<'a>(function: &str, arguments: &'a [Expr]) -> Result<Co
                     format!("`{function}` has no parameter `{name}`."),
                 )
             };
-            at = MASK_PARAMETERS.iter().position(|known| known.eq_ignore_ascii_case(name)).ok_or_else(unknown)?;
+            index = MASK_PARAMETERS.iter().position(|known| known.eq_ignore_ascii_case(name)).ok_or_else(unknown)?;
         }
-        all[at] = argument.clone();
+        all[index] = argument.clone();
     }
     Ok(all.into())
 }
 
-/// A function's name in the name of a column, where it is not the one that was written.
-fn shown_function(name: &str) -> String {
+/// The spelling of a function in column names, where it differs from the call.
+fn display_name(name: &str) -> String {
     match name {
         "acos" | "acosh" | "asin" | "asinh" | "atan" | "atan2" | "atanh" | "cbrt" | "ceil" | "cos" | "cosh" | "cot"
         | "csc" | "degrees" | "dense_rank" | "e" | "exp" | "expm1" | "floor" | "hypot" | "log" | "log10" | "log1p"
@@ -103,34 +109,19 @@ fn shown_function(name: &str) -> String {
     }
 }
 
-/// The operator of a function that is written between its arguments.
-fn infix(name: &str) -> Option<&'static str> {
+/// The symbol of an infix operator.
+fn infix(name: &str) -> Option<&str> {
     Some(match name {
-        "+" => "+",
-        "-" => "-",
-        "*" => "*",
-        "/" => "/",
-        "%" => "%",
-        "div" => "div",
-        "==" | "=" => "=",
-        "<=>" => "<=>",
-        "<" => "<",
-        "<=" => "<=",
-        ">" => ">",
-        ">=" => ">=",
+        "==" => "=",
         "and" => "AND",
         "or" => "OR",
-        "&" => "&",
-        "|" => "|",
-        "^" => "^",
-        "<<" => "<<",
-        ">>" => ">>",
-        ">>>" => ">>>",
+        "+" | "-" | "*" | "/" | "%" | "div" | "=" | "<=>" | "<" | "<=" | ">" | ">=" => name,
+        "&" | "|" | "^" | "<<" | ">>" | ">>>" => name,
         _ => return None,
     })
 }
 
-/// An expression in Spark's words.
+/// Prints an expression as Spark does in column names and error messages.
 pub(crate) fn pretty(expr: &Expr) -> String {
     match expr {
         Expr::Literal(literal) => literal_text(literal),
@@ -142,7 +133,7 @@ pub(crate) fn pretty(expr: &Expr) -> String {
         Expr::Star { target, .. } => format!("{}.*", target.join(".")),
         Expr::Regex { pattern, .. } => pattern.clone(),
         Expr::Function(function) => function_text(function),
-        // `DATE '2024-01-02'`, as it was written.
+        // A typed literal, such as `DATE '2024-01-02'`.
         Expr::Cast { expr, data_type, mode: andiron_plan::spec::CastMode::Ansi }
             if matches!(**expr, Expr::Literal(_)) =>
         {
@@ -164,21 +155,7 @@ pub(crate) fn pretty(expr: &Expr) -> String {
             _ => pretty(expr),
         },
         Expr::SortOrder(order) => sort_text(order),
-        Expr::Window(window) => {
-            let mut text = format!("{} OVER (", pretty(&window.function));
-            let mut parts: Vec<String> = Vec::new();
-            if !window.partition_by.is_empty() {
-                parts.push(format!("PARTITION BY {}", list(&window.partition_by)));
-            }
-            if !window.order_by.is_empty() {
-                parts
-                    .push(format!("ORDER BY {}", window.order_by.iter().map(sort_text).collect::<Vec<_>>().join(", ")));
-            }
-            parts.push(frame_text(window));
-            text.push_str(&parts.join(" "));
-            text.push(')');
-            text
-        }
+        Expr::Window(window) => window_text(window),
         Expr::ExtractValue { child, extraction } => match extraction.as_ref() {
             Expr::Literal(Literal::String(name)) => format!("{}.{name}", pretty(child)),
             other => format!("{}[{}]", pretty(child), pretty(other)),
@@ -192,7 +169,7 @@ pub(crate) fn pretty(expr: &Expr) -> String {
         Expr::NamedArgument { value, .. } => pretty(value),
         Expr::PythonUdf(udf) => format!("{}({})", udf.name, list(&udf.arguments)),
         Expr::Case { operand, branches, otherwise } => {
-            let (mut text, operand) = ("CASE".to_owned(), operand.as_deref().map(|own| repeated(pretty(own))));
+            let (mut text, operand) = ("CASE".to_owned(), operand.as_deref().map(|operand| repeated(pretty(operand))));
             for (condition, value) in branches {
                 let condition = match &operand {
                     Some(operand) => format!("({operand} = {})", pretty(condition)),
@@ -211,7 +188,7 @@ pub(crate) fn pretty(expr: &Expr) -> String {
     }
 }
 
-/// The text of an operand that a name has several times. Nested, such names would grow exponentially.
+/// Elides the text of a long operand that a name repeats. Nested, such names would grow exponentially.
 pub(super) fn repeated(text: String) -> String {
     if text.len() > andiron_values::limits::REPEATED_NAME_BYTES_MAX { "...".to_owned() } else { text }
 }
@@ -234,7 +211,19 @@ fn sort_text(order: &SortOrder) -> String {
     format!("{} {direction} {nulls}", pretty(&order.child))
 }
 
-/// The rows that a window function sees, said or not.
+fn window_text(window: &Window) -> String {
+    let mut clauses = Vec::new();
+    if !window.partition_by.is_empty() {
+        clauses.push(format!("PARTITION BY {}", list(&window.partition_by)));
+    }
+    if !window.order_by.is_empty() {
+        clauses.push(format!("ORDER BY {}", window.order_by.iter().map(sort_text).collect::<Vec<_>>().join(", ")));
+    }
+    clauses.push(frame_text(window));
+    format!("{} OVER ({})", pretty(&window.function), clauses.join(" "))
+}
+
+/// The frame of a window, explicit or default.
 fn frame_text(window: &Window) -> String {
     let Some(frame) = &window.frame else {
         let name = match &window.function {
@@ -255,6 +244,7 @@ fn frame_text(window: &Window) -> String {
             _ => "RANGE BETWEEN UNBOUNDED PRECEDING AND CURRENT ROW".to_owned(),
         };
     };
+
     let bound = |bound: &FrameBound, unbounded: &str| match bound {
         FrameBound::CurrentRow => "CURRENT ROW".to_owned(),
         FrameBound::Unbounded => format!("UNBOUNDED {unbounded}"),
@@ -275,6 +265,7 @@ fn function_text(function: &Function) -> String {
     if let Some(name) = super::aggregates::call_name(function) {
         return name;
     }
+
     let name = function.name.to_lowercase();
     let arguments = &*positional(&name, &function.arguments).unwrap_or(Cow::Borrowed(&function.arguments));
     match (name.as_str(), arguments) {
@@ -284,9 +275,9 @@ fn function_text(function: &Function) -> String {
         ("log", [one]) => format!("LOG(E(), {})", pretty(one)),
         ("extract", [field, source]) => format!("extract({} FROM {})", pretty(field), pretty(source)),
         ("datepart", [field, source]) => format!("datepart({} FROM {})", pretty(field), pretty(source)),
-        ("trim", [what, of]) => format!("TRIM(BOTH {} FROM {})", pretty(what), pretty(of)),
-        ("ltrim", [what, of]) => format!("TRIM(LEADING {} FROM {})", pretty(what), pretty(of)),
-        ("rtrim", [what, of]) => format!("TRIM(TRAILING {} FROM {})", pretty(what), pretty(of)),
+        ("trim", [characters, source]) => format!("TRIM(BOTH {} FROM {})", pretty(characters), pretty(source)),
+        ("ltrim", [characters, source]) => format!("TRIM(LEADING {} FROM {})", pretty(characters), pretty(source)),
+        ("rtrim", [characters, source]) => format!("TRIM(TRAILING {} FROM {})", pretty(characters), pretty(source)),
         ("ceil" | "floor", [_, _]) => format!("{name}({})", list(arguments)),
         ("not" | "!", [one]) => format!("(NOT {})", pretty(one)),
         ("!=" | "<>", [a, b]) => format!("(NOT ({} = {}))", pretty(a), pretty(b)),
@@ -313,7 +304,7 @@ fn function_text(function: &Function) -> String {
             text.push_str(" END");
             text
         }
-        // The schema and the options of the format functions are not among what is printed.
+        // Spark omits the schema and the options of the format functions.
         ("from_avro" | "to_avro" | "from_protobuf" | "to_protobuf", [value, ..])
         | ("from_json" | "to_json" | "from_csv" | "to_csv" | "schema_of_json" | "schema_of_csv", [value, ..]) => {
             format!("{name}({})", pretty(value))
@@ -331,18 +322,20 @@ fn function_text(function: &Function) -> String {
         (name, [a, b]) if infix(name).is_some() => {
             format!("({} {} {})", pretty(a), infix(name).unwrap_or_default(), pretty(b))
         }
-        (_, arguments) => {
-            let distinct = if function.is_distinct { "DISTINCT " } else { "" };
-            let mut shown: Vec<String> = arguments.iter().map(pretty).collect();
-            shown.extend(defaults(&name, arguments.len()).iter().map(pretty));
-            if matches!(name.as_str(), "aggregate" | "reduce") && arguments.len() == 3 {
-                shown.push("lambdafunction(namedlambdavariable(), namedlambdavariable())".to_owned());
-            }
-            let filter =
-                function.filter.as_ref().map_or_else(String::new, |f| format!(" FILTER (WHERE {})", pretty(f)));
-            format!("{}({distinct}{}){filter}", shown_function(&name), shown.join(", "))
-        }
+        (_, arguments) => call_text(function, &name, arguments),
     }
+}
+
+/// A call in the usual notation, with its default arguments.
+fn call_text(function: &Function, name: &str, arguments: &[Expr]) -> String {
+    let distinct = if function.is_distinct { "DISTINCT " } else { "" };
+    let mut texts: Vec<String> = arguments.iter().map(pretty).collect();
+    texts.extend(defaults(name, arguments.len()).iter().map(pretty));
+    if matches!(name, "aggregate" | "reduce") && arguments.len() == 3 {
+        texts.push("lambdafunction(namedlambdavariable(), namedlambdavariable())".to_owned());
+    }
+    let filter = function.filter.as_ref().map_or_else(String::new, |f| format!(" FILTER (WHERE {})", pretty(f)));
+    format!("{}({distinct}{}){filter}", display_name(name), texts.join(", "))
 }
 
 fn literal_text(literal: &Literal) -> String {

@@ -1,6 +1,14 @@
-//! Values as relational operators need them: as constants, as keys, and with Spark's nullability.
+//! Prepares values for relational operators: as constants, as keys, and with Spark's nullability.
 
+use andiron_functions::scalar::compiled;
+use andiron_functions::scalar::conditional::{Conditional, Form};
+use andiron_functions::scalar::effects::{Effects, has_subquery, node_count};
+use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::table::Nulls;
 use andiron_plan::spec;
+pub(super) use andiron_values::error::mismatch;
+use andiron_values::limits::COPIED_OPERAND_NODES_MAX;
+use andiron_values::{SparkError, keys};
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::TreeNode;
@@ -10,29 +18,21 @@ use datafusion::logical_expr::{Expr, ExprSchemable, Volatility};
 use super::coerce::sql_name;
 use super::names::pretty;
 use super::scope::{Scope, Typed};
-use andiron_functions::scalar::compiled;
-use andiron_functions::scalar::conditional::{Conditional, Form};
-use andiron_functions::scalar::effects::{Effects, has_subquery, node_count};
-use andiron_functions::scalar::kernels::KernelId;
-use andiron_functions::scalar::table::Nulls;
-pub(super) use andiron_values::error::mismatch;
-use andiron_values::limits::COPIED_OPERAND_NODES_MAX;
-use andiron_values::{SparkError, keys};
 
-/// Refuses a call with too few or too many arguments.
-pub(super) fn check_arity(name: &str, least: usize, most: usize, count: usize) -> Result<(), SparkError> {
-    let expected = match most {
-        _ if (least..=most).contains(&count) => return Ok(()),
-        usize::MAX => format!("> {}", least - 1),
-        _ if least == most => least.to_string(),
-        _ => format!("{:?}", (least..=most).collect::<Vec<_>>()),
+/// Rejects a call with too few or too many arguments.
+pub(super) fn check_arity(name: &str, min: usize, max: usize, count: usize) -> Result<(), SparkError> {
+    let expected = match max {
+        _ if (min..=max).contains(&count) => return Ok(()),
+        usize::MAX => format!("> {}", min - 1),
+        _ if min == max => min.to_string(),
+        _ => format!("{:?}", (min..=max).collect::<Vec<_>>()),
     };
     Err(SparkError::wrong_num_args(name, &expected, count))
 }
 
 impl Scope<'_> {
-    /// The value of an expression that is the same for every row and at every time.
-    pub(super) fn evaluated(&self, expr: &Expr) -> Result<Option<ScalarValue>, SparkError> {
+    /// Evaluates an expression that is the same for every row and at every time. `None` for any other.
+    pub(super) fn constant_value(&self, expr: &Expr) -> Result<Option<ScalarValue>, SparkError> {
         if let Expr::Literal(value, _) = expr {
             return Ok(Some(value.clone()));
         }
@@ -47,17 +47,17 @@ impl Scope<'_> {
         Ok(Some(compiled::constant(expr.clone())?))
     }
 
-    /// An argument of the call `sql` that must be a constant, as a literal.
+    /// Folds an argument of the call `sql` to a literal. Fails if it is not constant.
     pub(super) fn foldable(&self, value: &Typed, name: &str, sql: &str) -> Result<Typed, SparkError> {
-        self.evaluated(&value.expr)?.map(Typed::literal).ok_or_else(|| {
+        self.constant_value(&value.expr)?.map(Typed::literal).ok_or_else(|| {
             let reason =
                 format!("the input `{name}` should be a foldable \"{}\" expression", sql_name(&value.data_type));
             mismatch("NON_FOLDABLE_INPUT", sql, reason)
         })
     }
 
-    /// An argument that must be a constant whole number within a range.
-    pub(super) fn bounded(
+    /// Evaluates an argument that must be a constant integer within `range`.
+    pub(super) fn integer_in_range(
         &self,
         value: &Typed,
         name: &str,
@@ -81,8 +81,9 @@ impl Scope<'_> {
         }
     }
 
-    /// An expression that uses a value several times. The value is evaluated once, unless it is small and repeatable.
-    pub(super) fn reusing(
+    /// Builds an expression that uses a value several times. The value is evaluated once, unless it is small and
+    /// repeatable.
+    pub(super) fn with_shared_value(
         &self,
         value: Typed,
         body: impl FnOnce(Typed) -> Result<Typed, SparkError>,
@@ -101,7 +102,7 @@ impl Scope<'_> {
         })
     }
 
-    /// A value as the key of a group or a join: see [`keys::normalized`].
+    /// Normalizes a value for use as a grouping or join key; see [`keys::normalized`].
     pub(super) fn key(&self, value: Typed) -> Typed {
         if !keys::contains(&value.data_type, DataType::is_floating) {
             return value;
@@ -109,7 +110,7 @@ impl Scope<'_> {
         self.run("normalize", KernelId::Normalize, Nulls::Given, value.data_type, vec![value.expr])
     }
 
-    /// A value as a key that is compared for order.
+    /// Like [`Self::key`], for a key that must also be orderable.
     pub(super) fn ordered_key(&self, value: Typed, sql: &str) -> Result<Typed, SparkError> {
         if keys::has_map(&value.data_type) {
             let reason = format!("The expression does not support ordering on type \"{}\"", sql_name(&value.data_type));
@@ -145,14 +146,14 @@ impl Scope<'_> {
             .then(|| call.args.iter().map(|element| element.nullable(self.schema).unwrap_or(true)).collect())
     }
 
-    /// Whether the element at a constant position, counted from 0, can be null or missing.
+    /// Whether the element at a constant zero-based position can be null or missing.
     pub(super) fn element_may_be_null(&self, list: &Typed, position: Option<i64>) -> bool {
         let known = || self.nullable_elements(list)?.get(usize::try_from(position?).ok()?).copied();
         self.is_nullable(list) || known().unwrap_or(true)
     }
 
-    /// The same value, declared nullable or not.
-    pub(super) fn declared(&self, value: Typed, nullable: bool) -> Typed {
+    /// Overrides the declared nullability of a value.
+    pub(super) fn with_nullability(&self, value: Typed, nullable: bool) -> Typed {
         if value.expr.nullable(self.schema).ok() == Some(nullable) {
             return value;
         }

@@ -1,4 +1,4 @@
-//! Values that become columns, and columns that become rows.
+//! Pivot, unpivot and transpose.
 
 use std::sync::Arc;
 
@@ -17,39 +17,39 @@ use super::coerce::{sql_name, tightest};
 use super::names::{column_name, pretty};
 use super::project::Item;
 use super::scope::{Scope, Typed};
-use super::walk::{parts, with_parts};
+use super::walk::{map_children, parts};
 
-/// As many as Spark takes without being told them: `spark.sql.pivotMaxValues`.
+/// The largest number of pivot values that are discovered by a query: Spark's `spark.sql.pivotMaxValues`.
 const VALUES_MAX: usize = 10_000;
 /// Spark's `spark.sql.transposeMaxValues`.
 const TRANSPOSED_ROWS_MAX: usize = 500;
 
-/// The expression with a condition on every aggregate function in it.
-fn only_where(expr: &spec::Expr, condition: &spec::Expr) -> spec::Expr {
+/// Adds a FILTER condition to every aggregate function in an expression.
+fn filter_aggregates(expr: &spec::Expr, condition: &spec::Expr) -> spec::Expr {
     use spec::Expr as E;
     match expr {
         E::Function(f) if is_aggregate(&f.name) => {
             let filter = match &f.filter {
-                Some(own) => E::function("and", vec![(**own).clone(), condition.clone()]),
+                Some(existing) => E::function("and", vec![(**existing).clone(), condition.clone()]),
                 None => condition.clone(),
             };
             E::Function(Function { filter: Some(Box::new(filter)), ..f.clone() })
         }
-        E::Alias { expr, .. } => only_where(expr, condition),
-        other => with_parts(other, &|part| only_where(part, condition)),
+        E::Alias { expr, .. } => filter_aggregates(expr, condition),
+        other => map_children(other, &|part| filter_aggregates(part, condition)),
     }
 }
 
-/// The columns that an expression names.
-fn names_in(expr: &spec::Expr, names: &mut Vec<String>) {
+/// Collects the names of the columns that an expression refers to.
+fn collect_column_names(expr: &spec::Expr, names: &mut Vec<String>) {
     if let spec::Expr::Attribute { name, .. } = expr {
         names.extend(name.last().cloned());
     }
-    parts(expr).into_iter().for_each(|part| names_in(part, names));
+    parts(expr).into_iter().for_each(|part| collect_column_names(part, names));
 }
 
 impl Resolver<'_> {
-    /// `groupBy(..).pivot(column, values).agg(..)`: each aggregate once for every value.
+    /// `groupBy(..).pivot(column, values).agg(..)`: computes each aggregate once for every value.
     pub(super) async fn pivot(
         &self,
         input: Resolved,
@@ -58,39 +58,41 @@ impl Resolver<'_> {
         values: &[spec::Expr],
     ) -> Result<Resolved, SparkError> {
         if matches!(aggregate.grouping.as_slice(), [spec::Expr::Star { .. }]) {
-            // SQL's PIVOT groups by whatever it does not mention.
+            // SQL's PIVOT groups by all columns that it does not mention.
             let mut mentioned = Vec::new();
-            names_in(column, &mut mentioned);
-            aggregate.aggregates.iter().for_each(|a| names_in(a, &mut mentioned));
+            collect_column_names(column, &mut mentioned);
+            aggregate.aggregates.iter().for_each(|a| collect_column_names(a, &mut mentioned));
             let rest = input.columns.iter().filter(|c| !mentioned.iter().any(|m| self.same_name(m, &c.name)));
             let grouping = rest.map(|c| spec::Expr::attribute([&c.name])).collect();
             let aggregate = spec::Aggregate { grouping, ..aggregate.clone() };
             return Box::pin(self.pivot(input, &aggregate, column, values)).await;
         }
+
         let several = aggregate.aggregates.len() > 1;
         let mut list = Vec::new();
-        for (shown, condition) in self.pivot_values(&input, column, values).await? {
-            for own in &aggregate.aggregates {
-                let name = if several { format!("{shown}_{}", column_name(own)) } else { shown.clone() };
-                // Where a group has no such rows there is nothing, not even a count of none.
+        for (value_name, condition) in self.pivot_values(&input, column, values).await? {
+            for expr in &aggregate.aggregates {
+                let name = if several { format!("{value_name}_{}", column_name(expr)) } else { value_name.clone() };
+                // If a group has no rows for this value, the result is null, even for `count`.
                 let rows = spec::Expr::function("count", vec![spec::Expr::Literal(Literal::Integer(1))]);
                 let any = spec::Expr::function(
                     ">",
-                    vec![only_where(&rows, &condition), spec::Expr::Literal(Literal::Integer(0))],
+                    vec![filter_aggregates(&rows, &condition), spec::Expr::Literal(Literal::Integer(0))],
                 );
                 let value = spec::Expr::Case {
                     operand: None,
-                    branches: vec![(any, only_where(own, &condition))],
+                    branches: vec![(any, filter_aggregates(expr, &condition))],
                     otherwise: None,
                 };
                 list.push(value.alias(name));
             }
         }
+
         let aggregate = spec::Aggregate { kind: GroupKind::GroupBy, aggregates: list, ..aggregate.clone() };
         self.aggregate(input, &aggregate)
     }
 
-    /// For each value its name, and the condition for its rows.
+    /// The column name of each pivot value, and the condition that selects its rows.
     async fn pivot_values(
         &self,
         input: &Resolved,
@@ -104,6 +106,7 @@ impl Resolver<'_> {
         };
         let pair =
             |name: Option<&str>, a, b| (name.unwrap_or("null").to_owned(), spec::Expr::function("<=>", vec![a, b]));
+
         if values.is_empty() {
             let found = self.distinct_texts(input, column).await?.into_iter().map(|text| {
                 let literal = text.clone().map_or(Literal::Null(spec::DataType::String), Literal::String);
@@ -111,10 +114,11 @@ impl Resolver<'_> {
             });
             return Ok(found.collect());
         }
+
         let scope = self.scope(input);
-        let own = andiron_values::types::from_arrow_type(&scope.expr(column)?.data_type)?;
+        let column_type = andiron_values::types::from_arrow_type(&scope.expr(column)?.data_type)?;
         let given = values.iter().map(|value| {
-            let Some(text) = scope.evaluated(&scope.to_text(scope.expr(value)?)?.expr)? else {
+            let Some(text) = scope.constant_value(&scope.to_text(scope.expr(value)?)?.expr)? else {
                 let message = format!("Literal expressions required for pivot values, found \"{}\".", pretty(value));
                 return Err(SparkError::analysis("NON_LITERAL_PIVOT_VALUES", "42K08", message));
             };
@@ -123,12 +127,12 @@ impl Resolver<'_> {
             } else {
                 Typed::literal(text)
             };
-            Ok(pair(name.as_text(), column.clone(), cast(value, own.clone())))
+            Ok(pair(name.as_text(), column.clone(), cast(value, column_type.clone())))
         });
         given.collect()
     }
 
-    /// The values of a column as text, in their own order.
+    /// The distinct values of a column as strings, sorted by their original type.
     async fn distinct_texts(&self, input: &Resolved, column: &spec::Expr) -> Result<Vec<Option<String>>, SparkError> {
         let value = self.scope(input).expr(column)?;
         let found = self.projection(input.plan.clone(), vec![Item::new("value", value)])?;
@@ -138,12 +142,14 @@ impl Resolver<'_> {
             .sort(vec![by.sort(true, true)])?
             .limit(0, Some(VALUES_MAX + 1))?
             .build()?;
+
         let batches: Vec<_> = self.session.runner().run(&Resolved { plan, ..found }).await?.try_collect().await?;
         let mut texts = Vec::new();
         for batch in &batches {
             let text = to_text(batch.column(0), self.rules.zone)?;
             texts.extend(text.iter().map(|text| text.map(str::to_owned)));
         }
+
         if texts.len() > VALUES_MAX {
             return Err(SparkError::analysis(
                 "_LEGACY_ERROR_TEMP_1324",
@@ -157,7 +163,7 @@ impl Resolver<'_> {
         Ok(texts)
     }
 
-    /// Columns turned into rows of their name and value.
+    /// Turns columns into rows of a name and a value.
     pub(super) fn unpivot(
         &self,
         input: Resolved,
@@ -171,7 +177,8 @@ impl Resolver<'_> {
         for id in ids {
             kept.extend(self.items(&scope, id)?);
         }
-        let turned: Vec<spec::Expr> = match values {
+
+        let unpivoted: Vec<spec::Expr> = match values {
             Some(values) => values.to_vec(),
             None => {
                 let is_id = |name: &str| kept.iter().any(|item| self.same_name(&item.name, name));
@@ -179,16 +186,17 @@ impl Resolver<'_> {
             }
         };
         let mut items = Vec::new();
-        for expr in &turned {
+        for expr in &unpivoted {
             items.extend(self.items(&scope, expr)?);
         }
         if items.is_empty() {
             let message = "At least one value column needs to be specified for UNPIVOT, all columns specified as ids.";
             return Err(SparkError::analysis("UNPIVOT_REQUIRES_VALUE_COLUMNS", "42K0A", message));
         }
+
         let (names, values): (Vec<_>, Vec<_>) =
             items.into_iter().map(|item| (Typed::text(&item.name), item.value)).unzip();
-        let values = same_type(&scope, values, "UNPIVOT_VALUE_DATA_TYPE_MISMATCH")?;
+        let values = to_common_type(&scope, values, "UNPIVOT_VALUE_DATA_TYPE_MISMATCH")?;
         let columns =
             vec![(variable.to_owned(), false), (value.to_owned(), values.iter().any(|value| scope.may_be_null(value)))];
         let rows = scope
@@ -198,24 +206,26 @@ impl Resolver<'_> {
         self.projection(plan, kept)
     }
 
-    /// Rows as columns, named by the values of the index column in ascending order.
+    /// Turns rows into columns, named by the values of the index column in ascending order.
     pub(super) async fn transpose(&self, input: Resolved, index: &[spec::Expr]) -> Result<Resolved, SparkError> {
         let Some(index) =
             index.first().cloned().or_else(|| Some(spec::Expr::attribute([&input.columns.first()?.name])))
         else {
             return Ok(input);
         };
+
         let rows = self.filter(input, &spec::Expr::function("isnotnull", vec![index.clone()]))?;
         let (names, rows) = {
             let scope = self.scope(&rows);
             let key = scope.expr(&index)?;
             let others = scope.kept_items()?.into_iter().filter(|item| item.value.expr != key.expr);
             let (names, values): (Vec<_>, Vec<_>) = others.map(|item| (item.name, item.value)).unzip();
-            let values = same_type(&scope, values, "TRANSPOSE_NO_LEAST_COMMON_TYPE")?;
+            let values = to_common_type(&scope, values, "TRANSPOSE_NO_LEAST_COMMON_TYPE")?;
             let sorted = LogicalPlanBuilder::from(rows.plan.clone()).sort([key.expr.clone().sort(true, true)])?;
             let items = [key, scope.call_named("array", values)?].map(|value| Item::new("", value));
             (names, self.projection(sorted.limit(0, Some(TRANSPOSED_ROWS_MAX + 1))?.build()?, items.into())?)
         };
+
         let mut columns: Vec<(String, ArrayRef)> =
             vec![("key".to_owned(), Arc::new(StringViewArray::from_iter_values(names)))];
         for batch in self.session.runner().run(&rows).await?.try_collect::<Vec<_>>().await? {
@@ -226,6 +236,7 @@ impl Resolver<'_> {
             let message = format!("Number of rows exceeds the allowed limit of {TRANSPOSED_ROWS_MAX} for TRANSPOSE.");
             return Err(SparkError::analysis("TRANSPOSE_EXCEED_ROW_LIMIT", "54006", message));
         }
+
         let (names, arrays): (Vec<_>, Vec<_>) = columns.into_iter().unzip();
         let batch = RecordBatch::try_from_iter_with_nullable(
             arrays.into_iter().enumerate().map(|(i, array)| (format!("c{i}"), array, i > 0)),
@@ -234,8 +245,8 @@ impl Resolver<'_> {
     }
 }
 
-/// The values in their common type, which is not STRING unless all are strings.
-fn same_type(scope: &Scope<'_>, values: Vec<Typed>, class: &str) -> Result<Vec<Typed>, SparkError> {
+/// Casts the values to their common type, which is not STRING unless all are strings.
+fn to_common_type(scope: &Scope<'_>, values: Vec<Typed>, class: &str) -> Result<Vec<Typed>, SparkError> {
     let Some(common) = values.iter().try_fold(DataType::Null, |common, value| tightest(&common, &value.data_type))
     else {
         let types: Vec<_> = values.iter().map(|value| sql_name(&value.data_type)).collect();

@@ -1,4 +1,4 @@
-//! Select lists and what is like them: columns added, dropped, renamed, cast.
+//! Projections: select lists, and adding, dropping, renaming and casting columns.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -15,11 +15,11 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 use super::Resolver;
 use super::grouping::replace_aliases;
 use super::names::{column_name, pretty};
-use super::scope::{Scope, Typed, column, is_shown};
-use super::walk::{parts, with_parts};
+use super::scope::{Scope, Typed, column, is_visible};
+use super::walk::{map_children, parts};
 use super::{size, subqueries, windows};
 
-/// A column to be: its value and what is known about it.
+/// A column of a projection that is being built: its value and its attributes.
 pub(super) struct Item {
     pub(super) value: Typed,
     pub(super) name: String,
@@ -41,36 +41,54 @@ impl Item {
         }
     }
 
-    /// A column as it is.
-    pub(super) fn kept(of: &OutputColumn, data_type: DataType) -> Self {
+    /// An input column, unchanged.
+    pub(super) fn kept(source: &OutputColumn, data_type: DataType) -> Self {
         Self {
-            value: Typed { expr: column(&of.internal), data_type },
-            name: of.name.clone(),
-            qualifiers: of.qualifiers.clone(),
-            plan_ids: of.plan_ids.clone(),
-            metadata: of.metadata.clone(),
-            interval_fields: of.interval_fields,
+            value: Typed { expr: column(&source.internal), data_type },
+            name: source.name.clone(),
+            qualifiers: source.qualifiers.clone(),
+            plan_ids: source.plan_ids.clone(),
+            metadata: source.metadata.clone(),
+            interval_fields: source.interval_fields,
         }
     }
 }
 
 impl Scope<'_> {
-    pub(super) fn column_value(&self, of: &OutputColumn) -> Result<Typed, SparkError> {
-        Ok(Typed { expr: column(&of.internal), data_type: self.type_of(of)? })
+    pub(super) fn column_value(&self, source: &OutputColumn) -> Result<Typed, SparkError> {
+        Ok(Typed { expr: column(&source.internal), data_type: self.type_of(source)? })
     }
 
-    /// The column for an expression and its value.
+    /// The item for an expression and its resolved value.
     fn item(&self, name: String, expr: &spec::Expr, value: Typed) -> Item {
         Item { interval_fields: self.interval_fields([expr], &value.data_type), ..Item::new(name, value) }
     }
 
-    /// All columns as they are.
+    /// The columns that a star selects, with their attributes. A qualified star includes hidden columns.
+    fn star_columns(&self, target: &[String], plan_id: Option<i64>) -> Result<Vec<Item>, SparkError> {
+        let mut selected: Vec<_> = self
+            .columns
+            .iter()
+            .filter(|c| is_visible(c) || !target.is_empty() || plan_id.is_some())
+            .filter(|c| target.last().is_none_or(|q| self.has_qualifier(c, q)))
+            .filter(|c| plan_id.is_none_or(|id| c.plan_ids.contains(&id)))
+            .collect();
+        // The hidden keys of a join come first.
+        selected.sort_by_key(|c| is_visible(c));
+
+        let item = |c: &OutputColumn| {
+            Ok(if is_visible(c) { Item::kept(c, self.type_of(c)?) } else { Item::new(&c.name, self.column_value(c)?) })
+        };
+        selected.into_iter().map(item).collect()
+    }
+
+    /// All input columns, unchanged.
     pub(super) fn kept_items(&self) -> Result<Vec<Item>, SparkError> {
         self.columns.iter().map(|c| Ok(Item::kept(c, self.type_of(c)?))).collect()
     }
 }
 
-/// Whether an expression has another value each time it is asked.
+/// Whether an expression may have a different value each time it is evaluated.
 fn is_random(expr: &spec::Expr) -> bool {
     let random = ["rand", "random", "randn", "uuid", "shuffle"];
     matches!(expr, spec::Expr::Function(f) if random.iter().any(|name| f.name.eq_ignore_ascii_case(name)))
@@ -88,18 +106,18 @@ fn with_lateral_references(expr: &spec::Expr, is_column: &dyn Fn(&[String]) -> b
         spec::Expr::Attribute { name, .. } if !is_column(name) => {
             spec::Expr::attribute([format!("lateralAliasReference({})", name.join("."))])
         }
-        other => with_parts(other, &|part| with_lateral_references(part, is_column)),
+        other => map_children(other, &|part| with_lateral_references(part, is_column)),
     }
 }
 
 impl Resolver<'_> {
-    /// A select list.
     pub(super) fn project(&self, input: Resolved, expressions: &[spec::Expr]) -> Result<Resolved, SparkError> {
         let is_grouped = expressions.iter().any(super::aggregates::has_aggregate);
         self.with_laterals(input, expressions, is_grouped, |input, list| self.project_list(input, list))
     }
 
-    /// A select list in which an element may speak of the aliases before it, where no column has the name.
+    /// Resolves a select list with lateral column aliases: an element may refer to an earlier alias, unless an input
+    /// column has that name.
     pub(super) fn with_laterals(
         &self,
         input: Resolved,
@@ -115,11 +133,12 @@ impl Resolver<'_> {
             Err(error) if error.class().is_some_and(|class| class.starts_with("UNRESOLVED_COLUMN")) => error,
             selected => return selected,
         };
+
         let scope = self.scope(&input);
         let is_column = |name: &[String]| scope.attribute(name, None).is_ok();
-        let (mut rows, mut whole, mut is_lateral) = (input.clone(), Vec::with_capacity(list.len()), false);
+        let (mut rows, mut expanded, mut is_lateral) = (input.clone(), Vec::with_capacity(list.len()), false);
         for element in list {
-            let replaced = replace_aliases(element, &whole, &is_column);
+            let replaced = replace_aliases(element, &expanded, &is_column);
             let is_changed = replaced != *element;
             if is_changed && node_count(&replaced) > EXPANDED_ALIAS_NODES_MAX {
                 return Err(size::too_large(
@@ -136,7 +155,8 @@ impl Resolver<'_> {
                 other => replaced.alias(column_name(&with_lateral_references(other, &is_column))),
             };
 
-            // What must not be copied into later elements becomes a column first. A generator cannot.
+            // An expression that must not be copied into later elements becomes a column first. That fails for a
+            // generator, which then stays as it is.
             if let spec::Expr::Alias { expr, .. } = &mut replaced
                 && !is_grouped
                 && (is_random(expr) || node_count(expr) > COPIED_OPERAND_NODES_MAX)
@@ -144,16 +164,16 @@ impl Resolver<'_> {
             {
                 (rows, **expr) = (extended, column);
             }
-            whole.push(replaced);
+            expanded.push(replaced);
         }
 
         if !is_lateral {
             return Err(error);
         }
-        if whole.iter().any(is_random) {
-            return Err(SparkError::unsupported("an alias of random values in the select list that makes it"));
+        if expanded.iter().any(is_random) {
+            return Err(SparkError::unsupported("a lateral column alias in a select list with random values"));
         }
-        select(rows, &whole)
+        select(rows, &expanded)
     }
 
     fn project_list(&self, input: Resolved, expressions: &[spec::Expr]) -> Result<Resolved, SparkError> {
@@ -167,36 +187,16 @@ impl Resolver<'_> {
         self.generate(input, expressions)
     }
 
-    /// What an element of a select list stands for: one column, or several for a star.
+    /// Resolves an element of a select list to one column, or to several for a star or a pattern.
     pub(super) fn items(&self, scope: &Scope<'_>, expression: &spec::Expr) -> Result<Vec<Item>, SparkError> {
         match expression {
             spec::Expr::Star { target, plan_id, except } => {
-                let whole_columns = except.is_empty()
-                    && (target.is_empty()
-                        || target.last().is_some_and(|q| {
-                            scope.columns.iter().any(|c| c.qualifiers.iter().any(|own| scope.same_name(own, q)))
-                        }));
-                if !whole_columns {
-                    let fields = scope.star(expression)?;
-                    return Ok(fields.into_iter().map(|(name, value)| Item::new(name, value)).collect());
+                let selects_columns = except.is_empty()
+                    && target.last().is_none_or(|q| scope.columns.iter().any(|c| scope.has_qualifier(c, q)));
+                if selects_columns {
+                    return scope.star_columns(target, *plan_id);
                 }
-                let mut meant: Vec<_> = scope
-                    .columns
-                    .iter()
-                    .filter(|c| is_shown(c) || !target.is_empty() || plan_id.is_some())
-                    .filter(|c| target.last().is_none_or(|q| c.qualifiers.iter().any(|own| scope.same_name(own, q))))
-                    .filter(|c| plan_id.is_none_or(|id| c.plan_ids.contains(&id)))
-                    .collect();
-                // The hidden keys of a join come first.
-                meant.sort_by_key(|c| is_shown(c));
-                let item = |c: &OutputColumn| {
-                    Ok(if is_shown(c) {
-                        Item::kept(c, scope.type_of(c)?)
-                    } else {
-                        Item::new(&c.name, scope.column_value(c)?)
-                    })
-                };
-                meant.into_iter().map(item).collect()
+                Ok(scope.star(expression)?.into_iter().map(|(name, value)| Item::new(name, value)).collect())
             }
             spec::Expr::Regex { pattern, .. } => {
                 let mut patterns = Patterns::default();
@@ -205,14 +205,14 @@ impl Resolver<'_> {
                 matching.map(|c| Ok(Item::kept(c, scope.type_of(c)?))).collect()
             }
             spec::Expr::Attribute { name, plan_id, .. } if scope.bare_function(name).is_none() => {
-                let (value, of) = scope.attribute(name, *plan_id)?;
-                // A column or field is called as it was asked for, whatever its own case.
-                let asked = column_name(expression);
-                Ok(vec![match of {
-                    // A star does not mean what is hidden, but does what has been asked for.
-                    Some(of) if !is_shown(of) => Item::new(asked, value),
-                    Some(of) => Item { value, name: asked, ..Item::kept(of, DataType::Null) },
-                    None => Item::new(asked, value),
+                let (value, source) = scope.attribute(name, *plan_id)?;
+                // A column or field is named as in the query, whatever its original case.
+                let requested_name = column_name(expression);
+                Ok(vec![match source {
+                    // A hidden column that is selected by name becomes visible.
+                    Some(source) if !is_visible(source) => Item::new(requested_name, value),
+                    Some(source) => Item { value, name: requested_name, ..Item::kept(source, DataType::Null) },
+                    None => Item::new(requested_name, value),
                 }])
             }
             spec::Expr::Alias { expr, names, metadata } => {
@@ -220,9 +220,9 @@ impl Resolver<'_> {
                 let name = names.first().cloned().unwrap_or_else(|| pretty(expr));
                 let mut item = scope.item(name, expr, value);
                 if let spec::Expr::Attribute { name, plan_id, .. } = expr.as_ref()
-                    && let Ok((_, Some(of))) = scope.attribute(name, *plan_id)
+                    && let Ok((_, Some(source))) = scope.attribute(name, *plan_id)
                 {
-                    item.metadata = of.metadata.clone();
+                    item.metadata = source.metadata.clone();
                 }
                 if let Some(metadata) = metadata {
                     item.metadata = parse_metadata(metadata)?;
@@ -236,11 +236,12 @@ impl Resolver<'_> {
         }
     }
 
-    /// A projection of the items, windows in them computed below it.
+    /// Builds the projection of `items`, above the nodes that compute their subqueries and window functions.
     pub(super) fn projection(&self, plan: LogicalPlan, mut items: Vec<Item>) -> Result<Resolved, SparkError> {
         size::check_columns(&items)?;
         let plan = subqueries::computed(&self.ids, plan, items.iter_mut().map(|item| &mut item.value.expr))?;
         let plan = windows::computed(&self.ids, plan, items.iter_mut().map(|item| &mut item.value.expr))?;
+
         let mut used = HashSet::new();
         let mut exprs = Vec::with_capacity(items.len());
         let mut columns = Vec::with_capacity(items.len());
@@ -263,6 +264,7 @@ impl Resolver<'_> {
                 interval_fields: item.interval_fields,
             });
         }
+
         let plan = LogicalPlan::Projection(Projection::try_new(exprs, Arc::new(plan))?);
         Ok(Resolved { plan, columns })
     }
@@ -273,36 +275,42 @@ impl Resolver<'_> {
             names: vec![c.name.clone()],
             metadata: c.metadata.clone(),
         };
-        if let Some((_, twice)) =
-            columns.iter().enumerate().find(|(i, c)| columns[..*i].iter().any(|own| self.same_name(&own.name, &c.name)))
+        if let Some((_, duplicate)) = columns
+            .iter()
+            .enumerate()
+            .find(|(i, c)| columns[..*i].iter().any(|other| self.same_name(&other.name, &c.name)))
         {
             let message = format!(
                 "The column `{}` already exists. Choose another name or rename the existing column.",
-                twice.name
+                duplicate.name
             );
             return Err(SparkError::analysis("COLUMN_ALREADY_EXISTS", "42711", message));
         }
+
         let star = spec::Expr::Star { target: Vec::new(), plan_id: None, except: Vec::new() };
         let list: Vec<_> = std::iter::once(star).chain(columns.iter().map(aliased)).collect();
         let all = self.project(input, &list)?;
         let scope = self.scope(&all);
         let (old, new) = all.columns.split_at(all.columns.len().saturating_sub(columns.len()));
-        let named =
-            |among: &[OutputColumn], c: &OutputColumn| among.iter().position(|own| self.same_name(&own.name, &c.name));
+        let named = |among: &[OutputColumn], c: &OutputColumn| {
+            among.iter().position(|other| self.same_name(&other.name, &c.name))
+        };
         if new.iter().all(|c| named(old, c).is_none()) {
             return Ok(all);
         }
-        // Every column of a name is replaced.
+
+        // A new column replaces every old column of its name.
         let kept = old
             .iter()
-            .map(|c| named(new, c).map_or(c, |at| &new[at]))
+            .map(|c| named(new, c).map_or(c, |index| &new[index]))
             .chain(new.iter().filter(|c| named(old, c).is_none()));
         let mut items = kept.map(|c| Ok(Item::kept(c, scope.type_of(c)?))).collect::<Result<Vec<_>, SparkError>>()?;
+
         let LogicalPlan::Projection(both) = &all.plan else { return self.projection(all.plan.clone(), items) };
         // One projection instead of two keeps long chains of `withColumn` shallow.
         for item in &mut items {
-            if let Expr::Column(own) = &item.value.expr {
-                item.value.expr = both.expr[both.schema.index_of_column(own)?].clone().unalias();
+            if let Expr::Column(reference) = &item.value.expr {
+                item.value.expr = both.expr[both.schema.index_of_column(reference)?].clone().unalias();
             }
         }
         self.projection(both.input.as_ref().clone(), items)
@@ -315,14 +323,14 @@ impl Resolver<'_> {
         names: &[String],
     ) -> Result<Resolved, SparkError> {
         let scope = self.scope(&input);
-        let mut gone: HashSet<String> = HashSet::new();
+        let mut dropped: HashSet<String> = HashSet::new();
         for expression in columns {
             if let spec::Expr::Attribute { name, plan_id, .. } = expression {
                 match scope.attribute(name, *plan_id) {
-                    Ok((_, Some(of))) => {
-                        gone.insert(of.internal.clone());
+                    Ok((_, Some(source))) => {
+                        dropped.insert(source.internal.clone());
                     }
-                    // What is not there need not be dropped.
+                    // Dropping a column that does not exist is not an error.
                     Ok((_, None)) => {}
                     Err(error)
                         if error
@@ -332,7 +340,9 @@ impl Resolver<'_> {
                 }
             }
         }
-        let keep = |c: &&OutputColumn| !gone.contains(&c.internal) && !names.iter().any(|n| self.same_name(n, &c.name));
+
+        let keep =
+            |c: &&OutputColumn| !dropped.contains(&c.internal) && !names.iter().any(|n| self.same_name(n, &c.name));
         let items = input.columns.iter().filter(keep).map(|c| Ok(Item::kept(c, scope.type_of(c)?)));
         let items = items.collect::<Result<Vec<_>, SparkError>>()?;
         self.projection(input.plan.clone(), items)
@@ -361,7 +371,7 @@ impl Resolver<'_> {
 
     pub(super) fn to_schema(&self, input: Resolved, schema: &spec::DataType) -> Result<Resolved, SparkError> {
         let spec::DataType::Struct(schema) = schema else {
-            return Err(SparkError::unsupported("to(schema) of what is no struct"));
+            return Err(SparkError::unsupported("to(schema) with a schema that is not a struct"));
         };
         let scope = self.scope(&input);
         let mut items = Vec::new();
@@ -379,7 +389,7 @@ impl Resolver<'_> {
 }
 
 fn parse_metadata(text: &str) -> Result<andiron_plan::types::Metadata, SparkError> {
-    serde_json::from_str(text).map_err(|e| SparkError::illegal_argument(format!("Metadata is no JSON object: {e}")))
+    serde_json::from_str(text).map_err(|e| SparkError::illegal_argument(format!("Metadata is not a JSON object: {e}")))
 }
 
 /// `toDF`.

@@ -22,23 +22,24 @@ impl Resolver<'_> {
         names: &Names,
         depth: usize,
     ) -> Result<Resolved, SparkError> {
-        let check = |what: &str, default: usize, reached: usize| {
-            let key = format!("spark.sql.cteRecursion{what}Limit");
+        let check = |kind: &str, default: usize, reached: usize| {
+            let key = format!("spark.sql.cteRecursion{kind}Limit");
             let limit = self.session.conf().get(&key).and_then(|text| text.parse().ok()).unwrap_or(default);
             if reached <= limit {
                 return Ok(());
             }
             let message = format!(
                 "Recursion {} limit {limit} reached but query has not exhausted, try increasing '{key}'.",
-                what.to_lowercase()
+                kind.to_lowercase()
             );
             Err(SparkError::new(
                 Exception::Spark,
-                &format!("RECURSION_{}_LIMIT_EXCEEDED", what.to_uppercase()),
+                &format!("RECURSION_{}_LIMIT_EXCEEDED", kind.to_uppercase()),
                 "42836",
                 message,
             ))
         };
+
         let mut level = self.relation(anchor, names, depth).await?;
         let columns: Vec<String> = level.columns.iter().map(|c| c.name.clone()).collect();
         let fields: Vec<Field> =
@@ -52,7 +53,8 @@ impl Resolver<'_> {
                 .collect::<Result<_, _>>()?;
             renamed(self.rows(schema, batches)?, &columns)
         };
-        for number in 1.. {
+
+        for level_number in 1.. {
             let (first, before, mut batches) = (all.len(), rows, self.session.runner().run(&level).await?);
             while let Some(batch) = batches.try_next().await? {
                 rows += batch.num_rows();
@@ -67,7 +69,8 @@ impl Resolver<'_> {
             if rows == before {
                 break;
             }
-            check("Level", 100, number)?;
+
+            check("Level", 100, level_number)?;
             names.definitions.insert(name.to_lowercase(), table(&all[first..])?);
             level = renamed(self.relation(step, &names, depth).await?, &columns)?;
         }

@@ -1,4 +1,4 @@
-//! Where rows come from: formats, rows shipped by the client, numbers.
+//! Leaf relations: data sources, local relations, inline tables and ranges.
 
 use std::sync::Arc;
 
@@ -25,18 +25,19 @@ use crate::bindings::BoundTable;
 use crate::metastore::tables::TableEntry;
 
 impl Resolver<'_> {
-    /// A table's rows under internal names.
+    /// Scans a table and gives its columns internal names.
     pub(super) fn table_rows(&self, table: Arc<dyn TableProvider>) -> Result<Resolved, SparkError> {
         let name = self.ids.table();
         let schema = table.schema();
         self.ids.skip(schema.fields());
         let scan = TableScanBuilder::new(name.clone(), provider_as_source(table)).build()?;
+
         let mut columns = Vec::with_capacity(schema.fields().len());
         let mut exprs = Vec::with_capacity(schema.fields().len());
         for field in schema.fields() {
             let internal = self.ids.column();
-            let own = Expr::Column(datafusion::common::Column::new(Some(name.clone()), field.name()));
-            exprs.push(engine_typed(own, field.data_type()).alias(&internal));
+            let value = Expr::Column(datafusion::common::Column::new(Some(name.clone()), field.name()));
+            exprs.push(to_engine_type(value, field.data_type()).alias(&internal));
             columns.push(OutputColumn {
                 name: field.name().clone(),
                 internal,
@@ -46,16 +47,18 @@ impl Resolver<'_> {
                 interval_fields: None,
             });
         }
+
         let plan = LogicalPlan::Projection(Projection::try_new(exprs, Arc::new(LogicalPlan::TableScan(scan)))?);
         Ok(Resolved { plan, columns })
     }
 
-    /// Batches as a relation.
+    /// A relation over in-memory batches.
     pub(super) fn rows(&self, schema: SchemaRef, batches: Vec<RecordBatch>) -> Result<Resolved, SparkError> {
         self.table_rows(Arc::new(MemoryTable::new(schema, vec![batches])))
     }
 
-    /// Local rows in Spark's partitions; none if the plan is more than projections of such rows.
+    /// Splits a local relation into the partitions that Spark would use. `None` if the plan is more than projections of
+    /// one.
     pub(super) fn in_local_partitions(&self, plan: &LogicalPlan) -> Option<LogicalPlan> {
         let mut plan = plan.clone();
         match &mut plan {
@@ -78,7 +81,7 @@ impl Resolver<'_> {
         Ok(Resolved { plan, columns: Vec::new() })
     }
 
-    /// One row with one column of text.
+    /// A relation of one row with one string column.
     pub(super) fn text_row(&self, name: &str, text: &str) -> Result<Resolved, SparkError> {
         let plan = self.one_row()?.plan;
         self.projection(plan, vec![Item::new(name, Typed::text(text))])
@@ -97,7 +100,7 @@ impl Resolver<'_> {
         self.read(request, None, read.is_streaming, names).await
     }
 
-    /// A read of a format. `entry` is the table, if it is read by its name.
+    /// Reads a data source. `entry` is its catalog entry, if it is read by name.
     pub(super) async fn read(
         &self,
         read: SourceRead,
@@ -108,7 +111,7 @@ impl Resolver<'_> {
         let connector = self.session.connectors().get(&read.format, Capability::Read)?;
         let table: Arc<dyn TableProvider> = if is_streaming {
             let schema = connector.stream_schema(self.session, &read).await?;
-            // Not counted: a plan may join the streams of several views.
+            // A random id instead of a per-plan counter, because a plan may join the streams of several views.
             let (_, id) = uuid::Uuid::new_v4().as_u64_pair();
             Arc::new(StreamingTable { source: Arc::new(StreamingSource { id, read, schema }) })
         } else if names.is_stored {
@@ -119,21 +122,22 @@ impl Resolver<'_> {
         self.table_rows(table)
     }
 
-    /// Rows shipped by the client, cast to the schema it meant.
+    /// Decodes the rows that the client sent and casts them to its declared schema.
     pub(super) fn local(&self, local: &LocalRelation) -> Result<Resolved, SparkError> {
         let mut batches = Vec::new();
-        let mut came: Option<SchemaRef> = None;
+        let mut ipc_schema: Option<SchemaRef> = None;
         if let Some(data) = &local.data {
             let reader = StreamReader::try_new(std::io::Cursor::new(data.as_ref()), None)?;
-            came = Some(reader.schema());
+            ipc_schema = Some(reader.schema());
             for batch in reader {
                 batches.push(batch?);
             }
         }
-        let target = match (&local.schema, &came) {
+
+        let target = match (&local.schema, &ipc_schema) {
             (Some(schema), _) => types::arrow_schema(schema)?,
-            (None, Some(came)) => {
-                let fields = came.fields().iter().map(|f| {
+            (None, Some(ipc_schema)) => {
+                let fields = ipc_schema.fields().iter().map(|f| {
                     let spark = types::from_arrow(f)?;
                     Ok(Field::new(f.name(), types::to_arrow(&spark)?, f.is_nullable()))
                 });
@@ -141,6 +145,7 @@ impl Resolver<'_> {
             }
             (None, None) => Arc::new(Schema::empty()),
         };
+
         let mut cast = Vec::with_capacity(batches.len());
         for batch in batches {
             if batch.num_columns() != target.fields().len() {
@@ -155,12 +160,13 @@ impl Resolver<'_> {
             }
             let columns = batch.columns().iter().zip(target.fields());
             let columns = columns
-                .map(|(c, f)| without_hidden_values(&cast_array(c, f.data_type(), self.rules)?))
+                .map(|(c, f)| propagate_struct_nulls(&cast_array(c, f.data_type(), self.rules)?))
                 .collect::<Result<Vec<ArrayRef>, _>>()?;
             let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
             cast.push(RecordBatch::try_new_with_options(Arc::clone(&target), columns, &options)?);
         }
-        // Two columns may have one name, which a table must not: they are numbered until they have internal names.
+
+        // Columns may have duplicate names, which a table provider must not, so they are numbered in the scan.
         let numbered: Vec<Field> = target
             .fields()
             .iter()
@@ -170,6 +176,7 @@ impl Resolver<'_> {
         let numbered = Arc::new(Schema::new(numbered));
         let renamed = cast.iter().map(|b| types::under_names(b, &numbered)).collect::<Result<Vec<_>, _>>()?;
         let mut rows = self.rows(numbered, renamed)?;
+
         for (i, c) in rows.columns.iter_mut().enumerate() {
             c.name.clone_from(target.field(i).name());
             if let Some(field) = local.schema.as_ref().and_then(|s| s.fields.get(i)) {
@@ -200,41 +207,45 @@ impl Resolver<'_> {
                 column.push(scope.expr(value)?);
             }
         }
+
         let by_column = by_column.into_iter().map(|c| scope.unify(c, "inline table")).collect::<Result<Vec<_>, _>>();
         let by_column = by_column.map_err(|error| {
             SparkError::analysis("INVALID_INLINE_TABLE.INCOMPATIBLE_TYPES_IN_INLINE_TABLE", "42000", error.message())
         })?;
+
         let mut arrays = Vec::with_capacity(width);
         for (i, column) in by_column.iter().enumerate() {
             let values =
-                column.iter().map(|value| scope.evaluated(&value.expr)).collect::<Result<Option<Vec<_>>, _>>()?;
+                column.iter().map(|value| scope.constant_value(&value.expr)).collect::<Result<Option<Vec<_>>, _>>()?;
             let Some(values) = values else { break };
             let array = ScalarValue::iter_to_array(values)?;
             let nullable = array.logical_null_count() > 0 || column.iter().any(|value| scope.may_be_null(value));
             arrays.push((format!("col{}", i + 1), array, nullable));
         }
+
         if arrays.len() == width {
             let batch = RecordBatch::try_from_iter_with_nullable(arrays)?;
             let mut table = self.rows(batch.schema(), vec![batch])?;
-            for (at, column) in table.columns.iter_mut().enumerate() {
+            for (index, column) in table.columns.iter_mut().enumerate() {
                 column.interval_fields =
-                    scope.interval_fields(rows.iter().map(|row| &row[at]), &by_column[at][0].data_type);
+                    scope.interval_fields(rows.iter().map(|row| &row[index]), &by_column[index][0].data_type);
             }
             return Ok(table);
         }
+
         // Some value, such as the current time, is known only when the query runs.
         let rows =
             (0..rows.len()).map(|r| by_column.iter().map(|c| c[r].expr.clone()).collect()).collect::<Vec<Vec<Expr>>>();
         let values = LogicalPlanBuilder::values(rows)?.build()?;
         let mut items = Vec::new();
         for (i, field) in values.schema().fields().iter().enumerate() {
-            let own = Expr::Column(datafusion::common::Column::new_unqualified(field.name()));
-            items.push(Item::new(format!("col{}", i + 1), Typed { expr: own, data_type: field.data_type().clone() }));
+            let value = Expr::Column(datafusion::common::Column::new_unqualified(field.name()));
+            items.push(Item::new(format!("col{}", i + 1), Typed { expr: value, data_type: field.data_type().clone() }));
         }
         self.projection(values.clone(), items)
     }
 
-    /// A range in Spark's partitions, which `spark_partition_id` and `rand` show.
+    /// A range split into Spark's partitions, which `spark_partition_id` and `rand` make visible.
     pub(super) fn partitioned_range(
         &self,
         start: i64,
@@ -242,9 +253,10 @@ impl Resolver<'_> {
         step: i64,
         parts: i32,
     ) -> Result<Resolved, SparkError> {
-        let (first, by) = (i128::from(start), i128::from(step));
-        let count = ((i128::from(end) - first + by - by.signum()) / by).max(0);
-        let bound = |part: i32| i64::try_from(first + count * i128::from(part) / i128::from(parts) * by).unwrap_or(end);
+        let (first, stride) = (i128::from(start), i128::from(step));
+        let count = ((i128::from(end) - first + stride - stride.signum()) / stride).max(0);
+        let bound =
+            |part: i32| i64::try_from(first + count * i128::from(part) / i128::from(parts) * stride).unwrap_or(end);
         (1..parts).try_fold(self.range(start, bound(1), step)?, |rows, part| {
             let next = self.range(bound(part), bound(part + 1), step)?;
             self.set_operation(rows, next, spec::SetOperationKind::Union, true, false, false)
@@ -258,6 +270,7 @@ impl Resolver<'_> {
         let Some(function) = self.state.table_functions().get("range").cloned() else {
             return Err(SparkError::unsupported("range"));
         };
+
         let number = |v: i64| Expr::Literal(ScalarValue::Int64(Some(v)), None);
         let empty = (step > 0 && start >= end) || (step < 0 && start <= end);
         let (start, end) = if empty { (0, 0) } else { (start, end) };
@@ -288,6 +301,7 @@ impl Resolver<'_> {
             let message = format!("Could not resolve `{name}` to a table-valued function.");
             return Err(SparkError::analysis("UNRESOLVABLE_TABLE_VALUED_FUNCTION", "42883", message));
         }
+
         super::operands::check_arity(name, 1, 4, arguments.len())?;
         let schema = DFSchema::empty();
         let scope = self.scope_of(&[], &schema);
@@ -304,6 +318,7 @@ impl Resolver<'_> {
                 })
             })
             .collect::<Result<Vec<_>, _>>()?;
+
         match numbers.as_slice() {
             [end] => self.range(0, *end, 1),
             [start, end] => self.range(*start, *end, 1),
@@ -316,8 +331,8 @@ impl Resolver<'_> {
     }
 }
 
-/// A column of a table in a type of the engine: times in microseconds, nothing unsigned, no dictionaries.
-fn engine_typed(expr: Expr, data_type: &DataType) -> Expr {
+/// Casts a scanned column to a type of the engine: microsecond timestamps, no unsigned integers, no dictionaries.
+fn to_engine_type(expr: Expr, data_type: &DataType) -> Expr {
     use arrow::datatypes::TimeUnit;
     let target = match data_type {
         DataType::Timestamp(unit, Some(zone)) if *unit != TimeUnit::Microsecond || &**zone != types::UTC => {
@@ -338,25 +353,31 @@ fn engine_typed(expr: Expr, data_type: &DataType) -> Expr {
     Expr::Cast(datafusion::logical_expr::Cast::new(Box::new(expr), target))
 }
 
-/// The column with nulls in the fields of structs that are null: clients leave values there, which a field's reader would see.
-fn without_hidden_values(column: &ArrayRef) -> Result<ArrayRef, SparkError> {
+/// Propagates the nulls of structs to their fields. Clients leave values there, which a field access would return.
+fn propagate_struct_nulls(column: &ArrayRef) -> Result<ArrayRef, SparkError> {
     if let Some(lists) = column.as_list_opt::<i32>() {
         let DataType::List(field) = column.data_type() else { return Ok(Arc::clone(column)) };
-        let values = without_hidden_values(lists.values())?;
+        let values = propagate_struct_nulls(lists.values())?;
         let (offsets, nulls) = (lists.offsets().clone(), lists.nulls().cloned());
         return Ok(Arc::new(ListArray::try_new(Arc::clone(field), offsets, values, nulls)?));
     }
-    let Some(of) = column.as_struct_opt() else { return Ok(Arc::clone(column)) };
-    let fields = of.columns().iter().zip(of.fields()).map(|(child, field)| {
-        let child = without_hidden_values(child)?;
-        let nulls = NullBuffer::union(child.nulls(), of.nulls());
+
+    let Some(structs) = column.as_struct_opt() else { return Ok(Arc::clone(column)) };
+    let fields = structs.columns().iter().zip(structs.fields()).map(|(child, field)| {
+        let child = propagate_struct_nulls(child)?;
+        let nulls = NullBuffer::union(child.nulls(), structs.nulls());
         if !field.is_nullable() || nulls.as_ref().is_none_or(|nulls| nulls.null_count() == 0) {
             return Ok(child);
         }
         Ok(arrow::array::make_array(child.to_data().into_builder().nulls(nulls).build()?))
     });
     let columns = fields.collect::<Result<Vec<_>, SparkError>>()?;
-    Ok(Arc::new(StructArray::try_new_with_length(of.fields().clone(), columns, of.nulls().cloned(), of.len())?))
+    Ok(Arc::new(StructArray::try_new_with_length(
+        structs.fields().clone(),
+        columns,
+        structs.nulls().cloned(),
+        structs.len(),
+    )?))
 }
 
 fn field_metadata(field: &Field) -> andiron_plan::types::Metadata {

@@ -1,4 +1,4 @@
-//! What a name can mean at one place of a plan, and how a value there is typed.
+//! The scope of an expression: resolves names to columns and fields, and derives types.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -8,20 +8,22 @@ use andiron_execution::resolved::OutputColumn;
 use andiron_functions::scalar::cast::CastRules;
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::{Nulls, list_of};
+use andiron_functions::scalar::words::distance;
 use andiron_values::SparkError;
 use arrow::datatypes::{DataType, Field, Fields};
 use datafusion::common::{Column, DFSchema, ScalarValue};
 use datafusion::logical_expr::{Expr, ExprSchemable};
 use parking_lot::Mutex;
 
-use super::subqueries::{Known, Outer};
+use super::coerce::sql_name;
+use super::subqueries::{Outer, ResolvedSubquery};
 use crate::session::ResolverSession;
 
-/// The qualifier of columns that no star means: those that a function of a query has made.
+/// The qualifier of hidden columns, which the resolver adds and a star does not expand to.
 pub(crate) const HIDDEN: &str = "\u{1}";
 
-/// Whether a star means a column.
-pub(crate) fn is_shown(column: &OutputColumn) -> bool {
+/// Whether a column is not hidden.
+pub(crate) fn is_visible(column: &OutputColumn) -> bool {
     !column.qualifiers.iter().any(|q| q == HIDDEN)
 }
 
@@ -46,7 +48,7 @@ impl Typed {
         Self::literal(ScalarValue::Utf8(Some(value.to_owned())))
     }
 
-    /// The constant text that this is.
+    /// The value, if this is a string literal.
     pub(crate) fn as_text(&self) -> Option<&str> {
         match &self.expr {
             Expr::Literal(ScalarValue::Utf8(text) | ScalarValue::Utf8View(text) | ScalarValue::LargeUtf8(text), _) => {
@@ -56,7 +58,7 @@ impl Typed {
         }
     }
 
-    /// The constant whole number that this is.
+    /// The value, if this is an integer literal or its negation.
     pub(crate) fn as_integer(&self) -> Option<i64> {
         match &self.expr {
             Expr::Literal(value, _) => match value {
@@ -87,13 +89,13 @@ pub(crate) fn is_bytes(data_type: &DataType) -> bool {
     matches!(data_type, DataType::Binary | DataType::LargeBinary | DataType::BinaryView | DataType::FixedSizeBinary(_))
 }
 
-/// Aggregate functions found in a select list: each with the column that holds its result.
+/// The aggregate calls found in a select list, each with the name and type of its result column.
 #[derive(Debug, Default)]
 pub(crate) struct Aggregates {
     pub(crate) found: Vec<(Expr, String, DataType)>,
 }
 
-/// A name that a lambda binds.
+/// A lambda variable.
 #[derive(Debug, Clone)]
 pub(crate) struct Variable {
     pub(crate) name: String,
@@ -101,7 +103,7 @@ pub(crate) struct Variable {
     pub(crate) data_type: DataType,
 }
 
-/// Where an expression is resolved.
+/// The context in which an expression is resolved.
 pub(crate) struct Scope<'a> {
     pub(crate) session: &'a ResolverSession,
     pub(crate) ids: &'a ColumnIds,
@@ -109,19 +111,23 @@ pub(crate) struct Scope<'a> {
     pub(crate) schema: &'a DFSchema,
     pub(crate) rules: CastRules,
     pub(crate) case_sensitive: bool,
-    /// There, if aggregate functions are allowed here.
+    /// Set if aggregate functions are allowed here.
     pub(crate) aggregates: Option<&'a RefCell<Aggregates>>,
-    /// What the lambdas around an expression bind, the innermost first.
+    /// The variables of the enclosing lambdas, innermost first.
     pub(crate) variables: &'a [Variable],
-    /// The columns around the query, if it is a subquery.
+    /// The columns of the outer query, if this is a subquery.
     pub(crate) outer: &'a Outer,
     /// The subqueries that are resolved already.
-    pub(crate) known: &'a Mutex<Vec<Known>>,
+    pub(crate) known: &'a Mutex<Vec<ResolvedSubquery>>,
 }
 
 impl Scope<'_> {
     pub(crate) fn same_name(&self, a: &str, b: &str) -> bool {
         if self.case_sensitive { a == b } else { a == b || a.to_lowercase() == b.to_lowercase() }
+    }
+
+    pub(crate) fn has_qualifier(&self, column: &OutputColumn, qualifier: &str) -> bool {
+        column.qualifiers.iter().any(|actual| self.same_name(actual, qualifier))
     }
 
     pub(crate) fn type_of(&self, column: &OutputColumn) -> Result<DataType, SparkError> {
@@ -134,9 +140,10 @@ impl Scope<'_> {
         let data_type = match gathered {
             // Results of aggregate functions are columns that the input does not have.
             Some(gathered) => {
-                let results = gathered.found.iter().map(|(_, name, of)| Field::new(name, of.clone(), true));
-                let own = self.schema.fields().iter().map(|f| f.as_ref().clone());
-                let all = own.chain(results).map(Arc::new).collect::<Fields>();
+                let results =
+                    gathered.found.iter().map(|(_, name, result_type)| Field::new(name, result_type.clone(), true));
+                let inputs = self.schema.fields().iter().map(|f| f.as_ref().clone());
+                let all = inputs.chain(results).map(Arc::new).collect::<Fields>();
                 expr.get_type(&DFSchema::from_unqualified_fields(all, std::collections::HashMap::new())?)?
             }
             None => expr.get_type(self.schema)?,
@@ -144,20 +151,22 @@ impl Scope<'_> {
         Ok(Typed { expr, data_type })
     }
 
-    /// The columns that a name may mean, and how many of its parts name the column: the rest are fields within it.
+    /// The columns that a name may refer to, and how many of its parts name the column. The other parts are nested
+    /// fields.
     fn candidates(&self, name: &[String], plan_id: Option<i64>) -> (Vec<&OutputColumn>, usize) {
         let of_plan: Vec<&OutputColumn> = match plan_id {
             Some(id) => {
-                let own: Vec<_> = self.columns.iter().filter(|c| c.plan_ids.contains(&id)).collect();
-                // A frame's column may have been replaced under its name since.
-                if own.iter().any(|c| name.first().is_some_and(|n| self.same_name(n, &c.name))) {
-                    own
+                let tagged: Vec<_> = self.columns.iter().filter(|c| c.plan_ids.contains(&id)).collect();
+                // A DataFrame's column may since have been replaced by another of the same name.
+                if tagged.iter().any(|c| name.first().is_some_and(|n| self.same_name(n, &c.name))) {
+                    tagged
                 } else {
                     self.columns.iter().collect()
                 }
             }
             None => self.columns.iter().collect(),
         };
+
         for qualifier_parts in (0..name.len()).rev() {
             let qualifier = name[..qualifier_parts].last();
             let mut found: Vec<_> = of_plan
@@ -165,21 +174,22 @@ impl Scope<'_> {
                 .copied()
                 .filter(|c| {
                     self.same_name(&c.name, &name[qualifier_parts])
-                        && qualifier.is_none_or(|q| c.qualifiers.iter().any(|own| self.same_name(own, q)))
+                        && qualifier.is_none_or(|q| self.has_qualifier(c, q))
                 })
                 .collect();
-            // A column that is shown comes before a hidden one; in a self-join, the side that is closer to the DataFrame does.
-            let remoteness =
-                |c: &OutputColumn| (!is_shown(c), c.plan_ids.iter().rev().position(|id| Some(*id) == plan_id));
-            if let Some(least) = found.iter().map(|c| remoteness(c)).min() {
-                found.retain(|c| remoteness(c) == least);
+            // A visible column takes precedence over a hidden one. In a self-join, the side closer to the DataFrame
+            // does.
+            let rank = |c: &OutputColumn| (!is_visible(c), c.plan_ids.iter().rev().position(|id| Some(*id) == plan_id));
+            if let Some(best) = found.iter().map(|c| rank(c)).min() {
+                found.retain(|c| rank(c) == best);
                 return (found, qualifier_parts + 1);
             }
         }
         (Vec::new(), 0)
     }
 
-    /// The column or field of a name, with the name that a select gives it.
+    /// Resolves a name to a column or a nested field. Returns the column too, unless the name refers to a field or to
+    /// an outer query.
     pub(crate) fn attribute(
         &self,
         name: &[String],
@@ -203,6 +213,7 @@ impl Scope<'_> {
                 return Err(SparkError::ambiguous_reference(&name.join("."), &names));
             }
         };
+
         let mut typed = Typed { expr: column(&column_found.internal), data_type: self.type_of(column_found)? };
         for field in &name[parts..] {
             typed = self.field(typed, field)?;
@@ -210,7 +221,7 @@ impl Scope<'_> {
         Ok((typed, (parts == name.len()).then_some(column_found)))
     }
 
-    /// Names in reach, the likeliest first.
+    /// The column names in scope, the most similar to `name` first.
     pub(crate) fn suggestions(&self, name: &str) -> Vec<String> {
         let mut names: Vec<String> = self
             .columns
@@ -225,34 +236,38 @@ impl Scope<'_> {
     }
 
     /// A field of a struct, of all structs of an array, or the value of a map's key.
-    pub(crate) fn field(&self, of: Typed, name: &str) -> Result<Typed, SparkError> {
-        match &of.data_type {
+    pub(crate) fn field(&self, parent: Typed, name: &str) -> Result<Typed, SparkError> {
+        match &parent.data_type {
             DataType::Struct(fields) => {
                 let field = self.find_field(fields, name)?;
                 let data_type = fields[field].data_type().clone();
                 let key = fields[field].name().clone();
-                Ok(Typed { expr: datafusion::functions::core::expr_fn::get_field(of.expr, key.as_str()), data_type })
+                Ok(Typed {
+                    expr: datafusion::functions::core::expr_fn::get_field(parent.expr, key.as_str()),
+                    data_type,
+                })
             }
-            DataType::Map(..) => self.map_value(of, Typed::text(name)),
-            DataType::List(element) if matches!(element.data_type(), DataType::Struct(_)) => {
-                let DataType::Struct(fields) = element.data_type() else {
-                    return Err(SparkError::internal("a struct that is none"));
-                };
-                let at = self.find_field(fields, name)?;
-                let returns = list_of(fields[at].data_type().clone());
-                let place = Typed::literal(ScalarValue::Int32(i32::try_from(at).ok()));
-                Ok(self.run("array_field", KernelId::ArrayField, Nulls::Given, returns, vec![of.expr, place.expr]))
+            DataType::Map(..) => self.map_value(parent, Typed::text(name)),
+            DataType::List(element) if let DataType::Struct(fields) = element.data_type() => {
+                let index = self.find_field(fields, name)?;
+                let returns = list_of(fields[index].data_type().clone());
+                let position = Typed::literal(ScalarValue::Int32(i32::try_from(index).ok()));
+                Ok(self.run(
+                    "array_field",
+                    KernelId::ArrayField,
+                    Nulls::Given,
+                    returns,
+                    vec![parent.expr, position.expr],
+                ))
             }
             other => {
-                let shown = andiron_values::types::from_arrow_type(other)
-                    .map_or_else(|_| other.to_string(), |t| andiron_plan::types::sql_string(&t));
-                Err(SparkError::analysis(
-                    "INVALID_EXTRACT_BASE_FIELD_TYPE",
-                    "42000",
-                    format!("Can't extract a value from \"{}\". Need a complex type [STRUCT, ARRAY, MAP] but got \"{shown}\".", shown_name(&of.expr, self)),
-                )
-                .with("base", format!("\"{}\"", shown_name(&of.expr, self)))
-                .with("other", format!("\"{shown}\"")))
+                let (base, type_name) = (display_name(&parent.expr, self), sql_name(other));
+                let message = format!(
+                    "Can't extract a value from \"{base}\". Need a complex type [STRUCT, ARRAY, MAP] but got \"{type_name}\"."
+                );
+                Err(SparkError::analysis("INVALID_EXTRACT_BASE_FIELD_TYPE", "42000", message)
+                    .with("base", format!("\"{base}\""))
+                    .with("other", format!("\"{type_name}\"")))
             }
         }
     }
@@ -275,7 +290,7 @@ impl Scope<'_> {
     }
 }
 
-fn shown_name(expr: &Expr, scope: &Scope<'_>) -> String {
+fn display_name(expr: &Expr, scope: &Scope<'_>) -> String {
     match expr {
         Expr::Column(column) => scope
             .columns
@@ -284,20 +299,4 @@ fn shown_name(expr: &Expr, scope: &Scope<'_>) -> String {
             .map_or_else(|| column.name.clone(), |c| c.name.clone()),
         other => other.to_string(),
     }
-}
-
-/// Edits between two names.
-fn distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, ca) in a.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, cb) in b.iter().enumerate() {
-            let substituted = diagonal + usize::from(ca != *cb);
-            diagonal = row[j + 1];
-            row[j + 1] = substituted.min(diagonal + 1).min(row[j] + 1);
-        }
-    }
-    row[b.len()]
 }

@@ -1,4 +1,4 @@
-//! Relations put one after another, and the last rows of one.
+//! UNION, INTERSECT and EXCEPT, and `tail`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -6,10 +6,12 @@ use std::sync::Arc;
 use andiron_execution::Resolved;
 use andiron_execution::column_ids::ColumnIds;
 use andiron_execution::physical::{ConcatenateExec, MemoryTable};
+use andiron_execution::resolved::OutputColumn;
 use andiron_functions::scalar::conditional::coalesce;
 use andiron_plan::spec::SetOperationKind;
 use andiron_values::SparkError;
 use arrow::array::RecordBatch;
+use arrow::datatypes::{DataType, Fields};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Distinct, JoinType, LogicalPlan, LogicalPlanBuilder};
 use datafusion::physical_plan::ExecutionPlan;
@@ -33,22 +35,24 @@ impl Resolver<'_> {
         by_name: bool,
         allow_missing: bool,
     ) -> Result<Resolved, SparkError> {
-        let what = match kind {
+        let operator = match kind {
             SetOperationKind::Union => "UNION",
             SetOperationKind::Intersect => "INTERSECT",
             SetOperationKind::Except => "EXCEPT",
         };
         if left.columns.len() != right.columns.len() && !allow_missing {
-            return Err(column_count(what, left.columns.len(), right.columns.len()));
+            return Err(column_count(operator, left.columns.len(), right.columns.len()));
         }
+
         let (scope, right_items) = (self.scope(&left), self.scope(&right).kept_items()?);
         let pairs = match by_name {
             true => scope.paired_by_name(scope.kept_items()?, right_items, allow_missing)?,
             false => scope.kept_items()?.into_iter().zip(right_items).collect(),
         };
+
         let is_compared = kind != SetOperationKind::Union || !all;
         let (mut columns, mut sides) = (Vec::new(), [Vec::new(), Vec::new()]);
-        for (place, (Item { value, name, qualifiers, plan_ids, metadata, interval_fields }, other)) in
+        for (position, (Item { value, name, qualifiers, plan_ids, metadata, interval_fields }, other)) in
             pairs.into_iter().enumerate()
         {
             let (interval_fields, other) =
@@ -56,93 +60,98 @@ impl Resolver<'_> {
             let (first, second) = (sql_name(&value.data_type), sql_name(&other.data_type));
             if is_compared && andiron_values::keys::has_map(&value.data_type) {
                 let message = format!(
-                    "The feature is not supported: Cannot have MAP type columns in {what}, but the type of column `{name}` is \"{first}\"."
+                    "The feature is not supported: Cannot have MAP type columns in {operator}, but the type of column `{name}` is \"{first}\"."
                 );
                 return Err(SparkError::analysis("UNSUPPORTED_FEATURE.SET_OPERATION_ON_MAP_TYPE", "0A000", message));
             }
-            let values = scope.unify(vec![value, other], what).map_err(|_| {
-                let place = ordinal(place);
-                let message = format!("{what} can only be performed on tables with compatible column types. The {place} column of the second table is \"{second}\" type which is not compatible with \"{first}\" at the same column of the first table.");
+            let values = scope.unify(vec![value, other], operator).map_err(|_| {
+                let position = ordinal(position);
+                let message = format!("{operator} can only be performed on tables with compatible column types. The {position} column of the second table is \"{second}\" type which is not compatible with \"{first}\" at the same column of the first table.");
                 SparkError::analysis("INCOMPATIBLE_COLUMN_TYPE", "42825", message)
             })?;
+
             let internal = self.ids.column();
             let names =
                 [internal.clone(), if kind == SetOperationKind::Union { internal.clone() } else { self.ids.column() }];
             for ((side, value), name) in sides.iter_mut().zip(values).zip(names) {
                 side.push(if is_compared { scope.key(value) } else { value }.expr.alias(name));
             }
-            columns.push(andiron_execution::resolved::OutputColumn {
-                name,
-                internal,
-                qualifiers,
-                plan_ids,
-                metadata,
-                interval_fields,
-            });
+            columns.push(OutputColumn { name, internal, qualifiers, plan_ids, metadata, interval_fields });
         }
+
         let [left_exprs, right_exprs] = sides;
         let (left, right) = (projected(left.plan, left_exprs)?, projected(right.plan, right_exprs)?);
         let right_fields = right.schema().fields().clone();
         let rows = trimmed(Resolved { plan: combined(&self.ids, left, right, kind, all)?, columns })?;
-        if kind != SetOperationKind::Intersect {
-            return Ok(rows);
+        if kind == SetOperationKind::Intersect {
+            self.with_intersected_nullability(rows, &right_fields)
+        } else {
+            Ok(rows)
         }
+    }
+
+    /// A column of an intersection is non-nullable if that of the right side is.
+    fn with_intersected_nullability(&self, rows: Resolved, right_fields: &Fields) -> Result<Resolved, SparkError> {
         let scope = self.scope(&rows);
         let mut items = scope.kept_items()?;
-        for (item, _) in items.iter_mut().zip(&right_fields).filter(|(_, field)| !field.is_nullable()) {
-            // Not merely declared: the optimiser may move this expression below the join, where there are still nulls.
-            let unused = Typed::literal(ScalarValue::new_default(&item.value.data_type)?);
-            item.value.expr = coalesce(vec![item.value.expr.clone(), unused.expr], item.value.data_type.clone());
+        for (item, _) in items.iter_mut().zip(right_fields).filter(|(_, field)| !field.is_nullable()) {
+            // Declaring it non-null is not enough: the optimizer may move this expression below the join, where there
+            // are still nulls.
+            let placeholder = Typed::literal(ScalarValue::new_default(&item.value.data_type)?);
+            item.value.expr = coalesce(vec![item.value.expr.clone(), placeholder.expr], item.value.data_type.clone());
         }
         self.projection(rows.plan.clone(), items)
     }
 
-    /// The last rows: only running the relation tells which these are.
+    /// Runs the relation and keeps its last rows.
     pub(super) async fn tail(&self, input: Resolved, rows: usize) -> Result<Resolved, SparkError> {
         let plan = self.session.runner().physical_plan(&input).await?;
         let schema = plan.schema();
         let task = self.session.runner().context().task_ctx();
         let mut stream = Arc::new(ConcatenateExec::new(plan, 1)).execute(0, task)?;
+
         let (mut last, mut kept) = (VecDeque::new(), 0);
         while let Some(batch) = stream.try_next().await? {
             kept += batch.num_rows();
             last.push_back(batch);
-            // What lies before the wanted rows is let go at once.
+            // Release the batches before the requested rows immediately.
             while let Some(first) = last.front().map(RecordBatch::num_rows).filter(|first| kept - first >= rows) {
                 kept -= first;
                 last.pop_front();
             }
         }
+
         if let Some(first) = last.front_mut() {
             let before = kept.saturating_sub(rows).min(first.num_rows());
             *first = first.slice(before, first.num_rows() - before);
         }
+
         let kept = self.table_rows(Arc::new(MemoryTable::new(schema, vec![last.into()])))?;
         let columns = input
             .columns
             .iter()
             .zip(kept.columns)
-            .map(|(own, new)| andiron_execution::resolved::OutputColumn { internal: new.internal, ..own.clone() });
+            .map(|(old, new)| OutputColumn { internal: new.internal, ..old.clone() });
         Ok(Resolved { plan: kept.plan, columns: columns.collect() })
     }
 }
 
 impl Scope<'_> {
-    /// The columns of `unionByName`, each with its value on the right. Fields of structs are matched by name too.
+    /// Pairs the columns of `unionByName` with those of the right side. Struct fields are matched by name too.
     fn paired_by_name(
         &self,
         left: Vec<Item>,
         mut right: Vec<Item>,
         allow_missing: bool,
     ) -> Result<Vec<(Item, Item)>, SparkError> {
-        let known: Vec<String> = right.iter().map(|item| item.name.clone()).collect();
+        let right_names: Vec<String> = right.iter().map(|item| item.name.clone()).collect();
         let null = || Typed::literal(ScalarValue::Null);
         let mut pairs = Vec::with_capacity(left.len());
         for mut item in left {
             let mut other = match right.iter().position(|other| self.same_name(&item.name, &other.name)) {
-                Some(at) => right.remove(at),
+                Some(index) => right.remove(index),
                 None if allow_missing => Item::new(&item.name, null()),
-                None => return Err(SparkError::unresolved_column(&item.name, &known)),
+                None => return Err(SparkError::unresolved_column(&item.name, &right_names)),
             };
             if item.value.data_type != other.value.data_type
                 && let (Some(a), Some(b)) = (self.members(&item.value)?, self.members(&other.value)?)
@@ -156,6 +165,7 @@ impl Scope<'_> {
             }
             pairs.push((item, other));
         }
+
         if let Some(extra) = right.first().filter(|_| !allow_missing) {
             return Err(SparkError::unresolved_column(&extra.name, &[]));
         }
@@ -164,7 +174,7 @@ impl Scope<'_> {
     }
 
     fn members(&self, value: &Typed) -> Result<Option<Vec<Item>>, SparkError> {
-        let arrow::datatypes::DataType::Struct(fields) = &value.data_type else { return Ok(None) };
+        let DataType::Struct(fields) = &value.data_type else { return Ok(None) };
         fields.iter().map(|field| Ok(Some(Item::new(field.name(), self.field(value.clone(), field.name())?)))).collect()
     }
 }
@@ -181,7 +191,7 @@ fn combined(
     let plan = if kind == SetOperationKind::Union {
         LogicalPlanBuilder::from(left).union(right)?.build()?
     } else {
-        // With ALL equal rows are numbered, so that each matches just one.
+        // With ALL, equal rows are numbered, so that each matches at most one row of the other side.
         for side in [&mut left, &mut right].into_iter().filter(|_| all) {
             *side = numbered(side.clone(), columns(side), Vec::new(), &ids.column())?;
         }
@@ -196,19 +206,19 @@ fn combined(
     Ok(if all { plan } else { LogicalPlan::Distinct(Distinct::All(Arc::new(plan))) })
 }
 
-fn column_count(what: &str, left: usize, right: usize) -> SparkError {
+fn column_count(operator: &str, left: usize, right: usize) -> SparkError {
     SparkError::analysis(
         "NUM_COLUMNS_MISMATCH",
         "42826",
-        format!("{what} can only be performed on inputs with the same number of columns, but the first input has {left} columns and the second input has {right} columns."),
+        format!("{operator} can only be performed on inputs with the same number of columns, but the first input has {left} columns and the second input has {right} columns."),
     )
-    .with("operator", what)
+    .with("operator", operator)
     .with("firstNumColumns", left.to_string())
     .with("invalidNumColumns", right.to_string())
 }
 
-fn ordinal(place: usize) -> &'static str {
+fn ordinal(position: usize) -> &'static str {
     const WORDS: [&str; 10] =
         ["first", "second", "third", "fourth", "fifth", "sixth", "seventh", "eighth", "ninth", "tenth"];
-    WORDS.get(place).copied().unwrap_or("last")
+    WORDS.get(position).copied().unwrap_or("last")
 }

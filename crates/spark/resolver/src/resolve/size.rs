@@ -34,7 +34,7 @@ impl PlanSize {
         Err(too_large("The plan", PLAN_NODES_MAX, unit))
     }
 
-    /// Sets the count to `before` and the operators of a plan.
+    /// Sets the count to `before` plus the operators of a plan.
     pub(super) fn recount(&self, before: usize, plan: &LogicalPlan) -> Result<(), SparkError> {
         let mut nodes = before;
         plan.apply_with_subqueries(|_| {

@@ -1,4 +1,4 @@
-//! ORDER BY: by position, by what is selected, and by what is not.
+//! ORDER BY, by ordinal, by selected columns and by expressions that are not selected.
 
 use std::sync::Arc;
 
@@ -11,11 +11,11 @@ use datafusion::logical_expr::{LogicalPlan, Sort};
 use super::aggregates::has_aggregate;
 use super::grouping::replace_aliases;
 use super::hidden::{Hidden, evaluated_once};
-use super::scope::{HIDDEN, is_shown};
+use super::scope::{HIDDEN, is_visible};
 use super::{Names, Resolver, subqueries, windows};
 
 impl Resolver<'_> {
-    /// Sorts by `keys` in the directions of `order`. A whole number is the position of a column.
+    /// Sorts by `keys` in the directions of `order`. An integer literal is a column ordinal.
     pub(super) fn sort(
         &self,
         input: Resolved,
@@ -24,16 +24,16 @@ impl Resolver<'_> {
         is_global: bool,
     ) -> Result<Resolved, SparkError> {
         let scope = self.scope(&input);
-        let shown: Vec<_> = input.columns.iter().filter(|c| is_shown(c)).collect();
+        let visible: Vec<_> = input.columns.iter().filter(|c| is_visible(c)).collect();
         let mut sorts = Vec::with_capacity(keys.len());
         for (key, order) in keys.iter().zip(order) {
             let values = match key {
                 spec::Expr::Literal(Literal::Integer(position)) => {
-                    let found = usize::try_from(*position).ok().and_then(|p| shown.get(p.checked_sub(1)?));
-                    vec![scope.column_value(found.ok_or_else(|| out_of_range(*position, shown.len()))?)?]
+                    let found = usize::try_from(*position).ok().and_then(|p| visible.get(p.checked_sub(1)?));
+                    vec![scope.column_value(found.ok_or_else(|| out_of_range(*position, visible.len()))?)?]
                 }
                 _ if keys.len() == 1 && is_all(key) && scope.expr(key).is_err() => {
-                    shown.iter().map(|c| scope.column_value(c)).collect::<Result<_, _>>()?
+                    visible.iter().map(|c| scope.column_value(c)).collect::<Result<_, _>>()?
                 }
                 _ => vec![scope.expr(key)?],
             };
@@ -41,6 +41,7 @@ impl Resolver<'_> {
                 sorts.push(scope.sort_key(value, order)?);
             }
         }
+
         let plan = subqueries::computed(&self.ids, input.plan, sorts.iter_mut().map(|sort| &mut sort.expr))?;
         let plan = windows::computed(&self.ids, plan, sorts.iter_mut().map(|sort| &mut sort.expr))?;
         let plan = evaluated_once(&self.ids, plan, sorts.iter_mut().map(|sort| &mut sort.expr))?;
@@ -51,8 +52,8 @@ impl Resolver<'_> {
         Ok(Resolved { plan, columns: input.columns })
     }
 
-    /// A sort or a filter right above an aggregation may use keys and aggregate functions that are not selected. The aggregation
-    /// then computes these expressions as hidden columns.
+    /// A sort or filter directly above an aggregation may use keys and aggregate functions that are not selected. The
+    /// aggregation then computes these expressions as hidden columns.
     pub(super) async fn over_aggregate(
         &self,
         input: Resolved,
@@ -65,7 +66,8 @@ impl Resolver<'_> {
         let Some((rows, hidden)) = aggregated.filter(|_| exprs.iter().any(is_missing)).map(|both| *both) else {
             return Ok((input, exprs));
         };
-        let (mut extended, given) = (relation.clone(), exprs.clone());
+
+        let (mut extended, original) = (relation.clone(), exprs.clone());
         let list = match &mut extended.node {
             Node::Aggregate(aggregate) => &mut aggregate.aggregates,
             Node::Project { expressions, .. } => expressions,
@@ -76,14 +78,15 @@ impl Resolver<'_> {
             list.push(replace_aliases(expr, list, &|_| false).alias(&name));
             *expr = spec::Expr::attribute([HIDDEN, &name]);
         }
+
         match self.over_input(&extended.node, rows, hidden, names, depth).await {
             Ok((mut rows, _)) => {
                 super::add_plan_id(&mut rows, extended.plan_id);
                 rows.columns.iter_mut().skip(input.columns.len()).for_each(|c| c.qualifiers.push(HIDDEN.to_owned()));
                 Ok((rows, exprs))
             }
-            Err(error) if given.iter().any(has_aggregate) => Err(error),
-            Err(_) => Ok((input, given)),
+            Err(error) if original.iter().any(has_aggregate) => Err(error),
+            Err(_) => Ok((input, original)),
         }
     }
 }
@@ -97,7 +100,7 @@ pub(super) fn is_aggregation(node: &Node) -> bool {
     }
 }
 
-/// The word of `ORDER BY ALL` and `GROUP BY ALL`, unless a column has that name.
+/// Whether an expression is the keyword of `ORDER BY ALL` or `GROUP BY ALL`. A column of that name takes precedence.
 pub(super) fn is_all(expr: &spec::Expr) -> bool {
     matches!(expr, spec::Expr::Attribute { name, .. } if name.len() == 1 && name[0].eq_ignore_ascii_case("all"))
 }

@@ -1,4 +1,4 @@
-//! Statistics of a relation, `describe` and its kin, put together from aggregates.
+//! `describe`, `summary` and the `DataFrame.stat` functions, built from aggregates.
 
 use andiron_execution::Resolved;
 use andiron_plan::spec::{self, Expr as E, Literal, Statistic};
@@ -23,30 +23,31 @@ fn double(name: &str) -> E {
 
 impl Resolver<'_> {
     pub(super) async fn statistic(&self, input: Resolved, kind: &Statistic) -> Result<Resolved, SparkError> {
-        let of_two = |function: &str, a: &str, b: &str, name: &str| {
-            // Unlike the aggregate functions, these take null as zero.
+        let bivariate = |function: &str, a: &str, b: &str, name: &str| {
+            // Unlike the aggregate functions, these treat null as zero.
             let or =
                 |value: E, default: f64| E::function("coalesce", vec![value, E::Literal(Literal::Double(default))]);
             let value = E::function(function, vec![or(double(a), 0.0), or(double(b), 0.0)]);
             self.project(input.clone(), &[or(value, if name == "corr" { f64::NAN } else { 0.0 }).alias(name)])
         };
+
         match kind {
             Statistic::Describe { columns } => {
                 self.summary(input, columns, &["count", "mean", "stddev", "min", "max"].map(str::to_owned))
             }
             Statistic::Summary { statistics } if statistics.is_empty() => {
-                let usual = ["count", "mean", "stddev", "min", "25%", "50%", "75%", "max"].map(str::to_owned);
-                self.summary(input, &[], &usual)
+                let defaults = ["count", "mean", "stddev", "min", "25%", "50%", "75%", "max"].map(str::to_owned);
+                self.summary(input, &[], &defaults)
             }
             Statistic::Summary { statistics } => self.summary(input, &[], statistics),
-            Statistic::Covariance { column_1, column_2 } => of_two("covar_samp", column_1, column_2, "cov"),
+            Statistic::Covariance { column_1, column_2 } => bivariate("covar_samp", column_1, column_2, "cov"),
             Statistic::Correlation { column_1, column_2, method } => {
                 if let Some(method) = method.as_deref().filter(|method| *method != "pearson") {
                     return Err(SparkError::illegal_argument(format!(
                         "requirement failed: Currently only the calculation of the Pearson Correlation coefficient is supported, not {method}."
                     )));
                 }
-                of_two("corr", column_1, column_2, "corr")
+                bivariate("corr", column_1, column_2, "corr")
             }
             Statistic::ApproxQuantile { columns, probabilities, .. } => {
                 let shares: Vec<E> = probabilities.iter().map(|p| E::Literal(Literal::Double(*p))).collect();
@@ -92,13 +93,14 @@ impl Resolver<'_> {
         }
     }
 
-    /// For each column, the values that at least the share `support` of the rows have.
+    /// For each column, the values that occur in at least the fraction `support` of the rows.
     fn frequent_items(&self, input: &Resolved, columns: &[String], support: f64) -> Result<Resolved, SparkError> {
         if !(1e-4..=1.0).contains(&support) {
             return Err(SparkError::illegal_argument(format!(
                 "requirement failed: Support must be in [1e-4, 1], but got {support}."
             )));
         }
+
         let mut all = self.one_row()?;
         for name in columns {
             let counts = spec::Aggregate {
@@ -111,15 +113,15 @@ impl Resolver<'_> {
             };
             let items =
                 sql::expression(&format!("(collect_set(struct(item)) FILTER (WHERE share >= {support:e})).item"))?;
-            let own =
+            let frequent =
                 self.project(self.aggregate(input.clone(), &counts)?, &[items.alias(format!("{name}_freqItems"))])?;
-            all.plan = super::joins::joined(all.plan, own.plan, datafusion::logical_expr::JoinType::Inner, None)?;
-            all.columns.extend(own.columns);
+            all.plan = super::joins::joined(all.plan, frequent.plan, datafusion::logical_expr::JoinType::Inner, None)?;
+            all.columns.extend(frequent.columns);
         }
         Ok(all)
     }
 
-    /// A row for each statistic, all values as text.
+    /// One row for each statistic, with all values as strings.
     fn summary(&self, input: Resolved, columns: &[String], statistics: &[String]) -> Result<Resolved, SparkError> {
         let scope = self.scope(&input);
         let mut names: Vec<String> = Vec::new();
@@ -130,29 +132,30 @@ impl Resolver<'_> {
                 names.push(name.clone());
             }
         }
+
         let mut aggregates = Vec::new();
         for statistic in statistics {
             for name in &names {
-                let own = E::attribute([name]);
+                let attribute = E::attribute([name]);
                 let value = match statistic.to_lowercase().as_str() {
-                    "count" => E::function("count", vec![own]),
+                    "count" => E::function("count", vec![attribute]),
                     "count_distinct" => {
-                        let mut call = E::function("count", vec![own]);
+                        let mut call = E::function("count", vec![attribute]);
                         if let E::Function(function) = &mut call {
                             function.is_distinct = true;
                         }
                         call
                     }
-                    "approx_count_distinct" => E::function("approx_count_distinct", vec![own]),
+                    "approx_count_distinct" => E::function("approx_count_distinct", vec![attribute]),
                     "mean" => E::function("avg", vec![double(name)]),
                     "stddev" => E::function("stddev", vec![double(name)]),
-                    "min" => E::function("min", vec![own]),
-                    "max" => E::function("max", vec![own]),
+                    "min" => E::function("min", vec![attribute]),
+                    "max" => E::function("max", vec![attribute]),
                     other => match other.strip_suffix('%').and_then(|p| p.parse::<f64>().ok()) {
                         Some(share) => {
                             let column = input.columns.iter().find(|c| c.name == *name);
-                            let of_text = column.map(|c| scope.type_of(c)).transpose()?.is_some_and(|t| is_text(&t));
-                            let value = if of_text { double(name) } else { own };
+                            let is_string = column.map(|c| scope.type_of(c)).transpose()?.is_some_and(|t| is_text(&t));
+                            let value = if is_string { double(name) } else { attribute };
                             E::function("percentile_approx", vec![value, E::Literal(Literal::Double(share / 100.0))])
                         }
                         None => {
@@ -163,12 +166,14 @@ impl Resolver<'_> {
                 aggregates.push(cast(value, spec::DataType::String).alias(format!("s{}", aggregates.len())));
             }
         }
+
         if names.is_empty() {
             // Only the statistics' names are left.
             let rows = statistics.iter().map(|s| vec![text(s)]).collect::<Vec<_>>();
             let values = self.values(&rows)?;
             return self.alias(values, "summary", &["summary".to_owned()]);
         }
+
         let row = self.project(input.clone(), &aggregates)?;
         let rows = i32::try_from(statistics.len()).unwrap_or(i32::MAX);
         let mut arguments = vec![E::Literal(Literal::Integer(rows))];

@@ -1,4 +1,5 @@
-//! Subqueries in expressions. A query is resolved with the columns around it in reach before the expression that holds it is.
+//! Subqueries in expressions. Each is resolved, with the outer columns in scope, before the expression that contains
+//! it.
 
 use std::sync::Arc;
 
@@ -26,16 +27,16 @@ use super::scope::{Scope, Typed, column};
 use super::walk::parts;
 use super::{Names, Resolver};
 
-/// The columns around a subquery.
+/// The columns of the outer query.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Outer {
     columns: Vec<(OutputColumn, FieldRef)>,
 }
 
-/// A subquery as it stands in an expression, and what it yields.
-pub(crate) type Known = (spec::Expr, Resolved);
+/// A subquery expression and its resolved plan.
+pub(crate) type ResolvedSubquery = (spec::Expr, Resolved);
 
-/// The subqueries of an expression, those within them left to them.
+/// Collects the subqueries of an expression, but not those nested in other subqueries.
 fn find<'e>(expr: &'e spec::Expr, found: &mut Vec<&'e spec::Expr>) {
     if let spec::Expr::Subquery { .. } = expr {
         found.push(expr);
@@ -78,7 +79,7 @@ pub(super) fn computed<'e>(
         if !has_subquery(expr)? {
             continue;
         }
-        // A stream cannot be made distinct; DataFusion's own rules serve the simple forms there.
+        // A stream cannot be made distinct, so streams are left to DataFusion's rules, which handle the simple forms.
         let is_batch = !is_stream(&outer)?;
         *expr = rewritten(std::mem::take(expr), |part| match part {
             Expr::InSubquery(InSubquery { expr, subquery, negated }) => {
@@ -87,10 +88,11 @@ pub(super) fn computed<'e>(
             Expr::Exists(Exists { subquery, negated }) => Ok(not_if(negated, any(ids, &subquery.subquery, None)?)),
             other => Ok(other),
         })?;
+
         *expr = rewritten(std::mem::take(expr), |part| match part {
-            Expr::ScalarSubquery(own) if is_batch && !own.outer_ref_columns.is_empty() => {
-                let (name, value) = (ids.column(), column(own.subquery.schema().field(0).name()));
-                let rows = projected(Arc::unwrap_or_clone(own.subquery), [value.alias(&name)])?;
+            Expr::ScalarSubquery(scalar) if is_batch && !scalar.outer_ref_columns.is_empty() => {
+                let (name, value) = (ids.column(), column(scalar.subquery.schema().field(0).name()));
+                let rows = projected(Arc::unwrap_or_clone(scalar.subquery), [value.alias(&name)])?;
                 plan = dependent_join(ids, std::mem::take(&mut plan), &outer, &rows, JoinType::Left, None)?;
                 Ok(column(&name))
             }
@@ -100,7 +102,7 @@ pub(super) fn computed<'e>(
     Ok(plan)
 }
 
-/// As [`computed`], but leaves to DataFusion what it turns into a single semi or anti join.
+/// Like [`computed`], but leaves the conjuncts that DataFusion turns into a single semi or anti join.
 pub(super) fn in_condition(
     ids: &ColumnIds,
     plan: LogicalPlan,
@@ -109,8 +111,9 @@ pub(super) fn in_condition(
     if !has_subquery(&condition)? || is_stream(&plan)? {
         return Ok((plan, condition));
     }
-    let is_simple = |own: &Subquery| match own.subquery.as_ref() {
-        LogicalPlan::Projection(top) if !own.subquery.contains_outer_reference() => {
+
+    let is_simple = |subquery: &Subquery| match subquery.subquery.as_ref() {
+        LogicalPlan::Projection(top) if !subquery.subquery.contains_outer_reference() => {
             matches!(top.input.as_ref(), LogicalPlan::Filter(filter) if filter.input.all_out_ref_exprs().is_empty())
         }
         _ => false,
@@ -122,6 +125,7 @@ pub(super) fn in_condition(
         }
         _ => false,
     };
+
     let mut conditions = split_conjunction_owned(condition);
     let plan = computed(ids, plan, conditions.iter_mut().filter(|expr| !is_join(expr)))?;
     Ok((plan, conjunction(conditions).unwrap_or_else(|| lit(true))))
@@ -133,19 +137,20 @@ fn rewritten(expr: Expr, mut change: impl FnMut(Expr) -> Result<Expr, SparkError
 
 /// IN: true if a row equals the values, otherwise null if a comparison is null.
 fn membership(ids: &ColumnIds, values: Vec<Expr>, rows: &LogicalPlan, schema: &DFSchema) -> Result<Expr, SparkError> {
-    let own: Vec<Expr> = rows.schema().columns().into_iter().map(Expr::Column).collect();
+    let columns: Vec<Expr> = rows.schema().columns().into_iter().map(Expr::Column).collect();
     let mut equal = lit(true);
-    for (value, own) in values.iter().zip(&own) {
-        let seen = rewritten(value.clone(), |part| match part {
+    for (value, column) in values.iter().zip(&columns) {
+        let outer_value = rewritten(value.clone(), |part| match part {
             Expr::Column(c) => Ok(Expr::OuterReferenceColumn(Arc::clone(schema.field_from_column(&c)?), c)),
             other => Ok(other),
         })?;
-        equal = equal.and(own.clone().eq(seen));
+        equal = equal.and(column.clone().eq(outer_value));
     }
-    let unknown = match (values.as_slice(), own.as_slice()) {
+
+    let unknown = match (values.as_slice(), columns.as_slice()) {
         // This form needs no comparison of all pairs.
-        ([value], [own]) => {
-            any(ids, rows, Some(own.clone().is_null()))?.or(value.clone().is_null().and(any(ids, rows, None)?))
+        ([value], [column]) => {
+            any(ids, rows, Some(column.clone().is_null()))?.or(value.clone().is_null().and(any(ids, rows, None)?))
         }
         _ => any(ids, rows, Some(equal.clone().is_null()))?,
     };
@@ -170,18 +175,19 @@ fn any(ids: &ColumnIds, rows: &LogicalPlan, condition: Option<Expr>) -> Result<E
 }
 
 impl Resolver<'_> {
-    /// The resolver of a query that may refer to the columns of a relation around it.
-    pub(super) fn within(&self, around: &Resolved) -> Result<Self, SparkError> {
-        let columns = around.columns.iter().cloned().zip(around.plan.schema().fields().iter().cloned()).collect();
+    /// A resolver for a subquery, which may refer to the columns of `outer`.
+    pub(super) fn subquery_resolver(&self, outer: &Resolved) -> Result<Self, SparkError> {
+        let columns = outer.columns.iter().cloned().zip(outer.plan.schema().fields().iter().cloned()).collect();
         Ok(Resolver { outer: Outer { columns }, ids: self.ids.clone(), ..Resolver::new(self.session)? })
     }
 
-    /// A subquery's columns must differ from those around it, which a view or a cached relation does not know.
+    /// Renames the columns of a view or cached relation inside a subquery, because they may collide with those of the
+    /// outer query.
     pub(super) fn distinct_from_outer(&self, rows: Resolved) -> Result<Resolved, SparkError> {
         if self.outer.columns.is_empty() { Ok(rows) } else { self.renumbered(rows) }
     }
 
-    /// Resolves the subqueries of expressions over a relation, so that the expressions can be.
+    /// Resolves the subqueries of expressions over a relation. This must precede resolving the expressions.
     pub(super) async fn subqueries(
         &self,
         over: &Resolved,
@@ -193,7 +199,7 @@ impl Resolver<'_> {
         expressions.iter().for_each(|e| find(e, &mut found));
         for expr in found {
             let spec::Expr::Subquery { query, .. } = expr else { continue };
-            let inner = self.within(over)?;
+            let inner = self.subquery_resolver(over)?;
             let relation = match query {
                 SubqueryRef::Relation(relation) => relation.as_ref(),
                 SubqueryRef::PlanId(id) => {
@@ -213,18 +219,17 @@ fn subquery(plan: LogicalPlan) -> Subquery {
 }
 
 impl Scope<'_> {
-    /// A column around the subquery that is being resolved.
+    /// Resolves a name against the columns of the outer query.
     pub(super) fn outer_attribute(&self, name: &[String]) -> Option<Result<Typed, SparkError>> {
         for qualifier_parts in (0..name.len()).rev() {
             let qualifier = name[..qualifier_parts].last();
             let found = self.outer.columns.iter().find(|(c, _)| {
-                self.same_name(&c.name, &name[qualifier_parts])
-                    && qualifier.is_none_or(|q| c.qualifiers.iter().any(|own| self.same_name(own, q)))
+                self.same_name(&c.name, &name[qualifier_parts]) && qualifier.is_none_or(|q| self.has_qualifier(c, q))
             });
             if let Some((c, field)) = found {
                 let expr = Expr::OuterReferenceColumn(Arc::clone(field), Column::new_unqualified(c.internal.clone()));
-                let whole = Typed { expr, data_type: field.data_type().clone() };
-                return Some(name[qualifier_parts + 1..].iter().try_fold(whole, |value, part| self.field(value, part)));
+                let root = Typed { expr, data_type: field.data_type().clone() };
+                return Some(name[qualifier_parts + 1..].iter().try_fold(root, |value, part| self.field(value, part)));
             }
         }
         None
@@ -233,78 +238,88 @@ impl Scope<'_> {
     pub(super) fn subquery(&self, expr: &spec::Expr, kind: &SubqueryKind) -> Result<Typed, SparkError> {
         let known =
             self.known.lock().iter().rev().find(|(known, _)| known == expr).map(|(_, resolved)| resolved.clone());
-        let Some(of) = known else { return Err(SparkError::unsupported("a subquery at this place")) };
+        let Some(query) = known else { return Err(SparkError::unsupported("a subquery in this position")) };
         match kind {
             SubqueryKind::Exists { negated } => {
-                let exists = Exists { subquery: subquery(of.plan), negated: *negated };
+                let exists = Exists { subquery: subquery(query.plan), negated: *negated };
                 Ok(Typed { expr: Expr::Exists(exists), data_type: DataType::Boolean })
             }
-            SubqueryKind::Scalar => {
-                let [only] = of.columns.as_slice() else {
-                    return Err(SparkError::analysis(
-                        "INVALID_SUBQUERY_EXPRESSION.SCALAR_SUBQUERY_RETURN_MORE_THAN_ONE_OUTPUT_COLUMN",
-                        "42823",
-                        format!(
-                            "Invalid subquery: Scalar subquery must return only one column, but got {}.",
-                            of.columns.len()
-                        ),
-                    ));
-                };
-                let data_type = of.plan.schema().field_with_unqualified_name(&only.internal)?.data_type().clone();
-                let mut plan = of.plan;
-                if plan.max_rows().is_none_or(|rows| rows > 1) {
-                    let (value, rows) = (self.ids.column(), self.ids.column());
-                    let calls = vec![
-                        first_value(column(&only.internal), Vec::new()).alias(&value),
-                        count(lit(1i64)).alias(&rows),
-                    ];
-                    let checked = self.run(
-                        "only_row",
-                        KernelId::OnlyRow,
-                        Nulls::Always,
-                        data_type.clone(),
-                        vec![column(&value), column(&rows)],
-                    );
-                    plan = LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(plan), Vec::new(), calls)?);
-                    plan = projected(plan, [checked.expr.alias(self.ids.column())])?;
-                }
-                Ok(self.declared(Typed { expr: Expr::ScalarSubquery(subquery(plan)), data_type }, true))
-            }
+            SubqueryKind::Scalar => self.scalar_subquery(query),
             SubqueryKind::In { values, negated } => Ok(Typed {
-                expr: self.in_subquery(values, &of, *negated, &pretty(expr))?,
+                expr: self.in_subquery(values, &query, *negated, &pretty(expr))?,
                 data_type: DataType::Boolean,
             }),
             SubqueryKind::TableArgument => Err(SparkError::unsupported("a table as an argument")),
         }
     }
 
-    fn in_subquery(&self, values: &[spec::Expr], of: &Resolved, negated: bool, sql: &str) -> Result<Expr, SparkError> {
-        if values.len() != of.columns.len() {
+    /// A subquery as a value. If its plan may have several rows, that is checked when it runs.
+    fn scalar_subquery(&self, query: Resolved) -> Result<Typed, SparkError> {
+        let [only] = query.columns.as_slice() else {
+            return Err(SparkError::analysis(
+                "INVALID_SUBQUERY_EXPRESSION.SCALAR_SUBQUERY_RETURN_MORE_THAN_ONE_OUTPUT_COLUMN",
+                "42823",
+                format!(
+                    "Invalid subquery: Scalar subquery must return only one column, but got {}.",
+                    query.columns.len()
+                ),
+            ));
+        };
+
+        let data_type = query.plan.schema().field_with_unqualified_name(&only.internal)?.data_type().clone();
+        let mut plan = query.plan;
+        if plan.max_rows().is_none_or(|rows| rows > 1) {
+            let (value, rows) = (self.ids.column(), self.ids.column());
+            let calls =
+                vec![first_value(column(&only.internal), Vec::new()).alias(&value), count(lit(1i64)).alias(&rows)];
+            let checked = self.run(
+                "only_row",
+                KernelId::OnlyRow,
+                Nulls::Always,
+                data_type.clone(),
+                vec![column(&value), column(&rows)],
+            );
+            plan = LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(plan), Vec::new(), calls)?);
+            plan = projected(plan, [checked.expr.alias(self.ids.column())])?;
+        }
+        Ok(self.with_nullability(Typed { expr: Expr::ScalarSubquery(subquery(plan)), data_type }, true))
+    }
+
+    fn in_subquery(
+        &self,
+        values: &[spec::Expr],
+        query: &Resolved,
+        negated: bool,
+        sql: &str,
+    ) -> Result<Expr, SparkError> {
+        if values.len() != query.columns.len() {
             let reason = format!(
                 "The left hand side of an IN subquery has {} columns, the subquery {}",
                 values.len(),
-                of.columns.len()
+                query.columns.len()
             );
             return Err(mismatch("IN_SUBQUERY_LENGTH_MISMATCH", sql, reason));
         }
-        let inner = Scope { schema: of.plan.schema(), columns: &of.columns, ..*self };
+
+        let inner = Scope { schema: query.plan.schema(), columns: &query.columns, ..*self };
         let (mut left, mut right) = (Vec::new(), Vec::new());
-        for (value, own) in values.iter().zip(&of.columns) {
-            let (value, own) = (self.expr(value)?, inner.column_value(own)?);
-            let common = self.comparison_type(&value.data_type, &own.data_type).ok_or_else(|| {
+        for (value, output) in values.iter().zip(&query.columns) {
+            let (value, output) = (self.expr(value)?, inner.column_value(output)?);
+            let common = self.comparison_type(&value.data_type, &output.data_type).ok_or_else(|| {
                 let reason = format!(
                     "\"{}\" is not compatible with the subquery's \"{}\"",
                     sql_name(&value.data_type),
-                    sql_name(&own.data_type)
+                    sql_name(&output.data_type)
                 );
                 mismatch("IN_SUBQUERY_DATA_TYPE_MISMATCH", sql, reason)
             })?;
             left.push(self.key(self.cast(value, &common)?).expr);
-            right.push(inner.key(inner.cast(own, &common)?).expr);
+            right.push(inner.key(inner.cast(output, &common)?).expr);
         }
+
         let rows = match right.iter().all(|expr| matches!(expr, Expr::Column(_))) {
-            true => of.plan.clone(),
-            false => projected(of.plan.clone(), right.into_iter().map(|expr| expr.alias(self.ids.column())))?,
+            true => query.plan.clone(),
+            false => projected(query.plan.clone(), right.into_iter().map(|expr| expr.alias(self.ids.column())))?,
         };
         Ok(match <[Expr; 1]>::try_from(left) {
             Ok([value]) => Expr::InSubquery(InSubquery { expr: Box::new(value), subquery: subquery(rows), negated }),

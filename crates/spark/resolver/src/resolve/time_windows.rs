@@ -1,5 +1,6 @@
-//! `window(time, '10 minutes', '5 minutes')`: a row for each window that its time is in, with the window as a column that the
-//! select list and GROUP BY then speak of. `session_window(time, gap)` is such a column too.
+//! Time windows. `window(time, '10 minutes', '5 minutes')` repeats each row for every window that contains its time,
+//! and adds the window as a column that the select list and GROUP BY refer to. `session_window(time, gap)` is such a
+//! column too.
 
 use andiron_execution::Resolved;
 use andiron_functions::scalar::calendar;
@@ -14,9 +15,9 @@ use super::Resolver;
 use super::names::pretty;
 use super::project::Item;
 use super::scope::{HIDDEN, Typed};
-use super::walk::{parts, with_parts};
+use super::walk::{map_children, parts};
 
-/// The call of `window` in an expression.
+/// Finds the call of `window` or `session_window` in an expression.
 fn find(expr: &spec::Expr) -> Option<&Function> {
     match expr {
         spec::Expr::Function(f) if f.name.eq_ignore_ascii_case("window") && (2..=4).contains(&f.arguments.len()) => {
@@ -27,19 +28,20 @@ fn find(expr: &spec::Expr) -> Option<&Function> {
     }
 }
 
-/// The expression with a column in the place of the call.
+/// Replaces the call with a reference to its column.
 fn replaced(expr: &spec::Expr, call: &Function) -> spec::Expr {
     match expr {
         spec::Expr::Function(f) if f == call => spec::Expr::attribute([HIDDEN, &f.name.to_lowercase()]),
-        other => with_parts(other, &|part| replaced(part, call)),
+        other => map_children(other, &|part| replaced(part, call)),
     }
 }
 
-/// A relation, and expressions over it if they had to be changed.
+/// A relation, and the rewritten expressions if it has gained a window column.
 pub(super) type Windowed<const N: usize> = (Resolved, Option<[Vec<spec::Expr>; N]>);
 
 impl Resolver<'_> {
-    /// The relation with its windows, and the expressions that speak of them; as they are if there is no window.
+    /// Adds the window column to the input and rewrites the expressions to refer to it. Does nothing if they have no
+    /// window.
     pub(super) fn windowed<const N: usize>(
         &self,
         input: Resolved,
@@ -57,6 +59,7 @@ impl Resolver<'_> {
                 "Multiple time/session window expressions would result in a cartesian product of rows, therefore they are currently not supported.",
             ));
         }
+
         let is_session = call.name.eq_ignore_ascii_case("session_window");
         Ok((
             if is_session { self.with_session(input, &call, keys)? } else { self.with_window(input, &call)? },
@@ -64,12 +67,13 @@ impl Resolver<'_> {
         ))
     }
 
-    /// Each row has a window from its time to the end of the gap. In a grouping, windows with the same other keys are merged if
-    /// they overlap or touch.
+    /// Each row has a window from its time to the end of the gap. In a grouping, windows with the same other keys are
+    /// merged if they overlap or touch.
     fn with_session(&self, input: Resolved, call: &Function, keys: &[spec::Expr]) -> Result<Resolved, SparkError> {
         use spec::{Expr as E, FrameBound, Literal};
         let cast =
             |expr: &E, data_type| E::Cast { expr: Box::new(expr.clone()), data_type, mode: spec::CastMode::Session };
+
         let scope = self.scope(&input);
         let (time, gap) = (scope.expr(&call.arguments[0])?, scope.expr(&call.arguments[1])?);
         let mut start = match time.data_type {
@@ -81,8 +85,10 @@ impl Resolver<'_> {
             None if gap.is_text() => cast(&call.arguments[1], spec::DataType::CalendarInterval),
             None => call.arguments[1].clone(),
         };
+
         let mut end = E::function("+", vec![start.clone(), gap]);
         let mut rows = self.filter(input, &E::function("<", vec![start.clone(), end.clone()]))?;
+
         if !keys.is_empty() {
             let mut partition: Vec<E> = keys.iter().filter(|key| find(key).is_none()).cloned().collect();
             let order = [spec::SortOrder { child: start.clone(), ascending: true, nulls_first: true }];
@@ -99,6 +105,7 @@ impl Resolver<'_> {
                 lower: FrameBound::Unbounded,
                 upper: FrameBound::Value(E::Literal(Literal::Integer(-1))),
             };
+
             let is_new =
                 E::function(">", vec![start.clone(), over("max", end.clone(), &partition, &order, Some(earlier))]);
             let (marked, is_new) = self.with_hidden_column(rows, &self.ids.alias(), &is_new)?;
@@ -111,19 +118,15 @@ impl Resolver<'_> {
             partition.push(session);
             (start, end) = (over("min", start, &partition, &[], None), over("max", end, &partition, &[], None));
         }
-        Ok(self
-            .with_hidden_column(
-                rows,
-                "session_window",
-                &E::function("struct", vec![start.alias("start"), end.alias("end")]),
-            )?
-            .0)
+
+        let window = E::function("struct", vec![start.alias("start"), end.alias("end")]);
+        Ok(self.with_hidden_column(rows, "session_window", &window)?.0)
     }
 
     fn with_window(&self, input: Resolved, call: &Function) -> Result<Resolved, SparkError> {
         let scope = self.scope(&input);
-        let duration = |at: usize| -> Result<Option<i64>, SparkError> {
-            let Some(argument) = call.arguments.get(at) else { return Ok(None) };
+        let duration = |index: usize| -> Result<Option<i64>, SparkError> {
+            let Some(argument) = call.arguments.get(index) else { return Ok(None) };
             let value = scope.expr(argument)?;
             let us = match &value.expr {
                 Expr::Literal(ScalarValue::DurationMicrosecond(us), _) => *us,
@@ -137,6 +140,7 @@ impl Resolver<'_> {
                 ))
             })
         };
+
         let size = duration(1)?.unwrap_or(0);
         let slide = duration(2)?.unwrap_or(size);
         let start = duration(3)?.unwrap_or(0);
@@ -150,6 +154,7 @@ impl Resolver<'_> {
                 ),
             ));
         }
+
         let mut time = scope.expr(&call.arguments[0])?;
         if time.data_type.is_nested() {
             time = scope.call_named("window_time", vec![time])?;
@@ -158,11 +163,14 @@ impl Resolver<'_> {
         let number = |us: i64| Expr::Literal(ScalarValue::Int64(Some(us)), None);
         let args = vec![time.expr, number(size), number(slide), number(start)];
         let list = scope.run("windows", KernelId::TimeWindows, Nulls::Given, list_of(calendar::window_type()), args);
-        // A time that is null is in no window.
+
+        // A null time belongs to no window.
         let name = self.ids.column();
         let plan = super::generators::unnested(&self.ids, input.plan.clone(), list.expr, &name)?;
-        let window = scope
-            .declared(Typed { expr: super::scope::column(&name), data_type: calendar::window_type() }, slide < size);
+        let window = scope.with_nullability(
+            Typed { expr: super::scope::column(&name), data_type: calendar::window_type() },
+            slide < size,
+        );
         let mut items = scope.kept_items()?;
         items.push(Item { qualifiers: vec![HIDDEN.to_owned()], ..Item::new("window", window) });
         self.projection(plan, items)

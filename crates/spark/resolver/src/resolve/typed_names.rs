@@ -8,12 +8,12 @@ use arrow::datatypes::DataType;
 use super::coerce::sql_name;
 use super::names::{column_name, pretty};
 use super::scope::{Scope, is_bytes, is_text};
-use super::walk::with_parts;
+use super::walk::map_children;
 
 const DEFAULT_COMPARATOR: &str = "lambdafunction((IF(((x IS NULL) AND (x IS NULL)), 0, (IF((x IS NULL), 1, (IF((x IS NULL), -1, \
     (IF((x < x), -1, (IF((x > x), 1, 0)))))))))), x, x)";
 
-/// The type that a function's name casts to.
+/// The target type of a function that is a cast, such as `int(x)`.
 pub(super) fn cast_by_name(name: &str) -> Option<andiron_plan::spec::DataType> {
     const NAMES: &[&str] = &[
         "binary",
@@ -33,7 +33,7 @@ pub(super) fn cast_by_name(name: &str) -> Option<andiron_plan::spec::DataType> {
 }
 
 impl Scope<'_> {
-    /// The name of a select list's element.
+    /// The column name of an element of a select list.
     pub(super) fn name_of(&self, expr: &Expr) -> String {
         let mut inner = expr;
         loop {
@@ -54,7 +54,7 @@ impl Scope<'_> {
     fn with_printed_parts(&self, expr: &Expr) -> Expr {
         match self.special_name(expr) {
             Some(text) => Expr::attribute(vec![text]),
-            None => with_parts(expr, &|part| self.with_printed_parts(part)),
+            None => map_children(expr, &|part| self.with_printed_parts(part)),
         }
     }
 
@@ -62,7 +62,7 @@ impl Scope<'_> {
         self.expr(expr).map_or(DataType::Null, |value| value.data_type)
     }
 
-    /// Whether a sum has an operand that is no number. This spares resolving every prefix of a long sum.
+    /// Whether a sum has a temporal operand. Recursing into it avoids resolving every prefix of a long sum.
     fn has_time(&self, expr: &Expr) -> bool {
         match expr {
             Expr::Function(f) if matches!(&*f.name, "+" | "-") => f.arguments.iter().any(|part| self.has_time(part)),
@@ -73,7 +73,7 @@ impl Scope<'_> {
     fn special_name(&self, expr: &Expr) -> Option<String> {
         match expr {
             Expr::Attribute { name, plan_id, .. } if name.len() > 1 => {
-                // Without the table's name.
+                // Omit the table qualifier.
                 let column = (1..=name.len()).find(|end| self.attribute(&name[..*end], *plan_id).is_ok())?;
                 Some(name[column - 1..].join("."))
             }
@@ -117,6 +117,7 @@ impl Scope<'_> {
             let unit = 10i128.pow(scale.unsigned_abs().into());
             unscaled.div_euclid(unit) + i128::from(up && unscaled % unit != 0)
         };
+
         Some(match (name, call.arguments.as_slice()) {
             ("<" | "<=" | ">" | ">=", [a, Expr::Literal(Literal::Decimal { unscaled, scale: scale @ 0..=38, .. })])
                 if self.type_or_null(a).is_integer() =>
@@ -137,11 +138,11 @@ impl Scope<'_> {
                 format!("{name}({}, lambdafunction({}, namedlambdavariable()))", self.printed(list), self.printed(body))
             }
             ("struct", fields) if call.is_internal => {
-                let fields = fields.iter().enumerate().map(|(at, field)| match field {
+                let fields = fields.iter().enumerate().map(|(index, field)| match field {
                     Expr::Attribute { .. } | Expr::Alias { .. } => {
                         format!("{}, {}", column_name(field), self.printed(field))
                     }
-                    _ => format!("col{}, {}", at + 1, self.printed(field)),
+                    _ => format!("col{}, {}", index + 1, self.printed(field)),
                 });
                 format!("named_struct({})", fields.collect::<Vec<_>>().join(", "))
             }
@@ -152,10 +153,10 @@ impl Scope<'_> {
                 let word = if self.type_or_null(value).is_null() { "NULL" } else { "UNKNOWN" };
                 format!("({} IS {}{word})", self.printed(value), if name == "isunknown" { "" } else { "NOT " })
             }
-            ("ilike" | "try_make_timestamp", [shown @ .., _])
-                if matches!((name, shown.len()), ("ilike", 2) | (_, 6)) =>
+            ("ilike" | "try_make_timestamp", [leading @ .., _])
+                if matches!((name, leading.len()), ("ilike", 2) | (_, 6)) =>
             {
-                self.printed(&Expr::function(name, shown.to_vec()))
+                self.printed(&Expr::function(name, leading.to_vec()))
             }
             _ => return None,
         })
@@ -207,9 +208,9 @@ impl Scope<'_> {
                 let expanded = arguments.iter().flat_map(|part| match part {
                     Expr::Star { target, .. } => {
                         let of_struct = self.attribute(target, None).is_ok();
-                        let shown =
+                        let text =
                             |(name, _)| if of_struct { format!("{}.{name} AS {name}", target.join(".")) } else { name };
-                        self.star(part).unwrap_or_default().into_iter().map(shown).collect()
+                        self.star(part).unwrap_or_default().into_iter().map(text).collect()
                     }
                     other => vec![self.printed(other)],
                 });
@@ -221,10 +222,11 @@ impl Scope<'_> {
 
     fn time_sum_name(&self, sign: &str, a: &Expr, b: &Expr) -> Option<String> {
         let (l, r) = (self.type_or_null(a), self.type_or_null(b));
-        let is_time = |own: &DataType| matches!(own, DataType::Date32 | DataType::Timestamp(..));
+        let is_time = |data_type: &DataType| matches!(data_type, DataType::Date32 | DataType::Timestamp(..));
         if sign == "+" && ((is_time(&r) && !is_time(&l)) || (is_interval(&l) && is_text(&r))) {
             return self.time_sum_name(sign, b, a);
         }
+
         let (a, b) = (self.printed(a), self.printed(b));
         Some(match l {
             DataType::Date32 if r == WHOLE_DAYS && sign == "+" => {

@@ -1,8 +1,8 @@
-//! The parts of expressions, for whatever looks for something in them or puts something in its place.
+//! Traversal and rewriting of unresolved expressions.
 
 use andiron_plan::spec::{Expr as E, Function, SortOrder, SubqueryKind, Window};
 
-/// The expressions that an expression is directly made of; a subquery's are its own.
+/// The direct children of an expression. The expressions inside a subquery's plan are not among them.
 pub fn parts(expr: &E) -> Vec<&E> {
     match expr {
         E::Subquery { kind: SubqueryKind::In { values, .. }, .. } => values.iter().collect(),
@@ -33,40 +33,38 @@ pub fn parts(expr: &E) -> Vec<&E> {
     }
 }
 
-/// The expression made of other parts.
-pub(super) fn with_parts(expr: &E, change: &dyn Fn(&E) -> E) -> E {
-    let within = |expr: &E| Box::new(change(expr));
-    let maybe = |expr: &Option<Box<E>>| expr.as_ref().map(|e| Box::new(change(e)));
-    let sorts = |order: &SortOrder| SortOrder { child: change(&order.child), ..order.clone() };
+/// Rebuilds an expression with `change` applied to each child.
+pub(super) fn map_children(expr: &E, change: &dyn Fn(&E) -> E) -> E {
+    let boxed = |expr: &E| Box::new(change(expr));
+    let optional = |expr: &Option<Box<E>>| expr.as_ref().map(|e| Box::new(change(e)));
+    let sort_order = |order: &SortOrder| SortOrder { child: change(&order.child), ..order.clone() };
     match expr {
         E::Function(f) => E::Function(Function {
             arguments: f.arguments.iter().map(change).collect(),
-            filter: maybe(&f.filter),
+            filter: optional(&f.filter),
             ..f.clone()
         }),
-        E::Cast { expr, data_type, mode } => E::Cast { expr: within(expr), data_type: data_type.clone(), mode: *mode },
+        E::Cast { expr, data_type, mode } => E::Cast { expr: boxed(expr), data_type: data_type.clone(), mode: *mode },
         E::Alias { expr, names, metadata } => {
-            E::Alias { expr: within(expr), names: names.clone(), metadata: metadata.clone() }
+            E::Alias { expr: boxed(expr), names: names.clone(), metadata: metadata.clone() }
         }
-        E::Lambda { body, arguments } => E::Lambda { body: within(body), arguments: arguments.clone() },
-        E::NamedArgument { name, value } => E::NamedArgument { name: name.clone(), value: within(value) },
-        E::SortOrder(order) => E::SortOrder(Box::new(sorts(order))),
+        E::Lambda { body, arguments } => E::Lambda { body: boxed(body), arguments: arguments.clone() },
+        E::NamedArgument { name, value } => E::NamedArgument { name: name.clone(), value: boxed(value) },
+        E::SortOrder(order) => E::SortOrder(Box::new(sort_order(order))),
         E::Window(window) => E::Window(Box::new(Window {
             function: change(&window.function),
             partition_by: window.partition_by.iter().map(change).collect(),
-            order_by: window.order_by.iter().map(sorts).collect(),
+            order_by: window.order_by.iter().map(sort_order).collect(),
             frame: window.frame.clone(),
         })),
-        E::ExtractValue { child, extraction } => {
-            E::ExtractValue { child: within(child), extraction: within(extraction) }
-        }
+        E::ExtractValue { child, extraction } => E::ExtractValue { child: boxed(child), extraction: boxed(extraction) },
         E::UpdateFields { child, field, value } => {
-            E::UpdateFields { child: within(child), field: field.clone(), value: maybe(value) }
+            E::UpdateFields { child: boxed(child), field: field.clone(), value: optional(value) }
         }
         E::Case { operand, branches, otherwise } => E::Case {
-            operand: maybe(operand),
+            operand: optional(operand),
             branches: branches.iter().map(|(condition, value)| (change(condition), change(value))).collect(),
-            otherwise: maybe(otherwise),
+            otherwise: optional(otherwise),
         },
         other => other.clone(),
     }

@@ -28,7 +28,7 @@ use super::walk::parts;
 
 type Built = Result<Typed, SparkError>;
 
-/// The name, the least and most arguments, and what builds the result.
+/// The name, the minimum and maximum number of arguments, and the function that builds the result.
 type FunctionDef = (&'static str, usize, usize, fn(&WindowCall<'_>) -> Built);
 
 /// The functions that exist only over a window. Every aggregate function can be used there too.
@@ -54,12 +54,12 @@ pub(super) fn without_over(sql: &str) -> SparkError {
     SparkError::analysis("WINDOW_FUNCTION_WITHOUT_OVER_CLAUSE", "42601", message)
 }
 
-pub(super) fn refuse_windows(expr: &spec::Expr, place: &str) -> Result<(), SparkError> {
+pub(super) fn check_no_windows(expr: &spec::Expr, clause: &str) -> Result<(), SparkError> {
     if let spec::Expr::Window(_) = expr {
-        let message = format!("It is not allowed to use window functions inside {place}.");
+        let message = format!("It is not allowed to use window functions inside {clause}.");
         return Err(SparkError::analysis("WINDOW_FUNCTION_NOT_ALLOWED_IN_CLAUSE", "42601", message));
     }
-    parts(expr).into_iter().try_for_each(|part| refuse_windows(part, place))
+    parts(expr).into_iter().try_for_each(|part| check_no_windows(part, clause))
 }
 
 struct WindowCall<'a> {
@@ -71,14 +71,14 @@ struct WindowCall<'a> {
 }
 
 impl WindowCall<'_> {
-    /// A constant argument that is 1 by default.
-    fn number(&self, at: usize, name: &str, least: i32) -> Result<i64, SparkError> {
-        self.args.get(at).map_or(Ok(1), |value| self.scope.bounded(value, name, least..=i32::MAX, &self.sql))
+    /// A constant integer argument, 1 by default.
+    fn number(&self, index: usize, name: &str, min: i32) -> Result<i64, SparkError> {
+        self.args.get(index).map_or(Ok(1), |value| self.scope.integer_in_range(value, name, min..=i32::MAX, &self.sql))
     }
 
     /// IGNORE NULLS, which the DataFrame API passes as an argument.
-    fn ignores_nulls(&self, at: usize) -> bool {
-        self.ignore_nulls || self.args.get(at).is_some_and(|flag| flag.expr == lit(true))
+    fn ignores_nulls(&self, index: usize) -> bool {
+        self.ignore_nulls || self.args.get(index).is_some_and(|flag| flag.expr == lit(true))
     }
 
     fn over(&self, function: Arc<WindowUDF>, args: Vec<Expr>, ignore_nulls: bool) -> Built {
@@ -104,7 +104,7 @@ impl WindowCall<'_> {
         Ok(if value.data_type.is_integer() { self.scope.typed(cast(value.expr, DataType::Int32))? } else { value })
     }
 
-    /// The value so many rows ahead, or the default if there is no such row.
+    /// `lead` and `lag`: the value `offset` rows ahead, or the default if there is no such row.
     fn shifted(&self, offset: i64) -> Built {
         if self.window.frame.is_some() {
             return Err(SparkError::plain(
@@ -112,6 +112,7 @@ impl WindowCall<'_> {
                 format!("Cannot specify window frame for {} function.", self.sql),
             ));
         }
+
         let (scope, value, ignore_nulls) = (self.scope, &self.args[0], self.ignores_nulls(3));
         let shift = |expr: Expr| {
             let function = if offset < 0 { lead_lag::lag_udwf() } else { lead_lag::lead_udwf() };
@@ -121,15 +122,16 @@ impl WindowCall<'_> {
                 self.over(function, vec![expr, lit(offset.abs())], ignore_nulls)
             }
         };
+
         let shifted = shift(value.expr.clone())?;
         let Some(default) = self.args.get(2).filter(|default| !default.data_type.is_null()) else {
-            return Ok(scope.declared(shifted, true));
+            return Ok(scope.with_nullability(shifted, true));
         };
         let default = scope.cast(default.clone(), &value.data_type)?;
         let nullable = scope.may_be_null(value) || scope.may_be_null(&default);
         let found = if ignore_nulls { shifted.expr.clone() } else { shift(lit(true))?.expr };
         let expr = when(found.is_null(), default.expr).otherwise(shifted.expr)?;
-        Ok(scope.declared(Typed { expr, data_type: shifted.data_type }, nullable))
+        Ok(scope.with_nullability(Typed { expr, data_type: shifted.data_type }, nullable))
     }
 
     /// The increase since the last value, or null if the counter was reset: it decreased, or its start time advanced.
@@ -144,23 +146,25 @@ impl WindowCall<'_> {
                 "The counter must be a number, and its start time a timestamp",
             ));
         }
+
         // Rows without a value are skipped, with their start times.
-        let before = |of: &Typed| {
+        let previous = |input: &Typed| {
             let kept = when(
                 value.expr.clone().is_not_null(),
-                scope.named_struct(vec![("v".to_owned(), scope.declared(of.clone(), true))])?.expr,
+                scope.named_struct(vec![("v".to_owned(), scope.with_nullability(input.clone(), true))])?.expr,
             )
             .end()?;
             Ok::<_, SparkError>(scope.field(self.over(lead_lag::lag_udwf(), vec![kept], true)?, "v")?.expr)
         };
-        let (now, last) = (value.expr.clone(), before(value)?);
-        let (mut is_reset, mut went_back) = (now.clone().lt(last.clone()), lit(false));
+
+        let (current, last) = (value.expr.clone(), previous(value)?);
+        let (mut is_reset, mut start_decreased) = (current.clone().lt(last.clone()), lit(false));
         if let Some(start) = self.args.get(1) {
-            is_reset = is_reset.or(start.expr.clone().gt(before(start)?));
-            went_back = now.clone().is_not_null().and(start.expr.clone().lt(before(start)?));
+            is_reset = is_reset.or(start.expr.clone().gt(previous(start)?));
+            start_decreased = current.clone().is_not_null().and(start.expr.clone().lt(previous(start)?));
         }
-        let increase = when(is_reset.is_not_true(), cast(now.clone() - last, value.data_type.clone())).end()?;
-        let args = vec![increase, now.lt(lit(0i8)), went_back];
+        let increase = when(is_reset.is_not_true(), cast(current.clone() - last, value.data_type.clone())).end()?;
+        let args = vec![increase, current.lt(lit(0i8)), start_decreased];
         Ok(scope.run("counter_diff", KernelId::CheckedCounter, Nulls::Always, value.data_type.clone(), args))
     }
 
@@ -171,7 +175,7 @@ impl WindowCall<'_> {
 }
 
 impl Scope<'_> {
-    /// A function over a window.
+    /// Resolves a window expression.
     pub(crate) fn window(&self, window: &spec::Window) -> Built {
         let sql = pretty(&window.function);
         let unsupported = || {
@@ -179,14 +183,17 @@ impl Scope<'_> {
             SparkError::analysis("UNSUPPORTED_EXPR_FOR_WINDOW", "42P20", message)
         };
         let spec::Expr::Function(call) = &window.function else { return Err(unsupported()) };
+
         if is_aggregate(&call.name) {
             return self.aggregate_call(call, &window.function, Some(window));
         }
-        let Some((name, least, most, build)) = TABLE.iter().find(|row| row.0.eq_ignore_ascii_case(&call.name)) else {
+        let Some((name, min_args, max_args, build)) = TABLE.iter().find(|row| row.0.eq_ignore_ascii_case(&call.name))
+        else {
             self.expr(&window.function)?;
             return Err(unsupported());
         };
-        check_arity(name, *least, *most, call.arguments.len())?;
+
+        check_arity(name, *min_args, *max_args, call.arguments.len())?;
         if call.is_distinct || call.filter.is_some() {
             return Err(unsupported_syntax(name, "DISTINCT or FILTER"));
         }
@@ -194,11 +201,12 @@ impl Scope<'_> {
             let message = format!("Window function {sql} requires window to be ordered, please add ORDER BY clause.");
             return Err(SparkError::analysis("WINDOW_FUNCTION_FRAME_NOT_ORDERED", "42601", message));
         }
+
         let args = call.arguments.iter().map(|a| self.expr(a)).collect::<Result<_, _>>()?;
         build(&WindowCall { scope: self, window, args, ignore_nulls: call.ignore_nulls, sql })
     }
 
-    /// The position of each row from 0, for `zipWithIndex`.
+    /// The zero-based position of each row, for `zipWithIndex`.
     pub(super) fn row_index(&self) -> Built {
         self.typed(
             cast(WindowFunction::new(row_number::row_number_udwf(), Vec::new()).into(), DataType::Int64) - lit(1i64),
@@ -208,12 +216,13 @@ impl Scope<'_> {
     /// An accumulator over the frames of a window.
     pub(super) fn aggregate_over(&self, call: AggregateFunction, window: &spec::Window) -> Built {
         let AggregateFunction { func, params } = call;
-        // Only these give the same result when rows are removed again, or come in reverse order.
+        // Only these give the same result when rows are retracted or arrive in reverse order.
         let is_invertible = match func.name() {
             "count" | "min" | "max" => true,
             "sum" => !self.typed(params.args[0].clone())?.data_type.is_floating(),
             _ => false,
         };
+
         let mut function = match func.name() {
             _ if is_invertible && !params.distinct => WindowFunction::new(func, params.args),
             // These need no copy of the frame.
@@ -224,13 +233,14 @@ impl Scope<'_> {
             }
             _ => WindowFunction::new(Arc::new(AggregateUDF::new_from_impl(Sliding(func))), params.args),
         };
+
         function.params.filter = params.filter;
         function.params.distinct = params.distinct;
         function.params.null_treatment = params.null_treatment;
         self.over(function, window)
     }
 
-    /// A function with the window's partitions, order and frame.
+    /// Applies the window's partitioning, order and frame to a function.
     fn over(&self, mut function: WindowFunction, window: &spec::Window) -> Built {
         let params = &mut function.params;
         for key in &window.partition_by {
@@ -249,6 +259,7 @@ impl Scope<'_> {
         if bounds == [&FrameBound::Unbounded; 2] {
             return Ok(WindowFrame::new(None));
         }
+
         let has_offset = bounds.iter().any(|bound| matches!(bound, FrameBound::Value(_)));
         let (units, key) = match order {
             _ if frame.is_rows => (WindowFrameUnits::Rows, None),
@@ -268,12 +279,16 @@ impl Scope<'_> {
             }
             [first, ..] => {
                 let key = self.typed(first.expr.clone())?.data_type;
-                let is_measured =
+                let supports_range =
                     key.is_numeric() || is_text(&key) || matches!(key, DataType::Date32 | DataType::Timestamp(..));
-                // Without offsets the two units mean the same, and DataFusion has GROUPS for every type.
-                (if is_measured || has_offset { WindowFrameUnits::Range } else { WindowFrameUnits::Groups }, Some(key))
+                // Without offsets the two units are equivalent, and DataFusion supports GROUPS for every type.
+                (
+                    if supports_range || has_offset { WindowFrameUnits::Range } else { WindowFrameUnits::Groups },
+                    Some(key),
+                )
             }
         };
+
         let bound = |bound: &FrameBound, unbounded: WindowFrameBound, position: f64| match bound {
             FrameBound::Unbounded => Ok((unbounded, position)),
             FrameBound::CurrentRow => Ok((WindowFrameBound::CurrentRow, 0.0)),
@@ -291,28 +306,32 @@ impl Scope<'_> {
         Ok(WindowFrame::new_bounds(units, lower, upper))
     }
 
-    /// The bound at an offset in rows, or in values of the type `key`, and a number by which bounds can be compared.
+    /// Converts an offset in rows, or in values of the type `key`, to a frame bound. Also returns a number by which
+    /// bounds can be compared.
     fn offset(&self, offset: Typed, key: Option<&DataType>, sql: &str) -> Result<(WindowFrameBound, f64), SparkError> {
         let offset = match (&offset.data_type, key) {
             (DataType::Duration(_), _) => self.cast(offset, &DataType::Duration(TimeUnit::Microsecond))?,
-            (own, Some(key)) if own.is_numeric() && key.is_integer() => self.cast(offset, &DataType::Int64)?,
+            (offset_type, Some(key)) if offset_type.is_numeric() && key.is_integer() => {
+                self.cast(offset, &DataType::Int64)?
+            }
             _ => offset,
         };
-        let Some(value) = self.evaluated(&offset.expr)?.filter(|value| !value.is_null()) else {
+        let Some(value) = self.constant_value(&offset.expr)?.filter(|value| !value.is_null()) else {
             return Err(mismatch(
                 "SPECIFIED_WINDOW_FRAME_WITHOUT_FOLDABLE",
                 sql,
                 "A window frame bound is not a literal",
             ));
         };
-        let whole = Typed::literal(value.clone()).as_integer();
+
+        let integer = Typed::literal(value.clone()).as_integer();
         let span = |months: i32, days: i64, us: i64| {
             let days = i32::try_from(days.unsigned_abs()).unwrap_or(i32::MAX);
             ScalarValue::new_interval_mdn(months.saturating_abs(), days, us.saturating_abs().saturating_mul(1000))
         };
         let is_time = matches!(key, Some(DataType::Date32 | DataType::Timestamp(..)));
         let day_us = 86_400 * SECOND_US;
-        let (size, position) = match (&value, whole, key) {
+        let (size, position) = match (&value, integer, key) {
             (_, Some(rows), None) => (ScalarValue::from(rows.unsigned_abs()), rows as f64),
             (_, Some(days), Some(DataType::Date32)) => (span(0, days, 0), days as f64),
             (ScalarValue::DurationMicrosecond(Some(us)), ..) if is_time => {
@@ -320,7 +339,7 @@ impl Scope<'_> {
             }
             (ScalarValue::IntervalYearMonth(Some(months)), ..) if is_time => (span(*months, 0, 0), f64::from(*months)),
             (_, _, Some(key)) if key.is_numeric() && offset.data_type.is_numeric() => {
-                // DataFusion parses a text as a value of the key's type.
+                // DataFusion parses a string as a value of the key's type.
                 let text = value.cast_to(&DataType::Utf8)?.to_string();
                 (ScalarValue::from(text.trim_start_matches('-')), text.parse().unwrap_or(0.0))
             }
@@ -337,6 +356,7 @@ impl Scope<'_> {
                 return Err(mismatch(subclass, sql, reason));
             }
         };
+
         let bound = match position {
             0.0 => WindowFrameBound::CurrentRow,
             ..0.0 => WindowFrameBound::Preceding(size),
@@ -356,14 +376,15 @@ pub(super) fn computed<'e>(
     for expr in exprs {
         let replaced = std::mem::take(expr).transform_up(|part| {
             let Expr::WindowFunction(call) = part else { return Ok(Transformed::no(part)) };
-            let at = calls.iter().position(|(known, _)| *known == *call).unwrap_or(calls.len());
-            if at == calls.len() {
+            let index = calls.iter().position(|(known, _)| *known == *call).unwrap_or(calls.len());
+            if index == calls.len() {
                 calls.push((*call, ids.column()));
             }
-            Ok(Transformed::yes(column(&calls[at].1)))
+            Ok(Transformed::yes(column(&calls[index].1)))
         });
         *expr = replaced?.data;
     }
+
     // A node has one partitioning and order, and its functions cannot use each other's results.
     while let Some(mut first) = calls.first().map(|(call, _)| call.params.clone()) {
         let pending: Vec<String> = calls.iter().map(|(_, name)| name.clone()).collect();
@@ -390,7 +411,7 @@ pub(super) fn computed<'e>(
     Ok(plan)
 }
 
-/// The plan with a column that numbers the rows of each partition from 1.
+/// Adds a column that numbers the rows of each partition from 1.
 pub(super) fn numbered(
     plan: LogicalPlan,
     partition_by: Vec<Expr>,

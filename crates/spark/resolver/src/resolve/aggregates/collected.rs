@@ -1,4 +1,5 @@
-//! Aggregate functions that collect all values of a group in a list, from which `scalar::finish` makes the result.
+//! Aggregate functions that collect all values of a group in a list, from which a kernel of `scalar::finish` computes
+//! the result.
 
 use andiron_functions::aggregates::collect::Collect;
 use andiron_functions::scalar::kernels::KernelId;
@@ -15,32 +16,34 @@ use crate::resolve::names::pretty;
 use crate::resolve::operands::{check_arity, mismatch};
 use crate::resolve::scope::{Typed, is_bytes};
 
-/// The most values that `max_by` and `min_by` return.
+/// The largest number of values that `max_by` and `min_by` return.
 const TOP_MAX: i32 = 100_000;
 
-/// A sort key, whether it descends, and whether nulls come first.
+/// A sort key, whether it is descending, and whether nulls come first.
 type Order = (Typed, bool, bool);
 
 impl Aggregation<'_> {
     pub(super) fn tuple(&self, values: Vec<Typed>) -> Built {
-        let members =
-            values.into_iter().enumerate().map(|(i, value)| (format!("c{i}"), self.scope.declared(value, true)));
+        let members = values
+            .into_iter()
+            .enumerate()
+            .map(|(i, value)| (format!("c{i}"), self.scope.with_nullability(value, true)));
         self.scope.named_struct(members.collect())
     }
 
-    /// The values that are not null.
+    /// Collects the non-null values.
     fn collect(&self, value: Typed) -> Result<Expr, SparkError> {
         let (function, value) =
             (Collect::function(self.distinct), if self.distinct { self.scope.key(value) } else { value });
         Ok(Self { distinct: false, ..self.clone() }.accumulate(function, vec![value])?.expr)
     }
 
-    /// The values of the first argument, sorted.
+    /// Collects the values of the first argument, sorted by `order`.
     fn collect_in_order(&self, order: Vec<Order>) -> Result<Expr, SparkError> {
         let (mut fields, mut args) = (vec![self.args[0].clone()], vec![lit(self.distinct)]);
-        for (key, descends, nulls_first) in order {
+        for (key, descending, nulls_first) in order {
             fields.push(self.scope.ordered_key(key, &self.sql)?);
-            args.extend([lit(descends), lit(nulls_first)]);
+            args.extend([lit(descending), lit(nulls_first)]);
         }
         args.insert(0, Self { distinct: false, ..self.clone() }.collect(self.tuple(fields)?)?);
         let returns = list_of(self.args[0].data_type.clone());
@@ -59,6 +62,7 @@ impl Aggregation<'_> {
         };
         let given =
             self.scope.foldable(&self.scope.cast(given, &list_of(DataType::Float64))?, "percentage", &self.sql)?;
+
         let values = match &given.expr {
             Expr::Literal(ScalarValue::List(lists), _) => {
                 lists.iter().flatten().find(|values| values.null_count() == 0)
@@ -76,7 +80,7 @@ impl Aggregation<'_> {
     }
 
     /// The list of percentiles, or its only element if one percentage was given.
-    fn as_asked(&self, percentiles: Typed) -> Built {
+    fn list_or_scalar(&self, percentiles: Typed) -> Built {
         match self.args[1].data_type {
             DataType::List(_) => Ok(percentiles),
             _ => self.scope.call_named("get", vec![percentiles, literal(0i32)]),
@@ -108,7 +112,7 @@ impl Aggregation<'_> {
         Ok(())
     }
 
-    fn descends(&self) -> bool {
+    fn descending(&self) -> bool {
         self.order.first().is_some_and(|(_, order)| !order.ascending)
     }
 }
@@ -155,18 +159,20 @@ pub(super) fn listagg(mut a: Aggregation<'_>) -> Built {
             "With DISTINCT the ordering must be the function's input.",
         ));
     }
+
     let returns = if is_bytes(&a.args[0].data_type) { DataType::BinaryView } else { DataType::Utf8View };
     let delimiter = a.scope.cast(a.args.get(1).cloned().unwrap_or_else(|| Typed::text("")), &returns)?;
     let delimiter = a.scope.foldable(&delimiter, "delimiter", &a.sql)?;
     a.args[0] = a.scope.cast(a.args[0].clone(), &returns)?;
     a.skip_nulls(0);
+
     let order = a.order.iter().map(|(key, order)| (key.clone(), !order.ascending, order.nulls_first));
     Ok(a.finish(KernelId::Joined, returns, vec![a.collect_in_order(order.collect())?, delimiter.expr]))
 }
 
 /// `max_by` and `min_by` with a number of values.
 pub(super) fn top(mut a: Aggregation<'_>) -> Built {
-    let count = a.scope.bounded(&a.args[2], "k", 1..=TOP_MAX, &a.sql)?;
+    let count = a.scope.integer_in_range(&a.args[2], "k", 1..=TOP_MAX, &a.sql)?;
     a.skip_nulls(1);
     let sorted = a.collect_in_order(vec![(a.args[1].clone(), a.name == "max_by", a.name != "max_by")])?;
     Ok(a.finish(KernelId::FirstValues, list_of(a.args[0].data_type.clone()), vec![sorted, lit(count)]))
@@ -180,7 +186,7 @@ pub(super) fn mode(mut a: Aggregation<'_>) -> Built {
     }
     a.skip_nulls(0);
     let value = a.args[0].clone();
-    let values = if is_sorted { a.collect_in_order(vec![(value, a.descends(), true)])? } else { a.collect(value)? };
+    let values = if is_sorted { a.collect_in_order(vec![(value, a.descending(), true)])? } else { a.collect(value)? };
     Ok(a.finish(KernelId::Mode, a.args[0].data_type.clone(), vec![values]))
 }
 
@@ -191,7 +197,7 @@ pub(super) fn median(mut a: Aggregation<'_>) -> Built {
 
 pub(super) fn percentile_within_group(mut a: Aggregation<'_>) -> Built {
     a.take_order()?;
-    a.conform(0, Input::Number)?;
+    a.coerce_argument(0, Input::Number)?;
     percentile(a)
 }
 
@@ -201,31 +207,33 @@ pub(super) fn percentile(mut a: Aggregation<'_>) -> Built {
     if a.args.len() == 3 {
         a.skip_nulls(2);
     }
+
     let (value, frequency) = (a.args[0].clone(), a.args.get(2).cloned().unwrap_or_else(|| literal(1i8)));
     let returns = if value.data_type.is_numeric() { DataType::Float64 } else { value.data_type.clone() };
     let pairs = a.collect(a.tuple(vec![a.scope.key(a.scope.reinterpret(value, DataType::Float64)), frequency])?)?;
+
     if a.name != "percentile_disc" && a.scope.session.conf().version().major >= 4 {
-        // Spark 4.3 interpolates by another formula than 3.5, with other last digits.
+        // Spark 4.3 and 3.5 interpolate with different formulas, whose results differ in the last digits.
         a.name = "percentile_by_difference";
     }
     let results = a.finish(
         KernelId::Percentiles,
         full_list_of(DataType::Float64),
-        vec![pairs, a.percentages()?, lit(a.descends())],
+        vec![pairs, a.percentages()?, lit(a.descending())],
     );
-    a.as_asked(a.scope.reinterpret(results, full_list_of(returns)))
+    a.list_or_scalar(a.scope.reinterpret(results, full_list_of(returns)))
 }
 
 pub(super) fn percentile_approx(a: Aggregation<'_>) -> Built {
     if let Some(accuracy) = a.args.get(2) {
-        a.scope.bounded(accuracy, "accuracy", 1..=i32::MAX, &a.sql)?;
+        a.scope.integer_in_range(accuracy, "accuracy", 1..=i32::MAX, &a.sql)?;
     }
     let returns = full_list_of(a.args[0].data_type.clone());
-    a.as_asked(a.finish(KernelId::Quantiles, returns, vec![a.collect(a.args[0].clone())?, a.percentages()?]))
+    a.list_or_scalar(a.finish(KernelId::Quantiles, returns, vec![a.collect(a.args[0].clone())?, a.percentages()?]))
 }
 
 pub(super) fn histogram(a: Aggregation<'_>) -> Built {
-    let bins = a.scope.bounded(&a.args[1], "nb", 2..=i32::MAX, &a.sql)?;
+    let bins = a.scope.integer_in_range(&a.args[1], "nb", 2..=i32::MAX, &a.sql)?;
     let fields = vec![Field::new("x", a.args[0].data_type.clone(), true), Field::new("y", DataType::Float64, true)];
     let values = a.collect(a.scope.reinterpret(a.args[0].clone(), DataType::Float64))?;
     Ok(a.finish(KernelId::Histogram, list_of(DataType::Struct(fields.into())), vec![values, lit(bins)]))
@@ -238,7 +246,7 @@ pub(super) fn vectors(a: Aggregation<'_>) -> Built {
     Ok(a.finish(KernelId::VectorAggregate, full_list_of(DataType::Float32), vec![a.collect(a.args[0].clone())?]))
 }
 
-/// The column name of an aggregate or window function that is not named as it was written.
+/// The column name of an aggregate or window call, where Spark's differs from the text of the call.
 pub(in crate::resolve) fn call_name(call: &Function) -> Option<String> {
     if let ("nth_value", [value, offset, flag @ ..]) = (call.name.as_str(), call.arguments.as_slice()) {
         let nulls = if call.ignore_nulls || flag == [spec::Expr::Literal(Literal::Boolean(true))] {
@@ -248,6 +256,7 @@ pub(in crate::resolve) fn call_name(call: &Function) -> Option<String> {
         };
         return Some(format!("nth_value({}, {}){nulls}", pretty(value), pretty(offset)));
     }
+
     let name = super::find(&call.name)?.names[0];
     let (order, args): (Vec<_>, Vec<_>) = call.arguments.iter().partition(|a| matches!(a, spec::Expr::SortOrder(_)));
     let listed = |exprs: &[&spec::Expr]| exprs.iter().map(|e| pretty(e)).collect::<Vec<_>>().join(", ");
@@ -265,6 +274,7 @@ pub(in crate::resolve) fn call_name(call: &Function) -> Option<String> {
         ("count", [spec::Expr::Star { .. }], _) if !call.is_distinct => ("1".to_owned(), String::new()),
         _ => return None,
     };
+
     let distinct = if call.is_distinct { "DISTINCT " } else { "" };
     let order = if order.is_empty() { order } else { format!(" WITHIN GROUP (ORDER BY {order})") };
     let filter = call.filter.as_ref().map_or_else(String::new, |f| format!(" FILTER (WHERE {})", pretty(f)));

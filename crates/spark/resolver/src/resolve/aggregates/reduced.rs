@@ -42,7 +42,7 @@ impl Aggregation<'_> {
         self.accumulate(sum_udaf(), vec![self.scope.reinterpret(self.args[0].clone(), wide)])
     }
 
-    /// Brings an interval of days to the unit of its fractions.
+    /// Casts a day-time interval to microseconds.
     pub(super) fn in_microseconds(&mut self) -> Result<(), SparkError> {
         if let DataType::Duration(_) = self.args[0].data_type {
             self.args[0] = self.scope.cast(self.args[0].clone(), &DataType::Duration(TimeUnit::Microsecond))?;
@@ -51,17 +51,17 @@ impl Aggregation<'_> {
     }
 }
 
-/// Rows in which any argument is null do not count.
+/// Counts the rows in which no argument is null.
 pub(super) fn count(mut a: Aggregation<'_>) -> Built {
     if a.args.len() > 1 {
-        (0..a.args.len()).for_each(|at| a.skip_nulls(at));
+        (0..a.args.len()).for_each(|index| a.skip_nulls(index));
         a.args = vec![if a.distinct { a.tuple(a.args.clone())? } else { literal(1i64) }];
     }
     a.accumulate(count_udaf(), a.args.clone())
 }
 
 pub(super) fn count_if(mut a: Aggregation<'_>) -> Built {
-    a.only_where(a.args[0].expr.clone());
+    a.add_filter(a.args[0].expr.clone());
     count(a)
 }
 
@@ -77,6 +77,7 @@ pub(super) fn approx_count_distinct(mut a: Aggregation<'_>) -> Built {
         );
         return Err(SparkError::illegal_argument(message));
     }
+
     a.skip_nulls(0);
     a.args = vec![a.scope.call_named("xxhash64", vec![a.scope.key(a.args[0].clone())])?];
     a.idempotent(RegisterKind::HyperLogLog(bits as u32).function())
@@ -88,7 +89,7 @@ pub(super) fn sum(a: Aggregation<'_>) -> Built {
         DataType::Decimal128(29.., scale) => DataType::Decimal128(38, *scale),
         DataType::Decimal128(..) => return a.wide_sum(),
         DataType::Int64 if a.name == "try_sum" || a.scope.rules.ansi => DataType::Int64,
-        whole if whole.is_integer() => {
+        integer if integer.is_integer() => {
             return a.accumulate(sum_udaf(), vec![a.scope.cast(a.args[0].clone(), &DataType::Int64)?]);
         }
         interval => interval.clone(),
@@ -139,7 +140,7 @@ pub(super) fn first_or_last(mut a: Aggregation<'_>) -> Built {
 
 pub(super) fn bit_xor(a: Aggregation<'_>) -> Built {
     let function = bit_and_or_xor::bit_xor_udaf();
-    // DataFusion's accumulator for groups ignores DISTINCT; the wrapper has none.
+    // DataFusion's groups accumulator ignores DISTINCT; the wrapper does not offer one.
     a.accumulate(if a.distinct { Arc::new(Sliding(function).into()) } else { function }, a.args.clone())
 }
 
@@ -173,5 +174,5 @@ pub(super) fn grouping(a: Aggregation<'_>) -> Built {
     }
     let bits = a.accumulate(grouping_udaf(), if a.args.is_empty() { vec![literal(1i64)] } else { a.args.clone() })?;
     let returns = if a.name == "grouping" { DataType::Int8 } else { DataType::Int64 };
-    Ok(a.scope.declared(a.scope.reinterpret(bits, returns), false))
+    Ok(a.scope.with_nullability(a.scope.reinterpret(bits, returns), false))
 }

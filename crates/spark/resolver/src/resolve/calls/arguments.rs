@@ -1,4 +1,4 @@
-//! The arguments of a call: their number, and Spark's implicit casts to the types that a function takes.
+//! Checks the number of a call's arguments and applies Spark's implicit casts to them.
 
 use std::ops::RangeInclusive;
 
@@ -14,17 +14,17 @@ use super::super::operands::{check_arity, mismatch};
 use super::super::scope::{Scope, Typed, is_bytes, is_text};
 use super::{MANY, Resolution};
 
-/// The arguments that have not been taken yet.
+/// A cursor over the arguments of a call.
 pub(super) struct Args<'a> {
     pub(super) name: &'static str,
     pub(super) count: usize,
-    pub(super) whole: &'a spec::Expr,
+    pub(super) call_expr: &'a spec::Expr,
     values: std::vec::IntoIter<Typed>,
 }
 
 impl<'a> Args<'a> {
-    pub(super) fn new(name: &'static str, values: Vec<Typed>, whole: &'a spec::Expr) -> Self {
-        Self { name, count: values.len(), values: values.into_iter(), whole }
+    pub(super) fn new(name: &'static str, values: Vec<Typed>, call_expr: &'a spec::Expr) -> Self {
+        Self { name, count: values.len(), values: values.into_iter(), call_expr }
     }
 
     pub(super) fn check_arity(&self, arity: &RangeInclusive<usize>) -> Result<(), SparkError> {
@@ -50,37 +50,38 @@ impl<'a> Args<'a> {
         self.values.as_slice().iter().all(|value| test(&value.data_type))
     }
 
-    /// The same call over other values.
+    /// The same call with other arguments.
     pub(super) fn with(&self, values: Vec<Typed>) -> Self {
-        Self::new(self.name, values, self.whole)
+        Self::new(self.name, values, self.call_expr)
     }
 
-    /// An argument as it was written.
-    pub(super) fn written(&self, at: usize) -> &spec::Expr {
-        match self.whole {
-            spec::Expr::Function(call) => call.arguments.get(at).unwrap_or(self.whole),
+    /// The unresolved expression of an argument.
+    pub(super) fn written(&self, index: usize) -> &spec::Expr {
+        match self.call_expr {
+            spec::Expr::Function(call) => call.arguments.get(index).unwrap_or(self.call_expr),
             other => other,
         }
     }
 
-    /// The call in Spark's words.
+    /// The SQL text of the call, for error messages.
     pub(super) fn sql(&self) -> String {
-        pretty(self.whole)
+        pretty(self.call_expr)
     }
 
-    /// The error for the type of the argument that was taken last.
-    pub(super) fn refuse(&self, wanted: &str, got: &DataType) -> SparkError {
-        self.refuse_at((self.count - self.values.len()).saturating_sub(1), wanted, got)
+    /// The type error for the argument that was taken last.
+    pub(super) fn refuse(&self, expected: &str, got: &DataType) -> SparkError {
+        self.type_error_at((self.count - self.values.len()).saturating_sub(1), expected, got)
     }
 
-    pub(super) fn refuse_at(&self, at: usize, wanted: &str, got: &DataType) -> SparkError {
-        let ordinal =
-            ["first", "second", "third"].get(at).map_or_else(|| format!("{}th", at + 1), |word| (*word).to_owned());
+    pub(super) fn type_error_at(&self, index: usize, expected: &str, got: &DataType) -> SparkError {
+        let ordinal = ["first", "second", "third"]
+            .get(index)
+            .map_or_else(|| format!("{}th", index + 1), |word| (*word).to_owned());
         SparkError::unexpected_input_type(
             &self.sql(),
             &ordinal,
-            &format!("\"{wanted}\""),
-            &pretty(self.written(at)),
+            &format!("\"{expected}\""),
+            &pretty(self.written(index)),
             &sql_name(got),
         )
     }
@@ -94,13 +95,14 @@ pub(super) fn type_of_first(values: &[Typed]) -> DataType {
     values.first().map_or(DataType::Null, |value| value.data_type.clone())
 }
 
-/// The type to which a value is cast as an argument of a kind, or the name of the type that it should have.
+/// The type to which an argument of this kind is cast. The error is the name of the expected type.
 fn implicit_type(kind: Arg, from: &DataType, ansi: bool) -> Result<DataType, &'static str> {
     use DataType as T;
     let untyped = is_text(from) || from == &T::Null;
     let (number, time) = (untyped || from.is_numeric(), untyped || matches!(from, T::Date32 | T::Timestamp(..)));
     let (is_list, element) = (matches!(from, T::List(_)), element_of(from));
     let kept_or = |keep: bool, other: T| if keep { from.clone() } else { other };
+
     let (allowed, to, name) = match kind {
         Arg::Any | Arg::Same | Arg::Element => (true, from.clone(), ""),
         Arg::Only(kind) => {
@@ -124,7 +126,7 @@ fn implicit_type(kind: Arg, from: &DataType, ansi: bool) -> Result<DataType, &'s
         Arg::Integral => (from.is_integer() || from == &T::Null, kept_or(!untyped, T::Int32), "INTEGRAL"),
         Arg::Days => (untyped || matches!(from, T::Int8 | T::Int16 | T::Int32), T::Int32, "INT"),
         Arg::Date => (time, T::Date32, "DATE"),
-        Arg::AnyTimestamp if matches!(from, T::Timestamp(_, None)) => (true, super::times::WALL_CLOCK, ""),
+        Arg::AnyTimestamp if matches!(from, T::Timestamp(_, None)) => (true, super::times::TIMESTAMP_NTZ, ""),
         Arg::Timestamp | Arg::AnyTimestamp => (time, instant(), "TIMESTAMP"),
         Arg::Map if from == &T::Null => (true, andiron_functions::scalar::table::map_of(T::Null, T::Null), ""),
         Arg::List | Arg::Ordered if from == &T::Null => (true, list_of(T::Null), ""),
@@ -139,13 +141,14 @@ fn implicit_type(kind: Arg, from: &DataType, ansi: bool) -> Result<DataType, &'s
     if allowed { Ok(to) } else { Err(name) }
 }
 
-fn result_type(gives: ReturnType, values: &[Typed]) -> DataType {
-    let own = |value: Option<&Typed>| match value.map_or(&DataType::Null, |value| &value.data_type) {
-        own if is_text(own) => DataType::Utf8View,
-        own if is_bytes(own) => DataType::BinaryView,
-        own => own.clone(),
+fn result_type(returns: ReturnType, values: &[Typed]) -> DataType {
+    let normalized = |value: Option<&Typed>| match value.map_or(&DataType::Null, |value| &value.data_type) {
+        data_type if is_text(data_type) => DataType::Utf8View,
+        data_type if is_bytes(data_type) => DataType::BinaryView,
+        data_type => data_type.clone(),
     };
-    match gives {
+
+    match returns {
         ReturnType::Text => DataType::Utf8View,
         ReturnType::Bytes => DataType::BinaryView,
         ReturnType::Boolean => DataType::Boolean,
@@ -155,10 +158,10 @@ fn result_type(gives: ReturnType, values: &[Typed]) -> DataType {
         ReturnType::Double => DataType::Float64,
         ReturnType::Date => DataType::Date32,
         ReturnType::Timestamp => instant(),
-        ReturnType::Same => own(values.first()),
-        ReturnType::Last => own(values.last()),
-        ReturnType::Element => element_of(&own(values.first())),
-        ReturnType::Extended => list_of(element_of(&own(values.first()))),
+        ReturnType::Same => normalized(values.first()),
+        ReturnType::Last => normalized(values.last()),
+        ReturnType::Element => element_of(&normalized(values.first())),
+        ReturnType::Extended => list_of(element_of(&normalized(values.first()))),
         ReturnType::Texts => list_of(DataType::Utf8View),
         ReturnType::Parts => full_list_of(DataType::Utf8View),
         ReturnType::Sentences => full_list_of(full_list_of(DataType::Utf8View)),
@@ -167,34 +170,35 @@ fn result_type(gives: ReturnType, values: &[Typed]) -> DataType {
 }
 
 impl Scope<'_> {
-    /// The next argument, cast to a kind.
+    /// Takes the next argument and casts it to `kind`.
     pub(super) fn take(&self, args: &mut Args<'_>, kind: Arg) -> Resolution {
         let value = args.next()?;
         let to = implicit_type(kind, &value.data_type, self.rules.ansi)
-            .map_err(|wanted| args.refuse(wanted, &value.data_type))?;
+            .map_err(|expected| args.refuse(expected, &value.data_type))?;
         if kind == Arg::Ordered {
             check_ordered(&to, &args.sql())?;
         }
         self.cast(value, &to)
     }
 
-    /// The remaining arguments; the last kind is that of all further ones.
+    /// Takes the remaining arguments. The last kind applies to all further ones.
     pub(super) fn take_all(&self, args: &mut Args<'_>, kinds: &[Arg]) -> Result<Vec<Typed>, SparkError> {
         (0..args.values.len()).map(|i| self.take(args, *kinds.get(i).or(kinds.last()).unwrap_or(&Arg::Any))).collect()
     }
 
-    /// The next argument as a literal.
+    /// Takes the next argument and folds it to a literal.
     pub(super) fn take_constant(&self, args: &mut Args<'_>, kind: Arg, parameter: &str) -> Resolution {
         self.foldable(&self.take(args, kind)?, parameter, &args.sql())
     }
 
-    /// A call of the row that has the function's name.
-    pub(super) fn tabled(&self, args: &mut Args<'_>) -> Resolution {
-        let row = kernels::definition(args.name).ok_or_else(|| SparkError::unresolved_routine(args.name))?;
-        args.check_arity(&(row.least..=row.more.map_or(row.args.len(), |_| MANY)))?;
+    /// Resolves a call by the function's `FunctionDef`.
+    pub(super) fn call_definition(&self, args: &mut Args<'_>) -> Resolution {
+        let definition = kernels::definition(args.name).ok_or_else(|| SparkError::unresolved_routine(args.name))?;
+        args.check_arity(&(definition.least..=definition.more.map_or(definition.args.len(), |_| MANY)))?;
+
         let mut kinds: Vec<Arg> =
-            row.args.iter().copied().chain(row.more.into_iter().cycle()).take(args.count).collect();
-        // Bytes stay bytes only among themselves.
+            definition.args.iter().copied().chain(definition.more.into_iter().cycle()).take(args.count).collect();
+        // Binary arguments stay binary only if all of these arguments are binary.
         if kinds
             .iter()
             .zip(args.values.as_slice())
@@ -202,19 +206,26 @@ impl Scope<'_> {
         {
             kinds.iter_mut().filter(|kind| **kind == Arg::TextOrBytes).for_each(|kind| *kind = Arg::Text);
         }
+
         let mut values = self.take_all(args, &kinds)?;
         if let (Some(kind @ (Arg::Same | Arg::Element)), [list, .., other]) = (kinds.last(), values.as_mut_slice()) {
-            let (own, class) = match kind {
+            let (other_list, class) = match kind {
                 Arg::Same => (other.data_type.clone(), "BINARY_ARRAY_DIFF_TYPES"),
                 _ => (full_list_of(other.data_type.clone()), "ARRAY_FUNCTION_DIFF_TYPES"),
             };
-            let common = self.wider_type(&list.data_type, &own, false).ok_or_else(|| {
+            let common = self.wider_type(&list.data_type, &other_list, false).ok_or_else(|| {
                 let (a, b) = (sql_name(&list.data_type), sql_name(&other.data_type));
                 args.mismatch(class, &format!("the element types differ: [\"{a}\", \"{b}\"]"))
             })?;
             *list = self.cast(list.clone(), &common)?;
             *other = self.cast(other.clone(), &if *kind == Arg::Same { common } else { element_of(&common) })?;
         }
-        self.apply(row.name, KernelId::Defined, row.nulls, result_type(row.returns, &values), values)
+        self.apply(
+            definition.name,
+            KernelId::Defined,
+            definition.nulls,
+            result_type(definition.returns, &values),
+            values,
+        )
     }
 }

@@ -1,4 +1,4 @@
-//! The operators of arithmetic over numbers, dates, timestamps and intervals, with Spark's result types.
+//! Arithmetic operators on numbers, dates, timestamps and intervals, with Spark's result types.
 
 use andiron_functions::scalar::arithmetic::{Mode, Operator as Arithmetic};
 use andiron_functions::scalar::intervals::{DAY_TIME, WHOLE_DAYS, YEAR_MONTH, is_ansi_interval, is_interval};
@@ -10,7 +10,7 @@ use datafusion::logical_expr::{Operator, binary_expr};
 
 use super::super::coerce::{decimal_for, tightest};
 use super::super::scope::{Scope, Typed, is_text};
-use super::times::WALL_CLOCK;
+use super::times::TIMESTAMP_NTZ;
 use super::{Args, Resolution, Rule, rule};
 
 pub(super) const RULES: &[Rule] = &[
@@ -25,8 +25,9 @@ fn is_time(data_type: &DataType) -> bool {
 
 fn arithmetic(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     if args.count == 1 {
-        return scope.call(if args.name == "-" { "negative" } else { "positive" }, args.rest(), args.whole);
+        return scope.call(if args.name == "-" { "negative" } else { "positive" }, args.rest(), args.call_expr);
     }
+
     let operator = match args.name {
         "+" | "try_add" => Arithmetic::Add,
         "-" | "try_subtract" => Arithmetic::Subtract,
@@ -36,7 +37,8 @@ fn arithmetic(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         "pmod" => Arithmetic::Modulus,
         _ => Arithmetic::Remainder,
     };
-    let of_numbers = args.all(|own| !is_time(own) && !is_interval(own));
+
+    let of_numbers = args.all(|data_type| !is_time(data_type) && !is_interval(data_type));
     let (left, right) = (args.next()?, args.next()?);
     let operation = Operation { scope, args, operator, mode: Mode::of(args.name, scope.rules.ansi) };
     match operator {
@@ -46,7 +48,7 @@ fn arithmetic(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     }
 }
 
-/// The type of a result of decimals, within 38 digits: what does not fit is taken from behind the point, down to six places.
+/// The result type of decimal arithmetic. If it needs more than 38 digits, the scale is reduced, but not below six.
 fn decimal_type(operator: Arithmetic, (p1, s1): (i32, i32), (p2, s2): (i32, i32)) -> DataType {
     let larger = s1.max(s2);
     let (precision, scale) = match operator {
@@ -58,6 +60,7 @@ fn decimal_type(operator: Arithmetic, (p1, s1): (i32, i32), (p2, s2): (i32, i32)
         }
         Arithmetic::Whole | Arithmetic::Remainder | Arithmetic::Modulus => ((p1 - s1).min(p2 - s2) + larger, larger),
     };
+
     let (precision, scale) =
         if precision <= 38 { (precision, scale) } else { (38, (38 - (precision - scale)).max(scale.min(6))) };
     DataType::Decimal128(u8::try_from(precision).unwrap_or(38), i8::try_from(scale).unwrap_or(38))
@@ -79,15 +82,15 @@ impl Operation<'_> {
         if self.mode == Mode::Try { Nulls::Always } else { Nulls::Given }
     }
 
-    /// The type in which an operand takes part: text and null depend on the other operand.
-    fn operand_type(&self, own: &DataType, other: &DataType) -> Option<DataType> {
-        match own {
-            _ if own.is_numeric() => Some(own.clone()),
-            _ if is_text(own) && self.scope.rules.ansi && !other.is_numeric() => None,
+    /// The type to which an operand is cast. For strings and NULL it depends on the other operand.
+    fn operand_type(&self, data_type: &DataType, other: &DataType) -> Option<DataType> {
+        match data_type {
+            _ if data_type.is_numeric() => Some(data_type.clone()),
+            _ if is_text(data_type) && self.scope.rules.ansi && !other.is_numeric() => None,
             DataType::Null if other.is_numeric() => Some(other.clone()),
             DataType::Null if self.operator == Arithmetic::Whole => Some(DataType::Int64),
-            _ if is_text(own) && self.scope.rules.ansi && other.is_integer() => Some(DataType::Int64),
-            _ => (is_text(own) || own == &DataType::Null).then_some(DataType::Float64),
+            _ if is_text(data_type) && self.scope.rules.ansi && other.is_integer() => Some(DataType::Int64),
+            _ => (is_text(data_type) || data_type == &DataType::Null).then_some(DataType::Float64),
         }
     }
 
@@ -100,9 +103,10 @@ impl Operation<'_> {
         if operator == Arithmetic::Whole && (l.is_floating() || r.is_floating()) {
             return self.refuse(&left, &right);
         }
+
         let l = if operator == Arithmetic::Divide && left.data_type.is_null() { DataType::Float64 } else { l };
         let (left, right) =
-            (scope.cast_by(left, &l, mode == Mode::Ansi)?, scope.cast_by(right, &r, mode == Mode::Ansi)?);
+            (scope.cast_with_mode(left, &l, mode == Mode::Ansi)?, scope.cast_with_mode(right, &r, mode == Mode::Ansi)?);
         let common = match (operator, scope.wider_type(&l, &r, false).unwrap_or(DataType::Float64)) {
             (_, DataType::Decimal128(..)) => return self.of_decimals(left, right),
             (Arithmetic::Divide, _) => DataType::Float64,
@@ -110,7 +114,8 @@ impl Operation<'_> {
             (_, common) => common,
         };
         let (left, right) = (scope.cast(left, &common)?, scope.cast(right, &common)?);
-        // Where integers wrap around, DataFusion's operators do the same and its optimiser knows them.
+
+        // DataFusion's operators wrap around like Spark's legacy mode, and its optimizer can simplify them.
         let plain = match (operator, mode == Mode::Legacy && common.is_integer()) {
             (Arithmetic::Add, true) => Operator::Plus,
             (Arithmetic::Subtract, true) => Operator::Minus,
@@ -121,9 +126,9 @@ impl Operation<'_> {
     }
 
     fn of_decimals(&self, left: Typed, right: Typed) -> Resolution {
-        // A constant integer has as many digits as it needs, a column as many as its type.
-        let decimal = |value: Typed, at: usize| {
-            let is_literal = matches!(self.args.written(at), andiron_plan::spec::Expr::Literal(_));
+        // An integer literal gets the precision that its value needs; a column gets that of its type.
+        let decimal = |value: Typed, index: usize| {
+            let is_literal = matches!(self.args.written(index), andiron_plan::spec::Expr::Literal(_));
             let to = match value.as_integer().filter(|_| is_literal && value.data_type != DataType::Int8) {
                 Some(n) => DataType::Decimal128(n.unsigned_abs().to_string().len() as u8, 0),
                 None => decimal_for(&value.data_type),
@@ -131,6 +136,7 @@ impl Operation<'_> {
             self.scope.cast(value, &to)
         };
         let (left, right) = (decimal(left, 0)?, decimal(right, 1)?);
+
         let returns = match (&left.data_type, &right.data_type) {
             (&DataType::Decimal128(p1, s1), &DataType::Decimal128(p2, s2)) if self.operator != Arithmetic::Whole => {
                 decimal_type(self.operator, (p1.into(), s1.into()), (p2.into(), s2.into()))
@@ -155,26 +161,27 @@ impl Operation<'_> {
             let values = vec![scope.cast(left, &common)?, scope.cast(right, &common)?];
             return scope.apply(self.args.name, KernelId::IntervalSum, self.nulls(), common, values);
         }
+
         match (l, r) {
-            _ if is_interval(l) && r == &YEAR_MONTH && !minus => self.moved(right, left),
-            _ if is_interval(r) => self.moved(left, right),
-            _ if is_interval(l) && !minus => self.moved(right, left),
+            _ if is_interval(l) && r == &YEAR_MONTH && !minus => self.plus_interval(right, left),
+            _ if is_interval(r) => self.plus_interval(left, right),
+            _ if is_interval(l) && !minus => self.plus_interval(right, left),
             (DataType::Date32, DataType::Null) if !minus && scope.settings().spark_4 => scope.cast(right, &instant()),
-            (DataType::Date32, _) if !minus => scope.call("date_add", vec![left, right], self.args.whole),
-            (_, DataType::Date32) if !minus => scope.call("date_add", vec![right, left], self.args.whole),
-            (DataType::Date32, _) if r.is_numeric() => scope.call("date_sub", vec![left, right], self.args.whole),
+            (DataType::Date32, _) if !minus => scope.call("date_add", vec![left, right], self.args.call_expr),
+            (_, DataType::Date32) if !minus => scope.call("date_add", vec![right, left], self.args.call_expr),
+            (DataType::Date32, _) if r.is_numeric() => scope.call("date_sub", vec![left, right], self.args.call_expr),
             (_, DataType::Null) if !minus => scope.cast(right, l),
             _ if minus && !is_interval(l) => {
                 let (to, returns) = match (l, r) {
-                    (DataType::Timestamp(_, None), _) | (_, DataType::Timestamp(_, None)) => (WALL_CLOCK, DAY_TIME),
+                    (DataType::Timestamp(_, None), _) | (_, DataType::Timestamp(_, None)) => (TIMESTAMP_NTZ, DAY_TIME),
                     (DataType::Timestamp(..), _) | (_, DataType::Timestamp(..)) => (instant(), DAY_TIME),
                     _ => (DataType::Date32, WHOLE_DAYS),
                 };
-                if let Some(number) = [l, r].into_iter().find(|own| own.is_numeric()) {
+                if let Some(number) = [l, r].into_iter().find(|data_type| data_type.is_numeric()) {
                     return Err(self.args.refuse("TIMESTAMP", number));
                 }
                 if is_text(l) && returns == DAY_TIME && !scope.rules.ansi {
-                    return Err(self.args.refuse_at(0, "TIMESTAMP", l));
+                    return Err(self.args.type_error_at(0, "TIMESTAMP", l));
                 }
                 let values = vec![scope.cast(left, &to)?, scope.cast(right, &to)?];
                 scope.apply("time_between", KernelId::TimeBetween, self.nulls(), returns, values)
@@ -183,23 +190,27 @@ impl Operation<'_> {
         }
     }
 
-    /// A date stays a date unless the interval has fields below days; text stays text.
-    fn moved(&self, time: Typed, by: Typed) -> Resolution {
-        if by.data_type == YEAR_MONTH && !is_time(&time.data_type) {
-            return self.refuse(&time, &by);
+    /// Adds or subtracts an interval. A date stays a date unless the interval has fields below days; a string stays a
+    /// string.
+    fn plus_interval(&self, time: Typed, interval: Typed) -> Resolution {
+        if interval.data_type == YEAR_MONTH && !is_time(&time.data_type) {
+            return self.refuse(&time, &interval);
         }
         let was_text = time.is_text();
-        let kind =
-            if time.data_type == DataType::Date32 && by.data_type != DAY_TIME { Arg::Date } else { Arg::AnyTimestamp };
+        let kind = if time.data_type == DataType::Date32 && interval.data_type != DAY_TIME {
+            Arg::Date
+        } else {
+            Arg::AnyTimestamp
+        };
         let time = self.scope.take(&mut self.args.with(vec![time]), kind)?;
-        let moved = self.scope.apply(
+        let result = self.scope.apply(
             self.args.name,
             KernelId::PlusInterval,
             self.nulls(),
             time.data_type.clone(),
-            vec![time, by],
+            vec![time, interval],
         )?;
-        if was_text { self.scope.to_text(moved) } else { Ok(moved) }
+        if was_text { self.scope.to_text(result) } else { Ok(result) }
     }
 
     fn interval_product(&self, left: Typed, right: Typed) -> Resolution {
@@ -221,7 +232,7 @@ impl Operation<'_> {
 }
 
 impl Scope<'_> {
-    /// An ANSI interval as its months or microseconds; anything else as it is.
+    /// Converts an ANSI interval to its number of months or microseconds. Other values are unchanged.
     pub(super) fn amount(&self, value: Typed) -> Typed {
         if !is_ansi_interval(&value.data_type) {
             return value;

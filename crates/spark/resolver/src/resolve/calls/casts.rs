@@ -1,4 +1,4 @@
-//! Casts that a query spells out, and typed literals such as `DATE '2024-01-02'`.
+//! Explicit casts, and typed literals such as `DATE '2024-01-02'`.
 
 use andiron_functions::scalar::cast;
 use andiron_functions::scalar::cast_rules::{cannot_cast, check_cast, forces_nullable, is_up_cast};
@@ -14,17 +14,23 @@ use super::super::scope::{Scope, Typed, is_text};
 use super::Resolution;
 
 impl Scope<'_> {
-    pub(in crate::resolve) fn written_cast(&self, expr: &spec::Expr, target: &SparkType, mode: CastMode) -> Resolution {
+    pub(in crate::resolve) fn explicit_cast(
+        &self,
+        expr: &spec::Expr,
+        target: &SparkType,
+        mode: CastMode,
+    ) -> Resolution {
         let (value, to) = (self.expr(expr)?, types::to_arrow(target)?);
-        // Text keeps its Arrow type.
+        // A string keeps its Arrow type.
         if is_text(&to) && value.is_text() {
             return Ok(value);
         }
         if let (Some(word), DataType::Date32 | DataType::Timestamp(..)) = (value.as_text(), &to)
             && let Some(special) = self.special_time(word, &to)?
         {
-            return Ok(self.declared(self.cast(special, &to)?, mode != CastMode::Ansi));
+            return Ok(self.with_nullability(self.cast(special, &to)?, mode != CastMode::Ansi));
         }
+
         if mode == CastMode::Ansi
             && let datafusion::logical_expr::Expr::Literal(literal, _) = &value.expr
         {
@@ -36,6 +42,7 @@ impl Scope<'_> {
                 .map_err(invalid)?;
             return Ok(Typed::literal(datafusion::common::ScalarValue::try_from_array(&cast, 0)?));
         }
+
         let ansi = if mode == CastMode::Session { self.rules.ansi } else { mode != CastMode::Legacy };
         let (from, is_try) = (&value.data_type, mode == CastMode::Try);
         if (is_try || !ansi)
@@ -45,6 +52,7 @@ impl Scope<'_> {
             return Err(cannot_cast("CAST_WITHOUT_SUGGESTION", from, &to));
         }
         check_cast(from, &to, ansi, is_try)?;
+
         let source_fields = self.interval_fields([expr], from);
         if let Some(fields) = types::interval_fields(target).or(source_fields).filter(|_| from != &DataType::Null) {
             let nulls = if (is_try && !is_up_cast(from, &to)) || forces_nullable(from, &to) {
@@ -61,14 +69,15 @@ impl Scope<'_> {
                 values,
             );
         }
+
         if is_try && !is_up_cast(from, &to) {
             return self.apply("try_cast", KernelId::TryCast, Nulls::Always, to, vec![value]);
         }
         if is_try && from == &DataType::Date32 {
             let nullable = self.may_be_null(&value);
-            return Ok(self.declared(self.cast_by(value, &to, ansi)?, nullable));
+            return Ok(self.with_nullability(self.cast_with_mode(value, &to, ansi)?, nullable));
         }
-        self.cast_by(value, &to, ansi)
+        self.cast_with_mode(value, &to, ansi)
     }
 
     /// `epoch`, `now`, `today`, `yesterday` and `tomorrow`.

@@ -34,7 +34,7 @@ pub(super) const RULES: &[Rule] = &[
     rule(&["hash", "xxhash64"], 1..=MANY, hash),
 ];
 
-/// The arguments at even and at odd places.
+/// Splits the arguments into those at even and those at odd positions.
 fn pairs(args: &mut Args<'_>) -> Result<(Vec<Typed>, Vec<Typed>), SparkError> {
     if args.count % 2 == 1 {
         return Err(SparkError::wrong_num_args(args.name, "2n (n > 0)", args.count));
@@ -70,7 +70,7 @@ fn array_repeat(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     scope.apply(args.name, KernelId::ArrayRepeat, nulls, list_type(scope, &values[..1]), values)
 }
 
-/// The fields are named after the columns that the arrays are, others after their place.
+/// A field is named after its argument if that is a column or an alias, and otherwise after its position.
 fn arrays_zip(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let values = scope.take_all(args, &[Arg::List])?;
     let fields = values.iter().enumerate().map(|(i, value)| {
@@ -86,16 +86,16 @@ fn arrays_zip(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 }
 
 fn sequence(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
-    let wrong = args
+    let wrong_types = args
         .mismatch("SEQUENCE_WRONG_INPUT_TYPES", "`sequence` takes integers, or dates or timestamps and an interval");
     let mut values = args.rest();
     let interval = values.pop_if(|step| args.count == 3 && is_interval(&step.data_type));
-    let Ok(mut values) = scope.unify(values, "") else { return Err(wrong) };
+    let Ok(mut values) = scope.unify(values, "") else { return Err(wrong_types) };
     let common = type_of_first(&values);
     let kernel = match common {
         DataType::Date32 | DataType::Timestamp(..) if values.len() == 2 => KernelId::SequenceOfTimes,
         _ if common.is_integer() && interval.is_none() => KernelId::Sequence,
-        _ => return Err(wrong),
+        _ => return Err(wrong_types),
     };
     values.extend(interval);
     scope.apply(args.name, kernel, Nulls::Given, full_list_of(common), values)
@@ -103,20 +103,19 @@ fn sequence(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 
 fn reverse(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     match args.peek() {
-        own if super::super::scope::is_bytes(&own) && scope.settings().spark_4 => {
+        data_type if super::super::scope::is_bytes(&data_type) && scope.settings().spark_4 => {
             scope.apply("reverse_bytes", KernelId::ReverseBytes, Nulls::Given, DataType::BinaryView, args.rest())
         }
         list @ DataType::List(_) => {
             scope.apply("array_reverse", KernelId::ArrayReverse, Nulls::Given, list, args.rest())
         }
-        _ => scope.tabled(args),
+        _ => scope.call_definition(args),
     }
 }
 
 fn size(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let value = match args.peek() {
         DataType::Map(..) => args.next()?,
-
         _ => scope.take(args, Arg::List)?,
     };
     let nulls = if scope.rules.ansi { Nulls::Given } else { Nulls::Never };
@@ -130,8 +129,8 @@ fn element_at(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let values = args.rest();
     let position = values[1].as_integer().map(|index| index.saturating_sub((args.name != "get").into()));
     let nullable = scope.element_may_be_null(&values[0], position);
-    let element = scope.tabled(&mut args.with(values))?;
-    Ok(if nullable { element } else { scope.declared(element, false) })
+    let element = scope.call_definition(&mut args.with(values))?;
+    Ok(if nullable { element } else { scope.with_nullability(element, false) })
 }
 
 fn map_lookup(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
@@ -150,16 +149,17 @@ fn map_lookup(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 }
 
 fn map(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
-    let (keys, items) = pairs(args)?;
-    let (keys, items) = (scope.unify(keys, &args.sql())?, scope.unify(items, &args.sql())?);
+    let (keys, map_values) = pairs(args)?;
+    let (keys, map_values) = (scope.unify(keys, &args.sql())?, scope.unify(map_values, &args.sql())?);
     check_ordered(&type_of_first(&keys), "")
         .map_err(|_| args.mismatch("INVALID_MAP_KEY_TYPE", "a key cannot contain a map"))?;
+
     let returns = map_with(
         type_of_first(&keys),
-        type_of_first(&items),
-        items.is_empty() || items.iter().any(|item| scope.is_nullable(item)),
+        type_of_first(&map_values),
+        map_values.is_empty() || map_values.iter().any(|value| scope.is_nullable(value)),
     );
-    let values = keys.into_iter().zip(items).flat_map(<[Typed; 2]>::from).collect();
+    let values = keys.into_iter().zip(map_values).flat_map(<[Typed; 2]>::from).collect();
     scope.apply(args.name, KernelId::MapNew, Nulls::Never, returns, values)
 }
 
@@ -183,7 +183,7 @@ fn map_parts(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 }
 
 fn map_concat(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
-    if !args.all(|own| matches!(own, DataType::Map(..))) {
+    if !args.all(|data_type| matches!(data_type, DataType::Map(..))) {
         return Err(args.mismatch("MAP_CONCAT_DIFF_TYPES", "all arguments must be maps"));
     }
     let values = scope.unify(args.rest(), &args.sql())?;
@@ -213,9 +213,9 @@ fn str_to_map(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 
 fn hash(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     const SETTING: &str = "spark.sql.legacy.allowHashOnMapType";
-    if !args.all(|own| !andiron_values::keys::has_map(own)) && !scope.session.conf().bool(SETTING, false) {
+    if !args.all(|data_type| !andiron_values::keys::has_map(data_type)) && !scope.session.conf().bool(SETTING, false) {
         return Err(args
             .mismatch("HASH_MAP_TYPE", &format!("equal maps can have different hashes; set {SETTING} to allow them")));
     }
-    scope.tabled(args)
+    scope.call_definition(args)
 }

@@ -1,4 +1,4 @@
-//! Functions that choose among their arguments, and those that ask about nulls.
+//! Conditional functions and null tests.
 
 use andiron_functions::scalar::conditional;
 use andiron_functions::scalar::kernels::KernelId;
@@ -9,12 +9,12 @@ use datafusion::logical_expr::Operator;
 use super::super::coerce::check_ordered;
 use super::super::scope::{Scope, Typed};
 use super::arguments::type_of_first;
-use super::operators::truth;
+use super::operators::boolean_value;
 use super::{Args, MANY, Resolution, Rule, rule};
 
 pub(super) const RULES: &[Rule] = &[
-    rule(&["isnull", "isunknown"], 1..=1, |_, args| Ok(truth(args.next()?.expr.is_null()))),
-    rule(&["isnotnull", "isnotunknown"], 1..=1, |_, args| Ok(truth(args.next()?.expr.is_not_null()))),
+    rule(&["isnull", "isunknown"], 1..=1, |_, args| Ok(boolean_value(args.next()?.expr.is_null()))),
+    rule(&["isnotnull", "isnotunknown"], 1..=1, |_, args| Ok(boolean_value(args.next()?.expr.is_not_null()))),
     rule(&["coalesce"], 1..=MANY, coalesce),
     rule(&["nvl"], 2..=2, coalesce),
     rule(&["nvl2"], 3..=3, |scope, args| scope.case(vec![args.next()?.expr.is_not_null()], args.rest(), &args.sql())),
@@ -35,7 +35,7 @@ fn coalesce(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 }
 
 fn nullif(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
-    scope.reusing(args.next()?, |value| {
+    scope.with_shared_value(args.next()?, |value| {
         let same = scope.compare(value.clone(), Operator::Eq, args.next()?, &args.sql())?;
         scope.case(vec![same.expr], vec![Typed::literal(ScalarValue::Null), value], &args.sql())
     })
@@ -43,15 +43,15 @@ fn nullif(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 
 fn with_zero(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let name = if args.name == "nullifzero" { "nullif" } else { "coalesce" };
-    scope.call(name, vec![args.next()?, Typed::literal(0i32.into())], args.whole)
+    scope.call(name, vec![args.next()?, Typed::literal(0i32.into())], args.call_expr)
 }
 
-/// With two arguments it decodes a character set.
+/// `decode(value, search, result, ..., default)`. With two arguments it decodes bytes in a character set instead.
 fn decode(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     if args.count == 2 {
-        return scope.tabled(args);
+        return scope.call_definition(args);
     }
-    scope.reusing(args.next()?, |value| {
+    scope.with_shared_value(args.next()?, |value| {
         let (sql, mut conditions, mut values) = (args.sql(), Vec::new(), Vec::new());
         for _ in 0..(args.count - 1) / 2 {
             conditions.push(scope.compare(value.clone(), Operator::IsNotDistinctFrom, args.next()?, &sql)?.expr);
@@ -63,7 +63,7 @@ fn decode(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 }
 
 fn greatest(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
-    let values = scope.unify_by(args.rest(), false, &args.sql())?;
+    let values = scope.unify_with(args.rest(), false, &args.sql())?;
     check_ordered(&type_of_first(&values), &args.sql())?;
     scope.apply(args.name, KernelId::Greatest, Nulls::All, type_of_first(&values), values)
 }

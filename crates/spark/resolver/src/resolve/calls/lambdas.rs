@@ -1,4 +1,4 @@
-//! Functions that take functions: their bodies are resolved where the variables' types are known.
+//! Higher-order functions. The body of a lambda is resolved once the types of its variables are known.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use super::super::names::pretty;
 use super::super::scope::{Scope, Typed, Variable, is_text};
 use super::Args;
 
-/// The name, the kernel, and the arguments before the functions.
+/// Each entry has the name, the kernel, and the kinds of the arguments before the lambdas.
 const FUNCTIONS: &[(&str, Kind, &[Arg])] = &[
     ("transform", Kind::Transform, &[Arg::List]),
     ("filter", Kind::Filter, &[Arg::List]),
@@ -31,7 +31,7 @@ const FUNCTIONS: &[(&str, Kind, &[Arg])] = &[
     ("map_zip_with", Kind::MapZipWith, &[Arg::Map, Arg::Map]),
 ];
 
-/// A resolved function: its body's type beside it.
+/// A resolved lambda with the type of its body.
 struct Body {
     lambda: Lambda,
     data_type: DataType,
@@ -39,12 +39,12 @@ struct Body {
 }
 
 impl Scope<'_> {
-    /// A call with a function among its arguments; none if the name is not one that takes functions.
+    /// Resolves a call of a higher-order function. `None` for any other function.
     pub(super) fn lambda_call(
         &self,
         name: &str,
         arguments: &[spec::Expr],
-        whole: &spec::Expr,
+        call_expr: &spec::Expr,
     ) -> Result<Option<Typed>, SparkError> {
         let found = FUNCTIONS.iter().find(|(known, ..)| *known == name && (name, arguments.len()) != ("array_sort", 1));
         let Some(&(name, kind, kinds)) = found else { return Ok(None) };
@@ -52,14 +52,17 @@ impl Scope<'_> {
         if !(1..=1 + usize::from(kind == Kind::Aggregate)).contains(&functions.len()) {
             return Err(SparkError::wrong_num_args(name, &(kinds.len() + 1).to_string(), arguments.len()));
         }
-        let mut args = Args::new(name, values.iter().map(|value| self.expr(value)).collect::<Result<_, _>>()?, whole);
-        if !args.all(|own| !own.is_null())
+
+        let mut args =
+            Args::new(name, values.iter().map(|value| self.expr(value)).collect::<Result<_, _>>()?, call_expr);
+        if !args.all(|data_type| !data_type.is_null())
             && (kind != Kind::Aggregate || args.peek().is_null())
             && matches!(functions[0], spec::Expr::Lambda { .. })
         {
             return Err(args.refuse("ARRAY", &DataType::Null));
         }
         let mut values = self.take_all(&mut args, kinds)?;
+
         if let (Kind::MapZipWith, [a, b]) = (kind, values.as_mut_slice()) {
             let key = self.wider_type(&pair_of(&a.data_type).0, &pair_of(&b.data_type).0, true);
             let key =
@@ -68,6 +71,7 @@ impl Scope<'_> {
                 *map = self.cast(map.clone(), &map_of(key.clone(), pair_of(&map.data_type).1))?;
             }
         }
+
         let (bodies, returns) = self.bodies(kind, &values, functions, &args)?;
         let nullable = values.iter().any(|value| self.may_be_null(value))
             || (kind == Kind::Aggregate && bodies.get(1).is_none_or(|finish| finish.nullable))
@@ -79,7 +83,7 @@ impl Scope<'_> {
         Ok(Some(Typed { expr: SparkFunction::call(name, kernel, returns.clone(), exprs), data_type: returns }))
     }
 
-    /// The functions of a call, and the type of its result.
+    /// Resolves the lambdas of a call, and returns them with the call's result type.
     fn bodies(
         &self,
         kind: Kind,
@@ -94,7 +98,7 @@ impl Scope<'_> {
         let variables = match kind {
             Kind::Transform | Kind::Filter if has_index => vec![element, (DataType::Int32, false)],
             Kind::Transform | Kind::Filter | Kind::Exists | Kind::ForAll => vec![element],
-            Kind::Aggregate => vec![(loosened(last), true), element],
+            Kind::Aggregate => vec![(deeply_nullable(last), true), element],
             Kind::ZipWith => vec![(element.0, true), (element_of(last), true)],
             Kind::ArraySort => vec![element.clone(), element],
             Kind::MapZipWith => vec![(key.clone(), false), (value.clone(), true), (pair_of(last).1, true)],
@@ -102,44 +106,49 @@ impl Scope<'_> {
                 vec![(key.clone(), false), (value.clone(), true)]
             }
         };
+
         let mut body = self.body(&functions[0], &variables)?;
-        let own = body.data_type.clone();
-        let (wanted, returns) = match kind {
-            Kind::Transform | Kind::ZipWith => (None, if body.nullable { list_of(own) } else { full_list_of(own) }),
+        let body_type = body.data_type.clone();
+        let (expected, returns) = match kind {
+            Kind::Transform | Kind::ZipWith => {
+                (None, if body.nullable { list_of(body_type) } else { full_list_of(body_type) })
+            }
             Kind::Filter | Kind::MapFilter => (Some(DataType::Boolean), first.clone()),
             Kind::Exists | Kind::ForAll => (Some(DataType::Boolean), DataType::Boolean),
-            Kind::Aggregate => (Some(loosened(last)), loosened(last)),
-            Kind::ArraySort if !own.is_integer() => {
+            Kind::Aggregate => (Some(deeply_nullable(last)), deeply_nullable(last)),
+            Kind::ArraySort if !body_type.is_integer() => {
                 return Err(args.mismatch("UNEXPECTED_RETURN_TYPE", "the comparator must return an \"INT\""));
             }
             Kind::ArraySort => (None, first.clone()),
-            Kind::TransformKeys => (None, map_of(own, value)),
-            Kind::TransformValues | Kind::MapZipWith => (None, map_of(key, own)),
+            Kind::TransformKeys => (None, map_of(body_type, value)),
+            Kind::TransformValues | Kind::MapZipWith => (None, map_of(key, body_type)),
         };
-        match wanted {
-            Some(wanted) if body.data_type == DataType::Null => {
-                body.lambda.body = datafusion::logical_expr::cast(body.lambda.body, wanted)
+
+        match expected {
+            Some(expected) if body.data_type == DataType::Null => {
+                body.lambda.body = datafusion::logical_expr::cast(body.lambda.body, expected)
             }
-            Some(wanted) if !same_shape(&body.data_type, &wanted) => {
-                let (ordinal, wanted) =
-                    (if values.len() == 1 { "second" } else { "third" }, format!("\"{}\"", sql_name(&wanted)));
+            Some(expected) if !same_shape(&body.data_type, &expected) => {
+                let (ordinal, expected) =
+                    (if values.len() == 1 { "second" } else { "third" }, format!("\"{}\"", sql_name(&expected)));
                 return Err(SparkError::unexpected_input_type(
                     &args.sql(),
                     ordinal,
-                    &wanted,
+                    &expected,
                     &pretty(&functions[0]),
                     &sql_name(&body.data_type),
                 ));
             }
             _ => {}
         }
+
         let Some(finish) = functions.get(1) else { return Ok((vec![body], returns)) };
         let finish = self.body(finish, &variables[..1])?;
         let returns = finish.data_type.clone();
         Ok((vec![body, finish], returns))
     }
 
-    /// Resolves a function's body with variables of the given types and nullabilities.
+    /// Resolves the body of a lambda whose variables have the given types and nullability.
     fn body(&self, function: &spec::Expr, types: &[(DataType, bool)]) -> Result<Body, SparkError> {
         let (body, names) = match function {
             spec::Expr::Lambda { body, arguments } => (&**body, arguments.clone()),
@@ -161,60 +170,63 @@ impl Scope<'_> {
                 ),
             ));
         }
-        let own: Vec<Variable> = names
+
+        let parameters: Vec<Variable> = names
             .iter()
             .zip(types)
             .zip(self.variables.len()..)
             .map(|((name, (data_type, _)), depth)| Variable {
                 name: name.clone(),
-                // Equal functions must be equal expressions, for GROUP BY.
+                // Named by depth, so that equal lambdas are equal expressions, as GROUP BY requires.
                 internal: format!("#variable{depth}"),
                 data_type: data_type.clone(),
             })
             .collect();
-        let fields = own
+        let fields = parameters
             .iter()
             .zip(types)
             .map(|(v, (_, nullable))| Arc::new(Field::new(&v.internal, v.data_type.clone(), *nullable)));
         let all = self.schema.fields().iter().cloned().chain(fields).collect();
         let schema = DFSchema::from_unqualified_fields(all, HashMap::new())?;
-        let variables: Vec<Variable> = own.iter().chain(self.variables).cloned().collect();
-        let within = Scope { schema: &schema, variables: &variables, ..*self };
-        let value = within.expr(body)?;
+        let variables: Vec<Variable> = parameters.iter().chain(self.variables).cloned().collect();
+        let body_scope = Scope { schema: &schema, variables: &variables, ..*self };
+        let value = body_scope.expr(body)?;
+
         let mut captured: Vec<(String, DataType)> = Vec::new();
         let mut used: Vec<String> = value.expr.column_refs().into_iter().map(|column| column.name.clone()).collect();
         used.sort();
         for name in used {
-            if !own.iter().any(|v| v.internal == name) {
-                let data_type = within.typed(super::column(&name))?.data_type;
+            if !parameters.iter().any(|v| v.internal == name) {
+                let data_type = body_scope.typed(super::column(&name))?.data_type;
                 captured.push((name, data_type));
             }
         }
-        let variables = own.into_iter().map(|v| (v.internal, v.data_type)).collect();
+
+        let variables = parameters.into_iter().map(|v| (v.internal, v.data_type)).collect();
         Ok(Body {
-            nullable: within.is_nullable(&value),
+            nullable: body_scope.is_nullable(&value),
             lambda: Lambda { body: value.expr, variables, captured },
             data_type: value.data_type,
         })
     }
 }
 
-/// A type whose parts can all be null, which is what is gathered may become.
-fn loosened(data_type: &DataType) -> DataType {
+/// Makes all nested types nullable, as the accumulator of `aggregate` may become null at any level.
+fn deeply_nullable(data_type: &DataType) -> DataType {
     match data_type {
-        DataType::List(element) => list_of(loosened(element.data_type())),
+        DataType::List(element) => list_of(deeply_nullable(element.data_type())),
         DataType::Map(..) => {
             let (key, value) = pair_of(data_type);
-            map_of(key, loosened(&value))
+            map_of(key, deeply_nullable(&value))
         }
-        DataType::Struct(fields) => {
-            DataType::Struct(fields.iter().map(|f| Field::new(f.name(), loosened(f.data_type()), true)).collect())
-        }
+        DataType::Struct(fields) => DataType::Struct(
+            fields.iter().map(|f| Field::new(f.name(), deeply_nullable(f.data_type()), true)).collect(),
+        ),
         other => other.clone(),
     }
 }
 
-/// Whether two types differ in nothing but names and in what can be null.
+/// Whether two types differ only in field names and nullability.
 fn same_shape(a: &DataType, b: &DataType) -> bool {
     match (a, b) {
         (DataType::List(a), DataType::List(b)) => same_shape(a.data_type(), b.data_type()),

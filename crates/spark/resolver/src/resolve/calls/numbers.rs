@@ -1,4 +1,4 @@
-//! Functions of numbers whose type depends on their arguments, and those that take a seed.
+//! Numeric functions whose type depends on their arguments, and random functions, which take a seed.
 
 use andiron_functions::scalar::intervals::{is_ansi_interval, is_interval};
 use andiron_functions::scalar::kernels::KernelId;
@@ -17,7 +17,7 @@ pub(super) const RULES: &[Rule] = &[
     rule(&["round", "bround"], 1..=2, round),
     rule(&["ceil", "floor"], 1..=2, ceil),
     rule(&["abs", "negative", "positive"], 1..=1, sign),
-    rule(&["signum", "width_bucket"], 1..=4, of_amounts),
+    rule(&["signum", "width_bucket"], 1..=4, numeric_or_interval),
     rule(&["nanvl"], 2..=2, nanvl),
     rule(&["hex"], 1..=1, hex),
     rule(&["bit_count"], 1..=1, bit_count),
@@ -29,15 +29,18 @@ pub(super) const RULES: &[Rule] = &[
 ];
 
 fn log(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
-    if args.count == 1 { scope.call("ln", args.rest(), args.whole) } else { scope.tabled(args) }
+    if args.count == 1 { scope.call("ln", args.rest(), args.call_expr) } else { scope.call_definition(args) }
 }
 
-/// The type of a decimal rounded to a scale: rounding up may take one more digit.
+/// The type of a decimal that is rounded to `places` digits. Rounding up may need one more integer digit.
 fn rounded_type(precision: u8, scale: i8, places: i64) -> DataType {
     let (precision, scale) = (i64::from(precision), i64::from(scale));
-    let whole = precision - scale + 1;
-    let (precision, scale) =
-        if places < 0 { (whole.max(1 - places), 0) } else { (whole + scale.min(places), scale.min(places)) };
+    let integer_digits = precision - scale + 1;
+    let (precision, scale) = if places < 0 {
+        (integer_digits.max(1 - places), 0)
+    } else {
+        (integer_digits + scale.min(places), scale.min(places))
+    };
     DataType::Decimal128(u8::try_from(precision.min(38)).unwrap_or(38), i8::try_from(scale).unwrap_or(38))
 }
 
@@ -75,33 +78,37 @@ fn ceil(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 }
 
 fn sign(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
-    let takes = if args.name == "abs" { is_ansi_interval } else { is_interval };
-    let value = if args.all(takes) { args.next()? } else { scope.take(args, Arg::Number)? };
+    let is_accepted_interval = if args.name == "abs" { is_ansi_interval } else { is_interval };
+    let value = if args.all(is_accepted_interval) { args.next()? } else { scope.take(args, Arg::Number)? };
     if args.name == "positive" {
         return Ok(value);
     }
     scope.apply(args.name, KernelId::Abs, Nulls::Given, value.data_type.clone(), vec![value])
 }
 
-/// A function of numbers that also takes intervals.
-fn of_amounts(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+/// A numeric function that also accepts ANSI intervals.
+fn numeric_or_interval(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let values = args.rest().into_iter().map(|value| scope.amount(value)).collect();
-    scope.tabled(&mut args.with(values))
+    scope.call_definition(&mut args.with(values))
 }
 
 fn nanvl(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
-    let kind = if args.all(|own| own == &DataType::Float32) { Arg::Any } else { Arg::Double };
+    let kind = if args.all(|data_type| data_type == &DataType::Float32) { Arg::Any } else { Arg::Double };
     let values = scope.take_all(args, &[kind])?;
     scope.apply(args.name, KernelId::Nanvl, Nulls::Given, type_of_first(&values), values)
 }
 
 fn hex(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let values = scope.take_all(args, &[if args.peek().is_numeric() { Arg::Long } else { Arg::TextOrBytes }])?;
-    scope.tabled(&mut args.with(values))
+    scope.call_definition(&mut args.with(values))
 }
 
 fn bit_count(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
-    if args.peek() == DataType::Boolean { scope.cast(args.next()?, &DataType::Int32) } else { scope.tabled(args) }
+    if args.peek() == DataType::Boolean {
+        scope.cast(args.next()?, &DataType::Int32)
+    } else {
+        scope.call_definition(args)
+    }
 }
 
 fn bit_get(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
@@ -132,7 +139,7 @@ fn seeded(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         false => None,
     };
     values.push(Typed::literal(seed.into()));
-    scope.tabled(&mut args.with(values))
+    scope.call_definition(&mut args.with(values))
 }
 
 fn uniform(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
@@ -140,7 +147,7 @@ fn uniform(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let returns = scope.wider_type(&min.data_type, &max.data_type, false).unwrap_or(DataType::Float64);
     let (min, max) = (scope.cast(min, &DataType::Float64)?, scope.cast(max, &DataType::Float64)?);
     let width = scope.call_named("-", vec![max, min.clone()])?;
-    let offset = scope.call_named("*", vec![width, scope.call("rand", args.rest(), args.whole)?])?;
+    let offset = scope.call_named("*", vec![width, scope.call("rand", args.rest(), args.call_expr)?])?;
     let nullable = scope.may_be_null(&offset);
-    Ok(scope.declared(scope.cast(scope.call_named("+", vec![min, offset])?, &returns)?, nullable))
+    Ok(scope.with_nullability(scope.cast(scope.call_named("+", vec![min, offset])?, &returns)?, nullable))
 }

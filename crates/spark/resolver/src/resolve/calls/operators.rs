@@ -15,14 +15,16 @@ use super::{Args, MANY, Resolution, Rule, rule};
 pub(super) const RULES: &[Rule] = &[
     rule(&["=", "==", "!=", "<>", "<", "<=", ">", ">=", "<=>", "equal_null"], 2..=2, comparison),
     rule(&["and", "or"], 2..=2, logical),
-    rule(&["not", "!"], 1..=1, |scope, args| Ok(truth(Expr::Not(Box::new(scope.take(args, Arg::Boolean)?.expr))))),
+    rule(&["not", "!"], 1..=1, |scope, args| {
+        Ok(boolean_value(Expr::Not(Box::new(scope.take(args, Arg::Boolean)?.expr))))
+    }),
     rule(&["between"], 3..=3, between),
-    rule(&["likeany", "likeall", "notlikeany", "notlikeall"], 2..=MANY, like_several),
+    rule(&["likeany", "likeall", "notlikeany", "notlikeall"], 2..=MANY, like_any_or_all),
     rule(&["in"], 1..=MANY, is_in),
     rule(&["&", "|", "^"], 2..=2, bitwise),
 ];
 
-pub(super) fn truth(expr: Expr) -> Typed {
+pub(super) fn boolean_value(expr: Expr) -> Typed {
     Typed { expr, data_type: DataType::Boolean }
 }
 
@@ -36,21 +38,23 @@ fn comparison(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         ">=" => Operator::GtEq,
         _ => Operator::IsNotDistinctFrom,
     };
+
     let (left, right) = (args.next()?, args.next()?);
-    // Spark casts an integer literal to the narrowest decimal, and takes that cast for nullable.
+    // Spark casts an integer literal to the narrowest decimal and considers that cast nullable.
     let narrows = |a: &Typed, b: &Typed| {
         a.as_integer().is_some() && a.data_type != DataType::Int8 && matches!(b.data_type, DataType::Decimal128(..))
     };
     let is_narrowed = narrows(&left, &right) || narrows(&right, &left);
     let compared = scope.compare(left, operator, right, &args.sql())?;
     if is_narrowed && matches!(operator, Operator::Eq | Operator::NotEq) && !scope.may_be_null(&compared) {
-        return Ok(scope.declared(compared, true));
+        return Ok(scope.with_nullability(compared, true));
     }
-    // The null-safe comparison is never null itself, which only this form says.
-    Ok(if operator == Operator::IsNotDistinctFrom { truth(compared.expr.is_true()) } else { compared })
+
+    // A null-safe comparison is never null, but DataFusion derives that only with IS TRUE.
+    Ok(if operator == Operator::IsNotDistinctFrom { boolean_value(compared.expr.is_true()) } else { compared })
 }
 
-/// Both operands in their common type, which must pass a test. Two nulls get the default type.
+/// Casts both operands to their common type, which must satisfy `test`. Two nulls get the type `default`.
 fn operands(
     scope: &Scope<'_>,
     args: &mut Args<'_>,
@@ -70,30 +74,30 @@ fn operands(
 }
 
 fn logical(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
-    let (left, right) = operands(scope, args, DataType::Boolean, |own| own == &DataType::Boolean)?;
+    let (left, right) = operands(scope, args, DataType::Boolean, |data_type| data_type == &DataType::Boolean)?;
     let operator = if args.name == "and" { Operator::And } else { Operator::Or };
     // DataFusion would simplify `a AND (b AND a)` to `b AND a`, in which `a` no longer guards `b`.
     let repeats_left = split_binary(&right.expr, operator).contains(&&left.expr);
     let right = if repeats_left { split_binary_owned(right.expr, operator) } else { vec![right.expr] };
-    Ok(truth(right.into_iter().fold(left.expr, |all, next| binary_expr(all, operator, next))))
+    Ok(boolean_value(right.into_iter().fold(left.expr, |all, next| binary_expr(all, operator, next))))
 }
 
-fn like_several(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
-    scope.reusing(args.next()?, |value| {
+fn like_any_or_all(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    scope.with_shared_value(args.next()?, |value| {
         let mut conditions = Vec::new();
         for pattern in args.rest() {
-            let matches = scope.call("like", vec![value.clone(), pattern], args.whole)?.expr;
+            let matches = scope.call("like", vec![value.clone(), pattern], args.call_expr)?.expr;
             conditions.push(if args.name.starts_with("not") { Expr::Not(Box::new(matches)) } else { matches });
         }
         let combine = if args.name.ends_with("any") { Expr::or } else { Expr::and };
-        Ok(truth(conditions.into_iter().reduce(combine).unwrap_or_default()))
+        Ok(boolean_value(conditions.into_iter().reduce(combine).unwrap_or_default()))
     })
 }
 
 fn between(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
-    scope.reusing(args.next()?, |value| {
+    scope.with_shared_value(args.next()?, |value| {
         let above = scope.compare(value.clone(), Operator::GtEq, args.next()?, &args.sql())?;
-        Ok(truth(above.expr.and(scope.compare(value, Operator::LtEq, args.next()?, &args.sql())?.expr)))
+        Ok(boolean_value(above.expr.and(scope.compare(value, Operator::LtEq, args.next()?, &args.sql())?.expr)))
     })
 }
 
@@ -103,17 +107,18 @@ fn is_in(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         list.push(scope.ordered_key(value, &sql)?);
     }
 
-    // DataFusion combines the lists of two conditions as sets, which is wrong for columns and nulls in them.
+    // DataFusion merges two IN lists as sets, which is wrong if they contain columns or nulls.
     let value = list.remove(0);
-    let is_constant = |item: &Expr| matches!(scope.evaluated(item), Ok(Some(own)) if !own.is_null());
-    let (listed, others): (Vec<_>, Vec<_>) = list.into_iter().map(|item| item.expr).partition(is_constant);
-    if others.is_empty() && (listed.is_empty() || Effects::of(&value.expr).is_deterministic()) {
-        return Ok(truth(value.expr.in_list(listed, false)));
+    let is_constant = |item: &Expr| matches!(scope.constant_value(item), Ok(Some(constant)) if !constant.is_null());
+    let (constants, others): (Vec<_>, Vec<_>) = list.into_iter().map(|item| item.expr).partition(is_constant);
+    if others.is_empty() && (constants.is_empty() || Effects::of(&value.expr).is_deterministic()) {
+        return Ok(boolean_value(value.expr.in_list(constants, false)));
     }
-    scope.reusing(value, |value| {
-        let listed = (!listed.is_empty()).then(|| value.expr.clone().in_list(listed, false));
-        let tests = listed.into_iter().chain(others.into_iter().map(|item| value.expr.clone().eq(item)));
-        Ok(truth(tests.reduce(Expr::or).unwrap_or_default()))
+
+    scope.with_shared_value(value, |value| {
+        let constants = (!constants.is_empty()).then(|| value.expr.clone().in_list(constants, false));
+        let tests = constants.into_iter().chain(others.into_iter().map(|item| value.expr.clone().eq(item)));
+        Ok(boolean_value(tests.reduce(Expr::or).unwrap_or_default()))
     })
 }
 

@@ -8,7 +8,7 @@ use andiron_values::SparkError;
 use super::super::scope::{Scope, Typed};
 
 impl Scope<'_> {
-    /// A call of a `udf` or `pandas_udf`, made in place or registered before.
+    /// Resolves a call of a `udf` or `pandas_udf`, inline or registered.
     pub(crate) fn python_call(&self, udf: &spec::PythonUdf, arguments: &[spec::Expr]) -> Result<Typed, SparkError> {
         if arguments
             .iter()
@@ -16,6 +16,7 @@ impl Scope<'_> {
         {
             return Err(SparkError::unsupported("a table as the argument of a function"));
         }
+
         let names = arguments.iter().map(|argument| match argument {
             spec::Expr::NamedArgument { name, .. } => Some(name.clone()),
             _ => None,
@@ -29,7 +30,8 @@ impl Scope<'_> {
         self.bound_call(KernelSpec::Python(spec), args)
     }
 
-    /// A `udtf` as a function that gives an array of rows. An added argument has a 1 for each constant argument and a 0 for the others.
+    /// Treats a `udtf` as a function that returns an array of rows. An extra string argument has a 1 for each constant
+    /// argument and a 0 for each other.
     fn python_table_function(
         &self,
         udf: &spec::PythonUdf,
@@ -38,16 +40,17 @@ impl Scope<'_> {
     ) -> Result<PythonSpec, SparkError> {
         let constants = args.iter().map(|arg| Ok(if self.folded(arg)?.is_some() { '1' } else { '0' }));
         args.push(Typed::text(&constants.collect::<Result<String, SparkError>>()?));
-        let returning = |of| {
-            let udf = spec::PythonUdf { output_type: Some(of), ..udf.clone() };
+
+        let returning = |output_type| {
+            let udf = spec::PythonUdf { output_type: Some(output_type), ..udf.clone() };
             PythonSpec::new(&udf, names.clone(), self.session.conf().time_zone_name())
         };
         let row = match &udf.output_type {
             Some(declared) => declared.clone(),
-            // Asked for a string, the worker answers with the schema that `analyze` gives.
+            // When the output type is STRING, the worker returns the schema from `analyze`.
             None => {
                 let values = args.iter().map(|arg| {
-                    Ok(match self.evaluated(&arg.expr)? {
+                    Ok(match self.constant_value(&arg.expr)? {
                         Some(constant) => constant.to_array()?,
                         None => arrow::array::new_null_array(&arg.data_type, 1),
                     })

@@ -1,5 +1,5 @@
-//! Functions of binary records: `from_avro`, `to_avro`, `from_protobuf`, `to_protobuf`, and `from_json` and `to_json` with a
-//! schema registry.
+//! Functions of binary records: `from_avro`, `to_avro`, `from_protobuf`, `to_protobuf`, and `from_json` and `to_json`
+//! with a schema registry.
 
 use andiron_codecs::avro::{self, Shape};
 use andiron_codecs::registry::option;
@@ -16,28 +16,28 @@ use super::super::names::pretty;
 use super::super::scope::{Scope, Typed, is_bytes};
 
 impl Scope<'_> {
-    /// The functions of this file, which look at their arguments before these become values.
+    /// Resolves the functions of this module, which need their unresolved arguments. `None` for any other function.
     pub(super) fn record_call(
         &self,
         name: &str,
         arguments: &[spec::Expr],
-        whole: &spec::Expr,
+        call_expr: &spec::Expr,
     ) -> Result<Option<Typed>, SparkError> {
         Ok(Some(match (name, arguments) {
-            ("from_avro", [value, schema, options @ ..]) => self.read_avro(value, schema, options, whole)?,
+            ("from_avro", [value, schema, options @ ..]) => self.read_avro(value, schema, options, call_expr)?,
             ("to_avro", [value, options @ ..]) => self.write_avro(value, options)?,
             ("schema_of_avro", [schema, options @ ..]) => {
                 let options = self.option_map(options)?;
                 Typed::text(&sql_string(&avro::type_of(&self.constant_text(schema)?, Shape::parse(&options)?)?))
             }
-            ("from_protobuf", [value, message, rest @ ..]) => self.read_protobuf(value, message, rest, whole)?,
+            ("from_protobuf", [value, message, rest @ ..]) => self.read_protobuf(value, message, rest, call_expr)?,
             ("to_protobuf", [value, message, rest @ ..]) => self.write_protobuf(value, message, rest)?,
-            ("from_json", [value, schema, options @ ..]) if self.names_registry(options) => {
-                self.read_framed_json(value, schema, options, whole)?
+            ("from_json", [value, schema, options @ ..]) if self.has_registry_url(options) => {
+                self.read_framed_json(value, schema, options, call_expr)?
             }
-            ("to_json", [value, options @ ..]) if self.names_registry(options) => {
+            ("to_json", [value, options @ ..]) if self.has_registry_url(options) => {
                 let options = self.option_map(options)?;
-                let texts = self.format_call(name, arguments, whole)?;
+                let texts = self.format_call(name, arguments, call_expr)?;
                 let (Some(texts), Some(_)) = (texts, option(&options, "url")) else { return Ok(None) };
                 self.bound_call(KernelSpec::ToFramedJson { options, values: self.expr(value)?.data_type }, vec![texts])?
             }
@@ -45,7 +45,7 @@ impl Scope<'_> {
         }))
     }
 
-    fn names_registry(&self, options: &[spec::Expr]) -> bool {
+    fn has_registry_url(&self, options: &[spec::Expr]) -> bool {
         let keys = ["schema.registry.url", "confluent.schema.registry.url"];
         self.option_map(options).is_ok_and(|options| keys.iter().any(|key| options.get(key).is_some()))
     }
@@ -55,14 +55,14 @@ impl Scope<'_> {
         value: &spec::Expr,
         schema: &spec::Expr,
         options: &[spec::Expr],
-        whole: &spec::Expr,
+        call_expr: &spec::Expr,
     ) -> Result<Typed, SparkError> {
-        // A cast to text, as is usual before `from_json`, would damage the id.
+        // A cast to STRING, which is usual before `from_json`, would corrupt the schema id.
         let uncast = match value {
-            spec::Expr::Cast { expr, .. } => self.bytes_argument(expr, whole).ok(),
+            spec::Expr::Cast { expr, .. } => self.bytes_argument(expr, call_expr).ok(),
             _ => None,
         };
-        let value = uncast.map_or_else(|| self.bytes_argument(value, whole), Ok)?;
+        let value = uncast.map_or_else(|| self.bytes_argument(value, call_expr), Ok)?;
         let spec = KernelSpec::FromFramedJson {
             schema: self.constant_text(schema)?,
             options: self.option_map(options)?,
@@ -72,14 +72,14 @@ impl Scope<'_> {
         self.bound_call(spec, vec![value])
     }
 
-    /// A column of bytes.
-    pub(super) fn bytes_argument(&self, value: &spec::Expr, whole: &spec::Expr) -> Result<Typed, SparkError> {
+    /// Resolves an argument that must be BINARY.
+    pub(super) fn bytes_argument(&self, value: &spec::Expr, call_expr: &spec::Expr) -> Result<Typed, SparkError> {
         let value = self.expr(value)?;
         if is_bytes(&value.data_type) || value.data_type == DataType::Null {
             return Ok(value);
         }
-        let (sql, shown) = (pretty(whole), sql_name(&value.data_type));
-        Err(SparkError::unexpected_input_type(&sql, "first", "\"BINARY\"", &sql, &shown))
+        let (sql, type_name) = (pretty(call_expr), sql_name(&value.data_type));
+        Err(SparkError::unexpected_input_type(&sql, "first", "\"BINARY\"", &sql, &type_name))
     }
 
     fn read_avro(
@@ -87,9 +87,9 @@ impl Scope<'_> {
         value: &spec::Expr,
         schema: &spec::Expr,
         options: &[spec::Expr],
-        whole: &spec::Expr,
+        call_expr: &spec::Expr,
     ) -> Result<Typed, SparkError> {
-        let value = self.bytes_argument(value, whole)?;
+        let value = self.bytes_argument(value, call_expr)?;
         let spec = KernelSpec::FromAvro { schema: self.constant_text(schema)?, options: self.option_map(options)? };
         self.bound_call(spec, vec![value])
     }
@@ -105,7 +105,8 @@ impl Scope<'_> {
         self.bound_call(KernelSpec::ToAvro { schema, options, values, nullable }, vec![value])
     }
 
-    /// The definitions and options behind a message's name: a descriptor as bytes or as a file, or neither.
+    /// Parses the arguments after the message name: an optional descriptor set, as bytes or a file path, and the
+    /// options.
     fn descriptor(&self, rest: &[spec::Expr]) -> Result<(Option<Vec<u8>>, Options), SparkError> {
         let is_map = |expr: &spec::Expr| {
             matches!(expr, spec::Expr::Literal(spec::Literal::Map { .. }))
@@ -115,6 +116,7 @@ impl Scope<'_> {
             [first, ..] if !is_map(first) => (Some(first), &rest[1..]),
             _ => (None, rest),
         };
+
         let bytes = descriptor.map(|expr| {
             let value = self.expr(expr)?;
             if let Expr::Literal(ScalarValue::Binary(bytes) | ScalarValue::BinaryView(bytes), _) = &value.expr {
@@ -138,9 +140,9 @@ impl Scope<'_> {
         value: &spec::Expr,
         message: &spec::Expr,
         rest: &[spec::Expr],
-        whole: &spec::Expr,
+        call_expr: &spec::Expr,
     ) -> Result<Typed, SparkError> {
-        let value = self.bytes_argument(value, whole)?;
+        let value = self.bytes_argument(value, call_expr)?;
         let message = self.constant_text(message)?;
         let (descriptor, options) = self.descriptor(rest)?;
         self.bound_call(KernelSpec::FromProtobuf { message, descriptor, options }, vec![value])

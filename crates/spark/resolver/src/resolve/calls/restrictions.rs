@@ -1,4 +1,5 @@
-//! Calls that Spark refuses although the usual implicit casts would give them a meaning. Only calls that a user wrote are checked.
+//! Calls that Spark rejects although the usual implicit casts would make them valid. Only calls that a user wrote are
+//! checked.
 
 use andiron_functions::scalar::table::{element_of, invalid_parameter, pair_of};
 use andiron_plan::spec;
@@ -9,16 +10,17 @@ use super::super::coerce::{has_exact_common_type, sql_name};
 use super::super::scope::{Scope, Typed, is_text};
 use super::Args;
 
-pub(super) fn check(scope: &Scope<'_>, name: &str, values: &[Typed], whole: &spec::Expr) -> Result<(), SparkError> {
+pub(super) fn check(scope: &Scope<'_>, name: &str, values: &[Typed], call_expr: &spec::Expr) -> Result<(), SparkError> {
     let types: Vec<&T> = values.iter().map(|value| &value.data_type).collect();
-    let call = Args::new("", Vec::new(), whole);
-    if let Some((at, wanted)) = wrong_type(name, &types) {
-        return Err(call.refuse_at(at, wanted, types[at]));
+    let call = Args::new("", Vec::new(), call_expr);
+    if let Some((index, expected)) = wrong_type(name, &types) {
+        return Err(call.type_error_at(index, expected, types[index]));
     }
     if let Some(subclass) = mismatch(scope, name, &types) {
         let types: Vec<String> = types.into_iter().map(sql_name).collect();
         return Err(call.mismatch(subclass, &format!("`{name}` does not take arguments of the types {types:?}")));
     }
+
     let not_constant = |class: &str, state: &'static str, parameter: &str| {
         Err(SparkError::analysis(
             class,
@@ -36,7 +38,7 @@ pub(super) fn check(scope: &Scope<'_>, name: &str, values: &[Typed], whole: &spe
             Err(invalid_parameter("ZERO_INDEX", name, "strfmt", "expects %1$, %2$ and so on, but got %0$"))
         }
         ("sort_array", [_, order]) => scope.foldable(order, "ascendingOrder", &call.sql()).map(drop),
-        ("ceil" | "floor", [_, scale]) if scope.evaluated(&scale.expr)?.is_none_or(|scale| scale.is_null()) => {
+        ("ceil" | "floor", [_, scale]) if scope.constant_value(&scale.expr)?.is_none_or(|scale| scale.is_null()) => {
             not_constant("NON_FOLDABLE_ARGUMENT", "42K08", "scale")
         }
         ("date_part", [field, _]) if scope.folded(field)?.is_none() => {
@@ -57,12 +59,12 @@ pub(super) fn check(scope: &Scope<'_>, name: &str, values: &[Typed], whole: &spe
 
 /// The position of an argument that Spark does not cast, and the type that it must have.
 fn wrong_type(name: &str, types: &[&T]) -> Option<(usize, &'static str)> {
-    let is_string = |own: &T| is_text(own) || own.is_null();
-    let is_int = |own: &T| matches!(own, T::Int8 | T::Int16 | T::Int32);
+    let is_string = |data_type: &T| is_text(data_type) || data_type.is_null();
+    let is_int = |data_type: &T| matches!(data_type, T::Int8 | T::Int16 | T::Int32);
     Some(match (name, types) {
         ("array_sort", [T::Null])
         | ("array_append" | "array_prepend" | "element_at" | "try_element_at" | "get", [T::Null, _]) => (0, "ARRAY"),
-        // Spark refuses this too; programs written for Andiron may rely on it.
+        // Spark rejects this too; programs written for Andiron may rely on it.
         ("element_at", [T::List(_), T::Int64]) => return None,
         ("element_at" | "try_element_at", [T::List(_), index]) if !is_int(index) => (1, "INT"),
         ("array_repeat", [_, count]) if !is_int(count) && !count.is_null() => (1, "INT"),
@@ -78,7 +80,7 @@ fn wrong_type(name: &str, types: &[&T]) -> Option<(usize, &'static str)> {
     })
 }
 
-/// The subclass of DATATYPE_MISMATCH for arguments that do not fit one another.
+/// The subclass of DATATYPE_MISMATCH for arguments whose types are incompatible with each other.
 fn mismatch(scope: &Scope<'_>, name: &str, types: &[&T]) -> Option<&'static str> {
     let has_null = types.contains(&&T::Null);
     Some(match (name, types) {
@@ -96,7 +98,7 @@ fn mismatch(scope: &Scope<'_>, name: &str, types: &[&T]) -> Option<&'static str>
         ("array_union" | "array_except" | "array_intersect" | "arrays_overlap", [_, _]) if has_null => {
             "BINARY_ARRAY_DIFF_TYPES"
         }
-        ("concat", _) if has_null && types.iter().any(|own| matches!(own, T::List(_))) => "DATA_DIFF_TYPES",
+        ("concat", _) if has_null && types.iter().any(|data_type| matches!(data_type, T::List(_))) => "DATA_DIFF_TYPES",
         ("coalesce" | "nvl" | "least" | "greatest", values) | ("if" | "nvl2", [_, values @ ..])
             if values.windows(2).any(|pair| field_names_differ(scope, pair[0], pair[1])) =>
         {

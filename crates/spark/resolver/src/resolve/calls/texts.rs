@@ -1,4 +1,4 @@
-//! Functions of text whose type depends on their arguments, and what a session says of itself.
+//! String functions whose type depends on their arguments, and functions that describe the session.
 
 use andiron_connectors::connector::FileProperty;
 use andiron_functions::scalar::kernels::KernelId;
@@ -42,8 +42,8 @@ pub(super) const RULES: &[Rule] = &[
 
 fn type_name(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let fields = scope.interval_fields([args.written(0)], &args.peek());
-    let own = types::with_interval_fields(types::from_arrow_type(&args.peek())?, fields);
-    Ok(Typed::text(&andiron_plan::types::simple_string(&own)))
+    let spark_type = types::with_interval_fields(types::from_arrow_type(&args.peek())?, fields);
+    Ok(Typed::text(&andiron_plan::types::simple_string(&spark_type)))
 }
 
 fn to_binary(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
@@ -55,14 +55,14 @@ fn to_binary(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
             return Err(args.mismatch("INVALID_ARG_VALUE", "the `fmt` must be 'hex', 'utf-8', 'utf8' or 'base64'"));
         }
     };
-    Ok(scope.declared(scope.tabled(&mut args.with(values))?, nullable))
+    Ok(scope.with_nullability(scope.call_definition(&mut args.with(values))?, nullable))
 }
 
 fn concat(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     if args.count == 0 {
         return Ok(Typed::text(""));
     }
-    if !args.all(|own| !matches!(own, DataType::List(_))) {
+    if !args.all(|data_type| !matches!(data_type, DataType::List(_))) {
         let values = scope.unify(args.rest(), &args.sql())?;
         return scope.apply("array_concat", KernelId::ArrayConcat, Nulls::Given, type_of_first(&values), values);
     }
@@ -80,7 +80,7 @@ fn mask(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         }
         values.push(value);
     }
-    scope.tabled(&mut args.with(values))
+    scope.call_definition(&mut args.with(values))
 }
 
 fn regexp_replace(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
@@ -88,7 +88,7 @@ fn regexp_replace(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     if values[3].as_integer().is_some_and(|position| position <= 0) {
         return Err(args.mismatch("VALUE_OUT_OF_RANGE", "the `position` must be positive"));
     }
-    scope.tabled(&mut args.with(values))
+    scope.call_definition(&mut args.with(values))
 }
 
 /// A cast to STRING repairs invalid UTF-8, so these functions look at the bytes before it.
@@ -101,7 +101,7 @@ fn utf8(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     {
         value = source;
     }
-    scope.tabled(&mut args.with(vec![value]))
+    scope.call_definition(&mut args.with(vec![value]))
 }
 
 fn format_number(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
@@ -112,8 +112,8 @@ fn format_number(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 
 fn to_char(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     match args.peek() {
-        DataType::Date32 | DataType::Timestamp(..) => scope.call("date_format", args.rest(), args.whole),
-        own if is_bytes(&own) => {
+        DataType::Date32 | DataType::Timestamp(..) => scope.call("date_format", args.rest(), args.call_expr),
+        data_type if is_bytes(&data_type) => {
             let values = scope.take_all(args, &[Arg::Bytes, Arg::Text])?;
             let decodes = values[1].as_text().is_some_and(|format| format.eq_ignore_ascii_case("utf-8"));
             scope.apply(
@@ -124,8 +124,8 @@ fn to_char(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
                 values,
             )
         }
-        own => {
-            let values = vec![scope.cast(args.next()?, &decimal_for(&own))?, scope.take(args, Arg::Text)?];
+        data_type => {
+            let values = vec![scope.cast(args.next()?, &decimal_for(&data_type))?, scope.take(args, Arg::Text)?];
             scope.apply(args.name, KernelId::ToChar, Nulls::Given, DataType::Utf8View, values)
         }
     }

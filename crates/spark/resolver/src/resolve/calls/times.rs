@@ -1,4 +1,4 @@
-//! Functions of dates, timestamps and intervals that are more than a row of a table.
+//! Date, timestamp and interval functions that need more than a table entry.
 
 use andiron_functions::scalar::intervals::{CALENDAR, DAY_TIME, YEAR_MONTH, is_ansi_interval, is_interval};
 use andiron_functions::scalar::kernels::KernelId;
@@ -13,12 +13,11 @@ use super::super::names::pretty;
 use super::super::scope::{Scope, Typed};
 use super::{Args, Resolution, Rule, rule};
 
-/// TIMESTAMP_NTZ.
-pub(super) const WALL_CLOCK: DataType = DataType::Timestamp(TimeUnit::Microsecond, None);
+pub(super) const TIMESTAMP_NTZ: DataType = DataType::Timestamp(TimeUnit::Microsecond, None);
 
 pub(super) const RULES: &[Rule] = &[
     rule(&["current_timestamp"], 0..=0, |_, _| Ok(now())),
-    rule(&["localtimestamp"], 0..=0, |scope, _| scope.cast(now(), &WALL_CLOCK)),
+    rule(&["localtimestamp"], 0..=0, |scope, _| scope.cast(now(), &TIMESTAMP_NTZ)),
     rule(&["current_date"], 0..=0, |scope, _| scope.cast(now(), &DataType::Date32)),
     rule(&["current_timezone"], 0..=0, |scope, _| Ok(Typed::text(&scope.session.conf().time_zone_name()))),
     rule(&["unix_timestamp"], 0..=2, unix_timestamp),
@@ -46,7 +45,7 @@ fn now() -> Typed {
 fn result_type(function: &str) -> DataType {
     match function.rsplit('_').next() {
         Some("date") => DataType::Date32,
-        Some("ntz") => WALL_CLOCK,
+        Some("ntz") => TIMESTAMP_NTZ,
         _ => instant(),
     }
 }
@@ -58,7 +57,7 @@ fn unix_timestamp(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
             let value = scope.take(args, Arg::AnyTimestamp)?;
             scope.apply("unix_timestamp", KernelId::UnixTimestamp, Nulls::Failure, DataType::Int64, vec![value])
         }
-        _ => parsed(scope, args, DataType::Int64),
+        _ => parse_with_pattern(scope, args, DataType::Int64),
     }
 }
 
@@ -68,18 +67,18 @@ fn to_timestamp(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         DataType::Date32 | DataType::Timestamp(..) if args.count == 2 => {
             let value = args.next()?;
             let nullable = scope.may_be_null(&value) || !scope.rules.ansi || args.name.starts_with("try_");
-            return Ok(scope.declared(scope.cast(value, &returns)?, nullable));
+            return Ok(scope.with_nullability(scope.cast(value, &returns)?, nullable));
         }
         DataType::Date32 | DataType::Timestamp(..) => args.next()?,
-        _ if args.count == 2 => return parsed(scope, args, returns),
-        own if own.is_numeric() && returns == instant() => args.next()?,
+        _ if args.count == 2 => return parse_with_pattern(scope, args, returns),
+        data_type if data_type.is_numeric() && returns == instant() => args.next()?,
         _ => scope.take(args, Text)?,
     };
-    scope.cast_by(value, &returns, scope.rules.ansi && !args.name.starts_with("try_"))
+    scope.cast_with_mode(value, &returns, scope.rules.ansi && !args.name.starts_with("try_"))
 }
 
-/// Text read by a pattern.
-fn parsed(scope: &Scope<'_>, args: &mut Args<'_>, returns: DataType) -> Resolution {
+/// Parses a string with a datetime pattern.
+fn parse_with_pattern(scope: &Scope<'_>, args: &mut Args<'_>, returns: DataType) -> Resolution {
     let values = scope.take_all(args, &[Text])?;
     let name = if args.name.starts_with("try_") { "try_parse_time" } else { "parse_time" };
     scope.apply(name, KernelId::ParseTime, Nulls::Failure, returns, values)
@@ -87,7 +86,11 @@ fn parsed(scope: &Scope<'_>, args: &mut Args<'_>, returns: DataType) -> Resoluti
 
 /// NaN and the infinities give null.
 fn timestamp_seconds(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
-    if args.peek().is_floating() { scope.cast_by(args.next()?, &instant(), false) } else { scope.tabled(args) }
+    if args.peek().is_floating() {
+        scope.cast_with_mode(args.next()?, &instant(), false)
+    } else {
+        scope.call_definition(args)
+    }
 }
 
 fn make_timestamp(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
@@ -111,8 +114,8 @@ fn make_interval(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 fn convert_timezone(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let from =
         if args.count == 3 { scope.take(args, Text)? } else { Typed::text(&scope.session.conf().time_zone_name()) };
-    let values = vec![from, scope.take(args, Text)?, scope.cast(args.next()?, &WALL_CLOCK)?];
-    scope.apply(args.name, KernelId::ConvertTimezone, Nulls::Given, WALL_CLOCK, values)
+    let values = vec![from, scope.take(args, Text)?, scope.cast(args.next()?, &TIMESTAMP_NTZ)?];
+    scope.apply(args.name, KernelId::ConvertTimezone, Nulls::Given, TIMESTAMP_NTZ, values)
 }
 
 fn time_bucket(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
@@ -123,6 +126,7 @@ fn time_bucket(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     if scope.folded(&scope.amount(size.clone()))?.and_then(|size| size.as_integer()).is_some_and(|size| size <= 0) {
         return Err(args.mismatch("VALUE_OUT_OF_RANGE", "the `bucketSize` must be positive"));
     }
+
     let time = scope.take(args, Arg::AnyTimestamp)?;
     let origin =
         if args.count == 3 { args.next()? } else { Typed::literal(ScalarValue::TimestampMicrosecond(Some(0), None)) };
@@ -132,10 +136,10 @@ fn time_bucket(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 
 fn window_time(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let end = scope.field(args.next()?, "end")?;
-    scope.call("-", vec![end, Typed::literal(ScalarValue::DurationMicrosecond(Some(1)))], args.whole)
+    scope.call("-", vec![end, Typed::literal(ScalarValue::DurationMicrosecond(Some(1)))], args.call_expr)
 }
 
-/// What `extract` and `date_part` call their fields, as functions.
+/// Maps a field name of `extract` and `date_part` to the function that computes it.
 fn field_function(field: &str) -> Option<&'static str> {
     Some(match field.to_uppercase().as_str() {
         "YEAR" | "Y" | "YEARS" | "YR" | "YRS" => "year",
@@ -162,9 +166,10 @@ fn date_part(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         SparkError::analysis("INVALID_EXTRACT_FIELD", "42601", format!("Cannot extract {quoted} from {source}."))
             .with("field", quoted)
             .with("expr", source);
-    let (Some(function), of) = (field_function(field), args.peek()) else { return Err(invalid) };
+
+    let (Some(function), source_type) = (field_function(field), args.peek()) else { return Err(invalid) };
     let returns = match function {
-        "seconds_with_fraction" if !is_interval(&of) => {
+        "seconds_with_fraction" if !is_interval(&source_type) => {
             let values = scope.take_all(args, &[Arg::AnyTimestamp])?;
             return scope.apply(
                 function,
@@ -174,8 +179,10 @@ fn date_part(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
                 values,
             );
         }
-        _ if !is_interval(&of) => return scope.call(function, args.rest(), args.whole),
-        _ if of != CALENDAR && (of == YEAR_MONTH) != matches!(function, "year" | "month") => return Err(invalid),
+        _ if !is_interval(&source_type) => return scope.call(function, args.rest(), args.call_expr),
+        _ if source_type != CALENDAR && (source_type == YEAR_MONTH) != matches!(function, "year" | "month") => {
+            return Err(invalid);
+        }
         "year" | "dayofmonth" => DataType::Int32,
         "month" | "hour" | "minute" => DataType::Int8,
         "seconds_with_fraction" => DataType::Decimal128(8, 6),
