@@ -34,7 +34,6 @@ pub use target::check_target;
 pub use types::{Nulls, Shape, avro_type, avro_type_as, spark_type};
 pub(crate) use write::Writer;
 
-/// Parses the text of a schema.
 pub fn parse(text: &str) -> Result<Arc<DataSchema>, SparkError> {
     let parsed = DataSchema::parse(text, &[]).map_err(|why| {
         // Spark lets the exception of Avro's own parser through.
@@ -43,37 +42,37 @@ pub fn parse(text: &str) -> Result<Arc<DataSchema>, SparkError> {
     Ok(Arc::new(parsed))
 }
 
-/// Reads the records of a column: `from_avro`.
+/// The kernel of `from_avro`.
 pub struct Reader {
-    /// The schema of the values that come out.
+    /// The reader's schema.
     schema: Arc<DataSchema>,
     shape: Shape,
     mode: Mode,
-    /// The type that the schema has in Spark, or less of it.
+    /// The Spark type of the reader's schema, possibly with fields pruned.
     target: SparkType,
     returns: DataType,
     from: Origin,
-    /// How all records are read, if they have one schema.
+    /// The resolution for all records, if they have the same writer's schema.
     resolution: Option<Resolution>,
     key: String,
 }
 
-/// Where the schema of a record comes from.
+/// The source of the writer's schema.
 pub enum Origin {
-    /// All records have the same.
+    /// All records have this schema.
     One(Arc<DataSchema>),
-    /// Each record begins with the id of its own.
+    /// Each record starts with the id of its schema.
     Registry(Arc<SchemaRegistry>),
 }
 
-/// How records of one schema are read.
+/// A writer's schema, and the steps that convert its records to the reader's schema.
 struct Resolution {
     writer: Arc<DataSchema>,
     step: Step,
 }
 
 impl Reader {
-    /// A reader whose values are as `schema` says.
+    /// `schema` is the reader's schema.
     pub fn new(from: Origin, schema: Arc<DataSchema>, mode: Mode, shape: Shape) -> Result<Self, SparkError> {
         let (target, _) = spark_type(&schema, shape)?;
         Self::with(from, schema, mode, shape, target)
@@ -93,6 +92,7 @@ impl Reader {
             Origin::Registry(registry) => registry.key(),
         };
         let key = format!("{mode:?} {shape:?} {returns} {written} {}", schema.text);
+
         let mut reader = Self { schema, shape, mode, target, returns, from, resolution: None, key };
         if let Origin::One(writer) = &reader.from {
             reader.resolution = Some(reader.resolve(Arc::clone(writer))?);
@@ -100,7 +100,6 @@ impl Reader {
         Ok(reader)
     }
 
-    /// The type of the values.
     pub fn returns(&self) -> &DataType {
         &self.returns
     }
@@ -115,15 +114,16 @@ impl Reader {
         Ok(Resolution { writer, step })
     }
 
-    /// The values of a column of records.
+    /// Decodes a column of records.
     pub fn read(&self, values: &ArrayRef) -> Result<ArrayRef, SparkError> {
         let corrupt = corrupt_row(self.mode, "MALFORMED_AVRO_MESSAGE", "KD000", "Avro", Column::append_corrupt);
-        let follow = |resolution: &Resolution, input: &mut Input<'_>, column: &mut Column| {
+        let decode = |resolution: &Resolution, input: &mut Input<'_>, column: &mut Column| {
             resolution.step.read(Schemas { writer: &resolution.writer, reader: &self.schema }, input, column)
         };
+
         let decoded = match (&self.resolution, &self.from) {
             (Some(resolution), _) => {
-                read_each(values, &self.returns, |input, column| follow(resolution, input, column), corrupt)
+                read_each(values, &self.returns, |input, column| decode(resolution, input, column), corrupt)
             }
             (None, Origin::One(_)) => Err(SparkError::internal("a reader without a resolution")),
             (None, Origin::Registry(registry)) => {
@@ -132,8 +132,8 @@ impl Reader {
                     let id = framed_id(input)?;
                     let resolve =
                         |writer| self.resolve(writer).map_err(|error| DecodeError::unresolved(error.message()));
-                    let read = schemas.get(id, resolve).and_then(|resolution| follow(resolution, input, column));
-                    read.map_err(|bad| bad.with_schema_id(id))
+                    let read = schemas.get(id, resolve).and_then(|resolution| decode(resolution, input, column));
+                    read.map_err(|error| error.with_schema_id(id))
                 };
                 let result = read_each(values, &self.returns, read, corrupt);
                 schemas.finish(result)
@@ -158,7 +158,7 @@ impl BoundKernel for Reader {
 
     fn with_fields(&self, wanted: &dyn Fn(&str) -> bool) -> Option<(Arc<dyn BoundKernel>, DataType)> {
         let SparkType::Struct(all) = &self.target else { return None };
-        // The fields of a union's struct are its branches: a record has one of them, wanted or not.
+        // The fields of a union's struct are its branches. A record may have any of them, so none can be pruned.
         if types::is_struct_of_branches(&self.schema) {
             return None;
         }
@@ -166,6 +166,7 @@ impl BoundKernel for Reader {
         if fields.len() == all.fields.len() {
             return None;
         }
+
         let from = match &self.from {
             Origin::One(writer) => Origin::One(Arc::clone(writer)),
             Origin::Registry(registry) => Origin::Registry(Arc::clone(registry)),
@@ -177,19 +178,19 @@ impl BoundKernel for Reader {
     }
 }
 
-/// Writes values as records: `to_avro`.
+/// The kernel of `to_avro`.
 pub struct ToAvro {
     schema: Arc<DataSchema>,
     /// The schema to use if the subject does not have the first one.
     fallback: Option<Arc<DataSchema>>,
     subject: Option<Subject>,
-    /// The schema in use and the prefix with its id, from the first batch on.
+    /// The schema in use and the record prefix with its id. Set at the first batch.
     framing: Mutex<Option<(Arc<DataSchema>, Vec<u8>)>>,
     key: String,
 }
 
 impl ToAvro {
-    /// A writer of values by a schema, which is checked against their type.
+    /// Returns an error if the schema cannot hold the type `values`.
     pub fn new(
         schema: Arc<DataSchema>,
         fallback: Option<Arc<DataSchema>>,
@@ -234,7 +235,7 @@ impl BoundKernel for ToAvro {
     }
 }
 
-/// The type in Spark of a schema's text, for `schema_of_avro`.
+/// Returns the Spark type of a schema, for `schema_of_avro`.
 pub fn type_of(text: &str, shape: Shape) -> Result<SparkType, SparkError> {
     Ok(spark_type(&*parse(text)?, shape)?.0)
 }

@@ -1,4 +1,5 @@
-//! Columns under construction that can take back what was appended last: a record is known to be whole only at its end.
+//! Column builders for Avro and Protobuf. They support truncation, because a record is known to be valid only at its
+//! end.
 
 use std::sync::Arc;
 
@@ -14,14 +15,14 @@ use arrow::datatypes::{ArrowNativeType, DataType, FieldRef, Fields, IntervalUnit
 use crate::input::Slice;
 use crate::map_keys::without_repeated_keys;
 
-/// The values of a column of records.
+/// The result of decoding a column of records.
 pub struct Decoded {
     pub values: ArrayRef,
-    /// Whether a string was not valid UTF-8, and now has U+FFFD in it.
+    /// Whether invalid UTF-8 in a string was replaced by U+FFFD.
     pub(crate) has_invalid_text: bool,
 }
 
-/// Which rows have a value. Nothing is kept while all have.
+/// The validity of each row. It stays empty until the first null.
 #[derive(Debug, Default)]
 pub(crate) struct Validity(Vec<bool>);
 
@@ -33,7 +34,7 @@ impl Validity {
         }
     }
 
-    /// `before` is the number of rows until now.
+    /// Appends a null. `before` is the number of rows that precede it.
     fn null(&mut self, before: usize) {
         if self.0.is_empty() {
             self.0.resize(before, true);
@@ -50,7 +51,7 @@ impl Validity {
     }
 }
 
-/// Values of one width.
+/// A builder of fixed-width values.
 #[derive(Debug)]
 pub struct Flat<T> {
     values: Vec<T>,
@@ -91,65 +92,67 @@ impl<T: ArrowNativeType> Flat<T> {
     }
 }
 
-/// Texts or bytes: short ones in the view itself, others where the records keep them or, if these do not, in `own`.
+/// A builder of strings or bytes. A short value is inlined in its view. A long one points into the buffers of the input
+/// records or, if it is not in them, is copied to `copied`.
 #[derive(Debug)]
 pub struct Views {
     views: Vec<u128>,
     valid: Validity,
-    own: Vec<u8>,
+    copied: Vec<u8>,
     is_text: bool,
 }
 
-/// The number that stands for `own` until the number of the records' buffers is known.
-const OWN: u32 = u32::MAX;
+/// A placeholder for the buffer index of `copied`, until the number of input buffers is known.
+const COPIED: u32 = u32::MAX;
 
 impl Views {
     #[inline]
     pub fn push(&mut self, slice: Slice<'_>) {
-        if slice.is_kept() || slice.bytes.len() <= MAX_INLINE_VIEW_LEN as usize {
+        if slice.is_buffered() || slice.bytes.len() <= MAX_INLINE_VIEW_LEN as usize {
             self.views.push(make_view(slice.bytes, slice.buffer, slice.offset));
         } else {
-            // More than 4 GiB are refused at the end.
-            let at = u32::try_from(self.own.len()).unwrap_or(u32::MAX);
-            self.own.extend_from_slice(slice.bytes);
-            self.views.push(make_view(slice.bytes, OWN, at));
+            // `finish` rejects more than 4 GiB.
+            let at = u32::try_from(self.copied.len()).unwrap_or(u32::MAX);
+            self.copied.extend_from_slice(slice.bytes);
+            self.views.push(make_view(slice.bytes, COPIED, at));
         }
         self.valid.valid();
     }
 
     fn finish(mut self, buffers: &[Buffer], has_invalid_text: &mut bool) -> Result<ArrayRef, SparkError> {
-        let mut all = buffers.to_vec();
-        if !self.own.is_empty() {
-            if u32::try_from(self.own.len()).is_err() {
+        let mut all_buffers = buffers.to_vec();
+        if !self.copied.is_empty() {
+            if u32::try_from(self.copied.len()).is_err() {
                 return Err(SparkError::unsupported("texts of more than 4 GiB in one batch"));
             }
-            let own = u128::from(u32::try_from(all.len()).unwrap_or(OWN)) << 64;
-            let mask = u128::from(OWN) << 64;
+            let index = u128::from(u32::try_from(all_buffers.len()).unwrap_or(COPIED)) << 64;
+            let mask = u128::from(COPIED) << 64;
             for view in &mut self.views {
-                // The lowest 32 bits of a view are its length, the third 32 bits are the number of its buffer.
+                // Bits 0 to 31 of a view are its length, bits 64 to 95 its buffer index.
                 if *view & u128::from(u32::MAX) > u128::from(MAX_INLINE_VIEW_LEN) && *view & mask == mask {
-                    *view = (*view & !mask) | own;
+                    *view = (*view & !mask) | index;
                 }
             }
-            all.push(Buffer::from_vec(self.own));
+            all_buffers.push(Buffer::from_vec(self.copied));
         }
+
         let views = ScalarBuffer::from(self.views);
         let nulls = self.valid.finish();
         if !self.is_text {
-            return Ok(Arc::new(BinaryViewArray::try_new(views, all, nulls)?));
+            return Ok(Arc::new(BinaryViewArray::try_new(views, all_buffers, nulls)?));
         }
-        if let Ok(texts) = StringViewArray::try_new(views.clone(), all.clone(), nulls.clone()) {
+        if let Ok(texts) = StringViewArray::try_new(views.clone(), all_buffers.clone(), nulls.clone()) {
             return Ok(Arc::new(texts));
         }
-        // What is no UTF-8 becomes U+FFFD, as Java shows it.
+
+        // Replace invalid UTF-8 by U+FFFD, as Java does.
         *has_invalid_text = true;
-        let bytes = BinaryViewArray::try_new(views, all, nulls)?;
+        let bytes = BinaryViewArray::try_new(views, all_buffers, nulls)?;
         let texts = bytes.iter().map(|bytes| bytes.map(String::from_utf8_lossy)).collect::<StringViewArray>();
         Ok(Arc::new(texts))
     }
 }
 
-/// Lists of values.
 #[derive(Debug)]
 pub struct ListColumn {
     field: FieldRef,
@@ -158,7 +161,6 @@ pub struct ListColumn {
     valid: Validity,
 }
 
-/// Keys and values.
 #[derive(Debug)]
 pub struct MapColumn {
     entries: FieldRef,
@@ -168,7 +170,6 @@ pub struct MapColumn {
     valid: Validity,
 }
 
-/// Fields side by side.
 #[derive(Debug)]
 pub struct StructColumn {
     fields: Fields,
@@ -177,7 +178,7 @@ pub struct StructColumn {
     valid: Validity,
 }
 
-/// A column under construction.
+/// A column builder of any type.
 #[derive(Debug)]
 pub enum Column {
     /// Only nulls, of any type.
@@ -194,20 +195,20 @@ pub enum Column {
     Struct(StructColumn),
 }
 
-fn end(len: usize) -> Result<i32, SparkError> {
+fn check_offset(len: usize) -> Result<i32, SparkError> {
     i32::try_from(len).map_err(|_| SparkError::unsupported("more than 2^31 elements in the lists of one batch"))
 }
 
-/// Where the elements of a list ended; a list too long for an offset is refused when the column is finished.
-fn mark(offsets: &mut Vec<i32>, len: usize) {
+/// Records the end of a list. `finish` rejects a length that overflows the offset.
+fn push_offset(offsets: &mut Vec<i32>, len: usize) {
     offsets.push(i32::try_from(len).unwrap_or(i32::MAX));
 }
 
 impl Column {
-    /// An empty column of one of the engine's own types.
+    /// Creates an empty column. `data_type` is one of the Arrow types that the engine uses.
     pub fn new(data_type: &DataType) -> Result<Self, SparkError> {
         let views =
-            |is_text| Self::Views(Views { views: Vec::new(), valid: Validity::default(), own: Vec::new(), is_text });
+            |is_text| Self::Views(Views { views: Vec::new(), valid: Validity::default(), copied: Vec::new(), is_text });
         Ok(match data_type {
             DataType::Boolean => Self::Boolean(Flat::new()),
             DataType::Int8
@@ -250,7 +251,7 @@ impl Column {
         })
     }
 
-    /// Makes room for so many rows at the top.
+    /// Reserves capacity for `rows` rows, but not for the elements of lists and maps.
     pub fn reserve(&mut self, rows: usize) {
         match self {
             Self::Null(..) => {}
@@ -263,10 +264,10 @@ impl Column {
             Self::Views(views) => views.views.reserve(rows),
             Self::List(list) => list.offsets.reserve(rows),
             Self::Map(map) => map.offsets.reserve(rows),
-            Self::Struct(of) => {
-                // Thousands of columns that nearly all rows leave out would be paid for at once.
-                if of.columns.len() <= 256 {
-                    of.columns.iter_mut().for_each(|column| column.reserve(rows));
+            Self::Struct(struct_column) => {
+                // Very wide structs tend to be sparse; do not allocate for all of their fields up front.
+                if struct_column.columns.len() <= 256 {
+                    struct_column.columns.iter_mut().for_each(|column| column.reserve(rows));
                 }
             }
         }
@@ -284,11 +285,11 @@ impl Column {
             Self::Views(views) => views.views.len(),
             Self::List(list) => list.offsets.len() - 1,
             Self::Map(map) => map.offsets.len() - 1,
-            Self::Struct(of) => of.len,
+            Self::Struct(struct_column) => struct_column.len,
         }
     }
 
-    /// Appends null, to the columns within too: a field of a null struct is null.
+    /// Appends a null. The fields of a null struct are null too.
     pub fn append_null(&mut self) {
         match self {
             Self::Null(len, _) => *len += 1,
@@ -304,32 +305,32 @@ impl Column {
             }
             Self::List(list) => {
                 list.valid.null(list.offsets.len() - 1);
-                mark(&mut list.offsets, list.child.len());
+                push_offset(&mut list.offsets, list.child.len());
             }
             Self::Map(map) => {
                 map.valid.null(map.offsets.len() - 1);
-                mark(&mut map.offsets, map.columns[0].len());
+                push_offset(&mut map.offsets, map.columns[0].len());
             }
-            Self::Struct(of) => {
-                of.columns.iter_mut().for_each(Self::append_null);
-                of.valid.null(of.len);
-                of.len += 1;
+            Self::Struct(struct_column) => {
+                struct_column.columns.iter_mut().for_each(Self::append_null);
+                struct_column.valid.null(struct_column.len);
+                struct_column.len += 1;
             }
         }
     }
 
-    /// Appends what stands for a record that cannot be read: a struct of nulls, or null.
+    /// Appends the row for a malformed record: a struct of nulls, or null for other types.
     pub(crate) fn append_corrupt(&mut self) {
         match self {
-            Self::Struct(of) => {
-                of.columns.iter_mut().for_each(Self::append_null);
-                of.end_row();
+            Self::Struct(struct_column) => {
+                struct_column.columns.iter_mut().for_each(Self::append_null);
+                struct_column.end_row();
             }
             other => other.append_null(),
         }
     }
 
-    /// Takes back what was appended after so many rows, be it whole or not.
+    /// Discards everything after the first `rows` rows, including a partly appended row.
     pub fn truncate(&mut self, rows: usize) {
         match self {
             Self::Null(len, _) => *len = rows.min(*len),
@@ -346,23 +347,23 @@ impl Column {
             Self::List(list) => {
                 list.offsets.truncate(rows + 1);
                 list.valid.truncate(rows);
-                list.child.truncate(last(&list.offsets));
+                list.child.truncate(last_offset(&list.offsets));
             }
             Self::Map(map) => {
                 map.offsets.truncate(rows + 1);
                 map.valid.truncate(rows);
-                let len = last(&map.offsets);
+                let len = last_offset(&map.offsets);
                 map.columns.iter_mut().for_each(|column| column.truncate(len));
             }
-            Self::Struct(of) => {
-                of.columns.iter_mut().for_each(|column| column.truncate(rows));
-                of.len = rows.min(of.len);
-                of.valid.truncate(rows);
+            Self::Struct(struct_column) => {
+                struct_column.columns.iter_mut().for_each(|column| column.truncate(rows));
+                struct_column.len = rows.min(struct_column.len);
+                struct_column.valid.truncate(rows);
             }
         }
     }
 
-    /// The finished column; `buffers` are those of the records.
+    /// Builds the array. `buffers` are the data buffers of the input records.
     pub fn finish(self, buffers: &[Buffer]) -> Result<Decoded, SparkError> {
         let mut has_invalid_text = false;
         Ok(Decoded { values: self.into_array(buffers, &mut has_invalid_text)?, has_invalid_text })
@@ -383,13 +384,13 @@ impl Column {
             Self::Decimal(flat, precision, scale) => flat.finish(DataType::Decimal128(precision, scale))?,
             Self::Views(views) => views.finish(buffers, has_invalid_text)?,
             Self::List(list) => {
-                end(list.child.len())?;
+                check_offset(list.child.len())?;
                 let offsets = OffsetBuffer::new(ScalarBuffer::from(list.offsets));
                 let child = list.child.into_array(buffers, has_invalid_text)?;
                 Arc::new(ListArray::try_new(list.field, offsets, child, list.valid.finish())?)
             }
             Self::Map(map) => {
-                end(map.columns[0].len())?;
+                check_offset(map.columns[0].len())?;
                 let DataType::Struct(pair) = map.entries.data_type() else {
                     return Err(SparkError::internal("a map without entries"));
                 };
@@ -401,24 +402,25 @@ impl Column {
                 let (offsets, entries) = without_repeated_keys(offsets, entries)?;
                 Arc::new(MapArray::try_new(Arc::clone(&map.entries), offsets, entries, map.valid.finish(), false)?)
             }
-            Self::Struct(of) => {
-                let nulls = of.valid.finish();
-                let columns = of.columns.into_iter().map(|column| column.into_array(buffers, has_invalid_text));
+            Self::Struct(struct_column) => {
+                let nulls = struct_column.valid.finish();
+                let columns =
+                    struct_column.columns.into_iter().map(|column| column.into_array(buffers, has_invalid_text));
                 let columns = columns.collect::<Result<Vec<_>, _>>()?;
-                Arc::new(StructArray::try_new_with_length(of.fields, columns, nulls, of.len)?)
+                Arc::new(StructArray::try_new_with_length(struct_column.fields, columns, nulls, struct_column.len)?)
             }
         })
     }
 }
 
-fn last(offsets: &[i32]) -> usize {
+fn last_offset(offsets: &[i32]) -> usize {
     offsets.last().and_then(|end| usize::try_from(*end).ok()).unwrap_or_default()
 }
 
 impl ListColumn {
     /// Ends a list after its elements have been appended to the child.
     pub(crate) fn end_row(&mut self) {
-        mark(&mut self.offsets, self.child.len());
+        push_offset(&mut self.offsets, self.child.len());
         self.valid.valid();
     }
 }
@@ -426,7 +428,7 @@ impl ListColumn {
 impl MapColumn {
     /// Ends a map after its entries have been appended.
     pub(crate) fn end_row(&mut self) {
-        mark(&mut self.offsets, self.columns[0].len());
+        push_offset(&mut self.offsets, self.columns[0].len());
         self.valid.valid();
     }
 }
@@ -441,7 +443,6 @@ impl StructColumn {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used, clippy::panic)]
 mod tests {
     use arrow::array::{Array, AsArray};
     use arrow::datatypes::Field;
@@ -449,27 +450,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_that_was_begun_can_be_taken_back() {
+    fn truncate_discards_a_partly_appended_row() {
         let list = DataType::List(Arc::new(Field::new("element", DataType::Int32, true)));
         let fields = Fields::from(vec![Field::new("a", DataType::Utf8View, true), Field::new("b", list, true)]);
         let mut column = Column::new(&DataType::Struct(fields)).unwrap();
-        let append = |column: &mut Column, text: &str, is_whole: bool| {
-            let Column::Struct(of) = column else { panic!() };
-            let [Column::Views(a), Column::List(b)] = of.columns.as_mut_slice() else { panic!() };
-            a.push(Slice::elsewhere(text.as_bytes()));
+        let append = |column: &mut Column, text: &str, is_complete: bool| {
+            let Column::Struct(struct_column) = column else { panic!() };
+            let [Column::Views(a), Column::List(b)] = struct_column.columns.as_mut_slice() else { panic!() };
+            a.push(Slice::unbuffered(text.as_bytes()));
             let Column::Int(elements, _) = &mut *b.child else { panic!() };
             elements.push(7);
-            if is_whole {
+            if is_complete {
                 b.end_row();
-                of.end_row();
+                struct_column.end_row();
             }
         };
+
         append(&mut column, "a text of more than twelve bytes", true);
         append(&mut column, "half", false);
         column.truncate(1);
         column.append_corrupt();
         column.append_null();
         append(&mut column, "last", true);
+
         let done = column.finish(&[]).unwrap().values;
         let done = done.as_struct();
         assert_eq!((done.len(), done.null_count()), (4, 1));

@@ -1,6 +1,6 @@
-//! A seeded mutation fuzzer for the columnar decoders. It shares its corpus and input format with the libFuzzer target `records`,
-//! which cannot reach this crate without compiling DataFusion with sanitizers. See docs/development/fuzzing.md.
-#![allow(clippy::unwrap_used)]
+//! A seeded mutation fuzzer for the columnar decoders. It shares its corpus and input format with the libFuzzer target
+//! `records`, which cannot reach this crate without compiling DataFusion with sanitizers. See
+//! docs/development/fuzzing.md.
 
 use std::sync::Arc;
 
@@ -40,13 +40,14 @@ fn decoder(is_avro: bool, text: &str, options: &Options, mode: Mode) -> Option<B
     Some(Box::new(protobuf::Reader::new(Arc::new(schema), message, choices, mode, None, String::new()).ok()?))
 }
 
-/// Decodes mutations of one input; none if its schema is not one for columns.
+/// Decodes mutations of one corpus input. Returns `None` if the input has no usable Avro or Protobuf schema.
 fn round(input: &[u8], random: &mut Random) -> Option<()> {
     let (is_avro, end) =
         ([Some(true), None, Some(false)][usize::from(input[0]) % 3]?, input.iter().position(|byte| *byte == 0xFF)?);
-    // Without the message index of Protobuf.
+    // Skip the separator and, for Protobuf, the message index.
     let record = input.get(end + if is_avro { 1 } else { 2 }..)?;
     let text = if random.below(4) == 0 { mutate(random, &input[1..end]) } else { input[1..end].to_vec() };
+
     let flags = [
         "emit.default.values",
         "enums.as.ints",
@@ -58,6 +59,7 @@ fn round(input: &[u8], random: &mut Random) -> Option<()> {
     options.set("recursive.fields.max.depth", "2");
     let decoder = |mode| decoder(is_avro, &String::from_utf8_lossy(&text), &options, mode);
     let (strict, lenient) = (decoder(Mode::FailFast)?, decoder(Mode::Permissive)?);
+
     for _ in 0..20 {
         let changed = mutate(random, record);
         match strict.run(&[records(&[&changed])], 1) {
@@ -72,7 +74,7 @@ fn round(input: &[u8], random: &mut Random) -> Option<()> {
 }
 
 #[test]
-fn mutated_records_are_read_or_refused_and_leave_other_rows_alone() {
+fn mutated_records_are_read_or_rejected_without_affecting_other_rows() {
     let folder = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../fuzz/corpus/records")).unwrap();
     let mut corpus: Vec<_> = folder.map(|file| std::fs::read(file.unwrap().path()).unwrap()).collect();
     corpus.sort();

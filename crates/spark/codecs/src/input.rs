@@ -1,4 +1,4 @@
-//! The bytes of one record, read from front to back.
+//! A cursor over the bytes of one binary record.
 
 use std::fmt;
 
@@ -21,6 +21,12 @@ impl DecodeError {
     #[cold]
     pub fn new(why: impl Into<String>) -> Self {
         Self(Box::new((Cause::Malformed, why.into())))
+    }
+
+    /// The error for a decoder whose plan does not match the column that it was given.
+    #[cold]
+    pub(crate) fn wrong_column() -> Self {
+        Self::new("a value that does not fit its column")
     }
 
     /// The error for a valid record that the reader's schema cannot hold.
@@ -53,13 +59,13 @@ impl fmt::Display for DecodeError {
 
 pub type Read<T> = Result<T, DecodeError>;
 
-/// The bytes are in no buffer of the column: they have to be copied to be kept.
-const NOWHERE: u32 = u32::MAX;
+/// The buffer index of bytes that are in no Arrow buffer, and so must be copied.
+const NO_BUFFER: u32 = u32::MAX;
 
-/// Elements of lists that take no byte of their record, for one batch: a few bytes could ask for any number of them.
+/// The maximum number of zero-byte list elements in one batch. Otherwise a few bytes could declare any number of them.
 const FREE_ELEMENTS_MAX: usize = 1 << 16;
 
-/// Part of a record, and where its column keeps it.
+/// Bytes of a record, with their position in the buffers of the input column.
 #[derive(Debug, Clone, Copy)]
 pub struct Slice<'a> {
     pub bytes: &'a [u8],
@@ -68,31 +74,30 @@ pub struct Slice<'a> {
 }
 
 impl<'a> Slice<'a> {
-    /// Bytes that no column keeps.
-    pub(crate) fn elsewhere(bytes: &'a [u8]) -> Self {
-        Self { bytes, buffer: NOWHERE, offset: 0 }
+    /// Wraps bytes that are in no Arrow buffer.
+    pub(crate) fn unbuffered(bytes: &'a [u8]) -> Self {
+        Self { bytes, buffer: NO_BUFFER, offset: 0 }
     }
 
-    /// A part of them.
     pub fn part(&self, start: usize, len: usize) -> Self {
-        let offset = if self.is_kept() { self.offset + u32::try_from(start).unwrap_or_default() } else { 0 };
+        let offset = if self.is_buffered() { self.offset + u32::try_from(start).unwrap_or_default() } else { 0 };
         Self { bytes: &self.bytes[start..start + len], buffer: self.buffer, offset }
     }
 
-    /// Whether a column keeps them.
-    pub(crate) fn is_kept(&self) -> bool {
-        self.buffer != NOWHERE
+    /// Whether the bytes are in a buffer of the input column.
+    pub(crate) fn is_buffered(&self) -> bool {
+        self.buffer != NO_BUFFER
     }
 }
 
-/// What is left of a record.
+/// The unread part of a record.
 #[derive(Debug)]
 pub struct Input<'a> {
     rest: &'a [u8],
     len: usize,
     buffer: u32,
     offset: u32,
-    /// See [`FREE_ELEMENTS_MAX`].
+    /// The remaining budget of zero-byte elements; see [`FREE_ELEMENTS_MAX`].
     pub free: usize,
 }
 
@@ -101,63 +106,63 @@ impl<'a> Input<'a> {
         FREE_ELEMENTS_MAX
     }
 
-    /// A record of a column.
+    /// Reads one row of a column.
     pub(crate) fn of_row(records: &'a BinaryViewArray, row: usize, free: usize) -> Self {
         let rest = records.value(row);
         let view = ByteView::from(records.views()[row]);
         let is_inline = view.length <= MAX_INLINE_VIEW_LEN;
-        let (buffer, offset) = if is_inline { (NOWHERE, 0) } else { (view.buffer_index, view.offset) };
+        let (buffer, offset) = if is_inline { (NO_BUFFER, 0) } else { (view.buffer_index, view.offset) };
         Self { rest, len: rest.len(), buffer, offset, free }
     }
 
-    /// Bytes that no column keeps.
+    /// Reads bytes that are in no Arrow buffer.
     pub(crate) fn of_bytes(rest: &'a [u8], free: usize) -> Self {
-        Self { rest, len: rest.len(), buffer: NOWHERE, offset: 0, free }
+        Self { rest, len: rest.len(), buffer: NO_BUFFER, offset: 0, free }
     }
 
     pub fn left(&self) -> usize {
         self.rest.len()
     }
 
-    /// The records of a block, kept in the first buffer of their column.
+    /// Reads a block of records that will be buffer 0 of the result.
     pub fn of_buffer(rest: &'a [u8], free: usize) -> Self {
         Self { rest, len: rest.len(), buffer: 0, offset: 0, free }
     }
 
-    /// A part of a record as one by itself.
+    /// Reads a part of a record, such as a nested message.
     pub(crate) fn of_slice(slice: Slice<'a>) -> Self {
         let Slice { bytes, buffer, offset } = slice;
         Self { rest: bytes, len: bytes.len(), buffer, offset, free: 0 }
     }
 
-    /// Where the next byte is, counted from the first.
+    /// The number of bytes read so far.
     #[inline]
     pub fn at(&self) -> usize {
         self.len - self.rest.len()
     }
 
-    /// The next bytes.
+    /// Consumes `count` bytes.
     #[inline]
     pub fn take(&mut self, count: usize) -> Read<Slice<'a>> {
-        let Some((bytes, rest)) = self.rest.split_at_checked(count) else { return Err(self.short(count)) };
+        let Some((bytes, rest)) = self.rest.split_at_checked(count) else { return Err(self.truncated(count)) };
         let offset = self.offset + u32::try_from(self.at()).unwrap_or_default();
         self.rest = rest;
-        Ok(Slice { bytes, buffer: self.buffer, offset: if self.buffer == NOWHERE { 0 } else { offset } })
+        Ok(Slice { bytes, buffer: self.buffer, offset: if self.buffer == NO_BUFFER { 0 } else { offset } })
     }
 
     #[cold]
-    fn short(&self, count: usize) -> DecodeError {
+    fn truncated(&self, count: usize) -> DecodeError {
         DecodeError::new(format!("{count} bytes are wanted where {} are left", self.rest.len()))
     }
 
     #[inline]
     pub fn array<const N: usize>(&mut self) -> Read<[u8; N]> {
-        let Some((bytes, rest)) = self.rest.split_first_chunk::<N>() else { return Err(self.short(N)) };
+        let Some((bytes, rest)) = self.rest.split_first_chunk::<N>() else { return Err(self.truncated(N)) };
         self.rest = rest;
         Ok(*bytes)
     }
 
-    /// A number in groups of seven bits, the lowest first.
+    /// Reads an unsigned LEB128 integer.
     #[inline]
     pub(crate) fn varint(&mut self) -> Read<u64> {
         if let [byte, rest @ ..] = self.rest
@@ -171,32 +176,32 @@ impl<'a> Input<'a> {
 
     fn long_varint(&mut self) -> Read<u64> {
         let mut value = 0u64;
-        for (place, byte) in self.rest.iter().take(10).enumerate() {
+        for (index, byte) in self.rest.iter().take(10).enumerate() {
             let bits = u64::from(byte & 0x7F);
-            if place == 9 && bits > 1 {
+            if index == 9 && bits > 1 {
                 break;
             }
-            value |= bits << (7 * place);
+            value |= bits << (7 * index);
             if byte & 0x80 == 0 {
-                self.rest = &self.rest[place + 1..];
+                self.rest = &self.rest[index + 1..];
                 return Ok(value);
             }
         }
         Err(if self.rest.len() < 10 {
-            self.short(self.rest.len() + 1)
+            self.truncated(self.rest.len() + 1)
         } else {
             DecodeError::new("a number is too long")
         })
     }
 
-    /// A varint with its sign in the lowest bit.
+    /// Reads a zigzag-encoded varint.
     #[inline]
     pub(crate) fn zigzag(&mut self) -> Read<i64> {
         let value = self.varint()?;
         Ok((value >> 1).cast_signed() ^ -(value & 1).cast_signed())
     }
 
-    /// Counts an element that took no byte.
+    /// Charges a zero-byte element to the budget.
     pub fn free_element(&mut self) -> Read<()> {
         self.free = self.free.checked_sub(1).ok_or_else(|| DecodeError::new("too many elements without data"))?;
         Ok(())
@@ -204,13 +209,12 @@ impl<'a> Input<'a> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 
     #[test]
-    fn numbers_end_in_time() {
-        let number = |bytes: &[u8]| Input::of_bytes(bytes, 0).zigzag().map_err(|bad| bad.to_string());
+    fn truncated_and_overlong_varints_are_errors() {
+        let number = |bytes: &[u8]| Input::of_bytes(bytes, 0).zigzag().map_err(|error| error.to_string());
         assert_eq!(number(&[1]), Ok(-1));
         assert_eq!(number(&[0xFE, 0xFF, 0xFF, 0xFF, 0x0F]), Ok(i64::from(i32::MAX)));
         let mut lowest = [0xFF; 10];
@@ -222,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_of_a_record_are_found_again_in_its_buffers() {
+    fn slices_point_into_the_buffers_of_the_column() {
         let long = b"a record of more than twelve bytes".as_slice();
         let records = BinaryViewArray::from_iter_values([b"short".as_slice(), long]);
         let mut input = Input::of_row(&records, 1, 0);
@@ -230,6 +234,6 @@ mod tests {
         let slice = input.take(16).unwrap();
         let at = slice.offset as usize;
         assert_eq!(&records.data_buffers()[slice.buffer as usize][at..at + 16], slice.bytes);
-        assert!(slice.is_kept() && !Input::of_row(&records, 0, 0).take(3).unwrap().is_kept());
+        assert!(slice.is_buffered() && !Input::of_row(&records, 0, 0).take(3).unwrap().is_buffered());
     }
 }

@@ -1,8 +1,9 @@
 //! JSON as Spark reads and writes it: `from_json`, `to_json`.
 //!
-//! Reading is in two steps. A row's text becomes a tape: by simd-json if the text is strict JSON (nearly always), else by our
-//! own lenient parser, which takes what Jackson takes for Spark. Then the tape's values go straight into Arrow builders; a
-//! value that does not fit its column leaves null there and marks the row, and the rest of the row is kept.
+//! Reading has two steps. First a row is parsed into a tape: by simd-json if it is strict JSON, as nearly all rows are,
+//! and otherwise by a lenient parser that accepts what Jackson accepts under Spark's settings. Then the tape's values
+//! are appended to Arrow builders. A value of the wrong type becomes null and marks the row as malformed; the other
+//! values of the row are kept.
 
 mod columns;
 mod extract;
@@ -11,6 +12,7 @@ mod lenient;
 mod options;
 mod reader;
 mod records;
+mod strict;
 mod tape;
 mod write;
 

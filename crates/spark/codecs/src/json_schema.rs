@@ -15,7 +15,7 @@ use crate::kernel::BoundKernel;
 use crate::records::records;
 use crate::registry::{BatchSchemas, SchemaRegistry, Subject};
 
-/// The column type for a shape. Values without one type are their JSON text.
+/// Returns the column type for a shape. Values without a single type are read as their JSON text.
 pub fn spark_type(shape: &Shape) -> SparkType {
     match shape {
         Shape::Unspecified | Shape::Mixed | Shape::String => SparkType::String,
@@ -32,7 +32,8 @@ pub fn spark_type(shape: &Shape) -> SparkType {
     }
 }
 
-/// The JSON schema of what `to_json` writes. Objects are closed and require nothing, so that a new column is backward compatible.
+/// Derives the JSON schema of the output of `to_json`. Objects are closed and have no required properties, so that
+/// adding a column is backward compatible.
 fn schema_of(data_type: &SparkType, options: &Options) -> Value {
     let inner = |data_type| {
         let mut schema = schema_of(data_type, options);
@@ -62,7 +63,7 @@ fn schema_of(data_type: &SparkType, options: &Options) -> Value {
     }
 }
 
-/// `from_json`: checks and removes the schema ids, and reads the rest as any JSON.
+/// The kernel of `from_json`. It checks and strips each record's schema id, and parses the rest as plain JSON.
 pub struct Reader {
     pub json: JsonReader,
     pub mode: JsonMode,
@@ -74,7 +75,8 @@ impl Reader {
     fn texts(&self, values: &ArrayRef, schemas: &mut BatchSchemas<'_, ()>) -> Result<ArrayRef, SparkError> {
         let mut texts = BinaryViewBuilder::with_capacity(values.len());
         for record in &records(values)? {
-            // Without an id in front it may be in a header. With a wrong one the record stays whole, which makes it corrupt.
+            // A record without an id prefix may have its id in a header. A record with an unusable id keeps its prefix,
+            // which makes it malformed.
             let Some((SchemaId::Number(id), text)) = record.and_then(SchemaId::split) else {
                 texts.append_option(record);
                 continue;
@@ -122,12 +124,12 @@ impl BoundKernel for Reader {
     }
 }
 
-/// Puts the schema id in front of the texts of `to_json`.
+/// Prefixes the output of `to_json` with the schema id.
 pub struct Framer {
     subject: Subject,
-    /// The schema of the columns.
+    /// The schema derived from the column type.
     derived: String,
-    /// The subject's schema, if that is used instead; each record is then checked against it.
+    /// The subject's latest schema, if that is used instead. Each record is then validated against it.
     latest: Option<Arc<DataSchema>>,
     key: String,
 }
@@ -156,6 +158,7 @@ impl BoundKernel for Framer {
         let mut record = self.subject.prefix(|| Ok(Schema::new("JSON", &self.derived)))?;
         let (start, mut out) = (record.len(), BinaryViewBuilder::with_capacity(rows));
         let mut validator = self.latest.as_deref().map(DataSchema::validator);
+
         for text in texts {
             let Some(text) = text else {
                 out.append_null();

@@ -9,12 +9,12 @@ use arrow::datatypes::DataType;
 pub trait BoundKernel: Send + Sync {
     fn name(&self) -> &'static str;
 
-    /// Equal for calls of the function that compute the same.
+    /// Identifies the parameters: calls with the same name and key compute the same result.
     fn key(&self) -> &str;
 
     fn run(&self, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SparkError>;
 
-    /// The same for some fields of its struct only, and the type that this has.
+    /// Returns a kernel that computes only the wanted fields of its struct, and that kernel's result type.
     fn with_fields(&self, _wanted: &dyn Fn(&str) -> bool) -> Option<(Arc<dyn BoundKernel>, DataType)> {
         None
     }

@@ -15,6 +15,7 @@ pub mod parse_mode;
 pub mod protobuf;
 pub mod records;
 pub mod registry;
+mod scalar_builder;
 pub mod search;
 #[cfg(test)]
 mod testing;

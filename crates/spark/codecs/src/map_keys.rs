@@ -1,4 +1,4 @@
-//! Keys that a record has more than once in a map. In Avro and in Protobuf the last value counts.
+//! Removes duplicate keys from maps. In Avro and in Protobuf the last value wins.
 
 use std::collections::HashSet;
 use std::hash::Hash;
@@ -12,7 +12,7 @@ use arrow::datatypes::{DataType, Decimal128Type, Int64Type};
 /// Up to this many entries, comparing all pairs of keys is faster than hashing them.
 const PAIRWISE_ENTRIES_MAX: usize = 16;
 
-/// The maps with only the last entry of each key.
+/// Keeps only the last entry for each key of each map.
 pub(super) fn without_repeated_keys(
     offsets: OffsetBuffer<i32>,
     entries: StructArray,
@@ -46,7 +46,7 @@ fn ranges(offsets: &[i32]) -> impl Iterator<Item = std::ops::Range<usize>> {
     offsets.windows(2).map(move |ends| index(ends[0])..index(ends[1]))
 }
 
-/// The entries whose key comes again later in their map.
+/// Returns the entries whose key occurs again later in the same map.
 fn replaced<K: Hash + Eq>(offsets: &[i32], key: impl Fn(usize) -> K) -> Vec<usize> {
     let (mut replaced, mut few, mut many) = (Vec::new(), Vec::new(), HashSet::new());
     for range in ranges(offsets).filter(|range| range.len() > 1) {

@@ -3,19 +3,19 @@
 use andiron_values::{Exception, Options, SparkError};
 use serde::{Deserialize, Serialize};
 
-/// What is done with a row that does not fit.
+/// How a malformed row is handled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ParseMode {
-    /// Null where it does not fit, its text in the column for corrupt records.
+    /// Invalid values become null, and the row's text goes to the corrupt record column.
     Permissive,
-    /// It is left out.
+    /// The row is dropped.
     DropMalformed,
     /// The query fails.
     FailFast,
 }
 
 impl ParseMode {
-    /// `mode` in any case; Spark warns about an unknown one and takes PERMISSIVE.
+    /// Parses the option `mode`, ignoring case. Like Spark, treats an unknown mode as PERMISSIVE.
     pub fn parse(options: &Options) -> Self {
         match options.get("mode").map(str::to_ascii_uppercase).as_deref() {
             Some("DROPMALFORMED") => Self::DropMalformed,
@@ -25,7 +25,7 @@ impl ParseMode {
     }
 }
 
-/// `samplingRatio`, which is above zero.
+/// Parses the option `samplingRatio`, which must be positive.
 pub fn sampling_ratio(options: &Options) -> Result<f64, SparkError> {
     let Some(text) = options.get("samplingRatio") else { return Ok(1.0) };
     match text.trim().parse::<f64>() {
@@ -34,13 +34,13 @@ pub fn sampling_ratio(options: &Options) -> Result<f64, SparkError> {
     }
 }
 
-/// Whether a row is in a sample of the given part of all rows: evenly spread, and the same in every run.
+/// Whether a row is in the sample of the given ratio. The sample is evenly spread and the same in every run.
 #[allow(clippy::cast_precision_loss, reason = "the sample need not be exact")]
 pub fn sampled(row: u64, ratio: f64) -> bool {
     ratio >= 1.0 || row == 0 || ((row + 1) as f64 * ratio).floor() > (row as f64 * ratio).floor()
 }
 
-/// A row that does not fit, in FAILFAST.
+/// Spark's error for a malformed row in FAILFAST mode.
 pub fn malformed(record: &str) -> SparkError {
     SparkError::new(
         Exception::Spark,

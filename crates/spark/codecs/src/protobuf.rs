@@ -5,6 +5,7 @@ mod read;
 mod tests;
 mod types;
 mod versions;
+mod wire;
 mod write;
 
 use std::sync::Arc;
@@ -27,8 +28,8 @@ use read::Plan;
 pub use types::{Choices, spark_type};
 use write::Writer;
 
-/// Messages within messages of which a record of a registry may be one.
-const PLACES_MAX: u64 = 64;
+/// The maximum number of message indexes in a record's prefix, which is the nesting depth of its message type.
+const MESSAGE_INDEXES_MAX: u64 = 64;
 
 /// Spark's error for a descriptor set that cannot be used.
 pub fn schema_error(error: SchemaError) -> SparkError {
@@ -46,7 +47,7 @@ pub fn schema_error(error: SchemaError) -> SparkError {
     }
 }
 
-/// A message by its name; without a name the first of the schema's file.
+/// Finds a message by name. An empty name selects the first message of the schema's file.
 pub fn find_message(schema: &Schema, name: &str) -> Result<usize, SparkError> {
     let found = if name.is_empty() { schema.message_at(&[0]) } else { schema.message(name) };
     found.ok_or_else(|| {
@@ -59,23 +60,23 @@ pub fn find_message(schema: &Schema, name: &str) -> Result<usize, SparkError> {
     })
 }
 
-/// Reads the messages of a column: `from_protobuf`.
+/// The kernel of `from_protobuf`.
 pub struct Reader {
     schema: Arc<Schema>,
     message: usize,
     choices: Choices,
     mode: Mode,
-    /// The type that the message has in Spark, or less of it.
+    /// The Spark type of the message, possibly with fields pruned.
     target: StructType,
     returns: DataType,
     plan: Plan,
-    /// Where each record's own schema is, if it begins with its id.
+    /// Set if each record starts with the id of its schema.
     registry: Option<Arc<SchemaRegistry>>,
     key: String,
 }
 
 impl Reader {
-    /// For messages of a type; `key` says what the schema is.
+    /// `key` identifies the schema and the options.
     pub fn new(
         schema: Arc<Schema>,
         message: usize,
@@ -90,7 +91,6 @@ impl Reader {
         Ok(Self { schema, message, choices, mode, target, returns, plan, registry, key })
     }
 
-    /// The type of the values.
     pub fn returns(&self) -> &DataType {
         &self.returns
     }
@@ -101,24 +101,29 @@ impl Reader {
             return Ok(decoded.values);
         }
 
-        // Strings are validated once for each column. Only if that fails is each one checked, to find the malformed records.
+        // Strings are validated once for each column. Only if that fails is each one checked, to find the malformed
+        // records.
         let choices = Choices { checks_utf8: true, ..self.choices };
         Ok(self.decode(values, Plan::new(&self.schema, self.message, &self.target, choices)?)?.values)
     }
 
     fn decode(&self, values: &ArrayRef, mut plan: Plan) -> Result<Decoded, SparkError> {
         let corrupt = corrupt_row(self.mode, "MALFORMED_PROTOBUF_MESSAGE", "XX000", "Protobuf", Column::append_null);
-        let follow = |plan: &mut Plan, input: &mut Input<'_>, column: &mut Column| -> Read<()> {
+        let decode_message = |plan: &mut Plan, input: &mut Input<'_>, column: &mut Column| -> Read<()> {
             let message = input.take(input.left())?;
-            let Column::Struct(of) = column else { return Err(DecodeError::new("a message without a struct")) };
-            plan.read(message, &mut of.columns)?;
-            of.end_row();
+            let Column::Struct(struct_column) = column else {
+                return Err(DecodeError::new("a message without a struct"));
+            };
+            plan.read(message, &mut struct_column.columns)?;
+            struct_column.end_row();
             Ok(())
         };
+
         let Some(registry) = &self.registry else {
-            return read_each(values, &self.returns, |input, column| follow(&mut plan, input, column), corrupt);
+            return read_each(values, &self.returns, |input, column| decode_message(&mut plan, input, column), corrupt);
         };
-        let (mut schemas, mut places) = (BatchSchemas::new(registry), Vec::new());
+
+        let (mut schemas, mut indexes) = (BatchSchemas::new(registry), Vec::new());
         let name = self.schema.name(self.message);
         let read = |input: &mut Input<'_>, column: &mut Column| -> Read<()> {
             let id = framed_id(input)?;
@@ -129,17 +134,18 @@ impl Reader {
                 });
                 Ok((expected, changed, schema))
             })?;
-            read_places(input, &mut places)?;
-            match schema.message_at(&places) {
-                // Fields go by their numbers, so one plan reads all versions.
+
+            read_message_indexes(input, &mut indexes)?;
+            match schema.message_at(&indexes) {
+                // Fields are identified by number, so one plan reads all versions.
                 Some(found) if Some(found) == *expected => match changed {
-                    None => follow(&mut plan, input, column),
+                    None => decode_message(&mut plan, input, column),
                     Some(why) => Err(DecodeError::unresolved(why.as_str()).with_schema_id(id)),
                 },
                 Some(found) => {
                     Err(DecodeError::new(format!("a record is a message {}, not {name}", schema.name(found))))
                 }
-                None => Err(DecodeError::new(format!("the schema with the id {id} has no message at {places:?}"))),
+                None => Err(DecodeError::new(format!("the schema with the id {id} has no message at {indexes:?}"))),
             }
         };
         let result = read_each(values, &self.returns, read, corrupt);
@@ -147,16 +153,17 @@ impl Reader {
     }
 }
 
-/// Which message of its file a record is: the places of the messages around it and its own.
-fn read_places(input: &mut Input<'_>, places: &mut Vec<usize>) -> Read<()> {
+/// Reads the message indexes of Confluent's wire format: the path to the record's message type within its file.
+fn read_message_indexes(input: &mut Input<'_>, indexes: &mut Vec<usize>) -> Read<()> {
     let count = input.zigzag()?.cast_unsigned();
-    if count > PLACES_MAX {
+    if count > MESSAGE_INDEXES_MAX {
         return Err(DecodeError::new("the record does not say which message it is"));
     }
-    places.clear();
-    places.extend((count == 0).then_some(0));
+    indexes.clear();
+    indexes.extend((count == 0).then_some(0));
     for _ in 0..count {
-        places.push(usize::try_from(input.zigzag()?).map_err(|_| DecodeError::new("a message with a negative place"))?);
+        indexes
+            .push(usize::try_from(input.zigzag()?).map_err(|_| DecodeError::new("a message with a negative place"))?);
     }
     Ok(())
 }
@@ -176,7 +183,8 @@ impl BoundKernel for Reader {
 
     fn with_fields(&self, wanted: &dyn Fn(&str) -> bool) -> Option<(Arc<dyn BoundKernel>, DataType)> {
         let fields: Vec<_> = self.target.fields.iter().filter(|field| wanted(&field.name)).cloned().collect();
-        // Any field can make a record malformed, and whether the result is null must not depend on the fields that a query uses.
+        // Any field can make a record malformed, and whether the result is null must not depend on the fields that a
+        // query uses.
         if fields.len() == self.target.fields.len() || self.mode == Mode::Permissive {
             return None;
         }
@@ -195,21 +203,21 @@ impl BoundKernel for Reader {
     }
 }
 
-/// Writes structs as messages: `to_protobuf`.
+/// The kernel of `to_protobuf`.
 pub struct ToProtobuf {
     schema: Arc<Schema>,
     message: usize,
     subject: Option<Subject>,
-    /// What is registered, if the schema came as a descriptor.
+    /// The files to register, if the schema was given as a descriptor set.
     files: Vec<SourceFile>,
-    /// The message's place in its file, which follows the schema id.
+    /// The encoded message indexes, which follow the schema id.
     indexes: Vec<u8>,
     key: String,
 }
 
 impl ToProtobuf {
-    /// A writer of messages of a type, against which the values' type is checked. `descriptor` is the source of the schema, unless
-    /// that is the subject's latest.
+    /// Returns an error if the message cannot hold the type `values`. `descriptor` is the source of the schema, unless
+    /// the schema is the subject's latest.
     pub fn new(
         schema: Arc<Schema>,
         message: usize,
@@ -219,9 +227,11 @@ impl ToProtobuf {
         key: String,
     ) -> Result<Self, SparkError> {
         Writer::new(&schema).check(message, values)?;
+
         let (name, refused) = (schema.name(message), |why: String| SparkError::plain(Exception::Analysis, why));
         let files = descriptor.filter(|_| subject.is_some()).map(|set| source_files(set, name));
         let files = files.transpose().map_err(refused)?.unwrap_or_default();
+
         let indexes = match files.split_last() {
             _ if subject.is_none() => Some(Vec::new()),
             None => schema.indexes_of(message),

@@ -1,5 +1,5 @@
-//! Binary records as columns: Avro and Protobuf, by schemas that a program or a registry gives. Values go from the bytes of a
-//! record into Arrow's buffers without an object for the row; texts and bytes are not copied.
+//! The code that Avro and Protobuf share. Values go from the bytes of a record into Arrow buffers without an
+//! intermediate row object; strings and bytes are not copied.
 
 use andiron_values::{Exception, Options, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray};
@@ -8,26 +8,26 @@ use arrow::datatypes::DataType;
 use crate::columns::{Column, Decoded};
 use crate::input::{DecodeError, Input, Read};
 
-/// Levels of types in a schema.
+/// The maximum nesting depth of a schema.
 pub(crate) const TYPE_DEPTH_MAX: usize = 100;
 
-/// Columns that one schema makes, those within columns included: types that are used by name can double at every level.
+/// The maximum number of columns of a schema, including nested ones. Named types can double the number at every level.
 pub(crate) const COLUMNS_MAX: usize = 20_000;
 
-/// List elements without data that each record may have before it draws on the limit of its batch.
+/// The number of zero-byte list elements that each record may have before it uses the budget of its batch.
 const FREE_ELEMENTS_PER_RECORD: usize = 64;
 
-/// What happens to a record that cannot be read.
+/// How a malformed record is handled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Mode {
-    /// It is null, or for Avro a struct of nulls.
+    /// The result is null, or for Avro a struct of nulls.
     Permissive,
-    /// It ends the query.
+    /// The query fails.
     FailFast,
 }
 
 impl Mode {
-    /// The option `mode`, by default FAILFAST.
+    /// Parses the option `mode`. The default is FAILFAST.
     pub fn parse(options: &Options, function: &str) -> Result<Self, SparkError> {
         match options.get("mode").map(str::to_ascii_uppercase).as_deref() {
             None | Some("FAILFAST") => Ok(Self::FailFast),
@@ -40,13 +40,13 @@ impl Mode {
             )
             .with("funcName", format!("`{function}`"))
             .with("mode", "DROPMALFORMED")),
-            // Spark takes any other word for this one.
+            // Spark treats an unknown mode as PERMISSIVE.
             Some(_) => Ok(Self::Permissive),
         }
     }
 }
 
-/// The bytes of a column of records, whatever kind of bytes they came as.
+/// Converts a column of records to binary views.
 pub fn records(values: &ArrayRef) -> Result<BinaryViewArray, SparkError> {
     if let Some(views) = values.as_binary_view_opt() {
         return Ok(views.clone());
@@ -57,8 +57,7 @@ pub fn records(values: &ArrayRef) -> Result<BinaryViewArray, SparkError> {
     Ok(arrow::compute::cast(values, &DataType::BinaryView)?.as_binary_view().clone())
 }
 
-/// Reads every record of a column into a column of values. After a malformed record, `corrupt` says what takes its place: an
-/// error, or a row that it appends.
+/// Decodes each record of a column. For a malformed record, `corrupt` appends a replacement row or returns an error.
 pub(crate) fn read_each(
     values: &ArrayRef,
     returns: &DataType,
@@ -69,22 +68,25 @@ pub(crate) fn read_each(
     let mut column = Column::new(returns)?;
     column.reserve(records.len());
     let mut free = Input::free_elements();
+
     for row in 0..records.len() {
         if records.is_null(row) {
             column.append_null();
             continue;
         }
+
         let mut input = Input::of_row(&records, row, free + FREE_ELEMENTS_PER_RECORD);
-        if let Err(bad) = read(&mut input, &mut column) {
-            if bad.fails_query() {
-                return Err(SparkError::plain(Exception::Spark, bad.to_string()));
+        if let Err(error) = read(&mut input, &mut column) {
+            if error.fails_query() {
+                return Err(SparkError::plain(Exception::Spark, error.to_string()));
             }
             column.truncate(row);
-            corrupt(bad, &mut column)?;
+            corrupt(error, &mut column)?;
         } else {
             free = free.min(input.free);
         }
     }
+
     column.finish(records.data_buffers())
 }
 
@@ -93,10 +95,10 @@ pub(crate) fn corrupt_row(
     mode: Mode,
     class: &'static str,
     state: &'static str,
-    what: &'static str,
+    format_name: &'static str,
     append: fn(&mut Column),
 ) -> impl Fn(DecodeError, &mut Column) -> Result<(), SparkError> {
-    move |bad, column| {
+    move |error, column| {
         if mode == Mode::Permissive {
             append(column);
             return Ok(());
@@ -106,10 +108,27 @@ pub(crate) fn corrupt_row(
             class,
             state,
             format!(
-                "Malformed {what} messages are detected in message deserialization. Parse Mode: FAILFAST. To process malformed {} message as null result, try setting the option 'mode' as 'PERMISSIVE'. ({bad})",
-                if what == "Avro" { "Avro" } else { "protobuf" },
+                "Malformed {format_name} messages are detected in message deserialization. Parse Mode: FAILFAST. To process malformed {} message as null result, try setting the option 'mode' as 'PERMISSIVE'. ({error})",
+                if format_name == "Avro" { "Avro" } else { "protobuf" },
             ),
         )
         .with("mode", "FAILFAST"))
     }
+}
+
+/// Appends an unsigned LEB128 integer.
+#[inline]
+pub(crate) fn put_varint(mut value: u64, out: &mut Vec<u8>) {
+    while value >= 0x80 {
+        out.push(value.to_le_bytes()[0] | 0x80);
+        value >>= 7;
+    }
+    out.push(value.to_le_bytes()[0]);
+}
+
+/// Returns the start and end of the elements of one row of a list or map.
+#[inline]
+pub(crate) fn offset_range(offsets: &[i32], row: usize) -> (usize, usize) {
+    let offset = |row: usize| usize::try_from(offsets[row]).unwrap_or_default();
+    (offset(row), offset(row + 1))
 }

@@ -1,4 +1,4 @@
-//! The schema registry of a function's options, with the parsed schemas that came from it.
+//! Access to the schema registry that a function's options name, with a cache of parsed schemas.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -17,13 +17,13 @@ use serde_json::Value;
 
 use crate::input::{DecodeError, Input, Read};
 
-/// Clients that a session keeps, before all are forgotten.
+/// The maximum number of clients that a session caches. The cache is cleared when it is full.
 const CLIENTS_MAX: usize = 64;
 
-/// The pauses before an id is asked for again that a query misses for the first time: a server of a registry may lag.
+/// The pauses between lookups of an id that a query misses for the first time, because a registry server may lag.
 const MISS_PAUSES_MS: [u64; 3] = [100, 300, 600];
 
-/// Unknown ids that a query waits for and logs. Data without ids may seem to have any number of them.
+/// The maximum number of unknown ids that a query retries and logs. Unframed data can appear to have any number of ids.
 const MISSES_MAX: usize = 16;
 
 /// Options of Confluent's serializers that would change which schema is used or where its id is.
@@ -60,30 +60,30 @@ impl RegistryClients {
     }
 }
 
-/// The schema of a record, or why its id is a fault of the record.
+/// The schema of a record, or the reason why its id makes the record malformed.
 pub(crate) type Lookup<T> = Result<Arc<T>, String>;
 
 type Cache<T> = Mutex<HashMap<i32, Lookup<T>>>;
 
-/// A registry as one call of a function sees it. Its schemas go with the plan: a registry that is set up again reuses
-/// ids.
+/// The registry as one function call sees it. Schemas are cached only for the life of the plan, because a recreated
+/// registry reuses ids.
 #[derive(Debug)]
 pub struct SchemaRegistry {
     client: Arc<RegistryClient>,
     key: String,
     options: Options,
-    /// The subject's latest version in the API's form, if records are converted to it.
+    /// The subject's latest version as the REST API returns it, if records are converted to that version.
     latest: OnceLock<Value>,
-    /// Unknown ids that have been waited for and logged.
+    /// Unknown ids that have been retried and logged.
     missed: Mutex<HashSet<i32>>,
     avro: Cache<avro::DataSchema>,
     protobuf: Cache<protobuf::data::Schema>,
     json: Cache<json_schema::DataSchema>,
 }
 
-/// A parsed schema of one language.
+/// A parsed Avro, Protobuf or JSON schema.
 pub trait Language: Sized {
-    /// Its `schemaType`.
+    /// The registry's `schemaType`.
     const KIND: &str;
 
     fn from_text(text: &str, references: &[(String, String)]) -> Result<Self, String>;
@@ -133,15 +133,15 @@ fn setting<'a>(options: &'a Options, name: &str) -> Option<&'a str> {
         .find_map(|prefix| options.get(&format!("{prefix}{name}")))
 }
 
-/// The options as properties of the client. Inherited SASL settings may be spelled as those of the Kafka source.
+/// Looks up client properties in the options. Inherited SASL settings may have the prefix `kafka.` of the Kafka source.
 fn property(options: &Options) -> impl Fn(&str) -> Option<String> + '_ {
     |name| {
-        let kafkas = || options.get(&format!("kafka.{name}")).filter(|_| name.starts_with("sasl."));
-        setting(options, name).or_else(kafkas).map(str::to_owned)
+        let from_kafka = || options.get(&format!("kafka.{name}")).filter(|_| name.starts_with("sasl."));
+        setting(options, name).or_else(from_kafka).map(str::to_owned)
     }
 }
 
-/// An option of the registry, with or without the prefixes under which it is known.
+/// Returns a non-empty registry option, given with or without one of its prefixes.
 pub fn option<'a>(options: &'a Options, name: &str) -> Option<&'a str> {
     setting(options, name).filter(|value| !value.is_empty())
 }
@@ -151,7 +151,7 @@ fn flag(options: &Options, name: &str) -> Result<Option<bool>, SparkError> {
 }
 
 impl SchemaRegistry {
-    /// The registry that the options name, if they do.
+    /// Returns `None` if the options have no registry URL.
     #[expect(clippy::disallowed_methods, reason = "key stores are local files")]
     pub fn of(clients: &RegistryClients, options: &Options) -> Result<Option<Arc<Self>>, SparkError> {
         let Some(urls) = option(options, "url") else { return Ok(None) };
@@ -174,14 +174,14 @@ impl SchemaRegistry {
         }
         let client = clients.get(hasher.finish(), urls, options)?;
 
-        // Without user and password.
+        // Strip user names and passwords from the URLs.
         let shown: Vec<&str> = urls.split(',').map(|url| url.rsplit('@').next().unwrap_or_default().trim()).collect();
         let key = format!("{} {:x}", shown.join(","), hasher.finish());
         let (latest, missed, avro, protobuf, json) = Default::default();
         Ok(Some(Arc::new(Self { client, key, options: options.clone(), latest, missed, avro, protobuf, json })))
     }
 
-    /// What tells it from others, without its secrets.
+    /// Identifies the registry and its options, without secrets.
     pub fn key(&self) -> String {
         self.key.clone()
     }
@@ -194,14 +194,14 @@ impl SchemaRegistry {
         Ok(check_rules(json, mode, property(&self.options))?)
     }
 
-    /// Parses a schema in the API's form.
+    /// Parses a schema from a response of the REST API.
     fn parse<T: Language>(&self, id: i32, json: &Value) -> Result<Lookup<T>, SparkError> {
         let schema = Schema::from_json(json).ok_or_else(no_schema)?;
         if schema.kind != T::KIND {
             return Ok(Err(format!("the schema with the id {id} is of the type {}, not {}", schema.kind, T::KIND)));
         }
 
-        // The registry may have found the subject in another context, where its references are too.
+        // The registry may have found the subject in another context. Its references are then in that context too.
         let subject = json["subject"].as_str().filter(|found| !context_of(found).is_empty()).unwrap_or(self.subject());
         let parsed = T::from_text(&schema.text, &self.client.resolve(subject, &schema)?);
         let unusable =
@@ -225,18 +225,18 @@ impl SchemaRegistry {
     }
 
     fn fetch(&self, id: i32) -> Result<Option<Value>, SparkError> {
-        let ask = || self.client.by_id_json(SchemaId::Number(id), self.subject());
-        if let Some(json) = ask()? {
+        let request = || self.client.by_id_json(SchemaId::Number(id), self.subject());
+        if let Some(json) = request()? {
             return Ok(Some(json));
         }
-        let is_waited_for = |missed: &HashSet<i32>| missed.len() < MISSES_MAX && !missed.contains(&id);
-        if id <= 0 || !is_waited_for(&self.missed.lock()) {
+        let should_retry = |missed: &HashSet<i32>| missed.len() < MISSES_MAX && !missed.contains(&id);
+        if id <= 0 || !should_retry(&self.missed.lock()) {
             return Ok(None);
         }
 
         for pause_ms in MISS_PAUSES_MS {
             self.client.fail_over_after(Duration::from_millis(pause_ms))?;
-            if let Some(json) = ask()? {
+            if let Some(json) = request()? {
                 return Ok(Some(json));
             }
         }
@@ -250,7 +250,7 @@ impl SchemaRegistry {
         Ok(None)
     }
 
-    /// Refuses the migration rules between the version of a record and the latest one, to which it is converted.
+    /// Fails if there are migration rules between a record's version and the latest version, to which it is converted.
     fn check_migration(&self, id: i32, writer: &Value) -> Result<(), SparkError> {
         let Some(reader) = self.latest.get().filter(|reader| reader["id"] != id) else { return Ok(()) };
         let number = |json: &Value| json["version"].as_i64().and_then(|number| i32::try_from(number).ok());
@@ -268,17 +268,17 @@ impl SchemaRegistry {
         Ok(())
     }
 
-    /// The latest schema of a subject, with its id, as the schema that records are read with.
+    /// Returns the id and the latest schema of a subject, for use as the reader's schema.
     pub fn latest<T: Language>(&self, subject: &str) -> Result<(i32, Arc<T>), SparkError> {
         self.latest_for(subject, RuleMode::Read)
     }
 
-    /// The version that was taken as the subject's latest, in the API's form.
+    /// The version that is used as the subject's latest, as the REST API returned it.
     pub fn pinned(&self) -> Option<&Value> {
         self.latest.get()
     }
 
-    /// Takes this version as the subject's latest, whatever the registry has by now.
+    /// Uses this version as the subject's latest, even if the registry has a newer one.
     pub fn pin(&self, version: Value) {
         self.latest.get_or_init(|| version);
     }
@@ -299,7 +299,7 @@ fn no_schema() -> RegistryError {
     RegistryError::Response("It has no schema".to_owned())
 }
 
-/// The id with which a record of Confluent's serializers begins.
+/// Reads the prefix of Confluent's wire format: a zero byte and the schema id.
 #[inline]
 pub(crate) fn framed_id(input: &mut Input<'_>) -> Read<i32> {
     match input.array::<5>() {
@@ -311,13 +311,13 @@ pub(crate) fn framed_id(input: &mut Input<'_>) -> Read<i32> {
     }
 }
 
-/// What a decoder made of the schemas in one batch, of which there are few.
+/// A decoder's prepared state for each schema id in one batch. There are few, so they are searched linearly.
 pub(crate) struct BatchSchemas<'a, P> {
     registry: &'a SchemaRegistry,
     prepared: Vec<(i32, P)>,
-    /// Ids without a usable schema, and why. The next batch asks for them again.
+    /// Ids without a usable schema, and the reason. The next batch looks them up again.
     unusable: HashMap<i32, String>,
-    /// A registry that fails is no fault of a record: it ends the query in every mode.
+    /// A failure of the registry, which fails the query in every parse mode.
     failure: Option<SparkError>,
 }
 
@@ -326,7 +326,7 @@ impl<'a, P> BatchSchemas<'a, P> {
         Self { registry, prepared: Vec::new(), unusable: HashMap::new(), failure: None }
     }
 
-    /// What `prepare` made of the schema with this id.
+    /// Returns the prepared state for a schema id. Calls `prepare` when the id is first seen.
     #[inline]
     pub(crate) fn get<T: Language>(&mut self, id: i32, prepare: impl FnOnce(Arc<T>) -> Read<P>) -> Read<&P> {
         let index = self.prepared.iter().position(|(known, _)| *known == id).unwrap_or(self.prepared.len());
@@ -352,7 +352,7 @@ impl<'a, P> BatchSchemas<'a, P> {
         Err(DecodeError::new("the schema registry failed"))
     }
 
-    /// The result of the batch, unless the registry failed.
+    /// Returns the result of the batch, or the registry's failure if there was one.
     pub(crate) fn finish<T>(self, result: Result<T, SparkError>) -> Result<T, SparkError> {
         self.failure.map_or(result, Err)
     }
@@ -362,18 +362,17 @@ impl<'a, P> BatchSchemas<'a, P> {
 pub struct Subject {
     registry: Arc<SchemaRegistry>,
     name: String,
-    /// Whether a schema that is not there yet is added.
+    /// `auto.register.schemas`.
     registers: bool,
     /// `normalize.schemas`.
     normalizes: bool,
-    /// Whether the subject's latest schema is used, not one that is derived from the columns.
+    /// Whether the subject's latest schema is used instead of one derived from the columns.
     pub uses_latest: bool,
-    /// Set with the first rows, so that a plan that never runs registers nothing.
+    /// Set at the first batch, so that a plan that never runs registers nothing.
     id: OnceLock<i32>,
 }
 
 impl Subject {
-    /// The subject that the options name.
     pub fn of(registry: Arc<SchemaRegistry>, options: &Options, function: &str) -> Result<Self, SparkError> {
         let Some(name) = option(options, "subject") else {
             return Err(SparkError::illegal_argument(format!(
@@ -390,19 +389,19 @@ impl Subject {
         })
     }
 
-    /// What tells it from others.
+    /// Identifies the subject and its settings.
     pub fn key(&self) -> String {
         format!("{} {} {} {:?}", self.registry.key, self.name, self.registers, self.id.get())
     }
 
-    /// The latest schema, whose id the records then carry.
+    /// Returns the latest schema, and uses its id for all records.
     pub fn pin_latest<T: Language>(&mut self) -> Result<Arc<T>, SparkError> {
         let (id, schema) = self.registry.latest_for(&self.name, RuleMode::Write)?;
         self.id = OnceLock::from(id);
         Ok(schema)
     }
 
-    /// What the records begin with. Unless a schema is pinned, the first call registers `schema` or looks it up.
+    /// Returns the prefix of each record. Unless a schema is pinned, the first call registers `schema` or looks it up.
     pub fn prefix(&self, schema: impl FnOnce() -> Result<Schema, SparkError>) -> Result<Vec<u8>, SparkError> {
         let id = match self.id.get() {
             Some(id) => *id,
@@ -414,28 +413,30 @@ impl Subject {
         Ok(frame(*self.id.get_or_init(|| id), &[]))
     }
 
-    /// The last of some Protobuf files as a schema. The others are registered under their paths, as Confluent's serializers do.
+    /// Returns the last file as a schema that references the others. Like Confluent's serializers, registers each
+    /// import under its path.
     pub(crate) fn with_imports(&self, files: &[SourceFile]) -> Result<Schema, SparkError> {
         let (main, imports) =
             files.split_last().ok_or_else(|| SparkError::internal("a Protobuf schema without files"))?;
-        let schema_of = |file: &SourceFile, done: &[Reference]| Schema {
+        let schema_of = |file: &SourceFile, registered: &[Reference]| Schema {
             references: file
                 .imports
                 .iter()
-                .filter_map(|path| done.iter().find(|of| of.name == *path))
+                .filter_map(|path| registered.iter().find(|reference| reference.name == *path))
                 .cloned()
                 .collect(),
             ..Schema::new("PROTOBUF", &file.text)
         };
-        let (client, mut done) = (&self.registry.client, Vec::new());
+
+        let (client, mut registered) = (&self.registry.client, Vec::new());
         for file in imports {
-            let (subject, schema) = (format!("{}{}", context_of(&self.name), file.path), schema_of(file, &done));
+            let (subject, schema) = (format!("{}{}", context_of(&self.name), file.path), schema_of(file, &registered));
             if self.registers {
                 client.register(&subject, &schema, self.normalizes)?;
             }
             let version = client.look_up(&subject, &schema, self.normalizes)?.version;
-            done.push(Reference { name: file.path.clone(), subject: file.path.clone(), version });
+            registered.push(Reference { name: file.path.clone(), subject: file.path.clone(), version });
         }
-        Ok(schema_of(main, &done))
+        Ok(schema_of(main, &registered))
     }
 }

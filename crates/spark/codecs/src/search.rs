@@ -1,28 +1,28 @@
-//! Search in bytes, eight at a time.
+//! Byte searches that examine eight bytes at a time.
 
 const ONES: u64 = 0x0101_0101_0101_0101;
 const LOW: u64 = 0x7f7f_7f7f_7f7f_7f7f;
 
-/// A byte in every place of a word.
+/// Repeats a byte in all eight bytes of a word.
 #[inline]
 pub fn repeated(byte: u8) -> u64 {
     u64::from(byte) * ONES
 }
 
-/// The highest bit of every byte of a word that is the same as in another word.
+/// Returns a mask with the high bit set in each byte where the two words are equal.
 #[inline]
 pub fn equal(word: u64, other: u64) -> u64 {
     let difference = word ^ other;
     !(((difference & LOW) + LOW) | difference | LOW)
 }
 
-/// Where the first byte is whose bit is set.
+/// Returns the index of the first byte that is set in a mask.
 #[inline]
 pub fn first(bits: u64) -> usize {
     (bits.trailing_zeros() / 8) as usize
 }
 
-/// The first place of one of two bytes.
+/// Returns the index of the first byte that is `a` or `b`.
 #[inline]
 pub fn find_either(a: u8, b: u8, bytes: &[u8]) -> Option<usize> {
     let (words, rest) = bytes.as_chunks::<8>();
@@ -38,13 +38,13 @@ pub fn find_either(a: u8, b: u8, bytes: &[u8]) -> Option<usize> {
     Some(words.len() * 8 + at)
 }
 
-/// The first place of a byte.
+/// Returns the index of the first occurrence of a byte.
 #[inline]
 pub fn find(byte: u8, bytes: &[u8]) -> Option<usize> {
     find_either(byte, byte, bytes)
 }
 
-/// The first place of some text, which is not empty.
+/// Returns the index of the first occurrence of `text`, or `None` if `text` is empty.
 pub fn find_text(text: &[u8], bytes: &[u8]) -> Option<usize> {
     let (first, mut from) = (*text.first()?, 0);
     while let Some(at) = find(first, &bytes[from..]) {
@@ -61,7 +61,7 @@ mod tests {
     use super::{find, find_either, find_text};
 
     #[test]
-    fn every_place_is_found() {
+    fn a_match_is_found_at_every_index() {
         let text = b"0123456789abcdefghi\x80\xff\x00";
         for (at, byte) in text.iter().enumerate() {
             assert_eq!(find(*byte, text), Some(at));

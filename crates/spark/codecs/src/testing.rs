@@ -1,5 +1,4 @@
-//! What the tests of both formats share.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
+//! Helpers for the Avro and Protobuf tests.
 
 use std::sync::Arc;
 
@@ -10,7 +9,7 @@ use arrow::array::{Array, ArrayRef, BinaryViewArray};
 
 use crate::json::{JsonWriteOptions, JsonWriter};
 
-/// The JSON of every value, as Spark shows it; a value that is no JSON by itself as text.
+/// Formats nested values as `to_json` does, and other values as `show` does.
 pub(super) fn shown(values: &ArrayRef) -> Vec<Option<String>> {
     if values.data_type().is_nested() {
         let writer = JsonWriter::new(JsonWriteOptions::parse(&Options::default(), Zone::UTC).unwrap());
@@ -34,7 +33,7 @@ pub(super) fn from_hex(digits: &str) -> Vec<u8> {
     pairs.map(|two| u8::from_str_radix(two, 16).unwrap()).collect()
 }
 
-/// The record with each of its bytes changed in several ways, and with bytes left out and put in.
+/// Returns variants of a record in which one byte is changed or removed, or some bytes are inserted.
 pub(super) fn mutations(record: &[u8]) -> impl Iterator<Item = Vec<u8>> + '_ {
     (0..record.len()).flat_map(move |at| {
         let changed = [0x00, 0x01, 0x7F, 0x80, 0xFF].map(|byte| {

@@ -1,4 +1,5 @@
-//! Avro's files: a header with the schema, then blocks of records, each compressed by itself and ended by the file's mark.
+//! Avro object container files: a header with the schema, then blocks of records. Each block is compressed separately
+//! and ends with the file's sync marker.
 
 use std::io::{BufReader, BufWriter, Read, Seek, SeekFrom, Write};
 use std::sync::Arc;
@@ -7,22 +8,23 @@ use andiron_schemas::avro::DataSchema;
 use andiron_values::{Exception, SparkError};
 use arrow::array::ArrayRef;
 
+use super::write::put_count;
 use super::{Writer, parse};
 use crate::input::Input;
 
 const MAGIC: &[u8] = b"Obj\x01";
-const MARK_BYTES: usize = 16;
+const SYNC_MARKER_BYTES: usize = 16;
 
-/// The header's entry for the version of Spark that wrote the file. Without it Spark 3.5 refuses dates before 1582.
+/// The metadata key for the version of Spark that wrote the file. Without it, Spark 3.5 rejects dates before 1582.
 const SPARK_VERSION_KEY: &str = "org.apache.spark.version";
 
-/// A block of a file, before and after it is unpacked.
+/// The maximum size of a block, compressed or not.
 const BLOCK_BYTES_MAX: usize = 1 << 30;
 
-/// A header, of which the schema is nearly all.
+/// The maximum size of the header, which is mostly the schema.
 const HEADER_BYTES_MAX: u64 = 64 << 20;
 
-/// Bytes of records after which a block is closed, as Avro's library has it.
+/// The size at which the writer closes a block, as in Avro's Java library.
 const BLOCK_BYTES: usize = 64_000;
 
 /// How blocks are compressed.
@@ -44,13 +46,13 @@ impl Codec {
         (Self::Zstandard, "zstandard"),
     ];
 
-    /// By the name in a file.
+    /// Parses the name in a file's header.
     fn parse(name: &str) -> Result<Self, SparkError> {
         let known = Self::ALL.into_iter().find(|(_, known)| *known == name).map(|(codec, _)| codec);
         known.ok_or_else(|| SparkError::unsupported(format!("Avro files compressed with {name}")))
     }
 
-    /// By Spark's name.
+    /// Parses the value of Spark's option `compression`.
     pub fn of_option(name: Option<&str>) -> Result<Self, SparkError> {
         match name.map(str::to_ascii_lowercase).as_deref() {
             None => Ok(Self::Snappy),
@@ -66,9 +68,9 @@ impl Codec {
         Self::ALL.iter().find(|(codec, _)| *codec == self).map_or("null", |(_, name)| name)
     }
 
-    fn unpack(self, bytes: Vec<u8>) -> std::io::Result<Vec<u8>> {
+    fn decompress(self, bytes: Vec<u8>) -> std::io::Result<Vec<u8>> {
         let invalid = |why: &str| std::io::Error::new(std::io::ErrorKind::InvalidData, why.to_owned());
-        // What unpacks to more than the bound is cut off there, and then too short for its records.
+        // Output beyond the limit is cut off, so decoding the block's records fails.
         let limit = BLOCK_BYTES_MAX as u64;
         let mut out = Vec::new();
         match self {
@@ -77,41 +79,42 @@ impl Codec {
             Self::Bzip2 => bzip2::read::BzDecoder::new(bytes.as_slice()).take(limit).read_to_end(&mut out)?,
             Self::Zstandard => zstd::stream::read::Decoder::new(bytes.as_slice())?.take(limit).read_to_end(&mut out)?,
             Self::Snappy => {
-                // The checksum of the unpacked bytes follows them.
-                let Some((packed, sum)) = bytes.split_last_chunk::<4>() else {
+                // The block ends with the CRC-32 of its uncompressed bytes.
+                let Some((compressed, checksum)) = bytes.split_last_chunk::<4>() else {
                     return Err(invalid("a block without its checksum"));
                 };
-                if snap::raw::decompress_len(packed).map_err(std::io::Error::other)? > BLOCK_BYTES_MAX {
+                if snap::raw::decompress_len(compressed).map_err(std::io::Error::other)? > BLOCK_BYTES_MAX {
                     return Err(invalid("a block that is too large"));
                 }
-                let unpacked = snap::raw::Decoder::new().decompress_vec(packed).map_err(std::io::Error::other)?;
-                if crc32(&unpacked) != u32::from_be_bytes(*sum) {
+                let decompressed =
+                    snap::raw::Decoder::new().decompress_vec(compressed).map_err(std::io::Error::other)?;
+                if crc32(&decompressed) != u32::from_be_bytes(*checksum) {
                     return Err(invalid("a block whose checksum is wrong"));
                 }
-                return Ok(unpacked);
+                return Ok(decompressed);
             }
         };
         Ok(out)
     }
 
-    fn pack(self, bytes: &[u8]) -> std::io::Result<Vec<u8>> {
+    fn compress(self, bytes: &[u8]) -> std::io::Result<Vec<u8>> {
         Ok(match self {
             Self::Null => bytes.to_vec(),
             Self::Deflate => {
-                let mut packer = flate2::write::DeflateEncoder::new(Vec::new(), flate2::Compression::default());
-                packer.write_all(bytes)?;
-                packer.finish()?
+                let mut encoder = flate2::write::DeflateEncoder::new(Vec::new(), flate2::Compression::default());
+                encoder.write_all(bytes)?;
+                encoder.finish()?
             }
             Self::Bzip2 => {
-                let mut packer = bzip2::write::BzEncoder::new(Vec::new(), bzip2::Compression::default());
-                packer.write_all(bytes)?;
-                packer.finish()?
+                let mut encoder = bzip2::write::BzEncoder::new(Vec::new(), bzip2::Compression::default());
+                encoder.write_all(bytes)?;
+                encoder.finish()?
             }
             Self::Zstandard => zstd::stream::encode_all(bytes, 0)?,
             Self::Snappy => {
-                let mut packed = snap::raw::Encoder::new().compress_vec(bytes).map_err(std::io::Error::other)?;
-                packed.extend_from_slice(&crc32(bytes).to_be_bytes());
-                packed
+                let mut compressed = snap::raw::Encoder::new().compress_vec(bytes).map_err(std::io::Error::other)?;
+                compressed.extend_from_slice(&crc32(bytes).to_be_bytes());
+                compressed
             }
         })
     }
@@ -132,15 +135,15 @@ fn not_avro(url: &str, why: &str) -> SparkError {
     )
 }
 
-/// A file that is read block by block.
+/// A reader of the blocks of a container file.
 pub struct Container<R> {
     file: BufReader<R>,
-    /// Where the next byte is that was not read.
+    /// The offset of the next unread byte.
     at: u64,
     size: u64,
     codec: Codec,
-    mark: [u8; MARK_BYTES],
-    /// The schema of its records.
+    sync_marker: [u8; SYNC_MARKER_BYTES],
+    /// The writer's schema.
     pub schema: Arc<DataSchema>,
     /// Whether Spark wrote it with the Julian calendar.
     pub has_legacy_calendar: bool,
@@ -156,17 +159,26 @@ impl<R: Read + Seek> Container<R> {
         file.rewind().map_err(failed)?;
 
         let mut file = BufReader::new(file);
-        // Enough for nearly every header; a longer one is read again as a whole.
+        // The first read covers nearly every header. For a longer one, read more and parse again.
         let (mut header, mut wanted) = (Vec::new(), 64 << 10);
         loop {
             let before = header.len();
             file.by_ref().take(wanted - before as u64).read_to_end(&mut header).map_err(failed)?;
             match parse_header(&header) {
-                Some(Header { len, schema, codec, mark, has_legacy_calendar }) => {
+                Some(Header { len, schema, codec, sync_marker, has_legacy_calendar }) => {
                     let codec = Codec::parse(&String::from_utf8_lossy(&codec))?;
                     file.seek(SeekFrom::Start(len as u64)).map_err(failed)?;
                     let schema = parse(&String::from_utf8_lossy(&schema))?;
-                    return Ok(Self { file, at: len as u64, size, codec, mark, schema, has_legacy_calendar, url });
+                    return Ok(Self {
+                        file,
+                        at: len as u64,
+                        size,
+                        codec,
+                        sync_marker,
+                        schema,
+                        has_legacy_calendar,
+                        url,
+                    });
                 }
                 None if !header.starts_with(&MAGIC[..MAGIC.len().min(header.len())]) || header.len() < MAGIC.len() => {
                     return Err(not_avro(&url, "it does not begin as one"));
@@ -179,7 +191,7 @@ impl<R: Read + Seek> Container<R> {
         }
     }
 
-    /// Goes to the first block that begins behind a position.
+    /// Moves to the first block whose preceding sync marker starts at or after `position`.
     pub fn seek(&mut self, position: u64) -> Result<(), SparkError> {
         let failed = |error: std::io::Error| not_avro(&self.url, &error.to_string());
         if position <= self.at {
@@ -187,12 +199,13 @@ impl<R: Read + Seek> Container<R> {
         }
         self.file.seek(SeekFrom::Start(position)).map_err(failed)?;
         self.at = position;
+
         let mut buffer: Vec<u8> = Vec::new();
         loop {
             let kept = buffer.len();
             let read = self.file.by_ref().take(64 << 10).read_to_end(&mut buffer).map_err(failed)?;
-            if let Some(found) = crate::search::find_text(&self.mark, &buffer) {
-                self.at += (found + MARK_BYTES) as u64;
+            if let Some(found) = crate::search::find_text(&self.sync_marker, &buffer) {
+                self.at += (found + SYNC_MARKER_BYTES) as u64;
                 self.file.seek(SeekFrom::Start(self.at)).map_err(failed)?;
                 return Ok(());
             }
@@ -201,19 +214,20 @@ impl<R: Read + Seek> Container<R> {
                 self.file.seek(SeekFrom::Start(self.size)).map_err(failed)?;
                 return Ok(());
             }
-            // The mark may lie over the end of what was read.
-            let dropped = (kept + read).saturating_sub(MARK_BYTES - 1);
+            // Keep the tail, because the marker may straddle two reads.
+            let dropped = (kept + read).saturating_sub(SYNC_MARKER_BYTES - 1);
             buffer.drain(..dropped);
             self.at += dropped as u64;
         }
     }
 
-    /// The next block that belongs to a part of the file which ends there: the number of its records and their bytes.
+    /// Reads the next block of a file split that ends at `end`. Returns its record count and uncompressed bytes.
     pub fn block(&mut self, end: u64) -> Result<Option<(usize, Vec<u8>)>, SparkError> {
-        // A block belongs to the part in which the mark before it begins.
-        if self.at >= self.size || self.at >= end.saturating_add(MARK_BYTES as u64) {
+        // A block belongs to the split in which the preceding sync marker starts.
+        if self.at >= self.size || self.at >= end.saturating_add(SYNC_MARKER_BYTES as u64) {
             return Ok(None);
         }
+
         let read = |this: &mut Self| -> std::io::Result<(usize, Vec<u8>)> {
             let count = this.number()?;
             let length = this.number()?;
@@ -221,15 +235,16 @@ impl<R: Read + Seek> Container<R> {
             let length =
                 usize::try_from(length).ok().filter(|length| *length <= BLOCK_BYTES_MAX).ok_or_else(too_long)?;
             let count = usize::try_from(count).map_err(|_| too_long())?;
+
             let mut bytes = Vec::new();
             this.file.by_ref().take(length as u64).read_to_end(&mut bytes)?;
-            let mut mark = [0; MARK_BYTES];
-            this.file.read_exact(&mut mark)?;
-            this.at += (length + MARK_BYTES) as u64;
-            if bytes.len() != length || mark != this.mark {
+            let mut sync_marker = [0; SYNC_MARKER_BYTES];
+            this.file.read_exact(&mut sync_marker)?;
+            this.at += (length + SYNC_MARKER_BYTES) as u64;
+            if bytes.len() != length || sync_marker != this.sync_marker {
                 return Err(std::io::Error::new(std::io::ErrorKind::InvalidData, "Invalid sync!"));
             }
-            Ok((count, this.codec.unpack(bytes)?))
+            Ok((count, this.codec.decompress(bytes)?))
         };
         read(self).map(Some).map_err(|error| not_avro(&self.url, &error.to_string()))
     }
@@ -242,7 +257,7 @@ impl<R: Read + Seek> Container<R> {
         }
         self.at += bytes.len() as u64;
         let number = Input::of_bytes(&bytes, 0).zigzag();
-        number.map_err(|bad| std::io::Error::new(std::io::ErrorKind::InvalidData, bad.to_string()))
+        number.map_err(|error| std::io::Error::new(std::io::ErrorKind::InvalidData, error.to_string()))
     }
 }
 
@@ -250,16 +265,17 @@ struct Header {
     len: usize,
     schema: Vec<u8>,
     codec: Vec<u8>,
-    mark: [u8; MARK_BYTES],
+    sync_marker: [u8; SYNC_MARKER_BYTES],
     has_legacy_calendar: bool,
 }
 
-/// None if the header is not whole.
+/// Returns `None` if the header is incomplete or invalid.
 fn parse_header(bytes: &[u8]) -> Option<Header> {
     let mut input = Input::of_bytes(bytes, 0);
     if input.take(MAGIC.len()).ok()?.bytes != MAGIC {
         return None;
     }
+
     let (mut schema, mut codec, mut has_legacy_calendar) = (Vec::new(), b"null".to_vec(), false);
     loop {
         let mut count = input.zigzag().ok()?;
@@ -287,46 +303,38 @@ fn parse_header(bytes: &[u8]) -> Option<Header> {
             }
         }
     }
-    let mark = input.array().ok()?;
-    Some(Header { len: input.at(), schema, codec, mark, has_legacy_calendar })
+
+    let sync_marker = input.array().ok()?;
+    Some(Header { len: input.at(), schema, codec, sync_marker, has_legacy_calendar })
 }
 
-/// A file that is being written.
 pub struct ContainerWriter<W: Write> {
     file: BufWriter<W>,
     schema: Arc<DataSchema>,
     codec: Codec,
-    mark: [u8; MARK_BYTES],
+    sync_marker: [u8; SYNC_MARKER_BYTES],
     block: Vec<u8>,
     count: usize,
 }
 
-fn put_number(value: usize, out: &mut Vec<u8>) {
-    let mut rest = (value as u64) << 1;
-    while rest >= 0x80 {
-        out.push(rest.to_le_bytes()[0] | 0x80);
-        rest >>= 7;
-    }
-    out.push(rest.to_le_bytes()[0]);
-}
-
 impl<W: Write> ContainerWriter<W> {
     pub fn create(file: W, schema: Arc<DataSchema>, codec: Codec) -> std::io::Result<Self> {
-        let mark = *uuid::Uuid::new_v4().as_bytes();
+        let sync_marker = *uuid::Uuid::new_v4().as_bytes();
         let mut header = MAGIC.to_vec();
-        put_number(3, &mut header);
+        put_count(3, &mut header);
         for text in ["avro.schema", &schema.text, "avro.codec", codec.name(), SPARK_VERSION_KEY, "3.5.0"] {
-            put_number(text.len(), &mut header);
+            put_count(text.len(), &mut header);
             header.extend_from_slice(text.as_bytes());
         }
         header.push(0);
-        header.extend_from_slice(&mark);
+        header.extend_from_slice(&sync_marker);
+
         let mut file = BufWriter::new(file);
         file.write_all(&header)?;
-        Ok(Self { file, schema, codec, mark, block: Vec::new(), count: 0 })
+        Ok(Self { file, schema, codec, sync_marker, block: Vec::new(), count: 0 })
     }
 
-    /// Adds the rows of a column of records.
+    /// Appends each row as a record.
     pub fn write(&mut self, rows: &ArrayRef) -> Result<(), SparkError> {
         let schema = Arc::clone(&self.schema);
         Writer::new(&schema).write_each(rows, &mut |record| {
@@ -340,13 +348,13 @@ impl<W: Write> ContainerWriter<W> {
         if self.count == 0 {
             return Ok(());
         }
-        let packed = self.codec.pack(&self.block)?;
+        let compressed = self.codec.compress(&self.block)?;
         let mut head = Vec::with_capacity(20);
-        put_number(self.count, &mut head);
-        put_number(packed.len(), &mut head);
+        put_count(self.count, &mut head);
+        put_count(compressed.len(), &mut head);
         self.file.write_all(&head)?;
-        self.file.write_all(&packed)?;
-        self.file.write_all(&self.mark)?;
+        self.file.write_all(&compressed)?;
+        self.file.write_all(&self.sync_marker)?;
         self.block.clear();
         self.count = 0;
         Ok(())

@@ -1,8 +1,9 @@
-//! Which types and fields of a reader's schema correspond to those of a writer's: names, aliases, promotions and union branches.
+//! Which types and fields of a reader's schema correspond to those of a writer's: names, aliases, promotions and union
+//! branches.
 
 use andiron_schemas::avro::{DataKind, DataSchema};
 
-/// Pairs of records that are compared to choose one branch of a union.
+/// The maximum number of record pairs that are compared to choose one branch of a union.
 const COMPARISONS_MAX: usize = 200;
 
 /// Whether records resolve only if they have the same name.
@@ -57,7 +58,7 @@ fn has_name(from: &DataKind, to: &DataKind) -> bool {
 }
 
 impl SchemaPair<'_> {
-    /// Whether two types other than unions match, whatever is within them.
+    /// Whether two types other than unions match, ignoring their nested types.
     pub(super) fn matches(&self, writer: usize, reader: usize) -> bool {
         match (&self.writer.of(writer).kind, &self.reader.of(reader).kind) {
             (DataKind::Record { .. }, DataKind::Record { .. }) if self.record_names == RecordNames::Ignored => true,
@@ -66,7 +67,7 @@ impl SchemaPair<'_> {
         }
     }
 
-    /// For each field of the writer's record, the index of the reader's field that takes its value.
+    /// Returns, for each field of the writer's record, the index of the matching field of the reader's.
     pub(super) fn fields(&self, writer: usize, reader: usize) -> Vec<Option<usize>> {
         let (written, wanted) = (&self.writer.of(writer).kind, &self.reader.of(reader).kind);
         let (DataKind::Record { fields: from, .. }, DataKind::Record { fields: to, .. }) = (written, wanted) else {
@@ -86,12 +87,12 @@ impl SchemaPair<'_> {
         found.collect()
     }
 
-    /// The branch of the reader's union that takes a type.
+    /// Returns the branch of the reader's union that matches a writer's type.
     pub(super) fn branch(&self, writer: usize, branches: &[usize]) -> Option<usize> {
         self.branch_within(writer, branches, &mut Vec::new())
     }
 
-    /// `compared` has the pairs of records that were looked into, which ends the search in recursive schemas.
+    /// `compared` holds the record pairs already visited, which ends the search in recursive schemas.
     fn branch_within(&self, writer: usize, branches: &[usize], compared: &mut Compared) -> Option<usize> {
         let from = &self.writer.of(writer).kind;
         let kind = |branch: &usize| &self.reader.of(*branch).kind;
@@ -103,7 +104,8 @@ impl SchemaPair<'_> {
             return Some(branch);
         }
 
-        // Of the records whose fields fit, Java takes one with the name in another namespace, or else the first.
+        // Among the records whose fields match, Java prefers one with the same name in another namespace, and otherwise
+        // uses the first.
         let mut fitting = Vec::new();
         if self.record_names == RecordNames::Ignored && matches!(from, DataKind::Record { .. }) {
             fitting.extend(alike().filter(|branch| self.fields_fit(writer, *branch, compared)));
@@ -115,7 +117,8 @@ impl SchemaPair<'_> {
         fitting.or_else(|| alike().find(is_namesake)).or_else(promoted)
     }
 
-    /// Whether the reader's record lacks no field, and the type of each matches the writer's at its first level.
+    /// Whether the writer's record has all required fields of the reader's, and the field types match at their top
+    /// level.
     fn fields_fit(&self, writer: usize, reader: usize, compared: &mut Compared) -> bool {
         let (DataKind::Record { fields: from, .. }, DataKind::Record { fields: to, .. }) =
             (&self.writer.of(writer).kind, &self.reader.of(reader).kind)

@@ -1,4 +1,5 @@
-//! How data of one schema becomes values of another: Avro's rules of resolution, applied once for all records.
+//! Plans the conversion of records from a writer's schema to a reader's. Avro's schema resolution is applied once, not
+//! for each record.
 
 use andiron_plan::spec::{DataType as SparkType, StructType};
 use andiron_schemas::avro::{DataField, DataKind, DataSchema, Logical};
@@ -8,7 +9,7 @@ use super::names::{RecordNames, SchemaPair};
 use super::types::{Shape, described, member_name, name_of, value_branches};
 use crate::records::TYPE_DEPTH_MAX;
 
-/// Steps for one pair of schemas; unions on both sides multiply.
+/// The maximum number of steps for a pair of schemas. Unions on both sides multiply the number.
 const STEPS_MAX: usize = 200_000;
 
 const MICROSECOND_NS: i64 = 1000;
@@ -16,56 +17,56 @@ const MILLISECOND_NS: i64 = 1_000_000;
 const SECOND_NS: i64 = 1_000_000_000;
 const DAY_NS: i64 = 86_400 * SECOND_NS;
 
-/// What is done with the next value of a record.
+/// How the next value of a record is decoded.
 #[derive(Debug)]
 pub enum Step {
     Null,
     Boolean,
-    /// A whole number, multiplied into the column's unit.
-    Whole(i64),
-    /// A whole number, divided into the column's unit.
+    /// An int or long, multiplied by this factor to get the column's unit.
+    Integer(i64),
+    /// An int or long, divided by this divisor to get the column's unit.
     Divided(i64),
     Float,
     Double,
-    /// Bytes after their number, as text or bytes.
+    /// A length-prefixed string or bytes.
     Bytes,
     Fixed(usize),
-    /// The digits of a number; none if their length comes first.
+    /// A decimal with the size of its `fixed`, or `None` if it is length-prefixed.
     Decimal(Option<usize>),
     /// The same for a column with another precision or scale than the writer's.
     Rescaled(Option<usize>, Rescale),
-    /// The text for each symbol, or why there is none.
+    /// The text of each of the writer's symbols, or the error if the reader lacks it.
     Enum(Vec<Result<Box<[u8]>, Box<str>>>),
     Array(Box<Step>),
     Map(Box<Step>),
     Record(Vec<Part>),
-    /// By the number of the branch.
+    /// The step for each of the writer's branches.
     Union(Vec<Step>),
-    /// A field of a struct that has a value; the others are null.
+    /// Fills one field of a union's struct; the others are null.
     Member(usize, Box<Step>),
-    /// Data that the reader's schema has no place for.
+    /// Fails with this message, because the reader's schema cannot hold the value.
     Refuse(Box<str>),
 }
 
-/// What is done with a field.
+/// How a field of a record is handled.
 #[derive(Debug)]
 pub enum Part {
-    /// It goes to a column.
+    /// Decodes the field into the column with this index.
     Read(usize, Step),
-    /// It is not read; the writer's type says how long it is.
+    /// Skips the field, which has this type in the writer's schema.
     Skip(usize),
-    /// The record has it not: the column gets the default.
+    /// The writer lacks the field, so the column gets the reader's default.
     Default(usize, Box<[u8]>, Step),
-    /// Neither schema has it: the column gets null.
+    /// Neither schema has the field, so the column gets null.
     Null(usize),
 }
 
-/// How the digits of a decimal get their column's scale.
+/// Converts a decimal to the scale of its column.
 #[derive(Debug, Clone, Copy)]
 pub struct Rescale {
     /// The writer's scale.
     pub from: u32,
-    /// Whether digits may be lost. Spark rounds if the schema of a table has fewer than that of its files.
+    /// Whether digits may be lost. Spark rounds if a table's schema has a smaller scale than its files.
     pub(super) rounds: bool,
 }
 
@@ -74,7 +75,7 @@ pub struct Rescale {
 pub struct Matching {
     pub shape: Shape,
     pub record_names: RecordNames,
-    /// For the fields of the result; those of two Avro schemas always match by case.
+    /// Applies to the fields of the result. The fields of two Avro schemas always match case-sensitively.
     pub case_sensitive: bool,
 }
 
@@ -86,8 +87,8 @@ struct Planner<'a> {
 }
 
 impl Step {
-    /// How records of `writer` become values as `reader` says. `target` is the reader's type in Spark, or one that
-    /// [`check_target`](super::check_target) accepts.
+    /// Plans how records of `writer` are read with the schema `reader`. `target` is the reader's Spark type, or a type
+    /// that [`check_target`](super::check_target) accepts.
     pub fn new(
         writer: &DataSchema,
         reader: &DataSchema,
@@ -99,11 +100,11 @@ impl Step {
     }
 }
 
-/// What a number counts.
+/// The unit and origin of a date or time.
 #[derive(Debug, Clone, Copy)]
 struct TimeUnit {
     length_ns: i64,
-    /// Since midnight, not since 1970.
+    /// Whether it counts from midnight instead of from 1970.
     is_time_of_day: bool,
 }
 
@@ -155,7 +156,7 @@ impl Planner<'_> {
 
             (DataKind::Null, ..) => Step::Null,
             (DataKind::Boolean, ..) => Step::Boolean,
-            (DataKind::Int | DataKind::Long, ..) => self.whole(writer, reader, target),
+            (DataKind::Int | DataKind::Long, ..) => self.integer(writer, reader, target),
             (DataKind::Float, ..) => Step::Float,
             (DataKind::Double, ..) => Step::Double,
             (DataKind::Bytes | DataKind::String, ..) => self.bytes(writer, reader, None, target),
@@ -195,8 +196,9 @@ impl Planner<'_> {
         self.refuse(writer, reader, &why)
     }
 
-    /// An int or long. The writer's logical type says what it counts; the reader's does only if the writer has none.
-    fn whole(&self, writer: usize, reader: usize, target: &SparkType) -> Step {
+    /// Plans an int or long. The writer's logical type gives the unit; the reader's is used only if the writer has
+    /// none.
+    fn integer(&self, writer: usize, reader: usize, target: &SparkType) -> Step {
         let (from, to) = (self.schemas.writer.of(writer), self.schemas.reader.of(reader));
         let column = match target {
             SparkType::Timestamp | SparkType::TimestampNtz => Some(TimeUnit::since_1970(MICROSECOND_NS)),
@@ -205,22 +207,22 @@ impl Planner<'_> {
             SparkType::DayTimeInterval { start: 0, end: 0 } => return Step::Divided(SECOND_NS / MICROSECOND_NS),
             _ => TimeUnit::of(to.logical),
         };
-        let Some(column) = column else { return Step::Whole(1) };
+        let Some(column) = column else { return Step::Integer(1) };
 
-        // Without any logical type, Spark takes an int for days and a long for milliseconds.
+        // Without any logical type, Spark reads an int as days and a long as milliseconds.
         let plain = TimeUnit::since_1970(if to.kind == DataKind::Int { DAY_NS } else { MILLISECOND_NS });
         let stored = TimeUnit::of(from.logical).or(TimeUnit::of(to.logical)).unwrap_or(plain);
         if stored.is_time_of_day != column.is_time_of_day {
             let (found, expected) = (described(self.schemas.writer, writer), described(self.schemas.reader, reader));
             Step::Refuse(format!("Found {found}, expecting {expected}").into())
         } else if stored.length_ns >= column.length_ns {
-            Step::Whole(stored.length_ns / column.length_ns)
+            Step::Integer(stored.length_ns / column.length_ns)
         } else {
             Step::Divided(column.length_ns / stored.length_ns)
         }
     }
 
-    /// A string, bytes or fixed. The scale of a decimal is the writer's, or the reader's if the writer has none.
+    /// Plans a string, bytes or fixed. The scale of a decimal is the writer's, or the reader's if the writer has none.
     fn bytes(&self, writer: usize, reader: usize, size: Option<usize>, target: &SparkType) -> Step {
         let (from, to) = (self.schemas.writer.of(writer), self.schemas.reader.of(reader));
         let (
@@ -252,13 +254,13 @@ impl Planner<'_> {
         to: &[DataField],
         target: &StructType,
     ) -> Result<Step, SparkError> {
-        // The column of each of the reader's fields, until a part fills it.
+        // The column index for each of the reader's fields. An entry is taken when a part fills that column.
         let mut columns = vec![None; to.len()];
         let mut parts = Vec::with_capacity(to.len().max(from.len()));
         for (column, wanted) in target.fields.iter().enumerate() {
             let names = to.iter().map(|field| field.name.as_str());
             let found = types::position_by_name(names, &wanted.name, self.matching.case_sensitive)?;
-            // Of two columns whose names differ only in case, the one that is spelled like the field gets it.
+            // If two column names differ only in case, the exact match gets the field.
             let is_own = |index: &usize| {
                 let name = &to[*index].name;
                 *name == wanted.name || target.fields.iter().all(|other| other.name != *name)
@@ -283,7 +285,7 @@ impl Planner<'_> {
             let Some(default) = &field.default else {
                 return Ok(self.refuse(writer, reader, &format!(", missing required field {}", field.name)));
             };
-            // Defaults are data of the reader's own schema.
+            // A default is encoded with the reader's own schema.
             let mut own = Planner { schemas: SchemaPair { writer: self.schemas.reader, ..self.schemas }, ..*self };
             let step = own.step(field.of, field.of, &target.fields[column].data_type)?;
             self.steps = own.steps;
@@ -301,15 +303,15 @@ impl Planner<'_> {
     ) -> Result<Step, SparkError> {
         let Some(branch) = self.schemas.branch(writer, branches) else { return Ok(self.refuse(writer, reader, "")) };
         let members = value_branches(self.schemas.reader, branches);
-        let Some(place) = members.iter().position(|member| *member == branch) else { return Ok(Step::Null) };
+        let Some(position) = members.iter().position(|member| *member == branch) else { return Ok(Step::Null) };
         let of = match target {
             SparkType::Struct(of) if members.len() > 1 => of,
             _ => return self.step(writer, branch, target),
         };
 
-        let name = member_name(self.schemas.reader, branch, place, self.matching.shape);
+        let name = member_name(self.schemas.reader, branch, position, self.matching.shape);
         let is_complete = of.fields.len() == members.len();
-        match if is_complete { Some(place) } else { of.fields.iter().position(|field| field.name == name) } {
+        match if is_complete { Some(position) } else { of.fields.iter().position(|field| field.name == name) } {
             Some(column) => {
                 Ok(Step::Member(column, Box::new(self.step(writer, branch, &of.fields[column].data_type)?)))
             }

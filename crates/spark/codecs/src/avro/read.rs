@@ -1,4 +1,4 @@
-//! Reads the data of a record by its steps.
+//! Decodes a record by executing the steps of a resolution.
 
 use andiron_schemas::avro::{DataKind, DataSchema};
 use andiron_values::number::{Half, rescale};
@@ -7,17 +7,17 @@ use super::plan::{Part, Rescale, Step};
 use crate::columns::Column;
 use crate::input::{DecodeError, Input, Read, Slice};
 
-/// Levels that a field may have which is read past: schemas that refer to themselves have no bound of their own.
+/// The maximum depth of a skipped field. A recursive schema does not bound it.
 const SKIP_DEPTH_MAX: usize = 500;
 
-/// The next number as a length.
+/// Reads a non-negative length.
 #[inline]
 fn length(input: &mut Input<'_>) -> Read<usize> {
     let length = input.zigzag()?;
     usize::try_from(length).map_err(|_| DecodeError::new(format!("Malformed data. Length is negative: {length}")))
 }
 
-/// Reads a list's or map's elements, block by block.
+/// Calls `element` for each element of an array or map, block by block.
 fn blocks<'a>(input: &mut Input<'a>, mut element: impl FnMut(&mut Input<'a>) -> Read<()>) -> Read<()> {
     loop {
         let mut count = input.zigzag()?;
@@ -25,7 +25,7 @@ fn blocks<'a>(input: &mut Input<'a>, mut element: impl FnMut(&mut Input<'a>) -> 
             return Ok(());
         }
         if count < 0 {
-            // The bytes of the block follow, for those who want to read past it.
+            // A negative count is followed by the block's size in bytes, which is not needed here.
             input.zigzag()?;
             count = count.checked_neg().ok_or_else(|| DecodeError::new("a block of too many elements"))?;
         }
@@ -39,33 +39,28 @@ fn blocks<'a>(input: &mut Input<'a>, mut element: impl FnMut(&mut Input<'a>) -> 
     }
 }
 
-#[cold]
-fn misplaced() -> DecodeError {
-    DecodeError::new("a value that does not fit its column")
-}
-
-fn not_there(index: i64, what: &str, count: usize) -> DecodeError {
+fn out_of_range(index: i64, what: &str, count: usize) -> DecodeError {
     DecodeError::new(format!("{index} is none of the {count} {what}"))
 }
 
-/// A number of so many bytes, the most significant one first, with its sign.
+/// Decodes a big-endian two's complement integer.
 fn big_endian(bytes: &[u8]) -> Read<i128> {
     let fill = if bytes.first().is_some_and(|first| first & 0x80 != 0) { 0xFF } else { 0 };
-    let spare = bytes.len().saturating_sub(16);
+    let excess = bytes.len().saturating_sub(16);
     let is_small =
-        bytes[..spare].iter().all(|byte| *byte == fill) && (spare == 0 || (bytes[spare] & 0x80 != 0) == (fill != 0));
+        bytes[..excess].iter().all(|byte| *byte == fill) && (excess == 0 || (bytes[excess] & 0x80 != 0) == (fill != 0));
     if !is_small {
         return Err(DecodeError::new("a decimal of more than 38 digits"));
     }
-    let mut whole = [fill; 16];
-    let own = &bytes[spare..];
-    whole[16 - own.len()..].copy_from_slice(own);
-    Ok(i128::from_be_bytes(whole))
+    let mut extended = [fill; 16];
+    let significant = &bytes[excess..];
+    extended[16 - significant.len()..].copy_from_slice(significant);
+    Ok(i128::from_be_bytes(extended))
 }
 
-/// The digits of the next decimal; `size` is that of a fixed.
+/// Reads the unscaled value of a decimal. `size` is set if its type is `fixed`.
 #[inline]
-fn digits(input: &mut Input<'_>, size: Option<usize>) -> Read<i128> {
+fn unscaled(input: &mut Input<'_>, size: Option<usize>) -> Read<i128> {
     let size = match size {
         Some(size) => size,
         None => length(input)?,
@@ -74,17 +69,17 @@ fn digits(input: &mut Input<'_>, size: Option<usize>) -> Read<i128> {
 }
 
 #[inline]
-fn has_precision(digits: i128, precision: u8) -> bool {
-    digits.unsigned_abs() < 10u128.saturating_pow(u32::from(precision))
+fn has_precision(unscaled: i128, precision: u8) -> bool {
+    unscaled.unsigned_abs() < 10u128.saturating_pow(u32::from(precision))
 }
 
 impl Rescale {
     /// Appends a decimal in the scale of its column.
-    fn push(self, digits: i128, column: &mut Column) -> Read<()> {
-        let Column::Decimal(flat, precision, scale) = column else { return Err(misplaced()) };
+    fn push(self, unscaled: i128, column: &mut Column) -> Read<()> {
+        let Column::Decimal(flat, precision, scale) = column else { return Err(DecodeError::wrong_column()) };
         let (from, to) = (i32::try_from(self.from).unwrap_or(i32::MAX), i32::from(*scale));
-        let is_exact = |scaled: &i128| to >= from || rescale(*scaled, to, from, Half::Up) == Some(digits);
-        let scaled = rescale(digits, from, to, Half::Up).filter(|scaled| self.rounds || is_exact(scaled));
+        let is_exact = |scaled: &i128| to >= from || rescale(*scaled, to, from, Half::Up) == Some(unscaled);
+        let scaled = rescale(unscaled, from, to, Half::Up).filter(|scaled| self.rounds || is_exact(scaled));
 
         let Some(scaled) = scaled.filter(|scaled| has_precision(*scaled, *precision)) else {
             let why = format!("a decimal of the scale {} does not fit decimal({precision},{scale})", self.from);
@@ -95,7 +90,7 @@ impl Rescale {
     }
 }
 
-/// Appends a time in the coarser unit of its column.
+/// Appends a time, converted to the coarser unit of its column.
 fn push_divided(value: i64, divisor: i64, column: &mut Column) -> Read<()> {
     match column {
         Column::Long(flat, _) => flat.push(value.div_euclid(divisor)),
@@ -103,12 +98,12 @@ fn push_divided(value: i64, divisor: i64, column: &mut Column) -> Read<()> {
         Column::Int(flat, _) => {
             flat.push(i32::try_from(value / divisor).map_err(|_| DecodeError::new("integer overflow"))?)
         }
-        _ => return Err(misplaced()),
+        _ => return Err(DecodeError::wrong_column()),
     }
     Ok(())
 }
 
-/// The schemas between which the steps go.
+/// The schemas that the steps were planned for.
 #[derive(Debug, Clone, Copy)]
 pub struct Schemas<'a> {
     pub writer: &'a DataSchema,
@@ -123,9 +118,9 @@ impl Step {
             Step::Boolean => match (input.array::<1>()?, column) {
                 ([0], Column::Boolean(flat)) => flat.push(false),
                 ([_], Column::Boolean(flat)) => flat.push(true),
-                _ => return Err(misplaced()),
+                _ => return Err(DecodeError::wrong_column()),
             },
-            Step::Whole(unit) => {
+            Step::Integer(unit) => {
                 let value = input.zigzag()?;
                 #[allow(clippy::cast_precision_loss, reason = "Avro allows it")]
                 match column {
@@ -137,7 +132,7 @@ impl Step {
                     }
                     Column::Double(flat) => flat.push(value as f64),
                     Column::Float(flat) => flat.push(value as f32),
-                    _ => return Err(misplaced()),
+                    _ => return Err(DecodeError::wrong_column()),
                 }
             }
             Step::Divided(divisor) => push_divided(input.zigzag()?, *divisor, column)?,
@@ -146,12 +141,12 @@ impl Step {
                 match column {
                     Column::Float(flat) => flat.push(value),
                     Column::Double(flat) => flat.push(f64::from(value)),
-                    _ => return Err(misplaced()),
+                    _ => return Err(DecodeError::wrong_column()),
                 }
             }
             Step::Double => match column {
                 Column::Double(flat) => flat.push(f64::from_le_bytes(input.array()?)),
-                _ => return Err(misplaced()),
+                _ => return Err(DecodeError::wrong_column()),
             },
             Step::Bytes => {
                 let length = length(input)?;
@@ -159,29 +154,29 @@ impl Step {
             }
             Step::Fixed(size) => push(column, input.take(*size)?)?,
             Step::Decimal(size) => {
-                let value = digits(input, *size)?;
-                let Column::Decimal(flat, precision, _) = column else { return Err(misplaced()) };
+                let value = unscaled(input, *size)?;
+                let Column::Decimal(flat, precision, _) = column else { return Err(DecodeError::wrong_column()) };
                 if !has_precision(value, *precision) {
                     return Err(DecodeError::new(format!("a decimal of more than {precision} digits")));
                 }
                 flat.push(value);
             }
-            Step::Rescaled(size, scale) => scale.push(digits(input, *size)?, column)?,
+            Step::Rescaled(size, scale) => scale.push(unscaled(input, *size)?, column)?,
             Step::Enum(symbols) => {
                 let index = input.zigzag()?;
                 match usize::try_from(index).ok().and_then(|index| symbols.get(index)) {
-                    Some(Ok(text)) => push(column, Slice::elsewhere(text))?,
+                    Some(Ok(text)) => push(column, Slice::unbuffered(text))?,
                     Some(Err(why)) => return Err(DecodeError::unresolved(&**why)),
-                    None => return Err(not_there(index, "symbols", symbols.len())),
+                    None => return Err(out_of_range(index, "symbols", symbols.len())),
                 }
             }
             Step::Array(element) => {
-                let Column::List(list) = column else { return Err(misplaced()) };
+                let Column::List(list) = column else { return Err(DecodeError::wrong_column()) };
                 blocks(input, |input| element.read(schemas, input, &mut list.child))?;
                 list.end_row();
             }
             Step::Map(value) => {
-                let Column::Map(map) = column else { return Err(misplaced()) };
+                let Column::Map(map) = column else { return Err(DecodeError::wrong_column()) };
                 let [keys, values] = &mut *map.columns;
                 blocks(input, |input| {
                     let length = length(input)?;
@@ -191,38 +186,38 @@ impl Step {
                 map.end_row();
             }
             Step::Record(parts) => {
-                let Column::Struct(of) = column else { return Err(misplaced()) };
+                let Column::Struct(struct_column) = column else { return Err(DecodeError::wrong_column()) };
                 for part in parts {
                     match part {
-                        Part::Read(place, step) => step.read(schemas, input, &mut of.columns[*place])?,
+                        Part::Read(index, step) => step.read(schemas, input, &mut struct_column.columns[*index])?,
                         Part::Skip(id) => skip(schemas.writer, *id, input, SKIP_DEPTH_MAX)?,
-                        Part::Null(place) => of.columns[*place].append_null(),
-                        Part::Default(place, data, step) => {
+                        Part::Null(index) => struct_column.columns[*index].append_null(),
+                        Part::Default(index, data, step) => {
                             let mut default = Input::of_bytes(data, usize::MAX);
-                            let own = Schemas { writer: schemas.reader, ..schemas };
-                            step.read(own, &mut default, &mut of.columns[*place])?;
+                            let reader_only = Schemas { writer: schemas.reader, ..schemas };
+                            step.read(reader_only, &mut default, &mut struct_column.columns[*index])?;
                         }
                     }
                 }
-                of.end_row();
+                struct_column.end_row();
             }
             Step::Union(branches) => {
                 let index = input.zigzag()?;
                 match usize::try_from(index).ok().and_then(|index| branches.get(index)) {
                     Some(branch) => branch.read(schemas, input, column)?,
-                    None => return Err(not_there(index, "branches of a union", branches.len())),
+                    None => return Err(out_of_range(index, "branches of a union", branches.len())),
                 }
             }
-            Step::Member(place, step) => {
-                let Column::Struct(of) = column else { return Err(misplaced()) };
-                for (at, member) in of.columns.iter_mut().enumerate() {
-                    if at == *place {
+            Step::Member(index, step) => {
+                let Column::Struct(struct_column) = column else { return Err(DecodeError::wrong_column()) };
+                for (position, member) in struct_column.columns.iter_mut().enumerate() {
+                    if position == *index {
                         step.read(schemas, input, member)?;
                     } else {
                         member.append_null();
                     }
                 }
-                of.end_row();
+                struct_column.end_row();
             }
             Step::Refuse(why) => return Err(DecodeError::unresolved(&**why)),
         }
@@ -232,12 +227,12 @@ impl Step {
 
 #[inline]
 fn push(column: &mut Column, slice: Slice<'_>) -> Read<()> {
-    let Column::Views(views) = column else { return Err(misplaced()) };
+    let Column::Views(views) = column else { return Err(DecodeError::wrong_column()) };
     views.push(slice);
     Ok(())
 }
 
-/// Reads past a value.
+/// Skips a value.
 fn skip(schema: &DataSchema, id: usize, input: &mut Input<'_>, depth_left: usize) -> Read<()> {
     if depth_left == 0 {
         return Err(DecodeError::new("a field nested too deeply"));
@@ -259,7 +254,7 @@ fn skip(schema: &DataSchema, id: usize, input: &mut Input<'_>, depth_left: usize
         DataKind::Enum { symbols, .. } => {
             let index = input.zigzag()?;
             if usize::try_from(index).ok().is_none_or(|index| index >= symbols.len()) {
-                return Err(not_there(index, "symbols", symbols.len()));
+                return Err(out_of_range(index, "symbols", symbols.len()));
             }
         }
         DataKind::Bytes | DataKind::String => {
@@ -284,7 +279,7 @@ fn skip(schema: &DataSchema, id: usize, input: &mut Input<'_>, depth_left: usize
             let index = input.zigzag()?;
             match usize::try_from(index).ok().and_then(|index| branches.get(index)) {
                 Some(branch) => skip(schema, *branch, input, depth_left - 1)?,
-                None => return Err(not_there(index, "branches of a union", branches.len())),
+                None => return Err(out_of_range(index, "branches of a union", branches.len())),
             }
         }
     }

@@ -8,7 +8,8 @@ use andiron_values::{Exception, SparkError, types};
 use super::plan::Matching;
 use super::types::{described, value_branches};
 
-/// Refuses a type that values of the schema cannot be read as. Fields of structs match by name, and either side may lack some.
+/// Returns an error if values of the schema cannot be read as `target`. Struct fields match by name, and either side
+/// may lack some.
 pub fn check_target(schema: &DataSchema, target: &SparkType, matching: Matching) -> Result<(), SparkError> {
     Check { schema, matching, path: Vec::new() }.of(schema.root, target)
 }
@@ -99,8 +100,8 @@ impl<'a> Check<'a> {
     }
 }
 
-/// For types without types within them. The widenings are those of Spark 4. Spark refuses TINYINT and SMALLINT,
-/// though it writes them as int, and so cannot read its own table with such a column.
+/// Checks a primitive type. The widenings are those of Spark 4. Spark rejects TINYINT and SMALLINT although it writes
+/// them as int, and so cannot read its own table with such a column.
 fn is_readable(kind: &DataKind, logical: Option<Logical>, target: &SparkType) -> bool {
     use Logical::{LocalTimestampMicros, LocalTimestampMillis, LocalTimestampNanos};
     use Logical::{TimestampMicros, TimestampMillis, TimestampNanos};

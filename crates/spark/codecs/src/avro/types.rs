@@ -1,4 +1,4 @@
-//! Avro's types and Spark's: which type a schema has in Spark, and which schema Spark writes for a type.
+//! Conversions between Avro schemas and Spark types.
 
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_schemas::avro::{DataKind, DataSchema, Logical};
@@ -6,17 +6,17 @@ use andiron_values::{Options, SparkError};
 
 use crate::records::{COLUMNS_MAX, TYPE_DEPTH_MAX};
 
-/// How what Spark has no type for is shown.
+/// The options for Avro types that have no direct Spark equivalent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Shape {
-    /// Branches of a union are called by their types, not by their numbers.
+    /// Whether the fields for union branches are named after their types instead of their positions.
     pub(crate) stable_unions: bool,
-    /// How often a record may be within itself; the level after that is left out.
+    /// How many levels of a recursive record are kept. Deeper levels are dropped.
     pub(crate) recursion_max: usize,
 }
 
 impl Shape {
-    /// The options `recursiveFieldMaxDepth` and `enableStableIdentifiersForUnionType`.
+    /// Parses the options `recursiveFieldMaxDepth` and `enableStableIdentifiersForUnionType`.
     pub fn parse(options: &Options) -> Result<Self, SparkError> {
         let recursion_max = options.integer("recursiveFieldMaxDepth")?.unwrap_or(-1);
         if recursion_max > 15 {
@@ -29,10 +29,10 @@ impl Shape {
     }
 }
 
-/// What a union becomes.
+/// The Spark representation of a union.
 #[derive(Debug, PartialEq, Eq)]
 enum UnionShape {
-    /// Nothing but null.
+    /// The union has no branch other than null.
     Null,
     /// The only branch that is not null.
     One(usize),
@@ -49,10 +49,10 @@ pub(super) fn value_branches(schema: &DataSchema, branches: &[usize]) -> Vec<usi
     branches.iter().copied().filter(|branch| schema.of(*branch).kind != DataKind::Null).collect()
 }
 
-/// How Spark sees the branches of a union, null apart.
-fn joined(schema: &DataSchema, branches: &[usize]) -> UnionShape {
+/// Classifies a union by its branches other than null.
+fn union_shape(schema: &DataSchema, branches: &[usize]) -> UnionShape {
     let values = value_branches(schema, branches);
-    let kind = |place: usize| &schema.of(values[place]).kind;
+    let kind = |index: usize| &schema.of(values[index]).kind;
     match values.len() {
         0 => UnionShape::Null,
         1 => UnionShape::One(values[0]),
@@ -70,10 +70,10 @@ fn joined(schema: &DataSchema, branches: &[usize]) -> UnionShape {
     }
 }
 
-/// Whether the whole schema is a union that is shown as a struct.
+/// Whether the schema's root is a union that becomes a struct.
 pub(super) fn is_struct_of_branches(schema: &DataSchema) -> bool {
     match &schema.of(schema.root).kind {
-        DataKind::Union(branches) => matches!(joined(schema, branches), UnionShape::Members(_)),
+        DataKind::Union(branches) => matches!(union_shape(schema, branches), UnionShape::Members(_)),
         _ => false,
     }
 }
@@ -81,21 +81,21 @@ pub(super) fn is_struct_of_branches(schema: &DataSchema) -> bool {
 struct Types<'a> {
     schema: &'a DataSchema,
     shape: Shape,
-    /// The records around the type.
-    within: Vec<usize>,
+    /// The records that enclose the current type.
+    enclosing: Vec<usize>,
     columns: usize,
     depth: usize,
 }
 
-/// The type of a schema in Spark, and whether it can be null.
+/// Returns the Spark type of a schema, and whether it is nullable.
 pub fn spark_type(schema: &DataSchema, shape: Shape) -> Result<(SparkType, bool), SparkError> {
-    let mut types = Types { schema, shape, within: Vec::new(), columns: 0, depth: 0 };
+    let mut types = Types { schema, shape, enclosing: Vec::new(), columns: 0, depth: 0 };
     types.of(schema.root)?.ok_or_else(|| recursive(schema, schema.root))
 }
 
-/// Whether a record is left out because it is within itself too often.
-pub(super) fn is_left_out(within: &[usize], id: usize, shape: Shape) -> bool {
-    let times = within.iter().filter(|around| **around == id).count();
+/// Whether a record is dropped because it has reached the recursion limit.
+pub(super) fn exceeds_recursion_limit(enclosing: &[usize], id: usize, shape: Shape) -> bool {
+    let times = enclosing.iter().filter(|outer| **outer == id).count();
     times > 0 && times >= shape.recursion_max
 }
 
@@ -127,7 +127,7 @@ pub(super) fn name_of(schema: &DataSchema, id: usize) -> &str {
     }
 }
 
-/// A type for messages: its logical type if it has one, else its name.
+/// Describes a type for messages: its logical type if it has one, otherwise its name.
 pub(super) fn described(schema: &DataSchema, id: usize) -> String {
     let name = match schema.of(id).logical {
         None => name_of(schema, id),
@@ -145,17 +145,17 @@ pub(super) fn described(schema: &DataSchema, id: usize) -> String {
     name.to_owned()
 }
 
-/// The name of a struct's field for a branch of a union.
-pub(super) fn member_name(schema: &DataSchema, id: usize, place: usize, shape: Shape) -> String {
+/// The name of the struct field for a union branch.
+pub(super) fn member_name(schema: &DataSchema, id: usize, index: usize, shape: Shape) -> String {
     if !shape.stable_unions {
-        return format!("member{place}");
+        return format!("member{index}");
     }
     let name = name_of(schema, id);
     format!("member_{}", name.rsplit('.').next().unwrap_or(name).to_lowercase())
 }
 
 impl Types<'_> {
-    /// None for a record that is left out.
+    /// Returns `None` for a record that is dropped at the recursion limit.
     fn of(&mut self, id: usize) -> Result<Option<(SparkType, bool)>, SparkError> {
         self.columns += 1;
         if self.depth > TYPE_DEPTH_MAX {
@@ -164,13 +164,14 @@ impl Types<'_> {
         if self.columns > COLUMNS_MAX {
             return Err(SparkError::unsupported(format!("an Avro schema of more than {COLUMNS_MAX} columns")));
         }
+
         self.depth += 1;
-        let found = self.step(id);
+        let found = self.convert(id);
         self.depth -= 1;
         found
     }
 
-    fn step(&mut self, id: usize) -> Result<Option<(SparkType, bool)>, SparkError> {
+    fn convert(&mut self, id: usize) -> Result<Option<(SparkType, bool)>, SparkError> {
         let of = self.schema.of(id);
         let found = match (&of.kind, of.logical) {
             (DataKind::Null, _) => return Ok(Some((SparkType::Null, true))),
@@ -196,20 +197,21 @@ impl Types<'_> {
                 None => return Ok(None),
             },
             (DataKind::Record { fields, .. }, _) => {
-                if self.within.contains(&id) && self.shape.recursion_max == 0 {
+                if self.enclosing.contains(&id) && self.shape.recursion_max == 0 {
                     return Err(recursive(self.schema, id));
                 }
-                if is_left_out(&self.within, id, self.shape) {
+                if exceeds_recursion_limit(&self.enclosing, id, self.shape) {
                     return Ok(None);
                 }
-                self.within.push(id);
+
+                self.enclosing.push(id);
                 let mut members = Vec::with_capacity(fields.len());
                 for field in fields {
                     if let Some((data_type, nullable)) = self.of(field.of)? {
                         members.push(StructField::new(&field.name, data_type, nullable));
                     }
                 }
-                self.within.pop();
+                self.enclosing.pop();
                 SparkType::Struct(StructType { fields: members })
             }
             (DataKind::Union(branches), _) => return self.union(branches),
@@ -219,7 +221,7 @@ impl Types<'_> {
 
     fn union(&mut self, branches: &[usize]) -> Result<Option<(SparkType, bool)>, SparkError> {
         let has_null = branches.iter().any(|branch| self.schema.of(*branch).kind == DataKind::Null);
-        let found = match joined(self.schema, branches) {
+        let found = match union_shape(self.schema, branches) {
             UnionShape::Null => SparkType::Null,
             UnionShape::One(id) => match self.of(id)? {
                 Some((data_type, _)) => data_type,
@@ -229,9 +231,9 @@ impl Types<'_> {
             UnionShape::Double => SparkType::Double,
             UnionShape::Members(ids) => {
                 let mut members: Vec<StructField> = Vec::with_capacity(ids.len());
-                for (place, id) in ids.into_iter().enumerate() {
+                for (index, id) in ids.into_iter().enumerate() {
                     let Some((data_type, _)) = self.of(id)? else { continue };
-                    let name = member_name(self.schema, id, place, self.shape);
+                    let name = member_name(self.schema, id, index, self.shape);
                     if members.iter().any(|known| known.name.eq_ignore_ascii_case(&name)) {
                         return Err(SparkError::plain(
                             andiron_values::Exception::Analysis,
@@ -262,14 +264,14 @@ fn decimal(precision: u32, scale: u32) -> Result<SparkType, SparkError> {
     }
 }
 
-/// The bytes that a decimal of so many digits needs.
+/// The minimum size in bytes of a decimal of this precision.
 pub(super) fn decimal_bytes(precision: u8) -> usize {
     let highest = 10i128.checked_pow(u32::from(precision)).map_or(i128::MAX, |over| over - 1);
     let bits = 128 - highest.leading_zeros() + 1;
     bits.div_ceil(8) as usize
 }
 
-/// How a derived schema says that a value may be null.
+/// How a derived schema represents a nullable value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Nulls {
     /// `[T, "null"]`, as Spark writes it.
@@ -278,26 +280,26 @@ pub enum Nulls {
     Default,
 }
 
-/// The schema that Spark writes for a type.
+/// Derives the schema that Spark writes for a type.
 pub fn avro_type(data_type: &SparkType, nullable: bool, nulls: Nulls) -> Result<String, SparkError> {
     let mut out = String::new();
-    put(data_type, nullable, nulls, "topLevelRecord", "", &mut out)?;
+    write_schema(data_type, nullable, nulls, "topLevelRecord", "", &mut out)?;
     Ok(out)
 }
 
-/// The same with another name and namespace for its record.
-pub fn avro_type_as(data_type: &SparkType, nullable: bool, name: &str, space: &str) -> Result<String, SparkError> {
+/// Like [`avro_type`], with the given name and namespace for the top-level record.
+pub fn avro_type_as(data_type: &SparkType, nullable: bool, name: &str, namespace: &str) -> Result<String, SparkError> {
     let mut out = String::new();
-    put(data_type, nullable, Nulls::Last, name, space, &mut out)?;
+    write_schema(data_type, nullable, Nulls::Last, name, namespace, &mut out)?;
     Ok(out)
 }
 
-fn put(
+fn write_schema(
     of: &SparkType,
     nullable: bool,
     nulls: Nulls,
     name: &str,
-    space: &str,
+    namespace: &str,
     out: &mut String,
 ) -> Result<(), SparkError> {
     let text = |text: &str| serde_json::Value::from(text).to_string();
@@ -321,7 +323,7 @@ fn put(
         SparkType::Timestamp => out.push_str(r#"{"type":"long","logicalType":"timestamp-micros"}"#),
         SparkType::TimestampNtz => out.push_str(r#"{"type":"long","logicalType":"local-timestamp-micros"}"#),
         SparkType::Decimal { precision, scale } => {
-            let inner = if space.is_empty() { name.to_owned() } else { format!("{space}.{name}") };
+            let inner = if namespace.is_empty() { name.to_owned() } else { format!("{namespace}.{name}") };
             out.push_str(&format!(
                 r#"{{"type":"fixed","name":"fixed","namespace":{},"size":{},"logicalType":"decimal","precision":{precision},"scale":{scale}}}"#,
                 text(&inner),
@@ -330,27 +332,27 @@ fn put(
         }
         SparkType::Array { element, contains_null } => {
             out.push_str(r#"{"type":"array","items":"#);
-            put(element, *contains_null, nulls, name, space, out)?;
+            write_schema(element, *contains_null, nulls, name, namespace, out)?;
             out.push('}');
         }
         SparkType::Map { key, value, value_contains_null } if **key == SparkType::String => {
             out.push_str(r#"{"type":"map","values":"#);
-            put(value, *value_contains_null, nulls, name, space, out)?;
+            write_schema(value, *value_contains_null, nulls, name, namespace, out)?;
             out.push('}');
         }
         SparkType::Struct(fields) => {
-            let within = if space.is_empty() { name.to_owned() } else { format!("{space}.{name}") };
+            let enclosing = if namespace.is_empty() { name.to_owned() } else { format!("{namespace}.{name}") };
             out.push_str(&format!(r#"{{"type":"record","name":{}"#, text(name)));
-            if !space.is_empty() {
-                out.push_str(&format!(r#","namespace":{}"#, text(space)));
+            if !namespace.is_empty() {
+                out.push_str(&format!(r#","namespace":{}"#, text(namespace)));
             }
             out.push_str(r#","fields":["#);
-            for (place, field) in fields.fields.iter().enumerate() {
-                if place > 0 {
+            for (index, field) in fields.fields.iter().enumerate() {
+                if index > 0 {
                     out.push(',');
                 }
                 out.push_str(&format!(r#"{{"name":{},"type":"#, text(&field.name)));
-                put(&field.data_type, field.nullable, nulls, &field.name, &within, out)?;
+                write_schema(&field.data_type, field.nullable, nulls, &field.name, &enclosing, out)?;
                 if field.nullable && nulls == Nulls::Default {
                     out.push_str(r#","default":null"#);
                 }

@@ -13,29 +13,30 @@ use arrow::compute::{CastOptions, cast, cast_with_options};
 use arrow::datatypes::{DataType, Decimal128Type, Float32Type, Float64Type, Int64Type, TimeUnit};
 
 use super::types::described;
+use crate::records::{offset_range, put_varint};
 
-/// Writes values by a schema.
+/// Encodes values with a schema.
 pub(crate) struct Writer<'a> {
     schema: &'a DataSchema,
 }
 
-/// A column with all that is needed to write any of its rows.
+/// A column, prepared for encoding any of its rows.
 struct Node {
     name: String,
     nulls: Option<NullBuffer>,
-    /// The branches of a union for null and for values.
+    /// For a union, the branch indexes of null and of the value. The latter is `usize::MAX` for `Encoding::Members`.
     union: Option<(Option<usize>, usize)>,
-    put: Encoding,
+    encoding: Encoding,
 }
 
 enum Encoding {
-    /// The schema's null, which takes no bytes.
+    /// The type `null`, which takes no bytes.
     Null,
-    /// Nothing but nulls where the schema wants a value.
+    /// A column of nulls for a type that requires a value.
     Missing,
     Boolean(BooleanArray),
-    /// Numbers that are divided into the schema's unit.
-    Whole(Int64Array, i64),
+    /// Integers, and the divisor that converts them to the schema's unit.
+    Integer(Int64Array, i64),
     Float(Float32Array),
     Double(Float64Array),
     Bytes(BinaryViewArray),
@@ -46,20 +47,15 @@ enum Encoding {
     Array(OffsetBuffer<i32>, Box<Node>),
     Map(OffsetBuffer<i32>, StringViewArray, Box<Node>),
     Record(Vec<Node>),
-    /// Of these fields with their branches, the first one that has a value.
+    /// The fields of a struct, each with its union branch. The first non-null field is written.
     Members(Vec<(usize, Node)>),
 }
 
 fn put_long(value: i64, out: &mut Vec<u8>) {
-    let mut rest = ((value << 1) ^ (value >> 63)).cast_unsigned();
-    while rest >= 0x80 {
-        out.push(rest.to_le_bytes()[0] | 0x80);
-        rest >>= 7;
-    }
-    out.push(rest.to_le_bytes()[0]);
+    put_varint(((value << 1) ^ (value >> 63)).cast_unsigned(), out);
 }
 
-fn put_count(count: usize, out: &mut Vec<u8>) {
+pub(super) fn put_count(count: usize, out: &mut Vec<u8>) {
     put_long(i64::try_from(count).unwrap_or(i64::MAX), out);
 }
 
@@ -90,18 +86,18 @@ impl<'a> Writer<'a> {
         Self { schema }
     }
 
-    /// Refuses a type that the schema cannot hold, before there are rows.
+    /// Returns an error if the schema cannot hold the type.
     pub(crate) fn check(&self, data_type: &DataType) -> Result<(), SparkError> {
         self.node(self.schema.root, &new_null_array(data_type, 0), "value").map(drop)
     }
 
-    /// Every row as data, after `prefix`; null stays null unless the schema has a place for it.
+    /// Encodes each row after `prefix`. Null stays null.
     pub(crate) fn write(&self, values: &ArrayRef, prefix: &[u8]) -> Result<BinaryViewArray, SparkError> {
         let node = self.node(self.schema.root, values, "value")?;
         let mut out = BinaryViewBuilder::with_capacity(values.len());
         let mut row_bytes = Vec::new();
         for row in 0..values.len() {
-            // Spark's function is null for null, whatever the schema says.
+            // Spark's function returns null for null, even if the schema is nullable.
             if values.is_null(row) {
                 out.append_null();
                 continue;
@@ -114,56 +110,58 @@ impl<'a> Writer<'a> {
         Ok(out.finish())
     }
 
-    /// Hands over the data of every row.
+    /// Passes the encoding of each row to `emit`.
     pub(crate) fn write_each(
         &self,
         values: &ArrayRef,
-        give: &mut dyn FnMut(&[u8]) -> Result<(), SparkError>,
+        emit: &mut dyn FnMut(&[u8]) -> Result<(), SparkError>,
     ) -> Result<(), SparkError> {
         let node = self.node(self.schema.root, values, "value")?;
         let mut record = Vec::new();
         for row in 0..values.len() {
             record.clear();
             node.write(row, &mut record)?;
-            give(&record)?;
+            emit(&record)?;
         }
         Ok(())
     }
 
     fn node(&self, id: usize, values: &ArrayRef, name: &str) -> Result<Node, SparkError> {
         let nulls = values.logical_nulls().filter(|nulls| nulls.null_count() > 0);
-        let node = |union, put| Node { name: name.to_owned(), nulls: nulls.clone(), union, put };
+        let node = |union, encoding| Node { name: name.to_owned(), nulls: nulls.clone(), union, encoding };
         let DataKind::Union(branches) = &self.schema.of(id).kind else {
-            return Ok(node(None, self.put(id, values, name)?));
+            return Ok(node(None, self.encoding(id, values, name)?));
         };
+
         let null = branches.iter().position(|branch| self.schema.of(*branch).kind == DataKind::Null);
-        let valued: Vec<(usize, usize)> =
-            branches.iter().copied().enumerate().filter(|(at, _)| Some(*at) != null).collect();
-        match valued.as_slice() {
+        let value_branches: Vec<(usize, usize)> =
+            branches.iter().copied().enumerate().filter(|(index, _)| Some(*index) != null).collect();
+        match value_branches.as_slice() {
             [] => Ok(node(Some((null, 0)), Encoding::Null)),
-            [(at, branch)] => Ok(node(Some((null, *at)), self.put(*branch, values, name)?)),
+            [(index, branch)] => Ok(node(Some((null, *index)), self.encoding(*branch, values, name)?)),
             several => {
-                // A struct with a field for each branch is what reading a union gives; anything else takes the first
-                // branch that can hold it.
+                // Reading a union gives a struct with a field for each branch, so such a struct is written back as that
+                // union. Any other value uses the first branch that can hold it.
                 if let DataType::Struct(fields) = values.data_type()
                     && fields.len() == several.len()
                     && fields.iter().all(|field| field.name().starts_with("member"))
                 {
                     let members = several.iter().zip(values.as_struct().columns()).zip(fields);
-                    let members = members.map(|(((at, branch), column), field)| {
+                    let members = members.map(|(((index, branch), column), field)| {
                         let inner = column.logical_nulls().filter(|nulls| nulls.null_count() > 0);
-                        let put = self.put(*branch, column, field.name())?;
-                        Ok((*at, Node { name: field.name().clone(), nulls: inner, union: None, put }))
+                        let encoding = self.encoding(*branch, column, field.name())?;
+                        Ok((*index, Node { name: field.name().clone(), nulls: inner, union: None, encoding }))
                     });
                     return Ok(node(
                         Some((null, usize::MAX)),
                         Encoding::Members(members.collect::<Result<_, SparkError>>()?),
                     ));
                 }
+
                 let mut last = None;
-                for (at, branch) in several {
-                    match self.put(*branch, values, name) {
-                        Ok(put) => return Ok(node(Some((null, *at)), put)),
+                for (index, branch) in several {
+                    match self.encoding(*branch, values, name) {
+                        Ok(encoding) => return Ok(node(Some((null, *index)), encoding)),
                         Err(error) => last = Some(error),
                     }
                 }
@@ -172,7 +170,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    fn put(&self, id: usize, values: &ArrayRef, name: &str) -> Result<Encoding, SparkError> {
+    fn encoding(&self, id: usize, values: &ArrayRef, name: &str) -> Result<Encoding, SparkError> {
         let of = self.schema.of(id);
         let data_type = values.data_type();
         let refuse = || Err(incompatible(self.schema, id, name, data_type));
@@ -187,31 +185,34 @@ impl<'a> Writer<'a> {
         let bytes = || -> Result<BinaryViewArray, SparkError> {
             Ok(cast(values, &DataType::BinaryView)?.as_binary_view().clone())
         };
+
         Ok(match (&of.kind, data_type) {
             (DataKind::Null, DataType::Null) => Encoding::Null,
             (_, DataType::Null) => Encoding::Missing,
             (DataKind::Boolean, DataType::Boolean) => Encoding::Boolean(values.as_boolean().clone()),
-            (DataKind::Int, DataType::Int8 | DataType::Int16 | DataType::Int32) => Encoding::Whole(as_long(values)?, 1),
+            (DataKind::Int, DataType::Int8 | DataType::Int16 | DataType::Int32) => {
+                Encoding::Integer(as_long(values)?, 1)
+            }
             (DataKind::Int, DataType::Date32) if of.logical != Some(Logical::TimeMillis) => {
-                Encoding::Whole(as_long(&cast(values, &DataType::Int32)?)?, 1)
+                Encoding::Integer(as_long(&cast(values, &DataType::Int32)?)?, 1)
             }
             (DataKind::Long, DataType::Int8 | DataType::Int16 | DataType::Int32 | DataType::Int64) => {
-                Encoding::Whole(as_long(values)?, 1)
+                Encoding::Integer(as_long(values)?, 1)
             }
             (DataKind::Long, DataType::Timestamp(_, zone)) => {
                 let micros = cast(values, &DataType::Timestamp(TimeUnit::Microsecond, zone.clone()))?;
                 match of.logical {
                     Some(Logical::TimestampMicros | Logical::LocalTimestampMicros) => {
-                        Encoding::Whole(as_long(&micros)?, 1)
+                        Encoding::Integer(as_long(&micros)?, 1)
                     }
-                    // Without a logical type too: so Spark 2 wrote them.
+                    // Spark 2 wrote milliseconds without a logical type.
                     None | Some(Logical::TimestampMillis | Logical::LocalTimestampMillis) => {
-                        Encoding::Whole(as_long(&micros)?, 1000)
+                        Encoding::Integer(as_long(&micros)?, 1000)
                     }
                     Some(Logical::TimestampNanos | Logical::LocalTimestampNanos) => {
                         let nanos = DataType::Timestamp(TimeUnit::Nanosecond, zone.clone());
                         let checked = CastOptions { safe: false, ..CastOptions::default() };
-                        Encoding::Whole(as_long(&cast_with_options(&micros, &nanos, &checked)?)?, 1)
+                        Encoding::Integer(as_long(&cast_with_options(&micros, &nanos, &checked)?)?, 1)
                     }
                     Some(_) => return refuse(),
                 }
@@ -229,9 +230,10 @@ impl<'a> Writer<'a> {
                 Encoding::Decimal(values.as_primitive::<Decimal128Type>().clone(), size)
             }
             (DataKind::String, _) if is_text => Encoding::Text(text()?),
-            (DataKind::Enum { symbols, .. }, _) if is_text => {
-                Encoding::Enum(text()?, symbols.iter().enumerate().map(|(at, symbol)| (symbol.clone(), at)).collect())
-            }
+            (DataKind::Enum { symbols, .. }, _) if is_text => Encoding::Enum(
+                text()?,
+                symbols.iter().enumerate().map(|(index, symbol)| (symbol.clone(), index)).collect(),
+            ),
             (DataKind::Bytes, _) if is_bytes => Encoding::Bytes(bytes()?),
             (DataKind::Fixed { size, .. }, _) if is_bytes => Encoding::Fixed(bytes()?, *size),
             (DataKind::Array(inner), DataType::List(_)) => {
@@ -252,19 +254,25 @@ impl<'a> Writer<'a> {
     }
 
     fn record(&self, fields: &[DataField], values: &ArrayRef) -> Result<Vec<Node>, SparkError> {
-        let DataType::Struct(known) = values.data_type() else { return Err(SparkError::internal("a struct")) };
-        if let Some(extra) = known.iter().find(|own| !fields.iter().any(|field| same(&field.name, own.name()))) {
+        let DataType::Struct(sql_fields) = values.data_type() else { return Err(SparkError::internal("a struct")) };
+        if let Some(extra) = sql_fields
+            .iter()
+            .find(|sql_field| !fields.iter().any(|field| equals_ignore_case(&field.name, sql_field.name())))
+        {
             return Err(SparkError::plain(
                 Exception::Analysis,
                 format!("Cannot find field '{}' in Avro schema", extra.name()),
             ));
         }
+
         fields
             .iter()
             .map(|field| {
-                let exact = known.iter().position(|own| *own.name() == field.name);
-                match exact.or_else(|| known.iter().position(|own| same(&field.name, own.name()))) {
-                    Some(at) => self.node(field.of, values.as_struct().column(at), &field.name),
+                let exact = sql_fields.iter().position(|sql_field| *sql_field.name() == field.name);
+                match exact.or_else(|| {
+                    sql_fields.iter().position(|sql_field| equals_ignore_case(&field.name, sql_field.name()))
+                }) {
+                    Some(index) => self.node(field.of, values.as_struct().column(index), &field.name),
                     None => {
                         let node = self.node(field.of, &new_null_array(&DataType::Null, values.len()), &field.name)?;
                         if matches!(node.union, Some((Some(_), _))) {
@@ -284,7 +292,7 @@ impl<'a> Writer<'a> {
     }
 }
 
-fn same(one: &str, other: &str) -> bool {
+fn equals_ignore_case(one: &str, other: &str) -> bool {
     one == other || one.to_lowercase() == other.to_lowercase()
 }
 
@@ -296,18 +304,19 @@ impl Node {
                 put_count(null, out);
                 return Ok(());
             }
-            _ if matches!(self.put, Encoding::Null) && self.union.is_none() => return Ok(()),
+            _ if matches!(self.encoding, Encoding::Null) && self.union.is_none() => return Ok(()),
             _ if is_null => {
                 return Err(wrong_value(format!("the field '{}' is null, and its Avro schema has no null", self.name)));
             }
             Some((_, value)) if value != usize::MAX => put_count(value, out),
             _ => {}
         }
-        match &self.put {
+
+        match &self.encoding {
             Encoding::Null | Encoding::Missing => {}
             Encoding::Boolean(values) => out.push(u8::from(values.value(row))),
-            Encoding::Whole(values, 1) => put_long(values.value(row), out),
-            Encoding::Whole(values, unit) => put_long(values.value(row).div_euclid(*unit), out),
+            Encoding::Integer(values, 1) => put_long(values.value(row), out),
+            Encoding::Integer(values, unit) => put_long(values.value(row).div_euclid(*unit), out),
             Encoding::Float(values) => out.extend_from_slice(&values.value(row).to_le_bytes()),
             Encoding::Double(values) => out.extend_from_slice(&values.value(row).to_le_bytes()),
             Encoding::Bytes(values) => put_bytes(values.value(row), out),
@@ -326,39 +335,40 @@ impl Node {
             Encoding::Decimal(values, size) => self.decimal(values.value(row), *size, out)?,
             Encoding::Enum(values, symbols) => {
                 let value = values.value(row);
-                let Some(at) = symbols.get(value) else {
+                let Some(index) = symbols.get(value) else {
                     return Err(wrong_value(format!(
                         "Cannot write \"{value}\" since it's not defined in enum (field '{}')",
                         self.name
                     )));
                 };
-                put_count(*at, out);
+                put_count(*index, out);
             }
             Encoding::Array(offsets, element) => {
-                let (from, to) = range(offsets, row);
+                let (from, to) = offset_range(offsets, row);
                 if to > from {
                     put_count(to - from, out);
-                    (from..to).try_for_each(|at| element.write(at, out))?;
+                    (from..to).try_for_each(|index| element.write(index, out))?;
                 }
                 out.push(0);
             }
             Encoding::Map(offsets, keys, value) => {
-                let (from, to) = range(offsets, row);
+                let (from, to) = offset_range(offsets, row);
                 if to > from {
                     put_count(to - from, out);
-                    for at in from..to {
-                        put_bytes(keys.value(at).as_bytes(), out);
-                        value.write(at, out)?;
+                    for index in from..to {
+                        put_bytes(keys.value(index).as_bytes(), out);
+                        value.write(index, out)?;
                     }
                 }
                 out.push(0);
             }
             Encoding::Record(fields) => fields.iter().try_for_each(|field| field.write(row, out))?,
             Encoding::Members(members) => {
-                let is_there = |node: &&(usize, Node)| node.1.nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
-                match (members.iter().find(is_there), self.union) {
-                    (Some((at, node)), _) => {
-                        put_count(*at, out);
+                let is_valid_member =
+                    |node: &&(usize, Node)| node.1.nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
+                match (members.iter().find(is_valid_member), self.union) {
+                    (Some((index, node)), _) => {
+                        put_count(*index, out);
                         node.write(row, out)?;
                     }
                     (None, Some((Some(null), _))) => put_count(null, out),
@@ -372,30 +382,26 @@ impl Node {
     }
 
     fn decimal(&self, value: i128, size: Option<usize>, out: &mut Vec<u8>) -> Result<(), SparkError> {
-        let whole = value.to_be_bytes();
+        let bytes_be = value.to_be_bytes();
         let sign = if value < 0 { 0xFF } else { 0 };
-        // As many bytes as the number and its sign need.
-        let spare = whole.windows(2).take_while(|two| two[0] == sign && (two[1] & 0x80 != 0) == (value < 0)).count();
-        let short = &whole[spare..];
+        // Use the shortest two's complement form.
+        let redundant =
+            bytes_be.windows(2).take_while(|two| two[0] == sign && (two[1] & 0x80 != 0) == (value < 0)).count();
+        let minimal = &bytes_be[redundant..];
         match size {
-            None => put_bytes(short, out),
-            Some(size) if size >= short.len() => {
-                out.resize(out.len() + size - short.len(), sign);
-                out.extend_from_slice(short);
+            None => put_bytes(minimal, out),
+            Some(size) if size >= minimal.len() => {
+                out.resize(out.len() + size - minimal.len(), sign);
+                out.extend_from_slice(minimal);
             }
             Some(size) => {
                 return Err(wrong_value(format!(
                     "the number in '{}' needs {} bytes, its Avro type has {size}",
                     self.name,
-                    short.len()
+                    minimal.len()
                 )));
             }
         }
         Ok(())
     }
-}
-
-fn range(offsets: &OffsetBuffer<i32>, row: usize) -> (usize, usize) {
-    let at = |row: usize| usize::try_from(offsets[row]).unwrap_or_default();
-    (at(row), at(row + 1))
 }

@@ -1,83 +1,33 @@
-//! Cells to Arrow: one builder for each column. A value that does not fit its column leaves null and says so.
-
-use std::sync::Arc;
+//! Converts CSV cells to Arrow values.
 
 use andiron_plan::spec::DataType as SparkType;
+use andiron_values::SparkError;
 use andiron_values::number::parse_decimal;
-use andiron_values::{SparkError, types};
-use arrow::array::{
-    ArrayRef, BooleanBuilder, Date32Builder, Decimal128Builder, Float32Builder, Float64Builder, Int8Builder,
-    Int16Builder, Int32Builder, Int64Builder, StringViewBuilder, TimestampMicrosecondBuilder,
-};
-use arrow::datatypes::DataType;
+use arrow::array::ArrayRef;
 
-use super::number::{double, whole};
+use super::number::{double, integer};
 use super::options::CsvReadOptions;
 use super::record::Cell;
+use crate::scalar_builder::ScalarBuilder;
 
-/// A column under construction.
-pub enum Column {
-    Boolean(BooleanBuilder),
-    Byte(Int8Builder),
-    Short(Int16Builder),
-    Int(Int32Builder),
-    Long(Int64Builder),
-    Float(Float32Builder),
-    Double(Float64Builder),
-    Decimal { builder: Decimal128Builder, precision: u8, scale: i8 },
-    Text(StringViewBuilder),
-    Date(Date32Builder),
-    Timestamp(TimestampMicrosecondBuilder),
-    TimestampNtz(TimestampMicrosecondBuilder),
-}
+/// A column builder that parses cells.
+pub struct Column(ScalarBuilder);
 
 impl Column {
-    /// A column of a Spark type; a type that CSV does not have is refused as Spark refuses it.
+    /// Creates a column with capacity for `rows` rows. Returns Spark's error for a type that CSV does not support.
     pub fn new(name: &str, data_type: &SparkType, rows: usize) -> Result<Self, SparkError> {
-        Ok(match data_type {
-            SparkType::Boolean => Self::Boolean(BooleanBuilder::with_capacity(rows)),
-            SparkType::Byte => Self::Byte(Int8Builder::with_capacity(rows)),
-            SparkType::Short => Self::Short(Int16Builder::with_capacity(rows)),
-            SparkType::Integer => Self::Int(Int32Builder::with_capacity(rows)),
-            SparkType::Long => Self::Long(Int64Builder::with_capacity(rows)),
-            SparkType::Float => Self::Float(Float32Builder::with_capacity(rows)),
-            SparkType::Double => Self::Double(Float64Builder::with_capacity(rows)),
-            SparkType::Decimal { precision, scale } => Self::Decimal {
-                builder: Decimal128Builder::with_capacity(rows)
-                    .with_data_type(DataType::Decimal128(*precision, *scale)),
-                precision: *precision,
-                scale: *scale,
-            },
-            SparkType::String | SparkType::Char(_) | SparkType::VarChar(_) => {
-                Self::Text(StringViewBuilder::with_capacity(rows))
-            }
-            SparkType::Date => Self::Date(Date32Builder::with_capacity(rows)),
-            SparkType::Timestamp => {
-                Self::Timestamp(TimestampMicrosecondBuilder::with_capacity(rows).with_timezone(types::UTC))
-            }
-            SparkType::TimestampNtz => Self::TimestampNtz(TimestampMicrosecondBuilder::with_capacity(rows)),
-            SparkType::Udt(udt) => Self::new(name, &udt.sql_type, rows)?,
-            other => return Err(unsupported_type(name, other)),
-        })
-    }
-
-    pub fn append_null(&mut self) {
-        match self {
-            Self::Boolean(b) => b.append_null(),
-            Self::Byte(b) => b.append_null(),
-            Self::Short(b) => b.append_null(),
-            Self::Int(b) => b.append_null(),
-            Self::Long(b) => b.append_null(),
-            Self::Float(b) => b.append_null(),
-            Self::Double(b) => b.append_null(),
-            Self::Decimal { builder, .. } => builder.append_null(),
-            Self::Text(b) => b.append_null(),
-            Self::Date(b) => b.append_null(),
-            Self::Timestamp(b) | Self::TimestampNtz(b) => b.append_null(),
+        if let SparkType::Udt(udt) = data_type {
+            return Self::new(name, &udt.sql_type, rows);
         }
+        ScalarBuilder::new(data_type, rows).map(Self).ok_or_else(|| unsupported_type(name, data_type))
     }
 
-    /// Appends a cell; false if its text is not a value of the column.
+    #[inline]
+    pub fn append_null(&mut self) {
+        self.0.append_null();
+    }
+
+    /// Appends a cell. If its text is not valid for the column's type, appends null and returns false.
     #[inline]
     pub fn append(&mut self, cell: Cell<'_>, options: &CsvReadOptions) -> Result<bool, SparkError> {
         let text = match cell {
@@ -92,20 +42,23 @@ impl Column {
             self.append_null();
             return Ok(true);
         }
-        let fitted = match self {
-            Self::Text(b) => {
+
+        let appended = match &mut self.0 {
+            ScalarBuilder::Text(b) => {
                 b.append_value(text);
                 return Ok(true);
             }
-            Self::Int(b) => whole(text).map(|v| b.append_value(v)),
-            Self::Long(b) => whole(text).map(|v| b.append_value(v)),
-            Self::Double(b) => real(text, options).map(|v| b.append_value(v)),
-            #[allow(clippy::cast_possible_truncation, reason = "the text of a float that has no exact double")]
-            Self::Float(b) => real(text, options).map(|v| b.append_value(text.trim().parse().unwrap_or(v as f32))),
-            Self::Byte(b) => whole(text).map(|v| b.append_value(v)),
-            Self::Short(b) => whole(text).map(|v| b.append_value(v)),
-            Self::Boolean(b) => truth(text).map(|v| b.append_value(v)),
-            Self::Decimal { builder, precision, scale } => {
+            ScalarBuilder::Int(b) => integer(text).map(|v| b.append_value(v)),
+            ScalarBuilder::Long(b) => integer(text).map(|v| b.append_value(v)),
+            ScalarBuilder::Double(b) => floating_point(text, options).map(|v| b.append_value(v)),
+            #[allow(clippy::cast_possible_truncation, reason = "used only for text that Rust cannot parse as a float")]
+            ScalarBuilder::Float(b) => {
+                floating_point(text, options).map(|v| b.append_value(text.trim().parse().unwrap_or(v as f32)))
+            }
+            ScalarBuilder::Byte(b) => integer(text).map(|v| b.append_value(v)),
+            ScalarBuilder::Short(b) => integer(text).map(|v| b.append_value(v)),
+            ScalarBuilder::Boolean(b) => boolean(text).map(|v| b.append_value(v)),
+            ScalarBuilder::Decimal { builder, precision, scale } => {
                 let parsed = if text.contains(',') {
                     parse_decimal(&text.replace(',', ""), *precision, *scale)
                 } else {
@@ -113,34 +66,23 @@ impl Column {
                 };
                 parsed.map(|v| builder.append_value(v))
             }
-            Self::Date(b) => options.times.read_date(text)?.map(|v| b.append_value(v)),
-            Self::Timestamp(b) => options.times.read_timestamp(text)?.map(|v| b.append_value(v)),
-            Self::TimestampNtz(b) => options.times.read_timestamp_ntz(text)?.map(|v| b.append_value(v)),
+            ScalarBuilder::Date(b) => options.times.read_date(text)?.map(|v| b.append_value(v)),
+            ScalarBuilder::Timestamp(b) => options.times.read_timestamp(text)?.map(|v| b.append_value(v)),
+            ScalarBuilder::TimestampNtz(b) => options.times.read_timestamp_ntz(text)?.map(|v| b.append_value(v)),
         };
-        if fitted.is_none() {
+
+        if appended.is_none() {
             self.append_null();
         }
-        Ok(fitted.is_some())
+        Ok(appended.is_some())
     }
 
     pub fn finish(&mut self) -> ArrayRef {
-        match self {
-            Self::Boolean(b) => Arc::new(b.finish()),
-            Self::Byte(b) => Arc::new(b.finish()),
-            Self::Short(b) => Arc::new(b.finish()),
-            Self::Int(b) => Arc::new(b.finish()),
-            Self::Long(b) => Arc::new(b.finish()),
-            Self::Float(b) => Arc::new(b.finish()),
-            Self::Double(b) => Arc::new(b.finish()),
-            Self::Decimal { builder, .. } => Arc::new(builder.finish()),
-            Self::Text(b) => Arc::new(b.finish()),
-            Self::Date(b) => Arc::new(b.finish()),
-            Self::Timestamp(b) | Self::TimestampNtz(b) => Arc::new(b.finish()),
-        }
+        self.0.finish()
     }
 }
 
-/// A type that CSV files cannot hold.
+/// Spark's error for a column type that CSV cannot hold.
 pub(super) fn unsupported_type(name: &str, data_type: &SparkType) -> SparkError {
     SparkError::analysis(
         "UNSUPPORTED_DATA_TYPE_FOR_DATASOURCE",
@@ -155,8 +97,8 @@ pub(super) fn unsupported_type(name: &str, data_type: &SparkType) -> SparkError 
     .with("columnType", format!("\"{}\"", andiron_plan::types::sql_string(data_type)))
 }
 
-/// `true` or `false` in any case.
-pub(super) fn truth(text: &str) -> Option<bool> {
+/// Parses `true` or `false`, ignoring case.
+pub(super) fn boolean(text: &str) -> Option<bool> {
     if text.eq_ignore_ascii_case("true") {
         Some(true)
     } else if text.eq_ignore_ascii_case("false") {
@@ -166,9 +108,9 @@ pub(super) fn truth(text: &str) -> Option<bool> {
     }
 }
 
-/// A double, or one of the texts for what is not finite.
-pub(super) fn real(text: &str, options: &CsvReadOptions) -> Option<f64> {
-    // The texts can be anything, but by default none begins like a number.
+/// Parses a double, or the configured text for NaN or an infinity.
+pub(super) fn floating_point(text: &str, options: &CsvReadOptions) -> Option<f64> {
+    // The configured texts take precedence, even if they look like numbers.
     if text == options.nan_value {
         Some(f64::NAN)
     } else if text == options.negative_inf {

@@ -1,14 +1,14 @@
-//! The types of columns by their values, in the order in which Spark tries them: int, bigint, decimal, double, date, timestamp,
-//! boolean, and text for what is left.
+//! Type inference for CSV columns. Types are tried in Spark's order: int, bigint, decimal, double, date, timestamp,
+//! boolean, string.
 
 use andiron_plan::spec::DataType as SparkType;
 
-use super::columns::{real, truth};
-use super::number::{whole, whole_digits};
+use super::columns::{boolean, floating_point};
+use super::number::{integer, whole_digits};
 use super::options::CsvReadOptions;
 use super::record::Cell;
 
-/// What a column may be after the values seen so far; `Null` before any.
+/// The type inferred from the values so far; `Null` before the first value.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Guess(SparkType);
 
@@ -19,17 +19,17 @@ impl Default for Guess {
 }
 
 impl Guess {
-    /// The column's type: text if there was no value.
+    /// Returns the column's type, which is string if there was no value.
     pub fn data_type(self) -> SparkType {
         if self.0 == SparkType::Null { SparkType::String } else { self.0 }
     }
 
-    /// Whether no value can change it.
+    /// Whether further values cannot change the type.
     pub fn is_settled(&self) -> bool {
         self.0 == SparkType::String
     }
 
-    /// Takes a value into account.
+    /// Merges in the type of a cell.
     pub fn see(&mut self, cell: Cell<'_>, options: &CsvReadOptions) {
         let text = match cell {
             Cell::Missing => return,
@@ -47,9 +47,9 @@ impl Guess {
     }
 }
 
-/// The type of a value, not below the one that its column has anyway.
+/// Returns the type of a value. Types that precede `so_far` in the order are not tried.
 fn type_of(so_far: &SparkType, text: &str, options: &CsvReadOptions) -> SparkType {
-    let step = match so_far {
+    let rank = match so_far {
         SparkType::Null | SparkType::Integer => 0,
         SparkType::Long => 1,
         SparkType::Decimal { .. } => 2,
@@ -58,27 +58,28 @@ fn type_of(so_far: &SparkType, text: &str, options: &CsvReadOptions) -> SparkTyp
         SparkType::Timestamp => 5,
         _ => 6,
     };
-    if step <= 0 && whole::<i32>(text).is_some() {
+
+    if rank <= 0 && integer::<i32>(text).is_some() {
         return SparkType::Integer;
     }
-    if step <= 1 && whole::<i64>(text).is_some() {
+    if rank <= 1 && integer::<i64>(text).is_some() {
         return SparkType::Long;
     }
-    if step <= 2
+    if rank <= 2
         && let Some(precision) = whole_digits(text)
     {
         return SparkType::Decimal { precision, scale: 0 };
     }
-    if step <= 3 && real(text, options).is_some() {
+    if rank <= 3 && floating_point(text, options).is_some() {
         return SparkType::Double;
     }
-    if (step == 4 || (step < 4 && options.prefer_date)) && options.times.is_date(text) {
+    if (rank == 4 || (rank < 4 && options.prefer_date)) && options.times.is_date(text) {
         return SparkType::Date;
     }
-    if step <= 5 && options.times.is_timestamp(text) {
+    if rank <= 5 && options.times.is_timestamp(text) {
         return SparkType::Timestamp;
     }
-    if truth(text).is_some() { SparkType::Boolean } else { SparkType::String }
+    if boolean(text).is_some() { SparkType::Boolean } else { SparkType::String }
 }
 
 fn common_type(a: SparkType, b: SparkType, options: &CsvReadOptions) -> SparkType {
@@ -95,7 +96,7 @@ fn common_type(a: SparkType, b: SparkType, options: &CsvReadOptions) -> SparkTyp
             Decimal { precision: precision.max(20), scale: 0 }
         }
         (Decimal { precision: a, .. }, Decimal { precision: b, .. }) => Decimal { precision: a.max(b), scale: 0 },
-        // A date can be read as a timestamp unless timestamps have a form of their own.
+        // A date can be read as a timestamp unless the options set a pattern.
         (Date, Timestamp) | (Timestamp, Date) if !options.times.has_patterns() => Timestamp,
         _ => String,
     }

@@ -1,8 +1,8 @@
-//! Numbers as Java reads them from text.
+//! Parses numbers as Java does.
 
-/// A whole number of a type: digits with a sign, nothing around them.
+/// Parses an integer: an optional sign and digits, without whitespace.
 #[inline]
-pub fn whole<T: TryFrom<i64>>(text: &str) -> Option<T> {
+pub fn integer<T: TryFrom<i64>>(text: &str) -> Option<T> {
     let bytes = text.as_bytes();
     let (negative, digits) = match bytes.first()? {
         b'-' => (true, &bytes[1..]),
@@ -12,6 +12,7 @@ pub fn whole<T: TryFrom<i64>>(text: &str) -> Option<T> {
     if digits.is_empty() {
         return None;
     }
+
     if digits.len() < 19 {
         // Too short to overflow.
         let mut value = 0i64;
@@ -24,7 +25,8 @@ pub fn whole<T: TryFrom<i64>>(text: &str) -> Option<T> {
         }
         return T::try_from(if negative { -value } else { value }).ok();
     }
-    // Below zero there is one more number than above.
+
+    // Accumulate a negative value, because `i64::MIN` has no positive counterpart.
     let mut value = 0i64;
     for digit in digits {
         let digit = digit.wrapping_sub(b'0');
@@ -36,7 +38,7 @@ pub fn whole<T: TryFrom<i64>>(text: &str) -> Option<T> {
     T::try_from(if negative { value } else { value.checked_neg()? }).ok()
 }
 
-/// What `Double.parseDouble` reads: blanks around it and a `d` or `f` behind it do not matter.
+/// Parses like `Double.parseDouble`, which ignores surrounding whitespace and a suffix `d` or `f`.
 pub fn double(text: &str) -> Option<f64> {
     let text = text.trim_matches(|c| c <= ' ');
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
@@ -54,33 +56,31 @@ pub fn double(text: &str) -> Option<f64> {
     }
 }
 
-/// The number of digits of a decimal number that has none behind its point, as `BigDecimal` counts them: up to 38.
+/// Returns the precision of the text as a `BigDecimal`, if its scale is zero and the precision at most 38.
 pub fn whole_digits(text: &str) -> Option<u8> {
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
     let (digits, exponent) = match unsigned.split_once(['e', 'E']) {
         Some((digits, exponent)) => (digits, exponent.parse::<i64>().ok()?),
         None => (unsigned, 0),
     };
-    let (before, behind) = digits.split_once('.').unwrap_or((digits, ""));
-    let is_number =
-        !(before.is_empty() && behind.is_empty()) && before.bytes().chain(behind.bytes()).all(|b| b.is_ascii_digit());
-    // Below zero the scale is no longer one of a column.
-    if !is_number || i64::try_from(behind.len()).ok()? != exponent {
+    let (integer_part, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+    let is_number = !(integer_part.is_empty() && fraction.is_empty())
+        && integer_part.bytes().chain(fraction.bytes()).all(|b| b.is_ascii_digit());
+    // The scale is the number of fraction digits minus the exponent.
+    if !is_number || i64::try_from(fraction.len()).ok()? != exponent {
         return None;
     }
-    let significant = before.bytes().chain(behind.bytes()).skip_while(|b| *b == b'0').count().max(1);
+    let significant = integer_part.bytes().chain(fraction.bytes()).skip_while(|b| *b == b'0').count().max(1);
     u8::try_from(significant).ok().filter(|precision| *precision <= 38)
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
-    use super::{double, whole, whole_digits};
+    use super::{double, integer, whole_digits};
 
     #[test]
-    fn numbers_are_javas() {
-        for (text, wanted) in [
+    fn numbers_are_parsed_as_in_java() {
+        for (text, expected) in [
             ("1", Some(1)),
             ("+1", Some(1)),
             ("-2147483648", Some(i32::MIN)),
@@ -90,11 +90,12 @@ mod tests {
             ("-", None),
             ("1.0", None),
         ] {
-            assert_eq!(whole::<i32>(text), wanted, "{text}");
+            assert_eq!(integer::<i32>(text), expected, "{text}");
         }
-        assert_eq!(whole::<i64>("-9223372036854775808"), Some(i64::MIN));
-        assert_eq!(whole::<i64>("9223372036854775808"), None);
-        for (text, wanted) in [
+        assert_eq!(integer::<i64>("-9223372036854775808"), Some(i64::MIN));
+        assert_eq!(integer::<i64>("9223372036854775808"), None);
+
+        for (text, expected) in [
             (" 1.5 ", Some(1.5)),
             ("1.5d", Some(1.5)),
             ("-.5", Some(-0.5)),
@@ -105,9 +106,10 @@ mod tests {
             ("1,5", None),
             ("d", None),
         ] {
-            assert_eq!(double(text), wanted, "{text}");
+            assert_eq!(double(text), expected, "{text}");
         }
-        for (text, wanted) in [
+
+        for (text, expected) in [
             ("12345678901234567890", Some(20)),
             ("1.5E1", Some(2)),
             ("1e3", None),
@@ -115,7 +117,7 @@ mod tests {
             ("x", None),
             ("100000000000000000000000000000000000000", None),
         ] {
-            assert_eq!(whole_digits(text), wanted, "{text}");
+            assert_eq!(whole_digits(text), expected, "{text}");
         }
     }
 }

@@ -3,7 +3,6 @@
 use andiron_values::options::OptionTable;
 use andiron_values::options::OptionUse::{Harmless, Honoured, Only};
 
-/// Options of reading CSV.
 pub const CSV_READ: &OptionTable = &[
     ("path", Honoured),
     ("sep", Honoured),
@@ -40,14 +39,13 @@ pub const CSV_READ: &OptionTable = &[
     ("timeZone", Honoured),
     ("locale", Only("en-US")),
     ("inputBufferSize", Harmless),
-    // The ending of a file's name tells how it is compressed; these are for writing.
+    // The file extension determines the compression. These options apply only to writing.
     ("compression", Harmless),
     ("codec", Harmless),
     ("quoteAll", Harmless),
     ("escapeQuotes", Harmless),
 ];
 
-/// Options of writing CSV.
 pub const CSV_WRITE: &OptionTable = &[
     ("path", Honoured),
     ("sep", Honoured),

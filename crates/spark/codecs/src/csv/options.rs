@@ -1,4 +1,4 @@
-//! The options of CSV files, by Spark's names.
+//! The options for reading CSV, and the parsers that the writer's options share.
 
 use andiron_values::datetime::{TimeFormats, TimeSettings};
 use andiron_values::{Options, SparkError};
@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 use crate::csv::option_tables::CSV_READ;
 use crate::parse_mode::{ParseMode, sampling_ratio};
 
-/// What is done with a quote in a quoted value that neither closes it nor is escaped.
+/// How a quote that is neither escaped nor closing is handled within a quoted value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UnescapedQuotes {
-    /// The value goes on to the next quote with a separator behind it.
+    /// The value continues to the next quote that is followed by a delimiter.
     StopAtClosingQuote,
-    /// The value is plain text up to the next separator, quotes included.
+    /// The value is plain text, including its quotes, up to the next delimiter.
     StopAtDelimiter,
-    /// So it is, and separators before that quote count too.
+    /// Like `StopAtDelimiter`, but delimiters before the quote also split the value.
     BackToDelimiter,
     /// The value is null.
     SkipValue,
@@ -22,7 +22,7 @@ pub enum UnescapedQuotes {
     RaiseError,
 }
 
-/// The signs of the format and what is done with blanks: each sign is one byte.
+/// The settings of the record parser. Each marker is one byte, which may be a placeholder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CsvFormat {
     /// `sep`.
@@ -45,67 +45,60 @@ pub struct CsvFormat {
     pub max_columns: usize,
     /// `maxCharsPerColumn`.
     pub max_chars: Option<usize>,
-    /// A line without quotes can be cut at its separators without a look at anything else.
+    /// Whether a line without quotes can simply be split at its delimiters.
     pub is_plain: bool,
-    /// Signs longer than a byte, each with the byte that stands for it.
-    pub signs: Vec<(u8, String)>,
+    /// The multi-byte markers, each with its placeholder byte.
+    pub placeholders: Vec<(u8, String)>,
 }
 
 impl CsvFormat {
-    /// The byte that stands for a sign.
-    fn byte_of(signs: &mut Vec<(u8, String)>, sign: &str) -> u8 {
-        match sign.as_bytes() {
+    /// Returns the byte that represents a marker: zero for none, or a placeholder for a multi-byte marker.
+    fn byte_of(placeholders: &mut Vec<(u8, String)>, marker: &str) -> u8 {
+        match marker.as_bytes() {
             [] => 0,
             [one] => *one,
             _ => {
-                if let Some((byte, _)) = signs.iter().find(|(_, known)| known == sign) {
+                if let Some((byte, _)) = placeholders.iter().find(|(_, known)| known == marker) {
                     return *byte;
                 }
-                let byte = 0xf8 + u8::try_from(signs.len()).unwrap_or(7);
-                signs.push((byte, sign.to_owned()));
+                let byte = 0xf8 + u8::try_from(placeholders.len()).unwrap_or(7);
+                placeholders.push((byte, marker.to_owned()));
                 byte
             }
         }
     }
 }
 
-/// How CSV files are read.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct CsvReadOptions {
-    /// The signs.
     pub format: CsvFormat,
-    /// The first line holds names.
+    /// Whether the first line has the column names.
     pub header: bool,
-    /// Columns without a given type take that of their values.
+    /// Whether column types are inferred from the values if there is no schema.
     pub infer_schema: bool,
-    /// Names in the file do not matter beside a given schema.
+    /// Whether the header is ignored if there is a schema.
     pub enforce_schema: bool,
-    /// The part of the rows that types are taken from.
+    /// The fraction of rows that inference reads.
     pub sampling_ratio: f64,
-    /// Values may have line ends in them.
+    /// Whether values may contain line separators.
     pub multi_line: bool,
-    /// What is done with rows that do not fit.
     pub mode: ParseMode,
-    /// The column that takes the text of a row that does not fit.
+    /// The name of the column that receives the text of a malformed row.
     pub corrupt_column: String,
-    /// Text that stands for null.
+    /// The text that is read as null.
     pub null_value: String,
-    /// What `""` stands for.
+    /// The value of `""`.
     pub empty_value: String,
-    /// Text of not-a-number.
     pub nan_value: String,
-    /// Text of infinity.
     pub positive_inf: String,
-    /// Text of minus infinity.
     pub negative_inf: String,
-    /// Dates are looked for before timestamps.
+    /// Whether inference tries dates before timestamps.
     pub prefer_date: bool,
-    /// The forms of dates and timestamps.
     pub times: TimeFormats,
 }
 
-/// One character, or none for an empty text.
-pub(super) fn sign(options: &Options, key: &str, default: &str) -> Result<String, SparkError> {
+/// Parses an option that is one character. An empty string means that the marker is not used.
+pub(super) fn marker(options: &Options, key: &str, default: &str) -> Result<String, SparkError> {
     match options.get(key) {
         None => Ok(default.to_owned()),
         Some("\u{0}") => Ok(String::new()),
@@ -117,7 +110,7 @@ pub(super) fn sign(options: &Options, key: &str, default: &str) -> Result<String
     }
 }
 
-/// `sep` as written: `\t` and its likes stand for what they do in Java.
+/// Parses the option `sep`, with Java escapes such as `\t`.
 pub(super) fn separator(options: &Options) -> Result<String, SparkError> {
     let text = options.get("sep").or_else(|| options.get("delimiter")).unwrap_or(",");
     if text.is_empty() {
@@ -128,6 +121,7 @@ pub(super) fn separator(options: &Options) -> Result<String, SparkError> {
             "Invalid value for delimiter. Delimiter cannot be empty string.",
         ));
     }
+
     let mut out = String::new();
     let mut chars = text.chars();
     while let Some(c) = chars.next() {
@@ -169,26 +163,28 @@ pub(super) fn separator(options: &Options) -> Result<String, SparkError> {
 }
 
 impl CsvReadOptions {
-    /// What the user gave, over Spark's defaults.
+    /// Parses the options, with Spark's defaults for absent ones.
     pub fn parse(
         options: &Options,
         corrupt_column: &str,
         settings: impl Into<TimeSettings>,
     ) -> Result<Self, SparkError> {
         options.check("reading csv", CSV_READ)?;
-        let mut signs = Vec::new();
-        let delimiter = CsvFormat::byte_of(&mut signs, &separator(options)?);
-        let quote = CsvFormat::byte_of(&mut signs, &sign(options, "quote", "\"")?);
-        let escape = CsvFormat::byte_of(&mut signs, &sign(options, "escape", "\\")?);
-        let escape_escape = match sign(options, "charToEscapeQuoteEscaping", "")?.as_str() {
+
+        let mut placeholders = Vec::new();
+        let delimiter = CsvFormat::byte_of(&mut placeholders, &separator(options)?);
+        let quote = CsvFormat::byte_of(&mut placeholders, &marker(options, "quote", "\"")?);
+        let escape = CsvFormat::byte_of(&mut placeholders, &marker(options, "escape", "\\")?);
+        let escape_escape = match marker(options, "charToEscapeQuoteEscaping", "")?.as_str() {
             "" if quote == escape => 0,
             "" => escape,
-            text => CsvFormat::byte_of(&mut signs, text),
+            text => CsvFormat::byte_of(&mut placeholders, text),
         };
-        let comment = match sign(options, "comment", "")?.as_str() {
+        let comment = match marker(options, "comment", "")?.as_str() {
             "" => None,
-            text => Some(CsvFormat::byte_of(&mut signs, text)),
+            text => Some(CsvFormat::byte_of(&mut placeholders, text)),
         };
+
         let unescaped = options.get("unescapedQuoteHandling").unwrap_or("STOP_AT_DELIMITER").to_ascii_uppercase();
         let unescaped_quotes = match unescaped.as_str() {
             "STOP_AT_CLOSING_QUOTE" => UnescapedQuotes::StopAtClosingQuote,
@@ -202,6 +198,7 @@ impl CsvReadOptions {
                 )));
             }
         };
+
         let size = |key: &str, default: i64| -> Result<Option<usize>, SparkError> {
             Ok(usize::try_from(options.integer(key)?.unwrap_or(default)).ok())
         };
@@ -218,11 +215,11 @@ impl CsvReadOptions {
                 comment,
                 trim_leading,
                 trim_trailing,
-                is_plain: !trim_leading && !trim_trailing && comment.is_none() && signs.is_empty(),
+                is_plain: !trim_leading && !trim_trailing && comment.is_none() && placeholders.is_empty(),
                 unescaped_quotes,
                 max_columns: size("maxColumns", 20_480)?.unwrap_or(20_480),
                 max_chars: size("maxCharsPerColumn", -1)?,
-                signs,
+                placeholders,
             },
             header: flag("header", false)?,
             infer_schema: flag("inferSchema", false)?,

@@ -1,9 +1,9 @@
-//! CSV text into cells, with the reading of quotes that univocity's parser has under Spark's settings: a quoted value ends at
-//! a quote with a separator behind it, and a quote that is neither escaped nor closing makes the value plain text up to the
-//! next separator.
+//! Splits CSV text into cells. Quotes are handled as by univocity's parser under Spark's settings: a quoted value ends
+//! at a quote that is followed by a delimiter. After a quote that is neither escaped nor closing, the value is plain
+//! text up to the next delimiter.
 //!
-//! The work is on bytes. A sign of the format that is longer than a byte (`§`, `||`) is replaced in the text by a byte that
-//! UTF-8 never uses, and put back in the values.
+//! The parser works on bytes. A multi-byte delimiter, quote, escape or comment marker (`§`, `||`) is replaced in the
+//! input by a placeholder, a byte that never occurs in UTF-8, and is restored in the values.
 
 use std::borrow::Cow;
 
@@ -13,15 +13,14 @@ use crate::search::{equal, find, find_text, first, repeated};
 /// A cell of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cell<'a> {
-    /// Nothing stands between two separators.
+    /// There is nothing between two delimiters.
     Missing,
-    /// Quotes with nothing in them.
+    /// An empty quoted value.
     Empty,
-    /// Text.
     Text(&'a str),
 }
 
-/// Where the text of a cell is.
+/// The location of a cell's text.
 #[derive(Debug, Clone, Copy)]
 enum FieldSpan {
     Missing,
@@ -33,14 +32,14 @@ enum FieldSpan {
 /// What ends a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RecordEnd {
-    /// The end of the text: each line is given by itself.
+    /// The end of the text: the caller passes one line at a time.
     Text,
-    /// One character, or two.
+    /// A line separator of one or two bytes.
     Separator(u8, Option<u8>),
 }
 
 impl RecordEnd {
-    /// The first line end of a text: `\r\n`, `\r` or `\n`.
+    /// Detects the line separator from its first occurrence: `\r\n`, `\r` or `\n`.
     pub fn detect(text: &str) -> Self {
         let bytes = text.as_bytes();
         match bytes.iter().position(|b| matches!(b, b'\n' | b'\r')) {
@@ -51,10 +50,10 @@ impl RecordEnd {
     }
 }
 
-/// More text was expected.
+/// The text ended within a record.
 struct EndOfText;
 
-/// What a value has that the format does not allow.
+/// A violated parser setting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Refused {
     /// `maxColumns`.
@@ -65,19 +64,19 @@ pub enum Refused {
     UnescapedQuote,
 }
 
-/// Reads records of one text after another.
+/// A reusable record parser, which holds the cells of the last record.
 pub struct Records<'f> {
     format: &'f CsvFormat,
     cells: Vec<FieldSpan>,
     scratch: Vec<u8>,
-    /// Where the value under construction begins in `scratch`.
+    /// The offset in `scratch` of the value that is being built.
     value: usize,
     at: usize,
     start: usize,
     end: RecordEnd,
-    /// The last character and the one before it, where a quoted value needs them.
-    now: u8,
-    before: u8,
+    /// The current character and, within a quoted value, the previous one.
+    current: u8,
+    previous: u8,
     unescaped: bool,
     refused: Option<Refused>,
 }
@@ -85,7 +84,6 @@ pub struct Records<'f> {
 const NEWLINE: u8 = b'\n';
 
 impl<'f> Records<'f> {
-    /// A reader of records that end as told.
     pub fn new(format: &'f CsvFormat, end: RecordEnd) -> Self {
         Self {
             format,
@@ -95,29 +93,28 @@ impl<'f> Records<'f> {
             at: 0,
             start: 0,
             end,
-            now: 0,
-            before: 0,
+            current: 0,
+            previous: 0,
             unescaped: false,
             refused: None,
         }
     }
 
-    /// How many cells the last record has.
+    /// The number of cells in the last record.
     pub fn len(&self) -> usize {
         self.cells.len()
     }
 
-    /// Whether the last record had nothing in it.
     pub fn is_empty(&self) -> bool {
         self.cells.is_empty()
     }
 
-    /// Where the last record begins in its text.
+    /// The offset of the last record in its text.
     pub fn start(&self) -> usize {
         self.start
     }
 
-    /// A cell of the last record, which was read from this text; none behind the last one.
+    /// Returns a cell of the last record, which must have been read from `text`, or `None` after the last cell.
     #[inline]
     pub fn cell<'a>(&'a self, text: &'a str, index: usize) -> Option<Cell<'a>> {
         Some(match *self.cells.get(index)? {
@@ -130,24 +127,24 @@ impl<'f> Records<'f> {
         })
     }
 
-    /// Reads a line that has no line end. An empty record has no cells.
+    /// Parses one line without its line separator. An empty record has no cells.
     pub fn line(&mut self, text: &str) -> Result<(), Refused> {
         self.at = 0;
         self.cells.clear();
         self.scratch.clear();
         self.value = 0;
         let bytes = text.as_bytes();
-        if !self.format.signs.is_empty() {
+        if !self.format.placeholders.is_empty() {
             return self.record(&with_signs(text, self.format));
         }
         if self.format.is_plain && self.plain_line(bytes) {
-            return self.check();
+            return self.check_limits();
         }
         self.cells.clear();
         self.record(bytes)
     }
 
-    /// Cuts a line without quotes at its separators; false if there is a quote.
+    /// The fast path for a line without quotes. Returns false if it finds a quote.
     #[inline]
     fn plain_line(&mut self, bytes: &[u8]) -> bool {
         let CsvFormat { delimiter, quote, .. } = *self.format;
@@ -158,6 +155,7 @@ impl<'f> Records<'f> {
             cells.push(if from == to { FieldSpan::Missing } else { FieldSpan::Input(from, to) });
             from = to + 1;
         };
+
         for (i, word) in words.iter().enumerate() {
             let word = u64::from_le_bytes(*word);
             if equal(word, quotes) != 0 {
@@ -169,6 +167,7 @@ impl<'f> Records<'f> {
                 found &= found - 1;
             }
         }
+
         for (i, byte) in rest.iter().enumerate() {
             if *byte == quote {
                 return false;
@@ -181,8 +180,8 @@ impl<'f> Records<'f> {
         true
     }
 
-    /// Reads the next record of a text (as [`with_signs`] gives it) from a position on; where it ends, or none at the end of
-    /// the text.
+    /// Parses the next record at or after offset `from` of a text that [`with_signs`] has prepared. Returns the offset
+    /// of the record's end, or `None` at the end of the text.
     pub fn read_next(&mut self, bytes: &[u8], from: usize) -> Result<Option<usize>, Refused> {
         self.at = from;
         while self.at < bytes.len() {
@@ -197,7 +196,7 @@ impl<'f> Records<'f> {
         Ok(None)
     }
 
-    fn check(&self) -> Result<(), Refused> {
+    fn check_limits(&self) -> Result<(), Refused> {
         let format = self.format;
         if self.cells.len() > format.max_columns {
             return Err(Refused::TooManyColumns(format.max_columns));
@@ -214,7 +213,7 @@ impl<'f> Records<'f> {
     /// Reads one record, which may have no cells if the line is empty or a comment.
     fn record(&mut self, bytes: &[u8]) -> Result<(), Refused> {
         self.start = self.at;
-        self.before = 0;
+        self.previous = 0;
         self.unescaped = false;
         if self.read_record(bytes).is_err() {
             self.end_of_text(self.start < bytes.len());
@@ -222,10 +221,10 @@ impl<'f> Records<'f> {
         if let Some(refused) = self.refused.take() {
             return Err(refused);
         }
-        self.check()
+        self.check_limits()
     }
 
-    /// The next character; a line end is one, whatever it is in the file.
+    /// Reads the next character. Any line separator is returned as `NEWLINE`.
     #[inline]
     fn read(&mut self, bytes: &[u8]) -> Result<u8, EndOfText> {
         let byte = *bytes.get(self.at).ok_or(EndOfText)?;
@@ -246,36 +245,37 @@ impl<'f> Records<'f> {
     }
 
     fn advance(&mut self, bytes: &[u8]) -> Result<(), EndOfText> {
-        self.now = self.read(bytes)?;
+        self.current = self.read(bytes)?;
         Ok(())
     }
 
     fn read_record(&mut self, bytes: &[u8]) -> Result<(), EndOfText> {
         let CsvFormat { delimiter, quote, .. } = *self.format;
-        self.now = 0;
+        self.current = 0;
         self.advance(bytes)?;
-        if self.format.comment == Some(self.now) {
-            while self.now != NEWLINE {
-                self.now = self.read(bytes).unwrap_or(NEWLINE);
+        if self.format.comment == Some(self.current) {
+            while self.current != NEWLINE {
+                self.current = self.read(bytes).unwrap_or(NEWLINE);
             }
             return Ok(());
         }
-        // A line of nothing but blanks is then an empty one.
-        self.skip_blanks(bytes)?;
-        while self.now != NEWLINE {
-            self.skip_blanks(bytes)?;
-            if self.now == delimiter || self.now == NEWLINE {
+
+        // If leading whitespace is ignored, a blank line is an empty record.
+        self.skip_whitespace(bytes)?;
+        while self.current != NEWLINE {
+            self.skip_whitespace(bytes)?;
+            if self.current == delimiter || self.current == NEWLINE {
                 self.cells.push(FieldSpan::Missing);
-            } else if self.now == quote {
+            } else if self.current == quote {
                 self.quoted_cell(bytes)?;
             } else {
                 self.plain_cell(bytes)?;
             }
-            if self.now != NEWLINE {
-                // A separator: a cell follows, if only an empty one at the end of the line.
-                self.before = 0;
+            if self.current != NEWLINE {
+                // After a delimiter there is always a cell, even at the end of the line.
+                self.previous = 0;
                 self.advance(bytes)?;
-                if self.now == NEWLINE {
+                if self.current == NEWLINE {
                     self.cells.push(FieldSpan::Missing);
                 }
             }
@@ -283,16 +283,21 @@ impl<'f> Records<'f> {
         Ok(())
     }
 
-    /// Passes over blanks before a value if they do not count.
-    fn skip_blanks(&mut self, bytes: &[u8]) -> Result<(), EndOfText> {
+    /// Skips whitespace before a value if `ignoreLeadingWhiteSpace` is set.
+    fn skip_whitespace(&mut self, bytes: &[u8]) -> Result<(), EndOfText> {
         let CsvFormat { delimiter, quote, trim_leading, .. } = *self.format;
-        while trim_leading && self.now <= b' ' && self.now != delimiter && self.now != NEWLINE && self.now != quote {
+        while trim_leading
+            && self.current <= b' '
+            && self.current != delimiter
+            && self.current != NEWLINE
+            && self.current != quote
+        {
             self.advance(bytes)?;
         }
         Ok(())
     }
 
-    /// A cell whose first character, already read, is no quote.
+    /// Reads an unquoted cell, whose first character has been consumed.
     fn plain_cell(&mut self, bytes: &[u8]) -> Result<(), EndOfText> {
         let from = self.at - 1;
         let mut to = from;
@@ -302,34 +307,28 @@ impl<'f> Records<'f> {
             }
             to += 1;
         }
+
         if to == bytes.len()
             && let Some(newline) = find(NEWLINE, &bytes[from..])
         {
-            // The last value of a text ends at any newline, whatever ends the records before it.
+            // The last value of a text ends at any newline, whatever the line separator is.
             to = from + newline;
         }
+
         let mut last = to;
         if self.format.trim_trailing {
             while last > from && bytes[last - 1] <= b' ' {
                 last -= 1;
             }
         }
+
         self.at = to;
-        let place = if last == from { FieldSpan::Missing } else { self.place(bytes, from, last) };
-        self.cells.push(place);
-        self.now = 0;
-        self.before = 0;
-        match self.read(bytes) {
-            Ok(byte) => {
-                self.now = byte;
-                Ok(())
-            }
-            Err(EndOfText) => {
-                // Nothing is left to be closed.
-                self.now = NEWLINE;
-                Ok(())
-            }
-        }
+        let span = if last == from { FieldSpan::Missing } else { self.span(bytes, from, last) };
+        self.cells.push(span);
+        self.previous = 0;
+        // The end of the text also ends the record.
+        self.current = self.read(bytes).unwrap_or(NEWLINE);
+        Ok(())
     }
 
     #[inline]
@@ -341,31 +340,31 @@ impl<'f> Records<'f> {
         }
     }
 
-    /// Input as it is, or with the signs of the format put back.
-    fn place(&mut self, bytes: &[u8], from: usize, to: usize) -> FieldSpan {
-        if self.format.signs.is_empty() {
+    /// Returns the span of a range of the input. If the format has placeholders, copies the range and restores them.
+    fn span(&mut self, bytes: &[u8], from: usize, to: usize) -> FieldSpan {
+        if self.format.placeholders.is_empty() {
             return FieldSpan::Input(from, to);
         }
         let start = self.scratch.len();
         self.scratch.extend_from_slice(&bytes[from..to]);
-        self.put_signs_back(start);
+        self.restore_markers(start);
         self.value = self.scratch.len();
         FieldSpan::Scratch(start, self.value)
     }
 
-    fn put_signs_back(&mut self, from: usize) {
+    fn restore_markers(&mut self, from: usize) {
         if self.scratch[from..].iter().any(|b| *b >= 0xf8) {
             let value = self.scratch.split_off(from);
             for byte in value {
-                match self.format.signs.iter().find(|(stands_for, _)| *stands_for == byte) {
-                    Some((_, sign)) => self.scratch.extend_from_slice(sign.as_bytes()),
+                match self.format.placeholders.iter().find(|(placeholder, _)| *placeholder == byte) {
+                    Some((_, marker)) => self.scratch.extend_from_slice(marker.as_bytes()),
                     None => self.scratch.push(byte),
                 }
             }
         }
     }
 
-    /// Ends the value that was put together.
+    /// Adds the value that was built in `scratch` as a cell.
     fn push_value(&mut self, trim: bool) {
         let mut end = self.scratch.len();
         if trim {
@@ -374,24 +373,25 @@ impl<'f> Records<'f> {
             }
         }
         self.scratch.truncate(end);
-        self.put_signs_back(self.value);
+        self.restore_markers(self.value);
         let end = self.scratch.len();
         self.cells.push(if end == self.value { FieldSpan::Empty } else { FieldSpan::Scratch(self.value, end) });
         self.value = end;
     }
 
-    /// A cell whose first character, already read, is a quote.
+    /// Reads a quoted cell, whose opening quote has been consumed.
     fn quoted_cell(&mut self, bytes: &[u8]) -> Result<(), EndOfText> {
         if let Some(close) = self.closing_quote(bytes) {
-            let place = if close == self.at { FieldSpan::Empty } else { self.place(bytes, self.at, close) };
-            self.cells.push(place);
+            let span = if close == self.at { FieldSpan::Empty } else { self.span(bytes, self.at, close) };
+            self.cells.push(span);
             self.at = close + 1;
-            self.before = 0;
-            self.now = self.read(bytes).unwrap_or(NEWLINE);
+            self.previous = 0;
+            self.current = self.read(bytes).unwrap_or(NEWLINE);
             return Ok(());
         }
+
         self.value = self.scratch.len();
-        self.before = 0;
+        self.previous = 0;
         self.unescaped = false;
         let trim = self.quoted_value(bytes)?;
         if self.format.unescaped_quotes == UnescapedQuotes::SkipValue && self.unescaped {
@@ -403,8 +403,8 @@ impl<'f> Records<'f> {
         Ok(())
     }
 
-    /// The quote that ends the value at the present place, if it has neither escapes nor line ends in it and a separator
-    /// follows the first quote.
+    /// The fast path for a quoted value. Returns the offset of its closing quote if the value has no escape or line
+    /// separator, and the first quote is followed by the end of the cell.
     fn closing_quote(&self, bytes: &[u8]) -> Option<usize> {
         let CsvFormat { delimiter, quote, escape, escape_escape, .. } = *self.format;
         let mut at = self.at;
@@ -424,79 +424,86 @@ impl<'f> Records<'f> {
         }
     }
 
-    /// A quoted value character by character; says whether blanks at its end are to go. Afterwards `now` is what ended it.
+    /// Reads a quoted value character by character, and returns whether trailing whitespace must be trimmed. Afterwards
+    /// `current` is the character that ended the value.
     fn quoted_value(&mut self, bytes: &[u8]) -> Result<bool, EndOfText> {
         let CsvFormat { delimiter, quote, escape, escape_escape, .. } = *self.format;
         self.advance(bytes)?;
+
         loop {
-            let ends = self.now <= b' ' || self.now == delimiter || self.now == NEWLINE;
-            if self.before == quote && ends {
+            let ends = self.current <= b' ' || self.current == delimiter || self.current == NEWLINE;
+            if self.previous == quote && ends {
                 break;
             }
-            if self.now == quote || self.now == escape {
+            if self.current == quote || self.current == escape {
                 self.escaped();
-                self.before = self.now;
+                self.previous = self.current;
                 self.advance(bytes)?;
-                if self.unescaped && (self.now == delimiter || self.now == NEWLINE) {
+                if self.unescaped && (self.current == delimiter || self.current == NEWLINE) {
                     return Ok(false);
                 }
                 continue;
             }
-            if self.before == quote {
-                // The quote before this character closed nothing.
+
+            if self.previous == quote {
+                // The previous quote did not close the value.
                 self.scratch.push(quote);
                 return self.plain_after_quote(bytes);
             }
-            if self.before != 0 && (self.before == escape || self.before == escape_escape) {
-                self.scratch.push(self.before);
+
+            if self.previous != 0 && (self.previous == escape || self.previous == escape_escape) {
+                self.scratch.push(self.previous);
             }
-            while self.now != quote && self.now != escape && self.now != escape_escape {
-                self.scratch.push(self.now);
+            while self.current != quote && self.current != escape && self.current != escape_escape {
+                self.scratch.push(self.current);
                 self.advance(bytes)?;
             }
-            self.before = self.now;
+            self.previous = self.current;
             self.advance(bytes)?;
         }
-        if self.now == delimiter || self.now == NEWLINE {
+        if self.current == delimiter || self.current == NEWLINE {
             return Ok(false);
         }
-        // Blanks between the closing quote and the separator do not count; anything else makes them part of the value.
-        let mut blanks = Vec::new();
-        while self.now <= b' ' && self.now != delimiter {
-            blanks.push(self.now);
+
+        // Whitespace between the closing quote and the delimiter is ignored. If other text follows, it is part of the
+        // value.
+        let mut whitespace = Vec::new();
+        while self.current <= b' ' && self.current != delimiter {
+            whitespace.push(self.current);
             self.advance(bytes)?;
-            if self.now == NEWLINE {
+            if self.current == NEWLINE {
                 return Ok(false);
             }
         }
-        if self.now == delimiter {
+        if self.current == delimiter {
             return Ok(false);
         }
+
         self.scratch.push(quote);
-        self.scratch.extend_from_slice(&blanks);
+        self.scratch.extend_from_slice(&whitespace);
         self.plain_after_quote(bytes)
     }
 
-    /// A quote or an escape within a quoted value.
+    /// Handles a quote or an escape character within a quoted value.
     fn escaped(&mut self) {
         let CsvFormat { quote, escape, escape_escape, .. } = *self.format;
-        if self.now == escape && self.before == escape_escape && escape_escape != 0 {
+        if self.current == escape && self.previous == escape_escape && escape_escape != 0 {
             self.scratch.push(escape);
-            self.now = 0;
-        } else if self.before == escape {
-            if self.now == quote {
+            self.current = 0;
+        } else if self.previous == escape {
+            if self.current == quote {
                 self.scratch.push(quote);
-                self.now = 0;
+                self.current = 0;
             } else {
-                self.scratch.push(self.before);
+                self.scratch.push(self.previous);
             }
-        } else if self.before == quote {
-            self.unescaped |= self.now != quote;
+        } else if self.previous == quote {
+            self.unescaped |= self.current != quote;
             self.scratch.push(quote);
         }
     }
 
-    /// The value has a quote that is neither escaped nor closing; `now` is the character behind it.
+    /// Handles a quote that is neither escaped nor closing. `current` is the character after it.
     fn plain_after_quote(&mut self, bytes: &[u8]) -> Result<bool, EndOfText> {
         let CsvFormat { delimiter, quote, trim_trailing, .. } = *self.format;
         self.unescaped = true;
@@ -506,8 +513,8 @@ impl<'f> Records<'f> {
                 Err(EndOfText)
             }
             UnescapedQuotes::StopAtClosingQuote => {
-                self.scratch.push(self.now);
-                self.before = self.now;
+                self.scratch.push(self.current);
+                self.previous = self.current;
                 self.quoted_value(bytes)
             }
             handling @ (UnescapedQuotes::StopAtDelimiter
@@ -518,18 +525,18 @@ impl<'f> Records<'f> {
                 if handling == UnescapedQuotes::BackToDelimiter {
                     self.back_to_delimiter();
                 }
-                while self.now != delimiter && self.now != NEWLINE {
-                    self.scratch.push(self.now);
-                    // The text may end here: the value is then complete.
-                    self.before = 0;
-                    self.now = self.read(bytes).unwrap_or(NEWLINE);
+                while self.current != delimiter && self.current != NEWLINE {
+                    self.scratch.push(self.current);
+                    // The end of the text completes the value.
+                    self.previous = 0;
+                    self.current = self.read(bytes).unwrap_or(NEWLINE);
                 }
                 Ok(trim_trailing)
             }
         }
     }
 
-    /// Separators that were taken for text are separators after all.
+    /// Splits the value read so far at the delimiters that were treated as quoted text.
     fn back_to_delimiter(&mut self) {
         while let Some(found) = find(self.format.delimiter, &self.scratch[self.value..]) {
             let end = self.value + found;
@@ -538,30 +545,30 @@ impl<'f> Records<'f> {
         }
     }
 
-    /// The text ended within a record: what was begun is a cell.
-    fn end_of_text(&mut self, any: bool) {
+    /// Completes the last cell when the text ends within a record.
+    fn end_of_text(&mut self, has_text: bool) {
         let CsvFormat { quote, delimiter, trim_trailing, .. } = *self.format;
-        let closed = self.now == quote && self.before == quote;
-        if self.now == quote && !closed && !self.unescaped {
+        let closed = self.current == quote && self.previous == quote;
+        if self.current == quote && !closed && !self.unescaped {
             self.scratch.push(quote);
         }
-        if self.scratch.len() > self.value || closed || (self.before != 0 && self.now != delimiter) {
+        if self.scratch.len() > self.value || closed || (self.previous != 0 && self.current != delimiter) {
             self.push_value(self.unescaped && trim_trailing);
-        } else if any {
+        } else if has_text {
             self.cells.push(FieldSpan::Missing);
         }
     }
 }
 
-/// The text with every longer sign of the format replaced by its byte.
+/// Replaces each multi-byte marker of the format by its placeholder.
 pub fn with_signs<'a>(text: &'a str, format: &CsvFormat) -> Cow<'a, [u8]> {
     let mut bytes = Cow::Borrowed(text.as_bytes());
-    for (stands_for, sign) in &format.signs {
-        let (sign, mut out, mut from) = (sign.as_bytes(), Vec::new(), 0);
-        while let Some(at) = find_text(sign, &bytes[from..]) {
+    for (placeholder, marker) in &format.placeholders {
+        let (marker, mut out, mut from) = (marker.as_bytes(), Vec::new(), 0);
+        while let Some(at) = find_text(marker, &bytes[from..]) {
             out.extend_from_slice(&bytes[from..from + at]);
-            out.push(*stands_for);
-            from += at + sign.len();
+            out.push(*placeholder);
+            from += at + marker.len();
         }
         if from > 0 {
             out.extend_from_slice(&bytes[from..]);

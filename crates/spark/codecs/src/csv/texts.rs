@@ -1,4 +1,4 @@
-//! CSV in a column: `from_csv`, `to_csv`, `schema_of_csv`.
+//! The CSV functions `from_csv`, `to_csv` and `schema_of_csv`.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use super::record::{Cell, RecordEnd, Records};
 use super::write::{CsvWriteOptions, CsvWriter};
 use crate::parse_mode::{ParseMode, malformed};
 
-/// Reads a record out of every text; what does not fit its column is null.
+/// Parses each string as one record. A cell that is invalid for its column becomes null.
 pub fn read_texts(
     texts: &StringViewArray,
     fields: &StructType,
@@ -29,6 +29,7 @@ pub fn read_texts(
         .collect::<Result<Vec<_>, _>>()?;
     let mut records = Records::new(&options.format, RecordEnd::Text);
     let corrupt = fields.fields.iter().position(|field| field.name == options.corrupt_column);
+
     for text in texts {
         let read = text.filter(|text| records.line(text).is_ok());
         let mut fits = read.is_some() && records.len() == columns.len() - usize::from(corrupt.is_some());
@@ -38,6 +39,7 @@ pub fn read_texts(
                 None => column.append_null(),
             }
         }
+
         match (text.filter(|_| !fits), corrupt) {
             (Some(text), _) if matches!(options.mode, ParseMode::FailFast) => return Err(malformed(text)),
             (Some(text), Some(at)) => {
@@ -47,6 +49,7 @@ pub fn read_texts(
             _ => {}
         }
     }
+
     let values = columns.iter_mut().map(Column::finish).collect();
     let DataType::Struct(fields) = types::to_arrow(&nullable(fields))? else {
         return Err(SparkError::internal("a record is a struct"));
@@ -54,14 +57,14 @@ pub fn read_texts(
     Ok(Arc::new(StructArray::try_new_with_length(fields, values, texts.nulls().cloned(), texts.len())?))
 }
 
-/// The type of what [`read_texts`] makes.
+/// The result type of [`read_texts`].
 pub fn nullable(fields: &StructType) -> SparkType {
     let mut fields = fields.clone();
     fields.fields.iter_mut().for_each(|field| field.nullable = true);
     SparkType::Struct(fields)
 }
 
-/// The columns of a record by its values: `_c0`, `_c1`.
+/// Infers the schema of one record. The columns are named `_c0`, `_c1` and so on.
 pub fn schema_of(text: &str, options: &CsvReadOptions) -> StructType {
     let mut records = Records::new(&options.format, RecordEnd::Text);
     let count = if records.line(text).is_ok() { records.len() } else { 0 };
@@ -73,7 +76,7 @@ pub fn schema_of(text: &str, options: &CsvReadOptions) -> StructType {
     StructType { fields: fields.collect() }
 }
 
-/// A text of every struct.
+/// Formats each struct as one record.
 pub fn write_texts(structs: &ArrayRef, options: &CsvWriteOptions) -> Result<StringViewArray, SparkError> {
     let structs = structs.as_struct();
     let schema = types::struct_from_arrow(structs.fields())?;
@@ -82,6 +85,7 @@ pub fn write_texts(structs: &ArrayRef, options: &CsvWriteOptions) -> Result<Stri
         structs.fields().iter().map(|f| Field::new(f.name(), f.data_type().clone(), true)).collect();
     let rows = RecordBatchOptions::new().with_row_count(Some(structs.len()));
     let batch = RecordBatch::try_new_with_options(Arc::new(Schema::new(fields)), structs.columns().to_vec(), &rows)?;
+
     let mut out = StringViewBuilder::with_capacity(structs.len());
     let mut line = String::new();
     for row in 0..structs.len() {

@@ -1,8 +1,8 @@
-//! Rows to CSV text, quoted where the reader needs it.
+//! Formats rows as CSV.
 
 use andiron_plan::spec::{DataType as SparkType, StructType};
 use andiron_values::datetime::{TimeFormats, TimeSettings};
-use andiron_values::number::write_decimal;
+use andiron_values::number::write_java_decimal;
 use andiron_values::print::to_text;
 use andiron_values::{Options, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, StringViewArray, StringViewBuilder};
@@ -10,13 +10,12 @@ use arrow::datatypes::{DataType, Date32Type, Decimal128Type, TimestampMicrosecon
 use serde::{Deserialize, Serialize};
 
 use super::columns::unsupported_type;
-use super::options::{separator, sign};
+use super::options::{marker, separator};
 use crate::csv::option_tables::CSV_WRITE;
 
-/// How CSV is written, by Spark's options.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct CsvWriteOptions {
-    /// The first line of each file has the names.
+    /// Whether each file starts with the column names.
     pub header: bool,
     delimiter: String,
     quote: String,
@@ -34,23 +33,24 @@ pub struct CsvWriteOptions {
 }
 
 impl CsvWriteOptions {
-    /// What the user gave, over Spark's defaults.
+    /// Parses the options, with Spark's defaults for absent ones.
     pub fn parse(options: &Options, settings: impl Into<TimeSettings>) -> Result<Self, SparkError> {
         options.check("writing csv", CSV_WRITE)?;
         let flag = |key: &str, default: bool| Ok::<bool, SparkError>(options.bool(key)?.unwrap_or(default));
         let text = |key: &str, default: &str| options.get(key).unwrap_or(default).to_owned();
-        let (quote, escape) = (sign(options, "quote", "\"")?, sign(options, "escape", "\\")?);
-        let escape_escape = match sign(options, "charToEscapeQuoteEscaping", "")? {
+        let (quote, escape) = (marker(options, "quote", "\"")?, marker(options, "escape", "\\")?);
+        let escape_escape = match marker(options, "charToEscapeQuoteEscaping", "")? {
             unset if unset.is_empty() && quote != escape => escape.clone(),
             other => other,
         };
+
         Ok(Self {
             header: flag("header", false)?,
             delimiter: separator(options)?,
             quote,
             escape,
             escape_escape,
-            comment: sign(options, "comment", "#")?,
+            comment: marker(options, "comment", "#")?,
             quote_all: flag("quoteAll", false)?,
             escape_quotes: flag("escapeQuotes", true)?,
             trim_leading: flag("ignoreLeadingWhiteSpace", true)?,
@@ -63,18 +63,6 @@ impl CsvWriteOptions {
     }
 }
 
-/// Appends a decimal as `BigDecimal` prints it: with an exponent if more than five zeros would follow the point.
-fn write_short_decimal(out: &mut String, value: i128, scale: i8) {
-    let digits = value.unsigned_abs().to_string();
-    let exponent = i32::try_from(digits.len()).unwrap_or(0) - 1 - i32::from(scale);
-    if exponent >= -6 {
-        return write_decimal(out, value, scale);
-    }
-    let (first, rest) = digits.split_at(1);
-    let (sign, point) = (if value < 0 { "-" } else { "" }, if rest.is_empty() { "" } else { "." });
-    out.push_str(&format!("{sign}{first}{point}{rest}E{exponent}"));
-}
-
 /// Writes batches as CSV.
 #[derive(Debug, Clone)]
 pub struct CsvWriter {
@@ -82,7 +70,7 @@ pub struct CsvWriter {
 }
 
 impl CsvWriter {
-    /// A writer for rows of a schema; types that CSV does not have are refused.
+    /// Returns an error if the schema has a type that CSV does not support.
     pub fn new(options: CsvWriteOptions, schema: &StructType) -> Result<Self, SparkError> {
         for field in &schema.fields {
             if let SparkType::Array { .. } | SparkType::Map { .. } | SparkType::Struct(_) | SparkType::Variant =
@@ -94,11 +82,11 @@ impl CsvWriter {
         Ok(Self { options })
     }
 
-    /// Appends the line of names, if there is to be one.
+    /// Appends the header line if the option `header` is set.
     pub fn write_header(&self, names: &[&str], out: &mut String) {
         if self.options.header && !names.is_empty() {
             for (i, name) in names.iter().enumerate() {
-                self.value(i, Some(name), out);
+                self.write_value(i, Some(name), out);
             }
             out.push_str(&self.options.line_end);
         }
@@ -106,17 +94,17 @@ impl CsvWriter {
 
     /// Appends the rows of a batch.
     pub fn write(&self, batch: &RecordBatch, out: &mut String) -> Result<(), SparkError> {
-        let columns = batch.columns().iter().map(|column| self.texts(column)).collect::<Result<Vec<_>, _>>()?;
+        let columns = batch.columns().iter().map(|column| self.format_column(column)).collect::<Result<Vec<_>, _>>()?;
         for row in 0..batch.num_rows() {
             for (i, column) in columns.iter().enumerate() {
-                self.value(i, column.is_valid(row).then(|| column.value(row)), out);
+                self.write_value(i, column.is_valid(row).then(|| column.value(row)), out);
             }
             out.push_str(&self.options.line_end);
         }
         Ok(())
     }
 
-    fn texts(&self, column: &ArrayRef) -> Result<StringViewArray, SparkError> {
+    fn format_column(&self, column: &ArrayRef) -> Result<StringViewArray, SparkError> {
         let mut texts = StringViewBuilder::with_capacity(column.len());
         let mut text = String::new();
         match column.data_type() {
@@ -142,7 +130,7 @@ impl CsvWriter {
                 for value in column.as_primitive::<Decimal128Type>() {
                     text.clear();
                     if let Some(value) = value {
-                        write_short_decimal(&mut text, value, *scale);
+                        write_java_decimal(&mut text, value, *scale);
                     }
                     texts.append_option(value.map(|_| &text));
                 }
@@ -152,25 +140,28 @@ impl CsvWriter {
         Ok(texts.finish())
     }
 
-    /// Appends a value and, before any but the first of a row, the separator.
-    fn value(&self, column: usize, text: Option<&str>, out: &mut String) {
+    /// Appends a value, preceded by the delimiter unless it is in the first column.
+    fn write_value(&self, column: usize, text: Option<&str>, out: &mut String) {
         let options = &self.options;
         if column > 0 {
             out.push_str(&options.delimiter);
         }
+
         let Some(text) = text else {
             let quote = if options.quote_all { options.quote.as_str() } else { "" };
             out.extend([quote, &options.null_value, quote]);
             return;
         };
+
         let is_blank = |c: char| c <= ' ';
         let text = if options.trim_leading { text.trim_start_matches(is_blank) } else { text };
         let text = if options.trim_trailing { text.trim_end_matches(is_blank) } else { text };
         if text.is_empty() {
             return out.push_str(&options.empty_value);
         }
-        let has = |sign: &str| !sign.is_empty() && text.contains(sign);
-        let starts = |sign: &str| !sign.is_empty() && text.starts_with(sign);
+
+        let has = |marker: &str| !marker.is_empty() && text.contains(marker);
+        let starts = |marker: &str| !marker.is_empty() && text.starts_with(marker);
         let quoted = options.quote_all
             || starts(&options.quote)
             || (column == 0 && starts(&options.comment))
@@ -181,6 +172,7 @@ impl CsvWriter {
         if !quoted {
             return out.push_str(text);
         }
+
         out.push_str(&options.quote);
         let mut bytes = [0; 4];
         for c in text.chars() {

@@ -1,5 +1,5 @@
-//! From tape to Arrow: one builder for each type of the schema. A value that does not fit leaves null and says so; nothing is
-//! ever taken back, so that the common row costs one pass.
+//! Converts tape values to Arrow values. A value of the wrong type becomes null and is reported to the caller. The
+//! builders are never rolled back, so a row is read in one pass.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,9 +9,7 @@ use andiron_values::datetime::{SECOND_US, TimeFormats};
 use andiron_values::number::parse_decimal;
 use andiron_values::{SparkError, types};
 use arrow::array::{
-    ArrayRef, BinaryViewBuilder, BooleanBuilder, Date32Builder, Decimal128Builder, Float32Builder, Float64Builder,
-    Int8Builder, Int16Builder, Int32Builder, Int64Builder, ListArray, MapArray, NullArray, NullBufferBuilder,
-    StringViewBuilder, StructArray, TimestampMicrosecondBuilder,
+    ArrayRef, BinaryViewBuilder, ListArray, MapArray, NullArray, NullBufferBuilder, StringViewBuilder, StructArray,
 };
 use arrow::buffer::{OffsetBuffer, ScalarBuffer};
 use arrow::datatypes::{DataType, Field, FieldRef, Fields};
@@ -19,34 +17,35 @@ use base64::Engine as _;
 
 use super::options::JsonReadOptions;
 use super::tape::{TapeNode, Token, write_compact, write_scalar};
+use crate::scalar_builder::ScalarBuilder;
 
-/// How well a value fitted its column.
+/// How much of a value matched the type of its column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fit {
-    /// It is there.
-    Whole,
-    /// It is there but for parts that did not fit.
-    Partly,
-    /// Null is there in its place.
-    Not,
+    /// The value was appended.
+    Full,
+    /// The value was appended, with null for nested fields of the wrong type.
+    Partial,
+    /// Null was appended instead.
+    Mismatch,
 }
 
-/// What all columns of a reader share.
+/// The state that all columns of a reader share.
 pub struct Shared {
     pub options: JsonReadOptions,
-    /// For text that must be put together before it is appended.
-    pub text: String,
-    /// The error of a value that ends the query in every mode. The caller looks at it after a row that did not fit.
+    /// A buffer for values that are formatted before they are appended.
+    scratch: String,
+    /// An error that fails the query in every parse mode. The caller checks it after each malformed row.
     pub failure: Option<SparkError>,
 }
 
 impl Shared {
     pub fn new(options: JsonReadOptions) -> Self {
-        Self { options, text: String::new(), failure: None }
+        Self { options, scratch: String::new(), failure: None }
     }
 
     #[inline]
-    fn time<T>(
+    fn read_time<T>(
         &mut self,
         token: Token<'_>,
         read: impl FnOnce(&TimeFormats, &str) -> Result<Option<T>, SparkError>,
@@ -59,54 +58,22 @@ impl Shared {
     }
 }
 
-/// A column under construction.
-pub enum Column {
+/// A column builder that converts tape values.
+pub(super) enum Column {
     Null(usize),
-    Boolean(BooleanBuilder),
-    Byte(Int8Builder),
-    Short(Int16Builder),
-    Int(Int32Builder),
-    Long(Int64Builder),
-    Float(Float32Builder),
-    Double(Float64Builder),
-    Decimal { builder: Decimal128Builder, precision: u8, scale: i8 },
-    Text(StringViewBuilder),
+    Scalar(ScalarBuilder),
     Binary(BinaryViewBuilder),
-    Date(Date32Builder),
-    Timestamp(TimestampMicrosecondBuilder),
-    TimestampNtz(TimestampMicrosecondBuilder),
     List(Box<ListColumn>),
     Map(Box<MapColumn>),
     Struct(Box<StructColumn>),
 }
 
 impl Column {
-    /// A column of a Spark type; a type that JSON cannot give is refused by name.
+    /// Creates a column with capacity for `rows` rows. Returns an error for a type that cannot be read from JSON.
     pub fn new(data_type: &SparkType, rows: usize) -> Result<Self, SparkError> {
         Ok(match data_type {
             SparkType::Null => Self::Null(0),
-            SparkType::Boolean => Self::Boolean(BooleanBuilder::with_capacity(rows)),
-            SparkType::Byte => Self::Byte(Int8Builder::with_capacity(rows)),
-            SparkType::Short => Self::Short(Int16Builder::with_capacity(rows)),
-            SparkType::Integer => Self::Int(Int32Builder::with_capacity(rows)),
-            SparkType::Long => Self::Long(Int64Builder::with_capacity(rows)),
-            SparkType::Float => Self::Float(Float32Builder::with_capacity(rows)),
-            SparkType::Double => Self::Double(Float64Builder::with_capacity(rows)),
-            SparkType::Decimal { precision, scale } => Self::Decimal {
-                builder: Decimal128Builder::with_capacity(rows)
-                    .with_data_type(DataType::Decimal128(*precision, *scale)),
-                precision: *precision,
-                scale: *scale,
-            },
-            SparkType::String | SparkType::Char(_) | SparkType::VarChar(_) => {
-                Self::Text(StringViewBuilder::with_capacity(rows))
-            }
             SparkType::Binary => Self::Binary(BinaryViewBuilder::with_capacity(rows)),
-            SparkType::Date => Self::Date(Date32Builder::with_capacity(rows)),
-            SparkType::Timestamp => {
-                Self::Timestamp(TimestampMicrosecondBuilder::with_capacity(rows).with_timezone(types::UTC))
-            }
-            SparkType::TimestampNtz => Self::TimestampNtz(TimestampMicrosecondBuilder::with_capacity(rows)),
             SparkType::Array { element, .. } => Self::List(Box::new(ListColumn {
                 field: Arc::new(Field::new("element", types::to_arrow(&types::nullable(element))?, true)),
                 child: Self::new(element, rows)?,
@@ -136,111 +103,56 @@ impl Column {
             }
             SparkType::Struct(fields) => Self::Struct(Box::new(StructColumn::new(fields, None, rows)?)),
             SparkType::Udt(udt) => Self::new(&udt.sql_type, rows)?,
-            other @ (SparkType::Time { .. }
-            | SparkType::CalendarInterval
-            | SparkType::YearMonthInterval { .. }
-            | SparkType::DayTimeInterval { .. }
-            | SparkType::Variant) => {
-                return Err(SparkError::unsupported(format!(
-                    "from_json to the data type {}",
-                    andiron_plan::types::sql_string(other)
-                )));
-            }
+            other => Self::Scalar(ScalarBuilder::new(other, rows).ok_or_else(|| {
+                let name = andiron_plan::types::sql_string(other);
+                SparkError::unsupported(format!("from_json to the data type {name}"))
+            })?),
         })
     }
 
     pub fn append_null(&mut self) {
         match self {
             Self::Null(len) => *len += 1,
-            Self::Boolean(b) => b.append_null(),
-            Self::Byte(b) => b.append_null(),
-            Self::Short(b) => b.append_null(),
-            Self::Int(b) => b.append_null(),
-            Self::Long(b) => b.append_null(),
-            Self::Float(b) => b.append_null(),
-            Self::Double(b) => b.append_null(),
-            Self::Decimal { builder, .. } => builder.append_null(),
-            Self::Text(b) => b.append_null(),
-            Self::Binary(b) => b.append_null(),
-            Self::Date(b) => b.append_null(),
-            Self::Timestamp(b) | Self::TimestampNtz(b) => b.append_null(),
+            Self::Scalar(builder) => builder.append_null(),
+            Self::Binary(builder) => builder.append_null(),
             Self::List(list) => list.end_row(false),
             Self::Map(map) => map.end_row(false),
             Self::Struct(columns) => columns.append_null(),
         }
     }
 
-    /// Appends the value at a place of the tape.
+    /// Appends the value at index `at` of the tape.
     #[inline]
     pub fn append<N: TapeNode>(&mut self, tape: &[N], at: usize, shared: &mut Shared) -> Fit {
         let token = tape[at].token();
         if token == Token::Null {
             self.append_null();
-            return Fit::Whole;
+            return Fit::Full;
         }
-        let fitted = match self {
-            Self::Int(b) => whole::<i32>(token).map(|v| b.append_value(v)),
-            Self::Text(b) => {
-                match token {
-                    Token::Text(text) => b.append_value(text),
-                    Token::Array(_) | Token::Object(_) => {
-                        shared.text.clear();
-                        write_compact(tape, at, &mut shared.text);
-                        b.append_value(&shared.text);
-                    }
-                    scalar => {
-                        shared.text.clear();
-                        write_scalar(&mut shared.text, scalar);
-                        b.append_value(&shared.text);
-                    }
-                }
-                Some(())
-            }
-            Self::Long(b) => whole::<i64>(token).map(|v| b.append_value(v)),
-            Self::Double(b) => double(token).map(|v| b.append_value(v)),
-            Self::Boolean(b) => match token {
-                Token::Bool(value) => {
-                    b.append_value(value);
-                    Some(())
-                }
-                _ => None,
-            },
-            // Jackson takes a byte without a sign too.
-            Self::Byte(b) => {
-                whole::<i8>(token).or_else(|| whole::<u8>(token).map(u8::cast_signed)).map(|v| b.append_value(v))
-            }
-            Self::Short(b) => whole::<i16>(token).map(|v| b.append_value(v)),
-            #[allow(clippy::cast_possible_truncation, reason = "Java's getFloatValue narrows too")]
-            Self::Float(b) => double(token).map(|v| b.append_value(v as f32)),
-            Self::Decimal { builder, precision, scale } => {
-                decimal(token, *precision, *scale, &mut shared.text).map(|v| builder.append_value(v))
-            }
-            Self::Binary(b) => match token {
+
+        let appended = match self {
+            Self::Scalar(builder) => append_scalar(builder, tape, at, token, shared),
+            Self::Binary(builder) => match token {
                 Token::Text(text) => {
-                    base64::engine::general_purpose::STANDARD.decode(text).ok().map(|bytes| b.append_value(bytes))
+                    base64::engine::general_purpose::STANDARD.decode(text).ok().map(|bytes| builder.append_value(bytes))
                 }
                 _ => None,
             },
-            Self::Date(b) => shared.time(token, TimeFormats::read_date).map(|v| b.append_value(v)),
-            Self::Timestamp(b) => match token {
-                Token::Int(seconds) => seconds.checked_mul(SECOND_US).map(|v| b.append_value(v)),
-                _ => shared.time(token, TimeFormats::read_timestamp).map(|v| b.append_value(v)),
-            },
-            Self::TimestampNtz(b) => shared.time(token, TimeFormats::read_timestamp_ntz).map(|v| b.append_value(v)),
             Self::Null(_) => None,
             Self::List(list) => return list.append(tape, at, token, shared),
             Self::Map(map) => return map.append(tape, at, token, shared),
             Self::Struct(columns) => return columns.append(tape, at, token, shared),
         };
-        if fitted.is_some() {
-            Fit::Whole
+
+        if appended.is_some() {
+            Fit::Full
         } else {
             self.append_null();
-            Fit::Not
+            Fit::Mismatch
         }
     }
 
-    /// Appends a whole row's value: where a list of objects is wanted, a lone one is a list of one.
+    /// Appends the top-level value of a row. For a list of structs, a single object counts as a list of one element.
     pub(super) fn append_row<N: TapeNode>(&mut self, tape: &[N], shared: &mut Shared) -> Fit {
         match self {
             Self::List(list)
@@ -258,18 +170,8 @@ impl Column {
     pub fn finish(&mut self) -> Result<ArrayRef, SparkError> {
         Ok(match self {
             Self::Null(len) => Arc::new(NullArray::new(std::mem::take(len))),
-            Self::Boolean(b) => Arc::new(b.finish()),
-            Self::Byte(b) => Arc::new(b.finish()),
-            Self::Short(b) => Arc::new(b.finish()),
-            Self::Int(b) => Arc::new(b.finish()),
-            Self::Long(b) => Arc::new(b.finish()),
-            Self::Float(b) => Arc::new(b.finish()),
-            Self::Double(b) => Arc::new(b.finish()),
-            Self::Decimal { builder, .. } => Arc::new(builder.finish()),
-            Self::Text(b) => Arc::new(b.finish()),
-            Self::Binary(b) => Arc::new(b.finish()),
-            Self::Date(b) => Arc::new(b.finish()),
-            Self::Timestamp(b) | Self::TimestampNtz(b) => Arc::new(b.finish()),
+            Self::Scalar(builder) => builder.finish(),
+            Self::Binary(builder) => Arc::new(builder.finish()),
             Self::List(list) => list.finish()?,
             Self::Map(map) => map.finish()?,
             Self::Struct(columns) => Arc::new(columns.finish()?),
@@ -277,8 +179,59 @@ impl Column {
     }
 }
 
+/// Appends `token`, which is at index `at` of the tape. If it has the wrong type, appends nothing and returns `None`.
+// Always inlined, so that the match on the scalar type and that on `Column` are in one function.
+#[inline(always)]
+fn append_scalar<N: TapeNode>(
+    builder: &mut ScalarBuilder,
+    tape: &[N],
+    at: usize,
+    token: Token<'_>,
+    shared: &mut Shared,
+) -> Option<()> {
+    match builder {
+        ScalarBuilder::Int(b) => integer::<i32>(token).map(|v| b.append_value(v)),
+        ScalarBuilder::Text(b) => {
+            match token {
+                Token::Text(text) => b.append_value(text),
+                _ => {
+                    shared.scratch.clear();
+                    write_compact(tape, at, &mut shared.scratch);
+                    b.append_value(&shared.scratch);
+                }
+            }
+            Some(())
+        }
+        ScalarBuilder::Long(b) => integer::<i64>(token).map(|v| b.append_value(v)),
+        ScalarBuilder::Double(b) => double(token).map(|v| b.append_value(v)),
+        ScalarBuilder::Boolean(b) => {
+            let Token::Bool(value) = token else { return None };
+            b.append_value(value);
+            Some(())
+        }
+        // Jackson also accepts an unsigned byte.
+        ScalarBuilder::Byte(b) => {
+            integer::<i8>(token).or_else(|| integer::<u8>(token).map(u8::cast_signed)).map(|v| b.append_value(v))
+        }
+        ScalarBuilder::Short(b) => integer::<i16>(token).map(|v| b.append_value(v)),
+        #[allow(clippy::cast_possible_truncation, reason = "Java's getFloatValue narrows too")]
+        ScalarBuilder::Float(b) => double(token).map(|v| b.append_value(v as f32)),
+        ScalarBuilder::Decimal { builder, precision, scale } => {
+            decimal(token, *precision, *scale, &mut shared.scratch).map(|v| builder.append_value(v))
+        }
+        ScalarBuilder::Date(b) => shared.read_time(token, TimeFormats::read_date).map(|v| b.append_value(v)),
+        ScalarBuilder::Timestamp(b) => match token {
+            Token::Int(seconds) => seconds.checked_mul(SECOND_US).map(|v| b.append_value(v)),
+            _ => shared.read_time(token, TimeFormats::read_timestamp).map(|v| b.append_value(v)),
+        },
+        ScalarBuilder::TimestampNtz(b) => {
+            shared.read_time(token, TimeFormats::read_timestamp_ntz).map(|v| b.append_value(v))
+        }
+    }
+}
+
 #[inline]
-fn whole<T: TryFrom<i64>>(token: Token<'_>) -> Option<T> {
+fn integer<T: TryFrom<i64>>(token: Token<'_>) -> Option<T> {
     match token {
         Token::Int(value) => T::try_from(value).ok(),
         _ => None,
@@ -311,7 +264,6 @@ fn decimal(token: Token<'_>, precision: u8, scale: i8, scratch: &mut String) -> 
     }
 }
 
-/// A list under construction.
 pub struct ListColumn {
     field: FieldRef,
     child: Column,
@@ -322,30 +274,28 @@ pub struct ListColumn {
 
 impl ListColumn {
     fn append<N: TapeNode>(&mut self, tape: &[N], at: usize, token: Token<'_>, shared: &mut Shared) -> Fit {
-        let mut fit = Fit::Whole;
-        match token {
-            Token::Array(len) => {
-                let mut next = at + 1;
-                for _ in 0..len {
-                    let element = self.child.append(tape, next, shared);
-                    self.len += 1;
-                    next += tape[next].size();
-                    match element {
-                        Fit::Whole => {}
-                        Fit::Partly => fit = Fit::Partly,
-                        // One wrong element makes the list null; what was appended stays in the child, unseen.
-                        Fit::Not => {
-                            self.end_row(false);
-                            return Fit::Not;
-                        }
-                    }
+        let Token::Array(len) = token else {
+            self.end_row(false);
+            return Fit::Mismatch;
+        };
+
+        let mut fit = Fit::Full;
+        let mut next = at + 1;
+        for _ in 0..len {
+            let element = self.child.append(tape, next, shared);
+            self.len += 1;
+            next += tape[next].size();
+            match element {
+                Fit::Full => {}
+                Fit::Partial => fit = Fit::Partial,
+                // One element of the wrong type makes the list null. The elements stay in the child, under that null.
+                Fit::Mismatch => {
+                    self.end_row(false);
+                    return Fit::Mismatch;
                 }
             }
-            _ => {
-                self.end_row(false);
-                return Fit::Not;
-            }
         }
+
         self.end_row(true);
         fit
     }
@@ -363,7 +313,6 @@ impl ListColumn {
     }
 }
 
-/// A map under construction.
 pub struct MapColumn {
     data_type: DataType,
     keys: StringViewBuilder,
@@ -377,9 +326,10 @@ impl MapColumn {
     fn append<N: TapeNode>(&mut self, tape: &[N], at: usize, token: Token<'_>, shared: &mut Shared) -> Fit {
         let Token::Object(len) = token else {
             self.end_row(false);
-            return Fit::Not;
+            return Fit::Mismatch;
         };
-        let mut fit = Fit::Whole;
+
+        let mut fit = Fit::Full;
         let mut next = at + 1;
         for _ in 0..len {
             if let Token::Text(key) = tape[next].token() {
@@ -391,14 +341,15 @@ impl MapColumn {
             self.len += 1;
             next += 1 + tape[next + 1].size();
             match value {
-                Fit::Whole => {}
-                Fit::Partly => fit = Fit::Partly,
-                Fit::Not => {
+                Fit::Full => {}
+                Fit::Partial => fit = Fit::Partial,
+                Fit::Mismatch => {
                     self.end_row(false);
-                    return Fit::Not;
+                    return Fit::Mismatch;
                 }
             }
         }
+
         self.end_row(true);
         fit
     }
@@ -423,27 +374,27 @@ impl MapColumn {
     }
 }
 
-/// No field has this key.
+/// The field index of a key that is not in the schema.
 const UNKNOWN: u32 = u32::MAX;
-/// No value was found for this field.
+/// The tape index of a field that the object lacks.
 const ABSENT: u32 = u32::MAX;
 
-/// A struct under construction.
 pub struct StructColumn {
     fields: Fields,
     columns: Vec<Column>,
     nulls: NullBufferBuilder,
     len: usize,
     by_name: HashMap<Box<str>, u32>,
-    /// Keys in the order of the last row, with the field of each: the next row nearly always has the same order.
+    /// The keys of the previous object in their order, each with its field index. The next object nearly always has the
+    /// same order, which saves the hash lookup.
     order: Vec<(Box<str>, u32)>,
-    /// Where the value of each field is in the tape of this row.
-    places: Vec<u32>,
-    /// The field that takes a corrupt record's text.
+    /// The tape index of each field's value in the current object.
+    value_indexes: Vec<u32>,
+    /// The index of the corrupt record column.
     corrupt: Option<usize>,
 }
 
-/// Keys of a row that are remembered by position; rows may have any number.
+/// The maximum number of keys in `order`. An object may have more.
 const ORDER_MAX: usize = 4096;
 
 impl StructColumn {
@@ -454,16 +405,18 @@ impl StructColumn {
             .iter()
             .map(|f| Ok(Arc::new(Field::new(&f.name, types::to_arrow(&types::nullable(&f.data_type))?, true))))
             .collect::<Result<Fields, SparkError>>()?;
+
         let mut by_name = HashMap::new();
         for (i, field) in schema.fields.iter().enumerate() {
             if Some(i) != corrupt {
-                // Spark gives a key to the first field of its name.
+                // Spark assigns a key to the first field with that name.
                 let index = u32::try_from(i).unwrap_or(UNKNOWN);
                 by_name.entry(field.name.clone().into_boxed_str()).or_insert(index);
             }
         }
+
         Ok(Self {
-            places: vec![ABSENT; columns.len()],
+            value_indexes: vec![ABSENT; columns.len()],
             fields,
             columns,
             nulls: NullBufferBuilder::new(rows),
@@ -482,11 +435,11 @@ impl StructColumn {
         self.len += 1;
     }
 
-    /// A row without values that is not null itself; `raw` goes to the corrupt record's field.
+    /// Appends a struct of nulls, with `raw` in the corrupt record column.
     pub(super) fn append_corrupt(&mut self, raw: &str) {
         for (i, column) in self.columns.iter_mut().enumerate() {
             match column {
-                Column::Text(text) if Some(i) == self.corrupt => text.append_value(raw),
+                Column::Scalar(ScalarBuilder::Text(text)) if Some(i) == self.corrupt => text.append_value(raw),
                 other => other.append_null(),
             }
         }
@@ -494,17 +447,17 @@ impl StructColumn {
         self.len += 1;
     }
 
-    /// Ends a row of the root: its text goes to the corrupt record's field if it did not fit.
+    /// Completes a top-level row by appending to the corrupt record column. `raw` is the text of a malformed row.
     pub(super) fn set_corrupt(&mut self, raw: Option<&str>) {
         if let Some(i) = self.corrupt
-            && let Column::Text(text) = &mut self.columns[i]
+            && let Column::Scalar(ScalarBuilder::Text(text)) = &mut self.columns[i]
         {
             text.append_option(raw);
         }
     }
 
     #[inline]
-    fn field_of(&mut self, position: usize, key: &str) -> u32 {
+    fn field_index(&mut self, position: usize, key: &str) -> u32 {
         if let Some((name, field)) = self.order.get(position)
             && **name == *key
         {
@@ -522,32 +475,35 @@ impl StructColumn {
     pub fn append<N: TapeNode>(&mut self, tape: &[N], at: usize, token: Token<'_>, shared: &mut Shared) -> Fit {
         let Token::Object(len) = token else {
             self.append_null();
-            return Fit::Not;
+            return Fit::Mismatch;
         };
-        self.places.fill(ABSENT);
+
+        self.value_indexes.fill(ABSENT);
         let mut next = at + 1;
         for position in 0..len {
             if let Token::Text(key) = tape[next].token() {
-                let field = self.field_of(position, key);
+                let field = self.field_index(position, key);
                 if field != UNKNOWN {
                     // The last value of a repeated key wins.
-                    self.places[field as usize] = u32::try_from(next + 1).unwrap_or(ABSENT);
+                    self.value_indexes[field as usize] = u32::try_from(next + 1).unwrap_or(ABSENT);
                 }
             }
             next += 1 + tape[next + 1].size();
         }
-        let mut fit = Fit::Whole;
+
+        let mut fit = Fit::Full;
         for (i, column) in self.columns.iter_mut().enumerate() {
-            match self.places[i] {
+            match self.value_indexes[i] {
                 ABSENT if Some(i) == self.corrupt => {}
                 ABSENT => column.append_null(),
-                place => {
-                    if column.append(tape, place as usize, shared) != Fit::Whole {
-                        fit = Fit::Partly;
+                index => {
+                    if column.append(tape, index as usize, shared) != Fit::Full {
+                        fit = Fit::Partial;
                     }
                 }
             }
         }
+
         self.nulls.append_non_null();
         self.len += 1;
         fit

@@ -1,4 +1,4 @@
-//! Values out of a text: by a path, or what a value consists of.
+//! Functions that inspect one JSON string: path extraction, array length, object keys and type.
 
 use andiron_plan::spec::DataType as SparkType;
 use andiron_values::datetime::Zone;
@@ -8,7 +8,7 @@ use super::lenient;
 use super::options::JsonReadOptions;
 use super::tape::{TapeNode, Token, write_compact};
 
-/// A step into a value.
+/// One step of a JSON path.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Step {
     Field(String),
@@ -17,7 +17,7 @@ pub enum Step {
     Each,
 }
 
-/// Where a key's value is, or that of an element.
+/// Returns the tape index of the field value or element that `step` selects.
 fn step_into<N: TapeNode>(tape: &[N], at: usize, step: &Step) -> Option<usize> {
     let mut next = at + 1;
     match (tape.get(at)?.token(), step) {
@@ -40,7 +40,7 @@ fn step_into<N: TapeNode>(tape: &[N], at: usize, step: &Step) -> Option<usize> {
     }
 }
 
-/// The values that a path leads to, each as JSON.
+/// Collects the non-null values that a path selects, each as JSON.
 fn gather<N: TapeNode>(tape: &[N], at: usize, steps: &[Step], out: &mut Vec<String>) -> Option<()> {
     let Some((step, rest)) = steps.split_first() else {
         if tape.get(at)?.token() != Token::Null {
@@ -50,18 +50,21 @@ fn gather<N: TapeNode>(tape: &[N], at: usize, steps: &[Step], out: &mut Vec<Stri
         }
         return Some(());
     };
+
     if *step != Step::Each {
         return step_into(tape, at, step).and_then(|next| gather(tape, next, rest, out));
     }
+
     let Token::Array(len) = tape.get(at)?.token() else { return None };
     let mut found = Vec::new();
     let mut next = at + 1;
     for _ in 0..len {
-        // An element without the rest of the path is passed over.
+        // Skip elements that lack the rest of the path.
         let _ = gather(tape, next, rest, &mut found);
         next += tape.get(next)?.size();
     }
-    // Several are a list; a single one stands for itself.
+
+    // Several matches become an array; a single match is not wrapped.
     match found.len() {
         0 => {}
         1 => out.append(&mut found),
@@ -70,7 +73,8 @@ fn gather<N: TapeNode>(tape: &[N], at: usize, steps: &[Step], out: &mut Vec<Stri
     Some(())
 }
 
-/// The value at a path: text as it is, anything else as compact JSON; none if it is not there, null or the text malformed.
+/// Returns the value at a path: a string without quotes, any other value as compact JSON. Returns `None` if the value
+/// is absent or null, or the text is malformed.
 pub fn extract(text: &str, steps: &[Step]) -> Option<String> {
     let tape = lenient::parse(text, &JsonReadOptions::new(Zone::UTC))?;
     if steps.contains(&Step::Each) {
@@ -90,7 +94,7 @@ pub fn extract(text: &str, steps: &[Step]) -> Option<String> {
     }
 }
 
-/// How many elements a list has; none if the text is no list.
+/// Returns `None` if the text is not an array.
 pub fn array_length(text: &str) -> Option<usize> {
     let tape = lenient::parse(text, &JsonReadOptions::new(Zone::UTC))?;
     match tape.first()?.token() {
@@ -99,7 +103,7 @@ pub fn array_length(text: &str) -> Option<usize> {
     }
 }
 
-/// The keys of an object; none if the text is no object.
+/// Returns `None` if the text is not an object.
 pub fn object_keys(text: &str) -> Option<Vec<String>> {
     let tape = lenient::parse(text, &JsonReadOptions::new(Zone::UTC))?;
     let Token::Object(length) = tape.first()?.token() else { return None };
@@ -114,7 +118,7 @@ pub fn object_keys(text: &str) -> Option<Vec<String>> {
     Some(keys)
 }
 
-/// The type of a value; none if the text is malformed.
+/// Infers the type of a value. Returns `None` if the text is malformed.
 pub fn type_of(text: &str, rules: &InferRules) -> Option<SparkType> {
     let tape = lenient::parse(text, &rules.options)?;
     super::infer::type_of(&tape, rules)

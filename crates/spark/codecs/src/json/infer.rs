@@ -1,26 +1,23 @@
-//! The schema of records by their values: fields in the order of their names, the common type of all their values, and the
-//! column for corrupt records if there are any.
+//! Schema inference for JSON. Fields are sorted by name and get the common type of their values. The corrupt record
+//! column is added if any record is malformed.
 
 use std::collections::BTreeMap;
 
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_values::{Options, SparkError};
-use simd_json::{Buffers, Tape};
 
 use super::lenient;
 use super::options::JsonReadOptions;
-use super::reader::PADDING_BYTES;
 use super::records::text_of;
+use super::strict::StrictParser;
 use super::tape::{TapeNode, Token};
 use crate::csv::number::whole_digits;
 use crate::parse_mode::{ParseMode, malformed};
 
-/// What the schema is made of besides the records.
+/// The options of schema inference.
 #[derive(Debug, Clone)]
 pub struct InferRules {
-    /// How text becomes values.
     pub options: JsonReadOptions,
-    /// What is done with records that are none.
     pub mode: ParseMode,
     prefers_decimal: bool,
     infer_timestamp: bool,
@@ -28,7 +25,6 @@ pub struct InferRules {
 }
 
 impl InferRules {
-    /// What the user gave.
     pub fn parse(options: &Options, read: JsonReadOptions) -> Result<Self, SparkError> {
         let flag = |key: &str| Ok::<bool, SparkError>(options.bool(key)?.unwrap_or(false));
         Ok(Self {
@@ -43,7 +39,7 @@ impl InferRules {
 
 /// The type of the values seen so far.
 #[derive(Debug, Clone, PartialEq)]
-enum Shape {
+enum Inferred {
     Null,
     Boolean,
     Long,
@@ -51,15 +47,15 @@ enum Shape {
     Decimal(u8, i8),
     Timestamp,
     Text,
-    List(Box<Shape>),
-    Struct(BTreeMap<String, Shape>),
+    List(Box<Inferred>),
+    Struct(BTreeMap<String, Inferred>),
 }
 
-impl Shape {
-    /// Takes a value into account; what is known already costs no new memory.
+impl Inferred {
+    /// Merges in the type of a value. Allocates only if the type changes.
     fn see<N: TapeNode>(&mut self, tape: &[N], at: usize, rules: &InferRules) {
         let seen = match tape[at].token() {
-            // Spark takes an empty string for a missing value of any type.
+            // Spark treats an empty string as a missing value of any type.
             Token::Null | Token::Text("") => return,
             Token::Array(len) => {
                 if *self == Self::Null {
@@ -103,23 +99,24 @@ impl Shape {
             Token::Float(_) => Self::Double,
             Token::Number(text) => Self::number(text, rules),
         };
+
         if *self != seen {
-            *self = std::mem::replace(self, Self::Null).with(seen);
+            *self = std::mem::replace(self, Self::Null).common_type(seen);
         }
     }
 
-    /// A number that is no `bigint`.
+    /// Returns the type of a number that is not a `bigint`.
     fn number(text: &str, rules: &InferRules) -> Self {
-        let is_whole = text.bytes().all(|b| b.is_ascii_digit() || b == b'-');
-        if is_whole || rules.prefers_decimal {
+        let is_integer = text.bytes().all(|b| b.is_ascii_digit() || b == b'-');
+        if is_integer || rules.prefers_decimal {
             if let Some(precision) = whole_digits(text) {
                 return Self::Decimal(precision, 0);
             }
-            if let Some((before, behind)) = text.split_once('.')
+            if let Some((integer, fraction)) = text.split_once('.')
                 && !text.contains(['e', 'E'])
             {
-                let digits = before.trim_start_matches(['-', '0']).len() + behind.len();
-                if let (Ok(digits), Ok(scale)) = (u8::try_from(digits), i8::try_from(behind.len()))
+                let digits = integer.trim_start_matches(['-', '0']).len() + fraction.len();
+                if let (Ok(digits), Ok(scale)) = (u8::try_from(digits), i8::try_from(fraction.len()))
                     && digits <= 38
                 {
                     return Self::Decimal(digits.max(scale.unsigned_abs()), scale);
@@ -129,8 +126,8 @@ impl Shape {
         Self::Double
     }
 
-    /// The common type of two, neither of which has others in it.
-    fn with(self, other: Self) -> Self {
+    /// Returns the common type of two scalar types.
+    fn common_type(self, other: Self) -> Self {
         match (self, other) {
             (Self::Null, other) | (other, Self::Null) => other,
             (a, b) if a == b => a,
@@ -138,12 +135,12 @@ impl Shape {
                 Self::Double
             }
             (Self::Long, Self::Decimal(p, s)) | (Self::Decimal(p, s), Self::Long) => {
-                Self::Decimal(p, s).with(Self::Decimal(20, 0))
+                Self::Decimal(p, s).common_type(Self::Decimal(20, 0))
             }
             (Self::Decimal(p1, s1), Self::Decimal(p2, s2)) => {
                 let scale = s1.max(s2);
-                let whole = (i16::from(p1) - i16::from(s1)).max(i16::from(p2) - i16::from(s2));
-                match u8::try_from(whole + i16::from(scale)) {
+                let integer_digits = (i16::from(p1) - i16::from(s1)).max(i16::from(p2) - i16::from(s2));
+                match u8::try_from(integer_digits + i16::from(scale)) {
                     Ok(precision) if precision <= 38 => Self::Decimal(precision, scale),
                     _ => Self::Double,
                 }
@@ -152,7 +149,7 @@ impl Shape {
         }
     }
 
-    /// The type of a column; none for one that is left out.
+    /// Returns the column type, or `None` if the column is dropped.
     fn data_type(self, rules: &InferRules) -> Option<SparkType> {
         Some(match self {
             Self::Null if rules.drop_all_null => return None,
@@ -165,7 +162,7 @@ impl Shape {
             Self::List(element) => SparkType::array(element.data_type(rules)?, true),
             Self::Struct(fields) => {
                 let fields = struct_type(fields, rules);
-                // An object without any field is no column.
+                // An object that never has a field is dropped.
                 if fields.fields.is_empty() {
                     return None;
                 }
@@ -175,14 +172,14 @@ impl Shape {
     }
 }
 
-fn struct_type(fields: BTreeMap<String, Shape>, rules: &InferRules) -> StructType {
+fn struct_type(fields: BTreeMap<String, Inferred>, rules: &InferRules) -> StructType {
     let fields = fields.into_iter().filter(|(name, _)| !name.is_empty());
     let fields = fields.filter_map(|(name, shape)| Some(StructField::new(name, shape.data_type(rules)?, true)));
     StructType { fields: fields.collect() }
 }
 
-/// Takes an object, or each object of a list, into account; false if it is neither.
-fn see_record<N: TapeNode>(root: &mut Shape, tape: &[N], rules: &InferRules) -> bool {
+/// Merges in an object, or each object of an array. Returns false if the record is malformed.
+fn merge_record<N: TapeNode>(root: &mut Inferred, tape: &[N], rules: &InferRules) -> bool {
     match tape.first().map(TapeNode::token) {
         Some(Token::Object(_)) => root.see(tape, 0, rules),
         Some(Token::Array(len)) => {
@@ -202,65 +199,48 @@ fn see_record<N: TapeNode>(root: &mut Shape, tape: &[N], rules: &InferRules) -> 
     true
 }
 
-/// The type of one value.
+/// Infers the type of one value.
 pub fn type_of<N: TapeNode>(tape: &[N], rules: &InferRules) -> Option<SparkType> {
-    let mut shape = Shape::Null;
+    let mut shape = Inferred::Null;
     shape.see(tape, 0, rules);
     shape.data_type(rules)
 }
 
-/// Collects the schema of records.
+/// Infers the schema of a sequence of records.
 pub struct Inference<'r> {
     rules: &'r InferRules,
     /// Always a struct.
-    root: Shape,
-    buffers: Buffers,
-    copy: Vec<u8>,
-    spare: Tape<'static>,
+    root: Inferred,
+    strict: StrictParser,
 }
 
 impl<'r> Inference<'r> {
-    /// Nothing is known yet.
     pub fn new(rules: &'r InferRules) -> Self {
-        Self {
-            rules,
-            root: Shape::Struct(BTreeMap::new()),
-            buffers: Buffers::new(1024),
-            copy: Vec::new(),
-            spare: Tape(Vec::new()),
-        }
+        Self { rules, root: Inferred::Struct(BTreeMap::new()), strict: StrictParser::new() }
     }
 
-    /// Takes a record into account.
+    /// Merges a record into the schema.
     pub fn see(&mut self, record: &[u8]) -> Result<(), SparkError> {
         if record.iter().all(u8::is_ascii_whitespace) {
             return Ok(());
         }
-        let mut done = false;
-        let mut is_record = false;
-        if !self.rules.prefers_decimal {
-            self.copy.clear();
-            self.copy.extend_from_slice(record);
-            self.copy.resize(record.len() + PADDING_BYTES, b' ');
-            let mut tape: Tape<'_> = std::mem::replace(&mut self.spare, Tape(Vec::new())).reset();
-            if simd_json::fill_tape_padded(&mut self.copy, record.len(), &mut self.buffers, &mut tape).is_ok() {
-                is_record = see_record(&mut self.root, &tape.0, self.rules);
-                done = true;
-            }
-            self.spare = tape.reset();
-        }
-        if !done {
+
+        let Self { rules, root, strict } = self;
+        let is_valid =
+            if rules.prefers_decimal { None } else { strict.parse(record, |tape| merge_record(root, tape, rules)) };
+        let is_valid = is_valid.unwrap_or_else(|| {
             let text = text_of(record);
-            let tape = text.as_deref().and_then(|text| lenient::parse(text, &self.rules.options));
-            is_record = tape.is_some_and(|tape| see_record(&mut self.root, &tape, self.rules));
-        }
-        if is_record {
+            let tape = text.as_deref().and_then(|text| lenient::parse(text, &rules.options));
+            tape.is_some_and(|tape| merge_record(root, &tape, rules))
+        });
+        if is_valid {
             return Ok(());
         }
+
         match self.rules.mode {
             ParseMode::Permissive => {
-                if let Shape::Struct(fields) = &mut self.root {
-                    fields.entry(self.rules.options.corrupt_record_column.clone()).or_insert(Shape::Text);
+                if let Inferred::Struct(fields) = &mut self.root {
+                    fields.entry(self.rules.options.corrupt_record_column.clone()).or_insert(Inferred::Text);
                 }
             }
             ParseMode::DropMalformed => {}
@@ -269,10 +249,9 @@ impl<'r> Inference<'r> {
         Ok(())
     }
 
-    /// The schema.
     pub fn finish(self) -> StructType {
         match self.root {
-            Shape::Struct(fields) => struct_type(fields, self.rules),
+            Inferred::Struct(fields) => struct_type(fields, self.rules),
             _ => StructType { fields: Vec::new() },
         }
     }

@@ -1,5 +1,5 @@
-//! The parser for what strict JSON is not but Spark reads: single quotes, `NaN`, text behind the first value; and for rows
-//! whose decimals must keep every digit. It is slower than the strict one and sees few rows.
+//! The parser for input that Spark accepts but strict JSON does not: single quotes, `NaN`, text after the first value.
+//! It also parses rows whose decimals must keep every digit. It is slower than the strict parser and sees few rows.
 
 use std::borrow::Cow;
 
@@ -8,7 +8,6 @@ use andiron_values::limits::JSON_DEPTH_MAX;
 use super::options::JsonReadOptions;
 use super::tape::{TapeNode, Token};
 
-/// A node of the lenient parser.
 #[derive(Debug, Clone, PartialEq)]
 pub enum LenientNode<'a> {
     Null,
@@ -43,7 +42,7 @@ impl TapeNode for LenientNode<'_> {
     }
 }
 
-/// Parses the first value of a text; what follows it is not looked at. None means malformed.
+/// Parses the first value of a text and ignores what follows. Returns `None` if the value is malformed.
 pub fn parse<'a>(text: &'a str, options: &JsonReadOptions) -> Option<Vec<LenientNode<'a>>> {
     let mut parser = Parser { text, at: 0, options, tape: Vec::new() };
     parser.first_value()?;
@@ -67,8 +66,8 @@ impl<'a> Parser<'a, '_> {
     fn first_value(&mut self) -> Option<()> {
         let mut open: Vec<Open> = Vec::new();
         loop {
-            // One value, or the opening of a container.
-            self.skip_blanks()?;
+            // Parse a scalar, or open a container.
+            self.skip_whitespace()?;
             match self.peek()? {
                 start @ (b'{' | b'[') => {
                     self.at += 1;
@@ -82,7 +81,7 @@ impl<'a> Parser<'a, '_> {
                     } else {
                         LenientNode::Array { len: 0, count: 0 }
                     });
-                    self.skip_blanks()?;
+                    self.skip_whitespace()?;
                     if self.peek()? == if is_object { b'}' } else { b']' } {
                         self.at += 1;
                         self.close(&open.pop()?);
@@ -93,15 +92,16 @@ impl<'a> Parser<'a, '_> {
                 }
                 _ => self.scalar()?,
             }
-            // A value is complete: what comes after it belongs to its container.
+
+            // A value is complete. Close containers until one has another element.
             loop {
                 let Some(top) = open.last() else { return Some(()) };
-                self.skip_blanks()?;
+                self.skip_whitespace()?;
                 let end = if top.is_object { b'}' } else { b']' };
                 match self.peek()? {
                     b',' => {
                         self.at += 1;
-                        self.skip_blanks()?;
+                        self.skip_whitespace()?;
                         self.element(top)?;
                         break;
                     }
@@ -138,7 +138,7 @@ impl<'a> Parser<'a, '_> {
                 _ => return None,
             };
             self.tape.push(LenientNode::Text(name));
-            self.skip_blanks()?;
+            self.skip_whitespace()?;
             if self.peek()? != b':' {
                 return None;
             }
@@ -158,7 +158,7 @@ impl<'a> Parser<'a, '_> {
         self.text.as_bytes().get(self.at).copied()
     }
 
-    fn skip_blanks(&mut self) -> Option<()> {
+    fn skip_whitespace(&mut self) -> Option<()> {
         loop {
             match self.peek() {
                 Some(b' ' | b'\t' | b'\n' | b'\r') => self.at += 1,
@@ -214,22 +214,25 @@ impl<'a> Parser<'a, '_> {
                 }
             }
         }
+
         let digits = |from: usize| bytes[from..].iter().take_while(|b| b.is_ascii_digit()).count();
         let mut end = usize::from(bytes[0] == b'-');
-        let whole = digits(end);
-        if whole == 0 || (whole > 1 && bytes[end] == b'0' && !self.options.leading_zeros) {
+        let integer_digits = digits(end);
+        if integer_digits == 0 || (integer_digits > 1 && bytes[end] == b'0' && !self.options.leading_zeros) {
             return None;
         }
-        end += whole;
-        let mut is_whole = true;
+        end += integer_digits;
+        let mut is_integer = true;
+
         if bytes.get(end) == Some(&b'.') {
             let fraction = digits(end + 1);
             if fraction == 0 {
                 return None;
             }
             end += 1 + fraction;
-            is_whole = false;
+            is_integer = false;
         }
+
         if matches!(bytes.get(end), Some(b'e' | b'E')) {
             let sign = usize::from(matches!(bytes.get(end + 1), Some(b'+' | b'-')));
             let exponent = digits(end + 1 + sign);
@@ -237,29 +240,31 @@ impl<'a> Parser<'a, '_> {
                 return None;
             }
             end += 1 + sign + exponent;
-            is_whole = false;
+            is_integer = false;
         }
-        // Jackson wants a blank or punctuation behind a number.
+
+        // Jackson requires whitespace or punctuation after a number.
         if bytes.get(end).is_some_and(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'.')) {
             return None;
         }
+
         self.at += end;
         let text = &rest[..end];
         match text.parse::<i64>() {
-            Ok(value) if is_whole => Some(LenientNode::Int(value)),
+            Ok(value) if is_integer => Some(LenientNode::Int(value)),
             _ => Some(LenientNode::Number(text)),
         }
     }
 
     fn string(&mut self, quote: u8) -> Option<Cow<'a, str>> {
         self.at += 1;
-        let from = self.at;
         let mut owned: Option<String> = None;
-        let mut clean_from = from;
+        let mut unescaped_from = self.at;
+
         loop {
             let byte = self.peek()?;
             if byte == quote {
-                let tail = &self.text[clean_from..self.at];
+                let tail = &self.text[unescaped_from..self.at];
                 self.at += 1;
                 return Some(match owned {
                     Some(mut text) => {
@@ -271,11 +276,11 @@ impl<'a> Parser<'a, '_> {
             }
             if byte == b'\\' {
                 let text = owned.get_or_insert_default();
-                text.push_str(&self.text[clean_from..self.at]);
+                text.push_str(&self.text[unescaped_from..self.at]);
                 self.at += 1;
                 let escaped = self.escape()?;
                 owned.get_or_insert_default().push(escaped);
-                clean_from = self.at;
+                unescaped_from = self.at;
                 continue;
             }
             if byte < 0x20 && !self.options.control_characters {
@@ -298,13 +303,13 @@ impl<'a> Parser<'a, '_> {
             'u' => {
                 let high = self.hex4()?;
                 if (0xd800..0xdc00).contains(&high) && self.text[self.at..].starts_with("\\u") {
-                    let back = self.at;
+                    let saved = self.at;
                     self.at += 2;
                     let low = self.hex4()?;
                     if (0xdc00..0xe000).contains(&low) {
                         return char::from_u32(0x10000 + ((high - 0xd800) << 10) + (low - 0xdc00));
                     }
-                    self.at = back;
+                    self.at = saved;
                 }
                 char::from_u32(high).unwrap_or(char::REPLACEMENT_CHARACTER)
             }

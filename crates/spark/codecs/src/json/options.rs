@@ -1,47 +1,44 @@
-//! The options of `from_json` and `to_json`, by Spark's names.
+//! The options of `from_json` and `to_json`.
 
 use andiron_values::datetime::{TimeFormats, TimeSettings, Zone};
-use andiron_values::{Exception, Options, SparkError};
+use andiron_values::{Options, SparkError};
 use serde::{Deserialize, Serialize};
 
-/// What is done with a row that does not fit the schema.
+/// How `from_json` handles a malformed row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum JsonMode {
-    /// Null where it does not fit, its text in the column for corrupt records.
+    /// Invalid values become null, and the row's text goes to the corrupt record column.
     Permissive,
     /// The query fails.
     FailFast,
 }
 
-/// How text is read.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct JsonReadOptions {
-    /// What is done with a row that does not fit.
     pub mode: JsonMode,
-    /// The column of the schema that takes the text of a row that does not fit.
+    /// The name of the column that receives the text of a malformed row.
     pub corrupt_record_column: String,
-    /// How dates and timestamps are read.
     pub times: TimeFormats,
-    /// `{a: 1}`.
+    /// Accepts `{a: 1}`.
     pub unquoted_names: bool,
-    /// `{'a': 1}`.
+    /// Accepts `{'a': 1}`.
     pub single_quotes: bool,
-    /// `007`.
+    /// Accepts `007`.
     pub leading_zeros: bool,
-    /// `NaN`, `Infinity`.
+    /// Accepts `NaN` and `Infinity`.
     pub non_numeric_numbers: bool,
-    /// `\x` stands for `x`.
+    /// Accepts a backslash before any character.
     pub any_escape: bool,
-    /// Control characters within strings.
+    /// Accepts unescaped control characters in strings.
     pub control_characters: bool,
-    /// Java's comments.
+    /// Accepts Java comments.
     pub comments: bool,
-    /// Every number and truth value is read as text.
+    /// Numbers and booleans are read as strings.
     pub primitives_as_string: bool,
 }
 
 impl JsonReadOptions {
-    /// Spark's defaults in a zone.
+    /// Returns Spark's defaults.
     pub fn new(zone: Zone) -> Self {
         Self {
             mode: JsonMode::Permissive,
@@ -58,7 +55,7 @@ impl JsonReadOptions {
         }
     }
 
-    /// What the user gave, over the defaults.
+    /// Parses the options, with Spark's defaults for absent ones.
     pub fn parse(options: &Options, settings: impl Into<TimeSettings>) -> Result<Self, SparkError> {
         let mut read = Self { times: TimeFormats::for_reading(options, settings.into())?, ..Self::new(Zone::UTC) };
         if let Some(mode) = options.get("mode") {
@@ -73,13 +70,15 @@ impl JsonReadOptions {
                     .with("funcName", "`from_json`")
                     .with("mode", "DROPMALFORMED"));
                 }
-                // Spark warns about an unknown mode and takes PERMISSIVE.
+                // Spark treats an unknown mode as PERMISSIVE.
                 _ => JsonMode::Permissive,
             };
         }
+
         if let Some(name) = options.get("columnNameOfCorruptRecord") {
             name.clone_into(&mut read.corrupt_record_column);
         }
+
         for (key, flag) in [
             ("allowUnquotedFieldNames", &mut read.unquoted_names),
             ("allowSingleQuotes", &mut read.single_quotes),
@@ -98,22 +97,20 @@ impl JsonReadOptions {
     }
 }
 
-/// How values are written.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct JsonWriteOptions {
-    /// How dates and timestamps are written.
     pub times: TimeFormats,
-    /// Fields that are null are left out.
+    /// Omits struct fields that are null.
     pub ignore_null_fields: bool,
 }
 
 impl JsonWriteOptions {
-    /// Spark's defaults in a zone.
+    /// Returns Spark's defaults.
     pub fn new(zone: Zone) -> Self {
         Self { times: TimeFormats::new(zone), ignore_null_fields: true }
     }
 
-    /// What the user gave, over the defaults.
+    /// Parses the options, with Spark's defaults for absent ones.
     pub fn parse(options: &Options, settings: impl Into<TimeSettings>) -> Result<Self, SparkError> {
         let mut write = Self { times: TimeFormats::for_writing(options, settings.into())?, ..Self::new(Zone::UTC) };
         if let Some(value) = options.bool("ignoreNullFields")? {
@@ -124,19 +121,4 @@ impl JsonWriteOptions {
         }
         Ok(write)
     }
-}
-
-/// A row that does not fit, in FAILFAST.
-pub fn malformed(record: &str) -> SparkError {
-    SparkError::new(
-        Exception::Spark,
-        "MALFORMED_RECORD_IN_PARSING.WITHOUT_SUGGESTION",
-        "22023",
-        format!(
-            "Malformed records are detected in record parsing: {record}.\n\
-             Parse Mode: FAILFAST. To process malformed records as null result, try setting the option 'mode' as 'PERMISSIVE'."
-        ),
-    )
-    .with("badRecord", record)
-    .with("failFastMode", "FAILFAST")
 }

@@ -1,4 +1,4 @@
-//! Rows of JSON text to one Arrow column: the work of `from_json`.
+//! Parses a column of JSON strings into an Arrow array, for `from_json`.
 
 use std::sync::Arc;
 
@@ -7,23 +7,21 @@ use andiron_values::{SparkError, types};
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::DataType;
 use serde::{Deserialize, Serialize};
-use simd_json::{Buffers, Node, Tape};
 
 use super::columns::{Column, Fit, Shared, StructColumn};
 use super::lenient;
-use super::options::{JsonMode, JsonReadOptions, malformed};
+use super::options::{JsonMode, JsonReadOptions};
+use super::strict::StrictParser;
 use super::tape::{TapeNode, Token};
+use crate::parse_mode::malformed;
 
-/// What simd-json may read behind the end of a text.
-pub(super) const PADDING_BYTES: usize = 64;
-
-/// Reads rows of text by a schema: a struct, a list or a map.
+/// Parses JSON with a schema, which is a struct, an array or a map.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JsonReader {
     #[serde(with = "andiron_values::types::as_json")]
     schema: SparkType,
     options: JsonReadOptions,
-    /// The strict parser turns decimals into doubles and drops digits.
+    /// Whether to bypass the strict parser, which converts decimals to doubles and so loses digits.
     exact: bool,
 }
 
@@ -34,14 +32,14 @@ impl std::hash::Hash for JsonReader {
     }
 }
 
-/// Where the rows go.
+/// The builder of the top-level value.
 enum Root {
     Struct(StructColumn),
     Other(Column),
 }
 
 impl JsonReader {
-    /// A reader for a schema. Whatever it declares, every field may be null.
+    /// Creates a reader. Every field is nullable, whatever the schema declares.
     pub fn new(schema: &SparkType, options: JsonReadOptions) -> Result<Self, SparkError> {
         let schema = andiron_values::types::nullable(schema);
         if !matches!(schema, SparkType::Struct(_) | SparkType::Array { .. } | SparkType::Map { .. }) {
@@ -54,22 +52,21 @@ impl JsonReader {
                 ),
             ));
         }
-        // Refuses what JSON cannot give before anything runs.
+        // Reject unsupported types before the query runs.
         Column::new(&schema, 0)?;
         Ok(Self { exact: has_decimal(&schema) || options.primitives_as_string, schema, options })
     }
 
-    /// The type of the column that is read.
     pub fn data_type(&self) -> &SparkType {
         &self.schema
     }
 
-    /// Arrow's form of it.
     pub fn arrow_type(&self) -> Result<DataType, SparkError> {
         types::to_arrow(&self.schema)
     }
 
-    /// The same reader for some fields only, if leaving out the others changes nothing else.
+    /// Returns a reader for only the wanted fields, or `None` if there is nothing to prune or pruning could change the
+    /// result.
     pub fn with_fields(&self, wanted: impl Fn(&str) -> bool) -> Option<Self> {
         let SparkType::Struct(schema) = &self.schema else { return None };
         if self.options.mode != JsonMode::Permissive || self.corrupt_field(schema).is_some() {
@@ -92,7 +89,7 @@ impl JsonReader {
         &self.options
     }
 
-    /// Whether digits must not be lost, as the strict parser loses them.
+    /// Whether every row must go through the lenient parser, which keeps all digits.
     pub(super) fn is_exact(&self) -> bool {
         self.exact
     }
@@ -104,60 +101,54 @@ impl JsonReader {
             .position(|f| f.name == self.options.corrupt_record_column && f.data_type == SparkType::String)
     }
 
-    /// Reads a column of text or bytes.
+    /// Parses a string or binary column.
     pub fn read(&self, input: &dyn Array) -> Result<ArrayRef, SparkError> {
         match input.data_type() {
-            DataType::Utf8View => self.rows(input.as_string_view().iter().map(|v| v.map(str::as_bytes)), input.len()),
-            DataType::BinaryView => self.rows(input.as_binary_view().iter(), input.len()),
-            DataType::Utf8 => self.rows(input.as_string::<i32>().iter().map(|v| v.map(str::as_bytes)), input.len()),
-            DataType::LargeUtf8 => {
-                self.rows(input.as_string::<i64>().iter().map(|v| v.map(str::as_bytes)), input.len())
+            DataType::Utf8View => {
+                self.read_rows(input.as_string_view().iter().map(|v| v.map(str::as_bytes)), input.len())
             }
-            DataType::Binary => self.rows(input.as_binary::<i32>().iter(), input.len()),
-            DataType::LargeBinary => self.rows(input.as_binary::<i64>().iter(), input.len()),
-            DataType::Null => self.rows(std::iter::repeat_n(None, input.len()), input.len()),
+            DataType::BinaryView => self.read_rows(input.as_binary_view().iter(), input.len()),
+            DataType::Utf8 => {
+                self.read_rows(input.as_string::<i32>().iter().map(|v| v.map(str::as_bytes)), input.len())
+            }
+            DataType::LargeUtf8 => {
+                self.read_rows(input.as_string::<i64>().iter().map(|v| v.map(str::as_bytes)), input.len())
+            }
+            DataType::Binary => self.read_rows(input.as_binary::<i32>().iter(), input.len()),
+            DataType::LargeBinary => self.read_rows(input.as_binary::<i64>().iter(), input.len()),
+            DataType::Null => self.read_rows(std::iter::repeat_n(None, input.len()), input.len()),
             other => Err(SparkError::internal(format!("from_json of {other}"))),
         }
     }
 
-    fn rows<'a>(&self, rows: impl Iterator<Item = Option<&'a [u8]>>, len: usize) -> Result<ArrayRef, SparkError> {
+    fn read_rows<'a>(&self, rows: impl Iterator<Item = Option<&'a [u8]>>, len: usize) -> Result<ArrayRef, SparkError> {
         let mut root = match &self.schema {
             SparkType::Struct(schema) => Root::Struct(StructColumn::new(schema, self.corrupt_field(schema), len)?),
             other => Root::Other(Column::new(other, len)?),
         };
         let mut shared = Shared::new(self.options.clone());
-        let mut buffers = Buffers::new(1024);
-        let mut copy: Vec<u8> = Vec::new();
-        let mut spare: Tape<'static> = Tape(Vec::new());
+        let mut strict = StrictParser::new();
+
         for row in rows {
-            // Blank text is no record at all, as no text is.
+            // A blank string gives null, as a null does.
             let Some(row) = row.filter(|row| row.iter().any(|b| !b.is_ascii_whitespace())) else {
                 root.append_null();
                 continue;
             };
-            let mut done = false;
-            if !self.exact {
-                // The parser unescapes in place and reads some bytes too far, and Arrow's buffers are not ours to write.
-                copy.clear();
-                copy.reserve(row.len() + PADDING_BYTES);
-                copy.extend_from_slice(row);
-                copy.resize(row.len() + PADDING_BYTES, b' ');
-                let mut tape: Tape<'_> = spare.reset();
-                let parsed = simd_json::fill_tape_padded(&mut copy, row.len(), &mut buffers, &mut tape);
-                if parsed.is_ok() {
-                    self.append::<Node<'_>>(&mut root, &tape.0, row, &mut shared)?;
-                    done = true;
-                }
-                spare = tape.reset();
+            if !self.exact
+                && let Some(appended) = strict.parse(row, |tape| self.append(&mut root, tape, row, &mut shared))
+            {
+                appended?;
+                continue;
             }
-            if !done {
-                let text = String::from_utf8_lossy(row);
-                match lenient::parse(&text, &self.options) {
-                    Some(tape) => self.append(&mut root, &tape, row, &mut shared)?,
-                    None => self.append_malformed(&mut root, row)?,
-                }
+
+            let text = String::from_utf8_lossy(row);
+            match lenient::parse(&text, &self.options) {
+                Some(tape) => self.append(&mut root, &tape, row, &mut shared)?,
+                None => self.append_malformed(&mut root, row)?,
             }
         }
+
         match root {
             Root::Struct(mut columns) => Ok(Arc::new(columns.finish()?)),
             Root::Other(mut column) => column.finish(),
@@ -178,10 +169,10 @@ impl JsonReader {
                 if !matches!(token, Token::Object(_)) {
                     return self.append_malformed(root, row);
                 }
-                if columns.append(tape, 0, token, shared) == Fit::Whole {
+                if columns.append(tape, 0, token, shared) == Fit::Full {
                     columns.set_corrupt(None);
                 } else {
-                    shared.failure.take().map_or_else(|| self.refuse_if_asked(row), Err)?;
+                    shared.failure.take().map_or_else(|| self.check_permissive(row), Err)?;
                     columns.set_corrupt(Some(&String::from_utf8_lossy(row)));
                 }
             }
@@ -189,8 +180,8 @@ impl JsonReader {
                 if token == Token::Null {
                     return self.append_malformed(root, row);
                 }
-                if column.append_row(tape, shared) != Fit::Whole {
-                    shared.failure.take().map_or_else(|| self.refuse_if_asked(row), Err)?;
+                if column.append_row(tape, shared) != Fit::Full {
+                    shared.failure.take().map_or_else(|| self.check_permissive(row), Err)?;
                 }
             }
         }
@@ -198,7 +189,7 @@ impl JsonReader {
     }
 
     fn append_malformed(&self, root: &mut Root, row: &[u8]) -> Result<(), SparkError> {
-        self.refuse_if_asked(row)?;
+        self.check_permissive(row)?;
         match root {
             Root::Struct(columns) => columns.append_corrupt(&String::from_utf8_lossy(row)),
             Root::Other(column) => column.append_null(),
@@ -206,7 +197,7 @@ impl JsonReader {
         Ok(())
     }
 
-    fn refuse_if_asked(&self, row: &[u8]) -> Result<(), SparkError> {
+    fn check_permissive(&self, row: &[u8]) -> Result<(), SparkError> {
         match self.options.mode {
             JsonMode::Permissive => Ok(()),
             JsonMode::FailFast => Err(malformed(&String::from_utf8_lossy(row))),

@@ -1,4 +1,5 @@
-//! Records of JSON files: each row of text is an object, or a list of objects that are rows themselves.
+//! Reads the records of JSON files. A record is an object, which is one row, or an array of objects, which is one row
+//! for each.
 
 use std::borrow::Cow;
 
@@ -7,20 +8,20 @@ use andiron_values::SparkError;
 use arrow::array::{Array, RecordBatch, RecordBatchOptions, StructArray};
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::Schema;
-use simd_json::{Buffers, Node, Tape};
 
 use super::JsonReader;
 use super::columns::{Fit, Shared, StructColumn};
 use super::lenient;
-use super::reader::PADDING_BYTES;
+use super::strict::StrictParser;
 use super::tape::{TapeNode, Token};
 use crate::parse_mode::{ParseMode, malformed};
 
-/// A record's text, in whichever form of Unicode its first bytes show it to be; none if it is not text.
+/// Decodes a record as UTF-8 or UTF-16, according to its first bytes. Returns `None` for invalid UTF-8.
 pub(super) fn text_of(record: &[u8]) -> Option<Cow<'_, str>> {
-    let utf16 = |big: bool, from: usize| {
+    let utf16 = |big_endian: bool, from: usize| {
         let (units, _) = record[from..].as_chunks::<2>();
-        let units = units.iter().map(|unit| if big { u16::from_be_bytes(*unit) } else { u16::from_le_bytes(*unit) });
+        let units =
+            units.iter().map(|unit| if big_endian { u16::from_be_bytes(*unit) } else { u16::from_le_bytes(*unit) });
         let text: String = char::decode_utf16(units).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)).collect();
         Some(Cow::Owned(text))
     };
@@ -33,7 +34,7 @@ pub(super) fn text_of(record: &[u8]) -> Option<Cow<'_, str>> {
     }
 }
 
-/// Rows under construction.
+/// The builder of a batch.
 struct Rows {
     columns: StructColumn,
     shared: Shared,
@@ -45,32 +46,32 @@ struct Rows {
 impl Rows {
     fn add<N: TapeNode>(&mut self, tape: &[N], record: &[u8]) -> Result<(), SparkError> {
         match tape.first().map(TapeNode::token) {
-            Some(Token::Object(_)) => self.objects(tape, &[0], record),
+            Some(Token::Object(_)) => self.add_objects(tape, &[0], record),
             Some(Token::Array(len)) => {
-                // One element that is no object makes the record a malformed one.
-                let mut places = Vec::with_capacity(len);
+                // The record is malformed if any element is not an object.
+                let mut indexes = Vec::with_capacity(len);
                 let mut next = 1;
                 for _ in 0..len {
-                    places.push(next);
+                    indexes.push(next);
                     next += tape[next].size();
                 }
-                if !places.iter().all(|at| matches!(tape[*at].token(), Token::Object(_))) {
+                if !indexes.iter().all(|at| matches!(tape[*at].token(), Token::Object(_))) {
                     return self.malformed(record);
                 }
-                self.objects(tape, &places, record)
+                self.add_objects(tape, &indexes, record)
             }
             _ => self.malformed(record),
         }
     }
 
-    /// The rows of one record: if one of them does not fit, the record's text goes with all.
-    fn objects<N: TapeNode>(&mut self, tape: &[N], places: &[usize], record: &[u8]) -> Result<(), SparkError> {
+    /// Appends the rows of one record. If any is malformed, all of them get the record's text as their corrupt record.
+    fn add_objects<N: TapeNode>(&mut self, tape: &[N], indexes: &[usize], record: &[u8]) -> Result<(), SparkError> {
         let mut fits = true;
-        for at in places {
-            fits &= self.columns.append(tape, *at, tape[*at].token(), &mut self.shared) == Fit::Whole;
+        for at in indexes {
+            fits &= self.columns.append(tape, *at, tape[*at].token(), &mut self.shared) == Fit::Full;
         }
         let text = (!fits).then(|| String::from_utf8_lossy(record));
-        for _ in places {
+        for _ in indexes {
             self.columns.set_corrupt(text.as_deref());
             self.end_row(fits, record)?;
         }
@@ -97,14 +98,14 @@ impl Rows {
 }
 
 impl JsonReader {
-    /// Reads records into one batch; a blank one is none.
+    /// Reads records into one batch. Blank records are skipped.
     pub fn read_records<'a>(
         &self,
         records: impl Iterator<Item = &'a [u8]>,
         mode: ParseMode,
     ) -> Result<RecordBatch, SparkError> {
         let SparkType::Struct(schema) = self.data_type() else {
-            return Err(SparkError::internal("records that are no structs"));
+            return Err(SparkError::internal("the schema of JSON records is not a struct"));
         };
         let mut rows = Rows {
             columns: StructColumn::new(schema, self.corrupt_field(schema), 0)?,
@@ -113,34 +114,26 @@ impl JsonReader {
             keep: Vec::new(),
             dropped: false,
         };
-        let mut buffers = Buffers::new(1024);
-        let mut copy: Vec<u8> = Vec::new();
-        let mut spare: Tape<'static> = Tape(Vec::new());
+        let mut strict = StrictParser::new();
+
         for record in records {
             if record.iter().all(u8::is_ascii_whitespace) {
                 continue;
             }
-            let mut done = false;
-            if !self.is_exact() {
-                copy.clear();
-                copy.reserve(record.len() + PADDING_BYTES);
-                copy.extend_from_slice(record);
-                copy.resize(record.len() + PADDING_BYTES, b' ');
-                let mut tape: Tape<'_> = spare.reset();
-                if simd_json::fill_tape_padded(&mut copy, record.len(), &mut buffers, &mut tape).is_ok() {
-                    rows.add::<Node<'_>>(&tape.0, record)?;
-                    done = true;
-                }
-                spare = tape.reset();
+            if !self.is_exact()
+                && let Some(added) = strict.parse(record, |tape| rows.add(tape, record))
+            {
+                added?;
+                continue;
             }
-            if !done {
-                let text = text_of(record);
-                match text.as_deref().and_then(|text| lenient::parse(text, self.options())) {
-                    Some(tape) => rows.add(&tape, record)?,
-                    None => rows.malformed(record)?,
-                }
+
+            let text = text_of(record);
+            match text.as_deref().and_then(|text| lenient::parse(text, self.options())) {
+                Some(tape) => rows.add(&tape, record)?,
+                None => rows.malformed(record)?,
             }
         }
+
         let read: StructArray = rows.columns.finish()?;
         let options = RecordBatchOptions::new().with_row_count(Some(read.len()));
         let schema = Schema::new(read.fields().clone());

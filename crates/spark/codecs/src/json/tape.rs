@@ -1,9 +1,9 @@
-//! A parsed text as a flat list of nodes: a container says how many nodes it spans, so that an unused value is skipped
-//! in one step. Strict and lenient parser yield the same layout.
+//! A tape is a JSON value as a flat list of nodes. A container stores how many nodes it spans, so an unused value is
+//! skipped in one step. The strict and the lenient parser produce the same layout.
 
 use simd_json::{Node, StaticNode};
 
-/// What a node is.
+/// The content of a node.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Token<'a> {
     Null,
@@ -12,12 +12,12 @@ pub enum Token<'a> {
     /// Above `i64::MAX`.
     UInt(u64),
     Float(f64),
-    /// A number as it was written, where digits must not be lost.
+    /// The source text of a number, which keeps all digits.
     Number(&'a str),
     Text(&'a str),
-    /// So many elements follow.
+    /// An array, with the number of its elements.
     Array(usize),
-    /// So many keys with their values follow.
+    /// An object, with the number of its entries. Each is a key node followed by a value.
     Object(usize),
 }
 
@@ -25,7 +25,7 @@ pub enum Token<'a> {
 pub trait TapeNode {
     fn token(&self) -> Token<'_>;
 
-    /// How many nodes belong to it, itself among them.
+    /// The number of nodes that the value spans, including this one.
     fn size(&self) -> usize;
 }
 
@@ -53,15 +53,16 @@ impl TapeNode for Node<'_> {
     }
 }
 
-/// Appends a value as JSON without blanks, as Jackson copies it. Depth is bounded by the parsers.
+/// Appends a value as JSON without whitespace, as Jackson copies it. The parsers bound the depth.
 pub(super) fn write_compact<N: TapeNode>(tape: &[N], at: usize, out: &mut String) {
     /// A container that is being written.
     struct Open {
-        left: usize,
+        remaining: usize,
         is_object: bool,
         first: bool,
         expects_value: bool,
     }
+
     let mut open: Vec<Open> = Vec::new();
     let mut at = at;
     loop {
@@ -69,8 +70,8 @@ pub(super) fn write_compact<N: TapeNode>(tape: &[N], at: usize, out: &mut String
             if top.expects_value {
                 out.push(':');
                 top.expects_value = false;
-                top.left -= 1;
-            } else if top.left == 0 {
+                top.remaining -= 1;
+            } else if top.remaining == 0 {
                 out.push(if top.is_object { '}' } else { ']' });
                 open.pop();
                 if open.is_empty() {
@@ -85,20 +86,21 @@ pub(super) fn write_compact<N: TapeNode>(tape: &[N], at: usize, out: &mut String
                 if top.is_object {
                     top.expects_value = true;
                 } else {
-                    top.left -= 1;
+                    top.remaining -= 1;
                 }
             }
         }
+
         let Some(node) = tape.get(at) else { return };
         at += 1;
         match node.token() {
             Token::Array(len) => {
                 out.push('[');
-                open.push(Open { left: len, is_object: false, first: true, expects_value: false });
+                open.push(Open { remaining: len, is_object: false, first: true, expects_value: false });
             }
             Token::Object(len) => {
                 out.push('{');
-                open.push(Open { left: len, is_object: true, first: true, expects_value: false });
+                open.push(Open { remaining: len, is_object: true, first: true, expects_value: false });
             }
             Token::Text(text) => write_text(out, text),
             other => write_scalar(out, other),
@@ -109,7 +111,7 @@ pub(super) fn write_compact<N: TapeNode>(tape: &[N], at: usize, out: &mut String
     }
 }
 
-/// Appends a number or a word.
+/// Appends a scalar. A string is neither quoted nor escaped.
 pub(super) fn write_scalar(out: &mut String, token: Token<'_>) {
     use std::fmt::Write;
     // Writing to a String cannot fail.
@@ -132,7 +134,7 @@ pub(super) fn write_scalar(out: &mut String, token: Token<'_>) {
     };
 }
 
-/// Appends text in quotes, escaped as Jackson escapes it.
+/// Appends a string in quotes, escaped as Jackson escapes it.
 pub(super) fn write_text(out: &mut String, text: &str) {
     out.push('"');
     let mut from = 0;
@@ -140,6 +142,7 @@ pub(super) fn write_text(out: &mut String, text: &str) {
         if byte >= 0x20 && byte != b'"' && byte != b'\\' {
             continue;
         }
+
         out.push_str(&text[from..i]);
         from = i + 1;
         match byte {
@@ -158,6 +161,7 @@ pub(super) fn write_text(out: &mut String, text: &str) {
             }
         }
     }
+
     out.push_str(&text[from..]);
     out.push('"');
 }

@@ -1,5 +1,4 @@
-//! Golden tables of `from_json` and `to_json`: what Apache Spark gives for these rows.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+//! Tests of `from_json` and `to_json`. The expected values are those of Apache Spark.
 
 use andiron_plan::types::schema_from_ddl;
 use andiron_values::datetime::Zone;
@@ -18,14 +17,14 @@ fn read(schema: &str, rows: &[Option<&str>], options: &[(&str, &str)]) -> Result
     JsonReader::new(&schema, options)?.read(&StringViewArray::from(rows.to_vec()))
 }
 
-/// The row as `show` prints a struct.
+/// Formats a row as `show` does.
 fn shown(array: &ArrayRef, row: usize) -> String {
     let mut out = String::new();
     Printer::new(array, Zone::UTC, true).unwrap().write_or_null(row, &mut out);
     out
 }
 
-fn one(schema: &str, row: &str) -> String {
+fn parse_row(schema: &str, row: &str) -> String {
     shown(&read(schema, &[Some(row)], &[]).unwrap(), 0)
 }
 
@@ -45,14 +44,14 @@ fn a_field_of_the_wrong_type_is_null_and_the_rest_is_kept() {
         r#"{"f":[1]}"#,
         r#"{"d":"bad"}"#,
     ] {
-        assert_eq!(one(SCHEMA, row), format!("{{{N}, {N}, {N}, {N}, {N}, {N}, {N}, {row}}}"), "{row}");
+        assert_eq!(parse_row(SCHEMA, row), format!("{{{N}, {N}, {N}, {N}, {N}, {N}, {N}, {row}}}"), "{row}");
     }
     let row = r#"{"f":{"x":"q"},"a":5}"#;
-    assert_eq!(one(SCHEMA, row), format!("{{5, {N}, {N}, {N}, {N}, {{NULL}}, {N}, {row}}}"));
+    assert_eq!(parse_row(SCHEMA, row), format!("{{5, {N}, {N}, {N}, {N}, {{NULL}}, {N}, {row}}}"));
 }
 
 #[test]
-fn what_is_no_object_leaves_nothing_but_its_text() {
+fn a_row_that_is_not_an_object_fills_only_the_corrupt_record_column() {
     for row in [
         r#"[{"a":1},{"a":2}]"#,
         "[1]",
@@ -66,13 +65,13 @@ fn what_is_no_object_leaves_nothing_but_its_text() {
         r#"{"a":1 /* one */}"#,
         "not json",
     ] {
-        assert_eq!(one(SCHEMA, row), format!("{{NULL, NULL, NULL, NULL, NULL, NULL, NULL, {row}}}"), "{row}");
+        assert_eq!(parse_row(SCHEMA, row), format!("{{NULL, NULL, NULL, NULL, NULL, NULL, NULL, {row}}}"), "{row}");
     }
 }
 
 #[test]
-fn what_is_right_is_read() {
-    for (row, wanted) in [
+fn valid_rows_are_parsed() {
+    for (row, expected) in [
         (r#"{"A":1}"#, "{NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL}"),
         (r#"{"unknown":1}"#, "{NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL}"),
         ("{}", "{NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL}"),
@@ -96,19 +95,19 @@ fn what_is_right_is_read() {
         ("{'a':1}", "{1, NULL, NULL, NULL, NULL, NULL, NULL, NULL}"),
         (r#"{"e":[1,null,3],"f":{"x":7},"g":true}"#, "{NULL, NULL, NULL, NULL, [1, NULL, 3], {7}, true, NULL}"),
     ] {
-        assert_eq!(one(SCHEMA, row), wanted, "{row}");
+        assert_eq!(parse_row(SCHEMA, row), expected, "{row}");
     }
 }
 
 #[test]
-fn blank_text_is_no_record() {
+fn blank_strings_give_null() {
     let rows = read(SCHEMA, &[Some(""), Some("   "), None, Some("{}")], &[]).unwrap();
     assert!(rows.is_null(0) && rows.is_null(1) && rows.is_null(2) && rows.is_valid(3));
 }
 
 #[test]
-fn other_types() {
-    for (schema, row, wanted) in [
+fn nested_decimal_date_and_binary_values_are_parsed() {
+    for (schema, row, expected) in [
         ("a array<struct<x:int>>", r#"{"a":{"x":1}}"#, "{NULL}"),
         ("array<struct<x:int>>", r#"{"x":1}"#, "[{1}]"),
         ("array<struct<x:int>>", r#"[{"x":1},{"x":2}]"#, "[{1}, {2}]"),
@@ -128,7 +127,7 @@ fn other_types() {
         ("a string", r#"{"a":"\u00e9\ud83d\ude00\n"}"#, "{é😀\n}"),
         ("a double", r#"{"a":123456789012345678901234567890}"#, "{1.2345678901234568E29}"),
     ] {
-        assert_eq!(one(schema, row), wanted, "{schema} of {row}");
+        assert_eq!(parse_row(schema, row), expected, "{schema} of {row}");
     }
 }
 
@@ -142,7 +141,7 @@ fn failfast_fails_and_dropmalformed_is_refused() {
 }
 
 #[test]
-fn rows_whose_keys_change_place_are_read_alike() {
+fn key_order_may_differ_between_rows() {
     let rows = [r#"{"a":1,"b":"x"}"#, r#"{"b":"y","a":2}"#, r#"{"z":0,"a":3,"b":"z"}"#, r#"{"b":"w"}"#];
     let rows: Vec<_> = rows.iter().map(|r| Some(*r)).collect();
     let read = read("a int, b string", &rows, &[]).unwrap();
@@ -151,7 +150,7 @@ fn rows_whose_keys_change_place_are_read_alike() {
 }
 
 #[test]
-fn bytes_are_read_as_text_is_and_wrong_bytes_break_nothing() {
+fn binary_input_is_parsed_and_invalid_utf8_is_replaced() {
     let schema = schema_from_ddl("a string").unwrap();
     let reader =
         JsonReader::new(&andiron_plan::spec::DataType::Struct(schema), JsonReadOptions::new(Zone::UTC)).unwrap();
@@ -162,13 +161,14 @@ fn bytes_are_read_as_text_is_and_wrong_bytes_break_nothing() {
 }
 
 #[test]
-fn only_wanted_fields_are_read() {
+fn with_fields_prunes_unless_there_is_a_corrupt_record_column() {
     let schema = andiron_plan::types::schema_from_text("a int, b string, c double").unwrap();
     let reader = JsonReader::new(&schema, JsonReadOptions::new(Zone::UTC)).unwrap();
     let narrow = reader.with_fields(|name| name == "b").unwrap();
     let rows = narrow.read(&StringViewArray::from(vec![r#"{"a":1,"b":"x","c":2}"#])).unwrap();
     assert_eq!(shown(&rows, 0), "{x}");
     assert!(reader.with_fields(|_| true).is_none());
+
     let schema = andiron_plan::types::schema_from_text("a int, _corrupt_record string").unwrap();
     let reader = JsonReader::new(&schema, JsonReadOptions::new(Zone::UTC)).unwrap();
     assert!(reader.with_fields(|name| name == "a").is_none(), "every field decides whether a record is corrupt");
@@ -176,7 +176,7 @@ fn only_wanted_fields_are_read() {
 
 #[test]
 fn to_json_writes_what_spark_writes() {
-    for (schema, row, wanted) in [
+    for (schema, row, expected) in [
         ("a int, b string", r#"{"a":1}"#, r#"{"a":1}"#),
         ("a double", r#"{"a":"NaN"}"#, r#"{"a":"NaN"}"#),
         ("a double", r#"{"a":1e20}"#, r#"{"a":1.0E20}"#),
@@ -192,8 +192,9 @@ fn to_json_writes_what_spark_writes() {
     ] {
         let array = read(schema, &[Some(row)], &[]).unwrap();
         let written = JsonWriter::new(JsonWriteOptions::new(Zone::UTC)).write(&array).unwrap();
-        assert_eq!(written.value(0), wanted, "{schema} of {row}");
+        assert_eq!(written.value(0), expected, "{schema} of {row}");
     }
+
     let array = read("a timestamp", &[Some(r#"{"a":"2024-07-01T00:00:00Z"}"#)], &[]).unwrap();
     let berlin = JsonWriter::new(JsonWriteOptions::new(Zone::parse("Europe/Berlin").unwrap()));
     assert_eq!(berlin.write(&array).unwrap().value(0), r#"{"a":"2024-07-01T02:00:00.000+02:00"}"#);

@@ -1,4 +1,4 @@
-//! Arrow values to JSON text: the work of `to_json`.
+//! Formats Arrow values as JSON, for `to_json`.
 
 use std::sync::Arc;
 
@@ -27,12 +27,11 @@ pub struct JsonWriter {
 }
 
 impl JsonWriter {
-    /// A writer.
     pub fn new(options: JsonWriteOptions) -> Self {
         Self { options }
     }
 
-    /// One text for each value; null for null.
+    /// Formats each value. Null stays null.
     pub fn write(&self, input: &ArrayRef) -> Result<StringViewArray, SparkError> {
         let encoder = Encoder::new(input)?;
         let mut out = StringViewBuilder::with_capacity(input.len());
@@ -50,7 +49,7 @@ impl JsonWriter {
     }
 }
 
-/// An array with its type already looked at, so that rows need no dispatch on `DataType`.
+/// An array that has been downcast once, so that rows need no dispatch on `DataType`.
 enum Encoder {
     Null,
     Boolean(BooleanArray),
@@ -72,20 +71,23 @@ enum Encoder {
 
 impl Encoder {
     fn new(array: &ArrayRef) -> Result<Self, SparkError> {
-        fn of<T: ArrowPrimitiveType>(array: &ArrayRef) -> PrimitiveArray<T> {
+        fn primitive<T: ArrowPrimitiveType>(array: &ArrayRef) -> PrimitiveArray<T> {
             array.as_primitive::<T>().clone()
         }
+
         Ok(match array.data_type() {
             DataType::Null => Self::Null,
             DataType::Boolean => Self::Boolean(array.as_boolean().clone()),
-            DataType::Int8 => Self::Byte(of(array)),
-            DataType::Int16 => Self::Short(of(array)),
-            DataType::Int32 => Self::Int(of(array)),
-            DataType::Int64 => Self::Long(of(array)),
-            DataType::UInt8 | DataType::UInt16 | DataType::UInt32 => Self::Long(of(&cast(array, &DataType::Int64)?)),
-            DataType::Float32 => Self::Float(of(array)),
-            DataType::Float64 => Self::Double(of(array)),
-            DataType::Decimal128(_, scale) => Self::Decimal(of(array), *scale),
+            DataType::Int8 => Self::Byte(primitive(array)),
+            DataType::Int16 => Self::Short(primitive(array)),
+            DataType::Int32 => Self::Int(primitive(array)),
+            DataType::Int64 => Self::Long(primitive(array)),
+            DataType::UInt8 | DataType::UInt16 | DataType::UInt32 => {
+                Self::Long(primitive(&cast(array, &DataType::Int64)?))
+            }
+            DataType::Float32 => Self::Float(primitive(array)),
+            DataType::Float64 => Self::Double(primitive(array)),
+            DataType::Decimal128(_, scale) => Self::Decimal(primitive(array), *scale),
             DataType::Utf8View => Self::Text(array.as_string_view().clone()),
             DataType::Utf8 | DataType::LargeUtf8 => {
                 Self::Text(cast(array, &DataType::Utf8View)?.as_string_view().clone())
@@ -94,7 +96,7 @@ impl Encoder {
             DataType::Binary | DataType::LargeBinary | DataType::FixedSizeBinary(_) => {
                 Self::Binary(cast(array, &DataType::BinaryView)?.as_binary_view().clone())
             }
-            DataType::Date32 => Self::Date(of(array)),
+            DataType::Date32 => Self::Date(primitive(array)),
             DataType::Timestamp(unit, zone) => {
                 let has_zone = zone.is_some();
                 let array = if *unit == TimeUnit::Microsecond {
@@ -102,7 +104,7 @@ impl Encoder {
                 } else {
                     cast(array, &DataType::Timestamp(TimeUnit::Microsecond, zone.clone()))?
                 };
-                Self::Timestamp(of(&array), has_zone)
+                Self::Timestamp(primitive(&array), has_zone)
             }
             DataType::List(field) => {
                 let list = cast(array, &DataType::LargeList(Arc::clone(field)))?;
@@ -162,16 +164,17 @@ impl Encoder {
     fn write(&self, row: usize, out: &mut String, options: &JsonWriteOptions) -> Result<(), SparkError> {
         use std::fmt::Write;
         // Writing to a String cannot fail.
-        let whole = |value: i64, out: &mut String| {
+        let integer = |value: i64, out: &mut String| {
             let _ = write!(out, "{value}");
         };
+
         match self {
             Self::Null => out.push_str("null"),
             Self::Boolean(a) => out.push_str(if a.value(row) { "true" } else { "false" }),
-            Self::Byte(a) => whole(i64::from(a.value(row)), out),
-            Self::Short(a) => whole(i64::from(a.value(row)), out),
-            Self::Int(a) => whole(i64::from(a.value(row)), out),
-            Self::Long(a) => whole(a.value(row), out),
+            Self::Byte(a) => integer(i64::from(a.value(row)), out),
+            Self::Short(a) => integer(i64::from(a.value(row)), out),
+            Self::Int(a) => integer(i64::from(a.value(row)), out),
+            Self::Long(a) => integer(a.value(row), out),
             Self::Float(a) if a.value(row).is_finite() => write_float(out, a.value(row)),
             Self::Double(a) if a.value(row).is_finite() => write_double(out, a.value(row)),
             Self::Float(a) => quoted(out, |out| write_float(out, a.value(row))),
@@ -188,7 +191,7 @@ impl Encoder {
             Self::List(a, child) => {
                 out.push('[');
                 let offsets = a.value_offsets();
-                let range = at(offsets[row])..at(offsets[row + 1]);
+                let range = to_index(offsets[row])..to_index(offsets[row + 1]);
                 for i in range.clone() {
                     if i > range.start {
                         out.push(',');
@@ -200,14 +203,12 @@ impl Encoder {
             Self::Map(a, keys, values) => {
                 out.push('{');
                 let offsets = a.value_offsets();
-                let range = at(i64::from(offsets[row]))..at(i64::from(offsets[row + 1]));
-                let mut first = true;
-                for i in range {
-                    // A map keeps its nulls, unlike a struct.
-                    if !first {
+                let range = to_index(i64::from(offsets[row]))..to_index(i64::from(offsets[row + 1]));
+                for i in range.clone() {
+                    // Null values of a map are written, unlike null fields of a struct.
+                    if i > range.start {
                         out.push(',');
                     }
-                    first = false;
                     write_text(out, keys.value(i));
                     out.push(':');
                     values.write_or_null(i, out, options)?;
@@ -257,6 +258,6 @@ fn quoted<T>(out: &mut String, write: impl FnOnce(&mut String) -> T) -> T {
     result
 }
 
-fn at(offset: i64) -> usize {
+fn to_index(offset: i64) -> usize {
     usize::try_from(offset).unwrap_or(0)
 }

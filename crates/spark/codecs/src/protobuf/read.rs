@@ -1,5 +1,6 @@
-//! Reads messages. Fields come in any order and as often as the writer likes, so single values are noted where they are and go
-//! to their columns when the message has ended; elements of lists go there at once.
+//! Decodes messages. Fields may come in any order and any number of times. The decoder therefore records the last
+//! occurrence of each singular field and appends it at the end of the message; elements of repeated fields are appended
+//! at once.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,40 +9,37 @@ use andiron_plan::spec::{DataType as SparkType, StructType};
 use andiron_schemas::protobuf::data::{Field, Kind, Schema};
 use andiron_values::SparkError;
 
-use super::types::{Choices, WellKnownType, known};
+use super::types::{Choices, WellKnownType, well_known_type};
+use super::wire::{END_GROUP, I32, I64, LEN, START_GROUP, VARINT};
 use crate::columns::Column;
 use crate::input::{DecodeError, Input, Read, Slice};
 
-/// Groups within groups that are read past.
+/// The maximum nesting depth of skipped groups.
 const GROUPS_MAX: usize = 100;
 
-const VARINT: u64 = 0;
-const EIGHT: u64 = 1;
-const LENGTH: u64 = 2;
-const FOUR: u64 = 5;
-
-/// How the messages of one place are read.
+/// The decoder for the messages at one position of the result type, with its scratch state.
 #[derive(Debug, Clone)]
 pub(super) struct Plan {
     parts: Vec<Part>,
-    /// The place of each field's number, sorted by number.
+    /// Field numbers with their indexes in `parts`, sorted by number.
     by_number: Vec<(u32, usize)>,
-    /// What was found of each part in the message that is read.
+    /// The last occurrence of each part in the current message.
     found: Vec<Occurrence>,
-    /// Further occurrences of single messages, which are merged.
-    again: Vec<(usize, usize, usize)>,
-    /// The members of all oneofs, read or not: field number and oneof, sorted.
+    /// Earlier occurrences of singular message fields, which are merged: part index, start and length.
+    superseded: Vec<(usize, usize, usize)>,
+    /// The members of all oneofs, including pruned ones, as sorted pairs of field number and oneof index.
     oneofs: Vec<(u32, i32)>,
     /// The member of each oneof that was seen last in the message.
     chosen: Vec<(u32, i32)>,
-    /// Protobuf takes a field of another wire type for an unknown one. Spark refuses it, but only in the outermost message.
+    /// Protobuf treats a field with the wrong wire type as unknown. Spark rejects it, but only in the outermost
+    /// message.
     is_outermost: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Occurrence {
-    is_there: bool,
-    /// The number's bits, or where the bytes begin.
+    is_present: bool,
+    /// The bits of a number, or the offset of a length-delimited value.
     value: u64,
     len: usize,
 }
@@ -53,20 +51,20 @@ struct Part {
     store: Store,
     is_repeated: bool,
     absent: Fallback,
-    /// The default is as if nothing were there.
+    /// Whether a default value is treated as absent.
     hides_default: bool,
     /// The bits of a varint that the field's type keeps.
     mask: u64,
 }
 
-/// What a value becomes.
+/// How a value is converted.
 #[derive(Debug, Clone)]
 enum Store {
     Number(Kind),
     Bytes,
     /// Bytes that must be valid UTF-8.
     Utf8,
-    Enum(Arc<Names>),
+    Enum(Arc<EnumNames>),
     Message(Box<Plan>),
     Map(Box<Plan>),
     Wrapped(Box<Plan>),
@@ -75,34 +73,34 @@ enum Store {
 }
 
 #[derive(Debug)]
-struct Names {
-    of: String,
+struct EnumNames {
+    enum_name: String,
     names: HashMap<i32, Box<[u8]>>,
     is_closed: bool,
 }
 
-/// What stands for a single value that is not there.
+/// The value of an absent singular field.
 #[derive(Debug, Clone)]
 enum Fallback {
     Null,
     Number(u64),
     Bytes(Arc<[u8]>),
-    /// The record is not whole.
-    Refused,
+    /// The field is required, so the record is malformed.
+    Required,
 }
 
 impl Store {
     fn wire(&self) -> u64 {
         match self {
-            Store::Number(Kind::Double | Kind::Fixed64 | Kind::Sfixed64) => EIGHT,
-            Store::Number(Kind::Float | Kind::Fixed32 | Kind::Sfixed32) => FOUR,
+            Store::Number(Kind::Double | Kind::Fixed64 | Kind::Sfixed64) => I64,
+            Store::Number(Kind::Float | Kind::Fixed32 | Kind::Sfixed32) => I32,
             Store::Number(_) | Store::Enum(_) => VARINT,
-            _ => LENGTH,
+            _ => LEN,
         }
     }
 }
 
-/// A default as a schema's text has it.
+/// Parses the default value that a schema declares.
 fn default_of(schema: &Schema, kind: Kind, text: &str) -> Option<Fallback> {
     #[allow(clippy::cast_possible_truncation, reason = "the field is that wide")]
     Some(match kind {
@@ -124,7 +122,7 @@ fn default_of(schema: &Schema, kind: Kind, text: &str) -> Option<Fallback> {
     })
 }
 
-/// Bytes as a descriptor writes them: `\001`, `\n`, `\x7f`.
+/// Decodes the escapes in a descriptor's default for bytes, such as `\001` and `\n`.
 fn unescaped(text: &str) -> Vec<u8> {
     let (mut out, mut rest) = (Vec::new(), text.as_bytes());
     while let Some((byte, after)) = rest.split_first() {
@@ -133,6 +131,7 @@ fn unescaped(text: &str) -> Vec<u8> {
             out.push(*byte);
             continue;
         }
+
         let digits = rest.iter().take(3).take_while(|b| (b'0'..=b'7').contains(*b)).count();
         if digits > 0 {
             let value = rest[..digits].iter().fold(0u32, |value, digit| value * 8 + u32::from(digit - b'0'));
@@ -140,6 +139,7 @@ fn unescaped(text: &str) -> Vec<u8> {
             rest = &rest[digits..];
             continue;
         }
+
         let Some((escape, after)) = rest.split_first() else { break };
         rest = after;
         out.push(match escape {
@@ -153,7 +153,7 @@ fn unescaped(text: &str) -> Vec<u8> {
 }
 
 impl Plan {
-    /// How the message of a record becomes a struct, or a part of it.
+    /// Plans how a top-level message is decoded into `target`, which may omit fields.
     pub(super) fn new(
         schema: &Schema,
         message: usize,
@@ -178,22 +178,22 @@ impl Plan {
 
     fn of(parts: Vec<(u32, Part)>) -> Self {
         let mut by_number: Vec<(u32, usize)> =
-            parts.iter().enumerate().map(|(at, (number, _))| (*number, at)).collect();
+            parts.iter().enumerate().map(|(index, (number, _))| (*number, index)).collect();
         by_number.sort_unstable();
         let parts: Vec<Part> = parts.into_iter().map(|(_, part)| part).collect();
         Self {
             found: vec![Occurrence::default(); parts.len()],
             parts,
             by_number,
-            again: Vec::new(),
+            superseded: Vec::new(),
             oneofs: Vec::new(),
             chosen: Vec::new(),
             is_outermost: false,
         }
     }
 
-    /// Key and value of a map, which are always there, or the value of a wrapper.
-    fn always(
+    /// Plans a map entry or a wrapper. With `emits`, an absent field has its type's default instead of null.
+    fn entry_or_wrapper(
         schema: &Schema,
         message: usize,
         targets: &[&SparkType],
@@ -206,7 +206,7 @@ impl Plan {
             if emits {
                 part.hides_default = false;
                 part.absent = match part.store.wire() {
-                    LENGTH => Fallback::Bytes([].into()),
+                    LEN => Fallback::Bytes([].into()),
                     _ => Fallback::Number(0),
                 };
             }
@@ -222,37 +222,39 @@ impl Plan {
         target: &SparkType,
         choices: Choices,
     ) -> Result<Part, SparkError> {
-        let one = match target {
+        let value_type = match target {
             SparkType::Array { element, .. } if field.is_repeated => element,
             other => other,
         };
+
         let store = match field.kind {
             Kind::String if choices.checks_utf8 && field.requires_utf8 => Store::Utf8,
             Kind::String | Kind::Bytes => Store::Bytes,
             Kind::Enum(id) => {
                 let of = &schema.enums[id];
-                // Of two names for a number the first counts.
+                // If a number has several names, the first is used.
                 let names = of.values.iter().rev().map(|(name, number)| (*number, name.as_bytes().into())).collect();
-                Store::Enum(Arc::new(Names { of: of.name.clone(), names, is_closed: of.is_closed }))
+                Store::Enum(Arc::new(EnumNames { enum_name: of.name.clone(), names, is_closed: of.is_closed }))
             }
-            Kind::Message(id) => match (known(schema, id, choices), one) {
+            Kind::Message(id) => match (well_known_type(schema, id, choices), value_type) {
                 (Some(WellKnownType::Timestamp | WellKnownType::Duration), _) => Store::Time,
                 (Some(WellKnownType::Wrapper), _) => {
-                    // Where a null is not allowed, an empty wrapper is its default.
+                    // Where null is not allowed, an empty wrapper gives the default value.
                     let emits = choices.emits_defaults || field.is_repeated || field.is_required;
-                    Store::Wrapped(Box::new(Self::always(schema, id, &[one], choices, emits)?))
+                    Store::Wrapped(Box::new(Self::entry_or_wrapper(schema, id, &[value_type], choices, emits)?))
                 }
                 (None, SparkType::Map { key, value, .. }) => {
-                    Store::Map(Box::new(Self::always(schema, id, &[key, value], choices, true)?))
+                    Store::Map(Box::new(Self::entry_or_wrapper(schema, id, &[key, value], choices, true)?))
                 }
                 (None, SparkType::Struct(of)) => Store::Message(Box::new(Self::message(schema, id, of, choices)?)),
-                _ => return Err(SparkError::internal("a message that is no struct")),
+                _ => return Err(SparkError::internal("the type of a message is not a struct")),
             },
             kind => Store::Number(kind),
         };
+
         let is_message = matches!(field.kind, Kind::Message(_));
         let absent = match &field.default {
-            _ if field.is_required => Fallback::Refused,
+            _ if field.is_required => Fallback::Required,
             Some(text) => default_of(schema, field.kind, text).unwrap_or(Fallback::Null),
             None if choices.emits_defaults && !field.has_presence && !is_message => match store {
                 Store::Bytes | Store::Utf8 => Fallback::Bytes([].into()),
@@ -260,6 +262,7 @@ impl Plan {
             },
             None => Fallback::Null,
         };
+
         let has_32_bits = matches!(field.kind, Kind::Int32 | Kind::Uint32 | Kind::Sint32 | Kind::Enum(_));
         Ok(Part {
             mask: if has_32_bits { u32::MAX.into() } else { u64::MAX },
@@ -272,11 +275,12 @@ impl Plan {
         })
     }
 
-    /// Appends one message: a value to each column.
+    /// Decodes one message and appends a value to each column.
     pub(super) fn read(&mut self, message: Slice<'_>, columns: &mut [Column]) -> Read<()> {
         self.found.fill(Occurrence::default());
-        self.again.clear();
+        self.superseded.clear();
         self.chosen.clear();
+
         let mut input = Input::of_slice(message);
         // Fields usually come in the order of their numbers.
         let mut next = 0;
@@ -289,17 +293,20 @@ impl Plan {
             if !self.oneofs.is_empty() {
                 self.choose(number);
             }
+
             let is_next = self.by_number.get(next).is_some_and(|(known, _)| *known == number);
-            let at = if is_next { Ok(next) } else { self.by_number.binary_search_by_key(&number, |(known, _)| *known) };
-            let Ok(at) = at else {
+            let index =
+                if is_next { Ok(next) } else { self.by_number.binary_search_by_key(&number, |(known, _)| *known) };
+            let Ok(index) = index else {
                 skip(&mut input, number, wire, GROUPS_MAX)?;
                 continue;
             };
-            next = at + 1;
-            let at = self.by_number[at].1;
-            let part = &mut self.parts[at];
+            next = index + 1;
+            let index = self.by_number[index].1;
+            let part = &mut self.parts[index];
+
             if wire != part.store.wire() {
-                if part.is_repeated && wire == LENGTH {
+                if part.is_repeated && wire == LEN {
                     packed(&mut input, part, columns)?;
                 } else if self.is_outermost {
                     return Err(DecodeError::new(format!("Type mismatch encountered for field: {}", part.name)));
@@ -308,47 +315,49 @@ impl Plan {
                 }
                 continue;
             }
+
             let found = match wire {
-                VARINT => Occurrence { is_there: true, value: input.varint()?, len: 0 },
-                EIGHT => Occurrence { is_there: true, value: u64::from_le_bytes(input.array()?), len: 0 },
-                FOUR => Occurrence { is_there: true, value: u64::from(u32::from_le_bytes(input.array()?)), len: 0 },
+                VARINT => Occurrence { is_present: true, value: input.varint()?, len: 0 },
+                I64 => Occurrence { is_present: true, value: u64::from_le_bytes(input.array()?), len: 0 },
+                I32 => Occurrence { is_present: true, value: u64::from(u32::from_le_bytes(input.array()?)), len: 0 },
                 _ => {
                     let len = usize::try_from(input.varint()?).unwrap_or(usize::MAX);
                     let start = input.at();
                     input.take(len)?;
-                    Occurrence { is_there: true, value: start as u64, len }
+                    Occurrence { is_present: true, value: start as u64, len }
                 }
             };
+
             if part.is_repeated {
                 part.element(message, found, columns)?;
             } else {
-                let earlier = std::mem::replace(&mut self.found[at], found);
-                if earlier.is_there && matches!(part.store, Store::Message(_) | Store::Wrapped(_) | Store::Time) {
-                    self.again.push((at, earlier.start(), earlier.len));
+                let earlier = std::mem::replace(&mut self.found[index], found);
+                if earlier.is_present && matches!(part.store, Store::Message(_) | Store::Wrapped(_) | Store::Time) {
+                    self.superseded.push((index, earlier.start(), earlier.len));
                 }
             }
         }
         self.append(message, columns)
     }
 
-    /// Notes a field if it is in a oneof, and forgets the member that it replaces.
+    /// If the field is in a oneof, records it and discards the member that it replaces.
     fn choose(&mut self, number: u32) {
-        let Ok(at) = self.oneofs.binary_search_by_key(&number, |(member, _)| *member) else { return };
-        let oneof = self.oneofs[at].1;
+        let Ok(index) = self.oneofs.binary_search_by_key(&number, |(member, _)| *member) else { return };
+        let oneof = self.oneofs[index].1;
         let Some((last, _)) = self.chosen.iter_mut().find(|(_, of)| *of == oneof) else {
             return self.chosen.push((number, oneof));
         };
         let replaced = std::mem::replace(last, number);
         if let Some((_, part)) = self.by_number.iter().find(|(known, _)| *known == replaced && replaced != number) {
             self.found[*part] = Occurrence::default();
-            self.again.retain(|(of, ..)| of != part);
+            self.superseded.retain(|(of, ..)| of != part);
         }
     }
 
-    /// Ends the row of each column with what was found.
+    /// Completes the row of each column from the recorded occurrences.
     #[inline]
     fn append(&mut self, message: Slice<'_>, columns: &mut [Column]) -> Read<()> {
-        for (at, part) in self.parts.iter_mut().enumerate() {
+        for (index, part) in self.parts.iter_mut().enumerate() {
             let column = &mut columns[part.column];
             match column {
                 Column::List(list) if part.is_repeated => {
@@ -361,16 +370,17 @@ impl Plan {
                 }
                 _ => {}
             }
-            let found = self.found[at];
-            if found.is_there && self.again.iter().any(|(of, ..)| *of == at) {
-                // Messages that come in pieces are one after the other.
-                let mut whole = Vec::new();
-                for (_, start, len) in self.again.iter().filter(|(of, ..)| *of == at) {
-                    whole.extend_from_slice(&message.bytes[*start..*start + *len]);
+
+            let found = self.found[index];
+            if found.is_present && self.superseded.iter().any(|(of, ..)| *of == index) {
+                // Concatenating the occurrences of a message merges them.
+                let mut merged = Vec::new();
+                for (_, start, len) in self.superseded.iter().filter(|(of, ..)| *of == index) {
+                    merged.extend_from_slice(&message.bytes[*start..*start + *len]);
                 }
-                whole.extend_from_slice(&message.bytes[found.start()..found.start() + found.len]);
-                let all = Occurrence { is_there: true, value: 0, len: whole.len() };
-                part.store(Slice::elsewhere(&whole), all, column)?;
+                merged.extend_from_slice(&message.bytes[found.start()..found.start() + found.len]);
+                let all = Occurrence { is_present: true, value: 0, len: merged.len() };
+                part.store(Slice::unbuffered(&merged), all, column)?;
                 continue;
             }
             part.single(message, found, column)?;
@@ -385,7 +395,7 @@ impl Occurrence {
     }
 }
 
-/// Numbers one after the other in one field.
+/// Decodes a packed repeated field.
 fn packed(input: &mut Input<'_>, part: &mut Part, columns: &mut [Column]) -> Read<()> {
     let len = usize::try_from(input.varint()?).unwrap_or(usize::MAX);
     let bytes = input.take(len)?;
@@ -393,21 +403,17 @@ fn packed(input: &mut Input<'_>, part: &mut Part, columns: &mut [Column]) -> Rea
     while elements.left() > 0 {
         let value = match part.store.wire() {
             VARINT => elements.varint()?,
-            EIGHT => u64::from_le_bytes(elements.array()?),
-            FOUR => u64::from(u32::from_le_bytes(elements.array()?)),
+            I64 => u64::from_le_bytes(elements.array()?),
+            I32 => u64::from(u32::from_le_bytes(elements.array()?)),
             _ => return Err(DecodeError::new(format!("Type mismatch encountered for field: {}", part.name))),
         };
-        part.element(bytes, Occurrence { is_there: true, value, len: 0 }, columns)?;
+        part.element(bytes, Occurrence { is_present: true, value, len: 0 }, columns)?;
     }
     Ok(())
 }
 
 fn zero_tag() -> DecodeError {
     DecodeError::new("Protocol message contained an invalid tag (zero).")
-}
-
-fn misplaced() -> DecodeError {
-    DecodeError::new("a value that does not fit its column")
 }
 
 impl Part {
@@ -417,35 +423,35 @@ impl Part {
             (Column::Map(map), Store::Map(entry)) => {
                 entry.read(message.part(found.start(), found.len), map.columns.as_mut_slice())
             }
-            (Column::List(_), Store::Enum(names)) if names.is_closed && !names.knows(found.value) => {
-                // It counts as an unknown field.
+            (Column::List(_), Store::Enum(names)) if names.is_closed && !names.contains(found.value) => {
+                // An unknown value of a closed enum is treated as an unknown field.
                 Ok(())
             }
             (Column::List(list), _) => self.store(message, found, &mut list.child),
-            _ => Err(misplaced()),
+            _ => Err(DecodeError::wrong_column()),
         }
     }
 
     fn single(&mut self, message: Slice<'_>, mut found: Occurrence, column: &mut Column) -> Read<()> {
         if let Store::Enum(names) = &self.store {
-            found.is_there &= !names.is_closed || names.knows(found.value);
+            found.is_present &= !names.is_closed || names.contains(found.value);
         }
-        let is_default = if self.store.wire() == LENGTH { found.len == 0 } else { found.value & self.mask == 0 };
-        if found.is_there && !(self.hides_default && is_default) {
+        let is_default = if self.store.wire() == LEN { found.len == 0 } else { found.value & self.mask == 0 };
+        if found.is_present && !(self.hides_default && is_default) {
             return self.store(message, found, column);
         }
         match &self.absent {
             Fallback::Null => column.append_null(),
             Fallback::Number(value) => {
-                let found = Occurrence { is_there: true, value: *value, len: 0 };
+                let found = Occurrence { is_present: true, value: *value, len: 0 };
                 return self.store(message, found, column);
             }
             Fallback::Bytes(bytes) => {
                 let bytes = Arc::clone(bytes);
-                let found = Occurrence { is_there: true, value: 0, len: bytes.len() };
-                return self.store(Slice::elsewhere(&bytes), found, column);
+                let found = Occurrence { is_present: true, value: 0, len: bytes.len() };
+                return self.store(Slice::unbuffered(&bytes), found, column);
             }
-            Fallback::Refused => {
+            Fallback::Required => {
                 return Err(DecodeError::new(format!("Message missing required fields: {}", self.name)));
             }
         }
@@ -453,7 +459,7 @@ impl Part {
     }
 
     /// Appends a value to its column.
-    #[allow(clippy::cast_possible_truncation, reason = "numbers of 32 bits are the lower half of what is written")]
+    #[allow(clippy::cast_possible_truncation, reason = "a 32-bit value is the low half of its varint")]
     fn store(&mut self, message: Slice<'_>, found: Occurrence, column: &mut Column) -> Read<()> {
         let raw = found.value;
         let bytes = || message.part(found.start(), found.len);
@@ -466,39 +472,37 @@ impl Part {
             (Store::Number(kind), column) => number(*kind, raw, column)?,
             (Store::Enum(_), Column::Int(flat, _)) => flat.push(raw as i32),
             (Store::Enum(names), Column::Views(views)) => match names.names.get(&(raw as i32)) {
-                Some(name) => views.push(Slice::elsewhere(name)),
+                Some(name) => views.push(Slice::unbuffered(name)),
                 None => {
-                    let name = format!("UNKNOWN_ENUM_VALUE_{}_{}", names.of, raw as i32);
-                    views.push(Slice::elsewhere(name.as_bytes()));
+                    let name = format!("UNKNOWN_ENUM_VALUE_{}_{}", names.enum_name, raw as i32);
+                    views.push(Slice::unbuffered(name.as_bytes()));
                 }
             },
-            (Store::Message(plan), Column::Struct(of)) => {
-                plan.read(bytes(), &mut of.columns)?;
-                // The field of an empty message's struct is in no message.
-                for column in &mut of.columns {
-                    if plan.parts.is_empty() {
-                        column.append_null();
-                    }
+            (Store::Message(plan), Column::Struct(fields)) => {
+                plan.read(bytes(), &mut fields.columns)?;
+                // The dummy field in the struct of an empty message is always null.
+                if plan.parts.is_empty() {
+                    fields.columns.iter_mut().for_each(Column::append_null);
                 }
-                of.end_row();
+                fields.end_row();
             }
             (Store::Wrapped(plan), column) => plan.read(bytes(), std::slice::from_mut(column))?,
             (Store::Time, Column::Long(flat, _)) => flat.push(time(bytes())?),
-            _ => return Err(misplaced()),
+            _ => return Err(DecodeError::wrong_column()),
         }
         Ok(())
     }
 }
 
-impl Names {
+impl EnumNames {
     #[allow(clippy::cast_possible_truncation, reason = "enums have 32 bits")]
-    fn knows(&self, raw: u64) -> bool {
+    fn contains(&self, raw: u64) -> bool {
         self.names.contains_key(&(raw as i32))
     }
 }
 
 #[inline]
-#[allow(clippy::cast_possible_truncation, reason = "numbers of 32 bits are the lower half of what is written")]
+#[allow(clippy::cast_possible_truncation, reason = "a 32-bit value is the low half of its varint")]
 fn number(kind: Kind, raw: u64, column: &mut Column) -> Read<()> {
     match (kind, column) {
         (Kind::Double, Column::Double(flat)) => flat.push(f64::from_bits(raw)),
@@ -513,12 +517,12 @@ fn number(kind: Kind, raw: u64, column: &mut Column) -> Read<()> {
         (Kind::Uint32 | Kind::Fixed32, Column::Long(flat, _)) => flat.push(i64::from(raw as u32)),
         (_, Column::Long(flat, _)) => flat.push(raw.cast_signed()),
         (_, Column::Decimal(flat, ..)) => flat.push(i128::from(raw)),
-        _ => return Err(misplaced()),
+        _ => return Err(DecodeError::wrong_column()),
     }
     Ok(())
 }
 
-/// Microseconds of a timestamp or duration.
+/// Decodes a `Timestamp` or `Duration` to microseconds.
 #[allow(clippy::cast_possible_truncation, reason = "nanos is an int32")]
 fn time(message: Slice<'_>) -> Read<i64> {
     let mut input = Input::of_slice(message);
@@ -536,25 +540,25 @@ fn time(message: Slice<'_>) -> Read<i64> {
     micros.ok_or_else(|| DecodeError::new("long overflow"))
 }
 
-/// Reads past a field.
+/// Skips a field.
 fn skip(input: &mut Input<'_>, number: u32, wire: u64, depth_left: usize) -> Read<()> {
     match wire {
         VARINT => {
             input.varint()?;
         }
-        EIGHT => {
+        I64 => {
             input.take(8)?;
         }
-        FOUR => {
+        I32 => {
             input.take(4)?;
         }
-        LENGTH => {
+        LEN => {
             let len = usize::try_from(input.varint()?).unwrap_or(usize::MAX);
             input.take(len)?;
         }
-        3 if depth_left > 0 => loop {
+        START_GROUP if depth_left > 0 => loop {
             let key = input.varint()?;
-            if key & 7 == 4 {
+            if key & 7 == END_GROUP {
                 if key >> 3 != u64::from(number) {
                     return Err(DecodeError::new("Protocol message end-group tag did not match expected tag."));
                 }

@@ -1,5 +1,4 @@
-//! Messages that Google's library wrote, messages that are cut off, and what this writes, read again.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+//! Tests with messages written by Google's library, truncated and corrupt messages, and round trips.
 
 use andiron_values::Options;
 use arrow::array::Array;
@@ -7,7 +6,7 @@ use arrow::array::Array;
 use super::*;
 use crate::testing::{from_hex, mutations, records, shown};
 
-/// What `testdata/records/protobuf.py` printed.
+/// The output of `testdata/records/protobuf.py`.
 const RECORDS: &str = include_str!("../../testdata/records/protobuf.txt");
 
 struct Case {
@@ -40,7 +39,7 @@ fn reader(name: &str, options: &Options, mode: Mode) -> Result<Reader, SparkErro
 }
 
 #[test]
-fn messages_of_googles_library_are_read_as_spark_reads_them() {
+fn messages_from_googles_library_are_read_as_in_spark() {
     for case in cases() {
         let reader = reader(case.name, &case.options, Mode::FailFast).unwrap();
         let values = reader.read(&records(&[case.record.as_slice(); 2])).unwrap();
@@ -49,7 +48,7 @@ fn messages_of_googles_library_are_read_as_spark_reads_them() {
 }
 
 #[test]
-fn what_is_written_is_what_was_read() {
+fn values_survive_a_round_trip() {
     let schema = schema();
     for case in cases().filter(|case| !case.value.contains("UNKNOWN") && case.name != "shop.Node") {
         let reader = reader(case.name, &case.options, Mode::FailFast).unwrap();
@@ -60,32 +59,34 @@ fn what_is_written_is_what_was_read() {
 }
 
 #[test]
-fn a_message_that_is_cut_off_is_an_error_or_null() {
+fn a_truncated_message_is_an_error_or_null() {
     let case = cases().find(|case| case.name == "shop.Order" && !case.record.is_empty()).unwrap();
     let strict = reader(case.name, &case.options, Mode::FailFast).unwrap();
     let lenient = reader(case.name, &case.options, Mode::Permissive).unwrap();
+
     let mut refused = 0;
     for end in 0..case.record.len() {
-        let cut = &case.record[..end];
-        let values = lenient.read(&records(&[&case.record, cut, &case.record])).unwrap();
+        let truncated = &case.record[..end];
+        let values = lenient.read(&records(&[&case.record, truncated, &case.record])).unwrap();
         let found = shown(&values);
         assert_eq!((found[0].as_deref(), found[2].as_deref()), (Some(case.value), Some(case.value)));
-        // Between two fields a message may end.
-        if let Err(error) = strict.read(&records(&[cut])) {
+        // A message that is truncated between two fields is valid.
+        if let Err(error) = strict.read(&records(&[truncated])) {
             refused += 1;
             assert_eq!(error.class(), Some("MALFORMED_PROTOBUF_MESSAGE"), "{error}");
             assert!(values.is_null(1));
         }
     }
     assert!(refused > case.record.len() / 2, "{refused}");
-    let of_type = |record: &[u8]| strict.read(&records(&[record])).unwrap_err().to_string();
-    assert!(of_type(&[0x08, 1]).contains("Type mismatch encountered for field: id"));
-    assert!(of_type(&[0x0A, 0xFF, 0xFF, 0xFF, 0xFF, 0x7F]).contains("wanted"));
-    assert!(of_type(&[0x9B, 6].repeat(200)).contains("wire type"));
+
+    let error_of = |record: &[u8]| strict.read(&records(&[record])).unwrap_err().to_string();
+    assert!(error_of(&[0x08, 1]).contains("Type mismatch encountered for field: id"));
+    assert!(error_of(&[0x0A, 0xFF, 0xFF, 0xFF, 0xFF, 0x7F]).contains("wanted"));
+    assert!(error_of(&[0x9B, 6].repeat(200)).contains("wire type"));
 }
 
 #[test]
-fn schemas_are_refused_with_sparks_classes() {
+fn unusable_schemas_give_sparks_error_classes() {
     let none = Options::default();
     let class = |error: SparkError| error.class().map(str::to_owned).unwrap_or_default();
     let refused = |name: &str| class(reader(name, &none, Mode::FailFast).err().unwrap());
@@ -93,21 +94,21 @@ fn schemas_are_refused_with_sparks_classes() {
     assert_eq!(refused("shop.Missing"), "PROTOBUF_MESSAGE_NOT_FOUND");
     assert!(reader("Order", &none, Mode::FailFast).is_ok());
     assert_eq!(class(schema_error(Schema::of_set(b"\x0a\x05abc").unwrap_err())), "CANNOT_PARSE_PROTOBUF_DESCRIPTOR");
-    // Messages within messages, as deep as the bytes go.
+
+    // A descriptor with 2,000 levels of nested messages.
     let mut deep = Vec::new();
     for level in 0..2_000u32 {
-        let mut outer = vec![if level == 1999 {
-            0x0A
-        } else if level == 1998 {
-            0x22
-        } else {
-            0x1A
+        let mut outer = vec![match level {
+            1999 => 0x0A,
+            1998 => 0x22,
+            _ => 0x1A,
         }];
         prost::encoding::encode_varint(deep.len() as u64, &mut outer);
         outer.append(&mut deep);
         deep = outer;
     }
     assert_eq!(class(schema_error(Schema::of_set(&deep).unwrap_err())), "CANNOT_PARSE_PROTOBUF_DESCRIPTOR");
+
     let order = reader("shop.Order", &none, Mode::FailFast).unwrap();
     let values = order.read(&records(&[&[]])).unwrap();
     let schema = schema();
@@ -116,17 +117,17 @@ fn schemas_are_refused_with_sparks_classes() {
 }
 
 #[test]
-fn only_the_fields_that_are_wanted_are_read() {
+fn with_fields_reads_only_the_wanted_fields() {
     let case = cases().find(|case| case.name == "shop.Order").unwrap();
-    let whole = reader(case.name, &case.options, Mode::FailFast).unwrap();
-    let (narrow, returns) = whole.with_fields(&|field| field == "names").unwrap();
+    let full = reader(case.name, &case.options, Mode::FailFast).unwrap();
+    let (narrow, returns) = full.with_fields(&|field| field == "names").unwrap();
     let values = narrow.run(&[records(&[&case.record])], 1).unwrap();
     assert_eq!(values.data_type(), &returns);
     assert_eq!(shown(&values), [Some(r#"{"names":["x",""]}"#.to_owned())]);
 }
 
 #[test]
-fn a_changed_message_is_read_or_refused() {
+fn a_mutated_message_is_read_or_rejected() {
     for case in cases() {
         let strict = reader(case.name, &case.options, Mode::FailFast).unwrap();
         for record in mutations(&case.record) {
@@ -145,12 +146,12 @@ fn reader_of_text(text: &str) -> Result<Reader, SparkError> {
 }
 
 #[test]
-fn the_last_member_of_a_oneof_counts() {
-    let whole = reader_of_text("message M { oneof o { int32 a = 1; int32 b = 2; } }").unwrap();
+fn the_last_member_of_a_oneof_wins() {
+    let full = reader_of_text("message M { oneof o { int32 a = 1; int32 b = 2; } }").unwrap();
     let both = records(&[&[8, 1, 16, 2], &[16, 2, 8, 1]]);
     let texts = |values: ArrayRef| shown(&values).into_iter().flatten().collect::<String>();
-    assert_eq!(texts(whole.read(&both).unwrap()), r#"{"b":2}{"a":1}"#);
-    let (narrow, _) = whole.with_fields(&|field| field == "a").unwrap();
+    assert_eq!(texts(full.read(&both).unwrap()), r#"{"b":2}{"a":1}"#);
+    let (narrow, _) = full.with_fields(&|field| field == "a").unwrap();
     assert_eq!(texts(narrow.run(&[both], 2).unwrap()), r#"{}{"a":1}"#);
 }
 

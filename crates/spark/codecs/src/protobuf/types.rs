@@ -1,4 +1,4 @@
-//! The type that a message has in Spark.
+//! Converts Protobuf message types to Spark types.
 
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_schemas::protobuf::data::{Field, Kind, Schema};
@@ -6,25 +6,26 @@ use andiron_values::{Exception, Options, SparkError};
 
 use crate::records::{COLUMNS_MAX, TYPE_DEPTH_MAX};
 
-/// What the options choose.
+/// The options of `from_protobuf`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Choices {
-    /// How many levels of itself a message may have; none if it may not have itself within it.
+    /// How many levels of a recursive message are kept. `None` makes recursion an error.
     pub(super) recursion_max: Option<usize>,
-    /// Numbers and texts that are not in a record are 0 and empty, not null.
+    /// Whether absent scalars are zero or empty instead of null.
     pub(super) emits_defaults: bool,
     pub(super) enums_as_ints: bool,
-    /// Numbers without a sign get a type that holds them all.
+    /// Whether unsigned integers get a wider type that holds all of their values.
     pub(super) widens_unsigned: bool,
-    /// `google.protobuf.Int32Value` and its kin are their values.
+    /// Whether wrappers such as `google.protobuf.Int32Value` are replaced by their values.
     pub(super) unwraps: bool,
-    /// Messages without fields are structs with a field that is always null.
+    /// Whether a message without fields is kept, as a struct with one field that is always null.
     pub(super) retains_empty: bool,
-    /// Each string is checked when it is read. No option: the reader sets it for a batch that has invalid UTF-8.
+    /// Whether each string is validated when it is read. This is not a user option: the reader sets it for a batch that
+    /// has invalid UTF-8.
     pub(super) checks_utf8: bool,
 }
 
-/// The field that stands in a struct that has no other.
+/// The name of the only field in the struct of an empty message.
 pub(super) const DUMMY: &str = "__dummy_field_in_empty_struct";
 
 impl Choices {
@@ -37,6 +38,7 @@ impl Choices {
         if levels > 10 {
             return Err(SparkError::illegal_argument("Valid range of recursive.fields.max.depth is 0 - 10."));
         }
+
         Ok(Self {
             recursion_max: usize::try_from(levels).ok(),
             emits_defaults: is_set("emit.default.values")?,
@@ -49,7 +51,7 @@ impl Choices {
     }
 }
 
-/// What Google's messages are in Spark.
+/// Google's well-known types that do not become structs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum WellKnownType {
     Timestamp,
@@ -57,7 +59,7 @@ pub(super) enum WellKnownType {
     Wrapper,
 }
 
-pub(super) fn known(schema: &Schema, id: usize, choices: Choices) -> Option<WellKnownType> {
+pub(super) fn well_known_type(schema: &Schema, id: usize, choices: Choices) -> Option<WellKnownType> {
     match schema.name(id).strip_prefix("google.protobuf.")? {
         "Timestamp" => Some(WellKnownType::Timestamp),
         "Duration" => Some(WellKnownType::Duration),
@@ -79,20 +81,20 @@ pub(super) fn is_wrapper(schema: &Schema, id: usize) -> bool {
 struct Types<'a> {
     schema: &'a Schema,
     choices: Choices,
-    /// The messages around the type.
-    within: Vec<usize>,
+    /// The messages that enclose the current type.
+    enclosing: Vec<usize>,
     columns: usize,
 }
 
-/// The struct of a message.
+/// Returns the Spark type of a message.
 pub fn spark_type(schema: &Schema, message: usize, choices: Choices) -> Result<StructType, SparkError> {
-    let mut types = Types { schema, choices, within: vec![message], columns: 0 };
+    let mut types = Types { schema, choices, enclosing: vec![message], columns: 0 };
     types.fields(message)
 }
 
 impl Types<'_> {
     fn fields(&mut self, message: usize) -> Result<StructType, SparkError> {
-        if self.within.len() > TYPE_DEPTH_MAX {
+        if self.enclosing.len() > TYPE_DEPTH_MAX {
             return Err(SparkError::unsupported(format!("a Protobuf schema of more than {TYPE_DEPTH_MAX} levels")));
         }
         let schema = self.schema;
@@ -112,7 +114,7 @@ impl Types<'_> {
         Ok(StructType { fields })
     }
 
-    /// The type of one value; none for a message that is left out.
+    /// Returns the type of one value of a field, or `None` for a message that is dropped.
     fn of(&mut self, field: &Field, message: usize) -> Result<Option<SparkType>, SparkError> {
         let widens = self.choices.widens_unsigned;
         Ok(Some(match field.kind {
@@ -131,9 +133,9 @@ impl Types<'_> {
         }))
     }
 
-    fn message(&mut self, field: &Field, id: usize, around: usize) -> Result<Option<SparkType>, SparkError> {
+    fn message(&mut self, field: &Field, id: usize, outer: usize) -> Result<Option<SparkType>, SparkError> {
         let schema = self.schema;
-        match known(schema, id, self.choices) {
+        match well_known_type(schema, id, self.choices) {
             Some(WellKnownType::Timestamp) => return Ok(Some(SparkType::Timestamp)),
             Some(WellKnownType::Duration) => return Ok(Some(SparkType::DayTimeInterval { start: 0, end: 3 })),
             Some(WellKnownType::Wrapper) => {
@@ -142,6 +144,7 @@ impl Types<'_> {
             }
             None => {}
         }
+
         if schema.messages[id].is_map_entry && field.is_repeated {
             let [key, value] = schema.messages[id].fields.as_slice() else {
                 return Err(SparkError::internal("the entries of a map without key and value"));
@@ -151,10 +154,11 @@ impl Types<'_> {
                 _ => None,
             });
         }
-        let times = self.within.iter().filter(|around| **around == id).count();
+
+        let times = self.enclosing.iter().filter(|outer| **outer == id).count();
         match self.choices.recursion_max {
             None if times > 0 => {
-                let name = format!("{}.{}", schema.name(around), field.name);
+                let name = format!("{}.{}", schema.name(outer), field.name);
                 return Err(SparkError::new(
                     Exception::Analysis,
                     "RECURSIVE_PROTOBUF_SCHEMA",
@@ -168,9 +172,10 @@ impl Types<'_> {
             Some(levels) if times > 0 && times >= levels => return Ok(None),
             _ => {}
         }
-        self.within.push(id);
+
+        self.enclosing.push(id);
         let found = self.fields(id);
-        self.within.pop();
+        self.enclosing.pop();
         let mut found = found?;
         if found.fields.is_empty() {
             if !self.choices.retains_empty {

@@ -1,12 +1,13 @@
-//! Whether the messages of one version of a schema can be read with another. Fields go by their numbers, so a field whose type
-//! has changed would be dropped or read as another value.
+//! Checks whether messages of one schema version can be read with another. Fields are identified by number, so a field
+//! whose type has changed would be dropped or misread.
 
 use std::collections::HashSet;
 
 use andiron_plan::spec::StructType;
 use andiron_schemas::protobuf::data::{Kind, Schema};
 
-/// Describes a field, at any depth within the columns of `target`, that the reader's message cannot read from the writer's.
+/// Describes a field, at any depth within the columns of `target`, that the reader's message cannot read from the
+/// writer's.
 pub(super) fn changed_field(
     (writer, written): (&Schema, usize),
     (reader, wanted): (&Schema, usize),
@@ -33,7 +34,7 @@ pub(super) fn changed_field(
     None
 }
 
-/// By the rules of Protobuf's language guide for updating a message type.
+/// Follows the rules of Protobuf's language guide for updating a message type.
 fn is_compatible(from: Kind, to: Kind) -> bool {
     use Kind::{Bool, Bytes, Enum, Fixed32, Fixed64, Int32, Int64, Message, Sfixed32, Sfixed64, Sint32, Sint64};
     use Kind::{String, Uint32, Uint64};

@@ -13,23 +13,25 @@ use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Decimal128Type, Float32Type, Float64Type, Int64Type, TimeUnit};
 
-/// A column with all that is needed to write any of its rows as a field.
+use super::wire::{I32, I64, LEN, VARINT};
+use crate::records::{offset_range, put_varint};
+
+/// A column, prepared for encoding any of its rows as a field.
 struct Node {
     name: String,
     number: u32,
     nulls: Option<NullBuffer>,
     is_required: bool,
-    /// A default need not be written.
+    /// Whether a default value is omitted.
     hides_default: bool,
-    put: Encoding,
+    encoding: Encoding,
 }
 
 enum Encoding {
     Varint(Int64Array),
-    /// With the sign in the lowest bit.
     Zigzag(Int64Array),
-    Four(Int64Array),
-    Eight(Int64Array),
+    Fixed32(Int64Array),
+    Fixed64(Int64Array),
     Float(Float32Array),
     Double(Float64Array),
     Boolean(BooleanArray),
@@ -44,25 +46,19 @@ enum Encoding {
     Map(OffsetBuffer<i32>, Box<[Node; 2]>),
 }
 
-/// Writes messages.
 pub(super) struct Writer<'a> {
     schema: &'a Schema,
 }
 
-fn varint(mut rest: u64, out: &mut Vec<u8>) {
-    while rest >= 0x80 {
-        out.push(rest.to_le_bytes()[0] | 0x80);
-        rest >>= 7;
-    }
-    out.push(rest.to_le_bytes()[0]);
-}
-
-/// Writes what `content` writes after its length.
-fn sized(out: &mut Vec<u8>, content: impl FnOnce(&mut Vec<u8>) -> Result<(), SparkError>) -> Result<(), SparkError> {
+/// Writes the output of `content`, prefixed with its length.
+fn length_delimited(
+    out: &mut Vec<u8>,
+    content: impl FnOnce(&mut Vec<u8>) -> Result<(), SparkError>,
+) -> Result<(), SparkError> {
     let start = out.len();
     content(out)?;
     let mut length = Vec::with_capacity(5);
-    varint((out.len() - start) as u64, &mut length);
+    put_varint((out.len() - start) as u64, &mut length);
     out.splice(start..start, length);
     Ok(())
 }
@@ -72,7 +68,7 @@ impl<'a> Writer<'a> {
         Self { schema }
     }
 
-    /// Every row of a column of structs as a message, after `prefix`; null stays null.
+    /// Encodes each struct as a message after `prefix`. Null stays null.
     pub(super) fn write(&self, message: usize, values: &ArrayRef, prefix: &[u8]) -> Result<ArrayRef, SparkError> {
         let nodes = self.message(message, values, "")?;
         let mut out = BinaryViewBuilder::with_capacity(values.len());
@@ -90,7 +86,7 @@ impl<'a> Writer<'a> {
         Ok(std::sync::Arc::new(out.finish()))
     }
 
-    /// Refuses a type that the message cannot hold, before there are rows.
+    /// Returns an error if the message cannot hold the type.
     pub(super) fn check(&self, message: usize, data_type: &DataType) -> Result<(), SparkError> {
         self.message(message, &arrow::array::new_null_array(data_type, 0), "").map(drop)
     }
@@ -102,16 +98,17 @@ impl<'a> Writer<'a> {
                 Exception::Analysis,
                 "UNABLE_TO_CONVERT_TO_PROTOBUF_MESSAGE_TYPE",
                 "42K0G",
-                format!("Unable to convert SQL type {} to Protobuf type {}.", shown(values.data_type()), of.name),
+                format!("Unable to convert SQL type {} to Protobuf type {}.", sql_name(values.data_type()), of.name),
             ));
         };
+
         let mut nodes = Vec::new();
-        for (column, own) in structs.columns().iter().zip(structs.fields()) {
-            let path = if path.is_empty() { own.name().clone() } else { format!("{path}.{}", own.name()) };
-            let exact = of.fields.iter().find(|field| field.name == *own.name());
-            let found = exact.or_else(|| of.fields.iter().find(|f| f.name.eq_ignore_ascii_case(own.name())));
+        for (column, sql_field) in structs.columns().iter().zip(structs.fields()) {
+            let path = if path.is_empty() { sql_field.name().clone() } else { format!("{path}.{}", sql_field.name()) };
+            let exact = of.fields.iter().find(|field| field.name == *sql_field.name());
+            let found = exact.or_else(|| of.fields.iter().find(|f| f.name.eq_ignore_ascii_case(sql_field.name())));
             let Some(field) = found else {
-                if own.name() == super::types::DUMMY {
+                if sql_field.name() == super::types::DUMMY {
                     continue;
                 }
                 return Err(SparkError::new(
@@ -124,6 +121,7 @@ impl<'a> Writer<'a> {
             };
             nodes.push((field.number, self.field(field, column, &path)?));
         }
+
         if let Some(missing) =
             of.fields.iter().find(|field| field.is_required && !nodes.iter().any(|(number, _)| *number == field.number))
         {
@@ -135,31 +133,32 @@ impl<'a> Writer<'a> {
             )
             .with("field", &missing.name));
         }
+
         nodes.sort_by_key(|(number, _)| *number);
         Ok(nodes.into_iter().map(|(_, node)| node).collect())
     }
 
     fn field(&self, field: &Field, values: &ArrayRef, path: &str) -> Result<Node, SparkError> {
-        let put = match (field.kind, values.data_type()) {
+        let encoding = match (field.kind, values.data_type()) {
             (Kind::Message(id), DataType::Map(..)) if self.schema.messages[id].is_map_entry => {
                 let map = values.as_map();
                 let [key, value] = self.schema.messages[id].fields.as_slice() else {
                     return Err(SparkError::internal("the entries of a map without key and value"));
                 };
-                let entry = [self.one(key, map.keys(), path)?, self.one(value, map.values(), path)?];
+                let entry = [self.singular(key, map.keys(), path)?, self.singular(value, map.values(), path)?];
                 Encoding::Map(map.offsets().clone(), Box::new(entry))
             }
             (_, DataType::List(_)) if field.is_repeated => {
                 let list = values.as_list::<i32>();
-                let element = self.one(field, list.values(), path)?;
+                let element = self.singular(field, list.values(), path)?;
                 Encoding::List(list.offsets().clone(), Box::new(element), field.is_packed)
             }
             _ if field.is_repeated && values.data_type() != &DataType::Null => {
                 return Err(self.incompatible(field, values, path));
             }
-            _ => return self.one(field, values, path),
+            _ => return self.singular(field, values, path),
         };
-        Ok(Node { put, ..self.node(field, values, path) })
+        Ok(Node { encoding, ..self.node(field, values, path) })
     }
 
     fn node(&self, field: &Field, values: &ArrayRef, path: &str) -> Node {
@@ -169,7 +168,7 @@ impl<'a> Writer<'a> {
             nulls: values.logical_nulls().filter(|nulls| nulls.null_count() > 0),
             is_required: field.is_required,
             hides_default: !field.has_presence && !field.is_repeated,
-            put: Encoding::Message(Vec::new()),
+            encoding: Encoding::Message(Vec::new()),
         }
     }
 
@@ -186,37 +185,38 @@ impl<'a> Writer<'a> {
             format!(
                 "Cannot convert SQL {path} to Protobuf {} because schema is incompatible (protobufType = {kind}, sqlType = {}).",
                 field.name,
-                shown(values.data_type())
+                sql_name(values.data_type())
             ),
         )
     }
 
-    /// A single value, or the elements of a list.
-    fn one(&self, field: &Field, values: &ArrayRef, path: &str) -> Result<Node, SparkError> {
+    /// Prepares a singular field, or the elements of a repeated one.
+    fn singular(&self, field: &Field, values: &ArrayRef, path: &str) -> Result<Node, SparkError> {
         let long = |values: &ArrayRef| -> Result<Int64Array, SparkError> {
             Ok(cast(values, &DataType::Int64)?.as_primitive::<Int64Type>().clone())
         };
         let of = values.data_type();
-        let is_small = matches!(of, DataType::Int8 | DataType::Int16 | DataType::Int32);
-        let is_whole = is_small || of == &DataType::Int64;
-        let put = match field.kind {
+        let fits_int32 = matches!(of, DataType::Int8 | DataType::Int16 | DataType::Int32);
+        let is_integer = fits_int32 || of == &DataType::Int64;
+
+        let encoding = match field.kind {
             _ if of == &DataType::Null => Encoding::Message(Vec::new()),
-            Kind::Int32 if is_small => Encoding::Varint(long(values)?),
-            Kind::Sint32 if is_small => Encoding::Zigzag(long(values)?),
-            Kind::Sfixed32 if is_small => Encoding::Four(long(values)?),
-            // Written without a sign; Spark's INT has the same 32 bits.
-            Kind::Uint32 if is_whole => {
+            Kind::Int32 if fits_int32 => Encoding::Varint(long(values)?),
+            Kind::Sint32 if fits_int32 => Encoding::Zigzag(long(values)?),
+            Kind::Sfixed32 if fits_int32 => Encoding::Fixed32(long(values)?),
+            // The field is unsigned, and Spark's INT holds the same 32 bits.
+            Kind::Uint32 if is_integer => {
                 let bits = long(values)?.unary::<_, Int64Type>(|value| value & i64::from(u32::MAX));
                 Encoding::Varint(bits)
             }
-            Kind::Fixed32 if is_whole => Encoding::Four(long(values)?),
-            Kind::Int64 | Kind::Uint64 if is_whole => Encoding::Varint(long(values)?),
-            Kind::Sint64 if is_whole => Encoding::Zigzag(long(values)?),
-            Kind::Fixed64 | Kind::Sfixed64 if is_whole => Encoding::Eight(long(values)?),
+            Kind::Fixed32 if is_integer => Encoding::Fixed32(long(values)?),
+            Kind::Int64 | Kind::Uint64 if is_integer => Encoding::Varint(long(values)?),
+            Kind::Sint64 if is_integer => Encoding::Zigzag(long(values)?),
+            Kind::Fixed64 | Kind::Sfixed64 if is_integer => Encoding::Fixed64(long(values)?),
             Kind::Uint64 | Kind::Fixed64 if matches!(of, DataType::Decimal128(_, 0)) => {
                 #[allow(clippy::cast_possible_truncation, reason = "the field has 64 bits")]
                 let bits = values.as_primitive::<Decimal128Type>().unary::<_, Int64Type>(|value| value as i64);
-                if field.kind == Kind::Uint64 { Encoding::Varint(bits) } else { Encoding::Eight(bits) }
+                if field.kind == Kind::Uint64 { Encoding::Varint(bits) } else { Encoding::Fixed64(bits) }
             }
             Kind::Float if of == &DataType::Float32 => Encoding::Float(values.as_primitive::<Float32Type>().clone()),
             Kind::Double if of.is_floating() => {
@@ -227,7 +227,7 @@ impl<'a> Writer<'a> {
             Kind::Bytes if is_bytes(of) => {
                 Encoding::Bytes(cast(values, &DataType::BinaryView)?.as_binary_view().clone())
             }
-            Kind::Enum(_) if is_small => Encoding::Varint(long(values)?),
+            Kind::Enum(_) if fits_int32 => Encoding::Varint(long(values)?),
             Kind::Enum(id) if is_text(of) => {
                 let known = &self.schema.enums[id];
                 let names = known.values.iter().cloned().collect();
@@ -243,9 +243,9 @@ impl<'a> Writer<'a> {
                     Encoding::Duration(long(&cast(values, &DataType::Duration(TimeUnit::Microsecond))?)?)
                 }
                 (_, DataType::Struct(_)) => Encoding::Message(self.message(id, values, path)?),
-                // A wrapper around the value.
+                // The value goes into a well-known wrapper type.
                 (name, _) if name.starts_with("google.protobuf.") && super::types::is_wrapper(self.schema, id) => {
-                    let mut value = self.one(&self.schema.messages[id].fields[0], values, path)?;
+                    let mut value = self.singular(&self.schema.messages[id].fields[0], values, path)?;
                     value.hides_default = true;
                     Encoding::Message(vec![value])
                 }
@@ -253,18 +253,18 @@ impl<'a> Writer<'a> {
             },
             _ => return Err(self.incompatible(field, values, path)),
         };
-        Ok(Node { put, ..self.node(field, values, path) })
+        Ok(Node { encoding, ..self.node(field, values, path) })
     }
 }
 
-fn shown(data_type: &DataType) -> String {
+fn sql_name(data_type: &DataType) -> String {
     types::from_arrow_type(data_type)
         .map_or_else(|_| data_type.to_string(), |spark| andiron_plan::types::sql_string(&spark))
 }
 
 impl Node {
     fn key(&self, wire: u64, out: &mut Vec<u8>) {
-        varint(u64::from(self.number) << 3 | wire, out);
+        put_varint(u64::from(self.number) << 3 | wire, out);
     }
 
     fn is_null(&self, row: usize) -> bool {
@@ -281,30 +281,31 @@ impl Node {
             }
             return Ok(());
         }
-        match &self.put {
+
+        match &self.encoding {
             Encoding::List(offsets, element, is_packed) => {
-                let (from, to) = range(offsets, row);
-                if let Some(at) = (from..to).find(|at| element.is_null(*at)) {
+                let (from, to) = offset_range(offsets, row);
+                if let Some(index) = (from..to).find(|index| element.is_null(*index)) {
                     return Err(SparkError::plain(
                         Exception::Runtime,
-                        format!("the list {} has null at {}, and Protobuf has none", self.name, at - from),
+                        format!("the list {} has null at {}, and Protobuf has none", self.name, index - from),
                     ));
                 }
                 if *is_packed && to > from {
-                    self.key(2, out);
-                    return sized(out, |out| (from..to).try_for_each(|at| element.value(at, out)));
+                    self.key(LEN, out);
+                    return length_delimited(out, |out| (from..to).try_for_each(|index| element.value(index, out)));
                 }
-                for at in from..to {
+                for index in from..to {
                     element.key(element.wire(), out);
-                    element.value(at, out)?;
+                    element.value(index, out)?;
                 }
                 Ok(())
             }
             Encoding::Map(offsets, entry) => {
-                let (from, to) = range(offsets, row);
-                for at in from..to {
-                    self.key(2, out);
-                    sized(out, |out| entry.iter().try_for_each(|node| node.write(at, out)))?;
+                let (from, to) = offset_range(offsets, row);
+                for index in from..to {
+                    self.key(LEN, out);
+                    length_delimited(out, |out| entry.iter().try_for_each(|node| node.write(index, out)))?;
                 }
                 Ok(())
             }
@@ -317,10 +318,11 @@ impl Node {
     }
 
     fn is_default(&self, row: usize) -> bool {
-        match &self.put {
-            Encoding::Varint(values) | Encoding::Zigzag(values) | Encoding::Four(values) | Encoding::Eight(values) => {
-                values.value(row) == 0
-            }
+        match &self.encoding {
+            Encoding::Varint(values)
+            | Encoding::Zigzag(values)
+            | Encoding::Fixed32(values)
+            | Encoding::Fixed64(values) => values.value(row) == 0,
             Encoding::Float(values) => values.value(row).to_bits() == 0,
             Encoding::Double(values) => values.value(row).to_bits() == 0,
             Encoding::Boolean(values) => !values.value(row),
@@ -332,33 +334,33 @@ impl Node {
     }
 
     fn wire(&self) -> u64 {
-        match &self.put {
-            Encoding::Varint(_) | Encoding::Zigzag(_) | Encoding::Boolean(_) | Encoding::Enum(..) => 0,
-            Encoding::Eight(_) | Encoding::Double(_) => 1,
-            Encoding::Four(_) | Encoding::Float(_) => 5,
-            _ => 2,
+        match &self.encoding {
+            Encoding::Varint(_) | Encoding::Zigzag(_) | Encoding::Boolean(_) | Encoding::Enum(..) => VARINT,
+            Encoding::Fixed64(_) | Encoding::Double(_) => I64,
+            Encoding::Fixed32(_) | Encoding::Float(_) => I32,
+            _ => LEN,
         }
     }
 
-    /// The value without its key.
+    /// Writes the value without its tag.
     fn value(&self, row: usize, out: &mut Vec<u8>) -> Result<(), SparkError> {
-        match &self.put {
-            Encoding::Varint(values) => varint(values.value(row).cast_unsigned(), out),
+        match &self.encoding {
+            Encoding::Varint(values) => put_varint(values.value(row).cast_unsigned(), out),
             Encoding::Zigzag(values) => {
                 let value = values.value(row);
-                varint(((value << 1) ^ (value >> 63)).cast_unsigned(), out);
+                put_varint(((value << 1) ^ (value >> 63)).cast_unsigned(), out);
             }
-            Encoding::Four(values) => out.extend_from_slice(&values.value(row).to_le_bytes()[..4]),
-            Encoding::Eight(values) => out.extend_from_slice(&values.value(row).to_le_bytes()),
+            Encoding::Fixed32(values) => out.extend_from_slice(&values.value(row).to_le_bytes()[..4]),
+            Encoding::Fixed64(values) => out.extend_from_slice(&values.value(row).to_le_bytes()),
             Encoding::Float(values) => out.extend_from_slice(&values.value(row).to_le_bytes()),
             Encoding::Double(values) => out.extend_from_slice(&values.value(row).to_le_bytes()),
             Encoding::Boolean(values) => out.push(u8::from(values.value(row))),
             Encoding::Text(values) => {
-                varint(values.value(row).len() as u64, out);
+                put_varint(values.value(row).len() as u64, out);
                 out.extend_from_slice(values.value(row).as_bytes());
             }
             Encoding::Bytes(values) => {
-                varint(values.value(row).len() as u64, out);
+                put_varint(values.value(row).len() as u64, out);
                 out.extend_from_slice(values.value(row));
             }
             Encoding::Enum(values, names, of) => {
@@ -374,21 +376,23 @@ impl Node {
                         ),
                     ));
                 };
-                varint(i64::from(*number).cast_unsigned(), out);
+                put_varint(i64::from(*number).cast_unsigned(), out);
             }
-            Encoding::Message(fields) => sized(out, |out| fields.iter().try_for_each(|field| field.write(row, out)))?,
+            Encoding::Message(fields) => {
+                length_delimited(out, |out| fields.iter().try_for_each(|field| field.write(row, out)))?
+            }
             time @ (Encoding::Timestamp(values) | Encoding::Duration(values)) => {
                 let micros = values.value(row);
-                // A duration's parts have one sign, a timestamp's nanoseconds are never negative.
+                // The parts of a duration have the same sign. The nanoseconds of a timestamp are never negative.
                 let (seconds, nanos) = match time {
                     Encoding::Duration(_) => (micros / 1_000_000, micros % 1_000_000 * 1000),
                     _ => (micros.div_euclid(1_000_000), micros.rem_euclid(1_000_000) * 1000),
                 };
-                sized(out, |out| {
+                length_delimited(out, |out| {
                     for (key, part) in [(8, seconds), (16, nanos)] {
                         if part != 0 {
                             out.push(key);
-                            varint(part.cast_unsigned(), out);
+                            put_varint(part.cast_unsigned(), out);
                         }
                     }
                     Ok(())
@@ -398,9 +402,4 @@ impl Node {
         }
         Ok(())
     }
-}
-
-fn range(offsets: &OffsetBuffer<i32>, row: usize) -> (usize, usize) {
-    let at = |row: usize| usize::try_from(offsets[row]).unwrap_or_default();
-    (at(row), at(row + 1))
 }
