@@ -1,5 +1,5 @@
-//! Spark Connect's messages, from the interface definitions under `proto/`. The compiler for them is a library: a build needs
-//! no program but cargo.
+//! Generates Spark Connect's messages from the definitions in `proto/`. The compiler is the library protox, so a build
+//! does not need `protoc`.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     const FILES: [&str; 10] =

@@ -1,7 +1,8 @@
-//! Chains of an associative operator, such as a thousand ORs. Parsers and clients nest them to the left; as balanced trees
-//! they are only as deep as the logarithm of their length.
+//! Balances chains of an associative operator, such as a thousand ORs. Parsers and clients nest them to the left; a
+//! balanced tree has only logarithmic depth.
 
-/// The operands of a chain in their order. `split` gives the two sides of a link of the chain.
+/// Returns the operands of a left-nested chain in order. `split` returns both sides of a node that belongs to the
+/// chain.
 pub(crate) fn operands<'a, T>(mut chain: &'a T, split: impl Fn(&'a T) -> Option<(&'a T, &'a T)>) -> Vec<&'a T> {
     let mut operands = Vec::new();
     while let Some((left, right)) = split(chain) {
@@ -13,7 +14,8 @@ pub(crate) fn operands<'a, T>(mut chain: &'a T, split: impl Fn(&'a T) -> Option<
     operands
 }
 
-/// Joins operands in their order, in the shape that Spark's parser gives to AND and OR; none if there are none.
+/// Joins operands in order, in the tree shape that Spark's parser builds for AND and OR. Returns `None` for no
+/// operands.
 pub(crate) fn balanced<T>(mut operands: Vec<T>, join: &impl Fn(T, T) -> T) -> Option<T> {
     if operands.len() <= 1 {
         return operands.pop();

@@ -1,87 +1,66 @@
-//! What can be wrong with a plan before anything is resolved, under the error classes that Spark's clients and users know.
+//! The errors that are found before resolution, with Spark's error classes.
 
 use std::collections::BTreeMap;
 
 use thiserror::Error;
 
-/// Why a message or a text is not a plan.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum PlanError {
-    /// Spark knows it, Andiron does not yet; `what` names it as the user would.
+    /// A feature of Spark that is not supported. `what` names it in the user's terms.
     #[error("[UNSUPPORTED_FEATURE] The feature is not supported: {what}.")]
-    Unsupported {
-        /// The relation, expression, command, option or clause.
-        what: String,
-    },
-    /// A message that no client of Spark Connect sends: a required part is missing or contradicts another.
+    Unsupported { what: String },
+    /// A malformed message: a required field is missing or contradicts another.
     #[error("[CONNECT_INVALID_PLAN] The Spark Connect plan is invalid: {what}.")]
-    Invalid {
-        /// What is wrong.
-        what: String,
-    },
-    /// SQL text, a column expression or a DDL schema that is not in the grammar.
+    Invalid { what: String },
+    /// A syntax error in SQL text, a column expression or a DDL schema.
     #[error("[PARSE_SYNTAX_ERROR] Syntax error at or near {near}{hint}. SQLSTATE: 42601 {context}")]
     Syntax {
         /// The token at which the parser stopped, quoted as Spark quotes it, or `end of input`.
         near: String,
-        /// More about what was expected, beginning with `: `; empty when there is nothing to say.
+        /// What was expected, starting with `: `. May be empty.
         hint: String,
         /// The position and the text, in Spark's form `(line 1, pos 7)\n\n== SQL ==\n...`.
         context: String,
     },
-    /// A name in a schema is no data type.
+    /// An unknown type name in a schema.
     #[error("[UNSUPPORTED_DATATYPE] Unsupported data type {name}. SQLSTATE: 0A000")]
     DataType {
         /// The type, as Spark quotes it: upper case within double quotes.
         name: String,
     },
-    /// A schema in JSON form is not one.
+    /// An invalid JSON schema.
     #[error(
         "[INVALID_JSON_DATA_TYPE] Failed to convert the JSON string '{json}' to a data type. Please enter a valid data type. SQLSTATE: 2203G"
     )]
     JsonDataType {
-        /// The text, cut to a readable length.
+        /// The text, truncated.
         json: String,
     },
-    /// A literal that does not denote a value of its type.
+    /// A literal that is invalid for its type.
     #[error("[INVALID_TYPED_LITERAL] The value of the typed literal {type_name} is invalid: {value}. SQLSTATE: 42604")]
     TypedLiteral {
-        /// The type, as Spark quotes it.
         type_name: String,
         /// The text of the literal, quoted.
         value: String,
     },
-    /// A number that its type cannot hold.
+    /// A numeric literal that is out of range for its type.
     #[error(
         "[INVALID_NUMERIC_LITERAL_RANGE] Numeric literal {value} is outside the valid range for its type. SQLSTATE: 22003"
     )]
-    NumberRange {
-        /// The literal.
-        value: String,
-    },
-    /// A decimal with too many digits.
+    NumberRange { value: String },
     #[error(
         "[DECIMAL_PRECISION_EXCEEDS_MAX_PRECISION] Decimal precision {precision} exceeds max precision 38. SQLSTATE: 22003"
     )]
-    DecimalPrecision {
-        /// The number of digits.
-        precision: usize,
-    },
-    /// The plan nests deeper than [`crate::limits::PLAN_DEPTH_MAX`] or the schema than its own limit.
+    DecimalPrecision { precision: usize },
+    /// A plan, SQL text or schema exceeds its depth limit in [`crate::limits`].
     #[error("[PLAN_TOO_DEEP] The plan nests more than {depth_max} levels deep.")]
-    TooDeep {
-        /// The limit.
-        depth_max: usize,
-    },
-    /// A column's name is not one.
+    TooDeep { depth_max: usize },
+    /// A malformed column name.
     #[error(
         "[INVALID_ATTRIBUTE_NAME_SYNTAX] Syntax error in the attribute name: {name}. Check that backticks appear in pairs, a quoted string is a complete name part and use a backtick only inside quoted name parts. SQLSTATE: 42604"
     )]
-    AttributeName {
-        /// The text.
-        name: String,
-    },
-    /// A parameter marker of a SQL text has no value.
+    AttributeName { name: String },
+    /// A parameter marker without a value.
     #[error(
         "[UNBOUND_SQL_PARAMETER] Found the unbound parameter: {name}. Please, fix `args` and provide a mapping of the parameter to either a SQL literal or collection constructor functions such as `map()`, `array()`, `struct()`. SQLSTATE: 42P02"
     )]
@@ -100,7 +79,7 @@ impl PlanError {
         Self::Invalid { what: what.into() }
     }
 
-    /// A syntax error at a byte offset of a text, shown as Spark shows it.
+    /// Creates a syntax error at a byte offset of the text, in Spark's format.
     pub(crate) fn syntax(text: &str, offset: usize, near: impl Into<String>, hint: impl Into<String>) -> Self {
         let offset = (0..=offset.min(text.len())).rev().find(|&i| text.is_char_boundary(i)).unwrap_or(0);
         let before = &text[..offset];
@@ -108,6 +87,7 @@ impl PlanError {
         let line_start = before.rfind('\n').map_or(0, |i| i + 1);
         let line_end = text[offset..].find('\n').map_or(text.len(), |i| offset + i);
         let position = before[line_start..].chars().count();
+
         let context = format!(
             "(line {line}, pos {position})\n\n== SQL ==\n{}\n{}^^^{}",
             &text[..line_end],
@@ -117,7 +97,6 @@ impl PlanError {
         Self::Syntax { near: near.into(), hint: hint.into(), context }
     }
 
-    /// Spark's error class.
     #[must_use]
     pub fn error_class(&self) -> &'static str {
         match self {
@@ -135,7 +114,7 @@ impl PlanError {
         }
     }
 
-    /// The SQLSTATE that Spark gives to the class.
+    /// The SQLSTATE of the error class in Spark.
     #[must_use]
     pub fn sql_state(&self) -> &'static str {
         match self {
@@ -183,6 +162,7 @@ impl PlanError {
             "java.lang.Throwable",
             "java.lang.Object",
         ];
+
         match self {
             Self::Unsupported { .. } => UNSUPPORTED,
             Self::Invalid { .. } | Self::TooDeep { .. } => INVALID,
@@ -195,7 +175,7 @@ impl PlanError {
         }
     }
 
-    /// The named parts of the message.
+    /// The message parameters of the error class.
     #[must_use]
     pub fn parameters(&self) -> BTreeMap<String, String> {
         let pairs: Vec<(&str, String)> = match self {

@@ -1,5 +1,5 @@
-//! Spark's two languages, SQL text and Spark Connect messages, become one unresolved plan here. Nothing in this crate knows
-//! what a table holds, what a function does or how anything is run: names stay names until the engine resolves them.
+//! Lowers SQL text and Spark Connect messages to one unresolved plan. This crate knows nothing of tables, functions or
+//! execution; names stay unresolved until the resolver binds them.
 
 mod chain;
 pub mod connect;

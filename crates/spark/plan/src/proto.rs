@@ -1,4 +1,4 @@
-//! Spark Connect's messages, as `build.rs` makes them of the definitions under `proto/`.
+//! Spark Connect's messages, which `build.rs` generates from the definitions in `proto/`.
 #![allow(clippy::all)]
 
 include!(concat!(env!("OUT_DIR"), "/spark.connect.rs"));

@@ -1,5 +1,5 @@
-//! The one unresolved plan. The vocabulary is that of Spark Connect's messages, with their accidents removed: required parts
-//! are not optional, enumerations are closed, names are split into their parts, text in SQL's syntax is already parsed.
+//! The unresolved plan. It follows Spark Connect's messages, in a normalized form: required fields are not optional,
+//! enums are closed, names are split into parts, and embedded SQL is parsed.
 
 mod catalog;
 mod command;
@@ -19,8 +19,8 @@ pub use statement::*;
 
 pub use crate::types::{DataType, StructField, StructType};
 
-/// A dotted name in its parts: `a.b` is `["a", "b"]`.
+/// The parts of a dotted name: `a.b` is `["a", "b"]`.
 pub type NameParts = Vec<String>;
 
-/// Options of a reader, a writer or a function in the order given; keys keep their case and are compared without it.
+/// The options of a reader, writer or function, in order. Keys keep their case but are compared case-insensitively.
 pub type Options = Vec<(String, String)>;

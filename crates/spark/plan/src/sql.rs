@@ -1,4 +1,4 @@
-//! From SQL text, by sqlparser's Spark dialect, to the unresolved plan.
+//! Parses SQL text with sqlparser's Spark dialect and lowers it to the unresolved plan.
 
 mod create_table;
 mod dml;
@@ -26,16 +26,14 @@ use crate::{
 pub use interval::{day_time_text, interval_of_type};
 pub use names::name_parts;
 
-/// Values for the parameter markers of a text, `:name` and `?`.
+/// The values for the parameter markers `:name` and `?`.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Parameters {
-    /// By name.
     pub named: Vec<(String, Expr)>,
-    /// By position.
     pub positional: Vec<Expr>,
 }
 
-/// The text of `expr(..)`, `selectExpr(..)`, `filter("..")`: an expression, a star, or either with an alias.
+/// Parses the argument of `expr`, `selectExpr` or `filter`: an expression or a star, possibly with an alias.
 pub fn expression(text: &str) -> Result<Expr, PlanError> {
     parse::on_deep_stack(text, |tokens| {
         let item = parse::one(text, tokens, |parser| parser.parse_select_item())?;
@@ -43,17 +41,19 @@ pub fn expression(text: &str) -> Result<Expr, PlanError> {
     })
 }
 
-/// The text of `spark.sql(..)`.
+/// Parses the argument of `spark.sql`.
 pub fn statement(text: &str, parameters: &Parameters) -> Result<Statement, PlanError> {
     parse::on_deep_stack(text, |tokens| {
         let tokens = time_travel::as_arguments(query_tokens::with_numbered_markers(tokens));
         if let Some(statement) = statement::without_parser(text, &tokens) {
             return statement;
         }
+
         let mut lower = Lower::new(parameters);
         if let Some(table) = create_table::parse(text, &tokens, &mut lower) {
             return Ok(Statement::CreateTable(Box::new(table?)));
         }
+
         let (tokens, global) = parse::without_global(query_tokens::rewritten(tokens));
         let (tokens, with_schema_evolution) = dml::without_schema_evolution(dml::with_stars(tokens));
         let parsed = parse::one(text, tokens, |parser| parser.parse_statement())?;
@@ -65,15 +65,15 @@ pub fn statement(text: &str, parameters: &Parameters) -> Result<Statement, PlanE
     })
 }
 
-/// One walk over one parsed text.
+/// The state of lowering one syntax tree.
 struct Lower<'a> {
     depth: Depth,
     parameters: &'a Parameters,
-    /// The names bound by the lambdas around an expression.
+    /// The parameters of the enclosing lambdas.
     lambda_names: Vec<String>,
-    /// `WINDOW name AS (..)` of the SELECT around an expression.
+    /// The `WINDOW name AS (..)` definitions of the enclosing SELECT.
     windows: Vec<(String, sqlparser::ast::WindowSpec)>,
-    /// The tables that were read so far, by their unqualified names.
+    /// The unqualified names of the tables read so far.
     tables: Vec<String>,
 }
 

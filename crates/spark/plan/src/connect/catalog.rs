@@ -1,4 +1,4 @@
-//! Questions to the catalog on the wire of Spark Connect.
+//! Lowers Spark Connect's catalog operations.
 
 use crate::proto::{self as proto, catalog::CatType};
 

@@ -1,4 +1,4 @@
-//! Commands on the wire of Spark Connect.
+//! Lowers Spark Connect commands.
 
 use crate::proto::{
     self as proto, command::CommandType, streaming_foreach_function, write_operation, write_stream_operation_start,
@@ -41,7 +41,7 @@ impl Lower<'_> {
             CommandType::CheckpointCommand(m) => self.checkpoint_command(m),
             CommandType::RemoveCachedRemoteRelationCommand(proto::RemoveCachedRemoteRelationCommand { relation }) => {
                 let proto::CachedRemoteRelation { relation_id } =
-                    required(relation.as_ref(), "which relation is removed")?;
+                    required(relation.as_ref(), "the relation to remove")?;
                 Ok(Command::RemoveCachedRemoteRelation { relation_id: relation_id.clone() })
             }
             CommandType::MergeIntoTableCommand(m) => self.merge_into_table_command(m),
@@ -111,7 +111,7 @@ impl Lower<'_> {
     fn checkpoint_command(&mut self, message: &proto::CheckpointCommand) -> Result<Command, PlanError> {
         let proto::CheckpointCommand { relation, local, eager, storage_level: _ } = message;
         Ok(Command::Checkpoint {
-            input: self.relation(required(relation.as_ref(), "what is checkpointed")?)?,
+            input: self.relation(required(relation.as_ref(), "a checkpoint's input")?)?,
             local: *local,
             eager: *eager,
         })
@@ -154,7 +154,7 @@ impl Lower<'_> {
             with_schema_evolution,
         } = write;
         Ok(Write {
-            input: self.relation(required(input.as_ref(), "what is written")?)?,
+            input: self.relation(required(input.as_ref(), "a write's input")?)?,
             source: source.clone().filter(|source| !source.is_empty()),
             target: match save_type {
                 None => WriteTarget::None,
@@ -198,7 +198,7 @@ impl Lower<'_> {
             with_schema_evolution,
         } = write;
         Ok(WriteV2 {
-            input: self.relation(required(input.as_ref(), "what is written")?)?,
+            input: self.relation(required(input.as_ref(), "a write's input")?)?,
             table: sql::name_parts(table_name)?,
             provider: provider.clone(),
             partitioning: self.expressions(partitioning_columns)?,
@@ -207,7 +207,7 @@ impl Lower<'_> {
             mode: match Mode::try_from(*mode) {
                 Ok(Mode::Create) => WriteV2Mode::Create,
                 Ok(Mode::Overwrite) => {
-                    let condition = required(overwrite_condition.as_ref(), "the condition of what is replaced")?;
+                    let condition = required(overwrite_condition.as_ref(), "an overwrite's condition")?;
                     WriteV2Mode::Overwrite(self.expression(condition)?)
                 }
                 Ok(Mode::OverwritePartitions) => WriteV2Mode::OverwritePartitions,
@@ -236,7 +236,7 @@ impl Lower<'_> {
             clustering_column_names,
         } = start;
         Ok(WriteStreamStart {
-            input: self.relation(required(input.as_ref(), "what is written")?)?,
+            input: self.relation(required(input.as_ref(), "a write's input")?)?,
             format: format.clone(),
             options: sorted_options(options),
             partitioning_columns: partitioning_column_names.clone(),
@@ -261,12 +261,12 @@ impl Lower<'_> {
         })
     }
 
-    /// A SQL text where a relation is wanted.
+    /// Lowers SQL text that is used as a relation.
     pub(super) fn sql_relation(&mut self, message: &proto::Sql) -> Result<RelationNode, PlanError> {
         match self.sql_statement(message)? {
             Statement::Query(query) => match *query {
                 Relation { plan_id: None, node } => Ok(node),
-                // A WITH above keeps the inner number apart from the one that the client gives to the text as a whole.
+                // Wrap the query in an empty WITH, so that its plan id stays distinct from the id of the SQL relation.
                 numbered => Ok(RelationNode::With { definitions: Vec::new(), input: Box::new(numbered) }),
             },
             _ => Err(PlanError::unsupported("a SQL command as a relation")),
@@ -293,22 +293,22 @@ fn foreach(message: Option<&proto::StreamingForeachFunction>) -> Result<Option<P
 }
 
 fn streaming_query(message: &proto::StreamingQueryCommand) -> Result<StreamingQueryCommand, PlanError> {
-    use proto::streaming_query_command::Command as Act;
+    use proto::streaming_query_command::Command as Method;
     let proto::StreamingQueryCommand { query_id, command } = message;
     let proto::StreamingQueryInstanceId { id, run_id } = required(query_id.as_ref(), "a streaming query's id")?;
     Ok(StreamingQueryCommand {
         query: QueryInstanceId { id: id.clone(), run_id: run_id.clone() },
         act: match required(command.as_ref(), "a streaming query command")? {
-            Act::Status(_) => StreamingQueryAct::Status,
-            Act::LastProgress(_) => StreamingQueryAct::LastProgress,
-            Act::RecentProgress(_) => StreamingQueryAct::RecentProgress,
-            Act::Stop(_) => StreamingQueryAct::Stop,
-            Act::ProcessAllAvailable(_) => StreamingQueryAct::ProcessAllAvailable,
-            Act::Explain(proto::streaming_query_command::ExplainCommand { extended }) => {
+            Method::Status(_) => StreamingQueryAct::Status,
+            Method::LastProgress(_) => StreamingQueryAct::LastProgress,
+            Method::RecentProgress(_) => StreamingQueryAct::RecentProgress,
+            Method::Stop(_) => StreamingQueryAct::Stop,
+            Method::ProcessAllAvailable(_) => StreamingQueryAct::ProcessAllAvailable,
+            Method::Explain(proto::streaming_query_command::ExplainCommand { extended }) => {
                 StreamingQueryAct::Explain { extended: *extended }
             }
-            Act::Exception(_) => StreamingQueryAct::Exception,
-            Act::AwaitTermination(proto::streaming_query_command::AwaitTerminationCommand { timeout_ms }) => {
+            Method::Exception(_) => StreamingQueryAct::Exception,
+            Method::AwaitTermination(proto::streaming_query_command::AwaitTerminationCommand { timeout_ms }) => {
                 StreamingQueryAct::AwaitTermination { timeout_ms: *timeout_ms }
             }
         },
@@ -318,16 +318,16 @@ fn streaming_query(message: &proto::StreamingQueryCommand) -> Result<StreamingQu
 fn streaming_query_manager(
     message: &proto::StreamingQueryManagerCommand,
 ) -> Result<StreamingQueryManagerCommand, PlanError> {
-    use proto::streaming_query_manager_command::Command as Act;
+    use proto::streaming_query_manager_command::Command as Method;
     let proto::StreamingQueryManagerCommand { command } = message;
     Ok(match required(command.as_ref(), "a streaming query manager command")? {
-        Act::Active(_) => StreamingQueryManagerCommand::Active,
-        Act::GetQuery(id) => StreamingQueryManagerCommand::Get { id: id.clone() },
-        Act::AwaitAnyTermination(proto::streaming_query_manager_command::AwaitAnyTerminationCommand { timeout_ms }) => {
-            StreamingQueryManagerCommand::AwaitAnyTermination { timeout_ms: *timeout_ms }
-        }
-        Act::ResetTerminated(_) => StreamingQueryManagerCommand::ResetTerminated,
-        Act::AddListener(proto::streaming_query_manager_command::StreamingQueryListenerCommand {
+        Method::Active(_) => StreamingQueryManagerCommand::Active,
+        Method::GetQuery(id) => StreamingQueryManagerCommand::Get { id: id.clone() },
+        Method::AwaitAnyTermination(proto::streaming_query_manager_command::AwaitAnyTerminationCommand {
+            timeout_ms,
+        }) => StreamingQueryManagerCommand::AwaitAnyTermination { timeout_ms: *timeout_ms },
+        Method::ResetTerminated(_) => StreamingQueryManagerCommand::ResetTerminated,
+        Method::AddListener(proto::streaming_query_manager_command::StreamingQueryListenerCommand {
             listener_payload,
             python_listener_payload,
             id,
@@ -338,11 +338,11 @@ fn streaming_query_manager(
                 None => listener_payload.clone(),
             },
         },
-        Act::RemoveListener(proto::streaming_query_manager_command::StreamingQueryListenerCommand {
+        Method::RemoveListener(proto::streaming_query_manager_command::StreamingQueryListenerCommand {
             listener_payload: _,
             python_listener_payload: _,
             id,
         }) => StreamingQueryManagerCommand::RemoveListener { id: id.clone() },
-        Act::ListListeners(_) => StreamingQueryManagerCommand::ListListeners,
+        Method::ListListeners(_) => StreamingQueryManagerCommand::ListListeners,
     })
 }

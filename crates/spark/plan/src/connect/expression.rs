@@ -1,4 +1,4 @@
-//! Expressions on the wire of Spark Connect.
+//! Lowers Spark Connect expressions.
 
 use crate::proto::{
     self as proto,
@@ -21,7 +21,7 @@ use crate::{
 impl Lower<'_> {
     pub(super) fn expression(&mut self, message: &proto::Expression) -> Result<Expr, PlanError> {
         self.depth.enter()?;
-        let expr = crate::with_stack(|| self.expression_here(message))?;
+        let expr = crate::with_stack(|| self.lower_expression(message))?;
         self.depth.leave();
         Ok(expr)
     }
@@ -38,7 +38,7 @@ impl Lower<'_> {
         Ok(Box::new(self.expression(required(message, what)?)?))
     }
 
-    fn expression_here(&mut self, message: &proto::Expression) -> Result<Expr, PlanError> {
+    fn lower_expression(&mut self, message: &proto::Expression) -> Result<Expr, PlanError> {
         let proto::Expression { common: _, expr_type } = message;
         Ok(match required(expr_type.as_ref(), "an expression's kind")? {
             ExprType::Literal(literal) => Expr::Literal(self.literal(literal)?),
@@ -98,7 +98,7 @@ impl Lower<'_> {
             return Err(PlanError::invalid("an alias without a name"));
         }
         Ok(Expr::Alias {
-            expr: self.boxed(expr.as_deref(), "what an alias names")?,
+            expr: self.boxed(expr.as_deref(), "an alias's expression")?,
             names: name.clone(),
             metadata: metadata.clone(),
         })
@@ -118,8 +118,8 @@ impl Lower<'_> {
     fn unresolved_extract_value(&mut self, message: &message::UnresolvedExtractValue) -> Result<Expr, PlanError> {
         let message::UnresolvedExtractValue { child, extraction } = message;
         Ok(Expr::ExtractValue {
-            child: self.boxed(child.as_deref(), "what a value is taken from")?,
-            extraction: self.boxed(extraction.as_deref(), "which value is taken")?,
+            child: self.boxed(child.as_deref(), "an extraction's child")?,
+            extraction: self.boxed(extraction.as_deref(), "an extraction's key")?,
         })
     }
 
@@ -146,7 +146,7 @@ impl Lower<'_> {
         Ok(Expr::NamedArgument { name: key.clone(), value: self.boxed(value.as_deref(), "a named argument's value")? })
     }
 
-    /// A long chain of AND or OR as a balanced tree; none for any other call.
+    /// Lowers a long chain of AND or OR to a balanced tree. Returns `None` for any other call.
     fn long_chain(&mut self, name: &str, call: &proto::Expression) -> Result<Option<Expr>, PlanError> {
         let operands =
             chain::operands(call, |link| match &link.expr_type {
@@ -160,6 +160,7 @@ impl Lower<'_> {
         if operands.len() <= CHAIN_LENGTH_MAX {
             return Ok(None);
         }
+
         let operands = operands.into_iter().map(|operand| self.expression(operand)).collect::<Result<_, _>>()?;
         Ok(chain::balanced(operands, &|left, right| Expr::function(name, vec![left, right])))
     }
@@ -173,7 +174,8 @@ impl Lower<'_> {
             is_internal,
         } = function;
         let mut arguments = self.expressions(arguments)?;
-        // `F.when(..)` is CASE under another name: conditions and values in turn, then the rest.
+
+        // `F.when(..)` is CASE. Its arguments alternate between conditions and values; an odd last one is the ELSE.
         if function_name.eq_ignore_ascii_case("when") && arguments.len() >= 2 {
             let otherwise = if arguments.len() % 2 == 1 { arguments.pop().map(Box::new) } else { None };
             let mut branches = Vec::with_capacity(arguments.len() / 2);
@@ -183,6 +185,7 @@ impl Lower<'_> {
             }
             return Ok(Expr::Case { operand: None, branches, otherwise });
         }
+
         Ok(Expr::Function(Function {
             name: if *is_user_defined_function { function_name.clone() } else { function_name.to_lowercase() },
             arguments,
@@ -198,7 +201,7 @@ impl Lower<'_> {
         use message::cast::EvalMode;
         let message::Cast { expr, cast_to_type, eval_mode } = cast;
         Ok(Expr::Cast {
-            expr: self.boxed(expr.as_deref(), "what a cast converts")?,
+            expr: self.boxed(expr.as_deref(), "a cast's expression")?,
             data_type: match required(cast_to_type.as_ref(), "a cast's type")? {
                 CastToType::Type(data_type) => data_type_from_proto(data_type)?,
                 CastToType::TypeStr(text) => types::ddl::single_type(text)?,
@@ -217,7 +220,7 @@ impl Lower<'_> {
         let message::SortOrder { child, direction, null_ordering } = order;
         let ascending = SortDirection::try_from(*direction) != Ok(SortDirection::Descending);
         Ok(SortOrder {
-            child: self.expression(required(child.as_deref(), "what is sorted by")?)?,
+            child: self.expression(required(child.as_deref(), "a sort order's expression")?)?,
             ascending,
             nulls_first: match NullOrdering::try_from(*null_ordering) {
                 Ok(NullOrdering::SortNullsFirst) => true,
@@ -251,16 +254,12 @@ impl Lower<'_> {
 
     fn frame_bound(&mut self, bound: Option<&window_frame::FrameBoundary>) -> Result<FrameBound, PlanError> {
         use window_frame::frame_boundary::Boundary;
-        Ok(
-            match required(
-                bound.and_then(|window_frame::FrameBoundary { boundary }| boundary.as_ref()),
-                "a window's bound",
-            )? {
-                Boundary::CurrentRow(_) => FrameBound::CurrentRow,
-                Boundary::Unbounded(_) => FrameBound::Unbounded,
-                Boundary::Value(value) => FrameBound::Value(self.expression(value)?),
-            },
-        )
+        let boundary = bound.and_then(|window_frame::FrameBoundary { boundary }| boundary.as_ref());
+        Ok(match required(boundary, "a window's bound")? {
+            Boundary::CurrentRow(_) => FrameBound::CurrentRow,
+            Boundary::Unbounded(_) => FrameBound::Unbounded,
+            Boundary::Value(value) => FrameBound::Value(self.expression(value)?),
+        })
     }
 
     fn subquery(&mut self, subquery: &proto::SubqueryExpression) -> Result<Expr, PlanError> {
@@ -293,7 +292,7 @@ impl Lower<'_> {
         }
     }
 
-    /// A `udtf`. Its type, if it declares one, is that of a row.
+    /// Lowers a `udtf`. Its declared type, if any, is that of one row.
     pub(super) fn python_udtf(
         &mut self,
         udtf: &proto::CommonInlineUserDefinedTableFunction,
@@ -336,12 +335,14 @@ impl Lower<'_> {
             return Err(PlanError::invalid("a merge needs merge actions"));
         };
         let proto::MergeAction { action_type, condition, assignments } = action.as_ref();
+
         let mut pairs = Vec::with_capacity(assignments.len());
         for proto::merge_action::Assignment { key, value } in assignments {
             let key = self.expression(required(key.as_ref(), "an assignment's column")?)?;
             let value = self.expression(required(value.as_ref(), "an assignment's value")?)?;
             pairs.push((key, value));
         }
+
         Ok(MergeAction {
             condition: match condition.as_deref() {
                 Some(condition) => Some(self.expression(condition)?),
@@ -359,7 +360,7 @@ impl Lower<'_> {
     }
 }
 
-/// The pickled function alone, as streaming commands carry it: they have neither name nor output type.
+/// Lowers a bare pickled function, as streaming commands carry it. It has no name, and there no output type.
 pub(super) fn python_function(python: &proto::PythonUdf) -> Result<PythonUdf, PlanError> {
     let proto::PythonUdf { output_type, eval_type, command, python_ver, additional_includes } = python;
     Ok(PythonUdf {

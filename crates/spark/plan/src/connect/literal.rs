@@ -1,4 +1,4 @@
-//! Constants on the wire of Spark Connect.
+//! Lowers Spark Connect literals.
 
 use crate::proto::expression::{
     Literal as Message,
@@ -14,13 +14,13 @@ use crate::{
 impl Lower<'_> {
     pub(super) fn literal(&mut self, message: &Message) -> Result<Literal, PlanError> {
         self.depth.enter()?;
-        let literal = crate::with_stack(|| self.literal_here(message))?;
+        let literal = crate::with_stack(|| self.lower_literal(message))?;
         self.depth.leave();
         Ok(literal)
     }
 
     #[allow(deprecated, reason = "clients before 4.1 send the types of elements in what are now deprecated fields")]
-    fn literal_here(&mut self, message: &Message) -> Result<Literal, PlanError> {
+    fn lower_literal(&mut self, message: &Message) -> Result<Literal, PlanError> {
         let Message { literal_type, data_type } = message;
         let declared = data_type.as_ref().map(data_type_from_proto).transpose()?;
         Ok(match required(literal_type.as_ref(), "a literal's value")? {
@@ -30,12 +30,13 @@ impl Lower<'_> {
             }),
             LiteralType::Binary(bytes) => Literal::Binary(bytes.clone()),
             LiteralType::Boolean(value) => Literal::Boolean(*value),
-            LiteralType::Byte(value) => {
-                Literal::Byte(i8::try_from(*value).map_err(|_| PlanError::invalid(format!("{value} is no byte")))?)
-            }
-            LiteralType::Short(value) => {
-                Literal::Short(i16::try_from(*value).map_err(|_| PlanError::invalid(format!("{value} is no short")))?)
-            }
+            LiteralType::Byte(value) => Literal::Byte(
+                i8::try_from(*value).map_err(|_| PlanError::invalid(format!("{value} is out of range for a byte")))?,
+            ),
+            LiteralType::Short(value) => Literal::Short(
+                i16::try_from(*value)
+                    .map_err(|_| PlanError::invalid(format!("{value} is out of range for a short")))?,
+            ),
             LiteralType::Integer(value) => Literal::Integer(*value),
             LiteralType::Long(value) => Literal::Long(*value),
             LiteralType::Float(value) => Literal::Float(*value),
@@ -72,7 +73,7 @@ impl Lower<'_> {
                 let keys = self.literals(keys)?;
                 let values = self.literals(values)?;
                 if keys.len() != values.len() {
-                    return Err(PlanError::invalid("a map literal has more keys than values, or fewer"));
+                    return Err(PlanError::invalid("a map literal has different numbers of keys and values"));
                 }
                 let (key_type, value_type) = match (declared, key_type, value_type) {
                     (Some(DataType::Map { key, value, .. }), ..) => (*key, *value),
@@ -130,7 +131,7 @@ impl Lower<'_> {
     }
 }
 
-/// The type of elements that came without one: that of the first.
+/// Infers a missing element type from the first element.
 fn first_type(elements: &[Literal]) -> DataType {
     elements.first().map_or(DataType::Null, Literal::data_type)
 }

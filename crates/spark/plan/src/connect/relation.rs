@@ -1,4 +1,4 @@
-//! Relations on the wire of Spark Connect.
+//! Lowers Spark Connect relations.
 
 use crate::proto::{self as proto, read::ReadType, relation::RelType};
 
@@ -12,7 +12,7 @@ use crate::{
     sql, types,
 };
 
-/// The input of a relation, as prost makes it.
+/// The type that prost generates for a relation's input.
 type Input = Option<Box<proto::Relation>>;
 
 impl Lower<'_> {
@@ -64,8 +64,8 @@ impl Lower<'_> {
             RelType::SubqueryAlias(m) => self.subquery_alias(m)?,
             RelType::Repartition(m) => self.repartition(m)?,
             RelType::RepartitionByExpression(m) => self.repartition_by_expression(m)?,
-            RelType::ToDf(m) => self.with_names(m)?,
-            RelType::ToSchema(m) => self.with_schema(m)?,
+            RelType::ToDf(m) => self.rename_all(m)?,
+            RelType::ToSchema(m) => self.cast_to_schema(m)?,
             RelType::WithColumns(m) => self.with_columns(m)?,
             RelType::WithColumnsRenamed(m) => self.with_columns_renamed(m)?,
             RelType::Drop(m) => self.drop_columns(m)?,
@@ -110,7 +110,7 @@ impl Lower<'_> {
         })
     }
 
-    /// Rows that were uploaded as a serialized LocalRelation.
+    /// Lowers rows that were uploaded as a serialized `LocalRelation`.
     fn cached_local_relation(&mut self, m: &proto::CachedLocalRelation) -> Result<RelationNode, PlanError> {
         let proto::CachedLocalRelation { hash } = m;
         let Some(artifacts) = self.artifacts else {
@@ -121,7 +121,7 @@ impl Lower<'_> {
         Ok(RelationNode::LocalRelation(local_relation(&message)?))
     }
 
-    /// Rows that were uploaded as Arrow streams, and perhaps their schema.
+    /// Lowers rows that were uploaded as Arrow streams, with an optional schema.
     fn chunked_local_relation(&mut self, m: &proto::ChunkedCachedLocalRelation) -> Result<RelationNode, PlanError> {
         let proto::ChunkedCachedLocalRelation { data_hashes, schema_hash } = m;
         let Some(artifacts) = self.artifacts else {
@@ -131,15 +131,17 @@ impl Lower<'_> {
                 is_chunked: true,
             });
         };
+
         let schema = match schema_hash {
             Some(hash) => {
                 let text = uploaded(artifacts, hash)?;
                 parsed_schema(Some(
-                    std::str::from_utf8(&text).map_err(|_| PlanError::invalid("an uploaded schema is no text"))?,
+                    std::str::from_utf8(&text).map_err(|_| PlanError::invalid("an uploaded schema is not UTF-8"))?,
                 ))?
             }
             None => None,
         };
+
         let mut parts = Vec::with_capacity(data_hashes.len());
         for hash in data_hashes {
             let data = Some(uploaded(artifacts, hash)?);
@@ -223,6 +225,7 @@ impl Lower<'_> {
             ),
             _ => return Err(PlanError::invalid("groups of an unknown kind")),
         };
+
         Ok(RelationNode::Aggregate(Box::new(Aggregate {
             input: self.input(input)?,
             kind,
@@ -286,7 +289,7 @@ fn uploaded(artifacts: &super::Artifacts<'_>, hash: &str) -> Result<bytes::Bytes
 
 fn read(m: &proto::Read) -> Result<RelationNode, PlanError> {
     let proto::Read { read_type, is_streaming } = m;
-    Ok(match required(read_type.as_ref(), "what is read")? {
+    Ok(match required(read_type.as_ref(), "a read's source")? {
         ReadType::NamedTable(proto::read::NamedTable { unparsed_identifier, options }) => RelationNode::ReadTable {
             name: sql::name_parts(unparsed_identifier)?,
             options: sorted_options(options),
@@ -306,13 +309,13 @@ fn read(m: &proto::Read) -> Result<RelationNode, PlanError> {
     })
 }
 
-/// A schema's text, which is empty when the user gave none.
+/// Parses a schema in JSON or DDL. The text is empty if the user gave no schema.
 fn parsed_schema(text: Option<&str>) -> Result<Option<StructType>, PlanError> {
     match text.filter(|text| !text.trim().is_empty()) {
         None => Ok(None),
         Some(text) => match types::schema_from_text(text)? {
             DataType::Struct(schema) => Ok(Some(schema)),
-            // A client may send the rows' type where they have one unnamed column.
+            // For rows with a single unnamed column, a client may send only that column's type.
             other => Ok(Some(StructType::new([crate::spec::StructField::new("value", other, true)]))),
         },
     }

@@ -1,5 +1,4 @@
-//! Messages built by hand and the plans they become.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+//! Tests of the plans that Spark Connect messages are lowered to.
 
 use proto::{
     expression::{ExprType, literal::LiteralType},
@@ -42,7 +41,7 @@ fn range() -> proto::Relation {
 }
 
 #[test]
-fn a_kafka_stream_and_its_options() {
+fn a_streaming_read_keeps_its_options() {
     let message = rel(RelType::Read(proto::Read {
         is_streaming: true,
         read_type: Some(proto::read::ReadType::DataSource(proto::read::DataSource {
@@ -56,11 +55,11 @@ fn a_kafka_stream_and_its_options() {
     }));
     let RelationNode::ReadSource(read) = relation(&message).unwrap().node else { panic!() };
     assert!(read.is_streaming && read.schema.is_none());
-    assert_eq!(read.option("SUBSCRIBE"), Some("t"));
+    assert!(read.options.contains(&("subscribe".to_owned(), "t".to_owned())));
 }
 
 #[test]
-fn columns_keep_their_plan_and_when_becomes_case() {
+fn columns_keep_their_plan_id_and_when_becomes_case() {
     let when =
         function("when", vec![column("a.b"), literal(LiteralType::Integer(1)), literal(LiteralType::Integer(2))]);
     let Expr::Case { branches, otherwise, .. } = expression(&when).unwrap() else { panic!() };
@@ -72,7 +71,7 @@ fn columns_keep_their_plan_and_when_becomes_case() {
 }
 
 #[test]
-fn literals_of_every_age() {
+fn current_and_deprecated_literals_are_lowered() {
     #[allow(deprecated)]
     let old = LiteralType::Array(proto::expression::literal::Array {
         element_type: Some(data_type_to_proto(&DataType::Long)),
@@ -99,7 +98,7 @@ fn literals_of_every_age() {
 }
 
 #[test]
-fn a_join_by_names_and_a_sql_text() {
+fn a_join_using_columns_may_have_sql_as_an_input() {
     let message = rel(RelType::Join(Box::new(proto::Join {
         left: Some(Box::new(range())),
         right: Some(Box::new(rel(RelType::Sql(proto::Sql {
@@ -116,7 +115,7 @@ fn a_join_by_names_and_a_sql_text() {
 }
 
 #[test]
-fn a_stream_is_started_with_a_batch_function_that_has_no_type() {
+fn a_foreach_batch_function_needs_no_output_type() {
     let start = proto::WriteStreamOperationStart {
         input: Some(range()),
         trigger: Some(proto::write_stream_operation_start::Trigger::AvailableNow(true)),
@@ -145,8 +144,8 @@ fn a_long_chain_of_conditions_is_not_too_deep() {
 }
 
 #[test]
-fn a_plan_of_absurd_depth_is_refused() {
-    // Deep messages are dropped recursively: on a thread with stack for it, as the server decodes them.
+fn a_too_deeply_nested_plan_is_rejected() {
+    // Deep messages are dropped recursively, so use a thread with a large stack.
     std::thread::Builder::new()
         .stack_size(256 * 1024 * 1024)
         .spawn(|| {
@@ -167,7 +166,7 @@ fn a_plan_of_absurd_depth_is_refused() {
 }
 
 #[test]
-fn types_go_both_ways() {
+fn types_survive_a_round_trip() {
     let ddl =
         "a int not null comment 'x', b array<map<string, decimal(5,2)>>, c interval day to minute, d timestamp_ntz,
         e struct<f: binary, g: varchar(3)>, h variant, i void, j interval year, k time(3)";

@@ -116,12 +116,12 @@ impl Lower<'_> {
         })
     }
 
-    pub(super) fn with_names(&mut self, message: &proto::ToDf) -> Result<RelationNode, PlanError> {
+    pub(super) fn rename_all(&mut self, message: &proto::ToDf) -> Result<RelationNode, PlanError> {
         let proto::ToDf { input, column_names } = message;
         Ok(RelationNode::ToDf { input: self.input(input)?, columns: column_names.clone() })
     }
 
-    pub(super) fn with_schema(&mut self, message: &proto::ToSchema) -> Result<RelationNode, PlanError> {
+    pub(super) fn cast_to_schema(&mut self, message: &proto::ToSchema) -> Result<RelationNode, PlanError> {
         let proto::ToSchema { input, schema } = message;
         Ok(RelationNode::ToSchema {
             input: self.input(input)?,
@@ -271,7 +271,7 @@ impl Lower<'_> {
         Ok(RelationNode::TableFunction { name: function_name.to_lowercase(), arguments: self.expressions(arguments)? })
     }
 
-    /// A call of a `udtf` gives an array of rows.
+    /// A call of a `udtf` returns an array of rows, which `inline` expands.
     pub(super) fn python_table_function(
         &mut self,
         udtf: &proto::CommonInlineUserDefinedTableFunction,

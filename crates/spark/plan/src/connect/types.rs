@@ -1,4 +1,4 @@
-//! Data types on the wire of Spark Connect, both ways.
+//! Converts data types to and from Spark Connect messages.
 
 use crate::proto::{self as proto, data_type as p, data_type::Kind};
 
@@ -9,7 +9,6 @@ use crate::{
     types::{self, Metadata, Udt},
 };
 
-/// Reads a data type.
 pub fn data_type_from_proto(message: &proto::DataType) -> Result<DataType, PlanError> {
     read(message, 0)
 }
@@ -28,6 +27,7 @@ fn read(message: &proto::DataType, depth: usize) -> Result<DataType, PlanError> 
     if depth > TYPE_DEPTH_MAX {
         return Err(PlanError::TooDeep { depth_max: TYPE_DEPTH_MAX });
     }
+
     let part = |part: &Option<Box<proto::DataType>>| read(super::required(part.as_deref(), "a data type")?, depth + 1);
     Ok(match super::required(kind.as_ref(), "the kind of a data type")? {
         Kind::Null(p::Null { type_variation_reference: _ }) => DataType::Null,
@@ -111,7 +111,6 @@ fn parsed_metadata(text: Option<&str>) -> Result<Metadata, PlanError> {
     }
 }
 
-/// Writes a data type.
 #[must_use]
 pub fn data_type_to_proto(data_type: &DataType) -> proto::DataType {
     let boxed = |data_type: &DataType| Some(Box::new(data_type_to_proto(data_type)));
@@ -187,7 +186,6 @@ pub fn data_type_to_proto(data_type: &DataType) -> proto::DataType {
     proto::DataType { kind: Some(kind) }
 }
 
-/// Writes the schema of a relation.
 #[must_use]
 pub fn schema_to_proto(schema: &StructType) -> proto::DataType {
     data_type_to_proto(&DataType::Struct(schema.clone()))

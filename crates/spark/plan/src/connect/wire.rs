@@ -1,4 +1,4 @@
-//! Decoding what a stranger sent: prost recurses as deep as the message nests, so that is measured first.
+//! Decodes untrusted messages. prost recurses as deeply as a message nests, so the depth is measured first.
 
 use bytes::Bytes;
 
@@ -12,7 +12,8 @@ pub fn decode<M: prost::Message + Default>(bytes: Bytes) -> Result<M, PlanError>
     let depth = depth(&bytes).ok_or(PlanError::TooDeep { depth_max: MESSAGE_DEPTH_MAX })?;
     let decode =
         || M::decode(bytes).map_err(|error| PlanError::invalid(format!("the message cannot be read: {error}")));
-    // The usual plan needs no more than a thread has.
+
+    // A typical plan fits on the thread's own stack.
     const USUAL_DEPTH: usize = 32;
     if depth <= USUAL_DEPTH {
         crate::with_stack(decode)
@@ -21,8 +22,8 @@ pub fn decode<M: prost::Message + Default>(bytes: Bytes) -> Result<M, PlanError>
     }
 }
 
-/// How deep a message can nest at most, whatever its schema: every field with a length is read as a message as long as it
-/// looks like one. Each byte is looked at once. Absent beyond [`MESSAGE_DEPTH_MAX`].
+/// Returns an upper bound of a message's depth, or `None` beyond [`MESSAGE_DEPTH_MAX`]. It needs no schema: each
+/// length-delimited field is treated as a message for as long as it parses as one. Each byte is read once.
 fn depth(bytes: &[u8]) -> Option<usize> {
     let mut ends = vec![bytes.len()];
     let mut deepest = 1;
@@ -42,7 +43,7 @@ fn depth(bytes: &[u8]) -> Option<usize> {
                     return None;
                 }
             }
-            // Not a message after all: text or rows.
+            // The field is a string or bytes, not a message.
             None => {
                 at = end;
                 ends.pop();
@@ -90,14 +91,12 @@ fn varint(bytes: &[u8], mut at: usize) -> Option<(u64, usize)> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
     use crate::proto;
     use prost::Message as _;
 
     use super::*;
 
-    /// A message of nested limits, written from the inside out without recursion.
+    /// Encodes nested limits, from the inside out to avoid recursion.
     fn nested(levels: usize) -> Bytes {
         let mut bytes: Vec<u8> = proto::Relation {
             common: None,
@@ -125,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_message_is_an_error() {
+    fn invalid_bytes_are_an_error() {
         assert!(decode::<proto::Relation>(Bytes::from_static(&[0xff; 20])).is_err());
         assert_eq!(depth(b"\n\n\n\n\n\n\n\n\n\n\n\n"), Some(2));
     }

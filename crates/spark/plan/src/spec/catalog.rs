@@ -1,8 +1,8 @@
-//! What can be asked of the catalog.
+//! The operations of the catalog API.
 
 use super::{NameParts, Options, StructType};
 
-/// One question to the catalog, or one change of it. Names are as the user wrote them, split into parts.
+/// A catalog lookup or change. Names are as the user wrote them, split into parts.
 #[derive(Debug, Clone, PartialEq)]
 pub enum CatalogOperation {
     CurrentDatabase,
@@ -93,7 +93,7 @@ pub enum CatalogOperation {
     TableProperties {
         table: NameParts,
     },
-    /// An operation that is the same as a statement of SQL.
+    /// An operation that is equivalent to a SQL statement.
     Statement(Box<super::Statement>),
     Other {
         name: &'static str,

@@ -1,162 +1,127 @@
-//! Expressions: what computes a value from a row or a group.
+//! Unresolved expressions.
 
 use bytes::Bytes;
 
 use super::{DataType, Literal, NameParts, Relation};
 
-/// An unresolved expression.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Expr {
-    /// A constant.
     Literal(Literal),
-    /// A column, or a field of one: which parts are which is for the resolver to find out.
+    /// A column or a nested field. The resolver decides which parts of the name are which.
     Attribute {
-        /// `a.b.c` in parts.
         name: NameParts,
-        /// The relation the client means.
+        /// The relation that the client took the column from.
         plan_id: Option<i64>,
         /// A column of the source's metadata (`_metadata`).
         is_metadata: bool,
     },
     /// `*` or `t.*`.
     Star {
-        /// Of what; empty for everything.
+        /// The qualifier; empty for `*`.
         target: NameParts,
-        /// The relation the client means.
+        /// The relation that the client took the columns from.
         plan_id: Option<i64>,
-        /// Databricks' and Spark 4's `* EXCEPT (..)`.
+        /// The `* EXCEPT (..)` of Databricks and Spark 4.
         except: Vec<NameParts>,
     },
     /// Columns whose name matches a regular expression: ``df.colRegex("`a.*`")``.
     Regex {
-        /// The expression, without the back quotes.
+        /// The regular expression, without its backticks.
         pattern: String,
-        /// The relation the client means.
+        /// The relation that the client took the columns from.
         plan_id: Option<i64>,
     },
     /// A function, operators included: `+` is `Function{name: "+"}`, as Spark's clients send it.
     Function(Function),
-    /// A type conversion.
     Cast {
-        /// The value.
         expr: Box<Expr>,
-        /// The type.
         data_type: DataType,
-        /// What happens when it fails.
         mode: CastMode,
     },
-    /// A name, or several for a generator with several columns.
+    /// An alias. A generator with several columns has several names.
     Alias {
-        /// The value.
         expr: Box<Expr>,
-        /// The names.
         names: Vec<String>,
         /// Metadata as JSON text.
         metadata: Option<String>,
     },
-    /// An order, where an order is asked for.
+    /// A sort key, which is valid only where an ordering is expected.
     SortOrder(Box<SortOrder>),
-    /// A function over a window of rows.
     Window(Box<Window>),
-    /// A field of a struct, an element of an array, a value of a map.
+    /// Access to a struct field, an array element or a map value.
     ExtractValue {
-        /// The struct, array or map.
         child: Box<Expr>,
-        /// The name, index or key.
+        /// The field name, index or key.
         extraction: Box<Expr>,
     },
-    /// A struct with a field set or, without a value, dropped.
+    /// `withField`, or `dropFields` if there is no value.
     UpdateFields {
-        /// The struct.
         child: Box<Expr>,
-        /// The field, dotted.
+        /// The dotted path of the field.
         field: String,
-        /// The value.
         value: Option<Box<Expr>>,
     },
     /// `x -> ..`.
     Lambda {
-        /// The body.
         body: Box<Expr>,
-        /// The names.
         arguments: Vec<String>,
     },
-    /// A name bound by a lambda.
+    /// A reference to a lambda's parameter.
     LambdaVariable {
-        /// The name.
         name: String,
     },
     /// `name => value`.
     NamedArgument {
-        /// The name.
         name: String,
-        /// The value.
         value: Box<Expr>,
     },
-    /// A Python function.
     PythonUdf(Box<PythonUdf>),
-    /// CASE, with the branches in order; also what Connect sends as the function `when`.
+    /// CASE, which Spark Connect sends as the function `when`.
     Case {
-        /// CASE operand WHEN ..; absent for conditions.
+        /// The operand of `CASE operand WHEN value`; `None` if the branches have conditions.
         operand: Option<Box<Expr>>,
-        /// Condition (or value) and result.
+        /// Pairs of a condition or value, and the result.
         branches: Vec<(Expr, Expr)>,
-        /// ELSE.
         otherwise: Option<Box<Expr>>,
     },
-    /// A subquery.
     Subquery {
-        /// Which use.
         kind: SubqueryKind,
-        /// The query.
         query: SubqueryRef,
     },
-    /// A message of an extension.
     Extension(super::Extension),
 }
 
-/// Which use of a subquery.
 #[derive(Debug, Clone, PartialEq)]
 pub enum SubqueryKind {
-    /// One value.
     Scalar,
-    /// Whether there is a row.
     Exists {
-        /// NOT EXISTS.
         negated: bool,
     },
-    /// Whether a row has these values.
     In {
-        /// The values.
         values: Vec<Expr>,
-        /// NOT IN.
         negated: bool,
     },
-    /// A table as an argument.
+    /// A table argument of a function.
     TableArgument,
 }
 
-/// Where the query of a subquery is.
 #[derive(Debug, Clone, PartialEq)]
 pub enum SubqueryRef {
-    /// Here.
     Relation(Box<Relation>),
-    /// In the references of the enclosing [`super::RelationNode::WithRelations`].
+    /// The plan id of a reference of the enclosing [`super::RelationNode::WithRelations`].
     PlanId(i64),
 }
 
-/// A function call.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Function {
-    /// The name, lower case unless the user wrote it otherwise; may be dotted for a user's function.
+    /// The name, normally in lower case. That of a user-defined function keeps its case and may be dotted.
     pub name: String,
-    /// The arguments.
     pub arguments: Vec<Expr>,
     /// `count(DISTINCT x)`.
     pub is_distinct: bool,
-    /// Only functions registered by users are meant.
+    /// Whether only user-defined functions are looked up.
     pub is_user_defined: bool,
-    /// One of Spark's internal functions, not visible to SQL.
+    /// Whether it is one of Spark's internal functions, which SQL cannot call.
     pub is_internal: bool,
     /// SQL's `FILTER (WHERE ..)`.
     pub filter: Option<Box<Expr>>,
@@ -164,85 +129,68 @@ pub struct Function {
     pub ignore_nulls: bool,
 }
 
-/// What happens when a conversion fails.
+/// What a cast does with an invalid value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CastMode {
-    /// As `spark.sql.ansi.enabled` says.
+    /// Follows `spark.sql.ansi.enabled`.
     Session,
-    /// Null, wrap-around: Spark's old way.
+    /// Returns null or wraps around.
     Legacy,
-    /// An error.
+    /// Fails.
     Ansi,
-    /// Null: `try_cast`.
+    /// Returns null, as `try_cast` does.
     Try,
 }
 
-/// By what and in which direction.
 #[derive(Debug, Clone, PartialEq)]
 pub struct SortOrder {
-    /// By what.
     pub child: Expr,
-    /// Smallest first.
     pub ascending: bool,
-    /// Nulls before all values.
     pub nulls_first: bool,
 }
 
-/// A function over a window of rows.
+/// A window function with its OVER clause.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Window {
-    /// The function.
     pub function: Expr,
-    /// PARTITION BY.
     pub partition_by: Vec<Expr>,
-    /// ORDER BY.
     pub order_by: Vec<SortOrder>,
-    /// ROWS or RANGE.
     pub frame: Option<WindowFrame>,
 }
 
-/// The rows around one.
 #[derive(Debug, Clone, PartialEq)]
 pub struct WindowFrame {
-    /// By count of rows; otherwise by the value of the order.
+    /// True for ROWS, false for RANGE.
     pub is_rows: bool,
-    /// From.
     pub lower: FrameBound,
-    /// To.
     pub upper: FrameBound,
 }
 
-/// One end of a window.
 #[derive(Debug, Clone, PartialEq)]
 pub enum FrameBound {
-    /// The row itself.
     CurrentRow,
-    /// The partition's end.
+    /// The start or the end of the partition.
     Unbounded,
-    /// So far away; negative is before.
+    /// An offset from the current row. A negative one is PRECEDING.
     Value(Expr),
 }
 
-/// A Python function as the client pickled it.
+/// A Python function that the client has pickled.
 #[derive(Debug, Clone, PartialEq)]
 pub struct PythonUdf {
-    /// Its name.
     pub name: String,
-    /// Same input, same output.
     pub deterministic: bool,
-    /// Its arguments.
     pub arguments: Vec<Expr>,
-    /// What it returns; absent for streaming functions.
+    /// `None` for the functions of `foreach` and `foreachBatch`.
     pub output_type: Option<DataType>,
-    /// PySpark's number for the kind of function.
+    /// PySpark's `PythonEvalType`.
     pub eval_type: i32,
     /// The pickled function.
     pub command: Bytes,
-    /// `3.11`: the worker must have the same.
+    /// A version such as `3.11`, which the worker's must match.
     pub python_version: String,
-    /// Folders for `sys.path`.
+    /// Directories to add to `sys.path`.
     pub additional_includes: Vec<String>,
-    /// Over distinct values.
     pub is_distinct: bool,
 }
 
@@ -255,7 +203,7 @@ impl PythonUdf {
 }
 
 impl Expr {
-    /// A function call without any of SQL's extras.
+    /// Creates a call without DISTINCT, FILTER or other modifiers.
     #[must_use]
     pub fn function(name: impl Into<String>, arguments: Vec<Expr>) -> Self {
         Self::Function(Function {
@@ -269,13 +217,11 @@ impl Expr {
         })
     }
 
-    /// A column by the parts of its name.
     #[must_use]
     pub fn attribute<S: Into<String>>(name: impl IntoIterator<Item = S>) -> Self {
         Self::Attribute { name: name.into_iter().map(Into::into).collect(), plan_id: None, is_metadata: false }
     }
 
-    /// A value under a name.
     #[must_use]
     pub fn alias(self, name: impl Into<String>) -> Self {
         Self::Alias { expr: Box::new(self), names: vec![name.into()], metadata: None }

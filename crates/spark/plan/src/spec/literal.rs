@@ -1,96 +1,67 @@
-//! Constants with their types.
+//! Typed literals.
 
 use bytes::Bytes;
 
 use super::{DataType, StructType};
 
-/// A constant.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Literal {
-    /// NULL of a type; `DataType::Null` if none was given.
+    /// NULL of a type, which is `DataType::Null` if none was given.
     Null(DataType),
-    /// Bytes.
     Binary(Bytes),
-    /// A truth value.
     Boolean(bool),
-    /// TINYINT.
     Byte(i8),
-    /// SMALLINT.
     Short(i16),
-    /// INT.
     Integer(i32),
-    /// BIGINT.
     Long(i64),
-    /// FLOAT.
     Float(f32),
-    /// DOUBLE.
     Double(f64),
-    /// DECIMAL: `unscaled * 10^-scale`.
+    /// The value `unscaled * 10^-scale`. The precision is at most 38.
     Decimal {
-        /// All digits.
         unscaled: i128,
-        /// How many digits the type holds, at most 38.
         precision: u8,
-        /// How many of them are behind the point.
         scale: i8,
     },
-    /// Text.
     String(String),
     /// Days since 1970-01-01.
     Date(i32),
     /// Microseconds since 1970-01-01 UTC.
     Timestamp(i64),
-    /// Microseconds since 1970-01-01 without a zone.
+    /// Microseconds since 1970-01-01, without a time zone.
     TimestampNtz(i64),
-    /// A timestamp in SQL text without a zone of its own: to be read in the session's zone.
+    /// A timestamp from SQL text that has no time zone, and so is read in the session's.
     TimestampText(String),
-    /// Nanoseconds since midnight.
+    /// Nanoseconds since midnight. `precision` is the number of fractional digits.
     Time {
-        /// Nanoseconds.
         nanos: i64,
-        /// Digits behind the second.
         precision: u8,
     },
-    /// INTERVAL of mixed units.
+    /// An interval that mixes months with smaller units.
     CalendarInterval {
-        /// Months.
         months: i32,
-        /// Days.
         days: i32,
-        /// Microseconds.
         microseconds: i64,
     },
     /// INTERVAL YEAR TO MONTH, in months.
     YearMonthInterval(i32),
     /// INTERVAL DAY TO SECOND, in microseconds.
     DayTimeInterval(i64),
-    /// ARRAY.
     Array {
-        /// The type of the elements.
         element_type: DataType,
-        /// The elements.
         elements: Vec<Literal>,
     },
-    /// MAP.
     Map {
-        /// The type of the keys.
         key_type: DataType,
-        /// The type of the values.
         value_type: DataType,
-        /// Key and value.
         entries: Vec<(Literal, Literal)>,
     },
-    /// STRUCT.
     Struct {
-        /// The fields.
         struct_type: StructType,
-        /// One value for each.
         values: Vec<Literal>,
     },
 }
 
 impl Literal {
-    /// The type of the constant.
     #[must_use]
     pub fn data_type(&self) -> DataType {
         match self {
@@ -119,7 +90,7 @@ impl Literal {
     }
 }
 
-/// `-12.50` as a decimal of its own precision and scale, or of the given ones.
+/// Parses a decimal such as `-12.50`. Without `precision_and_scale`, both are derived from the text.
 pub(crate) fn parse_decimal(text: &str, precision_and_scale: Option<(i32, i32)>) -> Option<Literal> {
     let (mantissa, exponent) = match text.split_once(['e', 'E']) {
         Some((mantissa, exponent)) => (mantissa, exponent.parse::<i32>().ok()?),
@@ -130,12 +101,15 @@ pub(crate) fn parse_decimal(text: &str, precision_and_scale: Option<(i32, i32)>)
         b'+' => (false, &mantissa[1..]),
         _ => (false, mantissa),
     };
-    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    if whole.is_empty() && fraction.is_empty() || !(whole.bytes().chain(fraction.bytes())).all(|b| b.is_ascii_digit()) {
+    let (integer, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+    if integer.is_empty() && fraction.is_empty()
+        || !(integer.bytes().chain(fraction.bytes())).all(|b| b.is_ascii_digit())
+    {
         return None;
     }
+
     let mut unscaled: i128 = 0;
-    for digit in whole.bytes().chain(fraction.bytes()) {
+    for digit in integer.bytes().chain(fraction.bytes()) {
         unscaled = unscaled.checked_mul(10)?.checked_add(i128::from(digit - b'0'))?;
     }
     let mut scale = i32::try_from(fraction.len()).ok()?.checked_sub(exponent)?;
@@ -143,23 +117,25 @@ pub(crate) fn parse_decimal(text: &str, precision_and_scale: Option<(i32, i32)>)
         unscaled = unscaled.checked_mul(10)?;
         scale += 1;
     }
+
     let precision = match precision_and_scale {
         None => i32::try_from(unscaled.to_string().len()).ok()?.max(scale),
-        Some((precision, wanted)) => {
-            while scale < wanted {
+        Some((precision, target_scale)) => {
+            while scale < target_scale {
                 unscaled = unscaled.checked_mul(10)?;
                 scale += 1;
             }
-            while scale > wanted && unscaled % 10 == 0 {
+            while scale > target_scale && unscaled % 10 == 0 {
                 unscaled /= 10;
                 scale -= 1;
             }
-            if scale > wanted {
+            if scale > target_scale {
                 return None;
             }
             precision
         }
     };
+
     let precision = u8::try_from(precision).ok().filter(|p| (1..=38).contains(p))?;
     let scale = i8::try_from(scale).ok().filter(|s| *s <= 38)?;
     if unscaled.to_string().len() > 38 {

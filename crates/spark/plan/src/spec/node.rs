@@ -1,9 +1,9 @@
-//! What every kind of relation can be asked: its input, its expressions and its name.
+//! Accessors for the input, the expressions and the name of any relation.
 
 use super::{Expr, Relation, RelationNode, Statistic};
 
 impl RelationNode {
-    /// The input of a node that transforms the rows of a single one.
+    /// The input of a unary node.
     #[must_use]
     pub fn input(&self) -> Option<&Relation> {
         match self {

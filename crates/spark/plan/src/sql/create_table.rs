@@ -1,4 +1,4 @@
-//! CREATE TABLE with its clauses in any order, as Spark takes them and sqlparser does not.
+//! A parser for CREATE TABLE. Spark accepts its clauses in any order; sqlparser does not.
 
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -12,14 +12,14 @@ use crate::{
     types::schema_from_ddl,
 };
 
-/// Where Delta keeps the expression by which a column is generated.
+/// Delta's metadata key for the expression of a generated column.
 const GENERATED: &str = "delta.generationExpression";
-/// Where Spark keeps a column's default.
+/// Spark's metadata key for a column's default.
 const DEFAULT: &str = "CURRENT_DEFAULT";
 /// The words that end a column's type.
 const COLUMN_CLAUSES: &[&str] = &["NOT", "NULL", "COMMENT", "GENERATED", "DEFAULT"];
 
-/// A CREATE TABLE and the tokens of its query; none if the text is another statement.
+/// Returns `None` if the text is not a CREATE TABLE statement.
 pub(super) fn parse(
     text: &str,
     tokens: &[TokenWithSpan],
@@ -57,8 +57,8 @@ impl Clauses<'_> {
         found
     }
 
-    fn sign(&mut self, sign: &Token) -> bool {
-        let found = self.token(self.at) == sign;
+    fn skip_token(&mut self, token: &Token) -> bool {
+        let found = self.token(self.at) == token;
         self.at += usize::from(found);
         found
     }
@@ -74,8 +74,8 @@ impl Clauses<'_> {
         }
     }
 
-    fn expect(&mut self, sign: &Token) -> Result<(), PlanError> {
-        if self.sign(sign) { Ok(()) } else { self.error(&format!("expected '{sign}'")) }
+    fn expect(&mut self, token: &Token) -> Result<(), PlanError> {
+        if self.skip_token(token) { Ok(()) } else { self.error(&format!("expected '{token}'")) }
     }
 
     fn word(&mut self) -> Result<String, PlanError> {
@@ -87,7 +87,7 @@ impl Clauses<'_> {
 
     fn name(&mut self) -> Result<Vec<String>, PlanError> {
         let mut name = vec![self.word()?];
-        while self.sign(&Token::Period) {
+        while self.skip_token(&Token::Period) {
             name.push(self.word()?);
         }
         Ok(name)
@@ -95,7 +95,7 @@ impl Clauses<'_> {
 
     fn literal(&mut self) -> Result<String, PlanError> {
         let (Token::SingleQuotedString(text) | Token::DoubleQuotedString(text)) = self.token(self.at) else {
-            return self.error("expected a text");
+            return self.error("expected a string");
         };
         let text = text.clone();
         self.at += 1;
@@ -120,10 +120,12 @@ impl Clauses<'_> {
                 _ => SaveMode::ErrorIfExists,
             },
         };
-        if self.sign(&Token::LParen) {
+
+        if self.skip_token(&Token::LParen) {
             table.schema = Some(StructType::new(self.columns()?));
         }
         while self.clause(&mut table)? {}
+
         if !matches!(self.token(self.at), Token::EOF | Token::SemiColon) {
             let has_as = self.skip("AS");
             let is_query = ["SELECT", "WITH", "VALUES", "FROM", "TABLE"].iter().any(|word| self.is(self.at, word));
@@ -136,7 +138,7 @@ impl Clauses<'_> {
         Ok(table)
     }
 
-    /// The next clause; false if there is none.
+    /// Parses the next clause. Returns false if there is none.
     fn clause(&mut self, table: &mut CreateTable) -> Result<bool, PlanError> {
         if self.skip("USING") {
             table.provider = Some(self.name()?.join("."));
@@ -165,7 +167,7 @@ impl Clauses<'_> {
         Ok(true)
     }
 
-    /// Names of columns, or whole columns, which then belong to the table besides those declared.
+    /// Parses column names, or column definitions, which are then added to the table's schema.
     fn partitioning(&mut self, table: &mut CreateTable) -> Result<(), PlanError> {
         let start = self.at;
         loop {
@@ -181,13 +183,13 @@ impl Clauses<'_> {
                     return Ok(());
                 }
             }
-            if !self.sign(&Token::Comma) {
+            if !self.skip_token(&Token::Comma) {
                 return self.expect(&Token::RParen);
             }
         }
     }
 
-    /// `('a.b' = 'c', d = 1, e 'f')`.
+    /// Parses a list such as `('a.b' = 'c', d = 1, e 'f')`.
     fn properties(&mut self) -> Result<Vec<(String, String)>, PlanError> {
         self.expect(&Token::LParen)?;
         let mut all = Vec::new();
@@ -196,18 +198,18 @@ impl Clauses<'_> {
                 Token::Word(_) => self.name()?.join("."),
                 _ => self.literal()?,
             };
-            self.sign(&Token::Eq);
+            self.skip_token(&Token::Eq);
             all.push((key, self.value()?));
-            if !self.sign(&Token::Comma) {
+            if !self.skip_token(&Token::Comma) {
                 self.expect(&Token::RParen)?;
                 return Ok(all);
             }
         }
     }
 
-    /// A text, a number, or a word such as `true`.
+    /// Parses a string, a number, or a word such as `true`.
     fn value(&mut self) -> Result<String, PlanError> {
-        let sign = if self.sign(&Token::Minus) { "-" } else { "" };
+        let sign = if self.skip_token(&Token::Minus) { "-" } else { "" };
         match self.token(self.at).clone() {
             Token::Number(number, _) => {
                 self.at += 1;
@@ -218,7 +220,7 @@ impl Clauses<'_> {
         }
     }
 
-    /// Declared columns up to the closing parenthesis, which is taken too.
+    /// Parses column definitions and the closing parenthesis.
     fn columns(&mut self) -> Result<Vec<StructField>, PlanError> {
         let mut columns = Vec::new();
         loop {
@@ -231,7 +233,7 @@ impl Clauses<'_> {
                     Token::Comma | Token::RParen if is_outside => break,
                     Token::LParen => parentheses += 1,
                     Token::RParen => parentheses -= 1,
-                    // Within parentheses these compare.
+                    // Within parentheses, `<` and `>` are comparisons.
                     Token::Lt if parentheses == 0 => angles += 1,
                     Token::Gt if parentheses == 0 => angles -= 1,
                     Token::ShiftRight if parentheses == 0 => angles -= 2,
@@ -243,15 +245,17 @@ impl Clauses<'_> {
                 }
                 self.at += 1;
             }
+
             columns.push(self.column(start, &clauses)?);
-            if !self.sign(&Token::Comma) {
+            if !self.skip_token(&Token::Comma) {
                 self.expect(&Token::RParen)?;
                 return Ok(columns);
             }
         }
     }
 
-    /// A column from its first token to here; `clauses` are the places of the words behind its type.
+    /// Builds the column whose tokens run from `start` to the current one. `clauses` are the keywords after its type,
+    /// with their token indexes.
     fn column(&self, start: usize, clauses: &[(&str, usize)]) -> Result<StructField, PlanError> {
         let mut ddl = self.text[self.offset(start)..self.offset(clauses.first().map_or(self.at, |c| c.1))].to_owned();
         let (mut generated, mut default) = (None, None);
@@ -261,7 +265,7 @@ impl Clauses<'_> {
             match *clause {
                 "GENERATED" => generated = Some(self.generated(*at, end)?),
                 "DEFAULT" => default = Some(text["DEFAULT".len()..].trim().to_owned()),
-                // The NULL of NOT NULL and of DEFAULT NULL.
+                // The NULL of DEFAULT NULL. That of NOT NULL goes to the DDL parser.
                 "NULL" if i > 0 && clauses[i - 1].1 + 1 == *at && clauses[i - 1].0 == "DEFAULT" => {
                     default = Some("NULL".to_owned());
                 }
@@ -271,11 +275,12 @@ impl Clauses<'_> {
                 }
             }
         }
+
         let mut fields = schema_from_ddl(&ddl)?.fields;
         let (Some(mut field), true) = (fields.pop(), fields.is_empty()) else { return self.error("expected a column") };
         for (key, sql) in [(GENERATED, generated), (DEFAULT, default)] {
             if let Some(sql) = sql {
-                // It must at least be an expression.
+                // Check the syntax of the expression.
                 super::expression(&sql)?;
                 field.metadata.insert(key.to_owned(), sql.into());
             }
@@ -283,7 +288,7 @@ impl Clauses<'_> {
         Ok(field)
     }
 
-    /// The expression of `GENERATED ALWAYS AS (..)`.
+    /// Returns the expression of `GENERATED ALWAYS AS (..)`.
     fn generated(&self, at: usize, end: usize) -> Result<String, PlanError> {
         let is_expression =
             self.is(at + 1, "ALWAYS") && self.is(at + 2, "AS") && self.token(at + 3) == &Token::LParen && end > at + 5;

@@ -12,10 +12,10 @@ use crate::{
     spec::{Expr, MergeAction, MergeActionKind, MergeIntoTable, NameParts, Statement},
 };
 
-/// Stands for the star of `UPDATE SET *` and `INSERT *`, which sqlparser does not know, as the name of a column.
+/// A column name that replaces the star of `UPDATE SET *` and `INSERT *`, which sqlparser does not support.
 const STAR: &str = "\u{1}*";
 
-/// The tokens of a MERGE with its stars as something that the parser takes.
+/// Rewrites the stars of a MERGE to syntax that sqlparser accepts.
 pub(super) fn with_stars(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let is_merge = tokens.iter().find_map(|token| match &token.token {
         Token::Whitespace(_) => None,
@@ -25,22 +25,24 @@ pub(super) fn with_stars(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     if is_merge != Some(true) {
         return tokens;
     }
+
     let mut out: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
     let mut last = Keyword::NoKeyword;
     for token in tokens {
         let span = token.span;
-        let put = |token| TokenWithSpan { token, span };
+        let with_span = |token| TokenWithSpan { token, span };
         match &token.token {
             Token::Whitespace(_) => {}
             Token::Mul if matches!(last, Keyword::SET | Keyword::INSERT) => {
                 let name = Token::make_word(STAR, Some('`'));
                 let one = || Token::Number("1".to_owned(), false);
                 if last == Keyword::SET {
-                    out.extend([name, Token::Eq, one()].map(put));
+                    out.extend([name, Token::Eq, one()].map(with_span));
                 } else {
                     let values = Token::make_word("VALUES", None);
                     out.extend(
-                        [Token::LParen, name, Token::RParen, values, Token::LParen, one(), Token::RParen].map(put),
+                        [Token::LParen, name, Token::RParen, values, Token::LParen, one(), Token::RParen]
+                            .map(with_span),
                     );
                 }
                 last = Keyword::NoKeyword;
@@ -54,7 +56,7 @@ pub(super) fn with_stars(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     out
 }
 
-/// The tokens without the middle words of `MERGE WITH SCHEMA EVOLUTION INTO`, and whether they were there.
+/// Removes `WITH SCHEMA EVOLUTION` after MERGE. Returns whether it was there.
 pub(super) fn without_schema_evolution(mut tokens: Vec<TokenWithSpan>) -> (Vec<TokenWithSpan>, bool) {
     let words = tokens.iter().enumerate().filter(|(_, token)| !matches!(token.token, Token::Whitespace(_)));
     let is_word =
@@ -69,7 +71,7 @@ pub(super) fn without_schema_evolution(mut tokens: Vec<TokenWithSpan>) -> (Vec<T
     (tokens, true)
 }
 
-/// A table by name and what the rest of the statement calls it.
+/// Returns the name and the alias of the target table.
 fn table(factor: &TableFactor) -> Result<(NameParts, Option<String>), PlanError> {
     match factor {
         TableFactor::Table { name, alias, args: None, version: None, .. } => {
@@ -85,6 +87,7 @@ impl Lower<'_> {
             return Err(PlanError::unsupported("INSERT into anything but a table"));
         };
         let Some(source) = &insert.source else { return Err(PlanError::unsupported("INSERT without rows")) };
+
         let mut partition = Vec::new();
         for part in insert.partitioned.iter().flatten() {
             partition.push(match self.expr(part)? {
@@ -96,6 +99,7 @@ impl Lower<'_> {
                 _ => return Err(PlanError::unsupported("this form of PARTITION")),
             });
         }
+
         let mut columns: Vec<String> =
             insert.columns.iter().map(|column| Ok(object_name(column)?.join("."))).collect::<Result<_, PlanError>>()?;
         columns.extend(insert.after_columns.iter().map(|column| column.value.clone()));
@@ -154,15 +158,16 @@ impl Lower<'_> {
             not_matched_by_source: Vec::new(),
             with_schema_evolution: false,
         };
+
         for clause in &merge.clauses {
             let condition = clause.predicate.as_ref().map(|condition| self.expr(condition)).transpose()?;
             let action = MergeAction { condition, kind: self.merge_action(&clause.action)? };
-            let is_last_kind = lowered.not_matched_by_source.is_empty();
+            let has_no_by_source_clause = lowered.not_matched_by_source.is_empty();
             match clause.clause_kind {
-                MergeClauseKind::Matched if is_last_kind && lowered.not_matched.is_empty() => {
+                MergeClauseKind::Matched if has_no_by_source_clause && lowered.not_matched.is_empty() => {
                     lowered.matched.push(action);
                 }
-                MergeClauseKind::NotMatched | MergeClauseKind::NotMatchedByTarget if is_last_kind => {
+                MergeClauseKind::NotMatched | MergeClauseKind::NotMatchedByTarget if has_no_by_source_clause => {
                     lowered.not_matched.push(action);
                 }
                 MergeClauseKind::NotMatchedBySource => lowered.not_matched_by_source.push(action),
@@ -195,6 +200,7 @@ impl Lower<'_> {
                 let [values] = values.rows.as_slice() else {
                     return Err(PlanError::unsupported("an INSERT of a MERGE with several rows"));
                 };
+
                 if matches!(names.as_slice(), [name] if is_star(name)) {
                     return Ok(MergeActionKind::InsertStar);
                 }

@@ -1,4 +1,4 @@
-//! Expressions of SQL text.
+//! Lowers SQL expressions.
 
 use sqlparser::ast::{
     self, AccessExpr, BinaryOperator, DuplicateTreatment, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
@@ -31,7 +31,7 @@ fn not(expr: Expr) -> Expr {
     Expr::function("not", vec![expr])
 }
 
-/// `(a, b)`: a struct that the user did not call by name.
+/// Builds the struct for `(a, b)`. The call is marked internal because the user did not write `struct`.
 fn row(values: Vec<Expr>) -> Expr {
     match Expr::function("struct", values) {
         Expr::Function(call) => Expr::Function(Function { is_internal: true, ..call }),
@@ -78,7 +78,7 @@ impl Lower<'_> {
 
     pub(super) fn expr(&mut self, expr: &ast::Expr) -> Lowered {
         self.depth.enter()?;
-        let lowered = crate::with_stack(|| self.expr_here(expr))?;
+        let lowered = crate::with_stack(|| self.lower_expr(expr))?;
         self.depth.leave();
         Ok(lowered)
     }
@@ -92,7 +92,7 @@ impl Lower<'_> {
         Ok(Expr::function(name, arguments))
     }
 
-    fn expr_here(&mut self, expr: &ast::Expr) -> Lowered {
+    fn lower_expr(&mut self, expr: &ast::Expr) -> Lowered {
         use ast::Expr as E;
         Ok(match expr {
             E::Identifier(ident) => self.name(vec![ident.value.clone()]),
@@ -131,10 +131,10 @@ impl Lower<'_> {
             }
             E::BinaryOp { left, op, right } => self.binary(left, op, right)?,
             E::Like { negated, any, expr, pattern, escape_char } => {
-                self.likes("like", *any, *negated, expr, pattern, escape_char.as_ref())?
+                self.like_any_or_all("like", *any, *negated, expr, pattern, escape_char.as_ref())?
             }
             E::ILike { negated, any, expr, pattern, escape_char } => {
-                self.likes("ilike", *any, *negated, expr, pattern, escape_char.as_ref())?
+                self.like_any_or_all("ilike", *any, *negated, expr, pattern, escape_char.as_ref())?
             }
             E::RLike { negated, expr, pattern, .. } => not_if(*negated, self.call("rlike", &[expr, pattern])?),
             E::UnaryOp { op, expr } => self.unary(*op, expr)?,
@@ -146,24 +146,17 @@ impl Lower<'_> {
                     ast::CastKind::TryCast | ast::CastKind::SafeCast => CastMode::Try,
                 },
             },
-
             E::Nested(inner) => self.expr(inner)?,
             E::Value(value) => self.value(&value.value)?,
             E::TypedString(typed) => self.typed_string(typed)?,
             E::Function(function) => self.function(function)?,
             E::Case { operand, conditions, else_result, .. } => Expr::Case {
-                operand: match operand {
-                    Some(operand) => Some(self.boxed(operand)?),
-                    None => None,
-                },
+                operand: operand.as_deref().map(|operand| self.boxed(operand)).transpose()?,
                 branches: conditions
                     .iter()
                     .map(|when| Ok((self.expr(&when.condition)?, self.expr(&when.result)?)))
                     .collect::<Result<_, PlanError>>()?,
-                otherwise: match else_result {
-                    Some(otherwise) => Some(self.boxed(otherwise)?),
-                    None => None,
-                },
+                otherwise: else_result.as_deref().map(|otherwise| self.boxed(otherwise)).transpose()?,
             },
             E::Exists { subquery, negated } => Expr::Subquery {
                 kind: SubqueryKind::Exists { negated: *negated },
@@ -187,7 +180,7 @@ impl Lower<'_> {
         })
     }
 
-    /// A column, or what a lambda binds.
+    /// Lowers a name to a lambda variable if one is in scope, and otherwise to a column.
     fn name(&self, mut name: NameParts) -> Expr {
         match name.first() {
             Some(first) if self.lambda_names.iter().any(|bound| bound.eq_ignore_ascii_case(first)) => {
@@ -207,7 +200,7 @@ impl Lower<'_> {
         for access in chain {
             let extraction = match access {
                 AccessExpr::Dot(ast::Expr::Identifier(field)) => {
-                    // `a.b` keeps its parts together: which of them is a table's name is not known yet.
+                    // `a.b` stays one name, because only the resolver knows which part is a table.
                     if let Expr::Attribute { name, .. } = &mut expr {
                         name.push(field.value.clone());
                         continue;
@@ -232,8 +225,8 @@ impl Lower<'_> {
         Ok(Expr::function("<=>", vec![self.expr(expr)?, Expr::Literal(Literal::Boolean(value))]))
     }
 
-    /// LIKE, or LIKE ANY and LIKE ALL over patterns in brackets, of which NOT LIKE ANY takes those that do not match.
-    fn likes(
+    /// Lowers LIKE, and LIKE ANY and LIKE ALL with a list of patterns. NOT negates each match, not the combined result.
+    fn like_any_or_all(
         &mut self,
         name: &str,
         any: bool,
@@ -256,14 +249,16 @@ impl Lower<'_> {
             }
             pattern => return Ok(not_if(negated, self.like(name, expr, pattern, escape)?)),
         };
-        // Spark has functions of its own only for lists of strings.
-        let is_string = |pattern: &&ast::Expr| matches!(pattern, ast::Expr::Value(own) if own.value.clone().into_string().is_some());
+
+        // Spark has dedicated functions only for lists of string literals.
+        let is_string = |pattern: &&ast::Expr| matches!(pattern, ast::Expr::Value(literal) if literal.value.clone().into_string().is_some());
         if escape.is_some() || !patterns.iter().all(is_string) {
             let each = patterns.into_iter().map(|pattern| Ok(not_if(negated, self.like(name, expr, pattern, escape)?)));
             let join = |a, b| Expr::function(if any { "or" } else { "and" }, vec![a, b]);
             let all = chain::balanced(each.collect::<Result<_, PlanError>>()?, &join);
             return all.ok_or_else(|| PlanError::unsupported("LIKE ANY without a pattern"));
         }
+
         let mut arguments = Vec::new();
         for argument in std::iter::once(expr).chain(patterns) {
             let argument = self.expr(argument)?;
@@ -289,7 +284,7 @@ impl Lower<'_> {
         Ok(Expr::function(name, arguments))
     }
 
-    /// A chain of one operator as a balanced tree of calls.
+    /// Lowers a chain of one operator to a balanced tree of calls.
     fn chain(&mut self, name: &str, op: &BinaryOperator, chain: &ast::Expr) -> Lowered {
         let operands = operands(op, chain).into_iter().map(|operand| self.expr(operand)).collect::<Result<_, _>>()?;
         let tree = chain::balanced(operands, &|left, right| Expr::function(name, vec![left, right]));
@@ -378,7 +373,7 @@ impl Lower<'_> {
         let (Value::SingleQuotedString(text) | Value::DoubleQuotedString(text)) = &typed.value.value else {
             return Err(PlanError::unsupported(format!("the literal {typed}")));
         };
-        // A literal that is wrong is an error whatever the session's mode.
+        // An invalid typed literal is an error even without ANSI mode.
         Ok(Expr::Cast {
             expr: Box::new(string(text.clone())),
             data_type: data_type_of(&typed.data_type)?,
@@ -392,9 +387,9 @@ impl Lower<'_> {
                 value: Value::Number(text, _) | Value::SingleQuotedString(text) | Value::DoubleQuotedString(text),
                 ..
             }) => Some(text.clone()),
-
             _ => None,
         };
+
         let literal = value.and_then(|value| match (&interval.leading_field, &interval.last_field) {
             (Some(from), Some(to)) => {
                 let data_type = types::ddl::single_type(&format!("interval {from} to {to}")).ok()?;
@@ -402,7 +397,8 @@ impl Lower<'_> {
             }
             _ => interval::typed_literal(&value),
         });
-        // The cast holds the interval's fields.
+
+        // The cast carries the interval's fields.
         literal
             .map(|(literal, data_type)| Expr::Cast {
                 expr: Box::new(Expr::Literal(literal)),
@@ -438,6 +434,7 @@ impl Lower<'_> {
             ignore_nulls: false,
         };
         let mut ignore_nulls = function.null_treatment == Some(NullTreatment::IgnoreNulls);
+
         match &function.args {
             FunctionArguments::None => {}
             FunctionArguments::Subquery(_) => {
@@ -458,11 +455,13 @@ impl Lower<'_> {
                 }
             }
         }
+
         if function.null_treatment == Some(NullTreatment::RespectNulls)
             && (lowered.name.starts_with("collect_") || lowered.name == "array_agg")
         {
             return Err(PlanError::unsupported(format!("RESPECT NULLS of {}", lowered.name)));
         }
+
         lowered
             .arguments
             .extend(self.orders(&function.within_group)?.into_iter().map(|order| Expr::SortOrder(Box::new(order))));
@@ -471,17 +470,19 @@ impl Lower<'_> {
             [unit, _, _],
         ) = (&*lowered.name, lowered.arguments.as_mut_slice())
         {
-            // The unit is a word, not a column.
+            // The unit is a keyword, not a column.
             if let Expr::Attribute { name, .. } = unit {
                 *unit = string(name.join("."));
             }
             let name = if lowered.name.ends_with("add") { "timestampadd" } else { "timestampdiff" };
             name.clone_into(&mut lowered.name);
         }
+
         lowered.ignore_nulls = ignore_nulls;
         if let Some(filter) = &function.filter {
             lowered.filter = Some(self.boxed(filter)?);
         }
+
         let call = Expr::Function(lowered);
         match &function.over {
             None => Ok(call),
@@ -502,6 +503,7 @@ impl Lower<'_> {
             FunctionArg::Named { name, arg, .. } => (Some(name.value.clone()), arg),
             FunctionArg::ExprNamed { name, arg, .. } => (Some(name.to_string()), arg),
         };
+
         let value = match value {
             FunctionArgExpr::Expr(expr) => self.expr(expr)?,
             FunctionArgExpr::QualifiedWildcard(target) => {
@@ -522,6 +524,7 @@ impl Lower<'_> {
         if let Some(name) = &spec.window_name {
             return Err(PlanError::unsupported(format!("a window based on {name}")));
         }
+
         let frame = match &spec.window_frame {
             None => None,
             Some(frame) => Some(WindowFrame {
@@ -537,6 +540,7 @@ impl Lower<'_> {
                 },
             }),
         };
+
         Ok(Expr::Window(Box::new(Window {
             function,
             partition_by: self.exprs(&spec.partition_by)?,
@@ -573,7 +577,7 @@ impl Lower<'_> {
     }
 }
 
-/// `* EXCEPT (a, b)`.
+/// Returns the columns of `* EXCEPT (a, b)`.
 fn except(options: &WildcardAdditionalOptions) -> Result<Vec<NameParts>, PlanError> {
     if options.opt_ilike.is_some() || options.opt_replace.is_some() || options.opt_rename.is_some() {
         return Err(PlanError::unsupported(format!("*{options}")));
@@ -596,7 +600,8 @@ pub(super) fn object_name(name: &ast::ObjectName) -> Result<NameParts, PlanError
         .collect()
 }
 
-/// sqlparser's types and ours have a form in common, SQL, but for maps and what may hold one.
+/// Converts a type through its SQL text. Maps do not print in Spark's syntax, so nested types are converted
+/// structurally.
 pub(super) fn data_type_of(data_type: &ast::DataType) -> Result<DataType, PlanError> {
     Ok(match data_type {
         ast::DataType::Map(key, value) => DataType::map(data_type_of(key)?, data_type_of(value)?, true),
@@ -618,7 +623,7 @@ pub(super) fn data_type_of(data_type: &ast::DataType) -> Result<DataType, PlanEr
     })
 }
 
-/// A text short enough for a message.
+/// Truncates text for an error message.
 fn shortened(text: &str) -> String {
     const CHARS_MAX: usize = 100;
     if text.chars().count() > CHARS_MAX {

@@ -8,16 +8,17 @@ use crate::{
     spec::{Expr, GroupKind},
 };
 
-/// The most grouping sets of one query.
+/// The maximum number of grouping sets in one query.
 const SETS_MAX: usize = 4096;
 
 impl Lower<'_> {
-    /// GROUP BY, or nothing.
+    /// Lowers GROUP BY. Returns `None` if the query has none.
     pub(super) fn groups(&mut self, group_by: &GroupByExpr) -> Result<Option<(GroupKind, Vec<Expr>)>, PlanError> {
         let GroupByExpr::Expressions(exprs, modifiers) = group_by else {
-            // Everything that is selected and no aggregate; a column of that name comes first.
+            // GROUP BY ALL groups by every select item that is not an aggregate, unless there is a column named `all`.
             return Ok(Some((GroupKind::GroupBy, vec![Expr::attribute(["all"])])));
         };
+
         let has_sets =
             exprs.iter().any(|e| matches!(e, ast::Expr::Rollup(_) | ast::Expr::Cube(_) | ast::Expr::GroupingSets(_)));
         Ok(Some(match (exprs.as_slice(), modifiers.as_slice()) {
@@ -36,7 +37,7 @@ impl Lower<'_> {
         }))
     }
 
-    /// Every combination of one set of each element.
+    /// Builds the cross product of the grouping sets of all elements.
     fn grouping_sets(
         &mut self,
         keys: &[ast::Expr],
@@ -50,11 +51,13 @@ impl Lower<'_> {
                 }
                 other => vec![vec![self.expr(other)?]],
             };
+
             for key in parts.iter().flatten() {
                 if !keys.contains(key) {
                     keys.push(key.clone());
                 }
             }
+
             all = match element {
                 ast::Expr::Cube(_) => {
                     parts.into_iter().try_fold(all, |all, part| product(&all, &[part, Vec::new()]))?

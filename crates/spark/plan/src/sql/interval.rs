@@ -6,7 +6,7 @@ use crate::spec::{DataType, Literal};
 const SECOND: i64 = 1_000_000;
 const DAY: i64 = 86_400 * SECOND;
 
-/// An interval in its three parts.
+/// The components of an interval.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Parts {
     months: i64,
@@ -25,6 +25,7 @@ impl Parts {
             self.units |= 1 << 5;
             return Some(());
         }
+
         let number: i64 = number.trim_start_matches('+').parse().ok()?;
         let (field, factor) = match unit {
             "year" | "yr" => (&mut self.months, 12),
@@ -39,6 +40,7 @@ impl Parts {
             "microsecond" | "us" | "usec" => (&mut self.microseconds, 1),
             _ => return None,
         };
+
         *field = field.checked_add(number.checked_mul(factor)?)?;
         self.units |= 1
             << match unit {
@@ -66,30 +68,30 @@ impl Parts {
     }
 }
 
-/// `-1.5` seconds in microseconds.
+/// Converts seconds, such as `-1.5`, to microseconds.
 fn seconds(text: &str) -> Option<i64> {
     let (negative, digits) = match text.strip_prefix('-') {
         Some(digits) => (true, digits),
         None => (false, text.strip_prefix('+').unwrap_or(text)),
     };
-    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+    let (integer, fraction) = digits.split_once('.').unwrap_or((digits, ""));
     if fraction.len() > 9 || !fraction.bytes().all(|b| b.is_ascii_digit()) {
         return None;
     }
-    let whole: i64 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
+    let integer: i64 = if integer.is_empty() { 0 } else { integer.parse().ok()? };
     let fraction: i64 = format!("{fraction:0<6}")[..6].parse().ok()?;
-    let value = whole.checked_mul(SECOND)?.checked_add(fraction)?;
+    let value = integer.checked_mul(SECOND)?.checked_add(fraction)?;
     Some(if negative { -value } else { value })
 }
 
-/// `1 day 2 hours`, with or without the word `interval` before it.
-fn of_words(text: &str) -> Option<Parts> {
+/// Parses text such as `1 day 2 hours`, optionally preceded by `interval`.
+fn parse_units(text: &str) -> Option<Parts> {
     let mut parts = Parts::default();
     let mut words = text.split_whitespace().peekable();
     words.next_if(|word| word.eq_ignore_ascii_case("interval"));
     words.peek()?;
     while let Some(word) = words.next() {
-        // `10s` and `- 3 days` occur in programs.
+        // Programs also write `10s` and `- 3 days`.
         let number = match word {
             "-" | "+" => format!("{word}{}", words.next()?),
             word => word.to_owned(),
@@ -102,14 +104,14 @@ fn of_words(text: &str) -> Option<Parts> {
     Some(parts)
 }
 
-/// The text of `INTERVAL '..'`.
+/// Parses the string of `INTERVAL '..'`.
 pub(super) fn literal(text: &str) -> Option<Literal> {
-    of_words(text)?.literal()
+    parse_units(text)?.literal()
 }
 
-/// The same with its type, whose fields are the units that the text has.
+/// Like [`literal`], and also returns the type, whose fields span the units in the text.
 pub(super) fn typed_literal(text: &str) -> Option<(Literal, DataType)> {
-    let parts = of_words(text)?;
+    let parts = parse_units(text)?;
     let data_type = match (parts.units.trailing_zeros() as u8, parts.units.checked_ilog2()? as u8) {
         (start, end @ ..2) => DataType::YearMonthInterval { start, end },
         (start @ 2.., end) => DataType::DayTimeInterval { start: start - 2, end: end - 2 },
@@ -118,10 +120,11 @@ pub(super) fn typed_literal(text: &str) -> Option<(Literal, DataType)> {
     Some((parts.literal()?, data_type))
 }
 
-/// Text as an interval of a type: `1 02:03` or `INTERVAL '1 02:03' DAY TO MINUTE`, and words for a calendar interval.
+/// Parses text as an interval of the given type: `1 02:03` or `INTERVAL '1 02:03' DAY TO MINUTE`. A calendar interval
+/// is written with unit names.
 #[must_use]
 pub fn interval_of_type(text: &str, data_type: &DataType) -> Option<Literal> {
-    // The separator before each unit, and its limit unless it is the first.
+    // Each unit with the separator before it, and its exclusive upper bound, which does not apply to the leading unit.
     const UNITS: [(&str, char, f64); 6] = [
         ("year", ' ', 0.0),
         ("month", '-', 12.0),
@@ -130,11 +133,13 @@ pub fn interval_of_type(text: &str, data_type: &DataType) -> Option<Literal> {
         ("minute", ':', 60.0),
         ("second", ':', 60.0),
     ];
+
     let units = match *data_type {
         DataType::YearMonthInterval { start, end } => UNITS.get(start.into()..=end.into())?,
         DataType::DayTimeInterval { start, end } => UNITS[2..].get(start.into()..=end.into())?,
-        _ => return Parts { units: u8::MAX, ..of_words(text)? }.literal(),
+        _ => return Parts { units: u8::MAX, ..parse_units(text)? }.literal(),
     };
+
     let value = match text.trim().split('\'').collect::<Vec<_>>()[..] {
         [value] => value,
         [before, value, after] if crate::types::ddl::single_type(&[before, after].concat()).ok()? == *data_type => {
@@ -142,6 +147,7 @@ pub fn interval_of_type(text: &str, data_type: &DataType) -> Option<Literal> {
         }
         _ => return None,
     };
+
     let ((sign, mut rest), mut parts) = (value.split_at(value.starts_with(['+', '-']).into()), Parts::default());
     for (i, (unit, separator, limit)) in units.iter().enumerate().rev() {
         let (before, number) = if i == 0 { ("", rest) } else { rest.rsplit_once(*separator)? };
@@ -154,8 +160,8 @@ pub fn interval_of_type(text: &str, data_type: &DataType) -> Option<Literal> {
     parts.literal()
 }
 
-/// The microseconds of a duration as triggers, watermarks and windows give it (`10 seconds`, `interval 1 minute`); absent
-/// when it is none or has months in it.
+/// Parses the duration of a trigger, watermark or window (`10 seconds`, `interval 1 minute`) to microseconds. Returns
+/// `None` if it is invalid or has months.
 #[must_use]
 pub fn day_time_text(text: &str) -> Option<i64> {
     match literal(text)? {

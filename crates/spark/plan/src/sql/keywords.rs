@@ -1,6 +1,6 @@
-//! Keywords as names. Spark reserves no word: `offset`, `end` and even `from` name columns and are aliases without AS.
-//! sqlparser commits to a keyword as soon as it sees one. So a keyword that lacks its continuation is made a plain word
-//! before parsing, and the dialect takes the others for names where an operand or an alias is expected.
+//! Keywords as names. Spark reserves no word: `offset`, `end` and even `from` can be column names, or aliases without
+//! AS. sqlparser commits to a keyword as soon as it sees one. A keyword without its continuation therefore becomes a
+//! plain word before parsing, and the dialect treats the others as names where an operand or an alias is expected.
 
 use sqlparser::{
     ast::{Expr, Ident},
@@ -30,10 +30,10 @@ const CLAUSES: &[K] = &[
     K::WINDOW,
 ];
 
-/// The other keywords that continue after a table.
+/// The other keywords that can follow a table.
 const AFTER_TABLE: &[K] = &[K::FETCH, K::FOR, K::PIVOT, K::SET, K::TABLESAMPLE, K::UNPIVOT, K::WITH];
 
-/// The keywords that continue after an operand.
+/// The keywords that can follow an operand.
 const INFIXES: &[K] = &[
     K::AND,
     K::AS,
@@ -53,7 +53,7 @@ const INFIXES: &[K] = &[
     K::WHEN,
 ];
 
-/// The words that Spark never takes as the alias of a table.
+/// The words that Spark never accepts as a table alias.
 const NO_TABLE_ALIAS: &str =
     "anti cross except full inner intersect join lateral left minus natural on right semi union using";
 
@@ -61,27 +61,27 @@ pub(super) fn keyword(token: &Token) -> K {
     if let Token::Word(word) = token { word.keyword } else { K::NoKeyword }
 }
 
-/// Turns keywords into plain words where what follows shows that they are names.
+/// Turns keywords into plain words where the following tokens show that they are names.
 pub(super) fn with_names(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let mut words: Vec<&mut Token> = tokens
         .iter_mut()
         .map(|token| &mut token.token)
         .filter(|token| !matches!(token, Token::Whitespace(_)))
         .collect();
-    // Spark takes the WHERE of `DELETE FROM t WHERE` for an alias, and deletes all rows.
+    // Spark would parse the WHERE of `DELETE FROM t WHERE` as an alias and delete all rows. Keep it a syntax error.
     let changes_rows = words.first().is_some_and(|first| matches!(keyword(first), K::DELETE | K::UPDATE));
 
-    // From the end, so that the words that follow are decided already.
+    // Go backwards, so that the following words are already classified.
     for at in (0..words.len()).rev() {
-        let near = |at: usize| words.get(at).map_or(&Token::EOF, |token| &**token);
-        let own = keyword(near(at));
-        if own != K::NoKeyword
-            && is_name(near(at.wrapping_sub(1)), own, near(at + 1), near(at + 2))
-            && !(changes_rows && own == K::WHERE && matches!(near(at + 1), Token::EOF | Token::SemiColon))
+        let token_at = |at: usize| words.get(at).map_or(&Token::EOF, |token| &**token);
+        let current = keyword(token_at(at));
+        if current != K::NoKeyword
+            && is_name(token_at(at.wrapping_sub(1)), current, token_at(at + 1), token_at(at + 2))
+            && !(changes_rows && current == K::WHERE && matches!(token_at(at + 1), Token::EOF | Token::SemiColon))
             && let Token::Word(word) = &mut *words[at]
         {
             // sqlparser looks for FROM in a select list by its text.
-            word.quote_style = (own == K::FROM).then_some('`');
+            word.quote_style = (current == K::FROM).then_some('`');
             word.keyword = K::NoKeyword;
         }
     }
@@ -131,7 +131,7 @@ fn continues_operand(token: &Token, next: &Token) -> bool {
         || keyword(next) == K::END
         || (keyword(next) == K::NOT && keyword(token) != K::IS);
     match keyword(token) {
-        // These are common names, and rarely stand without a literal.
+        // These are common names. As keywords they are nearly always followed by a literal.
         K::LIMIT | K::OFFSET => matches!(next, Token::Number(..)),
         K::LATERAL => keyword(next) == K::VIEW,
         K::WINDOW => false,
@@ -151,7 +151,7 @@ pub(super) fn is_table_alias(word: &Word) -> bool {
         || !(is_forbidden || CLAUSES.contains(&word.keyword) || AFTER_TABLE.contains(&word.keyword))
 }
 
-/// A keyword at the place of an operand, unless it begins a literal, a call, CASE or a negation.
+/// Parses a keyword in operand position as a column name, unless it begins a literal, a call, CASE or a negation.
 pub(super) fn column_name(parser: &mut Parser) -> Option<Expr> {
     let [first, next, after_next] = parser.peek_tokens_ref();
     let Token::Word(word) = &first.token else { return None };

@@ -27,7 +27,7 @@ fn invalid_number(text: &str) -> PlanError {
     PlanError::DecimalPrecision { precision: text.bytes().filter(u8::is_ascii_digit).count() }
 }
 
-/// `1.5D`, `7S` and so on.
+/// Parses a number with a type suffix, such as `1.5D` or `7S`.
 pub(super) fn suffixed(text: &str) -> Result<Expr, PlanError> {
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let literal = match &text[digits.len()..] {

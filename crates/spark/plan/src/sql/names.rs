@@ -2,14 +2,15 @@
 
 use crate::{PlanError, spec::NameParts};
 
-/// A dotted name: ``a.`b.c`.d`` is `a`, `b.c`, `d`.
+/// Splits a dotted name: ``a.`b.c`.d`` has the parts `a`, `b.c` and `d`.
 pub fn name_parts(text: &str) -> Result<NameParts, PlanError> {
     let error = || PlanError::AttributeName { name: text.to_owned() };
     let mut parts = Vec::new();
     let mut part = String::new();
     let mut chars = text.chars().peekable();
-    // After a part in back quotes only a dot or the end may come.
+    // Only a dot or the end may follow a part in backticks.
     let mut closed = false;
+
     while let Some(c) = chars.next() {
         match c {
             '`' if part.is_empty() && !closed => {
@@ -34,6 +35,7 @@ pub fn name_parts(text: &str) -> Result<NameParts, PlanError> {
             c => part.push(c),
         }
     }
+
     parts.push(part);
     Ok(parts)
 }

@@ -1,4 +1,4 @@
-//! A bound on the depth of sqlparser's tree, known before parsing: it builds a chain of operators in a loop, but drops it
+//! Bounds the depth of sqlparser's tree before parsing. sqlparser builds a chain of operators in a loop, but drops it
 //! recursively.
 
 use sqlparser::{
@@ -6,13 +6,13 @@ use sqlparser::{
     tokenizer::{Token, TokenWithSpan},
 };
 
-/// What stands between a pair of brackets, or the whole text.
+/// The tokens between a pair of brackets, or those of the whole text.
 #[derive(Default)]
 struct List {
     /// Set operators and the `<` of types, which nest across commas.
     spanning: usize,
     deepest_item: usize,
-    /// The operators of the present item, and the deepest list in it.
+    /// The number of operators in the current item, and the depth of its deepest nested list.
     operators: usize,
     inner: usize,
 }
@@ -23,7 +23,7 @@ impl List {
         (self.operators, self.inner) = (0, 0);
     }
 
-    /// Returns to the list around this one.
+    /// Ends this list and continues with the enclosing one.
     fn close(&mut self, outer: Self) {
         let inner = std::mem::replace(self, outer).depth();
         self.inner = self.inner.max(inner);
@@ -35,7 +35,8 @@ impl List {
     }
 }
 
-/// The most tokens that can add a level on one path through the tree. The items of a list do not add up.
+/// Returns the maximum number of tokens that can add a level on one path through the tree. The items of a list are
+/// siblings, so their counts are not summed.
 pub(super) fn depth_bound(tokens: &[TokenWithSpan]) -> usize {
     let (mut list, mut outer) = (List::default(), Vec::new());
     for token in tokens {

@@ -1,5 +1,5 @@
-//! sqlparser, bent to Spark where its Spark dialect is not yet: escapes in strings, literals with a suffix, `array(..)`; and
-//! bounded, since its trees are dropped recursively.
+//! Adapts sqlparser where its Spark dialect differs from Spark: escapes in strings, literals with a suffix,
+//! `array(..)`. Also bounds the depth of its trees, which are dropped recursively.
 
 use std::any::TypeId;
 
@@ -17,10 +17,10 @@ use crate::{
     limits::{SQL_BYTES_MAX, SQL_NESTING_MAX, SQL_OPERATORS_MAX, SQL_STACK_BYTES},
 };
 
-/// Marks a number with a suffix on its way through the parser as a placeholder.
+/// The prefix of a placeholder token that carries a number with a type suffix through the parser.
 pub(super) const SUFFIXED: char = '\u{1}';
 
-/// sqlparser's Spark dialect with what it lacks.
+/// sqlparser's Spark dialect, with the features that it lacks.
 #[derive(Debug)]
 struct Spark;
 
@@ -142,7 +142,7 @@ impl Dialect for Spark {
         matches!(&parser.get_current_token().token, Token::Word(word) if keywords::is_table_alias(word))
     }
 
-    // sqlparser's own gives DIV the lowest precedence of all and then takes in everything to the right.
+    // sqlparser gives DIV the lowest precedence, so that its right operand would be the whole rest of the expression.
     fn get_next_precedence(&self, parser: &Parser) -> Option<Result<u8, ParserError>> {
         match &parser.peek_token_ref().token {
             Token::Word(word) if word.keyword == Keyword::DIV => Some(Ok(self.prec_value(Precedence::MulDivModOp))),
@@ -168,7 +168,8 @@ impl Dialect for Spark {
     }
 }
 
-/// Tokenizes, refuses what would nest too deep, and runs the rest with enough stack for the parser's trees.
+/// Tokenizes the text, rejects it if it could nest too deeply, and runs `work` with enough stack for the parser's
+/// trees.
 pub(super) fn on_deep_stack<T>(
     text: &str,
     work: impl FnOnce(Vec<TokenWithSpan>) -> Result<T, PlanError>,
@@ -176,11 +177,13 @@ pub(super) fn on_deep_stack<T>(
     if text.len() > SQL_BYTES_MAX {
         return Err(PlanError::unsupported(format!("SQL text of more than {SQL_BYTES_MAX} bytes")));
     }
+
     let tokens = Tokenizer::new(&Spark, text)
         .with_unescape(false)
         .tokenize_with_location()
         .map_err(|error| tokenizer_error(text, &error))?;
     let tokens = as_spark(super::tokens::plain_calls(keywords::with_names(super::tokens::unescaped(tokens))));
+
     let operators = super::nesting::depth_bound(&tokens);
     if operators > SQL_OPERATORS_MAX {
         return Err(PlanError::TooDeep { depth_max: SQL_OPERATORS_MAX });
@@ -193,12 +196,12 @@ pub(super) fn on_deep_stack<T>(
     }
 }
 
-/// Tokens as Spark's lexer would give them.
+/// Adjusts the tokens to match those of Spark's lexer.
 fn as_spark(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let mut out: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
     for mut token in tokens {
         match &mut token.token {
-            // `1.5D`, `7S`: the suffix touches the number.
+            // A suffix, as in `1.5D` or `7S`, must be adjacent to its number.
             Token::Word(word) if word.quote_style.is_none() => {
                 let suffix = word.value.to_ascii_uppercase();
                 if let Some(TokenWithSpan { token: Token::Number(number, false), span }) = out.last()
@@ -219,9 +222,9 @@ fn as_spark(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
                     word.keyword = Keyword::NoKeyword;
                 }
             }
-
             _ => {}
         }
+
         // `exists(` is a function unless a query follows.
         if let Token::Word(word) = &token.token
             && word.quote_style.is_none()
@@ -256,7 +259,8 @@ fn global_position(tokens: &[TokenWithSpan]) -> Option<usize> {
     words.take(3).find(|(_, keyword)| *keyword == Keyword::GLOBAL).map(|(i, _)| i)
 }
 
-/// The tokens without the GLOBAL of CREATE .. GLOBAL TEMPORARY VIEW, which sqlparser does not know, and whether there was one.
+/// Removes the GLOBAL of `CREATE .. GLOBAL TEMPORARY VIEW`, which sqlparser does not support. Returns whether it was
+/// there.
 pub(super) fn without_global(mut tokens: Vec<TokenWithSpan>) -> (Vec<TokenWithSpan>, bool) {
     let position = global_position(&tokens);
     if let Some(i) = position {
@@ -265,7 +269,7 @@ pub(super) fn without_global(mut tokens: Vec<TokenWithSpan>) -> (Vec<TokenWithSp
     (tokens, position.is_some())
 }
 
-/// Parses one thing and nothing behind it but a semicolon.
+/// Runs `parse` and requires that only semicolons remain.
 pub(super) fn one<T>(
     text: &str,
     tokens: Vec<TokenWithSpan>,
@@ -285,7 +289,7 @@ fn parser_error(text: &str, parser: &Parser, error: ParserError) -> PlanError {
         ParserError::RecursionLimitExceeded => PlanError::TooDeep { depth_max: SQL_NESTING_MAX },
         ParserError::TokenizerError(message) => PlanError::syntax(text, 0, "end of input", format!(": {message}")),
         ParserError::ParserError(message) => {
-            // The message ends with ` at Line: 1, Column: 7`, which is where the token is that was not expected.
+            // The message ends with the position of the unexpected token, such as ` at Line: 1, Column: 7`.
             let (hint, location) = message.rsplit_once(" at Line: ").unwrap_or((&message, ""));
             let location = location.split_once(", Column: ").and_then(|(line, column)| {
                 Some(Location { line: line.trim().parse().ok()?, column: column.trim().parse().ok()? })
@@ -315,7 +319,7 @@ pub(super) fn error_at(text: &str, token: &TokenWithSpan, hint: &str) -> PlanErr
     }
 }
 
-/// The word that begins at an offset, quoted.
+/// Returns the word that starts at `offset`, in quotes.
 fn near(text: &str, offset: usize) -> String {
     let rest = text.get(offset..).unwrap_or("").trim_start();
     let Some(first) = rest.chars().next() else { return "end of input".to_owned() };
@@ -325,7 +329,7 @@ fn near(text: &str, offset: usize) -> String {
     format!("'{word}'")
 }
 
-/// Lines and columns count from one; a column is a character.
+/// Converts a location to a byte offset. Lines and columns start at 1, and columns count characters.
 pub(super) fn offset_of(text: &str, location: Location) -> usize {
     if location.line == 0 {
         return text.len();

@@ -1,4 +1,4 @@
-//! Queries of SQL text.
+//! Lowers SQL queries.
 
 use sqlparser::ast::{
     self, Distinct, JoinConstraint, JoinOperator, LimitClause, OrderByKind, PivotValueSource, Query, Select, SetExpr,
@@ -16,24 +16,25 @@ use crate::{
 
 type Lowered = Result<Relation, PlanError>;
 
-/// The column that holds the condition of QUALIFY.
+/// The name of the temporary column for the condition of QUALIFY.
 const QUALIFIES: &str = "\u{1}qualifies";
 
 impl Lower<'_> {
     pub(super) fn query(&mut self, query: &Query) -> Lowered {
         self.depth.enter()?;
-        let lowered = crate::with_stack(|| self.query_here(query))?;
+        let lowered = crate::with_stack(|| self.lower_query(query))?;
         self.depth.leave();
         Ok(lowered)
     }
 
-    fn query_here(&mut self, query: &Query) -> Lowered {
+    fn lower_query(&mut self, query: &Query) -> Lowered {
         let mut definitions = Vec::new();
         if let Some(with) = &query.with {
             for cte in &with.cte_tables {
                 definitions.push((cte.alias.name.value.clone(), self.definition(cte, with.recursive)?));
             }
         }
+
         let mut relation = self.set_expr(&query.body)?;
         if let Some(order_by) = &query.order_by {
             let order = match &order_by.kind {
@@ -42,6 +43,7 @@ impl Lower<'_> {
             };
             relation = sort(relation, order, true);
         }
+
         let (limit, offset) = match &query.limit_clause {
             None => (None, None),
             Some(LimitClause::LimitOffset { limit, offset, limit_by }) if limit_by.is_empty() => {
@@ -53,12 +55,13 @@ impl Lower<'_> {
         if let Some(offset) = offset {
             relation = RelationNode::Offset { input: Box::new(relation), offset: self.expr(offset)? }.into();
         }
-        // LIMIT ALL is none.
+        // LIMIT ALL means no limit.
         if let Some(limit) = limit
             && !limit.to_string().eq_ignore_ascii_case("all")
         {
             relation = RelationNode::Limit { input: Box::new(relation), limit: self.expr(limit)? }.into();
         }
+
         if query.fetch.is_some() || !query.pipe_operators.is_empty() || !query.locks.is_empty() {
             return Err(PlanError::unsupported("FETCH, FOR UPDATE or |> in a query"));
         }
@@ -75,11 +78,13 @@ impl Lower<'_> {
                 RelationNode::ToDf { input, columns: columns.iter().map(|c| c.name.value.clone()).collect() }.into()
             }
         };
+
         let (name, read_before) = (cte.alias.name.value.clone(), self.tables.len());
         let query = self.query(&cte.query)?;
         if !may_recur || !self.tables[read_before..].iter().any(|table| table.eq_ignore_ascii_case(&name)) {
             return Ok(named(Box::new(query)));
         }
+
         match query.node {
             RelationNode::SetOperation { left, right, kind: SetOperationKind::Union, all: true, .. } => {
                 Ok(RelationNode::Recursive { name, anchor: Box::new(named(left)), step: right }.into())
@@ -90,12 +95,12 @@ impl Lower<'_> {
 
     fn set_expr(&mut self, body: &SetExpr) -> Lowered {
         self.depth.enter()?;
-        let lowered = crate::with_stack(|| self.set_expr_here(body))?;
+        let lowered = crate::with_stack(|| self.lower_set_expr(body))?;
         self.depth.leave();
         Ok(lowered)
     }
 
-    fn set_expr_here(&mut self, body: &SetExpr) -> Lowered {
+    fn lower_set_expr(&mut self, body: &SetExpr) -> Lowered {
         match body {
             SetExpr::Select(select) => self.select(select),
             SetExpr::Query(query) => self.query(query),
@@ -109,6 +114,7 @@ impl Lower<'_> {
                     SetOperator::Intersect => SetOperationKind::Intersect,
                     SetOperator::Except | SetOperator::Minus => SetOperationKind::Except,
                 };
+
                 let join = |left, right| -> Relation {
                     RelationNode::SetOperation {
                         left: Box::new(left),
@@ -123,9 +129,10 @@ impl Lower<'_> {
                     }
                     .into()
                 };
+
                 let branches = chain::operands(body, |link| match link {
-                    SetExpr::SetOperation { left, op: SetOperator::Union, set_quantifier: own, right }
-                        if own == set_quantifier =>
+                    SetExpr::SetOperation { left, op: SetOperator::Union, set_quantifier: quantifier, right }
+                        if quantifier == set_quantifier =>
                     {
                         Some((&**left, &**right))
                     }
@@ -159,6 +166,7 @@ impl Lower<'_> {
         if let Some((_, what)) = unsupported.iter().find(|(found, _)| *found) {
             return Err(PlanError::unsupported(*what));
         }
+
         let outer_windows = std::mem::take(&mut self.windows);
         for window in &select.named_window {
             match &window.1 {
@@ -170,12 +178,13 @@ impl Lower<'_> {
                 }
             }
         }
-        let relation = self.select_here(select);
+
+        let relation = self.lower_select(select);
         self.windows = outer_windows;
         relation
     }
 
-    fn select_here(&mut self, select: &Select) -> Lowered {
+    fn lower_select(&mut self, select: &Select) -> Lowered {
         let mut relation = self.from(&select.from)?;
         for view in &select.lateral_views {
             relation = RelationNode::LateralView {
@@ -187,33 +196,34 @@ impl Lower<'_> {
             }
             .into();
         }
+
         if let Some(condition) = &select.selection {
             let condition = self.expr(condition)?;
             relation = RelationNode::Filter { input: Box::new(relation), condition }.into();
         }
+
         let mut list: Vec<Expr> =
             select.projection.iter().map(|item| self.select_item(item)).collect::<Result<_, _>>()?;
         if let Some(condition) = &select.qualify {
             list.push(self.expr(condition)?.alias(QUALIFIES));
         }
-        let having = match &select.having {
-            Some(having) => Some(self.expr(having)?),
-            None => None,
-        };
+        let having = select.having.as_ref().map(|having| self.expr(having)).transpose()?;
         relation = match self.groups(&select.group_by)? {
             Some((kind, grouping)) => aggregate(relation, kind, grouping, list, having),
             None if having.is_some() => aggregate(relation, GroupKind::GroupBy, Vec::new(), list, having),
             None => RelationNode::Project { input: Box::new(relation), expressions: list }.into(),
         };
+
         if select.qualify.is_some() {
-            let chosen = RelationNode::Filter { input: Box::new(relation), condition: Expr::attribute([QUALIFIES]) };
+            let filtered = RelationNode::Filter { input: Box::new(relation), condition: Expr::attribute([QUALIFIES]) };
             relation = RelationNode::Drop {
-                input: Box::new(chosen.into()),
+                input: Box::new(filtered.into()),
                 columns: Vec::new(),
                 column_names: vec![QUALIFIES.to_owned()],
             }
             .into();
         }
+
         if matches!(select.distinct, Some(Distinct::Distinct)) {
             relation = RelationNode::Deduplicate {
                 input: Box::new(relation),
@@ -223,7 +233,8 @@ impl Lower<'_> {
             }
             .into();
         }
-        // CLUSTER BY is both in one.
+
+        // CLUSTER BY is DISTRIBUTE BY and SORT BY together.
         if !select.distribute_by.is_empty() || !select.cluster_by.is_empty() {
             let mut expressions = self.exprs(&select.distribute_by)?;
             expressions.extend(self.exprs(&select.cluster_by)?);
@@ -279,12 +290,12 @@ impl Lower<'_> {
 
     pub(super) fn factor(&mut self, factor: &TableFactor) -> Lowered {
         self.depth.enter()?;
-        let lowered = crate::with_stack(|| self.factor_here(factor))?;
+        let lowered = crate::with_stack(|| self.lower_factor(factor))?;
         self.depth.leave();
         Ok(lowered)
     }
 
-    fn factor_here(&mut self, factor: &TableFactor) -> Lowered {
+    fn lower_factor(&mut self, factor: &TableFactor) -> Lowered {
         match factor {
             TableFactor::Table { name, alias, args, version: None, sample: None, .. } => {
                 let name = object_name(name)?;
@@ -301,7 +312,7 @@ impl Lower<'_> {
                 };
                 Ok(aliased(relation.into(), alias.as_ref()))
             }
-            // An empty WITH hides what the subquery does not select, as an alias does.
+            // Like an alias, an empty WITH hides the columns that the subquery does not select.
             TableFactor::Derived { subquery, alias: None, sample: None, .. } => {
                 Ok(RelationNode::With { definitions: Vec::new(), input: Box::new(self.query(subquery)?) }.into())
             }
@@ -320,13 +331,13 @@ impl Lower<'_> {
             }
             TableFactor::Table { version: Some(version), .. } => Err(PlanError::unsupported(version.to_string())),
             TableFactor::Table { sample: Some(sample), .. } | TableFactor::Derived { sample: Some(sample), .. } => {
-                let mut whole = factor.clone();
-                if let TableFactor::Table { sample, .. } | TableFactor::Derived { sample, .. } = &mut whole {
+                let mut unsampled = factor.clone();
+                if let TableFactor::Table { sample, .. } | TableFactor::Derived { sample, .. } = &mut unsampled {
                     *sample = None;
                 }
                 let (ast::TableSampleKind::BeforeTableAlias(sample) | ast::TableSampleKind::AfterTableAlias(sample)) =
                     sample;
-                let input = self.factor(&whole)?;
+                let input = self.factor(&unsampled)?;
                 self.sampled(input, sample)
             }
             TableFactor::Pivot {
@@ -346,14 +357,14 @@ impl Lower<'_> {
                 let input = self.factor(table)?;
                 let value = value.to_string().trim_matches('`').to_owned();
                 let keep_nulls = *null_inclusion == Some(ast::NullInclusion::IncludeNulls);
-                let turned = self.unpivot(input, value, name.value.clone(), columns, keep_nulls)?;
-                Ok(aliased(turned, alias.as_ref()))
+                let unpivoted = self.unpivot(input, value, name.value.clone(), columns, keep_nulls)?;
+                Ok(aliased(unpivoted, alias.as_ref()))
             }
             _ => Err(PlanError::unsupported("this form of FROM")),
         }
     }
 
-    /// TABLESAMPLE: a share of the rows, or so many of them.
+    /// Lowers TABLESAMPLE with a percentage or a number of rows.
     fn sampled(&mut self, input: Relation, sample: &ast::TableSample) -> Lowered {
         let input = Box::new(input);
         let Some(quantity) = sample.quantity.as_ref().filter(|_| sample.bucket.is_none()) else {
@@ -362,9 +373,10 @@ impl Lower<'_> {
         if quantity.unit != Some(ast::TableSampleUnit::Percent) {
             return Ok(RelationNode::Limit { input, limit: self.expr(&quantity.value)? }.into());
         }
+
         let seed = sample.seed.as_ref().and_then(|seed| seed.value.to_string().parse().ok());
         let Ok(percent) = quantity.value.to_string().parse::<f64>() else {
-            return Err(PlanError::unsupported("TABLESAMPLE by what is no number"));
+            return Err(PlanError::unsupported("TABLESAMPLE with a percentage that is not a literal"));
         };
         Ok(RelationNode::Sample {
             input,
@@ -377,7 +389,7 @@ impl Lower<'_> {
         .into())
     }
 
-    /// UNPIVOT keeps every column that it does not turn.
+    /// UNPIVOT keeps every column that it does not unpivot.
     fn unpivot(
         &mut self,
         input: Relation,
@@ -398,8 +410,9 @@ impl Lower<'_> {
                 None => expr,
             });
         }
+
         let condition = Expr::function("isnotnull", vec![Expr::attribute([&value_column])]);
-        let turned: Relation = RelationNode::Unpivot {
+        let unpivoted: Relation = RelationNode::Unpivot {
             input: Box::new(input),
             ids: vec![Expr::Star { target: Vec::new(), plan_id: None, except }],
             values: Some(values),
@@ -408,12 +421,12 @@ impl Lower<'_> {
         }
         .into();
         if keep_nulls {
-            return Ok(turned);
+            return Ok(unpivoted);
         }
-        Ok(RelationNode::Filter { input: Box::new(turned), condition }.into())
+        Ok(RelationNode::Filter { input: Box::new(unpivoted), condition }.into())
     }
 
-    /// PIVOT groups by every column that it does not mention, which a star stands for.
+    /// PIVOT groups by every column that it does not mention. A star represents those.
     fn pivot(
         &mut self,
         input: Relation,
@@ -431,6 +444,7 @@ impl Lower<'_> {
         };
         let aggregates = functions.iter().map(&mut named).collect::<Result<_, PlanError>>()?;
         let values = list.iter().map(named).collect::<Result<_, PlanError>>()?;
+
         let pivoted = RelationNode::Aggregate(Box::new(Aggregate {
             input: Box::new(input),
             kind: GroupKind::Pivot { column, values },

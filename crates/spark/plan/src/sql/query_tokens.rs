@@ -1,4 +1,4 @@
-//! Forms of Spark's queries that sqlparser reads only when they are written differently.
+//! Rewrites the tokens of query forms that Spark accepts and sqlparser does not.
 
 use sqlparser::keywords::Keyword as K;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -7,7 +7,8 @@ fn keyword(token: Option<&TokenWithSpan>) -> K {
     token.map_or(K::NoKeyword, |token| super::keywords::keyword(&token.token))
 }
 
-/// `TABLE t` as `SELECT * FROM t`, `VALUES 1, 2` as `VALUES (1), (2)`, DESCRIBE QUERY and the modes of EXPLAIN.
+/// Rewrites `TABLE t` to `SELECT * FROM t` and `VALUES 1, 2` to `VALUES (1), (2)`. Also handles DESCRIBE QUERY and the
+/// modes of EXPLAIN.
 pub(super) fn rewritten(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     if !tokens
         .iter()
@@ -15,28 +16,30 @@ pub(super) fn rewritten(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     {
         return tokens;
     }
+
     tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
     let (mut out, mut at) = (Vec::with_capacity(tokens.len()), 0);
     while let Some(token) = tokens.get(at) {
-        let made = |new: Token| TokenWithSpan { token: new, span: token.span };
+        let with_span = |new: Token| TokenWithSpan { token: new, span: token.span };
         at += 1;
         let starts_query = out.last().is_none_or(|last: &TokenWithSpan| last.token == Token::LParen)
             || matches!(keyword(out.last()), K::AS | K::UNION | K::ALL);
         if starts_query && keyword(Some(token)) == K::VALUES && has_alias(&tokens[at..]) {
-            out.extend([Token::make_keyword("SELECT"), Token::Mul, Token::make_keyword("FROM")].map(made));
+            out.extend([Token::make_keyword("SELECT"), Token::Mul, Token::make_keyword("FROM")].map(with_span));
         }
+
         match (keyword(out.last()), keyword(Some(token))) {
             (K::DESCRIBE | K::DESC, K::QUERY) | (K::EXPLAIN, K::FORMATTED) if at == 2 => {}
-            (K::EXPLAIN, K::EXTENDED) if at == 2 => out.push(made(Token::make_keyword("VERBOSE"))),
+            (K::EXPLAIN, K::EXTENDED) if at == 2 => out.push(with_span(Token::make_keyword("VERBOSE"))),
             (_, K::TABLE) if at == 1 => {
-                out.extend([Token::make_keyword("SELECT"), Token::Mul, Token::make_keyword("FROM")].map(made))
+                out.extend([Token::make_keyword("SELECT"), Token::Mul, Token::make_keyword("FROM")].map(with_span))
             }
             (before, K::VALUES) if at == 1 || matches!(before, K::FROM | K::JOIN) => {
                 out.push(token.clone());
                 while let Some(length) = bare_row(&tokens[at..]) {
-                    out.push(made(Token::LParen));
+                    out.push(with_span(Token::LParen));
                     out.extend_from_slice(&tokens[at..at + length]);
-                    out.push(made(Token::RParen));
+                    out.push(with_span(Token::RParen));
                     at += length;
                     let Some(comma) = tokens.get(at).filter(|next| next.token == Token::Comma) else { break };
                     out.push(comma.clone());
@@ -74,7 +77,7 @@ fn has_alias(mut tokens: &[TokenWithSpan]) -> bool {
     false
 }
 
-/// The number of tokens up to the parenthesis that closes the one at the start.
+/// Returns the number of tokens in a leading parenthesized group, including its parentheses.
 fn parenthesized_row(tokens: &[TokenWithSpan]) -> Option<usize> {
     let mut depth = 0;
     let end = tokens.iter().position(|next| {
@@ -84,7 +87,7 @@ fn parenthesized_row(tokens: &[TokenWithSpan]) -> Option<usize> {
     (end > 0).then_some(end + 1)
 }
 
-/// The number of tokens of a literal at the start.
+/// Returns the number of tokens in a leading literal.
 fn bare_row(tokens: &[TokenWithSpan]) -> Option<usize> {
     let first = keyword(tokens.first());
     let prefix = usize::from(tokens.first()?.token == Token::Minus || matches!(first, K::DATE | K::TIMESTAMP));

@@ -1,4 +1,4 @@
-//! Lists of values that may have names: `struct(a x, b AS y, t.*)` and `(a AS x, b y)`.
+//! Parses lists of optionally named values: `struct(a x, b AS y, t.*)` and `(a AS x, b y)`.
 
 use sqlparser::{
     ast::Expr,
@@ -9,7 +9,7 @@ use sqlparser::{
 
 use super::keywords::{is_column_alias, keyword};
 
-/// `struct(..)`, a row or an expression in parentheses; none if something else comes next.
+/// Parses `struct(..)`, a row or a parenthesized expression. Returns `None` for anything else.
 pub(super) fn parse(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
     let [first, second] = parser.peek_tokens_ref().map(|token| &token.token);
     if keyword(first) == K::STRUCT && *second == Token::LParen {
@@ -20,7 +20,7 @@ pub(super) fn parse(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
     (is_row && !begins_lambda(parser)).then(|| row(parser))
 }
 
-/// Whether the parenthesis that comes next has the parameters of a lambda.
+/// Whether the next parentheses enclose the parameters of a lambda.
 fn begins_lambda(parser: &Parser) -> bool {
     let mut tokens = (parser.index()..)
         .map(|index| &parser.token_at(index).token)

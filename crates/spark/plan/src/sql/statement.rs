@@ -11,7 +11,8 @@ use crate::{
     spec::{CatalogOperation, DropKind, Statement, ViewScope},
 };
 
-/// The statements that Spark reads more freely than any grammar: `SET a.b.c = any text`, SHOW, DESCRIBE, USE, DROP.
+/// Parses the statements that sqlparser cannot parse as Spark does, such as `SET a.b.c = any text`, SHOW, DESCRIBE, USE
+/// and DROP. Returns `None` for others.
 pub(super) fn without_parser(text: &str, tokens: &[TokenWithSpan]) -> Option<Result<Statement, PlanError>> {
     let tokens: Vec<&Token> = tokens
         .iter()
@@ -20,6 +21,7 @@ pub(super) fn without_parser(text: &str, tokens: &[TokenWithSpan]) -> Option<Res
         .collect();
     let mut words = Words { tokens: &tokens, at: 0 };
     let first = words.word()?;
+
     match first.to_ascii_uppercase().as_str() {
         "SET" if !words.peek_is("TIME") => Some(Ok(set(text))),
         "SET" => {

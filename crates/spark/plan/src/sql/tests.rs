@@ -1,10 +1,9 @@
-//! SQL text and what becomes of it, shown in a short form of the plan.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+//! Tests of the plans that SQL text is lowered to, which are compared in a short notation.
 
 use super::*;
 use crate::spec::{DataType, Literal, MergeActionKind, Relation, RelationNode, SubqueryKind, SubqueryRef, ViewScope};
 
-/// A short form: `+(a, 1)`, `cast(value as string)`.
+/// Formats an expression in the short notation, such as `+(a, 1)`.
 fn show(expr: &Expr) -> String {
     let list = |exprs: &[Expr]| exprs.iter().map(show).collect::<Vec<_>>().join(", ");
     match expr {
@@ -73,7 +72,7 @@ fn show(expr: &Expr) -> String {
     }
 }
 
-/// A relation from its root down, on one line.
+/// Formats a relation from its root down, on one line.
 fn tree(relation: &Relation) -> String {
     let list = |exprs: &[Expr]| exprs.iter().map(show).collect::<Vec<_>>().join(", ");
     match &relation.node {
@@ -125,7 +124,7 @@ fn tree(relation: &Relation) -> String {
 }
 
 #[test]
-fn expressions_as_programs_write_them() {
+fn common_expressions_are_lowered() {
     for (text, expected) in [
         ("CAST(value AS STRING)", "cast(value as string)"),
         ("CAST(key AS STRING) AS k", "cast(key as string) as k"),
@@ -259,7 +258,7 @@ fn query(text: &str) -> String {
 }
 
 #[test]
-fn queries_as_programs_write_them() {
+fn common_queries_are_lowered() {
     for (text, expected) in [
         ("select 1", "project(1) < one row"),
         ("SELECT * FROM t WHERE a > 1 LIMIT 5;", "limit(5) < project(*) < filter(>(a, 1)) < t"),
@@ -304,30 +303,34 @@ fn queries_as_programs_write_them() {
 }
 
 #[test]
-fn statements_that_change_something() {
-    let is = |text: &str| statement(text, &Parameters::default()).unwrap_or_else(|error| panic!("{text}: {error}"));
+fn ddl_and_dml_statements_are_lowered() {
+    let parse = |text: &str| statement(text, &Parameters::default()).unwrap_or_else(|error| panic!("{text}: {error}"));
     let Statement::CreateView { name, replace: true, temporary: ViewScope::Session, .. } =
-        is("CREATE OR REPLACE TEMP VIEW v AS SELECT 1")
+        parse("CREATE OR REPLACE TEMP VIEW v AS SELECT 1")
     else {
         panic!()
     };
     assert_eq!(name, ["v"]);
     assert!(matches!(
-        is("create global temporary view g as select 1"),
+        parse("create global temporary view g as select 1"),
         Statement::CreateView { temporary: ViewScope::Global, .. }
     ));
+
     let Statement::CreateTable(table) =
-        is("CREATE TABLE IF NOT EXISTS db.t (a INT NOT NULL, b STRING) USING delta LOCATION '/tmp/t'")
+        parse("CREATE TABLE IF NOT EXISTS db.t (a INT NOT NULL, b STRING) USING delta LOCATION '/tmp/t'")
     else {
         panic!()
     };
     assert_eq!((table.provider.as_deref(), table.location.as_deref()), (Some("delta"), Some("/tmp/t")));
     assert!(!table.schema.unwrap().fields[0].nullable);
-    assert!(matches!(is("create table t using delta as select 1 a"), Statement::CreateTable(t) if t.query.is_some()));
+    assert!(
+        matches!(parse("create table t using delta as select 1 a"), Statement::CreateTable(t) if t.query.is_some())
+    );
+
     let text = "create or replace table t (a int not null comment 'x', b struct<c: array<int>> default null, \
                 d boolean generated always as (a > 1 and b.c is null), e decimal(5, 2)) comment 'all' partitioned by (a, e) \
                 location '/x' tblproperties ('k.l' = 'v', m.n = -5, o true) using delta options (header 'true')";
-    let Statement::CreateTable(table) = is(text) else { panic!() };
+    let Statement::CreateTable(table) = parse(text) else { panic!() };
     let fields = table.schema.unwrap().fields;
     assert_eq!(fields.iter().map(|field| field.name.as_str()).collect::<Vec<_>>(), ["a", "b", "d", "e"]);
     assert_eq!(fields[0].metadata["comment"], "x");
@@ -337,31 +340,36 @@ fn statements_that_change_something() {
     let pair = |key: &str, value: &str| (key.to_owned(), value.to_owned());
     assert_eq!(table.properties, [pair("k.l", "v"), pair("m.n", "-5"), pair("o", "true")]);
     assert_eq!((table.comment.as_deref(), table.location.as_deref()), (Some("all"), Some("/x")));
+
     let refused = |text: &str| statement(text, &Parameters::default()).unwrap_err().to_string();
     assert!(refused("create table t (a int) using delta cluster by (a)").contains("CLUSTER"));
-    let Statement::Merge(merge) = is("merge into t a using s on a.x = s.x when matched then update set * when not \
-                                      matched and s.y > 1 then insert * when not matched by source then delete")
-    else {
+
+    let Statement::Merge(merge) = parse(
+        "merge into t a using s on a.x = s.x when matched then update set * when not \
+                                      matched and s.y > 1 then insert * when not matched by source then delete",
+    ) else {
         panic!()
     };
     assert_eq!((merge.target_alias.as_deref(), merge.matched.len()), (Some("a"), 1));
     assert_eq!(merge.matched[0].kind, MergeActionKind::UpdateStar);
     assert_eq!(merge.not_matched[0].kind, MergeActionKind::InsertStar);
     assert_eq!(merge.not_matched_by_source[0].kind, MergeActionKind::Delete);
+
     let set =
         |key: &str, value: Option<&str>| Statement::Set { key: Some(key.to_owned()), value: value.map(str::to_owned) };
-    assert_eq!(is("SET spark.sql.shuffle.partitions = 4"), set("spark.sql.shuffle.partitions", Some("4")));
-    assert_eq!(is("set a.b"), set("a.b", None));
-    assert!(matches!(is("show tables"), Statement::ShowTables { database: None, pattern: None }));
-    assert!(matches!(is("drop view if exists v"), Statement::Drop { if_exists: true, .. }));
-    assert!(matches!(is("describe t"), Statement::DescribeTable { .. }));
-    assert!(matches!(is("insert into t values (1)"), Statement::Insert { overwrite: false, .. }));
-    assert!(matches!(is("delete from t where a = 1"), Statement::Delete { condition: Some(_), .. }));
-    assert!(matches!(is("create database if not exists d"), Statement::CreateDatabase { if_not_exists: true, .. }));
+    assert_eq!(parse("SET spark.sql.shuffle.partitions = 4"), set("spark.sql.shuffle.partitions", Some("4")));
+    assert_eq!(parse("set a.b"), set("a.b", None));
+
+    assert!(matches!(parse("show tables"), Statement::ShowTables { database: None, pattern: None }));
+    assert!(matches!(parse("drop view if exists v"), Statement::Drop { if_exists: true, .. }));
+    assert!(matches!(parse("describe t"), Statement::DescribeTable { .. }));
+    assert!(matches!(parse("insert into t values (1)"), Statement::Insert { overwrite: false, .. }));
+    assert!(matches!(parse("delete from t where a = 1"), Statement::Delete { condition: Some(_), .. }));
+    assert!(matches!(parse("create database if not exists d"), Statement::CreateDatabase { if_not_exists: true, .. }));
 }
 
 #[test]
-fn parameters_take_the_place_of_their_markers() {
+fn parameters_replace_their_markers() {
     let parameters = Parameters {
         named: vec![("n".to_owned(), Expr::Literal(Literal::Integer(7)))],
         positional: vec![Expr::Literal(Literal::Integer(8))],
@@ -373,7 +381,7 @@ fn parameters_take_the_place_of_their_markers() {
 }
 
 #[test]
-fn syntax_errors_name_the_place() {
+fn syntax_errors_give_their_position() {
     for (text, part) in [
         ("select 1 from t where a =", "[PARSE_SYNTAX_ERROR] Syntax error at or near end of input"),
         ("selec 1", "at or near 'selec'"),
@@ -394,7 +402,7 @@ fn syntax_errors_name_the_place() {
 }
 
 #[test]
-fn deep_and_long_texts_end_in_an_error_not_in_the_stack() {
+fn deep_nesting_is_an_error_instead_of_a_stack_overflow() {
     let deep = format!("{}1{}", "(".repeat(100_000), ")".repeat(100_000));
     assert!(matches!(expression(&deep), Err(PlanError::TooDeep { .. })));
     let deep = format!("{}1{}", "(".repeat(5_000), ")".repeat(5_000));
@@ -403,6 +411,7 @@ fn deep_and_long_texts_end_in_an_error_not_in_the_stack() {
         let long = vec!["a"; terms].join(" - ");
         assert!(matches!(expression(&long), Err(PlanError::TooDeep { .. })), "{terms}");
     }
+
     let types = format!("cast(a as {}", "map<int, ".repeat(200_000));
     assert!(matches!(expression(&types), Err(PlanError::TooDeep { .. })));
     let wide = format!("a in ({})", (0..100_000).map(|i| i.to_string()).collect::<Vec<_>>().join(","));
@@ -412,7 +421,7 @@ fn deep_and_long_texts_end_in_an_error_not_in_the_stack() {
 }
 
 #[test]
-fn flat_lists_are_not_nesting() {
+fn long_flat_lists_are_accepted() {
     for operator in [" or ", " and ", " || "] {
         assert!(expression(&vec!["a"; 20_000].join(operator)).is_ok(), "{operator}");
     }
@@ -433,7 +442,7 @@ fn delete_and_update_with_an_empty_where_are_refused() {
 }
 
 #[test]
-fn dotted_names() {
+fn dotted_names_are_split() {
     for (text, parts) in [
         ("a", Some(vec!["a"])),
         ("a.b", Some(vec!["a", "b"])),

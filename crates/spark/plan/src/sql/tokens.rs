@@ -1,4 +1,4 @@
-//! The syntax of Spark's expressions that sqlparser reads differently: escapes, calls with keywords, intervals.
+//! The expression syntax that sqlparser parses differently from Spark: escapes, calls with keywords, intervals.
 
 use sqlparser::{
     ast::{DateTimeField, Expr, Ident, Interval, Value},
@@ -9,7 +9,7 @@ use sqlparser::{
 
 use super::keywords::keyword;
 
-/// Resolves the escapes of strings and quoted names. A string directly after `r` has none.
+/// Decodes the escapes in strings and quoted names. A raw string, with the prefix `r`, has none.
 pub(super) fn unescaped(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let mut out: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
     for mut token in tokens {
@@ -31,11 +31,12 @@ fn is_word(token: &Token, text: &str) -> bool {
 }
 
 fn unescape(mut text: &str, quote: char) -> String {
-    // In UTF-16, since two escapes can be the halves of one character.
+    // Collect UTF-16 units, because two escapes can form a surrogate pair.
     let mut units: Vec<u16> = Vec::with_capacity(text.len());
     while let Some((before, rest)) = text.split_once(['\\', quote]) {
         units.extend(before.encode_utf16());
         let first = rest.chars().next().unwrap_or('\\');
+
         let number =
             |from: usize, to: usize, radix: u32| Some((u32::from_str_radix(rest.get(from..to)?, radix).ok()?, to));
         let (code, length) = match first {
@@ -53,6 +54,7 @@ fn unescape(mut text: &str, quote: char) -> String {
             _ => None,
         }
         .unwrap_or((first.into(), first.len_utf8()));
+
         match char::from_u32(code) {
             Some(c) => units.extend_from_slice(c.encode_utf16(&mut [0; 2])),
             None => units.push(code as u16),
@@ -62,12 +64,13 @@ fn unescape(mut text: &str, quote: char) -> String {
     String::from_utf16_lossy(&units) + text
 }
 
-/// Turns `substring(s FROM 1 FOR 2)`, `trim(LEADING 'x' FROM s)` and their like into ordinary calls with commas.
+/// Rewrites `substring(s FROM 1 FOR 2)`, `trim(LEADING 'x' FROM s)` and similar calls to ordinary argument lists.
 pub(super) fn plain_calls(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     use Keyword as K;
     let blank = Token::Whitespace(sqlparser::tokenizer::Whitespace::Space);
-    // The keyword before each open parenthesis, and its place.
+    // For each open parenthesis, the keyword before it and that keyword's index.
     let (mut open, mut last) = (Vec::new(), 0);
+
     for i in 0..tokens.len() {
         let (before, is_first) = (keyword(&tokens[last].token), tokens[last].token == Token::LParen);
         let (function, at) = open.last().copied().unwrap_or((K::NoKeyword, 0));
@@ -111,6 +114,7 @@ pub(super) fn plain_calls(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> 
             }
             _ => {}
         }
+
         if !matches!(tokens[i].token, Token::Whitespace(_)) {
             last = i;
         }
@@ -118,7 +122,7 @@ pub(super) fn plain_calls(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> 
     tokens
 }
 
-/// The signed number or string so many tokens ahead, and the place after it.
+/// Returns the signed number or string that is `at` tokens ahead, and the lookahead index after it.
 fn amount(parser: &Parser, at: usize) -> Option<(String, usize)> {
     let sign = &parser.peek_nth_token_ref(at).token;
     let at = at + usize::from(matches!(sign, Token::Minus | Token::Plus));
@@ -138,11 +142,13 @@ fn unit(parser: &Parser, at: usize) -> Option<String> {
     Some(word.value.to_ascii_lowercase().trim_end_matches('s').to_owned()).filter(|unit| UNITS.contains(&unit.as_str()))
 }
 
-/// `INTERVAL 1 DAY -2 HOURS`, `INTERVAL '1 day'` or `INTERVAL '1 02' DAY TO HOUR`; only the last gets fields.
+/// Parses `INTERVAL 1 DAY -2 HOURS`, `INTERVAL '1 day'` or `INTERVAL '1 02' DAY TO HOUR`. Only the last form sets the
+/// leading and last fields.
 pub(super) fn interval(parser: &mut Parser) -> Option<Expr> {
     if !is_word(&parser.peek_token_ref().token, "interval") {
         return None;
     }
+
     let ((mut text, mut end), mut fields) = (amount(parser, 1)?, None);
     if let Some(first) = unit(parser, end) {
         if is_word(&parser.peek_nth_token_ref(end + 1).token, "to") {
@@ -160,6 +166,7 @@ pub(super) fn interval(parser: &mut Parser) -> Option<Expr> {
         // `interval - 1` is arithmetic on a column.
         return None;
     }
+
     (0..end).for_each(|_| parser.advance_token());
     let (leading_field, last_field) = Option::<(_, _)>::unzip(fields);
     let value = Box::new(Expr::value(Value::SingleQuotedString(text)));

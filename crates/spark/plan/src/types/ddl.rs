@@ -1,22 +1,22 @@
-//! `a INT NOT NULL COMMENT 'x', b STRUCT<c: STRING>`: types and schemas as SQL writes them.
+//! The parser for types and schemas in DDL, such as `a INT NOT NULL COMMENT 'x', b STRUCT<c: STRING>`.
 
 use super::{DataType, StructField, StructType};
 use crate::{PlanError, limits::TYPE_DEPTH_MAX};
 
-/// One data type, `struct<a:int>` or `decimal(10,2)`; a list of columns is accepted as a struct, as Spark does.
+/// Parses a data type, such as `decimal(10,2)`. Like Spark, also accepts a column list as a struct.
 pub fn from_ddl(text: &str) -> Result<DataType, PlanError> {
     match Parser::new(text).and_then(Parser::columns) {
         Ok(schema) => Ok(DataType::Struct(schema)),
         Err(as_columns) => match Parser::new(text).and_then(Parser::single_type) {
             Ok(data_type) => Ok(data_type),
-            // `a fooo` says more about the user's mistake read as columns; `fooo` does read as a type.
+            // Report the error of the more plausible reading: `fooo` as a type, `a fooo` as a column list.
             Err(as_type) if is_one_type(text) => Err(as_type),
             Err(_) => Err(as_columns),
         },
     }
 }
 
-/// A list of columns; a single type that is a struct is accepted too.
+/// Parses a column list or a struct type.
 pub fn schema_from_ddl(text: &str) -> Result<StructType, PlanError> {
     match from_ddl(text)? {
         DataType::Struct(schema) => Ok(schema),
@@ -24,7 +24,7 @@ pub fn schema_from_ddl(text: &str) -> Result<StructType, PlanError> {
     }
 }
 
-/// One type in the middle of a SQL text, for example behind `CAST(x AS`.
+/// Parses exactly one type, such as the target of a CAST.
 pub(crate) fn single_type(text: &str) -> Result<DataType, PlanError> {
     Parser::new(text).and_then(Parser::single_type)
 }
@@ -36,62 +36,62 @@ fn is_one_type(text: &str) -> bool {
 
 #[derive(Debug, Clone, PartialEq)]
 enum Token {
-    /// A bare word or number, or a name in back quotes.
+    /// A bare word or number, or a name in backticks.
     Word {
         text: String,
         quoted: bool,
     },
     Text(String),
-    Sign(char),
+    Symbol(char),
     End,
 }
 
 struct Parser<'a> {
     text: &'a str,
     tokens: Vec<(usize, Token)>,
-    at: usize,
+    position: usize,
     depth: usize,
 }
 
 impl<'a> Parser<'a> {
     fn new(text: &'a str) -> Result<Self, PlanError> {
-        Ok(Self { text, tokens: tokens(text)?, at: 0, depth: 0 })
+        Ok(Self { text, tokens: tokens(text)?, position: 0, depth: 0 })
     }
 
     fn peek(&self) -> &Token {
-        self.tokens.get(self.at).map_or(&Token::End, |(_, token)| token)
+        self.tokens.get(self.position).map_or(&Token::End, |(_, token)| token)
     }
 
     fn next(&mut self) -> Token {
         let token = self.peek().clone();
-        self.at += 1;
+        self.position += 1;
         token
     }
 
-    /// An error at the token that comes next.
+    /// Returns a syntax error at the next token.
     fn error<T>(&self, hint: &str) -> Result<T, PlanError> {
-        let offset = self.tokens.get(self.at).map_or(self.text.len(), |(offset, _)| *offset);
+        let offset = self.tokens.get(self.position).map_or(self.text.len(), |(offset, _)| *offset);
         let near = match self.peek() {
             Token::Word { text, .. } | Token::Text(text) => format!("'{text}'"),
-            Token::Sign(sign) => format!("'{sign}'"),
+            Token::Symbol(symbol) => format!("'{symbol}'"),
             Token::End => "end of input".to_owned(),
         };
         Err(PlanError::syntax(self.text, offset, near, hint))
     }
 
-    fn sign(&mut self, sign: char) -> bool {
-        let found = *self.peek() == Token::Sign(sign);
-        self.at += usize::from(found);
+    fn symbol(&mut self, symbol: char) -> bool {
+        let found = *self.peek() == Token::Symbol(symbol);
+        self.position += usize::from(found);
         found
     }
 
-    fn expect(&mut self, sign: char) -> Result<(), PlanError> {
-        if self.sign(sign) { Ok(()) } else { self.error(&format!(": expected '{sign}'")) }
+    fn expect(&mut self, symbol: char) -> Result<(), PlanError> {
+        if self.symbol(symbol) { Ok(()) } else { self.error(&format!(": expected '{symbol}'")) }
     }
 
     fn keyword(&mut self, word: &str) -> bool {
         let found = matches!(self.peek(), Token::Word { text, quoted: false } if text.eq_ignore_ascii_case(word));
-        self.at += usize::from(found);
+        self.position += usize::from(found);
         found
     }
 
@@ -104,7 +104,7 @@ impl<'a> Parser<'a> {
         if *self.peek() != Token::End {
             loop {
                 fields.push(self.field()?);
-                if !self.sign(',') {
+                if !self.symbol(',') {
                     break;
                 }
             }
@@ -121,10 +121,11 @@ impl<'a> Parser<'a> {
 
     fn field(&mut self) -> Result<StructField, PlanError> {
         let Token::Word { text: name, .. } = self.peek().clone() else { return self.error("") };
-        self.at += 1;
-        self.sign(':');
+        self.position += 1;
+        self.symbol(':');
         let data_type = self.data_type()?;
         let mut field = StructField::new(name, data_type, true);
+
         loop {
             if self.keyword("not") {
                 if !self.keyword("null") {
@@ -135,7 +136,7 @@ impl<'a> Parser<'a> {
                 field.nullable = true;
             } else if self.keyword("comment") {
                 let Token::Text(comment) = self.peek().clone() else { return self.error("") };
-                self.at += 1;
+                self.position += 1;
                 field.metadata.insert("comment".to_owned(), serde_json::Value::String(comment));
             } else {
                 return Ok(field);
@@ -149,7 +150,8 @@ impl<'a> Parser<'a> {
             return Err(PlanError::TooDeep { depth_max: TYPE_DEPTH_MAX });
         }
         let Token::Word { text: name, quoted: false } = self.peek().clone() else { return self.error("") };
-        self.at += 1;
+        self.position += 1;
+
         let data_type = match name.to_ascii_lowercase().as_str() {
             "array" => {
                 self.expect('<')?;
@@ -171,7 +173,7 @@ impl<'a> Parser<'a> {
             "varchar" => DataType::VarChar(self.length()?),
             "interval" => self.interval()?,
             "time" => {
-                let precision = if self.sign('(') { self.number_and_close()? } else { 6 };
+                let precision = if self.symbol('(') { self.number_and_close()? } else { 6 };
                 match u8::try_from(precision) {
                     Ok(precision @ 0..=6) => DataType::Time { precision },
                     _ => return self.error(": time precision must be 0 to 6"),
@@ -189,6 +191,7 @@ impl<'a> Parser<'a> {
             other => simple(other)
                 .ok_or_else(|| PlanError::DataType { name: format!("\"{}\"", name.to_ascii_uppercase()) })?,
         };
+
         self.depth -= 1;
         Ok(data_type)
     }
@@ -196,10 +199,10 @@ impl<'a> Parser<'a> {
     fn structure(&mut self) -> Result<DataType, PlanError> {
         let mut fields = Vec::new();
         self.expect('<')?;
-        if !self.sign('>') {
+        if !self.symbol('>') {
             loop {
                 fields.push(self.field()?);
-                if !self.sign(',') {
+                if !self.symbol(',') {
                     break;
                 }
             }
@@ -211,7 +214,7 @@ impl<'a> Parser<'a> {
     fn number(&mut self) -> Result<i32, PlanError> {
         let Token::Word { text, quoted: false } = self.peek() else { return self.error("") };
         let Ok(number) = text.parse::<i32>() else { return self.error("") };
-        self.at += 1;
+        self.position += 1;
         Ok(number)
     }
 
@@ -227,12 +230,12 @@ impl<'a> Parser<'a> {
     }
 
     fn decimal(&mut self) -> Result<DataType, PlanError> {
-        if !self.sign('(') {
+        if !self.symbol('(') {
             return Ok(DataType::DECIMAL_DEFAULT);
         }
         let precision = self.number()?;
-        let scale = if self.sign(',') {
-            let minus = self.sign('-');
+        let scale = if self.symbol(',') {
+            let minus = self.symbol('-');
             let scale = self.number()?;
             if minus { -scale } else { scale }
         } else {
@@ -251,6 +254,7 @@ impl<'a> Parser<'a> {
             ("minute", false, 2),
             ("second", false, 3),
         ];
+
         let field = |parser: &mut Self| FIELDS.iter().find(|(word, ..)| parser.keyword(word)).copied();
         let Some((_, months, start)) = field(self) else { return Ok(DataType::CalendarInterval) };
         let end = if self.keyword("to") {
@@ -265,7 +269,7 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// The types that are one word.
+/// Parses the types whose name is a single word.
 pub(super) fn simple(lower: &str) -> Option<DataType> {
     Some(match lower {
         "boolean" => DataType::Boolean,
@@ -286,7 +290,7 @@ pub(super) fn simple(lower: &str) -> Option<DataType> {
     })
 }
 
-/// DECIMAL within Spark's bounds.
+/// Returns a decimal type, or an error if it is outside Spark's bounds.
 pub(crate) fn decimal(precision: i32, scale: i32) -> Result<DataType, PlanError> {
     match (u8::try_from(precision), i8::try_from(scale)) {
         (Ok(precision @ 1..=38), Ok(scale)) if scale <= precision as i8 && scale >= -38 => {
@@ -310,7 +314,7 @@ fn tokens(text: &str) -> Result<Vec<(usize, Token)>, PlanError> {
                 loop {
                     match chars.next() {
                         Some((_, c)) if c == first => {
-                            // A doubled quote within a name stands for itself.
+                            // A doubled backtick within a name is a literal backtick.
                             if first == '`' && chars.peek().is_some_and(|(_, c)| *c == '`') {
                                 chars.next();
                                 content.push('`');
@@ -341,11 +345,12 @@ fn tokens(text: &str) -> Result<Vec<(usize, Token)>, PlanError> {
                 }
                 Token::Word { text: word, quoted: false }
             }
-            '<' | '>' | '(' | ')' | ',' | ':' | '-' => Token::Sign(first),
+            '<' | '>' | '(' | ')' | ',' | ':' | '-' => Token::Symbol(first),
             other => return Err(PlanError::syntax(text, offset, format!("'{other}'"), "")),
         };
         tokens.push((offset, token));
     }
+
     tokens.push((text.len(), Token::End));
     Ok(tokens)
 }

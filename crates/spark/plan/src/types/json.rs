@@ -5,10 +5,10 @@ use serde_json::{Map, Value, json};
 use super::{DataType, StructField, StructType, Udt, ddl};
 use crate::PlanError;
 
-/// How much of a wrong text an error repeats, in characters.
+/// The maximum number of characters of an invalid text that an error quotes.
 const ERROR_TEXT_CHARS_MAX: usize = 200;
 
-/// Reads the JSON form. (serde_json bounds the depth at 128 levels.)
+/// Parses the JSON form. serde_json limits the depth to 128 levels.
 pub fn from_json(text: &str) -> Result<DataType, PlanError> {
     let value: Value = serde_json::from_str(text).map_err(|_| not_json(text))?;
     read(&value).ok_or_else(|| not_json(text))
@@ -22,7 +22,7 @@ pub fn schema_from_json(text: &str) -> Result<StructType, PlanError> {
     }
 }
 
-/// Reads either form, JSON or DDL, as `from_json(col, schema)` and `.schema("..")` accept them.
+/// Parses JSON or DDL, as `from_json(col, schema)` and `.schema("..")` do.
 pub fn schema_from_text(text: &str) -> Result<DataType, PlanError> {
     if text.trim_start().starts_with(['{', '"']) { from_json(text) } else { ddl::from_ddl(text) }
 }
@@ -43,6 +43,7 @@ fn read(value: &Value) -> Option<DataType> {
         Value::Object(object) => object,
         _ => return None,
     };
+
     match object.get("type")?.as_str()? {
         "struct" => {
             let fields = object.get("fields")?.as_array()?;
@@ -83,7 +84,7 @@ fn read_field(value: &Value) -> Option<StructField> {
     })
 }
 
-/// The types without an object: `integer`, `decimal(10,2)`, `interval day to second`.
+/// Parses the types that are written as strings, such as `integer` or `interval day to second`.
 fn named(name: &str) -> Option<DataType> {
     match name {
         "null" => Some(DataType::Null),

@@ -1,4 +1,4 @@
-//! The forms for people: `struct<a:int>`, `STRUCT<a: INT>`, and the tree of `printSchema`.
+//! The human-readable forms of types: `struct<a:int>`, `STRUCT<a: INT>`, and the tree of `printSchema`.
 
 use std::fmt::Write as _;
 
@@ -7,19 +7,19 @@ use super::{DataType, StructField, StructType};
 /// How many fields of a struct [`simple_string`] shows: Spark's `spark.sql.debug.maxToStringFields`.
 const SIMPLE_FIELDS_MAX: usize = 25;
 
-/// `struct<a:int,b:array<string>>`: as in messages and `dtypes`; more than 25 fields are cut as Spark cuts them.
+/// Formats a type as in `dtypes`: `struct<a:int,b:array<string>>`. Like Spark, omits fields after the first 25.
 #[must_use]
 pub fn simple_string(data_type: &DataType) -> String {
     compact(data_type, SIMPLE_FIELDS_MAX)
 }
 
-/// As [`simple_string`], never cut.
+/// Like [`simple_string`], but with all fields.
 #[must_use]
 pub fn catalog_string(data_type: &DataType) -> String {
     compact(data_type, usize::MAX)
 }
 
-/// `STRUCT<a: INT NOT NULL>`: as error messages quote it.
+/// Formats a type as error messages quote it: `STRUCT<a: INT NOT NULL>`.
 #[must_use]
 pub fn sql_string(data_type: &DataType) -> String {
     match data_type {
@@ -34,13 +34,13 @@ pub fn sql_string(data_type: &DataType) -> String {
     }
 }
 
-/// `a INT NOT NULL,b STRING COMMENT 'x'`: DDL that [`super::schema_from_ddl`] reads back.
+/// Formats DDL that [`super::schema_from_ddl`] can parse: `a INT NOT NULL,b STRING COMMENT 'x'`.
 #[must_use]
 pub fn to_ddl(schema: &StructType) -> String {
     schema.fields.iter().map(|field| sql_field(field, " ")).collect::<Vec<_>>().join(",")
 }
 
-/// What `printSchema` prints, down to `level` when given.
+/// Formats the output of `printSchema`, limited to `level` levels if that is given.
 #[must_use]
 pub fn tree_string(schema: &StructType, level: Option<usize>) -> String {
     let depth = level.filter(|&level| level > 0).unwrap_or(usize::MAX);
@@ -63,6 +63,7 @@ fn tree_type(out: &mut String, data_type: &DataType, prefix: &str, depth: usize)
     if depth == 0 {
         return;
     }
+
     let deeper = format!("{prefix}    |");
     match data_type {
         DataType::Struct(schema) => {
@@ -95,7 +96,7 @@ fn tree_type_name(data_type: &DataType) -> String {
     }
 }
 
-/// The name in JSON and in trees, of the types that have no parts.
+/// The name of a primitive type in JSON and in trees.
 pub(super) fn type_name(data_type: &DataType) -> String {
     match data_type {
         DataType::Byte => "byte".to_owned(),
@@ -167,7 +168,7 @@ fn sql_field(field: &StructField, separator: &str) -> String {
     out
 }
 
-/// Back quotes around a name that SQL would not take without.
+/// Puts a name in backticks unless it is a plain identifier.
 #[must_use]
 pub fn quote_if_needed(name: &str) -> String {
     let plain = !name.is_empty()

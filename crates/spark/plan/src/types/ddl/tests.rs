@@ -1,11 +1,10 @@
-//! DDL as users write it, and what Spark makes of it.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+//! Tests of the DDL parser against Spark's results.
 
 use super::*;
 use crate::types::{simple_string, to_ddl};
 
 #[test]
-fn schemas_that_programs_pass_to_from_json_and_readers() {
+fn common_schemas_are_parsed() {
     for (text, simple) in [
         ("order_id string, amount double", "struct<order_id:string,amount:double>"),
         ("a int", "struct<a:int>"),
@@ -34,13 +33,13 @@ fn schemas_that_programs_pass_to_from_json_and_readers() {
 }
 
 #[test]
-fn ddl_is_read_back_from_its_own_form() {
+fn ddl_survives_a_round_trip() {
     let text = "a INT NOT NULL,`b c` STRUCT<d: STRING COMMENT 'it\\'s', e: ARRAY<DOUBLE>>,f MAP<STRING, DECIMAL(5,2)>";
     assert_eq!(to_ddl(&schema_from_ddl(text).unwrap()), text);
 }
 
 #[test]
-fn what_is_wrong_is_said_with_its_place() {
+fn errors_have_a_class_and_a_position() {
     for (text, class, part) in [
         ("a fooo", "UNSUPPORTED_DATATYPE", "\"FOOO\""),
         ("fooo", "UNSUPPORTED_DATATYPE", "\"FOOO\""),
@@ -58,7 +57,7 @@ fn what_is_wrong_is_said_with_its_place() {
 }
 
 #[test]
-fn a_schema_of_absurd_depth_is_refused() {
+fn a_too_deeply_nested_type_is_rejected() {
     let text = format!("{}int{}", "array<".repeat(100_000), ">".repeat(100_000));
     assert_eq!(single_type(&text).unwrap_err(), PlanError::TooDeep { depth_max: TYPE_DEPTH_MAX });
 }

@@ -1,5 +1,4 @@
-//! The JSON form against texts that Spark printed.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+//! Tests of the JSON form against Spark's output.
 
 use super::*;
 use crate::types::simple_string;
@@ -27,7 +26,7 @@ fn every_form_is_read_and_written_as_spark_prints_it() {
 }
 
 #[test]
-fn python_sorts_its_keys_and_leaves_metadata_out_at_times() {
+fn keys_may_be_in_any_order_and_metadata_is_optional() {
     let text = r#"{"fields":[{"metadata":{},"name":"a","nullable":true,"type":"string"},{"name":"b","type":"double"}],"type":"struct"}"#;
     assert_eq!(simple_string(&from_json(text).unwrap()), "struct<a:string,b:double>");
     assert_eq!(simple_string(&schema_from_text(text).unwrap()), "struct<a:string,b:double>");
@@ -35,7 +34,7 @@ fn python_sorts_its_keys_and_leaves_metadata_out_at_times() {
 }
 
 #[test]
-fn what_is_no_schema_is_refused() {
+fn invalid_schemas_are_rejected() {
     for text in ["", "{", "1", r#"{"type":"struct"}"#, r#""fooo""#, r#"{"type":"array","elementType":"int"}"#] {
         assert_eq!(from_json(text).unwrap_err().error_class(), "INVALID_JSON_DATA_TYPE", "{text}");
     }

@@ -1,5 +1,4 @@
-//! Forms for people, as Spark prints them.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+//! Tests of the human-readable forms against Spark's output.
 
 use super::*;
 use crate::types::schema_from_ddl;
@@ -12,7 +11,7 @@ fn schema() -> StructType {
 }
 
 #[test]
-fn the_tree_of_print_schema() {
+fn tree_string_matches_print_schema() {
     assert_eq!(
         tree_string(&schema(), None),
         "root
@@ -40,7 +39,7 @@ fn the_tree_of_print_schema() {
 }
 
 #[test]
-fn one_line_forms() {
+fn one_line_forms_match_spark() {
     let data_type = DataType::Struct(schema());
     assert_eq!(
         sql_string(&data_type),
