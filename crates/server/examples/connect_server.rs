@@ -1,4 +1,4 @@
-//! The Spark Connect server alone, for trying clients against it: `connect_server [port]`.
+//! Runs only the Spark Connect server, for testing clients against it: `connect_server [port]`.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 

@@ -1,5 +1,5 @@
-//! The Spark Connect server: gRPC in, plans to the engine, rows and reports out. It runs in the engine process, on a runtime
-//! of its own, and nothing of DataFusion exists before a client's first plan.
+//! The Spark Connect server. It receives plans over gRPC, passes them to the engine, and streams the results back. It
+//! runs in the engine process on its own runtime. DataFusion is not initialized until a client sends the first plan.
 
 mod analyze;
 mod artifacts;
@@ -42,7 +42,7 @@ pub struct ConnectServer {
 /// Starts a server within this process, for tests and profiling, and returns at once.
 ///
 /// # Errors
-/// When threads or the socket are refused by the system.
+/// If the threads cannot be started or the socket cannot be used.
 pub fn serve(listener: std::net::TcpListener, engine: Arc<Engine>) -> io::Result<ConnectServer> {
     engine.set_connect_url(format!("sc://localhost:{}", listener.local_addr()?.port()));
     listener.set_nonblocking(true)?;
@@ -50,7 +50,8 @@ pub fn serve(listener: std::net::TcpListener, engine: Arc<Engine>) -> io::Result
     ConnectServer::start(ServiceState::new(engine, Box::new(|_, _| {})), incoming)
 }
 
-/// Starts the server of an engine process, with the sessions of the previous one, which ended as `exit` says.
+/// Starts the server of an engine process and restores the sessions of the previous one. `exit` describes how that
+/// ended.
 pub(crate) fn serve_passed(
     connections: mpsc::Receiver<std::net::TcpStream>,
     engine: Arc<Engine>,
@@ -70,7 +71,7 @@ impl ConnectServer {
     where
         S: Stream<Item = io::Result<TcpStream>> + Send + 'static,
     {
-        // Queries run here too: plans recurse, so the threads have room.
+        // Queries also run on these threads, and recursion over plans needs large stacks.
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(service_state.engine.options().partitions.max(limits::THREADS_MIN))
             .thread_name("andiron-spark")
@@ -99,7 +100,7 @@ impl ConnectServer {
         Ok(Self { closing, serving, runtime: Some(runtime), service_state })
     }
 
-    /// Takes no more clients, stops all queries, and waits a moment for both.
+    /// Stops all queries and then the server, and waits briefly for each.
     pub async fn shutdown(mut self) {
         let Some(runtime) = self.runtime.take() else { return };
         let service_state = Arc::clone(&self.service_state);

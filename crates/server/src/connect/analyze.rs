@@ -6,7 +6,7 @@ use andiron_engine::{ExplainMode, SparkError};
 use andiron_plan::proto::{
     self as proto,
     analyze_plan_request::{Analyze, explain::ExplainMode as Wire},
-    analyze_plan_response as answer, plan,
+    analyze_plan_response as response, plan,
 };
 use andiron_plan::{
     spec::{DataType, Relation, RelationNode},
@@ -17,14 +17,14 @@ use super::{
     errors::invalid_plan, errors::schema_message, execute::lower, limits::PERSISTED_MAX, session::ConnectSession,
 };
 
-type AnalyzeResult = answer::Result;
+type AnalyzeResult = response::Result;
 
-/// Answers one question.
-pub(super) async fn answer(session: &ConnectSession, question: Analyze) -> Result<AnalyzeResult, SparkError> {
-    Ok(match question {
+/// Handles one AnalyzePlan request.
+pub(super) async fn handle(session: &ConnectSession, request: Analyze) -> Result<AnalyzeResult, SparkError> {
+    Ok(match request {
         Analyze::Schema(m) => {
             let schema = session.session.analyze_schema(&relation(session, m.plan)?).await?;
-            AnalyzeResult::Schema(answer::Schema { schema: Some(schema_message(&schema)) })
+            AnalyzeResult::Schema(response::Schema { schema: Some(schema_message(&schema)) })
         }
         Analyze::Explain(m) => {
             let mode = match Wire::try_from(m.explain_mode) {
@@ -35,30 +35,30 @@ pub(super) async fn answer(session: &ConnectSession, question: Analyze) -> Resul
                 _ => ExplainMode::Simple,
             };
             let explain_string = session.session.explain(&relation(session, m.plan)?, mode).await?;
-            AnalyzeResult::Explain(answer::Explain { explain_string })
+            AnalyzeResult::Explain(response::Explain { explain_string })
         }
         Analyze::TreeString(m) => {
             let schema = session.session.analyze_schema(&relation(session, m.plan)?).await?;
             let level = m.level.and_then(|level| usize::try_from(level).ok());
-            AnalyzeResult::TreeString(answer::TreeString { tree_string: types::tree_string(&schema, level) })
+            AnalyzeResult::TreeString(response::TreeString { tree_string: types::tree_string(&schema, level) })
         }
         Analyze::IsLocal(m) => {
             let node = relation(session, m.plan)?.node;
             let is_local = matches!(node, RelationNode::LocalRelation(_) | RelationNode::ShowString { .. });
-            AnalyzeResult::IsLocal(answer::IsLocal { is_local })
+            AnalyzeResult::IsLocal(response::IsLocal { is_local })
         }
         Analyze::IsStreaming(m) => {
             let is_streaming = session.session.is_streaming(&relation(session, m.plan)?).await?;
-            AnalyzeResult::IsStreaming(answer::IsStreaming { is_streaming })
+            AnalyzeResult::IsStreaming(response::IsStreaming { is_streaming })
         }
         Analyze::InputFiles(m) => {
             session.session.analyze_schema(&relation(session, m.plan)?).await?;
-            AnalyzeResult::InputFiles(answer::InputFiles { files: Vec::new() })
+            AnalyzeResult::InputFiles(response::InputFiles { files: Vec::new() })
         }
-        Analyze::SparkVersion(_) => AnalyzeResult::SparkVersion(answer::SparkVersion { version: session.version() }),
+        Analyze::SparkVersion(_) => AnalyzeResult::SparkVersion(response::SparkVersion { version: session.version() }),
         Analyze::DdlParse(m) => {
             let parsed = types::from_ddl(&m.ddl_string)?;
-            AnalyzeResult::DdlParse(answer::DdlParse {
+            AnalyzeResult::DdlParse(response::DdlParse {
                 parsed: Some(andiron_plan::connect::data_type_to_proto(&parsed)),
             })
         }
@@ -67,16 +67,16 @@ pub(super) async fn answer(session: &ConnectSession, question: Analyze) -> Resul
                 DataType::Struct(schema) => types::to_ddl(&schema),
                 other => types::sql_string(&other),
             };
-            AnalyzeResult::JsonToDdl(answer::JsonToDdl { ddl_string })
+            AnalyzeResult::JsonToDdl(response::JsonToDdl { ddl_string })
         }
         Analyze::SameSemantics(m) => {
             let (one, other) = (relation(session, m.target_plan)?, relation(session, m.other_plan)?);
-            AnalyzeResult::SameSemantics(answer::SameSemantics { result: semantics(&one) == semantics(&other) })
+            AnalyzeResult::SameSemantics(response::SameSemantics { result: semantics(&one) == semantics(&other) })
         }
         Analyze::SemanticHash(m) => {
             let hash = hash(&relation(session, m.plan)?);
-            // The low half of the number: any 32 bits of it will do.
-            AnalyzeResult::SemanticHash(answer::SemanticHash { result: hash as u32 as i32 })
+            // Truncate the hash; any 32 bits of it are equally good.
+            AnalyzeResult::SemanticHash(response::SemanticHash { result: hash as u32 as i32 })
         }
         Analyze::Persist(m) => {
             let relation = lowered(session, m.relation)?;
@@ -92,18 +92,18 @@ pub(super) async fn answer(session: &ConnectSession, question: Analyze) -> Resul
             if persisted.len() < PERSISTED_MAX {
                 persisted.insert(hash(&relation), level);
             }
-            AnalyzeResult::Persist(answer::Persist {})
+            AnalyzeResult::Persist(response::Persist {})
         }
         Analyze::Unpersist(m) => {
             let relation = lowered(session, m.relation)?;
             session.persisted.lock().remove(&hash(&relation));
-            AnalyzeResult::Unpersist(answer::Unpersist {})
+            AnalyzeResult::Unpersist(response::Unpersist {})
         }
         Analyze::GetStorageLevel(m) => {
             let relation = lowered(session, m.relation)?;
             let none = proto::StorageLevel { replication: 1, ..Default::default() };
             let storage_level = Some(session.persisted.lock().get(&hash(&relation)).cloned().unwrap_or(none));
-            AnalyzeResult::GetStorageLevel(answer::GetStorageLevel { storage_level })
+            AnalyzeResult::GetStorageLevel(response::GetStorageLevel { storage_level })
         }
     })
 }
@@ -112,7 +112,7 @@ fn relation(session: &ConnectSession, plan: Option<proto::Plan>) -> Result<Relat
     match plan.and_then(|plan| plan.op_type) {
         Some(plan::OpType::Root(root)) => lower(session, &root),
         Some(plan::OpType::CompressedOperation(_)) => Err(SparkError::unsupported("compressed plans")),
-        _ => Err(invalid_plan("a question about anything but a relation")),
+        _ => Err(invalid_plan("only a relation can be analyzed")),
     }
 }
 
@@ -120,14 +120,14 @@ fn lowered(session: &ConnectSession, relation: Option<proto::Relation>) -> Resul
     lower(session, &relation.ok_or_else(|| invalid_plan("a relation is missing"))?)
 }
 
-/// A plan without the numbers that the client gave to its parts: equal texts are equal plans.
+/// Formats a plan without the client's plan ids, so that equivalent plans have equal text.
 fn semantics(relation: &Relation) -> String {
     let text = andiron_plan::with_stack(|| format!("{relation:?}"));
     let mut out = String::with_capacity(text.len());
     let mut rest = text.as_str();
-    while let Some((before, behind)) = rest.split_once("plan_id: Some(") {
+    while let Some((before, after)) = rest.split_once("plan_id: Some(") {
         out.push_str(before);
-        rest = behind.split_once(')').map_or("", |(_, rest)| rest);
+        rest = after.split_once(')').map_or("", |(_, rest)| rest);
     }
     out.push_str(rest);
     out.replace("plan_id: None", "")

@@ -12,16 +12,16 @@ use tonic::{Status, Streaming};
 
 use super::{errors::status, limits::ARTIFACT_BYTES_MAX, session::ConnectSession};
 
-/// An artifact that comes in several messages.
+/// An artifact that is being uploaded in chunks.
 struct Partial {
     name: String,
     content: BytesMut,
     bytes: usize,
     chunks_missing: i64,
-    is_crc_right: bool,
+    is_crc_valid: bool,
 }
 
-/// Takes in the stream of one upload.
+/// Receives the request stream of one upload.
 pub(super) async fn receive(
     session: &ConnectSession,
     first: proto::AddArtifactsRequest,
@@ -30,17 +30,18 @@ pub(super) async fn receive(
     let mut requests = futures::stream::iter([Ok(first)]).chain(rest);
     let mut summaries = Vec::new();
     let mut partial: Option<Partial> = None;
+
     while let Some(request) = requests.next().await.transpose()? {
         match request.payload {
             None => return Err(Status::invalid_argument("an artifact request without a payload")),
             Some(_) if partial.is_some() != matches!(request.payload, Some(Payload::Chunk(_))) => {
-                return Err(Status::invalid_argument("an artifact in chunks was not continued as one"));
+                return Err(Status::invalid_argument("an artifact chunk is missing or unexpected"));
             }
             Some(Payload::Batch(batch)) => {
                 for artifact in batch.artifacts {
                     let chunk = artifact.data.unwrap_or_default();
-                    let is_crc_right = is_crc_right(&chunk);
-                    summaries.push(store(session, artifact.name, chunk.data, is_crc_right)?);
+                    let is_crc_valid = is_crc_valid(&chunk);
+                    summaries.push(store(session, artifact.name, chunk.data, is_crc_valid)?);
                 }
             }
             Some(Payload::BeginChunk(begin)) => {
@@ -53,7 +54,7 @@ pub(super) async fn receive(
                     content: BytesMut::new(),
                     bytes,
                     chunks_missing: begin.num_chunks,
-                    is_crc_right: true,
+                    is_crc_valid: true,
                 };
                 add(&mut started, &begin.initial_chunk.unwrap_or_default())?;
                 partial = Some(started);
@@ -64,13 +65,18 @@ pub(super) async fn receive(
                 }
             }
         }
+
         if let Some(done) = partial.take_if(|partial| partial.chunks_missing <= 0) {
             if done.content.len() != done.bytes {
-                return Err(Status::invalid_argument(format!("the chunks of {} are not of its size", done.name)));
+                return Err(Status::invalid_argument(format!(
+                    "the chunks of {} do not add up to its declared size",
+                    done.name
+                )));
             }
-            summaries.push(store(session, done.name, done.content.freeze(), done.is_crc_right)?);
+            summaries.push(store(session, done.name, done.content.freeze(), done.is_crc_valid)?);
         }
     }
+
     if partial.is_some() {
         return Err(Status::invalid_argument("an artifact in chunks was not completed"));
     }
@@ -83,25 +89,27 @@ pub(super) async fn receive(
 
 fn add(partial: &mut Partial, chunk: &ArtifactChunk) -> Result<(), Status> {
     if partial.content.len() + chunk.data.len() > partial.bytes {
-        return Err(Status::invalid_argument(format!("the chunks of {} are larger than it is", partial.name)));
+        return Err(Status::invalid_argument(format!("the chunks of {} exceed its declared size", partial.name)));
     }
-    partial.is_crc_right &= is_crc_right(chunk);
+    partial.is_crc_valid &= is_crc_valid(chunk);
     partial.content.extend_from_slice(&chunk.data);
     partial.chunks_missing -= 1;
     Ok(())
 }
 
-fn store(session: &ConnectSession, name: String, data: Bytes, is_crc_right: bool) -> Result<ArtifactSummary, Status> {
-    // Names are paths below the session's own folder and never leave it.
+fn store(session: &ConnectSession, name: String, data: Bytes, is_crc_valid: bool) -> Result<ArtifactSummary, Status> {
+    // A name must be a relative path that stays within the session's directory.
     let is_inside = !name.is_empty()
         && std::path::Path::new(&name).components().all(|part| matches!(part, std::path::Component::Normal(_)));
     if !is_inside {
-        return Err(Status::invalid_argument(format!("{name} is no name of an artifact")));
+        return Err(Status::invalid_argument(format!("invalid artifact name: {name}")));
     }
+
     if name.starts_with("forward_to_fs/") {
         return Err(status(&SparkError::unsupported("copyFromLocalToFs"), Some(session)));
     }
-    if is_crc_right {
+
+    if is_crc_valid {
         let mut artifacts = session.artifacts.lock();
         let held: usize = artifacts.values().map(Bytes::len).sum();
         if held + data.len() > ARTIFACT_BYTES_MAX {
@@ -110,15 +118,15 @@ fn store(session: &ConnectSession, name: String, data: Bytes, is_crc_right: bool
         session.session.user_code().add_file(&name, &data).map_err(|error| Status::internal(error.to_string()))?;
         artifacts.insert(name.clone(), data);
     }
-    Ok(ArtifactSummary { name, is_crc_successful: is_crc_right })
+    Ok(ArtifactSummary { name, is_crc_successful: is_crc_valid })
 }
 
 fn too_large() -> Status {
     Status::resource_exhausted(format!("the artifacts of a session may have {ARTIFACT_BYTES_MAX} bytes"))
 }
 
-/// CRC-32 as zlib computes it.
-fn is_crc_right(chunk: &ArtifactChunk) -> bool {
+/// Verifies the chunk's CRC-32, which is zlib's variant.
+fn is_crc_valid(chunk: &ArtifactChunk) -> bool {
     let mut crc = u32::MAX;
     for byte in &chunk.data {
         crc = CRC_TABLE[((crc ^ u32::from(*byte)) & 0xff) as usize] ^ (crc >> 8);
@@ -147,9 +155,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_checksum_is_zlibs() {
+    fn the_checksum_matches_zlib() {
         let chunk = ArtifactChunk { data: Bytes::from_static(b"123456789"), crc: 0xcbf4_3926 };
-        assert!(is_crc_right(&chunk));
-        assert!(!is_crc_right(&ArtifactChunk { crc: 1, ..chunk }));
+        assert!(is_crc_valid(&chunk));
+        assert!(!is_crc_valid(&ArtifactChunk { crc: 1, ..chunk }));
     }
 }

@@ -1,4 +1,4 @@
-//! Messages in and out. Decoding goes through the plan room, which measures how deep a message nests before prost recurses.
+//! The gRPC codec. It decodes with the crate `plan`, which bounds the depth of a message before prost recurses.
 
 use std::marker::PhantomData;
 

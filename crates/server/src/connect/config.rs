@@ -11,8 +11,8 @@ use super::{
 
 type ConfigResult = (Vec<proto::KeyValue>, Vec<String>);
 
-/// Answers one request: pairs and warnings.
-pub(super) fn answer(session: &ConnectSession, operation: OpType) -> Result<ConfigResult, SparkError> {
+/// Handles one Config request. Returns key-value pairs and warnings.
+pub(super) fn handle(session: &ConnectSession, operation: OpType) -> Result<ConfigResult, SparkError> {
     let mut pairs = Vec::new();
     let mut warnings = Vec::new();
     let mut pair = |key: String, value: Option<String>| pairs.push(proto::KeyValue { key, value });
@@ -70,7 +70,7 @@ pub(super) fn answer(session: &ConnectSession, operation: OpType) -> Result<Conf
     Ok((pairs, warnings))
 }
 
-/// A setting's value, set or by default.
+/// Returns the value of a setting, or its default.
 pub(super) fn value(session: &ConnectSession, key: &str) -> Option<String> {
     let conf = session.session.conf();
     conf.get(key).or_else(|| match key {
@@ -89,6 +89,7 @@ fn set(session: &ConnectSession, key: &str, value: Option<&str>) -> Result<(), S
     let Some(value) = value else {
         return Err(SparkError::illegal_argument(format!("the value of {key} is missing")));
     };
+
     let conf = session.session.conf();
     if let Some(setting) = defaults::find(key)
         && setting.default_4.is_some_and(|default| default == "true" || default == "false")
@@ -114,6 +115,7 @@ fn set(session: &ConnectSession, key: &str, value: Option<&str>) -> Result<(), S
         .with("confValue", value));
     }
     check_setting(key, value)?;
+
     if conf.get(key).is_none() && conf.all().len() >= SETTINGS_MAX {
         return Err(SparkError::unsupported(format!("more than {SETTINGS_MAX} settings in one session")));
     }
@@ -121,7 +123,7 @@ fn set(session: &ConnectSession, key: &str, value: Option<&str>) -> Result<(), S
     Ok(())
 }
 
-/// A zone by name or by offset; which names there are is for the engine to know when it uses one.
+/// Checks only the syntax of a zone name or offset. The engine checks that the zone exists when it uses it.
 fn is_time_zone(text: &str) -> bool {
     !text.is_empty()
         && text.len() <= 64
@@ -153,9 +155,10 @@ fn not_found(key: &str) -> SparkError {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn time_zones_by_name_and_offset() {
-        for (text, is) in [("UTC", true), ("Europe/Berlin", true), ("+02:00", true), ("", false), ("a b", false)] {
-            assert_eq!(super::is_time_zone(text), is, "{text}");
+    fn zone_names_and_offsets_are_accepted() {
+        for (text, expected) in [("UTC", true), ("Europe/Berlin", true), ("+02:00", true), ("", false), ("a b", false)]
+        {
+            assert_eq!(super::is_time_zone(text), expected, "{text}");
         }
     }
 }

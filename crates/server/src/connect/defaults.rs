@@ -1,11 +1,10 @@
-//! Spark's own defaults of the settings that clients and programs ask for. A key that is not here and was never set is
-//! unknown, as in Spark.
+//! Spark's defaults for the settings that clients and programs read. As in Spark, a key that is not listed here and has
+//! not been set is unknown.
 
-/// A setting of Spark.
 #[derive(Debug)]
 pub(super) struct Setting {
     pub(super) key: &'static str,
-    /// Spark 3.5's default; none when it has none.
+    /// Spark 3.5's default, if it has one.
     pub(super) default_3: Option<&'static str>,
     /// Spark 4's default.
     pub(super) default_4: Option<&'static str>,
@@ -13,7 +12,6 @@ pub(super) struct Setting {
     pub(super) is_static: bool,
 }
 
-/// The setting of a key.
 pub(super) fn find(key: &str) -> Option<&'static Setting> {
     SETTINGS.binary_search_by_key(&key, |setting| setting.key).ok().and_then(|at| SETTINGS.get(at))
 }
@@ -34,7 +32,7 @@ const fn fixed(key: &'static str, default: &'static str) -> Setting {
     Setting { key, default_3: Some(default), default_4: Some(default), is_static: true }
 }
 
-/// By key.
+/// Sorted by key.
 static SETTINGS: &[Setting] = &[
     fixed("spark.api.mode", "connect"),
     both("spark.app.name", "Spark shell"),

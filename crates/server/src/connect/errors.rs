@@ -1,4 +1,5 @@
-//! Errors as Spark's clients read them: a gRPC status whose details name the Java class, the error class and its parts.
+//! Converts errors to the form that Spark's clients expect: a gRPC status whose details have the Java classes, the
+//! error class and the message parameters.
 
 use std::collections::HashMap;
 
@@ -14,7 +15,7 @@ use super::{
 
 const DOMAIN: &str = "org.apache.spark";
 
-/// The status of an error, which stays with the session for FetchErrorDetails.
+/// Converts an error to a status, and stores it in the session for FetchErrorDetails.
 pub(super) fn status(error: &SparkError, session: Option<&ConnectSession>) -> Status {
     let classes = error.java_classes();
     let mut metadata = HashMap::from([(
@@ -34,6 +35,7 @@ pub(super) fn status(error: &SparkError, session: Option<&ConnectSession>) -> St
     if let Some(session) = session {
         metadata.insert("errorId".to_owned(), session.remember_error(error.clone()));
     }
+
     let text = error.to_string();
     let text = match text.char_indices().nth(STATUS_CHARS_MAX) {
         Some((end, _)) => format!("{}...", &text[..end]),
@@ -43,7 +45,7 @@ pub(super) fn status(error: &SparkError, session: Option<&ConnectSession>) -> St
     Status::with_error_details(Code::Internal, text, ErrorDetails::with_error_info(reason, DOMAIN, metadata))
 }
 
-/// Everything about an error.
+/// Converts an error for the response to FetchErrorDetails.
 pub(super) fn all_details(error: &SparkError) -> details::Error {
     details::Error {
         error_type_hierarchy: error.java_classes().iter().map(|&class| class.to_owned()).collect(),
@@ -65,7 +67,7 @@ fn json_object(parameters: &std::collections::BTreeMap<String, String>) -> Strin
     format!("{{{}}}", pairs.join(","))
 }
 
-/// A text as a JSON string.
+/// Encodes a JSON string.
 pub(super) fn json_text(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 2);
     out.push('"');
@@ -84,7 +86,7 @@ pub(super) fn json_text(text: &str) -> String {
     out
 }
 
-/// A handle that is not what the client believes; clients look for these names in the text.
+/// The error for an invalid session or operation id. Clients search the message for the error class.
 pub(super) fn invalid_handle(kind: &str, handle: &str, text: &str) -> SparkError {
     SparkError::new(
         Exception::Spark,
@@ -95,7 +97,7 @@ pub(super) fn invalid_handle(kind: &str, handle: &str, text: &str) -> SparkError
     .with("handle", handle)
 }
 
-/// A place in a stream of answers that is not to be had.
+/// The error for an unavailable position in a response stream.
 pub(super) fn invalid_cursor(kind: &str, text: &str) -> SparkError {
     SparkError::new(
         Exception::Spark,
@@ -105,7 +107,7 @@ pub(super) fn invalid_cursor(kind: &str, text: &str) -> SparkError {
     )
 }
 
-/// What an interrupted operation ends with.
+/// The error of an interrupted operation.
 pub(super) fn canceled(operation: &str) -> SparkError {
     SparkError::new(
         Exception::Spark,
@@ -115,12 +117,11 @@ pub(super) fn canceled(operation: &str) -> SparkError {
     )
 }
 
-/// A message that lacks a part.
+/// The error for a malformed request.
 pub(super) fn invalid_plan(what: &str) -> SparkError {
     andiron_plan::PlanError::Invalid { what: what.to_owned() }.into()
 }
 
-/// The schema of a plan as a message.
 pub(super) fn schema_message(schema: &andiron_plan::spec::StructType) -> proto::DataType {
     andiron_plan::connect::schema_to_proto(schema)
 }

@@ -1,10 +1,10 @@
-//! Plans that run: rows for relations, outcomes for commands.
+//! ExecutePlan: runs a relation and streams its rows, or runs a command.
 
 use std::sync::Arc;
 
 use andiron_engine::{CommandOutcome, SparkError};
 use andiron_plan::proto::{
-    self as proto, execute_plan_response as answer, execute_plan_response::ResponseType, expression, plan,
+    self as proto, execute_plan_response as response, execute_plan_response::ResponseType, expression, plan,
 };
 use andiron_plan::{
     connect,
@@ -22,7 +22,6 @@ use super::{
 
 /// Why an execution stopped.
 pub(super) enum ExecutionEnd {
-    /// It failed.
     Failed(SparkError),
     /// The operation was interrupted or released.
     Ended,
@@ -40,7 +39,7 @@ impl From<Interruption> for ExecutionEnd {
     }
 }
 
-/// Runs one operation to its end.
+/// Runs an operation to completion.
 pub(super) async fn run(session: Arc<ConnectSession>, operation: Arc<Operation>, plan: plan::OpType) {
     let result = match execute(&session, &operation, plan).await {
         Ok(()) => Ok(()),
@@ -66,7 +65,7 @@ async fn execute(session: &Arc<ConnectSession>, operation: &Operation, plan: pla
     }
 }
 
-/// A relation of a session, with what the session has uploaded.
+/// Lowers a relation, with access to the session's artifacts.
 pub(super) fn lower(session: &ConnectSession, message: &proto::Relation) -> Result<Relation, SparkError> {
     Ok(connect::relation_with(message, &|hash| artifact(session, hash))?)
 }
@@ -79,12 +78,13 @@ async fn rows(session: &ConnectSession, operation: &Operation, relation: &Relati
     let execution = session.session.execute(relation).await?;
     let schema = Some(schema_message(&execution.schema));
     operation.push(proto::ExecutePlanResponse { schema, ..Default::default() }).await?;
+
     let mut chunks = Box::pin(execution.into_chunks());
     let mut start_offset = 0;
     while let Some(chunk) = chunks.next().await {
         let chunk = chunk?;
         let row_count = chunk.rows as i64;
-        let batch = answer::ArrowBatch {
+        let batch = response::ArrowBatch {
             row_count,
             data: chunk.data,
             start_offset: Some(start_offset),
@@ -92,12 +92,12 @@ async fn rows(session: &ConnectSession, operation: &Operation, relation: &Relati
             num_chunks_in_batch: None,
         };
         start_offset += row_count;
-        operation.answer(ResponseType::ArrowBatch(batch)).await?;
+        operation.respond(ResponseType::ArrowBatch(batch)).await?;
     }
     Ok(())
 }
 
-/// The relation of a `spark.sql`, which goes back to the client when it is a query.
+/// Returns the relation of a `spark.sql` command, which is sent back to the client if it is a query.
 #[allow(deprecated, reason = "clients before 4.0 send the text in fields that are now deprecated")]
 fn sql_input(message: proto::Command) -> Option<proto::Relation> {
     let Some(proto::command::CommandType::SqlCommand(command)) = message.command_type else { return None };
@@ -125,19 +125,20 @@ async fn run_command(
         Command::StreamingQueryManager(command) => streaming::manager(session, operation, &command).await,
         Command::StreamingListenerBus { add } => streaming::listener_bus(session, operation, add).await,
         Command::MlCleanCache => {
-            // How many were removed. A client that ends sends this last and reads one answer; were ResultComplete that one,
-            // the stream's end would reach it while its interpreter winds down, where gRPC's Python can wait for ever.
+            // The result is the number of removed models. An exiting client sends this command last and reads one
+            // response. If that were ResultComplete, the end of the stream would arrive during interpreter shutdown,
+            // where Python's gRPC can hang.
             let none = expression::Literal {
                 literal_type: Some(expression::literal::LiteralType::Integer(0)),
                 ..Default::default()
             };
             let result =
                 proto::MlCommandResult { result_type: Some(proto::ml_command_result::ResultType::Param(none)) };
-            Ok(operation.answer(ResponseType::MlCommandResult(result)).await?)
+            Ok(operation.respond(ResponseType::MlCommandResult(result)).await?)
         }
         Command::GetResources => {
             let none = proto::GetResourcesCommandResult::default();
-            Ok(operation.answer(ResponseType::GetResourcesCommandResult(none)).await?)
+            Ok(operation.respond(ResponseType::GetResourcesCommandResult(none)).await?)
         }
         Command::RemoveCachedRemoteRelation { relation_id } => {
             session.session.catalog().forget(&relation_id);
@@ -146,7 +147,7 @@ async fn run_command(
         command => match session.session.command(&command).await? {
             CommandOutcome::Done => match sql {
                 None => Ok(()),
-                // A statement without rows is a relation without rows for the client.
+                // The client gets an empty relation for a statement that returns no rows.
                 Some(_) => {
                     let data = proto::LocalRelation { data: None, schema: Some("struct<>".to_owned()) };
                     sql_result(operation, local(data)).await
@@ -165,7 +166,7 @@ async fn run_command(
             CommandOutcome::Remembered { relation_id } => {
                 let relation = Some(proto::CachedRemoteRelation { relation_id });
                 let result = proto::CheckpointCommandResult { relation };
-                Ok(operation.answer(ResponseType::CheckpointCommandResult(result)).await?)
+                Ok(operation.respond(ResponseType::CheckpointCommandResult(result)).await?)
             }
         },
     }
@@ -176,6 +177,6 @@ fn local(rows: proto::LocalRelation) -> proto::Relation {
 }
 
 async fn sql_result(operation: &Operation, relation: proto::Relation) -> Result<(), ExecutionEnd> {
-    let result = answer::SqlCommandResult { relation: Some(relation) };
-    Ok(operation.answer(ResponseType::SqlCommandResult(result)).await?)
+    let result = response::SqlCommandResult { relation: Some(relation) };
+    Ok(operation.respond(ResponseType::SqlCommandResult(result)).await?)
 }

@@ -1,5 +1,6 @@
-//! A Spark Connect operation and its response buffer. Responses are numbered and retained until the client releases them, so it
-//! can reattach after the last one it received. A slow client applies backpressure; an abandoned operation is cancelled.
+//! A Spark Connect operation and its response buffer. Responses are numbered and retained until the client releases
+//! them, so it can reattach after the last one it received. A slow client applies backpressure; an abandoned operation
+//! is cancelled.
 
 use std::{
     collections::VecDeque,
@@ -30,8 +31,8 @@ pub(super) struct Operation {
     session_id: String,
     server_side_session_id: String,
     session: Weak<ConnectSession>,
-    answers: Mutex<ResponseBuffer>,
-    /// Counts changes of `answers`.
+    responses: Mutex<ResponseBuffer>,
+    /// Counts the changes of `responses`.
     changed: watch::Sender<u64>,
     task: Mutex<Option<AbortHandle>>,
 }
@@ -42,7 +43,7 @@ struct ResponseBuffer {
     first: u64,
     /// The id of the last dropped response, which is still a valid reattach position.
     last_dropped: Option<String>,
-    kept: VecDeque<(usize, proto::ExecutePlanResponse)>,
+    buffered: VecDeque<(usize, proto::ExecutePlanResponse)>,
     /// The index of the first response not yet sent to any client.
     sent: u64,
     sent_bytes: usize,
@@ -60,8 +61,8 @@ pub(super) struct Interruption;
 
 impl ResponseBuffer {
     fn drop_first(&mut self) {
-        if let Some((bytes, answer)) = self.kept.pop_front() {
-            self.last_dropped = Some(answer.response_id);
+        if let Some((bytes, response)) = self.buffered.pop_front() {
+            self.last_dropped = Some(response.response_id);
             if self.first < self.sent {
                 self.sent_bytes -= bytes;
             } else {
@@ -72,14 +73,14 @@ impl ResponseBuffer {
         }
     }
 
-    /// The index of the response after `id`, or `None` if that position is no longer available. Clients release responses on
-    /// receipt, so `id` is usually the last one dropped.
-    fn number_after(&self, id: &str) -> Option<u64> {
+    /// The index of the response after `id`, or `None` if that position is no longer available. Clients release
+    /// responses on receipt, so `id` is usually the last one dropped.
+    fn index_after(&self, id: &str) -> Option<u64> {
         if self.last_dropped.as_deref() == Some(id) {
             return Some(self.first);
         }
-        let at = self.kept.iter().position(|(_, answer)| answer.response_id == id)?;
-        Some(self.first + at as u64 + 1)
+        let index = self.buffered.iter().position(|(_, response)| response.response_id == id)?;
+        Some(self.first + index as u64 + 1)
     }
 }
 
@@ -92,7 +93,7 @@ impl Operation {
             session_id: session.id(),
             server_side_session_id: session.server_side_id.clone(),
             session: Arc::downgrade(session),
-            answers: Mutex::default(),
+            responses: Mutex::default(),
             changed: watch::Sender::new(0),
             task: Mutex::default(),
         }
@@ -103,15 +104,15 @@ impl Operation {
     }
 
     /// Stores the abort handle of the executing task. Aborts the task if the operation has already finished.
-    pub(super) fn runs_as(&self, task: AbortHandle) {
-        if self.is_over() {
+    pub(super) fn set_task(&self, task: AbortHandle) {
+        if self.is_finished() {
             task.abort();
         }
         *self.task.lock() = Some(task);
     }
 
     /// Enqueues a response with this payload.
-    pub(super) async fn answer(&self, payload: ResponseType) -> Result<(), Interruption> {
+    pub(super) async fn respond(&self, payload: ResponseType) -> Result<(), Interruption> {
         self.push(proto::ExecutePlanResponse { response_type: Some(payload), ..Default::default() }).await
     }
 
@@ -122,20 +123,21 @@ impl Operation {
         response.operation_id = self.id.clone();
         response.response_id = Uuid::new_v4().to_string();
         let bytes = response.encoded_len();
+
         let mut changed = self.changed.subscribe();
         loop {
             {
-                let mut answers = self.answers.lock();
-                if answers.end.is_some() {
+                let mut responses = self.responses.lock();
+                if responses.end.is_some() {
                     return Err(Interruption);
                 }
-                if answers.unsent_bytes == 0 || answers.unsent_bytes + bytes <= UNSENT_BYTES_MAX {
+                if responses.unsent_bytes == 0 || responses.unsent_bytes + bytes <= UNSENT_BYTES_MAX {
                     let is_last = matches!(response.response_type, Some(ResponseType::ResultComplete(_)));
-                    answers.unsent_bytes += bytes;
-                    answers.kept.push_back((bytes, response));
+                    responses.unsent_bytes += bytes;
+                    responses.buffered.push_back((bytes, response));
                     if is_last {
                         // Finish atomically with the last response, so that end-of-stream is sent together with it.
-                        answers.end = Some(Ok(()));
+                        responses.end = Some(Ok(()));
                     }
                     break;
                 }
@@ -145,6 +147,7 @@ impl Operation {
                 return Err(Interruption);
             }
         }
+
         self.notify();
         Ok(())
     }
@@ -153,7 +156,7 @@ impl Operation {
     pub(super) async fn finish(&self, result: Result<(), SparkError>) {
         if result.is_ok() && self.is_reattachable {
             let complete = proto::execute_plan_response::ResultComplete {};
-            if self.answer(ResponseType::ResultComplete(complete)).await.is_err() {
+            if self.respond(ResponseType::ResultComplete(complete)).await.is_err() {
                 return;
             }
         }
@@ -161,23 +164,23 @@ impl Operation {
     }
 
     fn end(&self, result: Result<(), SparkError>) {
-        self.answers.lock().end.get_or_insert(result);
+        self.responses.lock().end.get_or_insert(result);
         self.notify();
     }
 
     /// Whether the operation has finished, successfully or not.
-    pub(super) fn is_over(&self) -> bool {
-        self.answers.lock().end.is_some()
+    pub(super) fn is_finished(&self) -> bool {
+        self.responses.lock().end.is_some()
     }
 
     /// The result, or `None` while the operation is running.
     pub(super) fn outcome(&self) -> Option<Result<(), SparkError>> {
-        self.answers.lock().end.clone()
+        self.responses.lock().end.clone()
     }
 
     /// Cancels the operation. Returns whether it was still running.
     pub(super) fn cancel(&self) -> bool {
-        let running = !self.is_over();
+        let running = !self.is_finished();
         self.end(Err(canceled(&self.id)));
         if let Some(task) = self.task.lock().take() {
             task.abort();
@@ -186,16 +189,16 @@ impl Operation {
     }
 
     pub(super) fn is_detached_for(&self, time: Duration) -> bool {
-        self.answers.lock().detached_since.is_some_and(|since| since.elapsed() >= time)
+        self.responses.lock().detached_since.is_some_and(|since| since.elapsed() >= time)
     }
 
     /// Drops buffered responses up to and including `response_id`, which the client has released.
     pub(super) fn release_until(&self, response_id: &str) {
-        let mut answers = self.answers.lock();
-        if let Some(at) = answers.kept.iter().position(|(_, answer)| answer.response_id == response_id) {
-            (0..=at).for_each(|_| answers.drop_first());
+        let mut responses = self.responses.lock();
+        if let Some(index) = responses.buffered.iter().position(|(_, response)| response.response_id == response_id) {
+            (0..=index).for_each(|_| responses.drop_first());
         }
-        drop(answers);
+        drop(responses);
         self.notify();
     }
 
@@ -204,18 +207,19 @@ impl Operation {
         self: &Arc<Self>,
         after: Option<&str>,
     ) -> Result<BoxStream<proto::ExecutePlanResponse>, SparkError> {
-        let mut answers = self.answers.lock();
+        let mut responses = self.responses.lock();
         let from = match after.filter(|id| !id.is_empty()) {
-            None => (answers.first == 0).then_some(0),
-            Some(id) => answers.number_after(id),
+            None => (responses.first == 0).then_some(0),
+            Some(id) => responses.index_after(id),
         };
         let Some(from) = from else {
             return Err(invalid_cursor("POSITION_NOT_AVAILABLE", "The cursor position is no longer available."));
         };
-        answers.attachment += 1;
-        answers.detached_since = None;
-        let attachment = Attachment { operation: Arc::clone(self), number: answers.attachment };
-        drop(answers);
+
+        responses.attachment += 1;
+        responses.detached_since = None;
+        let attachment = Attachment { operation: Arc::clone(self), number: responses.attachment };
+        drop(responses);
         self.notify();
         Ok(Box::pin(attachment.stream(from)))
     }
@@ -233,7 +237,7 @@ struct Attachment {
 
 enum Next {
     /// A response and the index of the next one.
-    Answer(Box<proto::ExecutePlanResponse>, u64),
+    Response(Box<proto::ExecutePlanResponse>, u64),
     Failed(Status),
     End,
     Wait,
@@ -247,7 +251,9 @@ impl Attachment {
             loop {
                 changed.mark_unchanged();
                 match attachment.next(position) {
-                    Next::Answer(answer, behind) => return Some((Ok(*answer), Some((attachment, behind, changed)))),
+                    Next::Response(response, next_position) => {
+                        return Some((Ok(*response), Some((attachment, next_position, changed))));
+                    }
                     Next::Failed(status) => return Some((Err(status), None)),
                     Next::End => return None,
                     Next::Wait => changed.changed().await.ok()?,
@@ -257,36 +263,38 @@ impl Attachment {
     }
 
     fn next(&self, position: u64) -> Next {
-        let mut answers = self.operation.answers.lock();
-        if answers.attachment != self.number {
+        let mut responses = self.operation.responses.lock();
+        if responses.attachment != self.number {
             let error = invalid_cursor("DISCONNECTED", "The cursor has been disconnected by the server.");
-            drop(answers);
+            drop(responses);
             return Next::Failed(self.operation.status(&error));
         }
+
         // Skip responses that were released in the meantime.
-        let position = position.max(answers.first);
-        let at = usize::try_from(position - answers.first).unwrap_or(usize::MAX);
-        if let Some((bytes, answer)) = answers.kept.get(at) {
-            let (bytes, answer) = (*bytes, Box::new(answer.clone()));
-            if position >= answers.sent {
-                answers.sent = position + 1;
-                answers.sent_bytes += bytes;
-                answers.unsent_bytes -= bytes;
+        let position = position.max(responses.first);
+        let index = usize::try_from(position - responses.first).unwrap_or(usize::MAX);
+        if let Some((bytes, response)) = responses.buffered.get(index) {
+            let (bytes, response) = (*bytes, Box::new(response.clone()));
+            if position >= responses.sent {
+                responses.sent = position + 1;
+                responses.sent_bytes += bytes;
+                responses.unsent_bytes -= bytes;
             }
             let retained = if self.operation.is_reattachable { RETAINED_BYTES_MAX } else { 0 };
-            while answers.sent_bytes > retained && answers.first < position {
-                answers.drop_first();
+            while responses.sent_bytes > retained && responses.first < position {
+                responses.drop_first();
             }
-            drop(answers);
+            drop(responses);
             self.operation.notify();
-            return Next::Answer(answer, position + 1);
+            return Next::Response(response, position + 1);
         }
-        match &answers.end {
+
+        match &responses.end {
             None => Next::Wait,
             Some(Ok(())) => Next::End,
             Some(Err(error)) => {
                 let error = error.clone();
-                drop(answers);
+                drop(responses);
                 Next::Failed(self.operation.status(&error))
             }
         }
@@ -295,12 +303,12 @@ impl Attachment {
 
 impl Drop for Attachment {
     fn drop(&mut self) {
-        let mut answers = self.operation.answers.lock();
-        if answers.attachment != self.number {
+        let mut responses = self.operation.responses.lock();
+        if responses.attachment != self.number {
             return;
         }
-        answers.detached_since = Some(Instant::now());
-        drop(answers);
+        responses.detached_since = Some(Instant::now());
+        drop(responses);
         if !self.operation.is_reattachable {
             self.operation.cancel();
             if let Some(session) = self.operation.session.upgrade() {

@@ -1,5 +1,5 @@
-//! A service that lists and stops the queries of all sessions. Queries outlive their script, and Spark Connect shows a
-//! client only those of its own session.
+//! A service that lists and stops the queries of all sessions. Queries outlive the script that started them, and Spark
+//! Connect shows a client only those of its own session.
 
 use std::{
     convert::Infallible,
@@ -21,7 +21,6 @@ use super::{
 };
 use crate::queries::{SERVICE, v1};
 
-/// The service on the wire.
 #[derive(Clone)]
 pub(super) struct QueriesService {
     service_state: Arc<ServiceState>,
@@ -59,7 +58,7 @@ impl Service<http::Request<Body>> for QueriesService {
     }
 }
 
-/// The queries of a session, running and ended.
+/// Describes the running and terminated queries of a session.
 pub(super) fn described(session: &Session) -> Vec<v1::Query> {
     let query = |query: &Arc<StreamingQuery>| v1::Query {
         id: query.id().to_owned(),
@@ -79,7 +78,7 @@ impl ServiceState {
     async fn list_queries(&self, _: v1::ListRequest) -> Result<v1::ListResponse, Status> {
         let mut queries: Vec<v1::Query> =
             self.sessions.all().iter().flat_map(|session| described(&session.session)).collect();
-        // One that was started again is shown as it is now.
+        // Omit a failed query that has been restarted.
         let failed = self.sessions.failed_queries().into_iter();
         let failed: Vec<v1::Query> = failed.filter(|old| queries.iter().all(|query| query.id != old.id)).collect();
         queries.extend(failed);

@@ -1,5 +1,6 @@
-//! Carries sessions over the end of an engine process. Each change of a session is reported to the server, which gives the last
-//! reports to the next process. That restores identity and settings, and fails the first call of a session that lost more.
+//! Preserves sessions across the exit of an engine process. Each change of a session is reported to the server process,
+//! which passes the latest reports to the next engine process. That process restores identity and settings. If a
+//! session lost anything else, its first call fails.
 
 use std::collections::BTreeSet;
 
@@ -12,13 +13,13 @@ use crate::queries::v1::Query;
 /// Sends a session's server-side id and state to the server before it returns. A closed session has no state.
 pub(crate) type Reporter = Box<dyn Fn(&str, Option<Session>) + Send + Sync>;
 
-/// What a session lost with the previous engine process, and what was last reported of it.
+/// The state that a session lost with the previous engine process, and its latest report.
 #[derive(Default)]
 pub(super) struct Recovery {
     /// How the previous process ended.
     exit: String,
-    /// Whether the client has yet to learn of the loss.
-    is_untold: bool,
+    /// Whether the client has yet to be notified of the loss.
+    must_notify: bool,
     lost_operations: BTreeSet<String>,
     lost_queries: Vec<Query>,
     running_calls: usize,
@@ -27,7 +28,7 @@ pub(super) struct Recovery {
 }
 
 impl Recovery {
-    /// The losses of a session whose process ended as `exit` says.
+    /// Derives the lost state from a session's last report. `exit` describes how its process ended.
     pub(super) fn after(session: &Session, exit: &str) -> Self {
         let lost = |query: &Query| match query.is_active {
             true => Query {
@@ -40,7 +41,7 @@ impl Recovery {
         };
         Self {
             exit: exit.to_owned(),
-            is_untold: session.has_state
+            must_notify: session.has_state
                 || !session.operations.is_empty()
                 || session.queries.iter().any(|q| q.is_active),
             lost_operations: session.operations.iter().cloned().collect(),
@@ -56,7 +57,7 @@ impl Recovery {
     /// The error of an operation that ran in the previous process. "Not found" would make the client run it again.
     pub(super) fn lost_operation(&mut self, id: &str) -> Option<SparkError> {
         self.lost_operations.contains(id).then(|| {
-            self.is_untold = false;
+            self.must_notify = false;
             engine_terminated(&self.exit)
         })
     }
@@ -75,23 +76,24 @@ fn engine_terminated(exit: &str) -> SparkError {
     SparkError::new(Exception::Spark, "ENGINE_TERMINATED", "58000", message).with("reason", exit)
 }
 
-/// A call that may change its session. If the process ends during it, the client's retry fails instead of ending the next one too.
+/// A guard for a call that may change its session. If the process exits during the call, the client's retry fails, so
+/// that it cannot end the next process too.
 pub(super) struct RunningCall<'a> {
     session: &'a ConnectSession,
     reporter: &'a Reporter,
 }
 
 impl<'a> RunningCall<'a> {
-    /// Fails once for a session that lost more than the next process could restore.
+    /// Fails once for a session that lost state which could not be restored.
     pub(super) fn begin(session: &'a ConnectSession, reporter: &'a Reporter) -> Result<Self, SparkError> {
-        let untold = {
+        let loss = {
             let mut recovery = session.recovery.lock();
             recovery.running_calls += 1;
-            std::mem::take(&mut recovery.is_untold).then(|| engine_terminated(&recovery.exit))
+            std::mem::take(&mut recovery.must_notify).then(|| engine_terminated(&recovery.exit))
         };
         let call = Self { session, reporter };
         report(session, reporter);
-        untold.map_or(Ok(call), Err)
+        loss.map_or(Ok(call), Err)
     }
 }
 
@@ -121,7 +123,7 @@ pub(super) fn report(session: &ConnectSession, reporter: &Reporter) {
         id: session.id(),
         server_side_id: session.server_side_id.clone(),
         settings: session.session.conf().all(),
-        has_state: recovery.is_untold
+        has_state: recovery.must_notify
             || recovery.running_calls > 0
             || session.session.has_state()
             || !session.artifacts.lock().is_empty(),

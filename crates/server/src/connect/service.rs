@@ -1,4 +1,4 @@
-//! Routes Spark Connect's gRPC methods. The crate of Spark's messages has only a generated client.
+//! Routes Spark Connect's gRPC methods. The crate `plan` generates only the messages, not a service.
 
 use std::{
     convert::Infallible,
@@ -16,7 +16,6 @@ use tonic::{
 
 use super::{codec::ConnectCodec, limits::MESSAGE_BYTES_MAX, service_state::ServiceState};
 
-/// The service on the wire.
 #[derive(Clone)]
 pub(super) struct ConnectService {
     service_state: Arc<ServiceState>,
@@ -32,23 +31,23 @@ impl NamedService for ConnectService {
     const NAME: &'static str = "spark.connect.SparkConnectService";
 }
 
-/// A handler as the service that tonic wants.
+/// Adapts a handler function to the `Service` trait that tonic requires.
 pub(super) struct Handler<F>(pub(super) F);
 
-impl<F, In, Out, Answer> Service<Request<In>> for Handler<F>
+impl<F, In, Out, Reply> Service<Request<In>> for Handler<F>
 where
-    F: FnMut(Request<In>) -> Answer,
-    Answer: Future<Output = Result<Response<Out>, Status>> + Send + 'static,
+    F: FnMut(Request<In>) -> Reply,
+    Reply: Future<Output = Result<Response<Out>, Status>> + Send + 'static,
 {
     type Response = Response<Out>;
     type Error = Status;
-    type Future = Answer;
+    type Future = Reply;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Status>> {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: Request<In>) -> Answer {
+    fn call(&mut self, request: Request<In>) -> Reply {
         (self.0)(request)
     }
 }
@@ -63,7 +62,7 @@ where
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-/// One request, one answer.
+/// Dispatches a unary method.
 macro_rules! unary {
     ($service_state:expr, $request:expr, $input:ty => $output:ty, $method:ident) => {
         Box::pin(async move {
@@ -78,7 +77,7 @@ macro_rules! unary {
 
 pub(super) use unary;
 
-/// One request, a stream of answers.
+/// Dispatches a server-streaming method.
 macro_rules! streaming {
     ($service_state:expr, $request:expr, $input:ty => $output:ty, $method:ident) => {
         Box::pin(async move {

@@ -1,4 +1,4 @@
-//! The calls of Spark Connect, one method each.
+//! The handlers of Spark Connect's gRPC methods.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub(super) struct ServiceState {
     pub(super) reporter: Reporter,
 }
 
-/// The caller as a request names it.
+/// Extracts the [`Caller`] from a request.
 macro_rules! caller {
     ($request:expr) => {
         Caller {
@@ -52,14 +52,14 @@ impl ServiceState {
         RunningCall::begin(session, &self.reporter).map_err(|error| status(&error, Some(session)))
     }
 
-    /// Stops and forgets a session that was closed.
+    /// Stops a closed session and releases its resources.
     pub(super) async fn release(&self, session: &ConnectSession) {
         recovery::report_closed(session, &self.reporter);
         session.stop().await;
         self.engine.release_session(session.session.user(), session.session.id());
     }
 
-    /// Stops what all sessions run.
+    /// Stops the operations and queries of all sessions.
     pub(super) async fn stop_all(&self) {
         for session in self.sessions.all() {
             session.stop().await;
@@ -70,11 +70,11 @@ impl ServiceState {
         let session = self.session(&caller!(request))?;
         let _call = self.begin(&session)?;
         let operation = request.operation.and_then(|operation| operation.op_type);
-        let answer = match operation {
-            Some(operation) => config::answer(&session, operation),
+        let result = match operation {
+            Some(operation) => config::handle(&session, operation),
             None => Err(invalid_plan("a config request without an operation")),
         };
-        let (pairs, warnings) = answer.map_err(|error| status(&error, Some(&session)))?;
+        let (pairs, warnings) = result.map_err(|error| status(&error, Some(&session)))?;
         Ok(proto::ConfigResponse {
             session_id: request.session_id,
             server_side_session_id: session.server_side_id.clone(),
@@ -90,8 +90,8 @@ impl ServiceState {
         let session = self.session(&caller!(request))?;
         let _call = self.begin(&session)?;
         let result = match request.analyze {
-            Some(analyze) => analyze::answer(&session, analyze).await,
-            None => Err(invalid_plan("an analyze request without a question")),
+            Some(analyze) => analyze::handle(&session, analyze).await,
+            None => Err(invalid_plan("an analyze request without an operation")),
         };
         Ok(proto::AnalyzePlanResponse {
             session_id: request.session_id,
@@ -108,6 +108,7 @@ impl ServiceState {
         let session = self.session(&caller!(request))?;
         let call = self.begin(&session)?;
         let fail = |error: SparkError| status(&error, Some(&session));
+
         let id = match request.operation_id {
             Some(id) if Uuid::parse_str(&id).is_ok() => id,
             Some(id) => return Err(fail(invalid_handle("FORMAT", &id, "Handle must be an UUID string."))),
@@ -119,14 +120,16 @@ impl ServiceState {
         let Some(plan) = request.plan.and_then(|plan| plan.op_type) else {
             return Err(fail(invalid_plan("an execution without a plan")));
         };
+
         let operation = Arc::new(Operation::new(&session, id, request.tags, is_reattachable));
         session.admit(&operation).map_err(fail)?;
-        // The server must know of the operation before it can have an effect.
+        // Report the operation to the server process before it can have an effect.
         drop(call);
-        let answers = operation.attach(None).map_err(fail)?;
+
+        let responses = operation.attach(None).map_err(fail)?;
         let task = tokio::spawn(execute::run(Arc::clone(&session), Arc::clone(&operation), plan));
-        operation.runs_as(task.abort_handle());
-        Ok(answers)
+        operation.set_task(task.abort_handle());
+        Ok(responses)
     }
 
     pub(super) async fn reattach_execute(
@@ -149,6 +152,7 @@ impl ServiceState {
     ) -> Result<proto::ReleaseExecuteResponse, Status> {
         use proto::release_execute_request::Release;
         let session = self.existing(&caller!(request))?;
+
         let operation = match &request.release {
             Some(Release::ReleaseUntil(until)) => {
                 let operation = session.operation(&request.operation_id);
@@ -167,6 +171,7 @@ impl ServiceState {
                 operation
             }
         };
+
         Ok(proto::ReleaseExecuteResponse {
             session_id: request.session_id,
             server_side_session_id: session.server_side_id.clone(),
@@ -280,6 +285,7 @@ impl ServiceState {
     ) -> Result<proto::GetStatusResponse, Status> {
         use proto::get_status_response::{OperationStatus, operation_status::OperationState};
         let session = self.session(&caller!(request))?;
+
         let ids = match request.operation_status {
             None => Vec::new(),
             Some(wanted) if wanted.operation_ids.is_empty() => {
@@ -287,6 +293,7 @@ impl ServiceState {
             }
             Some(wanted) => wanted.operation_ids,
         };
+
         let state = |id: &str| match session.operation(id).map(|operation| operation.outcome()) {
             None => OperationState::Unknown,
             Some(None) => OperationState::Running,
@@ -294,6 +301,7 @@ impl ServiceState {
             Some(Some(Err(error))) if error.class() == Some("OPERATION_CANCELED") => OperationState::Cancelled,
             Some(Some(Err(_))) => OperationState::Failed,
         };
+
         Ok(proto::GetStatusResponse {
             operation_statuses: ids
                 .into_iter()

@@ -30,7 +30,7 @@ use crate::queries::v1::Query;
 /// A client's Spark Connect session.
 pub(super) struct ConnectSession {
     pub(super) session: Arc<Session>,
-    /// Constant for the session's life, so that a client notices when the server was another in between.
+    /// Constant for the life of the session, so that a client notices a server restart.
     pub(super) server_side_id: String,
     version: Mutex<String>,
     operations: Mutex<HashMap<String, Arc<Operation>>>,
@@ -60,7 +60,7 @@ impl ConnectSession {
         self.session.id().to_owned()
     }
 
-    /// The release of Spark whose client speaks: ours is the same then.
+    /// The client's Spark version, which the server reports as its own.
     pub(super) fn version(&self) -> String {
         self.version.lock().clone()
     }
@@ -69,7 +69,7 @@ impl ConnectSession {
         self.session.conf().version().major >= 4
     }
 
-    fn client_is(&self, client_type: Option<&str>) {
+    fn record_use(&self, client_type: Option<&str>) {
         *self.last_used.lock() = Instant::now();
         let Some((text, version)) = client_type.and_then(client_version) else { return };
         let mut known = self.version.lock();
@@ -133,7 +133,7 @@ impl ConnectSession {
     }
 }
 
-/// `_SPARK_CONNECT_PYTHON spark/3.5.9 os/linux python/3.11`.
+/// Parses the version from a client type such as `_SPARK_CONNECT_PYTHON spark/3.5.9 os/linux python/3.11`.
 fn client_version(client_type: &str) -> Option<(String, SparkVersion)> {
     let text = client_type.split_once("spark/")?.1;
     let text = text.split_whitespace().next()?;
@@ -142,7 +142,7 @@ fn client_version(client_type: &str) -> Option<(String, SparkVersion)> {
     Some((text.to_owned(), SparkVersion { major, minor }))
 }
 
-/// What every request says about itself.
+/// The fields by which every request identifies its client.
 pub(super) struct Caller<'a> {
     pub(super) user: Option<&'a proto::UserContext>,
     pub(super) session_id: &'a str,
@@ -157,12 +157,13 @@ type Key = (String, String);
 pub(super) struct Sessions {
     open: Mutex<HashMap<Key, Arc<ConnectSession>>>,
     closed: Mutex<(HashSet<Key>, VecDeque<Key>)>,
-    /// Failed queries of sessions that are closed: a script that ends with its query's error closes its session.
+    /// The failed queries of closed sessions. They are kept because a script that exits with its query's error closes
+    /// its session.
     failed_queries: Mutex<VecDeque<Query>>,
 }
 
 impl Sessions {
-    /// The caller's session, made if it is new.
+    /// Returns the caller's session, and creates it if it is new.
     pub(super) fn of(
         &self,
         service_state: &ServiceState,
@@ -187,12 +188,13 @@ impl Sessions {
                 session
             }
         };
+
         drop(open);
         check(&session, caller)?;
         Ok(session)
     }
 
-    /// Opens a session of the previous engine process again.
+    /// Restores a session of the previous engine process.
     pub(super) fn restore(&self, service_state: &ServiceState, record: messages::Session, exit: &str) {
         let recovery = Recovery::after(&record, exit);
         self.remember_failed(recovery.lost_queries().iter().cloned());
@@ -208,7 +210,7 @@ impl Sessions {
         self.open.lock().insert((record.user, record.id), Arc::new(session));
     }
 
-    /// The caller's session, which must be there.
+    /// Returns the caller's session, which must exist.
     pub(super) fn existing(&self, caller: &Caller<'_>) -> Result<Arc<ConnectSession>, SparkError> {
         let key = key(caller)?;
         let found = self.open.lock().get(&key).cloned();
@@ -224,18 +226,18 @@ impl Sessions {
         }
     }
 
-    /// Takes a session out; its client is told if it comes again, unless it may.
+    /// Removes a session. Unless `allow_reconnect` is set, later calls with its id fail with SESSION_CLOSED.
     pub(super) fn close(
         &self,
         caller: &Caller<'_>,
-        may_return: bool,
+        allow_reconnect: bool,
     ) -> Result<Option<Arc<ConnectSession>>, SparkError> {
         let key = key(caller)?;
         let session = self.open.lock().remove(&key);
         if let Some(session) = &session {
             self.remember_failed_queries(session);
         }
-        if !may_return {
+        if !allow_reconnect {
             self.remember_closed(key);
         }
         Ok(session)
@@ -272,7 +274,7 @@ impl Sessions {
         self.failed_queries.lock().iter().cloned().collect()
     }
 
-    /// Puts a copy of a session beside it.
+    /// Clones a session under a new id.
     pub(super) fn copy(
         &self,
         service_state: &ServiceState,
@@ -291,6 +293,7 @@ impl Sessions {
                 ),
             ));
         }
+
         let copy = ConnectSession::new(service_state.engine.clone_session(&of.session, id));
         *copy.version.lock() = of.version();
         copy.artifacts.lock().clone_from(&of.artifacts.lock());
@@ -333,7 +336,7 @@ fn check(session: &ConnectSession, caller: &Caller<'_>) -> Result<(), SparkError
     {
         return Err(changed(caller.session_id));
     }
-    session.client_is(caller.client_type);
+    session.record_use(caller.client_type);
     Ok(())
 }
 
@@ -341,17 +344,19 @@ fn changed(id: &str) -> SparkError {
     invalid_handle("SESSION_CHANGED", id, "The existing Spark server driver instance has restarted. Please reconnect.")
 }
 
-/// Closes idle sessions and drops operations whose client is gone, until the server stops.
+/// Closes idle sessions and drops abandoned operations, until the server stops.
 pub(super) async fn expire_sessions(service_state: Arc<ServiceState>, mut closing: watch::Receiver<bool>) {
     loop {
         tokio::select! {
             () = tokio::time::sleep(EXPIRY_INTERVAL) => {}
             _ = closing.changed() => return,
         }
+
         for (key, session) in service_state.sessions.take_idle() {
             tracing::info!(user = key.0, session = key.1, "idle Spark Connect session closed");
             service_state.release(&session).await;
         }
+
         for session in service_state.sessions.all() {
             for operation in session.operations() {
                 if operation.is_detached_for(OPERATION_DETACHED) {

@@ -1,4 +1,4 @@
-//! Streaming queries by their commands. Each waits in its own task, however long.
+//! The commands for streaming queries. Each runs in its own task, so it may wait indefinitely.
 
 use std::sync::Arc;
 
@@ -24,10 +24,10 @@ pub(super) async fn start(
         name: started.query.name().unwrap_or("").to_owned(),
         query_started_event_json: started.event_json,
     };
-    Ok(operation.answer(ResponseType::WriteStreamOperationStartResult(result)).await?)
+    Ok(operation.respond(ResponseType::WriteStreamOperationStartResult(result)).await?)
 }
 
-/// One query asked or told something.
+/// Runs a method of one `StreamingQuery`.
 pub(super) async fn query(
     session: &Arc<ConnectSession>,
     operation: &Operation,
@@ -52,7 +52,8 @@ pub(super) async fn query(
         }
         .into());
     };
-    let answer = match command.act {
+
+    let outcome = match command.act {
         StreamingQueryAct::Status => {
             let status = query.status();
             Some(ResultType::Status(result::StatusResult {
@@ -91,18 +92,19 @@ pub(super) async fn query(
             Some(ResultType::AwaitTermination(result::AwaitTerminationResult { terminated }))
         }
     };
-    let answer = proto::StreamingQueryCommandResult { query_id: Some(instance_id(&query)), result_type: answer };
-    Ok(operation.answer(ResponseType::StreamingQueryCommandResult(answer)).await?)
+
+    let outcome = proto::StreamingQueryCommandResult { query_id: Some(instance_id(&query)), result_type: outcome };
+    Ok(operation.respond(ResponseType::StreamingQueryCommandResult(outcome)).await?)
 }
 
-/// Answers for a query that ended with the previous engine process, as for one that failed.
-async fn lost_query(operation: &Operation, query: Query, act: &StreamingQueryAct) -> Result<(), ExecutionEnd> {
+/// Responds for a query that ended with the previous engine process, as if it had failed.
+async fn lost_query(operation: &Operation, query: Query, method: &StreamingQueryAct) -> Result<(), ExecutionEnd> {
     use result::ResultType;
     let Query { id, run_id, message, error, .. } = query;
     let text = format!("Query [id = {id}, runId = {run_id}] terminated with exception: {}", error.unwrap_or_default());
     let failure = SparkError::new(Exception::StreamingQuery, "STREAM_FAILED", "XXKST", text);
 
-    let answer = match act {
+    let outcome = match method {
         StreamingQueryAct::Status => {
             Some(ResultType::Status(result::StatusResult { status_message: message, ..Default::default() }))
         }
@@ -118,15 +120,15 @@ async fn lost_query(operation: &Operation, query: Query, act: &StreamingQueryAct
         | StreamingQueryAct::AwaitTermination { .. } => return Err(failure.into()),
     };
     let query_id = Some(proto::StreamingQueryInstanceId { id, run_id });
-    let answer = proto::StreamingQueryCommandResult { query_id, result_type: answer };
-    Ok(operation.answer(ResponseType::StreamingQueryCommandResult(answer)).await?)
+    let outcome = proto::StreamingQueryCommandResult { query_id, result_type: outcome };
+    Ok(operation.respond(ResponseType::StreamingQueryCommandResult(outcome)).await?)
 }
 
 fn progress(recent_progress_json: Vec<String>) -> result::ResultType {
     result::ResultType::RecentProgress(result::RecentProgressResult { recent_progress_json })
 }
 
-/// The session's queries.
+/// Runs a method of the session's `StreamingQueryManager`.
 pub(super) async fn manager(
     session: &Arc<ConnectSession>,
     operation: &Operation,
@@ -138,7 +140,8 @@ pub(super) async fn manager(
         id: Some(instance_id(query)),
         name: query.name().map(str::to_owned),
     };
-    let answer = match command {
+
+    let outcome = match command {
         StreamingQueryManagerCommand::Active => {
             let active_queries = queries.active().iter().map(|query| instance(query)).collect();
             Some(ResultType::Active(manager_result::ActiveResult { active_queries }))
@@ -162,11 +165,12 @@ pub(super) async fn manager(
             Some(ResultType::ListListeners(manager_result::ListStreamingQueryListenerResult::default()))
         }
     };
-    let answer = proto::StreamingQueryManagerCommandResult { result_type: answer };
-    Ok(operation.answer(ResponseType::StreamingQueryManagerCommandResult(answer)).await?)
+
+    let outcome = proto::StreamingQueryManagerCommandResult { result_type: outcome };
+    Ok(operation.respond(ResponseType::StreamingQueryManagerCommandResult(outcome)).await?)
 }
 
-/// The session's events, until the client wants no more of them.
+/// Streams the session's query events until the client unsubscribes.
 pub(super) async fn listener_bus(
     session: &Arc<ConnectSession>,
     operation: &Operation,
@@ -177,17 +181,19 @@ pub(super) async fn listener_bus(
         bus.remove();
         return Ok(());
     }
+
     let mut events = bus.add();
     let added =
         proto::StreamingQueryListenerEventsResult { events: Vec::new(), listener_bus_listener_added: Some(true) };
-    operation.answer(ResponseType::StreamingQueryListenerEventsResult(added)).await?;
+    operation.respond(ResponseType::StreamingQueryListenerEventsResult(added)).await?;
+
     while let Some(event) = events.recv().await {
-        // The kinds have the numbers of the protocol.
+        // The discriminants of the event kinds are the protocol's numbers.
         let event_type = event.kind as i32;
         let event = proto::StreamingQueryListenerEvent { event_json: event.json, event_type };
         let events =
             proto::StreamingQueryListenerEventsResult { events: vec![event], listener_bus_listener_added: None };
-        operation.answer(ResponseType::StreamingQueryListenerEventsResult(events)).await?;
+        operation.respond(ResponseType::StreamingQueryListenerEventsResult(events)).await?;
     }
     Ok(())
 }

@@ -1,5 +1,4 @@
-//! The Spark Connect server from outside: streams that are cut and taken up again, releases, sessions that are not what
-//! the client believes, settings.
+//! Tests of the Spark Connect server through gRPC: reattaching, releasing, invalid sessions and settings.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -73,8 +72,8 @@ async fn config(
         operation: Some(proto::config_request::Operation { op_type: Some(operation) }),
         ..Default::default()
     };
-    let answer = client.config(request).await?.into_inner();
-    Ok(answer.pairs.into_iter().map(|pair| (pair.key, pair.value)).collect())
+    let response = client.config(request).await?.into_inner();
+    Ok(response.pairs.into_iter().map(|pair| (pair.key, pair.value)).collect())
 }
 
 fn get(key: &str) -> proto::config_request::operation::OpType {
@@ -82,17 +81,18 @@ fn get(key: &str) -> proto::config_request::operation::OpType {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_cut_after_every_message_gives_every_answer_once() {
+async fn reattaching_after_every_response_delivers_each_once() {
     let (server, mut client) = open().await;
     let (session, operation) = (id(), id());
     let mut stream = client.execute_plan(execute(&session, &operation, range(5))).await.unwrap().into_inner();
+
     let mut seen = Vec::new();
     let mut rows = 0;
     loop {
-        let Some(answer) = stream.message().await.unwrap() else { break };
-        assert_eq!((&answer.session_id, &answer.operation_id), (&session, &operation));
-        seen.push(answer.response_id.clone());
-        match answer.response_type {
+        let Some(response) = stream.message().await.unwrap() else { break };
+        assert_eq!((&response.session_id, &response.operation_id), (&session, &operation));
+        seen.push(response.response_id.clone());
+        match response.response_type {
             Some(ResponseType::ArrowBatch(batch)) => {
                 assert_eq!(batch.start_offset, Some(rows));
                 rows += batch.row_count;
@@ -104,13 +104,15 @@ async fn a_stream_cut_after_every_message_gives_every_answer_once() {
         let again = reattach(&session, &operation, seen.last().cloned());
         stream = client.reattach_execute(again).await.unwrap().into_inner();
     }
+
     assert_eq!(rows, 5);
     assert_eq!(seen.iter().collect::<HashSet<_>>().len(), seen.len());
-    // From the beginning it is the same answers once more.
+
+    // Reattaching from the beginning returns the same responses again.
     let mut stream = client.reattach_execute(reattach(&session, &operation, None)).await.unwrap().into_inner();
     let mut again = Vec::new();
-    while let Some(answer) = stream.message().await.unwrap() {
-        again.push(answer.response_id);
+    while let Some(response) = stream.message().await.unwrap() {
+        again.push(response.response_id);
     }
     assert_eq!(again, seen);
     server.shutdown().await;
@@ -135,16 +137,17 @@ fn until(response_id: &str) -> proto::release_execute_request::Release {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_goes_on_behind_what_it_has_released() {
+async fn a_client_can_reattach_after_a_released_response() {
     const ROWS: i64 = 3_000_000;
     let (server, mut client) = open().await;
     let (session, operation) = (id(), id());
     let mut stream = client.execute_plan(execute(&session, &operation, range(ROWS))).await.unwrap().into_inner();
+
     let (mut rows, mut cuts) = (0, 0);
-    // As PySpark does it: every answer is released as soon as it is there, and the stream may end behind any of them.
-    while let Some(answer) = stream.message().await.unwrap() {
-        client.release_execute(release(&session, &operation, until(&answer.response_id))).await.unwrap();
-        match answer.response_type {
+    // Like PySpark, release each response on receipt. The stream may end after any of them.
+    while let Some(response) = stream.message().await.unwrap() {
+        client.release_execute(release(&session, &operation, until(&response.response_id))).await.unwrap();
+        match response.response_type {
             Some(ResponseType::ArrowBatch(batch)) => {
                 assert_eq!(batch.start_offset, Some(rows));
                 rows += batch.row_count;
@@ -154,16 +157,17 @@ async fn a_client_goes_on_behind_what_it_has_released() {
         }
         drop(stream);
         cuts += 1;
-        let again = reattach(&session, &operation, Some(answer.response_id));
+        let again = reattach(&session, &operation, Some(response.response_id));
         stream = client.reattach_execute(again).await.unwrap().into_inner();
     }
+
     assert_eq!(rows, ROWS);
     assert!(cuts > 5, "{cuts}");
     server.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_released_is_gone() {
+async fn released_responses_are_no_longer_available() {
     use proto::release_execute_request::{Release, ReleaseAll};
     let (server, mut client) = open().await;
     let (session, operation) = (id(), id());
@@ -171,14 +175,16 @@ async fn what_was_released_is_gone() {
     let first = stream.message().await.unwrap().unwrap().response_id;
     let second = stream.message().await.unwrap().unwrap().response_id;
     while stream.message().await.unwrap().is_some() {}
+
     let request = release(&session, &operation, until(&second));
-    let answer = client.release_execute(request).await.unwrap().into_inner();
-    assert_eq!(answer.operation_id.as_deref(), Some(operation.as_str()));
-    // The second one would have to come again.
+    let response = client.release_execute(request).await.unwrap().into_inner();
+    assert_eq!(response.operation_id.as_deref(), Some(operation.as_str()));
+    // Reattaching after the first response would need the second, which was released.
     let gone = client.reattach_execute(reattach(&session, &operation, Some(first))).await.unwrap_err();
     assert_eq!(class(&gone), "INVALID_CURSOR.POSITION_NOT_AVAILABLE");
     let gone = client.reattach_execute(reattach(&session, &operation, None)).await.unwrap_err();
     assert_eq!(class(&gone), "INVALID_CURSOR.POSITION_NOT_AVAILABLE");
+
     let all = || release(&session, &operation, Release::ReleaseAll(ReleaseAll {}));
     client.release_execute(all()).await.unwrap();
     let gone = client.reattach_execute(reattach(&session, &operation, None)).await.unwrap_err();
@@ -189,11 +195,12 @@ async fn what_was_released_is_gone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_is_told_when_its_session_is_not_what_it_believes() {
+async fn an_unknown_changed_or_closed_session_is_an_error() {
     let (server, mut client) = open().await;
     let session = id();
     let missing = client.reattach_execute(reattach(&session, &id(), None)).await.unwrap_err();
     assert!(missing.message().contains("INVALID_HANDLE.SESSION_NOT_FOUND"), "{missing}");
+
     config(&mut client, &session, PYTHON_4, get("spark.sql.shuffle.partitions")).await.unwrap();
     let request = proto::ConfigRequest {
         session_id: session.clone(),
@@ -203,6 +210,7 @@ async fn a_client_is_told_when_its_session_is_not_what_it_believes() {
     };
     let changed = client.config(request).await.unwrap_err();
     assert!(changed.message().contains("INVALID_HANDLE.SESSION_CHANGED"), "{changed}");
+
     let release = proto::ReleaseSessionRequest { session_id: session.clone(), ..Default::default() };
     client.release_session(release).await.unwrap();
     let closed = config(&mut client, &session, PYTHON_4, get("spark.sql.ansi.enabled")).await.unwrap_err();
@@ -219,6 +227,7 @@ async fn settings_have_the_defaults_of_the_clients_own_release() {
         let session = id();
         let pairs = config(&mut client, &session, client_type, get("spark.sql.ansi.enabled")).await.unwrap();
         assert_eq!(pairs[0].1.as_deref(), Some(ansi));
+
         let version = proto::AnalyzePlanRequest {
             session_id: session.clone(),
             client_type: Some(client_type.to_owned()),
@@ -227,9 +236,10 @@ async fn settings_have_the_defaults_of_the_clients_own_release() {
             )),
             ..Default::default()
         };
-        let answer = client.analyze_plan(version).await.unwrap().into_inner().result;
-        let Some(proto::analyze_plan_response::Result::SparkVersion(version)) = answer else { panic!() };
+        let response = client.analyze_plan(version).await.unwrap().into_inner().result;
+        let Some(proto::analyze_plan_response::Result::SparkVersion(version)) = response else { panic!() };
         assert_eq!(version.version, release);
+
         let unknown = config(&mut client, &session, client_type, get("spark.nothing")).await.unwrap_err();
         assert_eq!(class(&unknown), "SQL_CONF_NOT_FOUND");
         let set = proto::config_request::operation::OpType::Set(proto::config_request::Set {
@@ -245,18 +255,19 @@ async fn settings_have_the_defaults_of_the_clients_own_release() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiting_operation_is_interrupted_and_delays_no_other() {
-    use proto::streaming_query_manager_command::{AwaitAnyTerminationCommand, Command as Act};
+    use proto::streaming_query_manager_command::{AwaitAnyTerminationCommand, Command as Method};
     let (server, mut client) = open().await;
     let (session, operation) = (id(), id());
     let wait = proto::StreamingQueryManagerCommand {
-        command: Some(Act::AwaitAnyTermination(AwaitAnyTerminationCommand { timeout_ms: None })),
+        command: Some(Method::AwaitAnyTermination(AwaitAnyTerminationCommand { timeout_ms: None })),
     };
     let command =
         proto::Command { command_type: Some(proto::command::CommandType::StreamingQueryManagerCommand(wait)) };
     let plan = proto::Plan { op_type: Some(proto::plan::OpType::Command(command)) };
     let mut waiting = client.execute_plan(execute(&session, &operation, plan)).await.unwrap().into_inner();
-    let answered = config(&mut client, &session, PYTHON_4, get("spark.sql.ansi.enabled"));
-    tokio::time::timeout(Duration::from_secs(30), answered).await.unwrap().unwrap();
+
+    let responded = config(&mut client, &session, PYTHON_4, get("spark.sql.ansi.enabled"));
+    tokio::time::timeout(Duration::from_secs(30), responded).await.unwrap().unwrap();
     let interrupt = proto::InterruptRequest {
         session_id: session.clone(),
         interrupt_type: proto::interrupt_request::InterruptType::All.into(),
@@ -269,7 +280,7 @@ async fn a_waiting_operation_is_interrupted_and_delays_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_error_is_told_in_full_when_asked() {
+async fn fetch_error_details_returns_the_full_error() {
     let (server, mut client) = open().await;
     let session = id();
     let sql = proto::Sql { query: "selec 1".to_owned(), ..Default::default() };
@@ -280,6 +291,7 @@ async fn an_error_is_told_in_full_when_asked() {
     assert_eq!(class(&status), "PARSE_SYNTAX_ERROR");
     let info = status.get_details_error_info().unwrap();
     assert_eq!(info.reason, "org.apache.spark.sql.catalyst.parser.ParseException");
+
     let request = proto::FetchErrorDetailsRequest {
         session_id: session,
         error_id: info.metadata["errorId"].clone(),
@@ -292,7 +304,7 @@ async fn an_error_is_told_in_full_when_asked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn uploads_are_checked_and_found_again() {
+async fn artifacts_are_verified_and_stored() {
     use proto::add_artifacts_request::{ArtifactChunk, Batch, Payload, SingleChunkArtifact};
     let (server, mut client) = open().await;
     let session = id();
@@ -300,6 +312,7 @@ async fn uploads_are_checked_and_found_again() {
         name: name.to_owned(),
         data: Some(ArtifactChunk { data: b"123456789".to_vec().into(), crc }),
     };
+
     let request = proto::AddArtifactsRequest {
         session_id: session.clone(),
         payload: Some(Payload::Batch(Batch {
@@ -310,6 +323,7 @@ async fn uploads_are_checked_and_found_again() {
     let stream = futures::stream::iter([request]);
     let summaries = client.add_artifacts(stream).await.unwrap().into_inner().artifacts;
     assert_eq!(summaries.iter().map(|s| s.is_crc_successful).collect::<Vec<_>>(), [true, false]);
+
     let request = proto::ArtifactStatusesRequest {
         session_id: session.clone(),
         names: vec!["cache/good".to_owned(), "cache/bad".to_owned()],
@@ -317,6 +331,7 @@ async fn uploads_are_checked_and_found_again() {
     };
     let statuses = client.artifact_status(request).await.unwrap().into_inner().statuses;
     assert!(statuses["cache/good"].exists && !statuses["cache/bad"].exists);
+
     let escape = proto::AddArtifactsRequest {
         session_id: session,
         payload: Some(Payload::Batch(Batch { artifacts: vec![artifact("../x", 0xcbf4_3926)] })),

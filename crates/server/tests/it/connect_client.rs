@@ -1,4 +1,4 @@
-//! A client of Spark Connect as bare as can be: tonic's calls over the messages of the plan crate.
+//! A minimal Spark Connect client, made of tonic's generic calls and the messages of the crate `plan`.
 
 use andiron_plan::proto as p;
 use tonic::{Request, Response, Status, Streaming, codegen::http::uri::PathAndQuery, transport::Channel};
