@@ -120,6 +120,11 @@ impl Lower<'_> {
         if !joins.is_empty() {
             return Err(PlanError::unsupported("DELETE from a join"));
         }
+        // sqlparser accepts these clauses of other dialects. Ignoring them would delete too many rows.
+        if delete.using.is_some() || !delete.order_by.is_empty() || delete.limit.is_some() {
+            return Err(PlanError::unsupported("DELETE with USING, ORDER BY or LIMIT"));
+        }
+
         let (table, alias) = table(relation)?;
         let condition = delete.selection.as_ref().map(|condition| self.expr(condition)).transpose()?;
         Ok(Statement::Delete { table, alias, condition })
@@ -129,6 +134,10 @@ impl Lower<'_> {
         if !update.table.joins.is_empty() || update.from.is_some() {
             return Err(PlanError::unsupported("UPDATE of a join"));
         }
+        if update.limit.is_some() {
+            return Err(PlanError::unsupported("UPDATE with LIMIT"));
+        }
+
         let (table, alias) = table(&update.table.relation)?;
         let condition = update.selection.as_ref().map(|condition| self.expr(condition)).transpose()?;
         Ok(Statement::Update { table, alias, assignments: self.assignments(&update.assignments)?, condition })
@@ -172,7 +181,7 @@ impl Lower<'_> {
                 }
                 MergeClauseKind::NotMatchedBySource => lowered.not_matched_by_source.push(action),
                 _ => {
-                    let hint = ": the order of clauses is MATCHED, NOT MATCHED, NOT MATCHED BY SOURCE";
+                    let hint = "the order of clauses is MATCHED, NOT MATCHED, NOT MATCHED BY SOURCE";
                     return Err(super::parse::error_at(text, &clause.when_token.0, hint));
                 }
             }

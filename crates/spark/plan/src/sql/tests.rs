@@ -442,6 +442,13 @@ fn delete_and_update_with_an_empty_where_are_refused() {
 }
 
 #[test]
+fn delete_and_update_with_clauses_of_other_dialects_are_rejected() {
+    for text in ["delete from t limit 1", "delete from t using s where a = 1", "update t set a = 1 limit 1"] {
+        assert!(statement(text, &Parameters::default()).is_err(), "{text}");
+    }
+}
+
+#[test]
 fn dotted_names_are_split() {
     for (text, parts) in [
         ("a", Some(vec!["a"])),
