@@ -5,7 +5,7 @@ use sqlparser::{
     tokenizer::{Token, TokenWithSpan},
 };
 
-use super::{Lower, expression::object_name};
+use super::{Lower, expression::object_name, parse::offset_of};
 use crate::{
     PlanError,
     spec::{CatalogOperation, DropKind, Statement, ViewScope},
@@ -14,16 +14,16 @@ use crate::{
 /// Parses the statements that sqlparser cannot parse as Spark does, such as `SET a.b.c = any text`, SHOW, DESCRIBE, USE
 /// and DROP. Returns `None` for others.
 pub(super) fn without_parser(text: &str, tokens: &[TokenWithSpan]) -> Option<Result<Statement, PlanError>> {
-    let tokens: Vec<&Token> = tokens
-        .iter()
-        .map(|token| &token.token)
-        .filter(|token| !matches!(token, Token::Whitespace(_) | Token::SemiColon | Token::EOF))
-        .collect();
+    let significant =
+        tokens.iter().filter(|token| !matches!(token.token, Token::Whitespace(_) | Token::SemiColon | Token::EOF));
+    let first_end = significant.clone().next()?.span.end;
+    let after_first = || text[offset_of(text, first_end)..].trim().trim_end_matches(';').trim();
+    let tokens: Vec<&Token> = significant.map(|token| &token.token).collect();
     let mut words = Words { tokens: &tokens, at: 0 };
     let first = words.word()?;
 
     match first.to_ascii_uppercase().as_str() {
-        "SET" if !words.peek_is("TIME") => Some(Ok(set(text))),
+        "SET" if !words.peek_is("TIME") => Some(Ok(set(after_first()))),
         "SET" => {
             let zone = (words.skip(&["TIME"]) && words.skip(&["ZONE"])).then(|| words.pattern()).flatten()?;
             words
@@ -44,7 +44,7 @@ pub(super) fn without_parser(text: &str, tokens: &[TokenWithSpan]) -> Option<Res
             (words.skip(&["CACHE"]) && words.done()).then_some(Ok(Statement::Catalog(CatalogOperation::ClearCache)))
         }
         "RESET" => {
-            let key = text.trim().trim_end_matches(';')[5..].trim();
+            let key = after_first();
             Some(Ok(Statement::Reset { key: (!key.is_empty()).then(|| key.to_owned()) }))
         }
         "USE" if words.skip(&["CATALOG"]) => {
@@ -74,9 +74,8 @@ pub(super) fn without_parser(text: &str, tokens: &[TokenWithSpan]) -> Option<Res
     }
 }
 
-fn set(text: &str) -> Statement {
-    let rest = text.trim().trim_end_matches(';');
-    let rest = rest.get(3..).unwrap_or("").trim();
+/// Parses the text that follows SET.
+fn set(rest: &str) -> Statement {
     let unquoted = |key: &str| key.trim().trim_matches('`').to_owned();
     match rest.split_once('=') {
         Some((key, value)) => Statement::Set { key: Some(unquoted(key)), value: Some(value.trim().to_owned()) },

@@ -449,6 +449,15 @@ fn delete_and_update_with_clauses_of_other_dialects_are_rejected() {
 }
 
 #[test]
+fn set_and_reset_may_follow_a_comment() {
+    let parse = |text: &str| statement(text, &Parameters::default()).unwrap();
+    let key = Some("a.b".to_owned());
+    assert_eq!(parse("-- first\nSET a.b = 1;"), Statement::Set { key: key.clone(), value: Some("1".to_owned()) });
+    assert_eq!(parse("/* a\u{e9} */ RESET a.b"), Statement::Reset { key });
+    assert_eq!(parse("RESET"), Statement::Reset { key: None });
+}
+
+#[test]
 fn dotted_names_are_split() {
     for (text, parts) in [
         ("a", Some(vec!["a"])),
