@@ -197,6 +197,7 @@ impl Lower<'_> {
 
     fn access(&mut self, root: &ast::Expr, chain: &[AccessExpr]) -> Lowered {
         let mut expr = self.expr(root)?;
+        let mut levels = 0;
         for access in chain {
             let extraction = match access {
                 AccessExpr::Dot(ast::Expr::Identifier(field)) => {
@@ -211,13 +212,11 @@ impl Lower<'_> {
                 other => return Err(PlanError::unsupported(format!("access by {other}"))),
             };
             self.depth.enter()?;
+            levels += 1;
             expr = Expr::ExtractValue { child: Box::new(expr), extraction: Box::new(extraction) };
         }
-        for access in chain {
-            if !matches!(access, AccessExpr::Dot(_)) {
-                self.depth.leave();
-            }
-        }
+
+        (0..levels).for_each(|_| self.depth.leave());
         Ok(expr)
     }
 
@@ -555,8 +554,8 @@ impl Lower<'_> {
             WindowFrameBound::Preceding(None) | WindowFrameBound::Following(None) => FrameBound::Unbounded,
             WindowFrameBound::Following(Some(distance)) => FrameBound::Value(self.expr(distance)?),
             WindowFrameBound::Preceding(Some(distance)) => FrameBound::Value(match self.expr(distance)? {
-                Expr::Literal(Literal::Integer(rows)) => Expr::Literal(Literal::Integer(-rows)),
-                Expr::Literal(Literal::Long(rows)) => Expr::Literal(Literal::Long(-rows)),
+                Expr::Literal(Literal::Integer(rows)) => Expr::Literal(Literal::Integer(rows.wrapping_neg())),
+                Expr::Literal(Literal::Long(rows)) => Expr::Literal(Literal::Long(rows.wrapping_neg())),
                 other => Expr::function("negative", vec![other]),
             }),
         })

@@ -428,6 +428,7 @@ fn long_flat_lists_are_accepted() {
     for text in [
         vec!["select 1, 2"; 3_000].join(" union all "),
         format!("select case {} end", "when a = 1 then 2 ".repeat(20_000)),
+        format!("select {} from t", vec!["a[0].b"; 2_000].join(", ")),
         format!("values {}", vec!["(-1)"; 60_000].join(", ")),
     ] {
         assert!(statement(&text, &Parameters::default()).is_ok(), "{}", &text[..20]);
