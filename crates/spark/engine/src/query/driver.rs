@@ -51,6 +51,16 @@ pub(super) struct Driver {
     pub batch: Option<i64>,
 }
 
+/// Marks a query as ended, and notifies its waiters and the session's listeners.
+pub(super) fn terminate(query: &Arc<StreamingQuery>, session: &Weak<Session>, failure: Option<SparkError>) {
+    let failure = query.end(failure);
+    let Some(session) = session.upgrade() else { return };
+
+    session.queries().ended(query);
+    let (text, class) = failure.as_ref().map_or((None, None), |f| (Some(f.message.clone()), f.cause.class()));
+    session.queries().listeners().post(events::terminated(query.id(), query.run_id(), text.as_deref(), class));
+}
+
 impl Driver {
     /// Runs the query to its end and notifies its waiters and listeners.
     pub(super) async fn run(mut self) {
@@ -78,13 +88,7 @@ impl Driver {
             }
         };
 
-        let failure = query.end(failure);
-        if let Some(session) = self.session.upgrade() {
-            session.queries().ended(&query);
-            let (text, class) = failure.as_ref().map_or((None, None), |f| (Some(f.message.clone()), f.cause.class()));
-            let event = events::terminated(query.id(), query.run_id(), text.as_deref(), class);
-            session.queries().listeners().post(event);
-        }
+        terminate(&query, &self.session, failure);
     }
 
     fn session(&self) -> Result<Arc<Session>, SparkError> {

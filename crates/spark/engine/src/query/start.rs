@@ -14,7 +14,7 @@ use andiron_values::{Exception, SparkError};
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::{JoinType, LogicalPlan};
 
-use super::driver::{Driver, PlannedSource};
+use super::driver::{Driver, PlannedSource, terminate};
 use super::progress::ProgressReporter;
 use crate::Session;
 use crate::query::sink;
@@ -47,11 +47,12 @@ pub(crate) async fn start_resolved(
         .is_open()
         .then(|| events::started(query.id(), query.run_id(), query.name(), now_ms()));
 
-    let watched = Arc::clone(&query);
+    let (watched, session) = (Arc::clone(&query), Arc::downgrade(session));
     tokio::spawn(async move {
         // Waiters must see the query end even if its task panicked.
         if let Err(join_error) = tokio::spawn(driver.run()).await {
-            watched.end(Some(SparkError::internal(format!("the task of the query ended: {join_error}"))));
+            let failure = SparkError::internal(format!("the task of the query ended: {join_error}"));
+            terminate(&watched, &session, Some(failure));
         }
     });
     Ok(Started { query, event_json })
