@@ -140,9 +140,10 @@ fn extreme(values: &ArrayRef, is_max: bool) -> Result<Option<Value>, SparkError>
             let micros = arrow::compute::cast(values, &DataType::Int64)?;
             let us = micros.as_primitive::<Int64Type>().value(first);
             // The log stores milliseconds, so a maximum is rounded up.
-            let us = us.div_euclid(1000) * 1000 + if is_max && us.rem_euclid(1000) > 0 { 1000 } else { 0 };
+            let ms = us.div_euclid(1000) + i64::from(is_max && us.rem_euclid(1000) > 0);
+            let Some(us) = ms.checked_mul(1000).filter(|us| YEARS_US.contains(us)) else { return Ok(None) };
             write_json_timestamp(&mut text, us, zone.as_ref().map(|_| Zone::UTC));
-            YEARS_US.contains(&us).then_some(Value::String(text))
+            Some(Value::String(text))
         }
         DataType::Decimal128(..) => {
             Printer::new(values, Zone::UTC, false)?.write_or_null(first, &mut text);
@@ -173,7 +174,7 @@ fn extreme(values: &ArrayRef, is_max: bool) -> Result<Option<Value>, SparkError>
 mod tests {
     use std::sync::Arc;
 
-    use arrow::array::{ArrayRef, Date32Array};
+    use arrow::array::{ArrayRef, Date32Array, TimestampMicrosecondArray};
 
     use super::extreme;
 
@@ -182,5 +183,11 @@ mod tests {
         // With wrapping arithmetic this day would fall into 1970.
         let dates: ArrayRef = Arc::new(Date32Array::from(vec![213_503_983]));
         assert_eq!(extreme(&dates, true).unwrap(), None);
+    }
+
+    #[test]
+    fn timestamps_whose_rounding_overflows_have_no_bounds() {
+        let times: ArrayRef = Arc::new(TimestampMicrosecondArray::from(vec![i64::MIN, i64::MAX]));
+        assert_eq!([false, true].map(|is_max| extreme(&times, is_max).unwrap()), [None, None]);
     }
 }
