@@ -6,6 +6,7 @@ use andiron_client::secret::{HIDDEN, is_secret};
 use serde::{Deserialize, Serialize};
 
 use crate::SparkError;
+use crate::conf::redacted;
 
 /// Options of a source or a sink, by lower-case key.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,7 +18,7 @@ pub struct Options {
 /// Hides secrets, because values that contain options may be logged.
 impl std::fmt::Debug for Options {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let redact = |(key, value)| (key, if is_secret(key) { HIDDEN } else { value });
+        let redact = |(key, value)| (key, if is_secret(key) { HIDDEN } else { redacted(key, value) });
         f.debug_map().entries(self.iter().map(redact)).finish()
     }
 }
@@ -110,6 +111,13 @@ pub fn refuse(kind: &str, key: &str, value: &str, what: &str, known: &OptionTabl
 #[cfg(test)]
 mod tests {
     use super::{OptionTable, OptionUse, Options};
+
+    #[test]
+    fn the_keys_of_object_stores_are_hidden() {
+        let options = Options::new([("fs.azure.account.key.shop", "k3y"), ("fs.s3a.secret.key", "k3y"), ("sep", ";")]);
+        let text = format!("{options:?}");
+        assert!(!text.contains("k3y") && text.contains(';'), "{text}");
+    }
 
     #[test]
     fn unsupported_options_and_values_are_named_in_the_error() {
