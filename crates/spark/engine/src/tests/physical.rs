@@ -214,6 +214,7 @@ async fn a_value_larger_than_the_pool_is_an_error() {
         format!("array_join(array_repeat({text}, 100000), '')"),
         "lpad('x', 2000000000, 'y')".to_owned(),
         "sequence(id, 90000000)".to_owned(),
+        "window(timestamp_seconds(id), '100 days', '1 microsecond')".to_owned(),
     ] {
         let error = rows_and_largest_batch(&session, &format!("SELECT {value} FROM range(3)")).await.unwrap_err();
         assert_eq!(error.class(), Some("UNABLE_TO_ACQUIRE_MEMORY"), "{value}: {error}");

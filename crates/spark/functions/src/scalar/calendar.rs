@@ -18,6 +18,7 @@ use super::arithmetic::Mode;
 use super::table::{
     Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each, each_text, micros, numbers, text,
 };
+use crate::result_limit::check_result_size;
 
 pub const TABLE: &[FunctionDef] = &[
     define("year", &[Date], ReturnType::Int, Given, date_field),
@@ -496,6 +497,7 @@ pub fn windows(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
             let (us, size, slide) = (times.value(row), size.value(row), slide.value(row));
             let last = us - (us - start.value(row)).rem_euclid(slide);
             let count = (size + slide - 1) / slide;
+            check_result_size(starts.len().saturating_add(count as usize).saturating_mul(2 * size_of::<i64>()))?;
             for i in (0..count).rev() {
                 let window_start = last - i * slide;
                 if us < window_start + size {
