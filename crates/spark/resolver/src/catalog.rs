@@ -103,7 +103,7 @@ impl Catalog {
         if !replace && views.contains_key(&name.to_lowercase()) {
             return Err(view_exists(name));
         }
-        check_capacity(&views, name)?;
+        check_capacity(&views, &name.to_lowercase())?;
         views.insert(name.to_lowercase(), view);
         Ok(())
     }

@@ -130,7 +130,7 @@ impl RateOptions {
     /// The exclusive end value after `second` seconds. The rate grows linearly during ramp-up.
     fn value_at(self, second: i64) -> i64 {
         let ramp = second.min(self.ramp_up_seconds);
-        let step = self.rows_per_second / (self.ramp_up_seconds + 1);
+        let step = self.rows_per_second / self.ramp_up_seconds.saturating_add(1);
         // Compute n * (n + 1) / 2 by halving the even factor first, to avoid overflow.
         let on_ramp = if ramp % 2 == 0 { ramp / 2 * (ramp + 1) } else { (ramp + 1) / 2 * ramp } * step;
         on_ramp + (second - ramp) * self.rows_per_second
