@@ -138,7 +138,7 @@ impl<'f> Records<'f> {
             return self.record(&with_signs(text, self.format));
         }
         if self.format.is_plain && self.plain_line(bytes) {
-            return self.check_limits();
+            return self.check_limits(bytes);
         }
         self.cells.clear();
         self.record(bytes)
@@ -196,13 +196,19 @@ impl<'f> Records<'f> {
         Ok(None)
     }
 
-    fn check_limits(&self) -> Result<(), Refused> {
+    fn check_limits(&self, bytes: &[u8]) -> Result<(), Refused> {
         let format = self.format;
         if self.cells.len() > format.max_columns {
             return Err(Refused::TooManyColumns(format.max_columns));
         }
         if let Some(max) = format.max_chars {
-            let long = |p: &FieldSpan| matches!(p, FieldSpan::Input(a, b) | FieldSpan::Scratch(a, b) if b - a > max);
+            // Java counts UTF-16 units.
+            let exceeds = |text: &[u8]| text.len() > max && String::from_utf8_lossy(text).encode_utf16().count() > max;
+            let long = |span: &FieldSpan| match *span {
+                FieldSpan::Input(from, to) => bytes.get(from..to).is_some_and(exceeds),
+                FieldSpan::Scratch(from, to) => exceeds(&self.scratch[from..to]),
+                FieldSpan::Missing | FieldSpan::Empty => false,
+            };
             if self.cells.iter().any(long) {
                 return Err(Refused::TooLong(max));
             }
@@ -221,7 +227,7 @@ impl<'f> Records<'f> {
         if let Some(refused) = self.refused.take() {
             return Err(refused);
         }
-        self.check_limits()
+        self.check_limits(bytes)
     }
 
     /// Reads the next character. Any line separator is returned as `NEWLINE`.

@@ -141,3 +141,12 @@ fn written_values_are_read_back_in_every_dialect() {
         assert_eq!(actual, expected.join("\n"), "seed {seed}, {options:?}: {text:?}");
     }
 }
+
+#[test]
+fn max_chars_per_column_counts_characters() {
+    let with_limit = |text: &str| read(text.as_bytes(), Some("a string"), &[("maxCharsPerColumn", "6")]);
+    for text in ["Zürich", "\"Zür\\\"ö\""] {
+        assert!(with_limit(text).is_ok(), "{text}");
+    }
+    assert!(with_limit("Zürichs").is_err());
+}
