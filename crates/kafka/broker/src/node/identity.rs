@@ -119,7 +119,8 @@ pub(super) fn check_metadata_exists(
         Some(voters) => voters.iter().all(|voter| voter.voter_id == config.node_id),
         None => !config.has_peers(),
     };
-    if !is_only_voter || stored.index.end().offset > 0 {
+    // Records that were corrupt may have added the voters from which they are now fetched.
+    if !is_only_voter || stored.index.end().max(stored.log.synced_end()).offset > 0 {
         return Ok(());
     }
     for dir in dirs {

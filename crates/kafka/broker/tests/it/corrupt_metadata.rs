@@ -157,3 +157,19 @@ fn a_single_voter_starts_if_no_record_is_lost() {
         assert!(image.topic("orders").is_some() && image.topic("later").is_some());
     }
 }
+
+#[test]
+fn the_first_voter_of_a_cluster_waits_for_the_others_if_all_its_records_are_lost() {
+    let fixture = Fixture::new();
+    fixture.metadata(&["orders"]);
+    let folder = stop(fixture, true);
+    let log_dir = folder.path().join("log");
+    damage(&log_dir, "log", Vec::clear);
+
+    let settings =
+        [("log.dirs", log_dir.to_str().unwrap()), ("controller.quorum.bootstrap.servers", "127.0.0.1:1,127.0.0.1:2")];
+    let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned()));
+    let config = BrokerConfig::from_properties(None, settings.into()).unwrap();
+    let quorum = Node::open(config, Arc::new(RealDisk::new()), START).unwrap().quorum_status();
+    assert_eq!((quorum.is_leader, quorum.log_end), (false, 0));
+}
