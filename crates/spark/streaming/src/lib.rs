@@ -9,9 +9,11 @@ pub mod events;
 pub mod kafka;
 pub mod limits;
 pub mod machine;
+mod output_mode;
 pub mod progress;
 pub mod recovery;
 pub mod time;
 pub mod trigger;
 
 pub use machine::{Action, MicroBatch, Outcome, Step};
+pub use output_mode::OutputMode;
