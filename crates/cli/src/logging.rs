@@ -69,7 +69,22 @@ impl Output {
 
 /// Crates whose level also applies to the crates that are their parts, unless those are named themselves.
 const PARTS: [(&str, &[&str]); 3] = [
-    ("engine", &["values", "codecs", "python", "functions", "execution", "store", "connectors", "delta", "resolver"]),
+    (
+        "engine",
+        &[
+            "values",
+            "codecs",
+            "python",
+            "functions",
+            "execution",
+            "store",
+            "connectors",
+            "delta",
+            "resolver",
+            "state",
+            "stateful",
+        ],
+    ),
     ("client", &["security"]),
     ("registry", &["schemas"]),
 ];

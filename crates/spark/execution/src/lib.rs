@@ -7,6 +7,7 @@ pub mod memory;
 pub mod optimizer;
 pub mod physical;
 pub mod resolved;
+pub mod streaming;
 pub mod table_scan;
 pub mod workarounds;
 

@@ -15,6 +15,7 @@ use andiron_functions::scalar::effects::Effects;
 use andiron_functions::scalar::prune::PruneJsonFields;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::execution::SessionState;
 use datafusion::logical_expr::{Expr, JoinType, LogicalPlan};
 use datafusion::optimizer::optimize_projections::OptimizeProjections;
 use datafusion::optimizer::{ApplyOrder, Optimizer, OptimizerConfig, OptimizerRule};
@@ -41,6 +42,15 @@ pub(crate) fn rules() -> Vec<Rule> {
         }
     };
     Optimizer::new().rules.into_iter().filter(|rule| !workarounds::is_disabled(rule.name())).flat_map(adapted).collect()
+}
+
+/// Coerces types and pushes filters down, before a streaming plan is cut at its stateful operators. Where a filter stands
+/// decides which rows reach the state and the watermark; no other rule may change the operators or their columns.
+pub fn before_staging(plan: LogicalPlan, session: &SessionState) -> Result<LogicalPlan> {
+    let plan = session.analyzer().execute_and_check(plan, session.config_options(), |_, _| {})?;
+    let is_needed = |rule: &&Rule| rule.name() == names::PUSH_DOWN_FILTER;
+    let rules = session.optimizers().iter().filter(is_needed).cloned().collect();
+    Optimizer::with_rules(rules).optimize(plan, session, |_, _| {})
 }
 
 /// A rule that is skipped for the plans that meet a condition.

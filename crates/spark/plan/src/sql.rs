@@ -23,7 +23,7 @@ use crate::{
     spec::{Expr, Statement},
 };
 
-pub use interval::{day_time_text, interval_of_type};
+pub use interval::{day_time_text, delay_ms, interval_of_type};
 pub use names::name_parts;
 
 /// The values for the parameter markers `:name` and `?`.

@@ -30,6 +30,7 @@ mod subqueries;
 mod time_windows;
 mod typed_names;
 mod walk;
+mod watermarks;
 mod windows;
 
 use std::collections::HashMap;
@@ -340,11 +341,11 @@ impl<'a> Resolver<'a> {
                 Ok(Resolved { plan: limited(input.plan, self.row_count(offset)?, None)?, ..input })
             }
             Node::SubqueryAlias { alias, columns, .. } => self.alias(input, alias, columns),
-            Node::Deduplicate { within_watermark: true, .. } => {
-                Err(SparkError::unsupported("dropDuplicatesWithinWatermark"))
+            Node::Deduplicate { within_watermark: true, .. } if !input.is_streaming() => {
+                Err(SparkError::unsupported("dropDuplicatesWithinWatermark in a batch query"))
             }
-            Node::Deduplicate { columns, all_columns, .. } => {
-                self.deduplicate(input, if *all_columns { &[] } else { columns })
+            Node::Deduplicate { columns, all_columns, within_watermark, .. } => {
+                self.deduplicate(input, if *all_columns { &[] } else { columns }, *within_watermark)
             }
             Node::WithColumns { columns, .. } => self.with_columns(input, columns),
             Node::WithColumnsRenamed { renames, .. } => {
@@ -370,9 +371,8 @@ impl<'a> Resolver<'a> {
             }
             // Partitioning affects only performance.
             Node::RepartitionByExpression { .. } | Node::Hint { .. } => Ok(input),
-            Node::WithWatermark { event_time, .. } if !input.is_streaming() => {
-                self.scope(&input).attribute(&andiron_plan::sql::name_parts(event_time)?, None)?;
-                Ok(input)
+            Node::WithWatermark { event_time, delay_threshold, .. } => {
+                self.with_watermark(input, event_time, delay_threshold)
             }
             Node::FillNa { columns, values, .. } => self.fill_na(input, columns, values),
             Node::ReplaceNa { columns, replacements, .. } => self.replace_na(input, columns, replacements),

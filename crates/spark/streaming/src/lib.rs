@@ -14,6 +14,7 @@ pub mod progress;
 pub mod recovery;
 pub mod time;
 pub mod trigger;
+pub mod watermark;
 
 pub use machine::{Action, MicroBatch, Outcome, Step};
 pub use output_mode::OutputMode;

@@ -128,6 +128,8 @@ pub struct MicroBatch {
     trigger_started: Option<i64>,
     next_trigger: Option<i64>,
     nothing_new: bool,
+    /// The next batch runs even without new data.
+    is_batch_due: bool,
     stopping: bool,
     ran_once: bool,
 }
@@ -153,6 +155,7 @@ impl MicroBatch {
             trigger_started: None,
             next_trigger: None,
             nothing_new: false,
+            is_batch_due: false,
             stopping: false,
             ran_once: false,
         }
@@ -174,6 +177,11 @@ impl MicroBatch {
     #[must_use]
     pub fn nothing_new(&self) -> bool {
         self.nothing_new
+    }
+
+    /// Lets the next batch run even if no source has new data, because the watermark has given it work.
+    pub fn request_batch(&mut self) {
+        self.is_batch_due = true;
     }
 
     /// Requests a stop: the next action is [`Action::Stop`], regardless of the current phase.
@@ -270,7 +278,7 @@ impl MicroBatch {
         // A source that reports no offset keeps its committed one.
         let end: Vec<OffsetText> =
             self.committed.iter().zip(latest).map(|(committed, new)| new.or_else(|| committed.clone())).collect();
-        if end == self.committed {
+        if !std::mem::take(&mut self.is_batch_due) && end == self.committed {
             self.nothing_new = true;
             self.end_trigger(now, self.settings.polling_delay_ms);
         } else {

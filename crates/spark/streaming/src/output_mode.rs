@@ -3,9 +3,10 @@
 use std::fmt;
 
 /// Which rows of the result a micro-batch gives to the sink.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OutputMode {
     /// The new rows, which will not change again.
+    #[default]
     Append,
     /// The rows that are new or have changed.
     Update,

@@ -20,8 +20,28 @@ pub struct Progress {
     pub durations_ms: IndexMap<&'static str, i64>,
     /// The event-time watermark, min, max and avg, as UTC timestamp strings.
     pub event_time: IndexMap<&'static str, String>,
+    /// From the sink towards the sources.
+    pub state_operators: Vec<StateOperatorProgress>,
     pub sources: Vec<SourceProgress>,
     pub sink: SinkProgress,
+}
+
+/// One stateful operator's progress in a trigger.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StateOperatorProgress {
+    /// Spark's name, such as `stateStoreSave`.
+    pub name: &'static str,
+    pub rows_total: i64,
+    pub rows_updated: i64,
+    pub rows_removed: i64,
+    pub rows_dropped_by_watermark: i64,
+    pub memory_bytes: i64,
+    pub updates_ms: i64,
+    pub removals_ms: i64,
+    pub commit_ms: i64,
+    pub store_instances: i64,
+    /// Spark's `customMetrics`.
+    pub custom: Vec<(&'static str, i64)>,
 }
 
 /// One source's progress in a trigger.

@@ -9,12 +9,14 @@ use andiron_connectors::checkpoint::CheckpointStore;
 use andiron_connectors::connector::{Batch, BoundedRows, MicroBatchSink, MicroBatchSource};
 use andiron_execution::resolved::{Resolved, StreamingSource};
 use andiron_resolver::{ResolverSession, bindings};
+use andiron_stateful::StatefulQuery;
 use andiron_streaming::checkpoint::{CommitMetadata, OffsetSeq, OffsetSeqMetadata, pinned_confs};
 use andiron_streaming::limits::{MIN_BATCHES_TO_RETAIN, POLLING_DELAY_MS};
 use andiron_streaming::machine::{OffsetText, Settings, Step};
 use andiron_streaming::progress::SinkProgress;
 use andiron_streaming::recovery::{self, CheckpointState, Start};
 use andiron_streaming::trigger::Trigger;
+use andiron_streaming::watermark::{POLICY_CONF, Policy, Watermarks};
 use andiron_streaming::{Action, MicroBatch, Outcome, events};
 use andiron_values::SparkError;
 use andiron_values::datetime::now_ms;
@@ -41,6 +43,7 @@ pub(super) struct Driver {
     pub sources: Vec<PlannedSource>,
     pub sink: Box<dyn MicroBatchSink>,
     pub store: CheckpointStore,
+    pub state: StatefulQuery,
     pub trigger: Trigger,
     /// When the current batch was planned, in milliseconds since the epoch. After a crash it comes from the offset log.
     pub batch_time_ms: i64,
@@ -114,6 +117,7 @@ impl Driver {
         if let Some(metadata) = state.latest_offsets.as_ref().and_then(|(_, seq)| seq.metadata.as_ref()) {
             self.batch_time_ms = metadata.batch_timestamp_ms;
         }
+        let watermarks = Watermarks::recover(&state, self.watermark_policy()?);
         let start = recovery::decide(self.normalized(state)?).map_err(|e| {
             SparkError::plain(andiron_values::Exception::Spark, format!("java.lang.IllegalStateException: {e}"))
         })?;
@@ -124,7 +128,22 @@ impl Driver {
         settings.polling_delay_ms = self.long_conf("spark.sql.streaming.pollingDelay", POLLING_DELAY_MS);
         settings.min_batches_to_retain =
             self.long_conf("spark.sql.streaming.minBatchesToRetain", MIN_BATCHES_TO_RETAIN).max(1);
-        Ok(MicroBatch::new(settings, start, self.sources.len()))
+        let retained_batches = settings.min_batches_to_retain;
+        let machine = MicroBatch::new(settings, start, self.sources.len());
+        self.state.recover(self.store.root(), machine.batch(), watermarks, retained_batches).await?;
+        Ok(machine)
+    }
+
+    fn watermark_policy(&self) -> Result<Policy, SparkError> {
+        let Some(text) = self.start_session.conf().get(POLICY_CONF) else { return Ok(Policy::default()) };
+        Policy::parse(&text).ok_or_else(|| {
+            SparkError::illegal_argument(format!("Invalid value for '{POLICY_CONF}'. Valid values are 'min' and 'max'"))
+        })
+    }
+
+    fn runs_batches_without_data(&self) -> bool {
+        let enabled = self.start_session.conf().get("spark.sql.streaming.noDataMicroBatches.enabled");
+        enabled.is_none_or(|text| !text.trim().eq_ignore_ascii_case("false"))
     }
 
     /// Normalizes the offsets' JSON, because Spark orders partitions of two digits differently.
@@ -180,11 +199,15 @@ impl Driver {
                 Outcome::OffsetsWritten
             }
             Action::RunBatch { batch, start, end, again } => {
-                andiron_delta::track_reads(self.run_batch(batch, start, end, again)).await?;
+                let needs_another = andiron_delta::track_reads(self.run_batch(batch, start, end, again)).await?;
+                if needs_another && self.runs_batches_without_data() {
+                    machine.request_batch();
+                }
                 Outcome::BatchDone
             }
             Action::WriteCommit { batch } => {
-                self.progress.time("commitOffsets", self.store.write_commit(batch, &CommitMetadata::default())).await?;
+                let commit = CommitMetadata { next_batch_watermark_ms: self.state.watermarks().current_ms };
+                self.progress.time("commitOffsets", self.store.write_commit(batch, &commit)).await?;
                 let session = self.session()?;
                 let sources = self.sources.iter().map(|planned| &*planned.source as &dyn MicroBatchSource);
                 self.progress.finish_trigger(batch, sources, Some(session.queries().listeners()));
@@ -215,14 +238,22 @@ impl Driver {
     fn report_no_rows(&mut self, machine: &MicroBatch) {
         let (start, input_rows) = (machine.committed().to_vec(), vec![0; self.sources.len()]);
         let sink = SinkProgress { description: self.sink.description(), num_output_rows: 0 };
-        self.progress.record_batch(BatchStats { end: start.clone(), start, input_rows, sink });
+        self.progress.record_batch(BatchStats {
+            end: start.clone(),
+            start,
+            input_rows,
+            sink,
+            state: self.state.idle_summary(),
+        });
         let sources = self.sources.iter().map(|planned| &*planned.source as &dyn MicroBatchSource);
         self.progress.finish_trigger(machine.batch(), sources, None);
     }
 
     fn offset_metadata(&self) -> OffsetSeqMetadata {
-        let conf = pinned_confs(|name| self.start_session.conf().get(name));
-        OffsetSeqMetadata { batch_watermark_ms: 0, batch_timestamp_ms: self.batch_time_ms, conf }
+        let watermarks = self.state.watermarks();
+        let mut conf = pinned_confs(|name| self.start_session.conf().get(name));
+        conf.insert(POLICY_CONF.to_owned(), watermarks.policy.name().to_owned());
+        OffsetSeqMetadata { batch_watermark_ms: watermarks.current_ms, batch_timestamp_ms: self.batch_time_ms, conf }
     }
 
     async fn latest_offsets(&mut self, from: &[OffsetText]) -> Result<Vec<OffsetText>, SparkError> {
@@ -236,13 +267,14 @@ impl Driver {
         Ok(latest)
     }
 
+    /// Writes a batch to the sink and then stores its state. Returns whether the state needs a further batch.
     async fn run_batch(
         &mut self,
         batch: i64,
         start: Vec<OffsetText>,
         end: Vec<OffsetText>,
         again: bool,
-    ) -> Result<(), SparkError> {
+    ) -> Result<bool, SparkError> {
         self.batch = Some(batch);
         self.progress.processing();
 
@@ -261,21 +293,27 @@ impl Driver {
             counters.push(counted);
         }
 
-        let plan = async {
-            let rows = bindings::current(&self.start_session, &self.rows, false).await?;
-            rows.with_bounded_sources(self.batch_time_ms, |leaf| {
+        let now_ms = self.batch_time_ms;
+        let with_rows = |plan| {
+            let rows = Resolved { plan, columns: Vec::new() }.with_bounded_sources(now_ms, |leaf| {
                 let table = bounded.get(&leaf.id).cloned();
                 Ok(table.unwrap_or_else(|| Arc::new(EmptyTable::new(Arc::clone(&leaf.schema)))))
-            })
+            });
+            Ok(rows?.plan)
         };
-        let rows = self.progress.time("queryPlanning", plan).await?;
+        let rows =
+            self.progress.time("queryPlanning", bindings::current(&self.start_session, &self.rows, false)).await?;
         self.query.set_explain(rows.plan.display_indent().to_string());
+        let rows = self.progress.time("addBatch", self.state.run(rows, now_ms, with_rows)).await?;
 
         let request = Batch { id: batch, again, rows: &rows, session: &self.start_session, query_id: self.query.id() };
         let written = self.progress.time("addBatch", self.sink.add_batch(&request)).await?;
+        let state = self.progress.time("addBatch", self.state.commit()).await?;
+
+        let needs_another_batch = state.needs_another_batch;
         let input_rows = counters.iter().map(|counted| counted.as_ref().map_or(0, |counted| counted())).collect();
         let sink = SinkProgress { description: self.sink.description(), num_output_rows: written.unwrap_or(-1) };
-        self.progress.record_batch(BatchStats { start, end, input_rows, sink });
-        Ok(())
+        self.progress.record_batch(BatchStats { start, end, input_rows, sink, state });
+        Ok(needs_another_batch)
     }
 }

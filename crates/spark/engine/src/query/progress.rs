@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use andiron_connectors::connector::MicroBatchSource;
+use andiron_stateful::BatchSummary;
 use andiron_streaming::events;
 use andiron_streaming::limits::NO_DATA_EVENT_INTERVAL_MS;
 use andiron_streaming::machine::OffsetText;
 use andiron_streaming::progress::{Progress, SinkProgress, SourceProgress, rows_per_second};
+use andiron_streaming::time::iso_utc;
 use andiron_values::datetime::now_ms;
 use indexmap::IndexMap;
 
@@ -21,6 +23,7 @@ pub(super) struct BatchStats {
     pub end: Vec<OffsetText>,
     pub input_rows: Vec<i64>,
     pub sink: SinkProgress,
+    pub state: BatchSummary,
 }
 
 /// Collects the measurements of the current trigger.
@@ -126,7 +129,7 @@ impl ProgressReporter {
         let since_last_ms =
             self.last_trigger_ms.replace(self.trigger_start_ms).map(|last| self.trigger_start_ms - last);
 
-        let BatchStats { start, end, input_rows, sink } = std::mem::take(&mut self.stats);
+        let BatchStats { start, end, input_rows, sink, state } = std::mem::take(&mut self.stats);
         let sources =
             sources.zip(start).zip(end).zip(input_rows).map(|(((source, start), end), rows)| SourceProgress {
                 description: source.description(),
@@ -146,7 +149,8 @@ impl ProgressReporter {
             timestamp_ms: self.trigger_start_ms,
             batch_id,
             durations_ms: self.durations_ms.clone(),
-            event_time: IndexMap::new(),
+            event_time: state.event_times_ms.into_iter().map(|(name, ms)| (name, iso_utc(ms))).collect(),
+            state_operators: state.operators,
             sources: sources.collect(),
             sink,
         };

@@ -6,6 +6,7 @@ use andiron_connectors::checkpoint::CheckpointStore;
 use andiron_connectors::connector::{Capability, Connector};
 use andiron_execution::resolved::Resolved;
 use andiron_plan::spec::{self, WriteStreamStart};
+use andiron_stateful::StatefulQuery;
 use andiron_store::Location;
 use andiron_streaming::events;
 use andiron_streaming::trigger::Trigger;
@@ -73,6 +74,8 @@ pub(super) async fn prepare(
     }
 
     check_supported(&rows, &start.output_mode)?;
+    let mode = andiron_streaming::OutputMode::from_name(&start.output_mode).unwrap_or_default();
+    let state = StatefulQuery::new(&rows.plan, mode, session.runner().context())?;
     let trigger = trigger(&start.trigger)?;
     let connector = sink::connector(session, start).await?;
     let name = (!start.query_name.is_empty()).then(|| start.query_name.clone());
@@ -119,6 +122,7 @@ pub(super) async fn prepare(
         sources,
         sink,
         store,
+        state,
         trigger,
         batch_time_ms: now_ms(),
         is_temporary,

@@ -21,6 +21,7 @@ use datafusion::physical_planner::{DefaultPhysicalPlanner, ExtensionPlanner, Phy
 
 use super::concatenate::ConcatenateExec;
 use super::sort::sorted;
+use crate::streaming::WatermarkPlanner;
 
 /// A partition operation.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -116,7 +117,7 @@ impl UserDefinedLogicalNodeCore for Layout {
     }
 }
 
-/// DataFusion's planner, extended with this module's nodes.
+/// DataFusion's planner, extended with our nodes.
 #[derive(Debug)]
 pub(super) struct Planner;
 
@@ -127,7 +128,8 @@ impl QueryPlanner for Planner {
         plan: &LogicalPlan,
         session: &dyn Session,
     ) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
-        let planner = DefaultPhysicalPlanner::with_extension_planners(vec![Arc::new(LayoutPlanner)]);
+        let planner =
+            DefaultPhysicalPlanner::with_extension_planners(vec![Arc::new(LayoutPlanner), Arc::new(WatermarkPlanner)]);
         let plan = &crate::optimizer::lowered(plan.clone())?;
         super::batch_size::bound_batches(planner.create_physical_plan(plan, session).await?, session).await
     }

@@ -160,7 +160,15 @@ pub fn interval_of_type(text: &str, data_type: &DataType) -> Option<Literal> {
     parts.literal()
 }
 
-/// Parses the duration of a trigger, watermark or window (`10 seconds`, `interval 1 minute`) to microseconds. Returns
+/// Parses the delay of a watermark to milliseconds. As in Spark, a month has 31 days.
+#[must_use]
+pub fn delay_ms(text: &str) -> Option<i64> {
+    let parts = parse_units(text)?;
+    let days = parts.months.checked_mul(31)?.checked_add(parts.days)?;
+    Some(days.checked_mul(DAY)?.checked_add(parts.microseconds)?.div_euclid(1000))
+}
+
+/// Parses the duration of a trigger or window (`10 seconds`, `interval 1 minute`) to microseconds. Returns
 /// `None` if it is invalid or has months.
 #[must_use]
 pub fn day_time_text(text: &str) -> Option<i64> {

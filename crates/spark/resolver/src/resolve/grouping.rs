@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use andiron_execution::Resolved;
 use andiron_execution::resolved::OutputColumn;
+use andiron_execution::streaming::{Deduplicate, plan_of};
 use andiron_plan::spec::{self, GroupKind};
 use andiron_values::SparkError;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -310,7 +311,12 @@ impl Resolver<'_> {
     }
 
     /// Keeps the first row for each value of the named columns, or of all columns if none is named.
-    pub(super) fn deduplicate(&self, input: Resolved, names: &[String]) -> Result<Resolved, SparkError> {
+    pub(super) fn deduplicate(
+        &self,
+        input: Resolved,
+        names: &[String],
+        within_watermark: bool,
+    ) -> Result<Resolved, SparkError> {
         let scope = self.scope(&input);
         let mut items = scope.kept_items()?;
         if let Some(missing) = names.iter().find(|name| !items.iter().any(|item| self.same_name(name, &item.name))) {
@@ -323,6 +329,10 @@ impl Resolver<'_> {
         }
 
         let Resolved { plan, columns } = self.projection(input.plan.clone(), items)?;
+        if input.is_streaming() {
+            let keys = columns.iter().filter(|c| is_key(&c.name)).map(|c| c.internal.clone()).collect();
+            return Ok(Resolved { plan: plan_of(Deduplicate { input: plan, keys, within_watermark }), columns });
+        }
         if names.is_empty() {
             return Ok(Resolved { plan: LogicalPlan::Distinct(Distinct::All(Arc::new(plan))), columns });
         }

@@ -1,5 +1,6 @@
 //! Date, timestamp and interval functions that need more than a table entry.
 
+use andiron_execution::streaming::WINDOW_TIME;
 use andiron_functions::scalar::intervals::{CALENDAR, DAY_TIME, YEAR_MONTH, is_ansi_interval, is_interval};
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::Arg::{self, Int, Seconds, Text};
@@ -136,7 +137,8 @@ fn time_bucket(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 
 fn window_time(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let end = scope.field(args.next()?, "end")?;
-    scope.call("-", vec![end, Typed::literal(ScalarValue::DurationMicrosecond(Some(1)))], args.call_expr)
+    let time = scope.call("-", vec![end, Typed::literal(ScalarValue::DurationMicrosecond(Some(1)))], args.call_expr)?;
+    Ok(scope.run(WINDOW_TIME, KernelId::Identity, Nulls::Given, time.data_type, vec![time.expr]))
 }
 
 /// Maps a field name of `extract` and `date_part` to the function that computes it.

@@ -1,0 +1,113 @@
+//! Plan nodes that only streaming queries have, and which columns of a plan are event times.
+
+mod watermark;
+
+use std::fmt;
+use std::sync::Arc;
+
+use datafusion::common::tree_node::TreeNode as _;
+use datafusion::common::{Column, DFSchemaRef, Result, internal_datafusion_err};
+use datafusion::logical_expr::{Distinct, Expr, Extension, LogicalPlan, UserDefinedLogicalNodeCore};
+
+use crate::resolved::streaming_scan;
+pub(crate) use watermark::WatermarkPlanner;
+pub use watermark::{EventTimes, Watermark};
+
+/// The name of the call that marks the result of `window_time`.
+pub const WINDOW_TIME: &str = "window_time";
+
+/// Whether a plan reads a streaming source, apart from its subqueries.
+pub fn is_stream(plan: &LogicalPlan) -> bool {
+    plan.exists(|node| Ok(streaming_scan(node).is_some())).unwrap_or(false)
+}
+
+/// The root of a plan, if it is an extension node of this type.
+pub fn extension<T: 'static>(plan: &LogicalPlan) -> Option<&T> {
+    let LogicalPlan::Extension(extension) = plan else { return None };
+    extension.node.as_any().downcast_ref()
+}
+
+/// Makes a plan of an extension node.
+pub fn plan_of(node: impl UserDefinedLogicalNodeCore) -> LogicalPlan {
+    LogicalPlan::Extension(Extension { node: Arc::new(node) })
+}
+
+/// The watermark's delay in milliseconds, if an output column is an event time: the column of `withWatermark`, an alias
+/// of it, a window over it, or the `window_time` of that.
+pub fn event_time_delay<'a>(mut plan: &'a LogicalPlan, mut name: &'a str) -> Option<i64> {
+    loop {
+        if let Some(watermark) = extension::<Watermark>(plan) {
+            return (watermark.column == name).then_some(watermark.delay_ms);
+        }
+
+        let index = plan.schema().fields().iter().position(|field| field.name() == name)?;
+        (plan, name) = match plan {
+            LogicalPlan::Projection(node) => (&*node.input, time_column(node.expr.get(index)?)?),
+            LogicalPlan::Aggregate(node) => (&*node.input, time_column(node.group_expr.get(index)?)?),
+            LogicalPlan::Union(node) => {
+                let first = node.inputs.first()?;
+                (&**first, first.schema().fields().get(index)?.name().as_str())
+            }
+            LogicalPlan::Distinct(Distinct::On(_)) => return None,
+            _ => {
+                let has_column = |input: &&LogicalPlan| input.schema().has_column_with_unqualified_name(name);
+                (plan.inputs().into_iter().find(has_column)?, name)
+            }
+        };
+    }
+}
+
+/// The column whose mark as an event time an expression inherits.
+fn time_column(expr: &Expr) -> Option<&str> {
+    match expr {
+        Expr::Column(column) => Some(&column.name),
+        Expr::Alias(alias) => time_column(&alias.expr),
+        Expr::ScalarFunction(call) => match call.name() {
+            "windows" | "nullable" | "not_null" => time_column(call.args.first()?),
+            WINDOW_TIME => match Vec::from_iter(expr.column_refs())[..] {
+                [window] => Some(&window.name),
+                _ => None,
+            },
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+fn only_input(mut inputs: Vec<LogicalPlan>) -> Result<LogicalPlan> {
+    inputs.pop().ok_or_else(|| internal_datafusion_err!("a streaming operator has no input"))
+}
+
+/// `dropDuplicates` or `dropDuplicatesWithinWatermark` of a stream. No filter moves below it.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Hash)]
+pub struct Deduplicate {
+    pub input: LogicalPlan,
+    pub keys: Vec<String>,
+    pub within_watermark: bool,
+}
+
+impl UserDefinedLogicalNodeCore for Deduplicate {
+    fn name(&self) -> &str {
+        if self.within_watermark { "DeduplicateWithinWatermark" } else { "Deduplicate" }
+    }
+
+    fn inputs(&self) -> Vec<&LogicalPlan> {
+        vec![&self.input]
+    }
+
+    fn schema(&self) -> &DFSchemaRef {
+        self.input.schema()
+    }
+
+    fn expressions(&self) -> Vec<Expr> {
+        self.keys.iter().map(|key| Expr::Column(Column::new_unqualified(key))).collect()
+    }
+
+    fn fmt_for_explain(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.name(), self.keys.join(", "))
+    }
+
+    fn with_exprs_and_inputs(&self, _exprs: Vec<Expr>, inputs: Vec<LogicalPlan>) -> Result<Self> {
+        Ok(Self { input: only_input(inputs)?, keys: self.keys.clone(), within_watermark: self.within_watermark })
+    }
+}

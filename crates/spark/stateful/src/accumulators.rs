@@ -1,0 +1,155 @@
+//! The aggregate functions of an aggregation in three steps: rows to states, states to merged states, states to results.
+
+use std::sync::Arc;
+
+use andiron_values::SparkError;
+use arrow::array::{ArrayRef, RecordBatch};
+use arrow::datatypes::{DataType, FieldRef, Schema, SchemaRef};
+use datafusion::common::Column;
+use datafusion::logical_expr::expr::AggregateFunction;
+use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
+use datafusion::logical_expr::{Aggregate, EmitTo, Expr, GroupsAccumulator, LogicalPlan, Projection};
+use datafusion::physical_expr::aggregate::{LoweredAggregate, LoweredAggregateBuilder};
+use datafusion::physical_expr::execution_props::ExecutionProps;
+use datafusion::physical_expr::{GroupsAccumulatorAdapter, PhysicalExpr, expressions};
+use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode, PhysicalGroupBy};
+
+use crate::operator::{Executor, batch_of};
+
+pub(crate) struct Accumulators {
+    /// The keys, then the arguments and filters of the functions.
+    inputs: Vec<Expr>,
+    key_count: usize,
+    /// Each function, and the number of its state columns.
+    functions: Vec<(LoweredAggregate, usize)>,
+    /// The keys, then the states.
+    partial_schema: SchemaRef,
+}
+
+impl Accumulators {
+    pub fn new(aggregate: &Aggregate) -> Result<Self, SparkError> {
+        if aggregate.group_expr.iter().any(|key| matches!(key, Expr::GroupingSet(_))) {
+            return Err(SparkError::unsupported("ROLLUP, CUBE or GROUPING SETS over a stream"));
+        }
+
+        // The arguments become columns, so that they are planned like any other expression.
+        let key_count = aggregate.group_expr.len();
+        let mut inputs = Vec::new();
+        aggregate.group_expr.iter().for_each(|key| drop(add_column(&mut inputs, key.clone())));
+        let calls = aggregate.aggr_expr.iter().map(|call| over_columns(call, &mut inputs));
+        let calls = calls.collect::<Result<Vec<_>, _>>()?;
+        let schema = Projection::try_new(inputs.clone(), Arc::clone(&aggregate.input))?.schema;
+
+        let mut fields: Vec<FieldRef> = schema.fields()[..key_count].to_vec();
+        let mut functions = Vec::new();
+        let (properties, planning) = (ExecutionProps::new(), PhysicalPlanningContext::default());
+        for call in &calls {
+            let function =
+                LoweredAggregateBuilder::new(call, &schema, schema.as_arrow(), &properties, &planning).build()?;
+            let state = function.aggregate.state_fields()?;
+            functions.push((function, state.len()));
+            fields.extend(state.iter().map(|field| Arc::new(field.as_ref().clone().with_nullable(true))));
+        }
+        Ok(Self { inputs, key_count, functions, partial_schema: Arc::new(Schema::new(fields)) })
+    }
+
+    pub fn key_types(&self) -> Vec<DataType> {
+        self.partial_schema.fields()[..self.key_count].iter().map(|field| field.data_type().clone()).collect()
+    }
+
+    pub fn state_types(&self) -> Vec<DataType> {
+        self.partial_schema.fields()[self.key_count..].iter().map(|field| field.data_type().clone()).collect()
+    }
+
+    /// The names of the accumulators, whose states no other accumulator may continue.
+    pub fn signature(&self) -> String {
+        let names: Vec<&str> = self.functions.iter().map(|(function, _)| function.aggregate.fun().name()).collect();
+        names.join(", ")
+    }
+
+    /// Aggregates the rows of `input` to the key columns and state columns of one batch. A key may occur several times,
+    /// in the order of its rows.
+    pub async fn partial(&self, executor: &Executor<'_>, input: LogicalPlan) -> Result<RecordBatch, SparkError> {
+        let rows = LogicalPlan::Projection(Projection::try_new(self.inputs.clone(), Arc::new(input))?);
+        let rows = executor.session.create_physical_plan(&rows).await?;
+
+        let schema = rows.schema();
+        let keys = schema.fields().iter().take(self.key_count).enumerate().map(|(index, field)| {
+            (Arc::new(expressions::Column::new(field.name(), index)) as Arc<dyn PhysicalExpr>, field.name().clone())
+        });
+        let keys = PhysicalGroupBy::new_single(keys.collect());
+        let (functions, filters) =
+            self.functions.iter().map(|(it, _)| (Arc::clone(&it.aggregate), it.filter.clone())).unzip();
+        let partial = AggregateExec::try_new(AggregateMode::Partial, keys, functions, filters, rows, schema)?;
+
+        let batches = executor.collect_stream(executor.execute(Arc::new(partial))?).await?;
+        let batches = batches.iter().map(|batch| batch_of(&self.partial_schema, batch.columns(), batch.num_rows()));
+        Ok(arrow::compute::concat_batches(&self.partial_schema, &batches.collect::<Result<Vec<_>, _>>()?)?)
+    }
+
+    /// Merges rows of state columns into `count` rows. Each part has the columns, and the target row of each of their rows.
+    pub fn merge(&self, parts: &[(&[ArrayRef], &[usize])], count: usize) -> Result<Vec<ArrayRef>, SparkError> {
+        let mut states = Vec::new();
+        for mut accumulator in self.loaded(parts, count)? {
+            states.extend(accumulator.state(EmitTo::All)?);
+        }
+        let fields = &self.partial_schema.fields()[self.key_count..];
+        states.iter().zip(fields).map(|(state, field)| andiron_values::types::conform(state, field)).collect()
+    }
+
+    /// The results of the functions for `count` rows of state columns.
+    pub fn evaluate(&self, states: &[ArrayRef], count: usize) -> Result<Vec<ArrayRef>, SparkError> {
+        let groups = Vec::from_iter(0..count);
+        let accumulators = self.loaded(&[(states, &groups)], count)?;
+        accumulators.into_iter().map(|mut accumulator| Ok(accumulator.evaluate(EmitTo::All)?)).collect()
+    }
+
+    fn loaded(
+        &self,
+        parts: &[(&[ArrayRef], &[usize])],
+        count: usize,
+    ) -> Result<Vec<Box<dyn GroupsAccumulator>>, SparkError> {
+        let mut accumulators = Vec::with_capacity(self.functions.len());
+        let mut first = 0;
+        for (function, width) in &self.functions {
+            // A global aggregation computes its partial states with the plain accumulator.
+            let function = Arc::clone(&function.aggregate);
+            let mut accumulator = if self.key_count > 0 && function.groups_accumulator_supported() {
+                function.create_groups_accumulator()?
+            } else {
+                Box::new(GroupsAccumulatorAdapter::new(move || function.create_accumulator()))
+            };
+
+            for (states, groups) in parts {
+                accumulator.merge_batch(&states[first..first + width], groups, count)?;
+            }
+            accumulators.push(accumulator);
+            first += width;
+        }
+        Ok(accumulators)
+    }
+}
+
+/// Adds an expression to a projection, and returns its column.
+fn add_column(projection: &mut Vec<Expr>, expr: Expr) -> Expr {
+    let name = format!("input{}", projection.len());
+    projection.push(expr.unalias().alias(&name));
+    Expr::Column(Column::new_unqualified(name))
+}
+
+/// Rewrites an aggregate call to refer to columns, which are added to `projection`.
+fn over_columns(call: &Expr, projection: &mut Vec<Expr>) -> Result<Expr, SparkError> {
+    let Expr::AggregateFunction(AggregateFunction { func, mut params }) = call.clone().unalias_nested().data else {
+        return Err(SparkError::internal("an aggregation has an expression that is no aggregate call"));
+    };
+    if params.distinct || !params.order_by.is_empty() {
+        return Err(SparkError::unsupported("an aggregate function with DISTINCT or ORDER BY over a stream"));
+    }
+
+    for expr in params.args.iter_mut().chain(params.filter.as_deref_mut()) {
+        if !matches!(expr, Expr::Literal(..)) {
+            *expr = add_column(projection, std::mem::take(expr));
+        }
+    }
+    Ok(Expr::AggregateFunction(AggregateFunction { func, params }))
+}

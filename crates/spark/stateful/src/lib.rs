@@ -1,0 +1,11 @@
+//! The operators of a streaming query that keep state between micro-batches, and how a batch runs through them.
+
+mod accumulators;
+mod aggregate;
+mod deduplicate;
+mod limit;
+mod operator;
+mod query;
+mod stages;
+
+pub use query::{BatchSummary, StatefulQuery};

@@ -1,0 +1,135 @@
+//! What a stateful operator implements, and what it is given for a micro-batch.
+
+use std::sync::Arc;
+
+use andiron_execution::physical::{ConcatenateExec, used_bytes};
+use andiron_execution::streaming::event_time_delay;
+use andiron_state::{OperatorSpec, Table};
+use andiron_streaming::progress::StateOperatorProgress;
+use andiron_values::{Exception, SparkError, types};
+use arrow::array::{Array as _, ArrayRef, AsArray as _, Int64Array, RecordBatch, RecordBatchOptions};
+use arrow::buffer::NullBuffer;
+use arrow::datatypes::{SchemaRef, TimestampMicrosecondType};
+use datafusion::common::DFSchema;
+use datafusion::execution::memory_pool::MemoryReservation;
+use datafusion::execution::{SendableRecordBatchStream, SessionState};
+use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::{ExecutionPlan, execute_stream};
+use futures::TryStreamExt as _;
+use futures::future::BoxFuture;
+
+/// A plan node that keeps state. It is built again for each batch; its data is in the tables of the [`Context`].
+pub(crate) trait Operator: Send + Sync {
+    fn spec(&self) -> Result<OperatorSpec, SparkError>;
+
+    /// Runs one batch. `inputs` stand for the node's inputs and have their schemas.
+    fn run<'a>(&'a self, inputs: Vec<LogicalPlan>, context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>>;
+
+    /// Whether a rising watermark calls for a batch without data.
+    fn uses_watermark(&self) -> bool;
+
+    /// The watermark that the following operators get.
+    fn output_watermark_ms(&self, input_ms: i64) -> i64 {
+        input_ms
+    }
+}
+
+pub(crate) struct Context<'a> {
+    pub executor: &'a Executor<'a>,
+    /// In the order of the operator's spec.
+    pub tables: &'a mut [Table],
+    /// Rows with an event time up to this one are late.
+    pub late_us: i64,
+    /// State that expires up to this time is evicted.
+    pub eviction_us: i64,
+}
+
+#[derive(Default)]
+pub(crate) struct Output {
+    /// The node's columns, by position.
+    pub batches: Vec<RecordBatch>,
+    pub progress: StateOperatorProgress,
+}
+
+/// Runs the stateless parts of a batch's plan.
+pub(crate) struct Executor<'a> {
+    pub session: &'a SessionState,
+    /// Counts the rows that the batch holds in memory.
+    pub reservation: &'a MemoryReservation,
+}
+
+impl Executor<'_> {
+    /// The rows of a plan, partition after partition.
+    pub async fn stream(&self, plan: LogicalPlan) -> Result<SendableRecordBatchStream, SparkError> {
+        self.execute(self.session.create_physical_plan(&plan).await?)
+    }
+
+    pub fn execute(&self, mut plan: Arc<dyn ExecutionPlan>) -> Result<SendableRecordBatchStream, SparkError> {
+        if plan.properties().output_partitioning().partition_count() > 1 {
+            plan = Arc::new(ConcatenateExec::new(plan, 1));
+        }
+        Ok(execute_stream(plan, self.session.task_ctx())?)
+    }
+
+    pub async fn collect(&self, plan: LogicalPlan) -> Result<Vec<RecordBatch>, SparkError> {
+        self.collect_stream(self.stream(plan).await?).await
+    }
+
+    pub async fn collect_stream(&self, mut rows: SendableRecordBatchStream) -> Result<Vec<RecordBatch>, SparkError> {
+        let mut batches = Vec::new();
+        while let Some(batch) = rows.try_next().await? {
+            self.reserve(&batch)?;
+            batches.push(batch);
+        }
+        Ok(batches)
+    }
+
+    /// Counts rows against the memory limit until the micro-batch ends.
+    pub fn reserve(&self, batch: &RecordBatch) -> Result<(), SparkError> {
+        Ok(self.reservation.try_grow(used_bytes(batch))?)
+    }
+
+    #[allow(dead_code)]
+    pub fn compile(&self, expr: &Expr, schema: &DFSchema) -> Result<Arc<dyn PhysicalExpr>, SparkError> {
+        let expr = andiron_functions::scalar::compiled::lazy(expr.clone(), schema)?;
+        Ok(self.session.create_physical_expr(expr, schema)?)
+    }
+}
+
+/// The only input or table of an operator.
+pub(crate) fn only<T>(all: impl IntoIterator<Item = T>) -> Result<T, SparkError> {
+    all.into_iter().next().ok_or_else(|| SparkError::internal("a stateful operator lacks its input or table"))
+}
+
+/// Makes a batch with exactly the types of a schema.
+pub(crate) fn batch_of(schema: &SchemaRef, columns: &[ArrayRef], rows: usize) -> Result<RecordBatch, SparkError> {
+    let columns = columns.iter().zip(schema.fields()).map(|(column, field)| types::conform(column, field));
+    let options = RecordBatchOptions::new().with_row_count(Some(rows));
+    Ok(RecordBatch::try_new_with_options(Arc::clone(schema), columns.collect::<Result<_, _>>()?, &options)?)
+}
+
+/// The microseconds of a timestamp, or of a window's end.
+pub(crate) fn event_times(column: &ArrayRef) -> Result<Int64Array, SparkError> {
+    let times = column.as_struct_opt().and_then(|window| window.columns().get(1)).unwrap_or(column);
+    let times = times.as_primitive_opt::<TimestampMicrosecondType>();
+    let times = times.ok_or_else(|| SparkError::internal("an event time is neither a timestamp nor a window"))?;
+    Ok(Int64Array::new(times.values().clone(), NullBuffer::union(column.nulls(), times.nulls())))
+}
+
+/// The event time among the first `count` columns of a plan: its index, and its watermark's delay in milliseconds.
+pub(crate) fn event_time_column(plan: &LogicalPlan, count: usize) -> Result<Option<(usize, i64)>, SparkError> {
+    let fields = plan.schema().fields().iter().take(count).enumerate();
+    let mut found = fields.filter_map(|(index, field)| Some((index, event_time_delay(plan, field.name())?)));
+    let first = found.next();
+    if found.next().is_some() {
+        return Err(analysis_error(
+            "More than one event time columns are available. Please ensure there is at most one event time column per stream.",
+        ));
+    }
+    Ok(first)
+}
+
+pub(crate) fn analysis_error(message: &str) -> SparkError {
+    SparkError::plain(Exception::Analysis, message)
+}

@@ -1,0 +1,209 @@
+//! Cuts a plan at its stateful operators into parts without state.
+
+use std::sync::{Arc, OnceLock};
+
+use andiron_execution::physical::MemoryTable;
+use andiron_execution::streaming::{Deduplicate, EventTimes, Watermark, extension, plan_of};
+use andiron_execution::table_scan::{Planned, table_scan};
+use andiron_streaming::OutputMode;
+use andiron_values::SparkError;
+use arrow::array::RecordBatch;
+use arrow::datatypes::SchemaRef;
+use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRewriter};
+use datafusion::common::{Result as DataFusionResult, internal_datafusion_err};
+use datafusion::datasource::{TableType, provider_as_source};
+use datafusion::execution::SessionState;
+use datafusion::logical_expr::{Aggregate, Distinct, Expr, LogicalPlan, LogicalPlanBuilder};
+
+use crate::aggregate::Aggregation;
+use crate::deduplicate::Deduplication;
+use crate::limit::GlobalLimit;
+use crate::operator::{Operator, batch_of};
+
+/// The operator for a plan node, if that keeps state.
+fn operator_of(node: &LogicalPlan, mode: OutputMode) -> Result<Option<Box<dyn Operator>>, SparkError> {
+    let is_stream = andiron_execution::streaming::is_stream;
+    if let Some(node) = extension::<Deduplicate>(node) {
+        return Ok(Some(Box::new(Deduplication::new(node)?)));
+    }
+
+    Ok(Some(match node {
+        LogicalPlan::Aggregate(aggregate) if is_stream(node) => Box::new(Aggregation::new(aggregate, mode)?),
+        LogicalPlan::Distinct(Distinct::All(input)) if is_stream(node) => {
+            let keys = input.schema().columns().into_iter().map(Expr::Column).collect();
+            Box::new(Aggregation::new(&Aggregate::try_new(Arc::clone(input), keys, Vec::new())?, mode)?)
+        }
+        LogicalPlan::Limit(limit) if mode == OutputMode::Append && is_stream(node) => {
+            Box::new(GlobalLimit::new(limit)?)
+        }
+        _ => return Ok(None),
+    }))
+}
+
+/// Whether a plan has a watermark or an operator that keeps state.
+pub(crate) fn has_stages(plan: &LogicalPlan, mode: OutputMode) -> DataFusionResult<bool> {
+    // An operator that is refused here is refused again when the plan is cut.
+    plan.exists(|node| Ok(extension::<Watermark>(node).is_some() || !matches!(operator_of(node, mode), Ok(None))))
+}
+
+/// A plan that is cut at its stateful operators. Its streaming sources are not bounded yet.
+pub(crate) struct Stages {
+    /// Each after those that it reads.
+    pub stages: Vec<Stage>,
+    /// From the sink towards the sources.
+    pub watermarks: Vec<ObservedWatermark>,
+    /// Whether a `withWatermark` follows another.
+    pub is_watermark_redefined: bool,
+    /// The part above the last operator.
+    pub rest: LogicalPlan,
+}
+
+pub(crate) struct Stage {
+    /// The operator's number, counted from the sink as in Spark.
+    pub id: usize,
+    pub operator: Box<dyn Operator>,
+    pub inputs: Vec<LogicalPlan>,
+    pub output: Arc<StageOutput>,
+    upstream: Vec<Upstream>,
+}
+
+pub(crate) struct ObservedWatermark {
+    pub delay_ms: i64,
+    pub times: EventTimes,
+}
+
+/// A node from which an operator gets its watermark.
+#[derive(Clone, Copy)]
+enum Upstream {
+    Watermark,
+    /// An index into the stages.
+    Stage(usize),
+}
+
+impl Stages {
+    pub fn of(plan: LogicalPlan, mode: OutputMode, session: &SessionState) -> Result<Self, SparkError> {
+        let plan = andiron_execution::optimizer::before_staging(plan, session)?;
+        let mut cutter = Cutter { mode, ..Cutter::default() };
+        let rest = plan.rewrite(&mut cutter)?.data;
+        let Cutter { stages, watermarks, is_watermark_redefined, .. } = cutter;
+        Ok(Self { stages, watermarks, is_watermark_redefined, rest })
+    }
+
+    /// The input watermark of each stage, given the query's. It is 0 for a stage that no watermark reaches.
+    pub fn input_watermarks_ms(&self, global_ms: i64) -> Vec<i64> {
+        let mut inputs_ms: Vec<i64> = Vec::with_capacity(self.stages.len());
+        for stage in &self.stages {
+            let upstream_ms = stage.upstream.iter().map(|upstream| match *upstream {
+                Upstream::Watermark => global_ms,
+                Upstream::Stage(index) => self.stages[index].operator.output_watermark_ms(inputs_ms[index]),
+            });
+            inputs_ms.push(upstream_ms.min().unwrap_or(0));
+        }
+        inputs_ms
+    }
+}
+
+#[derive(Default)]
+struct Cutter {
+    mode: OutputMode,
+    /// For each node from the root to the current one.
+    path: Vec<Visit>,
+    operator_count: usize,
+    stages: Vec<Stage>,
+    watermarks: Vec<ObservedWatermark>,
+    is_watermark_redefined: bool,
+}
+
+struct Visit {
+    operator: Option<(usize, Box<dyn Operator>)>,
+    upstream: Vec<Upstream>,
+}
+
+impl TreeNodeRewriter for Cutter {
+    type Node = LogicalPlan;
+
+    /// Builds the operators on the way down, while their inputs still show the streams and event times.
+    fn f_down(&mut self, node: LogicalPlan) -> DataFusionResult<Transformed<LogicalPlan>> {
+        let operator = operator_of(&node, self.mode).map_err(SparkError::into_datafusion)?;
+        let operator = operator.map(|operator| (self.operator_count, operator));
+        self.operator_count += usize::from(operator.is_some());
+        self.path.push(Visit { operator, upstream: Vec::new() });
+
+        let Some(watermark) = extension::<Watermark>(&node) else { return Ok(Transformed::no(node)) };
+        let times = EventTimes::default();
+        self.watermarks.push(ObservedWatermark { delay_ms: watermark.delay_ms, times: times.clone() });
+        Ok(Transformed::yes(plan_of(Watermark { observed: Some(times), ..watermark.clone() })))
+    }
+
+    fn f_up(&mut self, mut node: LogicalPlan) -> DataFusionResult<Transformed<LogicalPlan>> {
+        let Some(Visit { operator, mut upstream }) = self.path.pop() else { return Ok(Transformed::no(node)) };
+        if extension::<Watermark>(&node).is_some() {
+            self.is_watermark_redefined |= !upstream.is_empty();
+            upstream = vec![Upstream::Watermark];
+        }
+
+        let is_cut = operator.is_some();
+        if let Some((id, operator)) = operator {
+            let output = Arc::new(StageOutput { schema: Arc::clone(node.schema().inner()), rows: OnceLock::new() });
+            let inputs = node.inputs().into_iter().cloned().collect();
+            node = scan_of(&output, id)?;
+
+            let passed_on = upstream.first().map(|_| Upstream::Stage(self.stages.len()));
+            self.stages.push(Stage { id, operator, inputs, output, upstream });
+            upstream = Vec::from_iter(passed_on);
+        }
+
+        if let Some(parent) = self.path.last_mut() {
+            parent.upstream.extend(upstream);
+        }
+        Ok(Transformed::new_transformed(node, is_cut))
+    }
+}
+
+/// A plan that reads an operator's output under the names of its columns.
+fn scan_of(output: &Arc<StageOutput>, id: usize) -> DataFusionResult<LogicalPlan> {
+    let scan = LogicalPlanBuilder::scan(format!("state{id}"), provider_as_source(Arc::clone(output) as _), None)?;
+    let columns = scan.schema().columns().into_iter().map(|column| Expr::Column(column.clone()).alias(column.name));
+    let columns: Vec<Expr> = columns.collect();
+    scan.project(columns)?.build()
+}
+
+/// The rows that an operator has emitted in this batch.
+#[derive(Debug)]
+pub(crate) struct StageOutput {
+    schema: SchemaRef,
+    rows: OnceLock<MemoryTable>,
+}
+
+impl StageOutput {
+    pub fn set(&self, batches: &[RecordBatch]) -> Result<(), SparkError> {
+        let batches = batches.iter().filter(|batch| batch.num_rows() > 0);
+        let batches = batches.map(|batch| batch_of(&self.schema, batch.columns(), batch.num_rows()));
+        let rows = MemoryTable::new(Arc::clone(&self.schema), vec![batches.collect::<Result<_, _>>()?]);
+        self.rows.set(rows).map_err(|_| SparkError::internal("a stateful operator ran twice in one batch"))
+    }
+
+    fn planned<'a>(
+        &'a self,
+        _session: &'a dyn Session,
+        projection: Option<&'a Vec<usize>>,
+        _filters: &'a [Expr],
+        _limit: Option<usize>,
+    ) -> Planned<'a> {
+        let rows = self.rows.get().ok_or_else(|| internal_datafusion_err!("a stateful operator has not run yet"));
+        Box::pin(std::future::ready(rows.and_then(|rows| rows.plan(projection))))
+    }
+}
+
+impl TableProvider for StageOutput {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.schema)
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Temporary
+    }
+
+    table_scan!(planned);
+}
