@@ -1,17 +1,8 @@
 //! Rows as bytes, as the tables hold them in memory.
 //!
-//! A row is its values, one after the other. A value is a header, which is an unsigned LEB128 number, and a body. The
-//! header of null is 0, and null has no body. Otherwise:
-//!
-//! | type           | header      | body                                                        |
-//! | -------------- | ----------- | ----------------------------------------------------------- |
-//! | boolean        | 1 or 2      | none                                                        |
-//! | of fixed width | length + 1  | the little-endian bytes, without the zeros at their end     |
-//! | string, binary | length + 1  | the bytes                                                   |
-//! | array, map     | count + 1   | the elements; an entry of a map is a struct of two fields   |
-//! | struct         | 1           | the fields                                                  |
-//!
-//! Files hold Arrow columns instead, but the bucket of a key is a hash of these bytes. So they are part of the format.
+//! A row is its values, one after the other. A value is a header, which is 0 for null and else a length or a count plus
+//! 1, and a body. Files hold Arrow columns instead, but the bucket of a key is a hash of these bytes. So they are part
+//! of the format, and docs/decisions/0009-state-in-memory-and-a-chain-of-files.md specifies them.
 
 mod decode;
 mod encode;
@@ -111,3 +102,6 @@ pub(crate) fn read_number(bytes: &mut &[u8]) -> Option<usize> {
         shift += 7;
     }
 }
+
+#[cfg(test)]
+pub(crate) mod tests;

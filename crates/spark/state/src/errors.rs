@@ -28,7 +28,7 @@ pub(crate) fn damaged(file: &Location, reason: impl Display) -> SparkError {
 
 pub(crate) fn newer_format(file: &Location, found: u64, known: u64) -> SparkError {
     let reason = format!("The file {file} has format {found}, from a newer release; this one reads format {known}.");
-    cannot_load("UNEXPECTED_VERSION", reason)
+    cannot_load("INVALID_CHANGE_LOG_READER_VERSION", reason)
 }
 
 pub(crate) fn written_by_spark(directory: &Location) -> SparkError {

@@ -30,6 +30,7 @@ pub struct StateStore {
     operators: Vec<Operator>,
     tables: Vec<Vec<Table>>,
     retained_versions: i64,
+    copied_bytes_min: usize,
     /// The version that was loaded or last committed, and its file.
     version: i64,
     file: Option<Parent>,
@@ -57,6 +58,7 @@ impl StateStore {
             operators: operators.iter().map(Operator::new).collect::<Result<_, _>>()?,
             tables: tables.collect::<Result<_, _>>()?,
             retained_versions: retained_versions.max(1),
+            copied_bytes_min: COPIED_BYTES_MIN,
             version: version.max(0),
             file: None,
             copied_in: vec![0; BUCKETS],
@@ -116,6 +118,7 @@ impl StateStore {
     }
 
     async fn write(&mut self, id: FileId) -> Result<(), SparkError> {
+        self.tables.iter_mut().flatten().for_each(Table::deduplicate_changes);
         let copied = self.buckets_to_copy();
         self.note_copy(copied, id.version);
 
@@ -145,7 +148,7 @@ impl StateStore {
         }
 
         let tables = || self.tables.iter().flatten();
-        let wanted = tables().map(Table::changed_bytes).sum::<usize>().max(COPIED_BYTES_MIN);
+        let wanted = tables().map(Table::changed_bytes).sum::<usize>().max(self.copied_bytes_min);
         let mut bytes = 0;
         let last = all.iter().position(|bucket| {
             bytes += tables().map(|table| table.bucket_bytes(bucket)).sum::<usize>();
@@ -236,3 +239,6 @@ impl StateStore {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;

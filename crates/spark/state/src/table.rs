@@ -240,7 +240,13 @@ impl Table {
         self.removed.iter().map(|key| &**key)
     }
 
-    /// The rows that were put since the last version. One that was added, removed and added again occurs twice.
+    /// A key that was added, removed and added again is noted twice until this is called.
+    pub(crate) fn deduplicate_changes(&mut self) {
+        self.changed.sort_unstable();
+        self.changed.dedup();
+    }
+
+    /// The rows that were put since the last version.
     pub(crate) fn changed_rows(&self) -> impl Iterator<Item = (&[u8], Entry<'_>)> {
         self.changed.iter().flat_map(|&hash| {
             let candidates = self.buckets[hash.bucket()].rows.iter_hash(hash.slot());
@@ -279,5 +285,77 @@ impl Table {
         for row in std::mem::take(&mut self.buckets[bucket]).rows {
             self.unindex(row.entry().expiry, KeyHash::of(row.key()));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn table() -> Table {
+        Table::new(&TableSpec { name: "rows", keys: vec![], values: vec![] }).unwrap()
+    }
+
+    /// The values are those of the reference implementation of XXH3. Stored state depends on them.
+    #[test]
+    fn the_hash_never_changes() {
+        let cases: [(&[u8], u64, usize); 8] = [
+            (b"", 0x2d06_8005_38d3_94c2, 194),
+            (b"\x00", 0xc44b_dff4_074e_ecdb, 219),
+            (b"\x02a", 0x9134_6750_400e_332e, 814),
+            (b"\x03\x2c\x01", 0x6ab3_16b6_a889_78fe, 254),
+            (b"\x0ftwelve letters", 0x0234_13df_03e4_bd7b, 379),
+            (&[b'x'; 100], 0xc909_84ff_df50_ce42, 578),
+            (&[b'x'; 200], 0x50ef_124f_b1e4_de53, 595),
+            (&[b'x'; 2000], 0xb500_ad12_968c_7634, 564),
+        ];
+        for (key, hash, bucket) in cases {
+            assert_eq!((KeyHash::of(key).0, bucket_of(key)), (hash, bucket));
+        }
+    }
+
+    #[test]
+    fn rows_expire_in_order_by_their_latest_expiry() {
+        let mut table = table();
+        for (key, expiry) in [(b"a", 5), (b"b", 3), (b"c", NEVER), (b"d", i64::MIN), (b"e", 1), (b"e", 6), (b"f", 2)] {
+            table.put(key, b"", expiry);
+        }
+        table.put(b"f", b"", NEVER);
+        let mut take = |up_to| table.take_expired(up_to).iter().map(|row| row.key[0]).collect::<Vec<_>>();
+
+        assert_eq!(take(5), b"dba");
+        assert_eq!(take(5), b"");
+        assert_eq!(take(NEVER), b"e");
+        assert_eq!(table.len(), 2);
+    }
+
+    #[test]
+    fn only_the_net_changes_are_noted() {
+        let mut table = table();
+        [b"a", b"b", b"c"].iter().for_each(|key| table.put(*key, b"1", NEVER));
+        table.forget_changes();
+
+        table.put(b"a", b"1", NEVER);
+        table.remove(b"b");
+        table.put(b"d", b"1", NEVER);
+        table.remove(b"d");
+        for _ in 0..3 {
+            table.remove(b"c");
+            table.put(b"c", b"2", NEVER);
+        }
+        table.deduplicate_changes();
+
+        assert_eq!(table.changed_rows().map(|(key, _)| key).collect::<Vec<_>>(), [b"c"]);
+        assert_eq!(table.removed_keys().collect::<Vec<_>>(), [b"b", b"c"]);
+    }
+
+    #[test]
+    fn memory_is_small_and_is_returned() {
+        let mut table = table();
+        (0..20_000_i64).for_each(|key| table.put(&key.to_le_bytes(), b"123456", key));
+        assert!(table.memory_bytes() < 20_000 * 100, "{}", table.memory_bytes());
+
+        assert_eq!(table.take_expired(20_000).len(), 20_000);
+        assert_eq!(table.memory_bytes(), 0);
     }
 }
