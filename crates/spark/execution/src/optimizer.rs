@@ -48,6 +48,11 @@ pub(crate) fn rules() -> Vec<Rule> {
 /// decides which rows reach the state and the watermark; no other rule may change the operators or their columns.
 pub fn before_staging(plan: LogicalPlan, session: &SessionState) -> Result<LogicalPlan> {
     let plan = session.analyzer().execute_and_check(plan, session.config_options(), |_, _| {})?;
+    with_filters_pushed_down(plan, session)
+}
+
+/// Applies only the rule that pushes filters down.
+pub fn with_filters_pushed_down(plan: LogicalPlan, session: &SessionState) -> Result<LogicalPlan> {
     let is_needed = |rule: &&Rule| rule.name() == names::PUSH_DOWN_FILTER;
     let rules = session.optimizers().iter().filter(is_needed).cloned().collect();
     Optimizer::with_rules(rules).optimize(plan, session, |_, _| {})

@@ -3,6 +3,7 @@
 mod accumulators;
 mod aggregate;
 mod deduplicate;
+mod join;
 mod limit;
 mod operator;
 mod query;

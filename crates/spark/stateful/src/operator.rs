@@ -90,7 +90,6 @@ impl Executor<'_> {
         Ok(self.reservation.try_grow(used_bytes(batch))?)
     }
 
-    #[allow(dead_code)]
     pub fn compile(&self, expr: &Expr, schema: &DFSchema) -> Result<Arc<dyn PhysicalExpr>, SparkError> {
         let expr = andiron_functions::scalar::compiled::lazy(expr.clone(), schema)?;
         Ok(self.session.create_physical_expr(expr, schema)?)

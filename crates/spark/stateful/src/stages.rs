@@ -18,6 +18,7 @@ use datafusion::logical_expr::{Aggregate, Distinct, Expr, LogicalPlan, LogicalPl
 
 use crate::aggregate::Aggregation;
 use crate::deduplicate::Deduplication;
+use crate::join::{self, StreamJoin};
 use crate::limit::GlobalLimit;
 use crate::operator::{Operator, batch_of};
 
@@ -34,6 +35,7 @@ fn operator_of(node: &LogicalPlan, mode: OutputMode) -> Result<Option<Box<dyn Op
             let keys = input.schema().columns().into_iter().map(Expr::Column).collect();
             Box::new(Aggregation::new(&Aggregate::try_new(Arc::clone(input), keys, Vec::new())?, mode)?)
         }
+        LogicalPlan::Join(node) if join::is_of_streams(node) => Box::new(StreamJoin::new(node)?),
         LogicalPlan::Limit(limit) if mode == OutputMode::Append && is_stream(node) => {
             Box::new(GlobalLimit::new(limit)?)
         }
@@ -83,7 +85,8 @@ enum Upstream {
 
 impl Stages {
     pub fn of(plan: LogicalPlan, mode: OutputMode, session: &SessionState) -> Result<Self, SparkError> {
-        let plan = andiron_execution::optimizer::before_staging(plan, session)?;
+        join::check_all(&plan)?;
+        let plan = join::optimized(andiron_execution::optimizer::before_staging(plan, session)?, session)?;
         let mut cutter = Cutter { mode, ..Cutter::default() };
         let rest = plan.rewrite(&mut cutter)?.data;
         let Cutter { stages, watermarks, is_watermark_redefined, .. } = cutter;

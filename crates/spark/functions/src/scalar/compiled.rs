@@ -206,7 +206,8 @@ fn plan_expr(expr: &Expr, schema: &DFSchema) -> Result<Part> {
     create_physical_expr(expr, schema, &ExecutionProps::new(), &PhysicalPlanningContext::default())
 }
 
-fn batch_of(columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch> {
+/// A batch for expressions, which find their columns by position.
+pub fn batch_of(columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch> {
     let field =
         |(index, column): (usize, &ArrayRef)| Field::new(argument_name(index), column.data_type().clone(), true);
     let schema = Schema::new(columns.iter().enumerate().map(field).collect::<Vec<_>>());

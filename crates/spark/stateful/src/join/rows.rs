@@ -1,0 +1,228 @@
+//! The stored rows of one side of a join, in two tables with Spark's names.
+//!
+//! `keyToNumValues` has the number of rows of each key. `keyWithIndexToValue` has each row under its key and an index
+//! below that number, with a flag that says whether it has matched. When rows are evicted, the last rows of the key move
+//! into the gaps. So adding or evicting a row costs the same however many rows its key has.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use andiron_state::{Encoded, NEVER, Removed, Table, TableSpec};
+use andiron_values::SparkError;
+use arrow::array::{ArrayRef, AsArray as _, BooleanArray, Int64Array, UInt32Array};
+use arrow::compute::take_arrays;
+use arrow::datatypes::{DataType, Int64Type};
+
+const TABLE_NAMES: [[&str; 2]; 2] =
+    [["left-keyToNumValues", "left-keyWithIndexToValue"], ["right-keyToNumValues", "right-keyWithIndexToValue"]];
+
+pub(super) fn specs(side: usize, keys: &[DataType], mut columns: Vec<DataType>) -> [TableSpec; 2] {
+    let [counts, rows] = TABLE_NAMES[side];
+    columns.push(DataType::Boolean);
+    [
+        TableSpec { name: counts, keys: keys.to_vec(), values: vec![DataType::Int64] },
+        TableSpec { name: rows, keys: [keys, &[DataType::Int64]].concat(), values: columns },
+    ]
+}
+
+/// The keys of a batch of rows.
+pub(super) struct Keys {
+    columns: Vec<ArrayRef>,
+    encoded: Encoded,
+    /// The positions of the rows, grouped by key.
+    pub(super) groups: Vec<Vec<u32>>,
+}
+
+impl Keys {
+    fn of_group(&self, group: usize) -> &[u8] {
+        self.encoded.row(self.groups[group][0] as usize)
+    }
+}
+
+/// Where a row is stored: the number of its group in some [`Keys`], and its index among the rows of that key.
+pub(super) type Slot = (usize, i64);
+
+/// Rows that were read from the state.
+pub(super) struct Stored {
+    pub(super) columns: Vec<ArrayRef>,
+    pub(super) has_matched: BooleanArray,
+}
+
+pub(super) struct Rows<'a> {
+    counts: &'a mut Table,
+    rows: &'a mut Table,
+}
+
+impl<'a> Rows<'a> {
+    /// Both sides, from the tables of their [`specs`].
+    pub(super) fn of_sides(tables: &'a mut [Table]) -> Result<[Self; 2], SparkError> {
+        let [left_counts, left_rows, right_counts, right_rows] = tables else {
+            return Err(SparkError::internal("a join has four state tables"));
+        };
+        Ok([Self { counts: left_counts, rows: left_rows }, Self { counts: right_counts, rows: right_rows }])
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.rows.len()
+    }
+
+    /// Encodes and groups the keys of a batch. The result is valid for both sides.
+    pub(super) fn keys(&self, columns: Vec<ArrayRef>, rows: usize) -> Result<Keys, SparkError> {
+        let encoded = self.counts.key_codec().encode(&columns, rows)?;
+        let (mut numbers, mut groups) = (HashMap::with_capacity(rows), Vec::<Vec<u32>>::new());
+        for row in 0..rows {
+            let group = *numbers.entry(encoded.row(row)).or_insert(groups.len());
+            match groups.get_mut(group) {
+                Some(rows) => rows.push(row as u32),
+                None => groups.push(vec![row as u32]),
+            }
+        }
+        Ok(Keys { columns, encoded, groups })
+    }
+
+    /// The number of stored rows for each group.
+    pub(super) fn counts(&self, keys: &Keys) -> Result<Vec<i64>, SparkError> {
+        let found =
+            (0..keys.groups.len()).filter_map(|group| Some((group, self.counts.get(keys.of_group(group))?.value)));
+        let (groups, values): (Vec<usize>, Vec<&[u8]>) = found.unzip();
+        let mut decoded = self.counts.value_codec().decode(values)?;
+
+        let mut counts = vec![0; keys.groups.len()];
+        for (group, count) in groups.into_iter().zip(pop_numbers(&mut decoded)?.values()) {
+            counts[group] = *count;
+        }
+        Ok(counts)
+    }
+
+    fn set_counts(&mut self, keys: &Keys, counts: &[(usize, i64)]) -> Result<(), SparkError> {
+        let column: ArrayRef = Arc::new(Int64Array::from_iter_values(counts.iter().map(|(_, count)| *count)));
+        let values = self.counts.value_codec().encode(&[column], counts.len())?;
+        for (position, (group, count)) in counts.iter().enumerate() {
+            if *count == 0 {
+                self.counts.remove(keys.of_group(*group));
+            } else {
+                self.counts.put(keys.of_group(*group), values.row(position), NEVER);
+            }
+        }
+        Ok(())
+    }
+
+    /// The keys of slots in the table of rows.
+    pub(super) fn addresses(&self, keys: &Keys, slots: &[Slot]) -> Result<Encoded, SparkError> {
+        let firsts = UInt32Array::from_iter_values(slots.iter().map(|(group, _)| keys.groups[*group][0]));
+        let mut columns = take_arrays(&keys.columns, &firsts, None)?;
+        columns.push(Arc::new(Int64Array::from_iter_values(slots.iter().map(|(_, index)| *index))));
+        self.rows.key_codec().encode(&columns, slots.len())
+    }
+
+    pub(super) fn read(&self, addresses: &Encoded, count: usize) -> Result<Stored, SparkError> {
+        let values =
+            (0..count).map(|row| self.rows.get(addresses.row(row)).map(|entry| entry.value).ok_or_else(missing));
+        self.decoded(values.collect::<Result<Vec<_>, _>>()?)
+    }
+
+    pub(super) fn decoded<'v>(&self, values: impl IntoIterator<Item = &'v [u8]>) -> Result<Stored, SparkError> {
+        let mut columns = self.rows.value_codec().decode(values)?;
+        let has_matched = columns.pop().and_then(|flags| flags.as_boolean_opt().cloned()).ok_or_else(missing)?;
+        Ok(Stored { columns, has_matched })
+    }
+
+    /// Encodes the rows at some positions of a batch, with their flags.
+    fn encoded(
+        &self,
+        columns: &[ArrayRef],
+        rows: &[u32],
+        has_matched: impl Fn(u32) -> bool,
+    ) -> Result<Encoded, SparkError> {
+        let mut columns = take_arrays(columns, &UInt32Array::from(rows.to_vec()), None)?;
+        columns.push(Arc::new(BooleanArray::from(rows.iter().map(|row| has_matched(*row)).collect::<Vec<_>>())));
+        self.rows.value_codec().encode(&columns, rows.len())
+    }
+
+    /// Sets the flag of the rows at some positions of those that were read from `addresses`.
+    pub(super) fn mark_matched(
+        &mut self,
+        addresses: &Encoded,
+        stored: &Stored,
+        rows: &[u32],
+    ) -> Result<(), SparkError> {
+        let values = self.encoded(&stored.columns, rows, |_| true)?;
+        for (position, row) in rows.iter().enumerate() {
+            let address = addresses.row(*row as usize);
+            let expiry = self.rows.get(address).ok_or_else(missing)?.expiry;
+            self.rows.put(address, values.row(position), expiry);
+        }
+        Ok(())
+    }
+
+    /// Stores the rows of a batch that have an expiry, and returns their number.
+    pub(super) fn add(
+        &mut self,
+        keys: &Keys,
+        columns: &[ArrayRef],
+        has_matched: &[bool],
+        expiries: &[Option<i64>],
+    ) -> Result<usize, SparkError> {
+        let (mut rows, mut slots, mut counts) = (Vec::new(), Vec::new(), Vec::new());
+        for (group, before) in self.counts(keys)?.into_iter().enumerate() {
+            let mut count = before;
+            for row in keys.groups[group].iter().filter(|row| expiries[**row as usize].is_some()) {
+                rows.push(*row);
+                slots.push((group, count));
+                count += 1;
+            }
+            if count > before {
+                counts.push((group, count));
+            }
+        }
+
+        let addresses = self.addresses(keys, &slots)?;
+        let values = self.encoded(columns, &rows, |row| has_matched[row as usize])?;
+        for (position, row) in rows.iter().enumerate() {
+            self.rows.put(addresses.row(position), values.row(position), expiries[*row as usize].unwrap_or(NEVER));
+        }
+        self.set_counts(keys, &counts)?;
+        Ok(rows.len())
+    }
+
+    /// Removes and returns the rows whose expiry is at most `up_to`.
+    pub(super) fn evict(&mut self, up_to: i64) -> Result<Vec<Removed>, SparkError> {
+        let removed = self.rows.take_expired(up_to);
+        let mut columns = self.rows.key_codec().decode(removed.iter().map(|row| &*row.key))?;
+        let indexes = pop_numbers(&mut columns)?;
+        let keys = self.keys(columns, removed.len())?;
+
+        let (mut gaps, mut moving, mut counts) = (Vec::new(), Vec::new(), Vec::new());
+        for (group, before) in self.counts(&keys)?.into_iter().enumerate() {
+            let mut freed: Vec<i64> = keys.groups[group].iter().map(|row| indexes.value(*row as usize)).collect();
+            freed.sort_unstable();
+            let count = before - freed.len() as i64;
+            gaps.extend(freed.iter().take_while(|index| **index < count).map(|index| (group, *index)));
+            moving.extend(
+                (count..before).filter(|index| freed.binary_search(index).is_err()).map(|index| (group, index)),
+            );
+            counts.push((group, count));
+        }
+        if gaps.len() != moving.len() {
+            return Err(missing());
+        }
+
+        let (from, to) = (self.addresses(&keys, &moving)?, self.addresses(&keys, &gaps)?);
+        for position in 0..gaps.len() {
+            let entry = self.rows.get(from.row(position)).ok_or_else(missing)?;
+            let (value, expiry) = (entry.value.to_vec(), entry.expiry);
+            self.rows.remove(from.row(position));
+            self.rows.put(to.row(position), &value, expiry);
+        }
+        self.set_counts(&keys, &counts)?;
+        Ok(removed)
+    }
+}
+
+fn pop_numbers(columns: &mut Vec<ArrayRef>) -> Result<Int64Array, SparkError> {
+    columns.pop().and_then(|column| column.as_primitive_opt::<Int64Type>().cloned()).ok_or_else(missing)
+}
+
+fn missing() -> SparkError {
+    SparkError::internal("the state tables of a join do not agree")
+}
