@@ -8,7 +8,7 @@ use parking_lot::RwLock;
 use crate::SparkError;
 use crate::datetime::{ParserPolicy, TimeSettings, Zone};
 use crate::options::OptionUse::{Harmless, Honoured, Only};
-use crate::options::{OptionTable, refuse};
+use crate::options::{OptionTable, redacted, refuse};
 
 /// Spark's settings that change a query's rows or its output, and how far each is supported. Settings of Delta and of
 /// file formats are checked where they are used. Settings that are listed nowhere affect only performance.
@@ -207,22 +207,6 @@ impl Conf {
     /// The format of reads and writes that specify none.
     pub fn default_format(&self) -> String {
         self.get("spark.sql.sources.default").unwrap_or_else(|| "parquet".to_owned())
-    }
-}
-
-/// Returns the value of a setting, or a placeholder if it may be a secret.
-pub fn redacted<'a>(key: &str, value: &'a str) -> &'a str {
-    // Spark's default redaction patterns, which apply to both the key and the value.
-    const SPARK_PATTERNS: [&str; 6] = ["secret", "password", "token", "access.key", "accesskey", "url"];
-    // Object store secrets that Spark's patterns miss.
-    const STORE_PATTERNS: [&str; 6] =
-        ["account.key", "azure.sas.", "private.key", "encryption.key", "encryption-key", "provided-key"];
-
-    let has = |text: &str, words: &[&str]| words.iter().any(|word| text.to_ascii_lowercase().contains(word));
-    if has(key, &SPARK_PATTERNS) || has(value, &SPARK_PATTERNS) || has(key, &STORE_PATTERNS) {
-        "*********(redacted)"
-    } else {
-        value
     }
 }
 

@@ -6,7 +6,6 @@ use andiron_client::secret::{HIDDEN, is_secret};
 use serde::{Deserialize, Serialize};
 
 use crate::SparkError;
-use crate::conf::redacted;
 
 /// Options of a source or a sink, by lower-case key.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,6 +19,22 @@ impl std::fmt::Debug for Options {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let redact = |(key, value)| (key, if is_secret(key) { HIDDEN } else { redacted(key, value) });
         f.debug_map().entries(self.iter().map(redact)).finish()
+    }
+}
+
+/// Returns the value of a setting, or a placeholder if it may be a secret.
+pub fn redacted<'a>(key: &str, value: &'a str) -> &'a str {
+    // Spark's default redaction patterns, which apply to both the key and the value.
+    const SPARK_PATTERNS: [&str; 6] = ["secret", "password", "token", "access.key", "accesskey", "url"];
+    // Object store secrets that Spark's patterns miss.
+    const STORE_PATTERNS: [&str; 6] =
+        ["account.key", "azure.sas.", "private.key", "encryption.key", "encryption-key", "provided-key"];
+
+    let has = |text: &str, words: &[&str]| words.iter().any(|word| text.to_ascii_lowercase().contains(word));
+    if has(key, &SPARK_PATTERNS) || has(value, &SPARK_PATTERNS) || has(key, &STORE_PATTERNS) {
+        "*********(redacted)"
+    } else {
+        value
     }
 }
 

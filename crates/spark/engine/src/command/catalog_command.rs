@@ -11,7 +11,7 @@ use andiron_resolver::metastore::tables::{self, CATALOG};
 use andiron_resolver::metastore::{databases, views};
 use andiron_resolver::{ResolverSession, bindings};
 use andiron_values::SparkError;
-use andiron_values::conf::redacted;
+use andiron_values::options::redacted;
 
 use crate::command::table_command::{self, read};
 
