@@ -161,4 +161,13 @@ impl Operator for Aggregation {
     fn uses_watermark(&self) -> bool {
         self.mode != OutputMode::Complete
     }
+
+    fn why_unbounded(&self) -> Option<&'static str> {
+        match (self.time_key, self.mode) {
+            _ if self.key_count == 0 => None,
+            (_, OutputMode::Complete) => Some("complete mode keeps every group"),
+            (None, _) => Some("no grouping key is a column with a watermark, or a window over one"),
+            (Some(_), _) => None,
+        }
+    }
 }

@@ -120,4 +120,9 @@ impl Operator for Deduplication {
     fn uses_watermark(&self) -> bool {
         true
     }
+
+    fn why_unbounded(&self) -> Option<&'static str> {
+        let reason = "no key of dropDuplicates has a watermark; add one, or use dropDuplicatesWithinWatermark";
+        (self.expiry == Expiry::Never).then_some(reason)
+    }
 }

@@ -29,6 +29,11 @@ pub(crate) trait Operator: Send + Sync {
     /// Whether a rising watermark calls for a batch without data.
     fn uses_watermark(&self) -> bool;
 
+    /// Why the state grows without a bound, if it does.
+    fn why_unbounded(&self) -> Option<&'static str> {
+        None
+    }
+
     /// The watermark that the following operators get.
     fn output_watermark_ms(&self, input_ms: i64) -> i64 {
         input_ms

@@ -55,6 +55,9 @@ impl StatefulQuery {
             stages.sort_by_key(|stage| stage.id);
             specs = stages.iter().map(|stage| stage.operator.spec()).collect::<Result<_, _>>()?;
             has_watermark = !watermarks.is_empty();
+            for reason in stages.iter().filter_map(|stage| stage.operator.why_unbounded()) {
+                tracing::warn!(reason, "the state of a streaming query is never evicted");
+            }
         }
 
         let reservation = |name: &str| MemoryConsumer::new(name).register(&context.runtime_env().memory_pool);
@@ -147,13 +150,15 @@ impl StatefulQuery {
     /// Makes the batch's state durable and advances the watermarks.
     pub async fn commit(&mut self) -> Result<BatchSummary, SparkError> {
         let mut summary = self.idle_summary();
-        let (Some(cut), Some(store)) = (self.running.take(), &mut self.store) else {
+        let started = Instant::now();
+        if let Some(store) = &mut self.store {
+            store.commit().await?;
+        }
+        let Some(cut) = self.running.take() else {
             self.watermarks.advance(&[]);
             return Ok(summary);
         };
 
-        let started = Instant::now();
-        store.commit().await?;
         self.batch_memory.free();
         summary.operators = std::mem::take(&mut self.progress);
         summary.operators.iter_mut().for_each(|operator| operator.commit_ms = started.elapsed().as_millis() as i64);
