@@ -166,7 +166,17 @@ fn lag(progress: &Value) -> Option<i64> {
     progress["sources"].as_array().filter(|sources| !sources.is_empty())?.iter().map(behind).sum()
 }
 
-/// The table.
+/// The rows in the state of all operators; none for a query without state.
+fn state_rows(progress: &Value) -> Option<i64> {
+    let operators = progress["stateOperators"].as_array().filter(|operators| !operators.is_empty())?;
+    operators.iter().map(|operator| operator["numRowsTotal"].as_i64()).sum()
+}
+
+fn watermark(progress: &Value) -> Option<&str> {
+    progress["eventTime"]["watermark"].as_str()
+}
+
+/// The table. It has the columns for state only if a query has state or a watermark.
 pub(crate) fn print(queries: &[Query], remote: &str) {
     if queries.is_empty() {
         say(format_args!("No streaming queries at {remote}"));
@@ -180,20 +190,31 @@ pub(crate) fn print(queries: &[Query], remote: &str) {
         ids.windows(2).all(|pair| pair[0].1 != pair[1].1)
     };
     let chars = (ID_CHARS..36).find(|chars| is_unique(*chars)).unwrap_or(36);
+    let shows_state =
+        queries.iter().map(progress).any(|progress| state_rows(&progress).is_some() || watermark(&progress).is_some());
+    let number = |value: Option<i64>| Cell::number(value.map_or_else(|| "-".to_owned(), |value| value.to_string()));
+
     let row = |query: &Query| {
         let progress = progress(query);
         let descriptions = progress["sources"].as_array().into_iter().flatten();
         let sources: Vec<&str> = descriptions.filter_map(|source| source["description"].as_str()).collect();
-        vec![
+        let mut cells = vec![
             Cell::text(query.id.chars().take(chars).collect::<String>()),
             Cell::text(query.name.as_deref().unwrap_or("-")),
             Cell::text(state(query)),
-            Cell::number(lag(&progress).map_or_else(|| "-".to_owned(), |lag| lag.to_string())),
-            Cell::text(sources.join(", ")),
-            Cell::text(progress["sink"]["description"].as_str().unwrap_or_default()),
-        ]
+            number(lag(&progress)),
+        ];
+        if shows_state {
+            cells.extend([number(state_rows(&progress)), Cell::text(watermark(&progress).unwrap_or("-"))]);
+        }
+        let sink = progress["sink"]["description"].as_str().unwrap_or_default();
+        cells.extend([Cell::text(sources.join(", ")), Cell::text(sink)]);
+        cells
     };
-    table(&["QUERY", "NAME", "STATE", "LAG", "SOURCE", "SINK"], &queries.iter().map(row).collect::<Vec<_>>());
+    let state_titles: &[&str] = if shows_state { &["STATE ROWS", "WATERMARK"] } else { &[] };
+    let titles = [&["QUERY", "NAME", "STATE", "LAG"], state_titles, &["SOURCE", "SINK"]].concat();
+    table(&titles, &queries.iter().map(row).collect::<Vec<_>>());
+
     for query in queries {
         if let Some(error) = &query.error {
             let id: String = query.id.chars().take(chars).collect();
@@ -207,7 +228,8 @@ pub(crate) fn to_json(queries: &[Query]) -> Value {
     let query = |query: &Query| {
         let progress = progress(query);
         json!({"id": query.id, "runId": query.run_id, "name": query.name, "state": state(query),
-            "message": query.message, "lag": lag(&progress), "error": query.error, "user": query.user,
+            "message": query.message, "lag": lag(&progress), "stateRows": state_rows(&progress),
+            "watermark": watermark(&progress), "error": query.error, "user": query.user,
             "sessionId": query.session_id, "lastProgress": progress})
     };
     queries.iter().map(query).collect()
@@ -241,5 +263,11 @@ mod tests {
         assert_eq!(lag(&json!({"sources": [kafka.clone()]})), Some(6));
         assert_eq!(lag(&json!({"sources": [kafka, source(json!(3), json!(4))]})), None);
         assert_eq!((lag(&Value::Null), lag(&json!({"sources": []}))), (None, None));
+    }
+
+    #[test]
+    fn state_rows_are_summed_over_the_operators() {
+        assert_eq!(state_rows(&json!({"stateOperators": [{"numRowsTotal": 2}, {"numRowsTotal": 5}]})), Some(7));
+        assert_eq!((state_rows(&Value::Null), state_rows(&json!({"stateOperators": []}))), (None, None));
     }
 }

@@ -23,6 +23,7 @@ pub use self::table_format::{RowCounts, TableDetails, TableFormat, TargetTable};
 pub use self::write::{DataWriter, WriteInput, count_rows};
 use andiron_execution::Resolved;
 pub use andiron_execution::resolved::SourceRead;
+pub use andiron_streaming::OutputMode;
 use andiron_values::SparkError;
 
 /// The result of an asynchronous method of a connector. `table_scan.rs` says why these traits avoid `async_trait`.

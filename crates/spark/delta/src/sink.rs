@@ -1,8 +1,8 @@
 //! The streaming sink. Each batch is one commit with the query id and batch id, so a batch that runs again after a
-//! crash is recognised and skipped.
+//! crash is recognised and skipped. In complete mode that commit also removes all earlier rows.
 
 use andiron_connectors::connector::{
-    Batch, ConnectorSession, MicroBatchSink, Pending, StreamWrite, TableWrite, WriteInput, path_missing,
+    Batch, ConnectorSession, MicroBatchSink, OutputMode, Pending, StreamWrite, TableWrite, WriteInput, path_missing,
 };
 use andiron_plan::spec::SaveMode;
 use andiron_values::{Options, SparkError};
@@ -17,18 +17,32 @@ pub(super) struct DeltaSink {
     log: Log,
     options: Options,
     partition_by: Vec<String>,
+    mode: SaveMode,
     merge_schema: bool,
+    overwrite_schema: bool,
     user_metadata: Option<String>,
 }
 
 impl DeltaSink {
     pub(super) fn new(session: &dyn ConnectorSession, request: StreamWrite) -> Result<Self, SparkError> {
-        let StreamWrite { path, options, partition_by, .. } = request;
+        let StreamWrite { path, options, partition_by, mode, .. } = request;
         let path = path.ok_or_else(path_missing)?;
+        let mode = match mode {
+            OutputMode::Append => SaveMode::Append,
+            OutputMode::Complete => SaveMode::Overwrite,
+            OutputMode::Update => {
+                let message = format!(
+                    "Data source org.apache.spark.sql.delta.sources.DeltaDataSource does not support {mode} output mode"
+                );
+                return Err(SparkError::analysis("DELTA_UNSUPPORTED_OUTPUT_MODE", "0AKDC", message));
+            }
+        };
+
         let log = Log::with_options(&path, session.conf(), &options)?;
         let merge_schema = options::merge_schema(session, &options)?;
+        let overwrite_schema = mode == SaveMode::Overwrite && options.bool("overwriteSchema")?.unwrap_or(false);
         let user_metadata = options::user_metadata(session, &options);
-        Ok(Self { path, log, options, partition_by, merge_schema, user_metadata })
+        Ok(Self { path, log, options, partition_by, mode, merge_schema, overwrite_schema, user_metadata })
     }
 }
 
@@ -47,11 +61,11 @@ impl MicroBatchSink for DeltaSink {
 
             let write = DeltaWrite {
                 path: self.path.clone(),
-                mode: SaveMode::Append,
+                mode: self.mode,
                 txn: Some(txn),
                 partition_by: self.partition_by.clone(),
                 merge_schema: self.merge_schema,
-                overwrite_schema: false,
+                overwrite_schema: self.overwrite_schema,
                 dynamic_partitions: false,
                 replaced: None,
                 assignment: Assignment::Lossless,

@@ -187,7 +187,7 @@ impl Prepared<'_> {
             Some((query_id, epoch_id)) => (
                 "STREAMING UPDATE",
                 vec![
-                    ("outputMode", "Append".to_owned()),
+                    ("outputMode", if write.mode == SaveMode::Overwrite { "Complete" } else { "Append" }.to_owned()),
                     ("queryId", query_id.clone()),
                     ("epochId", epoch_id.to_string()),
                 ],

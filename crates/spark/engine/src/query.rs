@@ -7,6 +7,7 @@ mod driver;
 mod progress;
 mod sink;
 mod start;
+mod supported;
 
 pub use crate::query_manager::{EventStream, ListenerBus, QueryFailure, QueryManager, StreamingQuery};
 pub use start::{Started, start};

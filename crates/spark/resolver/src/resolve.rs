@@ -340,6 +340,7 @@ impl<'a> Resolver<'a> {
             Node::Offset { offset, .. } => {
                 Ok(Resolved { plan: limited(input.plan, self.row_count(offset)?, None)?, ..input })
             }
+            Node::Distinct { .. } => self.distinct(input),
             Node::SubqueryAlias { alias, columns, .. } => self.alias(input, alias, columns),
             Node::Deduplicate { within_watermark: true, .. } if !input.is_streaming() => {
                 Err(SparkError::unsupported("dropDuplicatesWithinWatermark in a batch query"))

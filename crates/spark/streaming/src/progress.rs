@@ -117,7 +117,7 @@ impl Progress {
             "processedRowsPerSecond": total(|source| source.processed_rows_per_second),
             "durationMs": self.durations_ms,
             "eventTime": self.event_time,
-            "stateOperators": [],
+            "stateOperators": self.state_operators.iter().map(StateOperatorProgress::to_value).collect::<Value>(),
             "sources": self.sources.iter().map(SourceProgress::to_value).collect::<Value>(),
             "sink": {"description": self.sink.description, "numOutputRows": self.sink.num_output_rows},
             "observedMetrics": {},
@@ -128,6 +128,26 @@ impl Progress {
     #[must_use]
     pub fn to_json(&self) -> String {
         self.to_value().to_string()
+    }
+}
+
+impl StateOperatorProgress {
+    fn to_value(&self) -> Value {
+        json!({
+            "operatorName": self.name,
+            "numRowsTotal": self.rows_total,
+            "numRowsUpdated": self.rows_updated,
+            "allUpdatesTimeMs": self.updates_ms,
+            "numRowsRemoved": self.rows_removed,
+            "allRemovalsTimeMs": self.removals_ms,
+            "commitTimeMs": self.commit_ms,
+            "memoryUsedBytes": self.memory_bytes,
+            "numRowsDroppedByWatermark": self.rows_dropped_by_watermark,
+            // The state of an operator is not partitioned.
+            "numShufflePartitions": 1,
+            "numStateStoreInstances": self.store_instances,
+            "customMetrics": self.custom.iter().copied().collect::<Value>(),
+        })
     }
 }
 

@@ -3,6 +3,7 @@
 
 use andiron_execution::Resolved;
 use andiron_plan::spec::{Expr, SaveMode, StructType, WriteStreamStart};
+use andiron_streaming::OutputMode;
 use andiron_values::{Options, SparkError};
 use futures::future::BoxFuture;
 
@@ -52,6 +53,8 @@ pub struct StreamWrite<'a> {
     pub start: &'a WriteStreamStart,
     /// The query's relation, with its sources still unbounded.
     pub rows: &'a Resolved,
+    /// In complete mode each batch replaces the rows of the batch before.
+    pub mode: OutputMode,
     /// The id in the query's checkpoint.
     pub query_id: &'a str,
     /// The options of the table, if there is one, and those of the writer.

@@ -39,7 +39,7 @@ use andiron_execution::Resolved;
 use andiron_values::SparkError;
 
 use crate::connector::{
-    Capability, Connector, ConnectorSession, FileProperty, MicroBatchSink, Pending, SinkWrite, SourceRead, StreamWrite,
+    Capability, Connector, ConnectorSession, FileProperty, MicroBatchSink, OutputMode, Pending, SinkWrite, SourceRead, StreamWrite,
 };
 
 /// The connector of one file format.
@@ -70,7 +70,17 @@ impl Connector for Files {
         session: &'a dyn ConnectorSession,
         request: StreamWrite<'a>,
     ) -> Pending<'a, Box<dyn MicroBatchSink>> {
-        Box::pin(async move { Ok(Box::new(sink::FileSink::new(self.0, session, &request)?) as _) })
+        Box::pin(async move {
+            if request.mode != OutputMode::Append {
+                let (mode, format) = (request.mode.name(), self.name());
+                let message = format!(
+                    "Invalid streaming output mode: {mode}. This output mode is not supported in Data Source {format}."
+                );
+                let error = SparkError::analysis("STREAMING_OUTPUT_MODE.UNSUPPORTED_DATASOURCE", "42KDE", message);
+                return Err(error.with("outputMode", mode).with("className", format));
+            }
+            Ok(Box::new(sink::FileSink::new(self.0, session, &request)?) as _)
+        })
     }
 
     fn with_file_property<'a>(

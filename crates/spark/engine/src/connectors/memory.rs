@@ -1,14 +1,13 @@
-//! The connector `memory`: batches are kept and shown as a temporary view under the query's name.
+//! The connector `memory`: batches are kept and shown as a temporary view under the query's name. In complete mode
+//! only the last batch is kept.
 
 use std::sync::Arc;
 
 use andiron_connectors::connector::{
-    Batch, Capability, Connector, ConnectorSession, MicroBatchSink, Pending, StreamWrite,
+    Batch, Capability, Connector, ConnectorSession, MicroBatchSink, OutputMode, Pending, StreamWrite,
 };
 use andiron_execution::physical::{MemoryTable, compact};
-use andiron_execution::resolved::Resolved;
 use andiron_execution::table_scan::{Planned, table_scan};
-use andiron_plan::spec::WriteStreamStart;
 use andiron_values::limits::MEMORY_SINK_BYTES_MAX;
 use andiron_values::{Exception, SparkError};
 use arrow::array::{RecordBatch, RecordBatchOptions};
@@ -37,7 +36,7 @@ impl Connector for Memory {
         session: &'a dyn ConnectorSession,
         request: StreamWrite<'a>,
     ) -> Pending<'a, Box<dyn MicroBatchSink>> {
-        Box::pin(async move { Ok(Box::new(MemorySink::new(session, request.start, request.rows)?) as _) })
+        Box::pin(async move { Ok(Box::new(MemorySink::new(session, &request)?) as _) })
     }
 }
 
@@ -79,11 +78,12 @@ impl SinkTable {
 
 struct MemorySink {
     table: Arc<SinkTable>,
-    bytes: usize,
+    mode: OutputMode,
 }
 
 impl MemorySink {
-    fn new(session: &dyn ConnectorSession, start: &WriteStreamStart, rows: &Resolved) -> Result<Self, SparkError> {
+    fn new(session: &dyn ConnectorSession, request: &StreamWrite) -> Result<Self, SparkError> {
+        let StreamWrite { start, rows, mode, .. } = *request;
         if start.query_name.is_empty() {
             return Err(SparkError::analysis(
                 "_LEGACY_ERROR_TEMP_1288",
@@ -109,7 +109,7 @@ impl MemorySink {
             Arc::new(SinkTable { schema: Arc::new(Schema::new(fields)), batches: RwLock::default(), reservation });
         let view = session.table(Arc::clone(&sink_table) as Arc<dyn TableProvider>, &names)?;
         session.replace_view(&start.query_name, view)?;
-        Ok(Self { table: sink_table, bytes: 0 })
+        Ok(Self { table: sink_table, mode })
     }
 }
 
@@ -120,6 +120,9 @@ impl MicroBatchSink for MemorySink {
 
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
         Box::pin(async move {
+            let reservation = &self.table.reservation;
+            let replaced_bytes = if self.mode == OutputMode::Complete { reservation.size() } else { 0 };
+
             let mut stream = batch.session.run(batch.rows).await?;
             let mut kept = Vec::new();
             let mut rows = 0;
@@ -129,21 +132,24 @@ impl MicroBatchSink for MemorySink {
                 // String views would keep whole fetches alive for the few rows that passed a filter.
                 let batch = conformed(&compact(&batch)?, &self.table.schema)?;
                 let bytes = batch.get_array_memory_size();
-                self.bytes += bytes;
-                if self.bytes > MEMORY_SINK_BYTES_MAX {
+                if reservation.size() - replaced_bytes + bytes > MEMORY_SINK_BYTES_MAX {
                     return Err(SparkError::plain(
                         Exception::Spark,
                         format!("the memory sink holds at most {MEMORY_SINK_BYTES_MAX} bytes; use it for tests only"),
                     ));
                 }
                 if batch.num_rows() > 0 {
-                    self.table.reservation.try_grow(bytes)?;
+                    reservation.try_grow(bytes)?;
                     kept.push(batch);
                 }
             }
 
             let mut batches = self.table.batches.write();
             if batches.last().is_none_or(|(id, _)| *id < batch.id) {
+                if self.mode == OutputMode::Complete {
+                    batches.clear();
+                    reservation.shrink(replaced_bytes);
+                }
                 batches.push((batch.id, kept));
             }
             Ok(Some(rows))

@@ -11,6 +11,7 @@ use andiron_execution::resolved::Resolved;
 use andiron_plan::spec::WriteStreamStart;
 use andiron_values::{Options, SparkError};
 
+use super::supported;
 use crate::Session;
 
 /// Finds the connector that `writeStream` names.
@@ -44,7 +45,8 @@ pub(crate) async fn create(
 
     let options = Options::new(start.options.iter().cloned());
     let partition_by = start.partitioning_columns.clone();
-    let mut request = StreamWrite { start, rows, query_id, options, path: None, partition_by };
+    let mode = supported::sink_mode(rows, &start.output_mode)?;
+    let mut request = StreamWrite { start, rows, mode, query_id, options, path: None, partition_by };
     if connector.has(Capability::Directory) {
         target::resolve(session, &mut request).await?;
     }

@@ -8,17 +8,15 @@ use andiron_execution::resolved::Resolved;
 use andiron_plan::spec::{self, WriteStreamStart};
 use andiron_stateful::StatefulQuery;
 use andiron_store::Location;
-use andiron_streaming::events;
+use andiron_streaming::{OutputMode, events};
 use andiron_streaming::trigger::Trigger;
 use andiron_values::datetime::now_ms;
-use andiron_values::{Exception, SparkError};
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
-use datafusion::logical_expr::{JoinType, LogicalPlan};
+use andiron_values::SparkError;
 
 use super::driver::{Driver, PlannedSource, terminate};
 use super::progress::ProgressReporter;
 use crate::Session;
-use crate::query::sink;
+use crate::query::{sink, supported};
 use crate::query_manager::StreamingQuery;
 
 pub struct Started {
@@ -73,8 +71,7 @@ pub(super) async fn prepare(
         ));
     }
 
-    check_supported(&rows, &start.output_mode)?;
-    let mode = andiron_streaming::OutputMode::from_name(&start.output_mode).unwrap_or_default();
+    let mode = supported::check(&rows, &start.output_mode, session.conf())?;
     let state = StatefulQuery::new(&rows.plan, mode, session.runner().context())?;
     let trigger = trigger(&start.trigger)?;
     let connector = sink::connector(session, start).await?;
@@ -84,7 +81,7 @@ pub(super) async fn prepare(
     let is_temporary = configured.is_none();
     let store = CheckpointStore::new(configured.map_or_else(|| temporary_checkpoint(connector), Ok)?);
     if connector.has(Capability::Volatile)
-        && !is_complete(&start.output_mode)
+        && mode != OutputMode::Complete
         && let Some(offsets) = store.offset_log().await?
     {
         return Err(SparkError::analysis(
@@ -130,10 +127,6 @@ pub(super) async fn prepare(
     })
 }
 
-fn is_complete(output_mode: &str) -> bool {
-    output_mode.eq_ignore_ascii_case("complete")
-}
-
 fn trigger(trigger: &spec::Trigger) -> Result<Trigger, SparkError> {
     match trigger {
         spec::Trigger::Default => Ok(Trigger::default()),
@@ -170,92 +163,4 @@ fn temporary_checkpoint(connector: &dyn Connector) -> Result<Location, SparkErro
         "42601",
         "checkpointLocation must be specified either through option(\"checkpointLocation\", ...) or SparkSession.conf.set(\"spark.sql.streaming.checkpointLocation\", ...)",
     ))
-}
-
-/// Refuses operations that need state, which this engine does not keep yet. Uses Spark's message where Spark refuses
-/// them too.
-fn check_supported(rows: &Resolved, output_mode: &str) -> Result<(), SparkError> {
-    match output_mode.to_ascii_lowercase().as_str() {
-        "" | "append" | "update" | "complete" => {}
-        other => {
-            return Err(SparkError::illegal_argument(format!(
-                "Unknown output mode {other}. Accepted output modes are 'append', 'complete', 'update'"
-            )));
-        }
-    }
-
-    let mut refused = None;
-    rows.plan.apply_with_subqueries(|node| {
-        if let Some(message) = repeats_static_rows(node)? {
-            return Err(SparkError::plain(Exception::Analysis, message).into_datafusion());
-        }
-        let operation = match node {
-            LogicalPlan::Aggregate(_) => "streaming aggregation",
-            LogicalPlan::Distinct(_) => "dropping duplicates of a stream",
-            LogicalPlan::Window(_) => "window functions over a stream",
-            LogicalPlan::Sort(_) | LogicalPlan::Extension(_) if is_sort(node) => {
-                "Sorting is not supported on streaming DataFrames/Datasets, unless it is on aggregated DataFrame/Dataset in Complete output mode"
-            }
-            LogicalPlan::Limit(_) => "limits of a stream",
-            LogicalPlan::Join(join) if is_stream(&join.left)? && is_stream(&join.right)? => "joins of two streams",
-            _ => return Ok(TreeNodeRecursion::Continue),
-        };
-        if is_stream(node)? {
-            refused = Some(operation);
-            return Ok(TreeNodeRecursion::Stop);
-        }
-        Ok(TreeNodeRecursion::Continue)
-    })?;
-    if let Some(operation) = refused {
-        return Err(SparkError::unsupported(operation));
-    }
-
-    if is_complete(output_mode) {
-        return Err(SparkError::analysis(
-            "STREAMING_OUTPUT_MODE.UNSUPPORTED_OPERATION",
-            "42KDE",
-            "Invalid streaming output mode: complete. This output mode is not supported for no streaming aggregations on streaming DataFrames/Datasets.",
-        ));
-    }
-    Ok(())
-}
-
-/// Spark's message for a union or join that would emit the rows of its static input again in each micro-batch.
-fn repeats_static_rows(plan: &LogicalPlan) -> datafusion::common::Result<Option<String>> {
-    let streaming = match plan {
-        LogicalPlan::Union(_) | LogicalPlan::Join(_) => plan.inputs().into_iter().map(is_stream),
-        _ => return Ok(None),
-    };
-    let streaming = streaming.collect::<Result<Vec<_>, _>>()?;
-    if !(streaming.contains(&true) && streaming.contains(&false)) {
-        return Ok(None);
-    }
-
-    let LogicalPlan::Join(join) = plan else {
-        return Ok(Some("Union between streaming and batch DataFrames/Datasets is not supported".to_owned()));
-    };
-    let (kind, stream, table) = match (join.join_type, streaming[0]) {
-        (JoinType::Left, false) => ("LeftOuter", "right", "left"),
-        (JoinType::LeftSemi, false) => ("LeftSemi", "right", "left"),
-        (JoinType::LeftAnti, false) => ("LeftAnti", "right", "left"),
-        (JoinType::Full, false) => ("FullOuter", "right", "left"),
-        (JoinType::Right, true) => ("RightOuter", "left", "right"),
-        (JoinType::Full, true) => ("FullOuter", "left", "right"),
-        _ => return Ok(None),
-    };
-    Ok(Some(format!(
-        "{kind} join with a streaming DataFrame/Dataset on the {stream} and a static DataFrame/Dataset on the {table} is not supported"
-    )))
-}
-
-/// `orderBy` and `sortWithinPartitions`.
-fn is_sort(plan: &LogicalPlan) -> bool {
-    match plan {
-        LogicalPlan::Extension(extension) => andiron_execution::physical::layout::is_sort(extension.node.as_ref()),
-        _ => matches!(plan, LogicalPlan::Sort(_)),
-    }
-}
-
-fn is_stream(plan: &LogicalPlan) -> datafusion::common::Result<bool> {
-    plan.exists(|node| Ok(andiron_execution::resolved::streaming_scan(node).is_some()))
 }

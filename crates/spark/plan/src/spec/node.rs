@@ -15,6 +15,7 @@ impl RelationNode {
             | Self::Tail { input, .. }
             | Self::SubqueryAlias { input, .. }
             | Self::LateralView { input, .. }
+            | Self::Distinct { input }
             | Self::Deduplicate { input, .. }
             | Self::WithColumns { input, .. }
             | Self::WithColumnsRenamed { input, .. }
@@ -81,6 +82,7 @@ impl RelationNode {
             Self::Range { .. } => "Range",
             Self::TableFunction { .. } => "UnresolvedTableValuedFunction",
             Self::LateralView { .. } => "LateralView",
+            Self::Distinct { .. } => "Distinct",
             Self::Deduplicate { .. } => "Deduplicate",
             Self::WithColumns { .. } => "WithColumns",
             Self::WithColumnsRenamed { .. } => "WithColumnsRenamed",

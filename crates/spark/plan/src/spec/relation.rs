@@ -150,7 +150,11 @@ pub enum RelationNode {
         /// The names of the generated columns; empty for the generator's defaults.
         columns: Vec<String>,
     },
-    /// `dropDuplicates` and DISTINCT.
+    /// SELECT DISTINCT. Over a stream it is an aggregation, unlike [`Self::Deduplicate`].
+    Distinct {
+        input: Box<Relation>,
+    },
+    /// `dropDuplicates` and `distinct`.
     Deduplicate {
         input: Box<Relation>,
         /// The key columns; ignored if `all_columns` is set.

@@ -225,13 +225,7 @@ impl Lower<'_> {
         }
 
         if matches!(select.distinct, Some(Distinct::Distinct)) {
-            relation = RelationNode::Deduplicate {
-                input: Box::new(relation),
-                columns: Vec::new(),
-                all_columns: true,
-                within_watermark: false,
-            }
-            .into();
+            relation = RelationNode::Distinct { input: Box::new(relation) }.into();
         }
 
         // CLUSTER BY is DISTRIBUTE BY and SORT BY together.

@@ -118,7 +118,7 @@ fn tree(relation: &Relation) -> String {
         RelationNode::LateralView { input, generator, outer, alias, columns } => {
             format!("lateral {outer} {} {alias:?} {} < {}", show(generator), columns.join(","), tree(input))
         }
-        RelationNode::Deduplicate { input, .. } => format!("distinct < {}", tree(input)),
+        RelationNode::Distinct { input } => format!("distinct < {}", tree(input)),
         other => format!("{other:?}"),
     }
 }

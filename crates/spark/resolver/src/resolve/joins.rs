@@ -83,6 +83,10 @@ impl Resolver<'_> {
         let condition = self.join_condition(&both, &keys, &on)?;
 
         let plan = match join.is_lateral {
+            // The distinct values of a stream, for which the right side is computed, would be state.
+            true if left.is_streaming() && !right.plan.all_out_ref_exprs().is_empty() => {
+                return Err(SparkError::unsupported("a lateral subquery that refers to a stream"));
+            }
             true => {
                 decorrelate::dependent_join(&self.ids, left.plan.clone(), &left.plan, &right.plan, kind, condition)?
             }

@@ -1,4 +1,4 @@
-//! UNION, INTERSECT and EXCEPT, and `tail`.
+//! UNION, INTERSECT, EXCEPT and DISTINCT, and `tail`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use andiron_execution::physical::{ConcatenateExec, MemoryTable};
 use andiron_execution::resolved::OutputColumn;
 use andiron_functions::scalar::conditional::coalesce;
 use andiron_plan::spec::SetOperationKind;
-use andiron_values::SparkError;
+use andiron_values::{Exception, SparkError};
 use arrow::array::RecordBatch;
 use arrow::datatypes::{DataType, Fields};
 use datafusion::common::ScalarValue;
@@ -43,6 +43,7 @@ impl Resolver<'_> {
         if left.columns.len() != right.columns.len() && !allow_missing {
             return Err(column_count(operator, left.columns.len(), right.columns.len()));
         }
+        check_streams(&left, &right, kind, all)?;
 
         let (scope, right_items) = (self.scope(&left), self.scope(&right).kept_items()?);
         let pairs = match by_name {
@@ -88,6 +89,14 @@ impl Resolver<'_> {
         } else {
             Ok(rows)
         }
+    }
+
+    /// SELECT DISTINCT.
+    pub(super) fn distinct(&self, input: Resolved) -> Result<Resolved, SparkError> {
+        let scope = self.scope(&input);
+        let items = scope.kept_items()?.into_iter().map(|item| Item { value: scope.key(item.value.clone()), ..item });
+        let Resolved { plan, columns } = self.projection(input.plan.clone(), items.collect())?;
+        Ok(Resolved { plan: LogicalPlan::Distinct(Distinct::All(Arc::new(plan))), columns })
     }
 
     /// A column of an intersection is non-nullable if that of the right side is.
@@ -177,6 +186,23 @@ impl Scope<'_> {
         let DataType::Struct(fields) = &value.data_type else { return Ok(None) };
         fields.iter().map(|field| Ok(Some(Item::new(field.name(), self.field(value.clone(), field.name())?)))).collect()
     }
+}
+
+/// Refuses the operations that a stream does not allow. They become joins, so the start of a query cannot tell them.
+fn check_streams(left: &Resolved, right: &Resolved, kind: SetOperationKind, all: bool) -> Result<(), SparkError> {
+    let message = match kind {
+        SetOperationKind::Intersect if left.is_streaming() || right.is_streaming() => {
+            "Intersect of streaming DataFrames/Datasets is not supported"
+        }
+        SetOperationKind::Except if right.is_streaming() => {
+            "Except on a streaming DataFrame/Dataset on the right is not supported"
+        }
+        SetOperationKind::Except if all && left.is_streaming() => {
+            return Err(SparkError::unsupported("EXCEPT ALL of a stream"));
+        }
+        _ => return Ok(()),
+    };
+    Err(SparkError::plain(Exception::Analysis, message))
 }
 
 fn combined(

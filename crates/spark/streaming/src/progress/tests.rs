@@ -34,6 +34,27 @@ fn the_json_has_objects_for_offsets_and_the_totals() {
 }
 
 #[test]
+fn a_stateful_operator_has_all_of_sparks_fields() {
+    let operator = StateOperatorProgress {
+        name: "dedupe",
+        rows_total: 2,
+        rows_updated: 3,
+        rows_removed: 4,
+        rows_dropped_by_watermark: 5,
+        memory_bytes: 6,
+        updates_ms: 7,
+        removals_ms: 8,
+        commit_ms: 9,
+        store_instances: 1,
+        custom: vec![("numDroppedDuplicateRows", 10)],
+    };
+    assert_eq!(
+        Progress { state_operators: vec![operator], ..example() }.to_value()["stateOperators"].to_string(),
+        r#"[{"operatorName":"dedupe","numRowsTotal":2,"numRowsUpdated":3,"allUpdatesTimeMs":7,"numRowsRemoved":4,"allRemovalsTimeMs":8,"commitTimeMs":9,"memoryUsedBytes":6,"numRowsDroppedByWatermark":5,"numShufflePartitions":1,"numStateStoreInstances":1,"customMetrics":{"numDroppedDuplicateRows":10}}]"#
+    );
+}
+
+#[test]
 fn rates_are_finite() {
     assert_eq!(rows_per_second(5, None), 0.0);
     assert_eq!(rows_per_second(5, Some(0)), 5000.0);

@@ -1,0 +1,238 @@
+//! Which operations a streaming query may have in which output mode, like Spark's `UnsupportedOperationChecker`.
+//!
+//! The resolver refuses the operations that it turns into joins, such as INTERSECT. The stateful operators check the
+//! rules that depend on their expressions, such as the bounds of a join.
+
+use andiron_execution::physical::layout;
+use andiron_execution::resolved::Resolved;
+use andiron_execution::streaming::{Deduplicate, event_time_delay, extension, is_stream};
+use andiron_functions::scalar::{random, udf};
+use andiron_streaming::OutputMode;
+use andiron_values::conf::Conf;
+use andiron_values::{Exception, SparkError};
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::logical_expr::{Distinct, Expr, Join, JoinType, LogicalPlan, Window};
+
+const CHECK_CORRECTNESS: &str = "spark.sql.streaming.statefulOperator.checkCorrectness.enabled";
+
+/// Checks that a query can run in the named output mode, and returns that mode.
+pub(super) fn check(rows: &Resolved, output_mode: &str, conf: &Conf) -> Result<OutputMode, SparkError> {
+    let mode = parse(output_mode)?;
+    check_expressions(&rows.plan)?;
+
+    let nodes = streaming_nodes(&rows.plan);
+    check_aggregations(&nodes, mode)?;
+    for node in nodes.iter().rev() {
+        check_node(node, mode)?;
+    }
+
+    if mode != OutputMode::Append && nodes.iter().any(|node| drops_late_rows(node) && is_above(node, is_aggregation)) {
+        let message = format!(
+            "Detected pattern of possible 'correctness' issue due to global watermark. The query contains stateful \
+             operation which can emit rows older than the current watermark plus allowed late record delay, which are \
+             \"late rows\" in downstream stateful operations and these rows can be discarded. Please refer the \
+             programming guide doc for more details. If you understand the possible risk of correctness issue and \
+             still need to run the query, you can disable this check by setting the config `{CHECK_CORRECTNESS}` to false."
+        );
+        if conf.bool(CHECK_CORRECTNESS, true) {
+            return refuse(message);
+        }
+        tracing::warn!("{message}");
+    }
+    Ok(mode)
+}
+
+/// The mode in which the sink of a checked query writes. Without state, update mode only appends, so every sink can
+/// take it.
+pub(super) fn sink_mode(rows: &Resolved, output_mode: &str) -> Result<OutputMode, SparkError> {
+    let has_state = |node: &&LogicalPlan| is_aggregation(node) || extension::<Deduplicate>(node).is_some();
+    Ok(match parse(output_mode)? {
+        OutputMode::Update if !streaming_nodes(&rows.plan).iter().any(has_state) => OutputMode::Append,
+        mode => mode,
+    })
+}
+
+fn parse(output_mode: &str) -> Result<OutputMode, SparkError> {
+    OutputMode::from_name(output_mode).ok_or_else(|| {
+        SparkError::illegal_argument(format!(
+            "Unknown output mode {output_mode}. Accepted output modes are 'append', 'complete', 'update'"
+        ))
+    })
+}
+
+fn refuse(message: impl Into<String>) -> Result<(), SparkError> {
+    Err(SparkError::plain(Exception::Analysis, message))
+}
+
+/// The nodes that read a stream, each before its inputs.
+fn streaming_nodes(plan: &LogicalPlan) -> Vec<&LogicalPlan> {
+    let (mut nodes, mut pending) = (Vec::new(), vec![plan]);
+    while let Some(node) = pending.pop() {
+        if is_stream(node) {
+            nodes.push(node);
+            pending.extend(node.inputs());
+        }
+    }
+    nodes
+}
+
+/// Whether a node has a streaming node of some kind below it.
+fn is_above(node: &LogicalPlan, is_kind: fn(&LogicalPlan) -> bool) -> bool {
+    streaming_nodes(node).into_iter().skip(1).any(is_kind)
+}
+
+/// Whether a node is GROUP BY or an aggregation without keys.
+fn is_grouping(node: &LogicalPlan) -> bool {
+    matches!(node, LogicalPlan::Aggregate(_))
+}
+
+fn is_aggregation(node: &LogicalPlan) -> bool {
+    is_grouping(node) || matches!(node, LogicalPlan::Distinct(Distinct::All(_)))
+}
+
+/// Whether a node is one of the stateful operators that must not get the changing rows of an aggregation.
+fn drops_late_rows(node: &LogicalPlan) -> bool {
+    match (node, extension::<Deduplicate>(node)) {
+        (LogicalPlan::Join(join), _) => is_stream(&join.left) && is_stream(&join.right),
+        (_, Some(Deduplicate { input, keys, within_watermark })) => {
+            *within_watermark || keys.iter().any(|key| event_time_delay(input, key).is_some())
+        }
+        _ => is_aggregation(node),
+    }
+}
+
+fn has_event_time(plan: &LogicalPlan) -> bool {
+    plan.schema().fields().iter().any(|field| event_time_delay(plan, field.name()).is_some())
+}
+
+/// Refuses streams in subqueries, and the functions that a micro-batch cannot call.
+fn check_expressions(plan: &LogicalPlan) -> Result<(), SparkError> {
+    let check_call = |expr: &Expr| {
+        if let Expr::ScalarFunction(call) = expr
+            && udf::is_random(call.name())
+        {
+            random::in_micro_batch(call.clone()).map_err(SparkError::into_datafusion)?;
+        }
+        Ok(TreeNodeRecursion::Continue)
+    };
+
+    plan.apply_with_subqueries(|node| {
+        if matches!(node, LogicalPlan::Subquery(query) if is_stream(&query.subquery)) {
+            let message = "Invalid subquery: Streaming query is not allowed in subquery expressions.";
+            let error = SparkError::analysis("INVALID_SUBQUERY_EXPRESSION.STREAMING_QUERY", "42823", message);
+            return Err(error.into_datafusion());
+        }
+        node.apply_expressions(|expr| expr.apply(check_call))
+    })?;
+    Ok(())
+}
+
+/// Complete mode needs an aggregation. In append mode a group is emitted when the watermark has passed it, so each
+/// aggregation needs an event time among its keys.
+fn check_aggregations(nodes: &[&LogicalPlan], mode: OutputMode) -> Result<(), SparkError> {
+    let never_ends = |node: &&LogicalPlan| match node {
+        LogicalPlan::Aggregate(aggregate) => {
+            let mut keys = aggregate.group_expr.iter().filter_map(Expr::try_as_col);
+            keys.all(|key| event_time_delay(&aggregate.input, &key.name).is_none())
+        }
+        LogicalPlan::Distinct(Distinct::All(input)) => !has_event_time(input),
+        _ => false,
+    };
+    let operation = match mode {
+        OutputMode::Append if nodes.iter().any(never_ends) => "streaming aggregations without watermark",
+        OutputMode::Complete if !nodes.iter().any(|node| is_aggregation(node)) => "no streaming aggregations",
+        _ => return Ok(()),
+    };
+
+    let mode = mode.name();
+    let message = format!(
+        "Invalid streaming output mode: {mode}. This output mode is not supported for {operation} on streaming DataFrames/DataSets."
+    );
+    let error = SparkError::analysis("STREAMING_OUTPUT_MODE.UNSUPPORTED_OPERATION", "42KDE", message);
+    Err(error.with("outputMode", mode).with("operation", operation))
+}
+
+/// Checks one node that reads a stream.
+fn check_node(node: &LogicalPlan, mode: OutputMode) -> Result<(), SparkError> {
+    let is_distinct = |expr: &Expr| Ok(matches!(expr, Expr::AggregateFunction(call) if call.params.distinct));
+    if is_grouping(node) && node.expressions().iter().any(|expr| expr.exists(is_distinct).unwrap_or(false)) {
+        return refuse(
+            "Distinct aggregations are not supported on streaming DataFrames/Datasets. Consider using approx_count_distinct() instead.",
+        );
+    }
+
+    match node {
+        LogicalPlan::Join(join) => check_join(join, mode),
+        LogicalPlan::Union(union) if !union.inputs.iter().all(|input| is_stream(input)) => {
+            refuse("Union between streaming and batch DataFrames/Datasets is not supported")
+        }
+        LogicalPlan::Limit(limit) if limit.fetch.is_none() || limit.skip.is_some() => {
+            refuse("Offset is not supported on streaming DataFrames/Datasets")
+        }
+        LogicalPlan::Limit(_) if mode == OutputMode::Update => {
+            refuse("Limits are not supported on streaming DataFrames/Datasets in Update output mode")
+        }
+        LogicalPlan::Window(window) => Err(window_function(window)),
+        _ if is_sort(node) && !(mode == OutputMode::Complete && is_above(node, is_grouping)) => refuse(
+            "Sorting is not supported on streaming DataFrames/Datasets, unless it is on aggregated DataFrame/Dataset in Complete output mode",
+        ),
+        _ => match extension::<Deduplicate>(node) {
+            Some(Deduplicate { input, within_watermark: true, .. }) if !has_event_time(input) => refuse(
+                "dropDuplicatesWithinWatermark is not supported on streaming DataFrames/DataSets without watermark",
+            ),
+            _ => Ok(()),
+        },
+    }
+}
+
+/// A join must not emit the unmatched rows of a static side, which it would do again in each micro-batch.
+fn check_join(join: &Join, mode: OutputMode) -> Result<(), SparkError> {
+    let full = |stream: &str, table: &str| {
+        format!(
+            "FullOuter joins with streaming DataFrames/Datasets on the {stream} and a static DataFrame/Dataset on the {table} is not supported"
+        )
+    };
+    let left = |kind: &str| {
+        format!(
+            "{kind} join with a streaming DataFrame/Dataset on the right and a static DataFrame/Dataset on the left is not supported"
+        )
+    };
+
+    match (join.join_type, is_stream(&join.left), is_stream(&join.right)) {
+        (_, true, true) if mode != OutputMode::Append => refuse(format!(
+            "Join between two streaming DataFrames/Datasets is not supported in {mode} output mode, only in Append output mode"
+        )),
+        (JoinType::Full, true, false) => refuse(full("left", "right")),
+        (JoinType::Full, false, true) => refuse(full("right", "left")),
+        (JoinType::Left, false, true) => refuse(left("LeftOuter")),
+        (JoinType::LeftSemi, false, true) => refuse(left("LeftSemi")),
+        (JoinType::LeftAnti, _, true) => {
+            refuse("LeftAnti joins with a streaming DataFrame/Dataset on the right are not supported")
+        }
+        (JoinType::Right, true, false) => refuse(
+            "RightOuter join with a streaming DataFrame/Dataset on the left and a static DataFrame/DataSet on the right not supported",
+        ),
+        _ => Ok(()),
+    }
+}
+
+/// The error for window functions. Spark's also has their arguments, for which the plan has only internal names.
+fn window_function(window: &Window) -> SparkError {
+    let name = |expr: &Expr| match expr.clone().unalias() {
+        Expr::WindowFunction(call) => Some(call.fun.name().to_uppercase()),
+        _ => None,
+    };
+    let functions = window.window_expr.iter().filter_map(name).collect::<Vec<_>>().join(", ");
+    let message = format!(
+        "Window function is not supported in {functions} on streaming DataFrames/Datasets. Structured Streaming only supports time-window aggregation using the WINDOW function."
+    );
+    SparkError::analysis("NON_TIME_WINDOW_NOT_SUPPORTED_IN_STREAMING", "42KDE", message)
+}
+
+/// `orderBy` and `sortWithinPartitions`.
+fn is_sort(node: &LogicalPlan) -> bool {
+    match node {
+        LogicalPlan::Extension(extension) => layout::is_sort(extension.node.as_ref()),
+        _ => matches!(node, LogicalPlan::Sort(_)),
+    }
+}
