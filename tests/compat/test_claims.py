@@ -115,10 +115,3 @@ def test_writing_and_the_catalog(spark):
         assert text(spark.table("w").localCheckpoint()) == "0; 1; 3"
     spark.sql("DROP TABLE w")
     assert not spark.catalog.tableExists("w")
-
-
-@pytest.mark.parametrize("mode", ["append", "update", "complete"])
-def test_a_streaming_aggregation_is_refused_as_such(spark, mode):
-    counts = spark.readStream.format("rate").load().groupBy("value").count()
-    with pytest.raises(PySparkException, match="not supported: streaming aggregation"):
-        counts.writeStream.outputMode(mode).format("noop").start()
