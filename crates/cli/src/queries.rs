@@ -212,7 +212,7 @@ pub(crate) fn print(queries: &[Query], remote: &str) {
         cells
     };
     let state_titles: &[&str] = if shows_state { &["STATE ROWS", "WATERMARK"] } else { &[] };
-    let titles = [&["QUERY", "NAME", "STATE", "LAG"], state_titles, &["SOURCE", "SINK"]].concat();
+    let titles = [&["QUERY", "NAME", "STATE", "LAG"][..], state_titles, &["SOURCE", "SINK"]].concat();
     table(&titles, &queries.iter().map(row).collect::<Vec<_>>());
 
     for query in queries {

@@ -39,7 +39,8 @@ use andiron_execution::Resolved;
 use andiron_values::SparkError;
 
 use crate::connector::{
-    Capability, Connector, ConnectorSession, FileProperty, MicroBatchSink, OutputMode, Pending, SinkWrite, SourceRead, StreamWrite,
+    Capability, Connector, ConnectorSession, FileProperty, MicroBatchSink, OutputMode, Pending, SinkWrite, SourceRead,
+    StreamWrite,
 };
 
 /// The connector of one file format.

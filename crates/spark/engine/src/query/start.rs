@@ -8,10 +8,10 @@ use andiron_execution::resolved::Resolved;
 use andiron_plan::spec::{self, WriteStreamStart};
 use andiron_stateful::StatefulQuery;
 use andiron_store::Location;
-use andiron_streaming::{OutputMode, events};
 use andiron_streaming::trigger::Trigger;
-use andiron_values::datetime::now_ms;
+use andiron_streaming::{OutputMode, events};
 use andiron_values::SparkError;
+use andiron_values::datetime::now_ms;
 
 use super::driver::{Driver, PlannedSource, terminate};
 use super::progress::ProgressReporter;

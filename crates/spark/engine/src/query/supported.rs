@@ -5,7 +5,7 @@
 
 use andiron_execution::physical::layout;
 use andiron_execution::resolved::Resolved;
-use andiron_execution::streaming::{Deduplicate, event_time_delay, extension, is_stream};
+use andiron_execution::streaming::{Deduplicate, Watermark, event_time_delay, extension, is_stream};
 use andiron_functions::scalar::{random, udf};
 use andiron_streaming::OutputMode;
 use andiron_values::conf::Conf;
@@ -14,6 +14,7 @@ use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::{Distinct, Expr, Join, JoinType, LogicalPlan, Window};
 
 const CHECK_CORRECTNESS: &str = "spark.sql.streaming.statefulOperator.checkCorrectness.enabled";
+const ALLOW_MULTIPLE: &str = "spark.sql.streaming.statefulOperator.allowMultiple";
 
 /// Checks that a query can run in the named output mode, and returns that mode.
 pub(super) fn check(rows: &Resolved, output_mode: &str, conf: &Conf) -> Result<OutputMode, SparkError> {
@@ -26,6 +27,11 @@ pub(super) fn check(rows: &Resolved, output_mode: &str, conf: &Conf) -> Result<O
         check_node(node, mode)?;
     }
 
+    // Spark then drops late rows by the watermark of the current batch, not by that of the batch before.
+    if !conf.bool(ALLOW_MULTIPLE, true) && nodes.iter().any(|node| extension::<Watermark>(node).is_some()) {
+        return Err(SparkError::unsupported(format!("a watermark with {ALLOW_MULTIPLE}=false")));
+    }
+
     if mode != OutputMode::Append && nodes.iter().any(|node| drops_late_rows(node) && is_above(node, is_aggregation)) {
         let message = format!(
             "Detected pattern of possible 'correctness' issue due to global watermark. The query contains stateful \
@@ -35,7 +41,7 @@ pub(super) fn check(rows: &Resolved, output_mode: &str, conf: &Conf) -> Result<O
              still need to run the query, you can disable this check by setting the config `{CHECK_CORRECTNESS}` to false."
         );
         if conf.bool(CHECK_CORRECTNESS, true) {
-            return refuse(message);
+            return Err(SparkError::plain(Exception::Analysis, message));
         }
         tracing::warn!("{message}");
     }

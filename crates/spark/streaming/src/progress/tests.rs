@@ -11,6 +11,7 @@ fn example() -> Progress {
         batch_id: 3,
         durations_ms: IndexMap::from([("triggerExecution", 165), ("addBatch", 100)]),
         event_time: IndexMap::new(),
+        state_operators: Vec::new(),
         sources: vec![SourceProgress {
             description: "KafkaV2[Subscribe[orders]]".to_owned(),
             start_offset: Some(r#"{"orders":{"0":1}}"#.to_owned()),
