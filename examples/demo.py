@@ -119,6 +119,10 @@ def main():
         print("running it again: the checkpoint says that nothing is left to do", flush=True)
         subprocess.run(pipeline, check=True, env={**os.environ, "SPARK_REMOTE": andiron.remote})
 
+        print("running examples/delays.py: the hours with the most delayed departures", flush=True)
+        subprocess.run([sys.executable, str(HERE / "delays.py"), "--bootstrap", andiron.bootstrap], check=True,
+                       env={**os.environ, "SPARK_REMOTE": andiron.remote})
+
         from deltalake import DeltaTable
         table = DeltaTable(str(folder / "delta/flights")).to_pyarrow_dataset().to_table(columns=["partition", "offset"])
         rows = table.num_rows

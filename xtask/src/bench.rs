@@ -37,6 +37,8 @@ enum Benchmark {
     Registry,
     /// Avro and Protobuf records decoded per second from a topic, beside Apache Spark 3.5
     Formats,
+    /// A windowed aggregation and a deduplication from a topic, beside Apache Spark 3.5
+    Stateful,
     /// Sort, join, aggregation and distinct over up to 50 million rows in 2 GB, while a producer and a consumer go on
     Memory,
     /// Queries run out of memory in 1 GB and the engine process is killed, while a producer and a consumer go on
