@@ -1,5 +1,6 @@
 //! Plan nodes that only streaming queries have, and which columns of a plan are event times.
 
+mod session;
 mod watermark;
 
 use std::fmt;
@@ -7,14 +8,18 @@ use std::sync::Arc;
 
 use datafusion::common::tree_node::TreeNode as _;
 use datafusion::common::{Column, DFSchemaRef, Result, internal_datafusion_err};
-use datafusion::logical_expr::{Distinct, Expr, Extension, LogicalPlan, UserDefinedLogicalNodeCore};
+use datafusion::logical_expr::{Aggregate, Distinct, Expr, Extension, LogicalPlan, UserDefinedLogicalNodeCore};
 
 use crate::resolved::streaming_scan;
+pub use session::SessionAggregate;
 pub(crate) use watermark::WatermarkPlanner;
 pub use watermark::{EventTimes, Watermark};
 
 /// The name of the call that marks the result of `window_time`.
 pub const WINDOW_TIME: &str = "window_time";
+
+/// The name of the call that marks the result of `session_window`. Its arguments are the window and its time.
+pub const SESSION_WINDOW: &str = "session_window";
 
 /// Whether a plan reads a streaming source, apart from its subqueries.
 pub fn is_stream(plan: &LogicalPlan) -> bool {
@@ -25,6 +30,14 @@ pub fn is_stream(plan: &LogicalPlan) -> bool {
 pub fn extension<T: 'static>(plan: &LogicalPlan) -> Option<&T> {
     let LogicalPlan::Extension(extension) = plan else { return None };
     extension.node.as_any().downcast_ref()
+}
+
+/// The aggregation at the root of a plan, whether by session windows or not.
+pub fn aggregate_of(plan: &LogicalPlan) -> Option<&Aggregate> {
+    match plan {
+        LogicalPlan::Aggregate(aggregate) => Some(aggregate),
+        _ => extension::<SessionAggregate>(plan).map(|node| &node.aggregate),
+    }
 }
 
 /// Makes a plan of an extension node.
@@ -41,9 +54,12 @@ pub fn event_time_delay<'a>(mut plan: &'a LogicalPlan, mut name: &'a str) -> Opt
         }
 
         let index = plan.schema().fields().iter().position(|field| field.name() == name)?;
+        if let Some(node) = aggregate_of(plan) {
+            (plan, name) = (&*node.input, time_column(node.group_expr.get(index)?)?);
+            continue;
+        }
         (plan, name) = match plan {
             LogicalPlan::Projection(node) => (&*node.input, time_column(node.expr.get(index)?)?),
-            LogicalPlan::Aggregate(node) => (&*node.input, time_column(node.group_expr.get(index)?)?),
             LogicalPlan::Union(node) => {
                 let first = node.inputs.first()?;
                 (&**first, first.schema().fields().get(index)?.name().as_str())
@@ -64,6 +80,7 @@ fn time_column(expr: &Expr) -> Option<&str> {
         Expr::Alias(alias) => time_column(&alias.expr),
         Expr::ScalarFunction(call) => match call.name() {
             "windows" | "nullable" | "not_null" => time_column(call.args.first()?),
+            SESSION_WINDOW => time_column(call.args.get(1)?),
             WINDOW_TIME => match Vec::from_iter(expr.column_refs())[..] {
                 [window] => Some(&window.name),
                 _ => None,

@@ -17,11 +17,11 @@ use crate::accumulators::Accumulators;
 use crate::operator::{Context, Operator, Output, batch_of, event_time_column, event_times, only};
 
 pub(crate) struct Aggregation {
-    accumulators: Accumulators,
-    key_count: usize,
+    pub accumulators: Accumulators,
+    pub key_count: usize,
     /// The index of the key that is an event time.
-    time_key: Option<usize>,
-    mode: OutputMode,
+    pub time_key: Option<usize>,
+    pub mode: OutputMode,
     schema: SchemaRef,
 }
 
@@ -45,8 +45,8 @@ impl Aggregation {
     }
 
     /// Removes the late rows, and returns the number of their groups.
-    fn drop_late(&self, partial: &mut RecordBatch, table: &Table, late_us: i64) -> Result<usize, SparkError> {
-        let Some(time_key) = self.time_key.filter(|_| self.mode != OutputMode::Complete) else { return Ok(0) };
+    pub fn drop_late(&self, partial: &mut RecordBatch, table: &Table, late_us: i64) -> Result<usize, SparkError> {
+        let Some(time_key) = self.time_key else { return Ok(0) };
         let times = event_times(partial.column(time_key))?;
         let is_late: BooleanArray = times.iter().map(|us| Some(us.is_some_and(|us| us <= late_us))).collect();
         if is_late.true_count() == 0 {
@@ -102,7 +102,7 @@ impl Aggregation {
     }
 
     /// The results for rows of the state.
-    fn stored_results(&self, rows: &[(&[u8], &[u8])], table: &Table) -> Result<Vec<RecordBatch>, SparkError> {
+    pub fn stored_results(&self, rows: &[(&[u8], &[u8])], table: &Table) -> Result<Vec<RecordBatch>, SparkError> {
         let results = rows.chunks(BATCH_ROWS).map(|rows| {
             let keys = table.key_codec().decode(rows.iter().map(|(key, _)| *key))?;
             let states = table.value_codec().decode(rows.iter().map(|(_, value)| *value))?;
@@ -130,7 +130,10 @@ impl Operator for Aggregation {
             let table = only(context.tables)?;
             let mut partial = self.accumulators.partial(context.executor, only(inputs)?).await?;
             let mut output = Output::default();
-            output.progress.rows_dropped_by_watermark = self.drop_late(&mut partial, table, context.late_us)? as i64;
+            if self.mode != OutputMode::Complete {
+                output.progress.rows_dropped_by_watermark =
+                    self.drop_late(&mut partial, table, context.late_us)? as i64;
+            }
 
             if partial.num_rows() > 0 {
                 let Updated { keys, states, count } = self.update(&partial, table)?;

@@ -7,6 +7,7 @@ mod join;
 mod limit;
 mod operator;
 mod query;
+mod session;
 mod stages;
 
 pub use query::{BatchSummary, StatefulQuery};

@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use andiron_execution::physical::MemoryTable;
-use andiron_execution::streaming::{Deduplicate, EventTimes, Watermark, extension, plan_of};
+use andiron_execution::streaming::{Deduplicate, EventTimes, SessionAggregate, Watermark, extension, plan_of};
 use andiron_execution::table_scan::{Planned, table_scan};
 use andiron_streaming::OutputMode;
 use andiron_values::SparkError;
@@ -21,12 +21,16 @@ use crate::deduplicate::Deduplication;
 use crate::join::{self, StreamJoin};
 use crate::limit::GlobalLimit;
 use crate::operator::{Operator, batch_of};
+use crate::session::SessionWindows;
 
 /// The operator for a plan node, if that keeps state.
 fn operator_of(node: &LogicalPlan, mode: OutputMode) -> Result<Option<Box<dyn Operator>>, SparkError> {
     let is_stream = andiron_execution::streaming::is_stream;
     if let Some(node) = extension::<Deduplicate>(node) {
         return Ok(Some(Box::new(Deduplication::new(node)?)));
+    }
+    if let Some(node) = extension::<SessionAggregate>(node) {
+        return Ok(Some(Box::new(SessionWindows::new(node, mode)?)));
     }
 
     Ok(Some(match node {

@@ -5,7 +5,9 @@
 
 use andiron_execution::physical::layout;
 use andiron_execution::resolved::Resolved;
-use andiron_execution::streaming::{Deduplicate, Watermark, event_time_delay, extension, is_stream};
+use andiron_execution::streaming::{
+    Deduplicate, SessionAggregate, Watermark, aggregate_of, event_time_delay, extension, is_stream,
+};
 use andiron_functions::scalar::{random, udf};
 use andiron_streaming::OutputMode;
 use andiron_values::conf::Conf;
@@ -89,7 +91,7 @@ fn is_above(node: &LogicalPlan, is_kind: fn(&LogicalPlan) -> bool) -> bool {
 
 /// Whether a node is GROUP BY or an aggregation without keys.
 fn is_grouping(node: &LogicalPlan) -> bool {
-    matches!(node, LogicalPlan::Aggregate(_))
+    aggregate_of(node).is_some()
 }
 
 fn is_aggregation(node: &LogicalPlan) -> bool {
@@ -134,18 +136,21 @@ fn check_expressions(plan: &LogicalPlan) -> Result<(), SparkError> {
 }
 
 /// Complete mode needs an aggregation. In append mode a group is emitted when the watermark has passed it, so each
-/// aggregation needs an event time among its keys.
+/// aggregation needs an event time among its keys. Update mode cannot retract the sessions that a later row merges.
 fn check_aggregations(nodes: &[&LogicalPlan], mode: OutputMode) -> Result<(), SparkError> {
-    let never_ends = |node: &&LogicalPlan| match node {
-        LogicalPlan::Aggregate(aggregate) => {
+    let never_ends = |node: &&LogicalPlan| match (aggregate_of(node), node) {
+        (Some(aggregate), _) => {
             let mut keys = aggregate.group_expr.iter().filter_map(Expr::try_as_col);
             keys.all(|key| event_time_delay(&aggregate.input, &key.name).is_none())
         }
-        LogicalPlan::Distinct(Distinct::All(input)) => !has_event_time(input),
+        (_, LogicalPlan::Distinct(Distinct::All(input))) => !has_event_time(input),
         _ => false,
     };
     let operation = match mode {
         OutputMode::Append if nodes.iter().any(never_ends) => "streaming aggregations without watermark",
+        OutputMode::Update if nodes.iter().any(|node| extension::<SessionAggregate>(node).is_some()) => {
+            "session window streaming aggregations"
+        }
         OutputMode::Complete if !nodes.iter().any(|node| is_aggregation(node)) => "no streaming aggregations",
         _ => return Ok(()),
     };

@@ -4,6 +4,7 @@ mod delta_requests;
 mod order;
 mod outages;
 mod power_loss;
+mod state;
 
 use std::collections::BTreeSet;
 use std::path::Path;

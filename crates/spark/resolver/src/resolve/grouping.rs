@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use andiron_execution::Resolved;
 use andiron_execution::resolved::OutputColumn;
-use andiron_execution::streaming::{Deduplicate, plan_of};
+use andiron_execution::streaming::{Deduplicate, SessionAggregate, plan_of};
 use andiron_plan::spec::{self, GroupKind};
 use andiron_values::SparkError;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -16,6 +16,7 @@ use super::hidden::projected;
 use super::names::pretty;
 use super::project::Item;
 use super::scope::{Aggregates, Scope, Typed, column};
+use super::time_windows::is_session_window;
 use super::walk::map_children;
 use super::{Resolver, subqueries, windows};
 
@@ -85,10 +86,11 @@ impl Resolver<'_> {
         let keyed = self.aggregation_input(&input, &keys, &mut calls)?;
         let groups = if is_plain { key_columns(&keys) } else { vec![grouping_sets(aggregate, &keys_by_expression)] };
         let grouped = Aggregate::try_new(Arc::new(keyed), groups, calls)?;
-        let mut plan = if is_plain {
-            LogicalPlan::Aggregate(grouped)
-        } else {
-            self.finish_grouping_sets(grouped, &keys, &row_count)?
+        let mut plan = match (streaming_session_key(&input, &keys), is_plain) {
+            (None, true) => LogicalPlan::Aggregate(grouped),
+            (None, false) => self.finish_grouping_sets(grouped, &keys, &row_count)?,
+            (Some(window), true) => plan_of(SessionAggregate { aggregate: grouped, window }),
+            (Some(_), false) => return Err(SparkError::unsupported("session windows in grouping sets of a stream")),
         };
 
         if let Some(having) = having {
@@ -340,6 +342,12 @@ impl Resolver<'_> {
         let everything = columns.iter().map(|c| column(&c.internal)).collect();
         Ok(Resolved { plan: LogicalPlanBuilder::from(plan).distinct_on(keys, everything, None)?.build()?, columns })
     }
+}
+
+/// The position of the key that is a session window, if the input is a stream.
+fn streaming_session_key(input: &Resolved, keys: &[Key]) -> Option<usize> {
+    let is_session = |key: &Expr| input.columns.iter().any(|c| is_session_window(c) && *key == column(&c.internal));
+    keys.iter().position(|(key, _)| is_session(key)).filter(|_| input.is_streaming())
 }
 
 fn uses_moments(call: &Expr) -> bool {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use andiron_execution::Resolved;
 use andiron_execution::column_ids::ColumnIds;
 use andiron_execution::resolved::OutputColumn;
+use andiron_execution::streaming::aggregate_of;
 use andiron_functions::scalar::effects::{Effects, has_subquery};
 use andiron_plan::spec::{self, RelationNode as Node};
 use andiron_values::SparkError;
@@ -111,7 +112,7 @@ fn pull_up_column(plan: &LogicalPlan, name: &str) -> Result<Option<LogicalPlan>,
     if plan.schema().has_column_with_unqualified_name(name) {
         return Ok(Some(plan.clone()));
     }
-    if matches!(plan, P::Aggregate(_) | P::Distinct(_) | P::Union(_)) {
+    if aggregate_of(plan).is_some() || matches!(plan, P::Distinct(_) | P::Union(_)) {
         return Ok(None);
     }
 

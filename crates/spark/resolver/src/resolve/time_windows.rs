@@ -3,6 +3,8 @@
 //! column too.
 
 use andiron_execution::Resolved;
+use andiron_execution::resolved::OutputColumn;
+use andiron_execution::streaming::SESSION_WINDOW;
 use andiron_functions::scalar::calendar;
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::{Nulls, list_of};
@@ -23,7 +25,7 @@ fn find(expr: &spec::Expr) -> Option<&Function> {
         spec::Expr::Function(f) if f.name.eq_ignore_ascii_case("window") && (2..=4).contains(&f.arguments.len()) => {
             Some(f)
         }
-        spec::Expr::Function(f) if f.name.eq_ignore_ascii_case("session_window") && f.arguments.len() == 2 => Some(f),
+        spec::Expr::Function(f) if f.name.eq_ignore_ascii_case(SESSION_WINDOW) && f.arguments.len() == 2 => Some(f),
         other => parts(other).into_iter().find_map(find),
     }
 }
@@ -34,6 +36,11 @@ fn replaced(expr: &spec::Expr, call: &Function) -> spec::Expr {
         spec::Expr::Function(f) if f == call => spec::Expr::attribute([HIDDEN, &f.name.to_lowercase()]),
         other => map_children(other, &|part| replaced(part, call)),
     }
+}
+
+/// Whether a column is the result of `session_window`.
+pub(super) fn is_session_window(column: &OutputColumn) -> bool {
+    column.name == SESSION_WINDOW && column.qualifiers.iter().any(|qualifier| qualifier == HIDDEN)
 }
 
 /// A relation, and the rewritten expressions if it has gained a window column.
@@ -60,7 +67,7 @@ impl Resolver<'_> {
             ));
         }
 
-        let is_session = call.name.eq_ignore_ascii_case("session_window");
+        let is_session = call.name.eq_ignore_ascii_case(SESSION_WINDOW);
         Ok((
             if is_session { self.with_session(input, &call, keys)? } else { self.with_window(input, &call)? },
             Some(lists),
@@ -68,7 +75,7 @@ impl Resolver<'_> {
     }
 
     /// Each row has a window from its time to the end of the gap. In a grouping, windows with the same other keys are
-    /// merged if they overlap or touch.
+    /// merged if they overlap or touch. Those of a stream are merged later, by its `SessionAggregate`.
     fn with_session(&self, input: Resolved, call: &Function, keys: &[spec::Expr]) -> Result<Resolved, SparkError> {
         use spec::{Expr as E, FrameBound, Literal};
         let cast =
@@ -78,6 +85,7 @@ impl Resolver<'_> {
         let (time, gap) = (scope.expr(&call.arguments[0])?, scope.expr(&call.arguments[1])?);
         let mut start = match time.data_type {
             arrow::datatypes::DataType::Timestamp(..) => call.arguments[0].clone(),
+            arrow::datatypes::DataType::Struct(_) => E::function("window_time", vec![call.arguments[0].clone()]),
             _ => cast(&call.arguments[0], spec::DataType::Timestamp),
         };
         let gap = match gap.as_text().and_then(andiron_plan::sql::day_time_text) {
@@ -89,7 +97,7 @@ impl Resolver<'_> {
         let mut end = E::function("+", vec![start.clone(), gap]);
         let mut rows = self.filter(input, &E::function("<", vec![start.clone(), end.clone()]))?;
 
-        if !keys.is_empty() {
+        if !keys.is_empty() && !rows.is_streaming() {
             let mut partition: Vec<E> = keys.iter().filter(|key| find(key).is_none()).cloned().collect();
             let order = [spec::SortOrder { child: start.clone(), ascending: true, nulls_first: true }];
             let over = |name: &str, value: E, partition: &[E], order: &[spec::SortOrder], frame| {
@@ -119,8 +127,15 @@ impl Resolver<'_> {
             (start, end) = (over("min", start, &partition, &[], None), over("max", end, &partition, &[], None));
         }
 
-        let window = E::function("struct", vec![start.alias("start"), end.alias("end")]);
-        Ok(self.with_hidden_column(rows, "session_window", &window)?.0)
+        let scope = self.scope(&rows);
+        let mut window = scope.expr(&E::function("struct", vec![start.clone().alias("start"), end.alias("end")]))?;
+        if rows.is_streaming() {
+            let args = vec![window.expr, scope.expr(&start)?.expr];
+            window = scope.run(SESSION_WINDOW, KernelId::Identity, Nulls::First, window.data_type, args);
+        }
+        let mut items = scope.kept_items()?;
+        items.push(Item { qualifiers: vec![HIDDEN.to_owned()], ..Item::new(SESSION_WINDOW, window) });
+        self.projection(rows.plan.clone(), items)
     }
 
     fn with_window(&self, input: Resolved, call: &Function) -> Result<Resolved, SparkError> {
