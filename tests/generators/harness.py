@@ -68,7 +68,7 @@ def error_class(error: BaseException) -> str:
 def apache_spark(generator: ModuleType) -> Iterator[Any]:
     from pyspark.sql import SparkSession
 
-    wanted = re.compile(r"delta-|spark-avro|spark-protobuf")
+    wanted = re.compile(r"delta-|spark-avro|spark-protobuf|spark-.*-kafka-|kafka-clients|commons-pool2")
     jars = [str(jar) for name in ("spark", "spark-formats") for jar in (peers.jars(name) / "jars").glob("*.jar") if wanted.match(jar.name)]
     os.environ.update(SPARK_LOCAL_IP="127.0.0.1", PYSPARK_PYTHON=sys.executable)
 

@@ -1,0 +1,45 @@
+"""Stateful streaming queries give Apache Spark 3.5's rows, watermarks and state figures, batch by batch. See docs/development/stateful.md."""
+import os
+import pathlib
+import random
+import subprocess
+import sys
+
+import pyspark
+import pytest
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "generators"))
+
+import stateful_cases  # noqa: E402
+from peers import jars  # noqa: E402
+from stateful_shapes import SHAPES  # noqa: E402
+
+pytestmark = [pytest.mark.spark, pytest.mark.skipif(not pyspark.__version__.startswith("3.5"), reason="recorded from Spark 3.5")]
+
+
+def replay(spark, andiron, cases):
+    if found := stateful_cases.replay(spark, andiron.bootstrap, cases):
+        legend = "batch | watermark and least, mean, greatest event time | rows | operator total/updated/removed/late, duplicates"
+        pytest.fail("\n\n".join([f"{len(found)} of {len(cases)} cases differ\n{legend}", *found]), pytrace=False)
+
+
+def test_every_shape_has_a_recorded_answer():
+    assert {case.shape for case in stateful_cases.read(stateful_cases.RECORDED)} == SHAPES.keys()
+
+
+@pytest.mark.parametrize("family", sorted({shape.family for shape in SHAPES.values()}))
+def test_batches_are_those_recorded_from_apache_spark(spark, andiron, family):
+    replay(spark, andiron, stateful_cases.read(stateful_cases.RECORDED, rf"^{family}\."))
+
+
+@pytest.mark.wide
+def test_batches_are_those_of_apache_spark_for_new_events(spark, andiron, binary, tmp_path):
+    jars("spark")
+    seed = int(os.environ.get("SEED", random.randrange(1, 2**32)))
+    print(f"SEED={seed}")
+
+    # In a process of its own: PySpark is either a client of Spark Connect or a driver.
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("SPARK_")}
+    command = [sys.executable, stateful_cases.__file__, "record", binary, "--folder", tmp_path, "--seeds", str(seed)]
+    subprocess.run(command, env=environment, check=True)
+    replay(spark, andiron, stateful_cases.read(tmp_path))
