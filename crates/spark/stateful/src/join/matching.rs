@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use andiron_execution::physical::compact;
 use andiron_functions::scalar::compiled::batch_of;
 use andiron_state::NEVER;
 use andiron_streaming::progress::StateOperatorProgress;
@@ -247,7 +248,8 @@ impl<'a> Matcher<'a> {
 
     fn emit(&mut self, columns: Vec<ArrayRef>, rows: usize) -> Result<(), SparkError> {
         if rows > 0 {
-            let batch = batch_of(columns, rows)?;
+            // A few rows must not keep the strings of all stored rows that were read with them in memory.
+            let batch = compact(&batch_of(columns, rows)?)?;
             self.executor.reserve(&batch)?;
             self.batches.push(batch);
         }

@@ -226,3 +226,54 @@ fn pop_numbers(columns: &mut Vec<ArrayRef>) -> Result<Int64Array, SparkError> {
 fn missing() -> SparkError {
     SparkError::internal("the state tables of a join do not agree")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KEYS: i64 = 5;
+
+    fn numbers(values: impl IntoIterator<Item = i64>) -> Vec<ArrayRef> {
+        vec![Arc::new(Int64Array::from_iter_values(values))]
+    }
+
+    /// The key and the time of all rows, found through their keys.
+    fn all_rows(rows: &Rows<'_>) -> Vec<(i64, i64)> {
+        let keys = rows.keys(numbers(0..KEYS), KEYS as usize).unwrap();
+        let counts = rows.counts(&keys).unwrap().into_iter().enumerate();
+        let slots: Vec<Slot> = counts.flat_map(|(group, count)| (0..count).map(move |index| (group, index))).collect();
+        let mut stored = rows.read(&rows.addresses(&keys, &slots).unwrap(), slots.len()).unwrap();
+
+        let times = pop_numbers(&mut stored.columns).unwrap();
+        assert!(times.values().iter().map(|time| time % 2 == 0).eq(stored.has_matched.values()));
+        let mut all: Vec<_> = slots.iter().zip(times.values()).map(|(slot, time)| (slot.0 as i64, *time)).collect();
+        all.sort_unstable();
+        all
+    }
+
+    #[test]
+    fn rows_remain_reachable_when_others_of_their_key_are_evicted() {
+        let specs = specs(0, &[DataType::Int64], vec![DataType::Int64]);
+        let [mut counts, mut table] = specs.map(|spec| Table::new(&spec).unwrap());
+        let mut rows = Rows { counts: &mut counts, rows: &mut table };
+        let mut expected = Vec::new();
+
+        for batch in 0..40 {
+            let new: Vec<(i64, i64)> = (0..30).map(|row| (row * batch % KEYS, batch + row * 7 % 11)).collect();
+            let keys = rows.keys(numbers(new.iter().map(|row| row.0)), new.len()).unwrap();
+            let has_matched: Vec<bool> = new.iter().map(|row| row.1 % 2 == 0).collect();
+            let expiries: Vec<_> = new.iter().map(|row| Some(row.1)).collect();
+            rows.add(&keys, &numbers(new.iter().map(|row| row.1)), &has_matched, &expiries).unwrap();
+            expected.extend(new);
+
+            let before = expected.len();
+            expected.retain(|(_, time)| *time > batch);
+            expected.sort_unstable();
+            assert_eq!(rows.evict(batch).unwrap().len(), before - expected.len());
+            assert_eq!(all_rows(&rows), expected);
+        }
+
+        rows.evict(100).unwrap();
+        assert!(counts.is_empty() && table.is_empty());
+    }
+}
