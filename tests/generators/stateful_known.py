@@ -13,5 +13,6 @@ class Known(NamedTuple):
 
 
 KNOWN = [
+    Known("Spark 3.5 has no name for this operator; Andiron uses that of Spark 4", "session", "defaultName|sessionWindowStateStoreSaveExec"),
     Known("Spark 3.5 has no class for most of these errors; Andiron has that of 4.x", "", r"(?<=Exception: )\[\w[\w.]+\] |\.? SQLSTATE: \w+$|\.$"),
 ]

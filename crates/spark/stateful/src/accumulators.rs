@@ -87,10 +87,12 @@ impl Accumulators {
         Ok(arrow::compute::concat_batches(&self.partial_schema, &batches.collect::<Result<Vec<_>, _>>()?)?)
     }
 
-    /// Merges rows of state columns into `count` rows. Each part has the columns, and the target row of each of their rows.
-    pub fn merge(&self, parts: &[(&[ArrayRef], &[usize])], count: usize) -> Result<Vec<ArrayRef>, SparkError> {
+    /// Merges rows of state columns into `count` rows, in their order. `groups` has the target row of each.
+    ///
+    /// Every target needs a row: unless they see a null, DataFusion's accumulators take it that all groups got a value.
+    pub fn merge(&self, rows: &[ArrayRef], groups: &[usize], count: usize) -> Result<Vec<ArrayRef>, SparkError> {
         let mut states = Vec::new();
-        for mut accumulator in self.loaded(parts, count)? {
+        for mut accumulator in self.loaded(rows, groups, count)? {
             states.extend(accumulator.state(EmitTo::All)?);
         }
         let fields = &self.partial_schema.fields()[self.key_count..];
@@ -100,13 +102,14 @@ impl Accumulators {
     /// The results of the functions for `count` rows of state columns.
     pub fn evaluate(&self, states: &[ArrayRef], count: usize) -> Result<Vec<ArrayRef>, SparkError> {
         let groups = Vec::from_iter(0..count);
-        let accumulators = self.loaded(&[(states, &groups)], count)?;
+        let accumulators = self.loaded(states, &groups, count)?;
         accumulators.into_iter().map(|mut accumulator| Ok(accumulator.evaluate(EmitTo::All)?)).collect()
     }
 
     fn loaded(
         &self,
-        parts: &[(&[ArrayRef], &[usize])],
+        states: &[ArrayRef],
+        groups: &[usize],
         count: usize,
     ) -> Result<Vec<Box<dyn GroupsAccumulator>>, SparkError> {
         let mut accumulators = Vec::with_capacity(self.functions.len());
@@ -120,14 +123,17 @@ impl Accumulators {
                 Box::new(GroupsAccumulatorAdapter::new(move || function.create_accumulator()))
             };
 
-            for (states, groups) in parts {
-                accumulator.merge_batch(&states[first..first + width], groups, count)?;
-            }
+            accumulator.merge_batch(&states[first..first + width], groups, count)?;
             accumulators.push(accumulator);
             first += width;
         }
         Ok(accumulators)
     }
+}
+
+/// The rows of `first`, then those of `second`.
+pub(crate) fn appended(first: &[ArrayRef], second: &[ArrayRef]) -> Result<Vec<ArrayRef>, SparkError> {
+    first.iter().zip(second).map(|(first, second)| Ok(arrow::compute::concat(&[&**first, &**second])?)).collect()
 }
 
 /// Adds an expression to a projection, and returns its column.

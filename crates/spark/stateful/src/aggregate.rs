@@ -13,7 +13,7 @@ use datafusion::common::{HashMap, HashSet};
 use datafusion::logical_expr::{Aggregate, LogicalPlan};
 use futures::future::BoxFuture;
 
-use crate::accumulators::Accumulators;
+use crate::accumulators::{Accumulators, appended};
 use crate::operator::{Context, Operator, Output, batch_of, event_time_column, event_times, only};
 
 pub(crate) struct Aggregation {
@@ -84,7 +84,7 @@ impl Aggregation {
         let stored = table.value_codec().decode(stored)?;
         let (keys, states) = partial.columns().split_at(self.key_count);
         let count = first_rows.len();
-        let states = self.accumulators.merge(&[(&stored, &stored_groups), (states, &groups)], count)?;
+        let states = self.accumulators.merge(&appended(&stored, states)?, &[stored_groups, groups].concat(), count)?;
 
         let keys = take_arrays(keys, &UInt64Array::from_iter_values(first_rows.iter().map(|row| *row as u64)), None)?;
         let times = self.time_key.map(|index| event_times(&keys[index])).transpose()?;

@@ -11,12 +11,13 @@ use andiron_streaming::OutputMode;
 use andiron_streaming::progress::StateOperatorProgress;
 use andiron_values::SparkError;
 use arrow::array::{ArrayRef, AsArray as _, Int64Array, ListArray, RecordBatch, StructArray, UInt64Array};
-use arrow::compute::{cast, concat, take, take_arrays};
+use arrow::compute::{cast, take_arrays};
 use arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::{HashMap, HashSet};
 use datafusion::logical_expr::LogicalPlan;
 use futures::future::BoxFuture;
 
+use crate::accumulators::appended;
 use crate::aggregate::Aggregation;
 use crate::operator::{Context, Operator, Output, analysis_error, event_times, only};
 
@@ -165,11 +166,9 @@ impl SessionWindows {
             table.remove(keys.row(row));
         }
 
-        let (positions, mut states) = (UInt64Array::from(positions), Vec::new());
-        for (new, stored) in rows.columns()[self.groups.key_count..].iter().zip(&stored_states) {
-            states.push(take(&concat(&[new.as_ref(), stored.as_ref()])?, &positions, None)?);
-        }
-        self.groups.accumulators.merge(&[(&states, &groups)], sessions.len())
+        let states = appended(&rows.columns()[self.groups.key_count..], &stored_states)?;
+        let states = take_arrays(&states, &UInt64Array::from(positions), None)?;
+        self.groups.accumulators.merge(&states, &groups, sessions.len())
     }
 
     fn store(

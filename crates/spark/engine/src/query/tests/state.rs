@@ -317,7 +317,7 @@ async fn joins_equal_the_batch_query() {
         shape(
             "append",
             "SELECT r.k, l.id, r.id FROM l RIGHT JOIN r
-                ON l.k = r.k AND l.t > r.t - INTERVAL 3 SECONDS AND l.t < r.t + INTERVAL 3 SECONDS AND r.v > 0",
+                ON l.k = r.k AND l.t > r.t - INTERVAL 3 SECONDS AND l.t < r.t + INTERVAL 3 SECONDS AND r.v != 0",
         ),
         shape("append", OUTER_JOIN),
         shape(
