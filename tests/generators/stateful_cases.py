@@ -149,7 +149,9 @@ class Runner:
 
             kafka = {"kafka.bootstrap.servers": self.bootstrap}
             source = {"subscribe": topic, "startingOffsets": "earliest", "kafka.fetch.max.wait.ms": "20"}
-            records = self.spark.readStream.format("kafka").options(**kafka, **source).load()
+            # Through Spark Connect a frame that is used twice is two sources, and a record could arrive between their polls. A view is one.
+            self.spark.readStream.format("kafka").options(**kafka, **source).load().createOrReplaceTempView("records")
+            records = self.spark.table("records")
             events = records.selectExpr("explode(from_json(string(value), 'array<struct<s string, k string, t long, v int>>')) AS e")
             result = shape.query(events.selectExpr("e.s", "e.k", "timestamp_micros(e.t) AS t", "e.v"))
 
