@@ -104,7 +104,7 @@ def test_state_does_not_depend_on_what_foreach_batch_reads(spark, andiron, tmp_p
         def whole():
             return sorted(map(list, frame.collect()))
 
-        actions = [lambda: [whole(), whole()], lambda: len(frame.take(1)), lambda: None, lambda: [frame.count(), whole()], whole]
+        actions = [lambda: [whole(), whole()], lambda: len(frame.take(1)), lambda: None, lambda: [int(frame.count()), whole()], whole]
         with open(log, "a") as file:
             print(json.dumps(actions[batch]()), file=file)
 

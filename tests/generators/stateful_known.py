@@ -14,5 +14,15 @@ class Known(NamedTuple):
 
 KNOWN = [
     Known("Spark 3.5 has no name for this operator; Andiron uses that of Spark 4", "session", "defaultName|sessionWindowStateStoreSaveExec"),
-    Known("Spark 3.5 has no class for most of these errors; Andiron has that of 4.x", "", r"(?<=Exception: )\[\w[\w.]+\] |\.? SQLSTATE: \w+$|\.$"),
+    Known(
+        "Spark 4 has one text for the output modes that a query does not allow",
+        r"^refused\.",
+        r"(?:(?:Complete|Append|Update) output mode not supported (?:when there are|for)|\[STREAMING_OUTPUT_MODE.* is not supported for) "
+        r"(no streaming aggregations|streaming aggregations|session window).*",
+        r"output mode: \1",
+    ),
+    Known("Spark 3.5 has no class for most errors, and no SQLSTATE", r"^refused\.", r"\[_LEGACY_ERROR_TEMP_\d+\] |\.? SQLSTATE: \w+$|\.$"),
+    Known("Andiron refuses at the start what Spark finds in a task", r"^refused\.join_two_times", r".*(More than one event time).*", r"\1"),
+    Known("Andiron names the function without its column and window", r"^refused\.ranking", r"\(\) \(as column `n`\)|\. \(window specification.*"),
+    Known("Andiron's advice is shorter", r"^refused\.(second_watermark|watermark_text)", r"\. You can .*"),
 ]
