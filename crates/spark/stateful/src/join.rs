@@ -109,13 +109,9 @@ impl Operator for StreamJoin {
     }
 }
 
-/// Optimizes the inputs of the joins of two streams as Spark does, in a plan whose filters are pushed down. That decides
+/// Optimizes the streams that are joined as Spark does, in a plan whose filters are pushed down. That decides
 /// which rows are stored, which are late and which advance the watermark.
 pub(crate) fn optimized(mut plan: LogicalPlan, session: &SessionState) -> Result<LogicalPlan, SparkError> {
-    if !has_stream_join(&plan) {
-        return Ok(plan);
-    }
-
     for rule in [inference::without_needless_outer_joins, inference::with_inferred_filters] {
         let Transformed { data, transformed, .. } = rule(plan)?;
         plan = if transformed { with_filters_pushed_down(data, session)? } else { data };

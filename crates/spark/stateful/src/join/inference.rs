@@ -13,7 +13,7 @@ use datafusion::logical_expr::utils::{conjunction, split_conjunction};
 use datafusion::logical_expr::{BinaryExpr, Expr, Filter, Join, JoinType, LogicalPlan, Operator};
 
 use super::condition::{conjuncts, is_over};
-use super::{is_of_streams, sides};
+use super::sides;
 
 /// Functions that return null if any argument is null, and of which Spark's optimizer knows that.
 const NULL_INTOLERANT: &[&str] = &[
@@ -43,7 +43,7 @@ const NULL_INTOLERANT: &[&str] = &[
     "upper",
 ];
 
-/// Narrows an outer join of two streams if the filter above it removes the rows without a match.
+/// Narrows an outer join of a stream if the filter above it removes the rows without a match.
 pub(super) fn without_needless_outer_joins(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let narrow = |node: LogicalPlan| {
         let LogicalPlan::Filter(filter) = &node else { return Ok(Transformed::no(node)) };
@@ -52,7 +52,7 @@ pub(super) fn without_needless_outer_joins(plan: LogicalPlan) -> Result<Transfor
         let required: Vec<&Expr> = split_conjunction(&filter.predicate).into_iter().flat_map(required_values).collect();
         let needs_row = sides(join).map(|input| required.iter().any(|value| is_over(value, input)));
         let join_type = match (join.join_type, needs_row) {
-            _ if !is_of_streams(join) => return Ok(Transformed::no(node)),
+            _ if !is_stream(&node) => return Ok(Transformed::no(node)),
             (JoinType::Left, [_, true]) | (JoinType::Right, [true, _]) | (JoinType::Full, [true, true]) => {
                 JoinType::Inner
             }
@@ -67,13 +67,16 @@ pub(super) fn without_needless_outer_joins(plan: LogicalPlan) -> Result<Transfor
     plan.transform_down(narrow)
 }
 
-/// Filters the inputs of each join of two streams by what its condition and the other input imply.
+/// Filters each stream that is joined by what the join's condition and the other input imply.
 pub(super) fn with_inferred_filters(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     let infer = |node: LogicalPlan| match node {
-        LogicalPlan::Join(mut join) if is_of_streams(&join) => {
+        LogicalPlan::Join(mut join) if sides(&join).into_iter().any(is_stream) => {
             let implied = join_constraints(&join)?;
             let is_filtered: [bool; 2] = join.join_type.on_lr_is_preserved().into();
-            for (input, _) in [&mut join.left, &mut join.right].into_iter().zip(is_filtered).filter(|side| side.1) {
+            for (input, is_filtered) in [&mut join.left, &mut join.right].into_iter().zip(is_filtered) {
+                if !is_filtered || !is_stream(input) {
+                    continue;
+                }
                 let known = constraints(input)?;
                 let is_new = |constraint: &&Expr| is_over(constraint, input) && !known.contains(constraint);
                 if let Some(predicate) = conjunction(implied.iter().filter(is_new).cloned()) {
