@@ -119,6 +119,21 @@ def text(rows):
     return " ".join(sorted("".join(map(str, row)) for row in rows.collect()))
 
 
+@pytest.mark.parametrize("sql, expected", [
+    ("SELECT word, sum(n), max(n) FROM (SELECT word, if(word = 'a', 1, NULL) n FROM words) GROUP BY word", "a21 bNoneNone"),
+    ("SELECT word, count(*) FROM words WHERE NOT EXISTS (SELECT * FROM VALUES ('a') t(w) WHERE w = word) GROUP BY word", "b1"),
+    ("SELECT word, count(*) FROM words GROUP BY word HAVING EXISTS (SELECT * FROM VALUES ('a') t(w) WHERE w = word)", "a2"),
+    ("SELECT word, count(*) n FROM words GROUP BY word ORDER BY n LIMIT 1", "b1"),
+    ("SELECT DISTINCT word FROM words", "a b"),
+    ("SELECT word FROM words EXCEPT SELECT 'a'", "b"),
+    ("SELECT * FROM words PIVOT (count(*) FOR word IN ('a', 'c'))", "2None"),
+])
+def test_a_complete_result_is_that_of_the_batch_query(spark, words, sql, expected):
+    words.rows.createOrReplaceTempView("words")
+    words.writer(spark.sql(sql), "complete").format("memory").queryName("result").start().awaitTermination()
+    assert text(spark.table("result")) == expected
+
+
 @pytest.mark.parametrize("mode, expected", [("update", "a2 b1 b2 c1"), ("complete", "a2 b2 c1")])
 def test_the_memory_sink_adds_updates_and_replaces_complete_results(spark, words, mode, expected):
     query = words.counts.writeStream.outputMode(mode).format("memory").queryName(mode).start()

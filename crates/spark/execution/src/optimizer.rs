@@ -54,8 +54,23 @@ pub fn before_staging(plan: LogicalPlan, session: &SessionState) -> Result<Logic
 /// Applies only the rule that pushes filters down.
 pub fn with_filters_pushed_down(plan: LogicalPlan, session: &SessionState) -> Result<LogicalPlan> {
     let is_needed = |rule: &&Rule| rule.name() == names::PUSH_DOWN_FILTER;
-    let rules = session.optimizers().iter().filter(is_needed).cloned().collect();
+    let guarded = |rule: &Rule| Arc::new(Unless(is_correlated_filter, Arc::clone(rule))) as Rule;
+    let rules = session.optimizers().iter().filter(is_needed).map(guarded).collect();
     Optimizer::with_rules(rules).optimize(plan, session, |_, _| {})
+}
+
+/// Whether the filters at the top of a plan have a subquery that refers to their input. Until it has become a join, it
+/// would be pushed below the columns that it needs.
+fn is_correlated_filter(mut plan: &LogicalPlan) -> Result<bool> {
+    let mut is_correlated = false;
+    while let LogicalPlan::Filter(filter) = plan {
+        plan.apply_subqueries(|subquery| {
+            is_correlated |= matches!(subquery, LogicalPlan::Subquery(query) if !query.outer_ref_columns.is_empty());
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        plan = &filter.input;
+    }
+    Ok(is_correlated)
 }
 
 /// A rule that is skipped for the plans that meet a condition.

@@ -187,12 +187,7 @@ fn check_node(node: &LogicalPlan, mode: OutputMode) -> Result<(), SparkError> {
         _ if is_sort(node) && !(mode == OutputMode::Complete && is_above(node, is_grouping)) => refuse(
             "Sorting is not supported on streaming DataFrames/Datasets, unless it is on aggregated DataFrame/Dataset in Complete output mode",
         ),
-        _ => match extension::<Deduplicate>(node) {
-            Some(Deduplicate { input, within_watermark: true, .. }) if !has_event_time(input) => refuse(
-                "dropDuplicatesWithinWatermark is not supported on streaming DataFrames/DataSets without watermark",
-            ),
-            _ => Ok(()),
-        },
+        _ => Ok(()),
     }
 }
 
