@@ -1,7 +1,7 @@
 //! Which operations a streaming query may have in which output mode, like Spark's `UnsupportedOperationChecker`.
 //!
-//! The resolver refuses the operations that it turns into joins, such as INTERSECT. The stateful operators check the
-//! rules that depend on their expressions, such as the bounds of a join.
+//! The resolver refuses the operations that it turns into others, such as INTERSECT and sampling. The stateful operators
+//! check the rules that depend on their expressions, such as the bounds of a join.
 
 use andiron_execution::physical::layout;
 use andiron_execution::resolved::Resolved;

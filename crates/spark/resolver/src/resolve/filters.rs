@@ -48,11 +48,7 @@ impl Resolver<'_> {
     pub(super) fn in_fixed_order(&self, input: Resolved) -> Resolved {
         let sortable = input.plan.schema().fields().iter().filter(|field| !keys::has_map(field.data_type()));
         let order = sortable.map(|field| column(field.name()).sort(true, true)).collect();
-        if input.is_streaming() {
-            input
-        } else {
-            Resolved { plan: layout::sorted_within_partitions(input.plan, order), ..input }
-        }
+        Resolved { plan: layout::sorted_within_partitions(input.plan, order), ..input }
     }
 
     /// Keeps the rows whose random number lies between the bounds.
