@@ -71,7 +71,6 @@ pub const SETTINGS: &OptionTable = &[
     ("spark.sql.sources.partitionColumnTypeInference.enabled", Honoured),
     ("spark.sql.sources.partitionOverwriteMode", Honoured),
     ("spark.sql.storeAssignmentPolicy", Only("ANSI")),
-    ("spark.sql.streaming.statefulOperator.allowMultiple", Only("true")),
     ("spark.sql.timestampType", Only("TIMESTAMP_LTZ")),
 ];
 
