@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use datafusion::common::tree_node::TreeNode as _;
 use datafusion::common::{Column, DFSchemaRef, Result, internal_datafusion_err};
+use datafusion::logical_expr::utils::grouping_set_to_exprlist;
 use datafusion::logical_expr::{Aggregate, Distinct, Expr, Extension, LogicalPlan, UserDefinedLogicalNodeCore};
 
 use crate::resolved::streaming_scan;
@@ -55,7 +56,8 @@ pub fn event_time_delay<'a>(mut plan: &'a LogicalPlan, mut name: &'a str) -> Opt
 
         let index = plan.schema().fields().iter().position(|field| field.name() == name)?;
         if let Some(node) = aggregate_of(plan) {
-            (plan, name) = (&*node.input, time_column(node.group_expr.get(index)?)?);
+            let keys = grouping_set_to_exprlist(&node.group_expr).ok()?;
+            (plan, name) = (&*node.input, time_column(keys.get(index)?)?);
             continue;
         }
         (plan, name) = match plan {

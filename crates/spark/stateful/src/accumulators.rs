@@ -5,10 +5,11 @@ use std::sync::Arc;
 use andiron_values::SparkError;
 use arrow::array::{ArrayRef, RecordBatch};
 use arrow::datatypes::{DataType, FieldRef, Schema, SchemaRef};
-use datafusion::common::Column;
+use datafusion::common::{Column, ScalarValue};
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
-use datafusion::logical_expr::{Aggregate, EmitTo, Expr, GroupsAccumulator, LogicalPlan, Projection};
+use datafusion::logical_expr::utils::grouping_set_to_exprlist;
+use datafusion::logical_expr::{Aggregate, EmitTo, Expr, GroupingSet, GroupsAccumulator, LogicalPlan, Projection};
 use datafusion::physical_expr::aggregate::{LoweredAggregate, LoweredAggregateBuilder};
 use datafusion::physical_expr::execution_props::ExecutionProps;
 use datafusion::physical_expr::{GroupsAccumulatorAdapter, PhysicalExpr, expressions};
@@ -19,7 +20,10 @@ use crate::operator::{Executor, batch_of};
 pub(crate) struct Accumulators {
     /// The keys, then the arguments and filters of the functions.
     inputs: Vec<Expr>,
+    /// With grouping sets, the last key is the id of the set.
     key_count: usize,
+    /// For each grouping set, which keys it leaves out.
+    grouping_sets: Option<Vec<Vec<bool>>>,
     /// Each function, and the number of its state columns.
     functions: Vec<(LoweredAggregate, usize)>,
     /// The keys, then the states.
@@ -28,19 +32,16 @@ pub(crate) struct Accumulators {
 
 impl Accumulators {
     pub fn new(aggregate: &Aggregate) -> Result<Self, SparkError> {
-        if aggregate.group_expr.iter().any(|key| matches!(key, Expr::GroupingSet(_))) {
-            return Err(SparkError::unsupported("ROLLUP, CUBE or GROUPING SETS over a stream"));
-        }
-
         // The arguments become columns, so that they are planned like any other expression.
-        let key_count = aggregate.group_expr.len();
+        let keys = grouping_set_to_exprlist(&aggregate.group_expr)?;
         let mut inputs = Vec::new();
-        aggregate.group_expr.iter().for_each(|key| drop(add_column(&mut inputs, key.clone())));
+        keys.iter().for_each(|key| drop(add_column(&mut inputs, (*key).clone())));
         let calls = aggregate.aggr_expr.iter().map(|call| over_columns(call, &mut inputs));
         let calls = calls.collect::<Result<Vec<_>, _>>()?;
         let schema = Projection::try_new(inputs.clone(), Arc::clone(&aggregate.input))?.schema;
 
-        let mut fields: Vec<FieldRef> = schema.fields()[..key_count].to_vec();
+        let key_count = aggregate.group_expr_len()?;
+        let mut fields: Vec<FieldRef> = aggregate.schema.fields()[..key_count].to_vec();
         let mut functions = Vec::new();
         let (properties, planning) = (ExecutionProps::new(), PhysicalPlanningContext::default());
         for call in &calls {
@@ -50,7 +51,8 @@ impl Accumulators {
             functions.push((function, state.len()));
             fields.extend(state.iter().map(|field| Arc::new(field.as_ref().clone().with_nullable(true))));
         }
-        Ok(Self { inputs, key_count, functions, partial_schema: Arc::new(Schema::new(fields)) })
+        let grouping_sets = grouping_sets(&aggregate.group_expr, &keys);
+        Ok(Self { inputs, key_count, grouping_sets, functions, partial_schema: Arc::new(Schema::new(fields)) })
     }
 
     pub fn key_types(&self) -> Vec<DataType> {
@@ -74,10 +76,7 @@ impl Accumulators {
         let rows = executor.session.create_physical_plan(&rows).await?;
 
         let schema = rows.schema();
-        let keys = schema.fields().iter().take(self.key_count).enumerate().map(|(index, field)| {
-            (Arc::new(expressions::Column::new(field.name(), index)) as Arc<dyn PhysicalExpr>, field.name().clone())
-        });
-        let keys = PhysicalGroupBy::new_single(keys.collect());
+        let keys = self.group_by(&schema)?;
         let (functions, filters) =
             self.functions.iter().map(|(it, _)| (Arc::clone(&it.aggregate), it.filter.clone())).unzip();
         let partial = AggregateExec::try_new(AggregateMode::Partial, keys, functions, filters, rows, schema)?;
@@ -85,6 +84,23 @@ impl Accumulators {
         let batches = executor.collect_stream(executor.execute(Arc::new(partial))?).await?;
         let batches = batches.iter().map(|batch| batch_of(&self.partial_schema, batch.columns(), batch.num_rows()));
         Ok(arrow::compute::concat_batches(&self.partial_schema, &batches.collect::<Result<Vec<_>, _>>()?)?)
+    }
+
+    fn group_by(&self, input: &Schema) -> Result<PhysicalGroupBy, SparkError> {
+        let count = self.key_count - usize::from(self.grouping_sets.is_some());
+        let (mut keys, mut nulls) = (Vec::new(), Vec::new());
+        for (index, field) in input.fields().iter().take(count).enumerate() {
+            let column: Arc<dyn PhysicalExpr> = Arc::new(expressions::Column::new(field.name(), index));
+            keys.push((column, field.name().clone()));
+            if self.grouping_sets.is_some() {
+                nulls.push((expressions::lit(ScalarValue::try_new_null(field.data_type())?), field.name().clone()));
+            }
+        }
+
+        Ok(match &self.grouping_sets {
+            Some(sets) => PhysicalGroupBy::new(keys, nulls, sets.clone(), true),
+            None => PhysicalGroupBy::new_single(keys),
+        })
     }
 
     /// Merges rows of state columns into `count` rows, in their order. `groups` has the target row of each.
@@ -134,6 +150,19 @@ impl Accumulators {
 /// The rows of `first`, then those of `second`.
 pub(crate) fn appended(first: &[ArrayRef], second: &[ArrayRef]) -> Result<Vec<ArrayRef>, SparkError> {
     first.iter().zip(second).map(|(first, second)| Ok(arrow::compute::concat(&[&**first, &**second])?)).collect()
+}
+
+/// For each grouping set of an aggregation, which of its distinct keys the set leaves out.
+fn grouping_sets(grouping: &[Expr], keys: &[&Expr]) -> Option<Vec<Vec<bool>>> {
+    let [Expr::GroupingSet(grouping)] = grouping else { return None };
+    let sets: Vec<Vec<&Expr>> = match grouping {
+        GroupingSet::GroupingSets(sets) => sets.iter().map(Vec::from_iter).collect(),
+        GroupingSet::Rollup(all) => (0..=all.len()).map(|count| Vec::from_iter(&all[..count])).collect(),
+        GroupingSet::Cube(all) => all.iter().fold(vec![Vec::new()], |sets, key| {
+            sets.into_iter().flat_map(|set| [[&set[..], &[key]].concat(), set]).collect()
+        }),
+    };
+    Some(sets.iter().map(|set| keys.iter().map(|key| !set.contains(key)).collect()).collect())
 }
 
 /// Adds an expression to a projection, and returns its column.

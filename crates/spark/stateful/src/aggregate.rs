@@ -34,7 +34,7 @@ struct Updated {
 
 impl Aggregation {
     pub fn new(node: &Aggregate, mode: OutputMode) -> Result<Self, SparkError> {
-        let key_count = node.group_expr.len();
+        let key_count = node.group_expr_len()?;
         Ok(Self {
             accumulators: Accumulators::new(node)?,
             key_count,

@@ -8,7 +8,6 @@ mod bounds;
 mod condition;
 mod inference;
 mod matching;
-mod pruning;
 mod rows;
 
 use andiron_execution::optimizer::with_filters_pushed_down;
@@ -116,7 +115,7 @@ pub(crate) fn optimized(mut plan: LogicalPlan, session: &SessionState) -> Result
         let Transformed { data, transformed, .. } = rule(plan)?;
         plan = if transformed { with_filters_pushed_down(data, session)? } else { data };
     }
-    Ok(pruning::with_pruned_inputs(plan)?)
+    Ok(plan)
 }
 
 /// Checks the joins of two streams in a plan that is not optimized yet.
@@ -161,10 +160,6 @@ fn sides(join: &Join) -> [&LogicalPlan; 2] {
 
 pub(crate) fn is_of_streams(join: &Join) -> bool {
     sides(join).into_iter().all(is_stream)
-}
-
-fn has_stream_join(plan: &LogicalPlan) -> bool {
-    plan.exists(|node| Ok(matches!(node, LogicalPlan::Join(join) if is_of_streams(join)))).unwrap_or(false)
 }
 
 fn event_time_columns(plan: &LogicalPlan) -> Vec<usize> {

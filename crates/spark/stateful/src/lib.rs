@@ -6,6 +6,7 @@ mod deduplicate;
 mod join;
 mod limit;
 mod operator;
+mod pruning;
 mod query;
 mod session;
 mod stages;

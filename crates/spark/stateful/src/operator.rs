@@ -77,10 +77,6 @@ impl Executor<'_> {
         Ok(execute_stream(plan, self.session.task_ctx())?)
     }
 
-    pub async fn collect(&self, plan: LogicalPlan) -> Result<Vec<RecordBatch>, SparkError> {
-        self.collect_stream(self.stream(plan).await?).await
-    }
-
     pub async fn collect_stream(&self, mut rows: SendableRecordBatchStream) -> Result<Vec<RecordBatch>, SparkError> {
         let mut batches = Vec::new();
         while let Some(batch) = rows.try_next().await? {

@@ -21,6 +21,7 @@ use crate::deduplicate::Deduplication;
 use crate::join::{self, StreamJoin};
 use crate::limit::GlobalLimit;
 use crate::operator::{Operator, batch_of};
+use crate::pruning::with_pruned_inputs;
 use crate::session::SessionWindows;
 
 /// The operator for a plan node, if that keeps state.
@@ -92,7 +93,7 @@ impl Stages {
         join::check_all(&plan)?;
         let plan = join::optimized(andiron_execution::optimizer::before_staging(plan, session)?, session)?;
         let mut cutter = Cutter { mode, ..Cutter::default() };
-        let rest = plan.rewrite(&mut cutter)?.data;
+        let rest = with_pruned_inputs(plan)?.rewrite(&mut cutter)?.data;
         let Cutter { stages, watermarks, is_watermark_redefined, .. } = cutter;
         Ok(Self { stages, watermarks, is_watermark_redefined, rest })
     }

@@ -326,15 +326,17 @@ impl Resolver<'_> {
         }
 
         let is_key = |column_name: &str| names.is_empty() || names.iter().any(|name| self.same_name(name, column_name));
-        for item in items.iter_mut().filter(|item| is_key(&item.name)) {
-            item.value = scope.key(item.value.clone());
-        }
-
-        let Resolved { plan, columns } = self.projection(input.plan.clone(), items)?;
         if input.is_streaming() {
+            // In a stream Spark does not normalize the keys, so 0.0 and -0.0 differ.
+            let Resolved { plan, columns } = self.projection(input.plan.clone(), items)?;
             let keys = columns.iter().filter(|c| is_key(&c.name)).map(|c| c.internal.clone()).collect();
             return Ok(Resolved { plan: plan_of(Deduplicate { input: plan, keys, within_watermark }), columns });
         }
+
+        for item in items.iter_mut().filter(|item| is_key(&item.name)) {
+            item.value = scope.key(item.value.clone());
+        }
+        let Resolved { plan, columns } = self.projection(input.plan.clone(), items)?;
         if names.is_empty() {
             return Ok(Resolved { plan: LogicalPlan::Distinct(Distinct::All(Arc::new(plan))), columns });
         }

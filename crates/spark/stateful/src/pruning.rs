@@ -1,24 +1,25 @@
-//! Removes the columns that nothing reads from the inputs of a join. They would be stored, and as in Spark an event
-//! time column counts only if it is read.
+//! Removes the columns that nothing reads from the inputs of joins and deduplications. A join would store them, and as
+//! in Spark an event time column makes rows late only if it is read.
 
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use andiron_execution::streaming::{Deduplicate, event_time_delay, extension};
 use andiron_functions::scalar::effects::has_subquery;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _};
 use datafusion::common::{Column, Result};
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 
-use super::{has_stream_join, is_of_streams};
+use crate::join::is_of_streams;
 
-pub(super) fn with_pruned_inputs(plan: LogicalPlan) -> Result<LogicalPlan> {
+pub(crate) fn with_pruned_inputs(plan: LogicalPlan) -> Result<LogicalPlan> {
     let all = plan.schema().columns().into_iter().collect();
     pruned(plan, &all)
 }
 
 /// Returns a plan that has at least the needed columns.
 fn pruned(plan: LogicalPlan, needed: &HashSet<Column>) -> Result<LogicalPlan> {
-    if !has_stream_join(&plan) {
+    if !plan.exists(|node| Ok(has_pruned_inputs(node)))? {
         return Ok(plan);
     }
 
@@ -36,6 +37,10 @@ fn pruned(plan: LogicalPlan, needed: &HashSet<Column>) -> Result<LogicalPlan> {
     }
 
     let passed_on = match &plan {
+        _ if let Some(node) = extension::<Deduplicate>(&plan) => {
+            let is_expiry = |column: &Column| node.within_watermark && event_time_delay(&plan, &column.name).is_some();
+            plan.schema().columns().into_iter().filter(|column| needed.contains(column) || is_expiry(column)).collect()
+        }
         LogicalPlan::Aggregate(_) => HashSet::new(),
         LogicalPlan::Filter(_) | LogicalPlan::Join(_) | LogicalPlan::Limit(_) | LogicalPlan::Unnest(_) => {
             needed.clone()
@@ -44,16 +49,20 @@ fn pruned(plan: LogicalPlan, needed: &HashSet<Column>) -> Result<LogicalPlan> {
     };
     let needed: HashSet<Column> = passed_on.into_iter().chain(columns_of(&exprs)).collect();
 
-    let stores_inputs = matches!(&plan, LogicalPlan::Join(join) if is_of_streams(join));
+    let is_pruned = has_pruned_inputs(&plan);
     let prune = |input: LogicalPlan| {
         let input = pruned(input, &needed)?;
-        if !stores_inputs {
+        if !is_pruned {
             return Ok(Transformed::yes(input));
         }
         let kept = input.schema().columns().into_iter().filter(|column| needed.contains(column)).map(Expr::Column);
         Ok(Transformed::yes(LogicalPlan::Projection(Projection::try_new(kept.collect(), Arc::new(input))?)))
     };
     plan.map_children(prune).data()?.recompute_schema()
+}
+
+fn has_pruned_inputs(node: &LogicalPlan) -> bool {
+    matches!(node, LogicalPlan::Join(join) if is_of_streams(join)) || extension::<Deduplicate>(node).is_some()
 }
 
 /// Prunes below the inputs of a node that needs all their columns.
