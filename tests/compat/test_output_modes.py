@@ -41,7 +41,6 @@ RULES = {
     "SELECT * FROM plain a JOIN marked b ON a.k = b.k": (None, TWO_STREAMS, NO_AGGREGATION),
     "SELECT * FROM plain a ANTI JOIN marked b ON a.k = b.k": ("LeftAnti joins", TWO_STREAMS, NO_AGGREGATION),
     "SELECT * FROM plain JOIN (SELECT DISTINCT id FROM range(9) ORDER BY id LIMIT 2) ON k = id": (None, None, NO_AGGREGATION),
-    "SELECT * FROM plain TABLESAMPLE (50 PERCENT)": ("Sampling is not supported",) * 3,
     "SELECT k FROM plain INTERSECT SELECT id FROM range(3)": ("Intersect of streaming",) * 3,
     "SELECT id FROM range(3) EXCEPT SELECT k FROM plain": ("Except on a streaming",) * 3,
     "SELECT k FROM plain EXCEPT SELECT id FROM range(3)": (NO_WATERMARK, None, None),

@@ -378,10 +378,10 @@ impl<'a> Resolver<'a> {
             Node::FillNa { columns, values, .. } => self.fill_na(input, columns, values),
             Node::ReplaceNa { columns, replacements, .. } => self.replace_na(input, columns, replacements),
             Node::DropNa { columns, min_non_nulls, .. } => self.drop_na(input, columns, *min_non_nulls),
-            Node::Sample { .. } if input.is_streaming() => Err(SparkError::plain(
-                Exception::Analysis,
-                "Sampling is not supported on streaming DataFrames/Datasets",
-            )),
+            // Each micro-batch has its own seed, so the parts of `randomSplit` would overlap.
+            Node::Sample { deterministic_order: true, .. } if input.is_streaming() => {
+                Err(SparkError::unsupported("randomSplit of a stream"))
+            }
             Node::Sample { lower_bound, upper_bound, with_replacement: true, seed, .. } => {
                 self.sample_with_replacement(input, upper_bound - lower_bound, *seed)
             }

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use andiron_values::SparkError;
-use arrow::array::{ArrayRef, RecordBatch};
+use arrow::array::{ArrayRef, Int64Array, RecordBatch};
+use arrow::compute::kernels::cmp::gt;
+use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::datatypes::{DataType, FieldRef, Schema, SchemaRef};
 use datafusion::common::{Column, ScalarValue};
 use datafusion::logical_expr::expr::AggregateFunction;
@@ -83,7 +85,13 @@ impl Accumulators {
 
         let batches = executor.collect_stream(executor.execute(Arc::new(partial))?).await?;
         let batches = batches.iter().map(|batch| batch_of(&self.partial_schema, batch.columns(), batch.num_rows()));
-        Ok(arrow::compute::concat_batches(&self.partial_schema, &batches.collect::<Result<Vec<_>, _>>()?)?)
+        let partial = concat_batches(&self.partial_schema, &batches.collect::<Result<Vec<_>, _>>()?)?;
+
+        // DataFusion gives the empty grouping set a row even without input. The resolver's last function counts the rows.
+        match partial.columns().last().filter(|_| self.grouping_sets.is_some()) {
+            Some(counts) => Ok(filter_record_batch(&partial, &gt(counts, &Int64Array::new_scalar(0))?)?),
+            None => Ok(partial),
+        }
     }
 
     fn group_by(&self, input: &Schema) -> Result<PhysicalGroupBy, SparkError> {
