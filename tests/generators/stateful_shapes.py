@@ -176,6 +176,11 @@ define("aggregates.two_windows_one_watermark", "A", two_windows, ONE_WATERMARK, 
 define("aggregates.before_1970", "AU", lambda e: counts(marked(e), "t"), steps=BEFORE_1970)
 define("aggregates.constant_key", "U", lambda e: counts(marked(e).where("v > 4"), F.lit("x")), steps="a1=1; a2=5; a3=1; restart a9=6")
 define("aggregates.union_of_windows", "A", lambda e: counts(marked(e, 1), window()).union(counts(marked(e.where("v > 4")), window(10))))
+define("aggregates.having_window", "A", lambda e: counts(marked(e), window()).where("second(window.start) % 10 = 0"))
+define("aggregates.exploded", "A", lambda e: counts(marked(e).selectExpr("t", "explode(array_repeat(k, v % 3)) AS x"), "x", window(10)))
+define("aggregates.repartitioned", "U", lambda e: counts(marked(e).repartition(3), "s", window()))
+define("aggregates.time_in_function", "U", lambda e: aggregated(marked(e, 0).groupBy("k"), "max(t)"), steps="a1 b9; c20; a3 d3")
+define("aggregates.watermark_on_window", "A", lambda e: counts(e.select(window()).withWatermark("window", "3 seconds"), "window"))
 define("aggregates.table", "AU", lambda e: counts(marked(e).join(table(e), "k"), "name", window(10)))
 define("aggregates.table_left", "C", lambda e: counts(e.join(table(e), "k", "left"), "name"))
 define("aggregates.table_after", "U", lambda e: counts(e, "k").join(table(e), "k"))
@@ -208,6 +213,7 @@ def by_side(calls: str) -> Query:
 
 for group, calls in FUNCTIONS.items():
     define(f"functions.{group}", "U", by_side(calls))
+    define(f"functions.{group}_of_nulls", "U", by_side(calls), steps="L_1=_ Ra2=_; La3=4 R__=_; restart L_4=_ Rb5=2")
 define("functions.global", "C", lambda e: aggregated(e.where("v > 6").groupBy(), "; ".join(FUNCTIONS[n] for n in ["plain", "collections"])))
 define("functions.window", "A", lambda e: aggregated(marked(e).groupBy(window(10)), "; ".join(FUNCTIONS[n] for n in ["decimal", "percentiles"])))
 
@@ -225,6 +231,10 @@ define("duplicates.within_then_window", "A", lambda e: counts(marked(e).dropDupl
 define("duplicates.after_window", "A", lambda e: counts(marked(e), "k", window()).select("window").dropDuplicates())
 define("duplicates.after_count", "UC", lambda e: counts(e, "k").dropDuplicates(), steps="a1 b2; a20")
 define("duplicates.before_1970", "A", lambda e: marked(e).dropDuplicates(["k", "t"]), steps=BEFORE_1970)
+define("duplicates.time_unused", "A", lambda e: marked(e, 0).dropDuplicates(["k"]).select("k"), steps="a1 b9; c20; d3")
+define("duplicates.within_time_unused", "A", lambda e: marked(e, 2).dropDuplicatesWithinWatermark(["k"]).select("k"), steps="a1 b9; c20; d3 a21")
+define("duplicates.within_null_time", "A", lambda e: marked(e).dropDuplicatesWithinWatermark(["k"]), steps="a_ b1; a2 c_; b20; a21 c_")
+define("duplicates.time_projected_away", "A", lambda e: marked(e, 0).select("k").distinct(), steps="a1 b9; c20; d3")
 define("duplicates.limit", "A", lambda e: e.limit(14))
 define("duplicates.then_limit", "A", lambda e: marked(e).dropDuplicates(["k", "t"]).limit(9).selectExpr("1 AS one"))
 define("duplicates.window_limit", "A", lambda e: counts(marked(e), window()).limit(3).selectExpr("1 AS one"))
@@ -254,6 +264,18 @@ define("joins.filter_before", "A", lambda e: side(e, "l", 2).where("lk <> 'a'").
 define("joins.no_time_selected", "A", lambda e: join("inner", "lk = rk AND lv = rv")(e).select("lk", "rv"))
 define("joins.using", "A", using_join)
 define("joins.three_streams", "A", three_streams)
+define("joins.sql_where", "A", sql(
+    "SELECT l.t, r.v FROM events l, events r WHERE l.k = r.k AND l.k <> 'b' AND r.t BETWEEN l.t AND l.t + INTERVAL 2 SECONDS"
+))
+define("joins.computed_keys", "A", join("left", RANGE.replace("lk = rk", "upper(lk) = upper(rk) AND lv % 2 = bigint(rv) % 2")))
+define("joins.coalesce_key", "A", join("inner", RANGE.replace("lk = rk", "coalesce(lk, 'a') = rk")))
+define("joins.concat_key", "A", join("inner", RANGE.replace("lk = rk", "concat(lk, 'x') = concat(rk, 'x')")))
+define("joins.full_one_bound", "A", join("full", "lk = rk AND lt >= rt - INTERVAL 2 SECONDS"))
+define("joins.full_filter_after", "A", lambda e: join("full", RANGE)(e).where("lv < 7"))
+define("joins.key_filter_after", "A", lambda e: join("left", RANGE)(e).where("lk <> 'a'"))
+define("joins.months", "A", join("inner", "lk = rk AND rt >= lt AND rt <= lt + INTERVAL 1 MONTH"))
+define("joins.or_condition", "A", join("inner", f"{RANGE} AND (lv < 3 AND rv < 5 OR lv > 6 AND rv > 4)"))
+define("joins.table_null_keys", "A", lambda e: counts(marked(e, 0).join(table(e), "k"), window()), steps="a1 _30; a7 c12; _50 a21")
 NULL_KEYS = "L_1 R_2 La1 Ra2; L_30 R_30 Lb4 Rb5; L_3 La12 Ra12; La60 Ra60"
 for kind in KINDS:
     define(f"joins.null_keys_{kind}", "A", join(kind, RANGE, 0, 0), steps=NULL_KEYS)
@@ -266,6 +288,9 @@ define("sessions.no_watermark", "C", lambda e: counts(e, "s", F.session_window("
 define("sessions.no_empty_batches", "A", sessions(lambda: "4 seconds"), NO_EMPTY_BATCHES)
 define("sessions.functions", "A", lambda e: aggregated(marked(e).groupBy("s", F.session_window("t", "2 seconds")), FUNCTIONS["collections"]))
 define("sessions.then_window", "A", lambda e: counts(sessions(lambda: "3 seconds")(e), window(10, F.window_time("session_window"))))
+define("sessions.touching", "A", sessions(lambda: "5 seconds", 0), steps="a0 a5 b0 b5.000001; a10 c10; a15 b10; restart a4 a10 a16; c40")
+define("sessions.double_key", "C", lambda e: counts(e, F.expr(DOUBLE).alias("d"), F.session_window("t", "9 seconds")), steps="a1 b1 c2 _3; a2 c3 _4")
+define("sessions.filter_result", "A", lambda e: sessions(lambda: "4 seconds")(e).where("k <> 'b' AND c0 > 1"))
 define("sessions.sql", "A", sql("SELECT s, session_window.end, avg(v) mean FROM events GROUP BY s, session_window(t, '2 seconds')"))
 
 
