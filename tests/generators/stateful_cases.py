@@ -29,7 +29,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from pyspark.errors import PySparkException
 from server import Andiron
-from stateful_known import KNOWN
+from stateful_known import KNOWN, UNSUPPORTED
 from stateful_shapes import SHAPES, Shape
 
 RECORDED = harness.HERE / "recorded/stateful"
@@ -248,7 +248,11 @@ def comparable(case: Case, line: str) -> str:
 
 
 def difference(expected: Case, actual: Case) -> str | None:
-    """The case up to the first batch that differs in more than KNOWN allows."""
+    """The case up to the first batch that differs in more than stateful_known.py allows."""
+    for cases, feature in UNSUPPORTED.items():
+        if re.search(cases, expected.name) and re.search(rf"refused .*UNSUPPORTED_FEATURE.*{feature}", str(actual.answer)):
+            return None
+
     lines = [f"== {expected.name}"]
     for step, wanted, got in itertools.zip_longest(expected.steps, expected.answer, actual.answer, fillvalue=()):
         lines.append(f"> {step}")

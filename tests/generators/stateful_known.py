@@ -12,7 +12,15 @@ class Known(NamedTuple):
     replacement: str = ""
 
 
+# Cases that Spark runs, and what Andiron's refusal must name.
+UNSUPPORTED = {
+    r"^functions\.sketches": "hll_sketch_agg",
+    r"one_watermark": "statefulOperator.allowMultiple",
+}
+
 KNOWN = [
+    Known("Andiron runs a pivot with given values, which is one aggregation there", r"^refused\.pivot", ".*"),
+    Known("Andiron can sample a stream", r"^refused\.sample", ".*"),
     Known("Spark 3.5 has no name for this operator; Andiron uses that of Spark 4", "session", "defaultName|sessionWindowStateStoreSaveExec"),
     Known(
         "Spark 4 has one text for the output modes that a query does not allow",

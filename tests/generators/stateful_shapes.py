@@ -291,6 +291,9 @@ define("sessions.then_window", "A", lambda e: counts(sessions(lambda: "3 seconds
 define("sessions.touching", "A", sessions(lambda: "5 seconds", 0), steps="a0 a5 b0 b5.000001; a10 c10; a15 b10; restart a4 a10 a16; c40")
 define("sessions.double_key", "C", lambda e: counts(e, F.expr(DOUBLE).alias("d"), F.session_window("t", "9 seconds")), steps="a1 b1 c2 _3; a2 c3 _4")
 define("sessions.filter_result", "A", lambda e: sessions(lambda: "4 seconds")(e).where("k <> 'b' AND c0 > 1"))
+define("sessions.ordered", "AC", lambda e: aggregated(marked(e).groupBy("k", F.session_window("t", "3 seconds")), "min(t); first(t); last(t)"))
+define("sessions.selected_first", "A", lambda e: marked(e).select("k", F.session_window("t", "3 seconds")).groupBy("k", "session_window").count())
+define("sessions.of_windows", "A", lambda e: counts(counts(marked(e), "k", window(2)), "k", F.session_window("window", "5 seconds")))
 define("sessions.sql", "A", sql("SELECT s, session_window.end, avg(v) mean FROM events GROUP BY s, session_window(t, '2 seconds')"))
 
 
