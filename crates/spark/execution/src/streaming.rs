@@ -53,25 +53,60 @@ pub fn event_time_delay<'a>(mut plan: &'a LogicalPlan, mut name: &'a str) -> Opt
         if let Some(watermark) = extension::<Watermark>(plan) {
             return (watermark.column == name).then_some(watermark.delay_ms);
         }
-
-        let index = plan.schema().fields().iter().position(|field| field.name() == name)?;
-        if let Some(node) = aggregate_of(plan) {
-            let keys = grouping_set_to_exprlist(&node.group_expr).ok()?;
-            (plan, name) = (&*node.input, time_column(keys.get(index)?)?);
-            continue;
-        }
-        (plan, name) = match plan {
-            LogicalPlan::Projection(node) => (&*node.input, time_column(node.expr.get(index)?)?),
-            LogicalPlan::Union(node) => {
-                let first = node.inputs.first()?;
-                (&**first, first.schema().fields().get(index)?.name().as_str())
-            }
-            LogicalPlan::Distinct(Distinct::On(_)) => return None,
-            _ => {
-                let has_column = |input: &&LogicalPlan| input.schema().has_column_with_unqualified_name(name);
-                (plan.inputs().into_iter().find(has_column)?, name)
-            }
+        let (input, origin) = origin(plan, name)?;
+        (plan, name) = match origin {
+            Origin::Column(name) => (input, name),
+            Origin::Expr(expr) => (input, time_column(expr)?),
         };
+    }
+}
+
+/// Whether an output column of a stream is the result of `session_window`, under any name.
+pub fn is_session_window<'a>(mut plan: &'a LogicalPlan, mut name: &'a str) -> bool {
+    loop {
+        (plan, name) = match origin(plan, name) {
+            Some((input, Origin::Column(name))) => (input, name),
+            Some((_, Origin::Expr(Expr::ScalarFunction(call)))) => return call.name() == SESSION_WINDOW,
+            _ => return false,
+        };
+    }
+}
+
+/// What an output column is in terms of a node's input.
+enum Origin<'a> {
+    Column(&'a str),
+    Expr(&'a Expr),
+}
+
+impl<'a> Origin<'a> {
+    fn of(expr: &'a Expr) -> Self {
+        match expr {
+            Expr::Column(column) => Self::Column(&column.name),
+            Expr::Alias(alias) => Self::of(&alias.expr),
+            _ => Self::Expr(expr),
+        }
+    }
+}
+
+/// The input of a plan's root from which an output column comes. None for the result of an aggregate function.
+fn origin<'a>(plan: &'a LogicalPlan, name: &'a str) -> Option<(&'a LogicalPlan, Origin<'a>)> {
+    let index = plan.schema().fields().iter().position(|field| field.name() == name)?;
+    if let Some(node) = aggregate_of(plan) {
+        let keys = grouping_set_to_exprlist(&node.group_expr).ok()?;
+        return Some((&node.input, Origin::of(keys.get(index)?)));
+    }
+
+    match plan {
+        LogicalPlan::Projection(node) => Some((&node.input, Origin::of(node.expr.get(index)?))),
+        LogicalPlan::Union(node) => {
+            let first = node.inputs.first()?;
+            Some((first, Origin::Column(first.schema().fields().get(index)?.name())))
+        }
+        LogicalPlan::Distinct(Distinct::On(_)) => None,
+        _ => {
+            let has_column = |input: &&LogicalPlan| input.schema().has_column_with_unqualified_name(name);
+            Some((plan.inputs().into_iter().find(has_column)?, Origin::Column(name)))
+        }
     }
 }
 

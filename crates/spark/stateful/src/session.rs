@@ -10,7 +10,7 @@ use andiron_state::{NEVER, OperatorSpec, Table, TableSpec};
 use andiron_streaming::OutputMode;
 use andiron_streaming::progress::StateOperatorProgress;
 use andiron_values::SparkError;
-use arrow::array::{ArrayRef, AsArray as _, Int64Array, ListArray, RecordBatch, StructArray, UInt64Array};
+use arrow::array::{Array as _, ArrayRef, AsArray as _, Int64Array, ListArray, RecordBatch, StructArray, UInt64Array};
 use arrow::compute::{cast, take_arrays};
 use arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::{HashMap, HashSet};
@@ -82,6 +82,9 @@ impl SessionWindows {
 
     fn bounds(&self, keys: &[ArrayRef]) -> Result<Vec<Bounds>, SparkError> {
         let window = keys[self.window].as_struct();
+        if window.null_count() > 0 {
+            return Err(SparkError::unsupported("grouping a stream by a session window that is null"));
+        }
         let (starts, ends) = (event_times(window.column(0))?, event_times(window.column(1))?);
         Ok(starts.values().iter().copied().zip(ends.values().iter().copied()).collect())
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use andiron_execution::Resolved;
 use andiron_execution::resolved::OutputColumn;
-use andiron_execution::streaming::{Deduplicate, SessionAggregate, plan_of};
+use andiron_execution::streaming::{Deduplicate, SessionAggregate, is_session_window, plan_of};
 use andiron_plan::spec::{self, GroupKind};
 use andiron_values::SparkError;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -16,7 +16,6 @@ use super::hidden::projected;
 use super::names::pretty;
 use super::project::Item;
 use super::scope::{Aggregates, Scope, Typed, column};
-use super::time_windows::is_session_window;
 use super::walk::map_children;
 use super::{Resolver, subqueries, windows};
 
@@ -47,7 +46,7 @@ impl Resolver<'_> {
 
     fn aggregate_list(&self, input: Resolved, aggregate: &spec::Aggregate) -> Result<Resolved, SparkError> {
         let (input, windowed) =
-            self.windowed(input, [&aggregate.grouping, &aggregate.aggregates], &aggregate.grouping)?;
+            self.windowed(input, [&aggregate.grouping, &aggregate.aggregates], &without_ordinals(aggregate))?;
         if let Some([grouping, aggregates]) = windowed {
             return self.aggregate_list(input, &spec::Aggregate { grouping, aggregates, ..aggregate.clone() });
         }
@@ -215,8 +214,7 @@ impl Resolver<'_> {
     ) -> Result<Vec<Item>, SparkError> {
         if aggregate.is_select_list {
             if let spec::Expr::Literal(spec::Literal::Integer(position)) = expression {
-                let index = usize::try_from(*position).ok().and_then(|p| p.checked_sub(1));
-                return match index.and_then(|index| aggregate.aggregates.get(index)) {
+                return match selected(aggregate, *position) {
                     Some(element) => self.items(scope, element),
                     None => Err(SparkError::analysis(
                         "GROUP_BY_POS_OUT_OF_RANGE",
@@ -346,10 +344,31 @@ impl Resolver<'_> {
     }
 }
 
-/// The position of the key that is a session window, if the input is a stream.
+/// The grouping expressions, with each ordinal of SQL replaced by its element of the select list.
+fn without_ordinals(aggregate: &spec::Aggregate) -> Vec<spec::Expr> {
+    let replaced = |key: &spec::Expr| {
+        let element = match key {
+            spec::Expr::Literal(spec::Literal::Integer(position)) if aggregate.is_select_list => {
+                selected(aggregate, *position)
+            }
+            _ => None,
+        };
+        match element.unwrap_or(key) {
+            spec::Expr::Alias { expr, .. } => (**expr).clone(),
+            other => other.clone(),
+        }
+    };
+    aggregate.grouping.iter().map(replaced).collect()
+}
+
+/// The element of the select list at a position, counted from 1.
+fn selected(aggregate: &spec::Aggregate, position: i32) -> Option<&spec::Expr> {
+    aggregate.aggregates.get(usize::try_from(position).ok()?.checked_sub(1)?)
+}
+
+/// The position of the key that is a session window of a stream.
 fn streaming_session_key(input: &Resolved, keys: &[Key]) -> Option<usize> {
-    let is_session = |key: &Expr| input.columns.iter().any(|c| is_session_window(c) && *key == column(&c.internal));
-    keys.iter().position(|(key, _)| is_session(key)).filter(|_| input.is_streaming())
+    keys.iter().position(|(key, _)| key.try_as_col().is_some_and(|key| is_session_window(&input.plan, &key.name)))
 }
 
 fn uses_moments(call: &Expr) -> bool {

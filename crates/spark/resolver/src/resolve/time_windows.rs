@@ -3,7 +3,6 @@
 //! column too.
 
 use andiron_execution::Resolved;
-use andiron_execution::resolved::OutputColumn;
 use andiron_execution::streaming::SESSION_WINDOW;
 use andiron_functions::scalar::calendar;
 use andiron_functions::scalar::kernels::KernelId;
@@ -36,11 +35,6 @@ fn replaced(expr: &spec::Expr, call: &Function) -> spec::Expr {
         spec::Expr::Function(f) if f == call => spec::Expr::attribute([HIDDEN, &f.name.to_lowercase()]),
         other => map_children(other, &|part| replaced(part, call)),
     }
-}
-
-/// Whether a column is the result of `session_window`.
-pub(super) fn is_session_window(column: &OutputColumn) -> bool {
-    column.name == SESSION_WINDOW && column.qualifiers.iter().any(|qualifier| qualifier == HIDDEN)
 }
 
 /// A relation, and the rewritten expressions if it has gained a window column.

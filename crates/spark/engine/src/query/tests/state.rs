@@ -38,8 +38,9 @@ const WINDOWS: &str = "SELECT k, window, struct(count(*), sum(v), avg(v), min(v)
     FROM l GROUP BY k, window(t, '5 seconds')";
 const SESSIONS: &str = "SELECT k, session_window, count(*), avg(v), sort_array(collect_set(v))
     FROM l GROUP BY k, session_window(t, '3 seconds')";
+/// With `=`, null keys would match too, but only in a stream, as in Spark.
 const OUTER_JOIN: &str = "SELECT l.k, l.id, r.k, r.id
-    FROM l FULL JOIN r ON l.k = r.k AND r.t BETWEEN l.t AND l.t + INTERVAL 4 SECONDS";
+    FROM l FULL JOIN r ON l.k <=> r.k AND r.t BETWEEN l.t AND l.t + INTERVAL 4 SECONDS";
 const CHAIN: &str = "SELECT k, window(window, '10 seconds'), sum(n)
     FROM (SELECT k, window, count(*) AS n FROM unique GROUP BY k, window(t, '5 seconds'))
     GROUP BY k, window(window, '10 seconds')";
@@ -275,10 +276,21 @@ async fn aggregations_equal_the_batch_query() {
 
 #[tokio::test]
 async fn session_windows_equal_the_batch_query() {
-    let computed = "SELECT k, session_window, count(*), max(id)
-        FROM l GROUP BY session_window(t, concat(v * 2 - 1, ' seconds')), k";
+    let computed = "SELECT session_window(t, concat(v * 2 - 1, ' seconds')) AS w, k, max(id) FROM l GROUP BY 1, 2";
     assert_equal_to_batch_query(&[shape("append", SESSIONS), shape("complete", SESSIONS), shape("append", computed)])
         .await;
+}
+
+#[tokio::test]
+async fn session_windows_that_are_selected_first_merge_too() {
+    let world = World::with_topics();
+    world.kafka.append("l", 0, events(&mut Random(3), 12, 0));
+    let selected = "SELECT k, w, count(*), avg(v), sort_array(collect_set(v))
+        FROM (SELECT k, v, session_window(t, '3 seconds') AS w FROM l) GROUP BY k, w";
+
+    let (stream, selected) = (Stream::new(&world, "checkpoint"), shape("complete", selected));
+    stream.run(selected, 5).await.unwrap();
+    assert_eq!(stream.result(selected), world.batch_result(shape("complete", SESSIONS)).await);
 }
 
 #[tokio::test]
