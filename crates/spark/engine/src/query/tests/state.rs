@@ -4,6 +4,7 @@
 
 mod changes;
 mod crashes;
+mod stored;
 
 use std::collections::BTreeMap;
 
