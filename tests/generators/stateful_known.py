@@ -15,10 +15,12 @@ class Known(NamedTuple):
 # Cases that Spark runs, and what Andiron's refusal must name.
 UNSUPPORTED = {
     r"^functions\.sketches": "hll_sketch_agg",
+    r"watermark_on_window": "a watermark on a window",
     r"one_watermark": "statefulOperator.allowMultiple",
 }
 
 KNOWN = [
+    Known("Spark pairs rows whose computed keys are null; Andiron does so only in a full outer join", r"^joins\.concat_key", r"(?<= )(_,\S+)? "),
     Known("Andiron runs a pivot with given values, which is one aggregation there", r"^refused\.pivot", ".*"),
     Known("Andiron can sample a stream", r"^refused\.sample", ".*"),
     Known("Spark 3.5 has no name for this operator; Andiron uses that of Spark 4", "session", "defaultName|sessionWindowStateStoreSaveExec"),
