@@ -10,7 +10,7 @@ use datafusion::logical_expr::LogicalPlan;
 use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
 
-use crate::operator::{Context, Operator, Output, event_time_column, event_times, only};
+use crate::operator::{Context, Operator, Output, analysis_error, event_time_column, event_times, only};
 
 pub(crate) struct Deduplication {
     /// The key columns with their indexes.
@@ -37,6 +37,11 @@ impl Deduplication {
         let time = event_time_column(&node.input, usize::MAX)?;
         let expiry = match time {
             Some((_, delay_ms)) if node.within_watermark => Expiry::AfterDelay(delay_ms.saturating_mul(1000)),
+            None if node.within_watermark => {
+                return Err(analysis_error(
+                    "dropDuplicatesWithinWatermark is not supported on streaming DataFrames/DataSets without watermark",
+                ));
+            }
             Some((column, _)) if keys.iter().any(|(key, _)| *key == column) => Expiry::AtEventTime,
             _ => Expiry::Never,
         };
