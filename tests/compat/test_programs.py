@@ -143,6 +143,35 @@ print(seen)
 batch 0 2
 ['one', 'two']
 '''),
+    "listener": ('''
+import queue
+from pyspark.sql import SparkSession, functions as F
+from pyspark.sql.streaming import StreamingQueryListener
+
+spark = SparkSession.builder.master("local").getOrCreate()
+kafka = {"kafka.bootstrap.servers": "localhost:9092"}
+spark.range(3).selectExpr("CAST(id AS STRING) AS value").write.format("kafka").options(**kafka).option("topic", TOPIC).save()
+metrics = queue.Queue()
+
+class Monitor(StreamingQueryListener):
+    def onQueryStarted(self, event):
+        pass
+
+    def onQueryProgress(self, event):
+        metrics.put(event.progress.observedMetrics["input"])
+
+    def onQueryTerminated(self, event):
+        pass
+
+monitor = Monitor()
+spark.streams.addListener(monitor)
+spark.readStream.format("kafka").options(**kafka).option("subscribe", TOPIC).option("startingOffsets", "earliest").load() \\
+    .observe("input", F.count("*").alias("rows")).writeStream.format("noop").trigger(availableNow=True).start().awaitTermination()
+print(metrics.get())
+spark.streams.removeListener(monitor)
+''', '''
+Row(rows=3)
+'''),
     "union_all": ('''
 from functools import reduce
 from pyspark.sql import DataFrame, SparkSession

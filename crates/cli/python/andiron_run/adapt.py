@@ -44,6 +44,12 @@ def adapt(pyspark: ModuleType) -> None:
     readwriter.DataFrameReader.csv = of_lines(readwriter.DataFrameReader.csv)
 
     streaming.DataStreamWriter.foreachBatch = run_here(streaming.DataStreamWriter.foreachBatch)
+    if pyspark.__version__.startswith("3."):
+        from pyspark.sql.connect.streaming.query import StreamingQueryManager
+
+        from andiron_run import listeners
+
+        StreamingQueryManager.addListener = listeners.run_here(StreamingQueryManager.addListener)
 
 
 def run_here(foreach_batch: Callable[..., Any]) -> Callable[..., Any]:

@@ -22,6 +22,7 @@ const BRIDGE: &[(&str, &str)] = &[
     ("andiron_run/errors.py", include_str!("../../python/andiron_run/errors.py")),
     ("andiron_run/foreach_batch.py", include_str!("../../python/andiron_run/foreach_batch.py")),
     ("andiron_run/jvm.py", include_str!("../../python/andiron_run/jvm.py")),
+    ("andiron_run/listeners.py", include_str!("../../python/andiron_run/listeners.py")),
     ("andiron_run/rdd.py", include_str!("../../python/andiron_run/rdd.py")),
     ("andiron_run/session.py", include_str!("../../python/andiron_run/session.py")),
 ];

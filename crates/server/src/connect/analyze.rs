@@ -52,8 +52,8 @@ pub(super) async fn handle(session: &ConnectSession, request: Analyze) -> Result
             AnalyzeResult::IsStreaming(response::IsStreaming { is_streaming })
         }
         Analyze::InputFiles(m) => {
-            session.session.analyze_schema(&relation(session, m.plan)?).await?;
-            AnalyzeResult::InputFiles(response::InputFiles { files: Vec::new() })
+            let files = session.session.input_files(&relation(session, m.plan)?).await?;
+            AnalyzeResult::InputFiles(response::InputFiles { files })
         }
         Analyze::SparkVersion(_) => AnalyzeResult::SparkVersion(response::SparkVersion { version: session.version() }),
         Analyze::DdlParse(m) => {

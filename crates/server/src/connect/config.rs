@@ -35,7 +35,7 @@ pub(super) fn handle(session: &ConnectSession, operation: OpType) -> Result<Conf
         }
         OpType::GetWithDefault(get) => {
             for wanted in get.pairs {
-                let value = session.session.conf().get(&wanted.key).or(wanted.value);
+                let value = set_value(session, &wanted.key).or(wanted.value);
                 pair(wanted.key, value);
             }
         }
@@ -73,11 +73,17 @@ pub(super) fn handle(session: &ConnectSession, operation: OpType) -> Result<Conf
 /// Returns the value of a setting, or its default.
 pub(super) fn value(session: &ConnectSession, key: &str) -> Option<String> {
     let conf = session.session.conf();
-    conf.get(key).or_else(|| match key {
+    set_value(session, key).or_else(|| match key {
         "spark.sql.session.timeZone" => Some(conf.time_zone_name()),
         "spark.sql.warehouse.dir" => Some(session.session.engine().options().warehouse_dir.display().to_string()),
         key => defaults::find(key).and_then(|setting| default(setting, session.is_version_4())).map(str::to_owned),
     })
+}
+
+/// The value that was set under a key, or else under its former name.
+fn set_value(session: &ConnectSession, key: &str) -> Option<String> {
+    let conf = session.session.conf();
+    conf.get(key).or_else(|| conf.get(defaults::former_name(key)?))
 }
 
 fn default(setting: &Setting, is_version_4: bool) -> Option<&'static str> {

@@ -16,6 +16,15 @@ pub(super) fn find(key: &str) -> Option<&'static Setting> {
     SETTINGS.binary_search_by_key(&key, |setting| setting.key).ok().and_then(|at| SETTINGS.get(at))
 }
 
+/// The deprecated key whose value a setting has unless it is set itself.
+pub(super) fn former_name(key: &str) -> Option<&'static str> {
+    match key {
+        "spark.sql.execution.arrow.pyspark.enabled" => Some("spark.sql.execution.arrow.enabled"),
+        "spark.sql.execution.arrow.pyspark.fallback.enabled" => Some("spark.sql.execution.arrow.fallback.enabled"),
+        _ => None,
+    }
+}
+
 const fn both(key: &'static str, default: &'static str) -> Setting {
     Setting { key, default_3: Some(default), default_4: Some(default), is_static: false }
 }
@@ -58,6 +67,7 @@ static SETTINGS: &[Setting] = &[
     both("spark.sql.debug.maxToStringFields", "25"),
     both("spark.sql.defaultCatalog", "spark_catalog"),
     both("spark.sql.execution.arrow.enabled", "false"),
+    both("spark.sql.execution.arrow.fallback.enabled", "true"),
     both("spark.sql.execution.arrow.maxRecordsPerBatch", "10000"),
     both("spark.sql.execution.arrow.pyspark.enabled", "false"),
     both("spark.sql.execution.arrow.pyspark.fallback.enabled", "true"),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use andiron_engine::{CommandOutcome, SparkError};
+use andiron_engine::{CommandOutcome, Observations, SparkError, observed::to_message};
 use andiron_plan::proto::{
     self as proto, execute_plan_response as response, execute_plan_response::ResponseType, expression, plan,
 };
@@ -41,12 +41,28 @@ impl From<Interruption> for ExecutionEnd {
 
 /// Runs an operation to completion.
 pub(super) async fn run(session: Arc<ConnectSession>, operation: Arc<Operation>, plan: plan::OpType) {
-    let result = match execute(&session, &operation, plan).await {
+    let result = match observed(&session, &operation, plan).await {
         Ok(()) => Ok(()),
         Err(ExecutionEnd::Failed(error)) => Err(error),
         Err(ExecutionEnd::Ended) => Err(canceled(&operation.id)),
     };
     operation.finish(result).await;
+}
+
+/// Runs a plan, and then sends the results of its calls of `observe`.
+async fn observed(
+    session: &Arc<ConnectSession>,
+    operation: &Operation,
+    plan: plan::OpType,
+) -> Result<(), ExecutionEnd> {
+    let observations = Observations::default();
+    observations.during(Box::pin(execute(session, operation, plan))).await?;
+
+    let observed_metrics = observations.finish().await?.into_iter().map(to_message).collect::<Result<Vec<_>, _>>()?;
+    if !observed_metrics.is_empty() {
+        operation.push(proto::ExecutePlanResponse { observed_metrics, ..Default::default() }).await?;
+    }
+    Ok(())
 }
 
 async fn execute(session: &Arc<ConnectSession>, operation: &Operation, plan: plan::OpType) -> Result<(), ExecutionEnd> {

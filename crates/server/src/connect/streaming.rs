@@ -155,14 +155,17 @@ pub(super) async fn manager(
             queries.reset_terminated();
             Some(ResultType::ResetTerminated(true))
         }
-        StreamingQueryManagerCommand::AddListener { .. } => {
-            return Err(
-                SparkError::unsupported("listeners that run on the server, as clients before 4.0 add them").into()
-            );
+        StreamingQueryManagerCommand::AddListener { id, payload, python_version } => {
+            session.session.add_listener(id, payload, python_version).await?;
+            Some(ResultType::AddListener(true))
         }
-        StreamingQueryManagerCommand::RemoveListener { .. } => Some(ResultType::RemoveListener(true)),
+        StreamingQueryManagerCommand::RemoveListener { id } => {
+            queries.listeners().remove_worker(id);
+            Some(ResultType::RemoveListener(true))
+        }
         StreamingQueryManagerCommand::ListListeners => {
-            Some(ResultType::ListListeners(manager_result::ListStreamingQueryListenerResult::default()))
+            let listener_ids = queries.listeners().worker_ids();
+            Some(ResultType::ListListeners(manager_result::ListStreamingQueryListenerResult { listener_ids }))
         }
     };
 

@@ -23,6 +23,7 @@ pub use self::table_format::{RowCounts, TableDetails, TableFormat, TargetTable};
 pub use self::write::{DataWriter, WriteInput, count_rows};
 use andiron_execution::Resolved;
 pub use andiron_execution::resolved::SourceRead;
+use andiron_plan::spec::StructType;
 pub use andiron_streaming::OutputMode;
 use andiron_values::SparkError;
 
@@ -114,6 +115,16 @@ pub trait Connector: Debug + Send + Sync {
         ready(Ok(None)).boxed()
     }
 
+    /// The URIs of a table's files. Empty for a table that this connector did not open.
+    fn input_files(&self, _table: &dyn TableProvider) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// The columns as the writer of a table's files declared them, with their user-defined types.
+    fn stored_schema(&self, _table: &dyn TableProvider) -> Option<StructType> {
+        None
+    }
+
     /// The further operations of a connector whose tables have a transaction log.
     fn table_format(&self) -> Option<&dyn TableFormat> {
         None
@@ -152,6 +163,14 @@ impl Connectors {
 
     fn named(self, name: &str) -> Option<&'static dyn Connector> {
         let name = name.to_lowercase();
-        self.iter().find(|connector| connector.name() == name)
+        self.iter().find(|connector| connector.name() == short_name(&name))
     }
+}
+
+/// Spark also takes the package of a file format, such as `org.apache.spark.sql.json`, for its name.
+fn short_name(name: &str) -> &str {
+    const PACKAGES: [&str; 3] =
+        ["org.apache.spark.sql.execution.datasources.", "org.apache.spark.sql.", "com.databricks.spark."];
+    let short = PACKAGES.iter().find_map(|package| name.strip_prefix(package));
+    short.filter(|short| matches!(*short, "avro" | "csv" | "json" | "parquet")).unwrap_or(name)
 }

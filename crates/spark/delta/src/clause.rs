@@ -87,7 +87,7 @@ pub(super) async fn assigned_path(
     };
     let path = &name[(0..name.len()).rev().find(starts_path).ok_or_else(unsupported)?..];
 
-    let columns = rows.schema()?;
+    let columns = rows.schema()?.without_udts();
     let mut parent: &StructType = &columns;
     for part in &path[..path.len() - 1] {
         match schema::field(parent, part).map(|field| &field.data_type) {

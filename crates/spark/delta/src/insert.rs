@@ -26,7 +26,7 @@ pub(super) fn inserted_rows(
         return Err(too_few_columns("data columns", names.len(), rows.columns.len()));
     }
 
-    let source = rows.schema()?;
+    let source = rows.schema()?.without_udts();
     let fits = source.fields.iter().zip(names).all(|(column, name)| {
         &column.name == name
             && table.field(name).is_some_and(|target| has_all_fields(&column.data_type, &target.data_type))

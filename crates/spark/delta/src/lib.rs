@@ -184,7 +184,7 @@ impl Connector for Delta {
         Box::pin(async move {
             let path = request.options.get("path").ok_or_else(path_missing)?;
             let write = options::write(session, path, request)?;
-            if let Some(prepared) = write::prepare(session, &rows.schema()?, &write).await? {
+            if let Some(prepared) = write::prepare(session, &rows.schema()?.without_udts(), &write).await? {
                 prepared.run(WriteInput::new(session, rows).await?).await?;
             }
             if write.txn.is_some() {
@@ -209,6 +209,10 @@ impl Connector for Delta {
         _name: &'a str,
     ) -> Pending<'a, Option<Arc<dyn TableProvider>>> {
         Box::pin(scan::with_file_property(table, property))
+    }
+
+    fn input_files(&self, table: &dyn TableProvider) -> Vec<String> {
+        scan::input_files(table).unwrap_or_default()
     }
 
     fn table_format(&self) -> Option<&dyn TableFormat> {

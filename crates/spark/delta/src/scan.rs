@@ -142,6 +142,20 @@ pub(super) fn reuse(table: &dyn TableProvider) -> bool {
     delta.inspect(|delta| reads::record_resolved(&delta.table)).is_some()
 }
 
+/// The URLs of the files of the table's version; none if it is not a Delta table.
+pub(super) fn input_files(table: &dyn TableProvider) -> Option<Vec<String>> {
+    let table = &(table as &dyn Any).downcast_ref::<Filtered>()?.table;
+    let url = |file: LogicalFileView| {
+        let (path, mut url) = (file.path(), table.table_url().clone());
+        if path.contains(":/") {
+            return Some(path.into_owned());
+        }
+        url.path_segments_mut().ok()?.pop_if_empty().extend(path.split('/'));
+        Some(url.into())
+    };
+    table.snapshot().ok()?.log_data().iter().map(url).collect()
+}
+
 /// The same rows with the URL of their file in the last column; none if the table is not a Delta table.
 pub(super) async fn with_file_property(
     table: &dyn TableProvider,

@@ -76,7 +76,9 @@ impl MicroBatchSink for DeltaSink {
             };
 
             let rows = WriteInput::new(batch.session, batch.rows).await?;
-            let Some(prepared) = prepare_at(batch.session, &self.log, &batch.rows.schema()?, &write).await? else {
+            let Some(prepared) =
+                prepare_at(batch.session, &self.log, &batch.rows.schema()?.without_udts(), &write).await?
+            else {
                 return Ok(None);
             };
             match prepared.run(rows).await? {

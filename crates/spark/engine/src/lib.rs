@@ -7,12 +7,14 @@ mod connectors;
 #[cfg(test)]
 mod golden;
 pub mod ipc;
+pub mod observed;
 pub mod query;
 mod query_manager;
 mod session;
 #[cfg(test)]
 mod tests;
 
+pub use andiron_execution::physical::observe::Observations;
 pub use andiron_execution::resolved::{BatchStream, OutputColumn, Resolved, StreamingSource};
 pub use andiron_resolver::show::ExplainMode;
 pub use andiron_values::{Exception, Options, SparkError, conf};

@@ -9,10 +9,12 @@ use std::sync::Arc;
 use andiron_connectors::connector::ConnectorSession;
 use andiron_execution::resolved::BatchStream;
 use andiron_plan::spec::{Command, Relation, StructType};
+use andiron_python::WorkerSetup;
 use andiron_resolver::ResolverSession;
 use andiron_resolver::show::{self, ExplainMode};
 use andiron_values::{SparkError, types};
 use arrow::datatypes::SchemaRef;
+use bytes::Bytes;
 use futures::StreamExt;
 
 pub use self::engine::{Engine, EngineOptions};
@@ -69,9 +71,32 @@ impl Session {
         &self.queries
     }
 
+    /// Adds a pickled listener that runs on the server, as those of PySpark 3.5 do.
+    pub async fn add_listener(&self, id: &str, listener: &Bytes, python_version: &str) -> Result<(), SparkError> {
+        self.queries.listeners().add_worker(id, self.worker_setup(listener, python_version)?).await
+    }
+
+    /// The setup of a Python worker that connects to this session.
+    pub(crate) fn worker_setup(&self, command: &Bytes, python_version: &str) -> Result<WorkerSetup, SparkError> {
+        let connect_url = self.engine.connect_url();
+        Ok(WorkerSetup {
+            connect_url: connect_url
+                .ok_or_else(|| SparkError::unsupported("a Python worker without a Spark Connect listener"))?,
+            user: self.user().to_owned(),
+            session_id: self.id().to_owned(),
+            python_version: python_version.to_owned(),
+            command: command.clone(),
+        })
+    }
+
     /// Whether a relation reads a stream.
     pub async fn is_streaming(&self, relation: &Relation) -> Result<bool, SparkError> {
         Ok(self.resolve(relation).await?.is_streaming())
+    }
+
+    /// The URIs of the files that a relation reads.
+    pub async fn input_files(&self, relation: &Relation) -> Result<Vec<String>, SparkError> {
+        andiron_resolver::bindings::input_files(self.connectors(), &self.resolve(relation).await?.plan)
     }
 
     /// The output of `printSchema`.

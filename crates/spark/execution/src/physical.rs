@@ -8,6 +8,7 @@ mod held;
 mod join;
 pub mod layout;
 mod memory_table;
+pub mod observe;
 mod order;
 mod per_partition;
 mod sort;

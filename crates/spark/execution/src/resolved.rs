@@ -6,7 +6,7 @@ use std::any::Any;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use andiron_plan::spec::{StructField, StructType};
+use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_values::{Options, SparkError, types};
 use arrow::array::RecordBatch;
 use arrow::datatypes::{Field, Schema, SchemaRef};
@@ -37,6 +37,24 @@ pub struct OutputColumn {
     pub metadata: andiron_plan::types::Metadata,
     /// The fields of an interval, which its Arrow type does not hold.
     pub interval_fields: Option<types::IntervalFields>,
+    /// The column's type, if that is or contains a user-defined type. The plan has only their SQL types.
+    pub udt: Option<Arc<SparkType>>,
+}
+
+impl OutputColumn {
+    /// The type as Spark shows it, given the column's field in the plan.
+    pub fn spark_type(&self, field: &Field) -> Result<SparkType, SparkError> {
+        let data_type = types::with_interval_fields(types::from_arrow(field)?, self.interval_fields);
+        Ok(match &self.udt {
+            Some(declared) => data_type.with_udts_of(declared),
+            None => data_type,
+        })
+    }
+}
+
+/// The value of [`OutputColumn::udt`] for a column of this type.
+pub fn udt_of(data_type: &SparkType) -> Option<Arc<SparkType>> {
+    data_type.has_udt().then(|| Arc::new(data_type.clone()))
 }
 
 /// A relation that can be run, or whose streaming sources can be bounded and then run.
@@ -54,7 +72,7 @@ impl Resolved {
         let fields = self.plan.schema().fields().iter().zip(&self.columns).map(|(field, column)| {
             Ok(StructField {
                 name: column.name.clone(),
-                data_type: types::with_interval_fields(types::from_arrow(field)?, column.interval_fields),
+                data_type: column.spark_type(field)?,
                 nullable: field.is_nullable(),
                 metadata: column.metadata.clone(),
             })

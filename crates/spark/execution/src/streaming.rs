@@ -128,7 +128,7 @@ fn time_column(expr: &Expr) -> Option<&str> {
     }
 }
 
-fn only_input(mut inputs: Vec<LogicalPlan>) -> Result<LogicalPlan> {
+pub(crate) fn only_input(mut inputs: Vec<LogicalPlan>) -> Result<LogicalPlan> {
     inputs.pop().ok_or_else(|| internal_datafusion_err!("a streaming operator has no input"))
 }
 

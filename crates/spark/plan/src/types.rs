@@ -3,6 +3,7 @@
 pub(crate) mod ddl;
 mod json;
 mod text;
+mod udt;
 
 pub use ddl::{from_ddl, schema_from_ddl};
 pub use json::{from_json, schema_from_json, schema_from_text, to_json};

@@ -10,7 +10,7 @@ mod worker;
 
 pub use scalar::{PythonFunction, PythonSpec};
 pub use user_code::UserCode;
-pub use worker::{BatchWorker, WorkerSetup};
+pub use worker::{BatchWorker, ListenerWorker, WorkerSetup};
 
 #[cfg(test)]
 mod tests;

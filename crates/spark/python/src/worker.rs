@@ -1,4 +1,6 @@
-//! The worker process of a foreachBatch query.
+//! The worker process of a foreachBatch query. That of a streaming listener starts in the same way.
+
+mod listener;
 
 use std::ffi::OsString;
 use std::io::Write as _;
@@ -15,12 +17,13 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::process::{Child, Command};
 
 use super::wire::{Response, read_response, read_text, write_bytes, write_text};
+pub use listener::ListenerWorker;
 
 /// Runs PySpark's worker with its own `print` calls silenced; the output of the user's function is kept. An uncaught
 /// exception is written after a NUL byte, so that it can be reported as the query's error and is not forwarded.
 const LAUNCH: &str = "import runpy, sys, traceback
 sys.excepthook = lambda *error: sys.stderr.write('\\0' + ''.join(traceback.format_exception(*error)))
-module = 'pyspark.sql.connect.streaming.worker.foreach_batch_worker'
+module = 'pyspark.sql.connect.streaming.worker.' + sys.argv.pop()
 runpy.run_module(module, {'print': lambda *text, **options: None}, '__main__', True)";
 
 /// Prints the installed PySpark's version and folder without the cost of importing it.
@@ -113,21 +116,31 @@ impl BatchWorker {
     }
 
     pub(super) async fn start_with(python: OsString, setup: WorkerSetup) -> Result<Self, SparkError> {
+        Self::start_module(python, "foreach_batch_worker", setup).await
+    }
+
+    async fn start_module(python: OsString, module: &str, setup: WorkerSetup) -> Result<Self, SparkError> {
         let (version, folder) = probe(&python).await?;
         let limit = Duration::from_secs(WORKER_START_SECONDS_MAX);
-        tokio::time::timeout(limit, Self::launch(python, &version, &folder, setup))
+        tokio::time::timeout(limit, Self::launch(python, module, &version, &folder, setup))
             .await
             .map_err(|_| start_error(format!("the Python worker is not ready after {WORKER_START_SECONDS_MAX} s")))?
     }
 
-    async fn launch(python: OsString, version: &str, folder: &str, setup: WorkerSetup) -> Result<Self, SparkError> {
+    async fn launch(
+        python: OsString,
+        module: &str,
+        version: &str,
+        folder: &str,
+        setup: WorkerSetup,
+    ) -> Result<Self, SparkError> {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
         let port = listener.local_addr()?.port();
         let secret = format!("{}{}", uuid::Uuid::new_v4().simple(), uuid::Uuid::new_v4().simple());
 
         let mut command = Command::new(&python);
         command
-            .args(["-c", LAUNCH])
+            .args(["-c", LAUNCH, module])
             .env("PYTHON_WORKER_FACTORY_PORT", port.to_string())
             .env("PYTHON_WORKER_FACTORY_SECRET", &secret)
             .env_remove("PYTHON_WORKER_FACTORY_SOCK_PATH")

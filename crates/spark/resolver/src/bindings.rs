@@ -2,7 +2,7 @@
 //! columns that it was resolved with and, like Spark's, reads the rows that its tables have when it runs.
 
 use std::any::Any;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use andiron_values::conf::Settings;
 use andiron_values::{SparkError, types};
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session as PlanSession, TableProvider};
-use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
 use datafusion::common::{Column, Result as DataFusionResult};
 use datafusion::datasource::{TableType, provider_as_source, source_as_provider};
 use datafusion::logical_expr::{
@@ -185,6 +185,27 @@ impl TableProvider for BoundTable {
     }
 
     table_scan!(planned);
+}
+
+/// The connector's own table, which a stored plan has wrapped.
+pub(crate) fn opened(table: &Arc<dyn TableProvider>) -> Arc<dyn TableProvider> {
+    match (&**table as &dyn Any).downcast_ref::<BoundTable>() {
+        Some(bound) => Arc::clone(&bound.opened.lock().table),
+        None => Arc::clone(table),
+    }
+}
+
+/// The sorted URIs of the files that a plan reads.
+pub fn input_files(connectors: Connectors, plan: &LogicalPlan) -> Result<Vec<String>, SparkError> {
+    let mut files = BTreeSet::new();
+    plan.apply(|node| {
+        if let LogicalPlan::TableScan(scan) = node {
+            let table = opened(&source_as_provider(&scan.source)?);
+            files.extend(connectors.iter().flat_map(|connector| connector.input_files(&*table)));
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(Vec::from_iter(files))
 }
 
 /// Appends a file property as the last column, under a `name` that no column has yet. `None` if the table has no files.

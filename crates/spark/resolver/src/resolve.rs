@@ -16,6 +16,7 @@ mod joins;
 mod missing_values;
 mod named;
 mod names;
+mod observe;
 mod operands;
 mod pivot;
 mod project;
@@ -28,7 +29,9 @@ mod sorting;
 mod statistics;
 mod subqueries;
 mod time_windows;
+mod to_schema;
 mod typed_names;
+mod udts;
 mod walk;
 mod watermarks;
 mod windows;
@@ -183,6 +186,10 @@ impl<'a> Resolver<'a> {
             let size_before = self.size.get();
             let (mut resolved, hidden) = match (node, node.input()) {
                 (Node::Join(join), _) => self.join(join, names, depth).boxed().await?,
+                (Node::CollectMetrics { input, name, metrics }, _) => {
+                    let (input, hidden) = self.with_hidden(input, names, depth).await?;
+                    (self.observe(input, name, metrics, relation.plan_id)?, Hidden { aggregated: None, ..hidden })
+                }
                 (_, Some(below)) => {
                     let (input, hidden) = self.with_hidden(below, names, depth).await?;
                     self.over_input(node, input, hidden, names, depth).await?

@@ -4,6 +4,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use andiron_execution::physical::observe::CollectMetrics;
 use andiron_execution::streaming::{Deduplicate, event_time_delay, extension};
 use andiron_functions::scalar::effects::has_subquery;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _};
@@ -41,6 +42,7 @@ fn pruned(plan: LogicalPlan, needed: &HashSet<Column>) -> Result<LogicalPlan> {
             let is_expiry = |column: &Column| node.within_watermark && event_time_delay(&plan, &column.name).is_some();
             plan.schema().columns().into_iter().filter(|column| needed.contains(column) || is_expiry(column)).collect()
         }
+        _ if extension::<CollectMetrics>(&plan).is_some() => needed.clone(),
         LogicalPlan::Aggregate(_) => HashSet::new(),
         LogicalPlan::Filter(_) | LogicalPlan::Join(_) | LogicalPlan::Limit(_) | LogicalPlan::Unnest(_) => {
             needed.clone()

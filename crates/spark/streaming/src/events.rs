@@ -8,6 +8,8 @@ use crate::time::iso_utc;
 /// Listener bus event types, with Spark Connect's numeric values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EventKind {
+    /// The query started. A client gets this event in the response to `start()`, not on the bus.
+    Started = 0,
     /// A progress update for a trigger.
     Progress = 1,
     /// The query terminated.
@@ -24,11 +26,10 @@ pub struct Event {
     pub json: String,
 }
 
-/// The query-started event. If a listener is registered, it is returned in the response to `start()`, not sent on the
-/// bus.
 #[must_use]
-pub fn started(id: &str, run_id: &str, name: Option<&str>, now: i64) -> String {
-    json!({"id": id, "runId": run_id, "name": name, "timestamp": iso_utc(now), "jobTags": []}).to_string()
+pub fn started(id: &str, run_id: &str, name: Option<&str>, now: i64) -> Event {
+    let value = json!({"id": id, "runId": run_id, "name": name, "timestamp": iso_utc(now), "jobTags": []});
+    Event { kind: EventKind::Started, json: value.to_string() }
 }
 
 #[must_use]

@@ -24,6 +24,8 @@ pub struct Progress {
     pub state_operators: Vec<StateOperatorProgress>,
     pub sources: Vec<SourceProgress>,
     pub sink: SinkProgress,
+    /// The name of each `observe`, and its metrics as a JSON object.
+    pub observed_metrics: Vec<(String, String)>,
 }
 
 /// One stateful operator's progress in a trigger.
@@ -88,8 +90,8 @@ pub fn rows_per_second(rows: i64, elapsed_ms: Option<i64>) -> f64 {
     }
 }
 
-/// Embeds an offset as JSON if it parses (a Kafka offset is an object), otherwise as a string.
-fn offset(text: Option<&String>) -> Value {
+/// Embeds a text as JSON if it parses (a Kafka offset is an object), otherwise as a string.
+fn embedded(text: Option<&String>) -> Value {
     text.map_or(Value::Null, |t| serde_json::from_str(t).unwrap_or_else(|_| Value::String(t.clone())))
 }
 
@@ -120,7 +122,7 @@ impl Progress {
             "stateOperators": self.state_operators.iter().map(StateOperatorProgress::to_value).collect::<Value>(),
             "sources": self.sources.iter().map(SourceProgress::to_value).collect::<Value>(),
             "sink": {"description": self.sink.description, "numOutputRows": self.sink.num_output_rows},
-            "observedMetrics": {},
+            "observedMetrics": self.observed_metrics.iter().map(|(name, row)| (name, embedded(Some(row)))).collect::<Value>(),
         })
     }
 
@@ -155,9 +157,9 @@ impl SourceProgress {
     fn to_value(&self) -> Value {
         json!({
             "description": self.description,
-            "startOffset": offset(self.start_offset.as_ref()),
-            "endOffset": offset(self.end_offset.as_ref()),
-            "latestOffset": offset(self.latest_offset.as_ref()),
+            "startOffset": embedded(self.start_offset.as_ref()),
+            "endOffset": embedded(self.end_offset.as_ref()),
+            "latestOffset": embedded(self.latest_offset.as_ref()),
             "numInputRows": self.num_input_rows,
             "inputRowsPerSecond": self.input_rows_per_second,
             "processedRowsPerSecond": self.processed_rows_per_second,

@@ -100,6 +100,12 @@ pub const ENDED_QUERIES_MAX: usize = 100;
 /// The events queued for a streaming listener before events are dropped.
 pub const LISTENER_EVENTS_MAX: usize = 1_000;
 
+/// The listeners of one session that run on the server, each in a Python process.
+pub const SESSION_LISTENERS_MAX: usize = 32;
+
+/// How long the worker of a removed listener may take for the events that it has not handled yet.
+pub const LISTENER_CLOSE_SECONDS_MAX: u64 = 60;
+
 /// The size of one query's memory sink.
 pub const MEMORY_SINK_BYTES_MAX: usize = 1 << 30;
 

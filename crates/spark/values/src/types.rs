@@ -4,6 +4,7 @@
 //! need not be copied. The `Utf8` and `LargeUtf8` results of DataFusion's functions are strings too. Timestamps are
 //! microseconds in UTC.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
@@ -187,8 +188,8 @@ pub fn under_names(batch: &RecordBatch, names: &Schema) -> Result<RecordBatch, S
     Ok(RecordBatch::try_new_with_options(schema, batch.columns().to_vec(), &options)?)
 }
 
-/// The Arrow schema that Spark's clients expect: `Utf8` and `Binary` instead of views, and timestamps in the session
-/// time zone.
+/// The Arrow schema that Spark's clients expect: `Utf8` and `Binary` instead of views, timestamps in the session
+/// time zone, and distinct names within a struct.
 pub fn client_schema(engine: &Schema, time_zone: &str) -> SchemaRef {
     let fields = engine.fields().iter().map(|f| client_field(f, time_zone));
     Arc::new(Schema::new(fields.collect::<Vec<_>>()))
@@ -217,10 +218,24 @@ fn client_type(data_type: &DataType, time_zone: &str) -> DataType {
         | DataType::ListView(f)
         | DataType::LargeListView(f)
         | DataType::FixedSizeList(f, _) => DataType::List(client_field(f, time_zone)),
-        DataType::Struct(fields) => DataType::Struct(fields.iter().map(|f| client_field(f, time_zone)).collect()),
+        DataType::Struct(fields) => {
+            DataType::Struct(numbered_duplicates(fields.iter().map(|f| client_field(f, time_zone)).collect()))
+        }
         DataType::Map(f, sorted) => DataType::Map(client_field(f, time_zone), *sorted),
         other => other.clone(),
     }
+}
+
+/// Renames the fields that share a name `x` to `x_0`, `x_1` and so on.
+fn numbered_duplicates(fields: Fields) -> Fields {
+    let mut last_numbers: HashMap<&str, usize> = HashMap::new();
+    let numbers: Vec<usize> =
+        fields.iter().map(|f| *last_numbers.entry(f.name()).and_modify(|last| *last += 1).or_default()).collect();
+    let renamed = fields.iter().zip(numbers).map(|(field, number)| match last_numbers[field.name().as_str()] {
+        0 => Arc::clone(field),
+        _ => Arc::new(field.as_ref().clone().with_name(format!("{}_{number}", field.name()))),
+    });
+    renamed.collect()
 }
 
 /// Casts a batch's columns to the types of [`client_schema`].

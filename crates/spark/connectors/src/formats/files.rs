@@ -36,6 +36,7 @@ use self::scan::FileTable;
 pub use self::sink::committed_files;
 pub use self::text::Text;
 use andiron_execution::Resolved;
+use andiron_plan::spec::StructType;
 use andiron_values::SparkError;
 
 use crate::connector::{
@@ -98,6 +99,20 @@ impl Connector for Files {
             let files = table.downcast_ref::<parquet::ParquetTable>();
             Ok(files.map(|files| Arc::new(files.with_property(property, name)) as _))
         })
+    }
+
+    fn input_files(&self, table: &dyn TableProvider) -> Vec<String> {
+        let table: &dyn Any = table;
+        let uri = |file: &scan::TableFile| file.file.location.uri();
+        match (table.downcast_ref::<FileTable>(), table.downcast_ref::<parquet::ParquetTable>()) {
+            (Some(table), _) => table.files.iter().map(|file| uri(file)).collect(),
+            (_, Some(table)) => table.files.iter().map(uri).collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    fn stored_schema(&self, table: &dyn TableProvider) -> Option<StructType> {
+        (table as &dyn Any).downcast_ref::<parquet::ParquetTable>()?.stored_schema.clone()
     }
 
     fn table<'a>(

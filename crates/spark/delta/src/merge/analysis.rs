@@ -148,7 +148,7 @@ impl Analyzer<'_> {
     /// Expands a star to the table's columns. With schema evolution it expands to the source's columns, and in an
     /// UPDATE to each of their fields, so that fields that the source lacks keep their values.
     async fn star_items(&self, action: Action, clause_name: &str) -> Result<Vec<SetItem>, SparkError> {
-        let source = self.source.schema()?;
+        let source = self.source.schema()?.without_udts();
         let column = |field: &StructField| vec![field.name.clone()];
         let paths: Vec<Vec<String>> = match (self.evolves, action) {
             (true, Action::Update) => leaves(&source),
@@ -201,7 +201,7 @@ impl Analyzer<'_> {
         let with_source = clauses.iter().filter(|clause| clause.when != When::NotMatchedBySource);
         let paths: Vec<&[String]> =
             with_source.flat_map(|clause| &clause.items).map(|item| item.path.as_slice()).collect();
-        let mut assigned = schema::stored(&assigned_fields(&self.source.schema()?, &paths));
+        let mut assigned = schema::stored(&assigned_fields(&self.source.schema()?.without_udts(), &paths));
         mapping::strip_metadata(&mut assigned, false);
         schema::check_names(&assigned)?;
 

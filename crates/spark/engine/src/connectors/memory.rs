@@ -107,7 +107,10 @@ impl MemorySink {
         let reservation = consumer.register(&runtime.memory_pool);
         let sink_table =
             Arc::new(SinkTable { schema: Arc::new(Schema::new(fields)), batches: RwLock::default(), reservation });
-        let view = session.table(Arc::clone(&sink_table) as Arc<dyn TableProvider>, &names)?;
+        let mut view = session.table(Arc::clone(&sink_table) as Arc<dyn TableProvider>, &names)?;
+        for (column, original) in view.columns.iter_mut().zip(&rows.columns) {
+            column.udt.clone_from(&original.udt);
+        }
         session.replace_view(&start.query_name, view)?;
         Ok(Self { table: sink_table, mode })
     }

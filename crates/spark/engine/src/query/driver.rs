@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use andiron_connectors::checkpoint::CheckpointStore;
 use andiron_connectors::connector::{Batch, BoundedRows, MicroBatchSink, MicroBatchSource};
+use andiron_execution::physical::observe::Observations;
 use andiron_execution::resolved::{Resolved, StreamingSource};
 use andiron_resolver::{ResolverSession, bindings};
 use andiron_stateful::StatefulQuery;
@@ -24,8 +25,8 @@ use datafusion::catalog::TableProvider;
 use datafusion::datasource::empty::EmptyTable;
 
 use super::progress::{BatchStats, ProgressReporter};
-use crate::Session;
 use crate::query_manager::StreamingQuery;
+use crate::{Session, observed};
 
 /// A streaming leaf of the plan and the source that reads its rows.
 pub(super) struct PlannedSource {
@@ -244,6 +245,7 @@ impl Driver {
             input_rows,
             sink,
             state: self.state.idle_summary(),
+            observed_metrics: Vec::new(),
         });
         let sources = self.sources.iter().map(|planned| &*planned.source as &dyn MicroBatchSource);
         self.progress.finish_trigger(machine.batch(), sources, None);
@@ -304,16 +306,20 @@ impl Driver {
         let rows =
             self.progress.time("queryPlanning", bindings::current(&self.start_session, &self.rows, false)).await?;
         self.query.set_explain(rows.plan.display_indent().to_string());
+        let observations = Observations::default();
+        let rows = Resolved { plan: observations.attached_to(rows.plan)?, columns: rows.columns };
         let rows = self.progress.time("addBatch", self.state.run(rows, now_ms, with_rows)).await?;
 
         let request = Batch { id: batch, again, rows: &rows, session: &self.start_session, query_id: self.query.id() };
         let written = self.progress.time("addBatch", self.sink.add_batch(&request)).await?;
+        let to_json = |observation| observed::to_json(observation, self.start_session.conf());
+        let observed_metrics = observations.finish().await?.into_iter().map(to_json).collect::<Result<_, _>>()?;
         let state = self.progress.time("addBatch", self.state.commit()).await?;
 
         let needs_another_batch = state.needs_another_batch;
         let input_rows = counters.iter().map(|counted| counted.as_ref().map_or(0, |counted| counted())).collect();
         let sink = SinkProgress { description: self.sink.description(), num_output_rows: written.unwrap_or(-1) };
-        self.progress.record_batch(BatchStats { start, end, input_rows, sink, state });
+        self.progress.record_batch(BatchStats { start, end, input_rows, sink, state, observed_metrics });
         Ok(needs_another_batch)
     }
 }

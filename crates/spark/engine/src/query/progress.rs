@@ -24,6 +24,7 @@ pub(super) struct BatchStats {
     pub input_rows: Vec<i64>,
     pub sink: SinkProgress,
     pub state: BatchSummary,
+    pub observed_metrics: Vec<(String, String)>,
 }
 
 /// Collects the measurements of the current trigger.
@@ -129,7 +130,7 @@ impl ProgressReporter {
         let since_last_ms =
             self.last_trigger_ms.replace(self.trigger_start_ms).map(|last| self.trigger_start_ms - last);
 
-        let BatchStats { start, end, input_rows, sink, state } = std::mem::take(&mut self.stats);
+        let BatchStats { start, end, input_rows, sink, state, observed_metrics } = std::mem::take(&mut self.stats);
         let sources =
             sources.zip(start).zip(end).zip(input_rows).map(|(((source, start), end), rows)| SourceProgress {
                 description: source.description(),
@@ -153,6 +154,7 @@ impl ProgressReporter {
             state_operators: state.operators,
             sources: sources.collect(),
             sink,
+            observed_metrics,
         };
 
         if let Some(listeners) = listeners.filter(|listeners| listeners.is_open()) {

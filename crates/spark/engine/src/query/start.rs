@@ -40,11 +40,10 @@ pub(crate) async fn start_resolved(
 ) -> Result<Started, SparkError> {
     let driver = prepare(session, start, rows).await?;
     let query = Arc::clone(&driver.query);
-    let event_json = session
-        .queries()
-        .listeners()
-        .is_open()
-        .then(|| events::started(query.id(), query.run_id(), query.name(), now_ms()));
+    let (listeners, event) =
+        (session.queries().listeners(), events::started(query.id(), query.run_id(), query.name(), now_ms()));
+    let event_json = listeners.is_open().then(|| event.json.clone());
+    listeners.post(event);
 
     let (watched, session) = (Arc::clone(&query), Arc::downgrade(session));
     tokio::spawn(async move {

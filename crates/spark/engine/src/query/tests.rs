@@ -77,6 +77,7 @@ fn kafka(options: &[(&str, &str)]) -> Resolved {
     let plan = LogicalPlanBuilder::scan("s", provider_as_source(table), None).unwrap().build().unwrap();
     let columns = schema.fields().iter().map(|field| OutputColumn {
         interval_fields: None,
+        udt: None,
         name: field.name().clone(),
         internal: field.name().clone(),
         qualifiers: Vec::new(),

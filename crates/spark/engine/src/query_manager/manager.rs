@@ -80,7 +80,7 @@ impl QueryManager {
         for query in active {
             query.stop().await;
         }
-        self.listeners.remove();
+        self.listeners.clear();
     }
 
     /// Adds a query. Fails if its name is in use or the session has reached its limit.

@@ -20,6 +20,7 @@ use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Pla
 use datafusion::physical_planner::{DefaultPhysicalPlanner, ExtensionPlanner, PhysicalPlanner};
 
 use super::concatenate::ConcatenateExec;
+use super::observe::MetricsPlanner;
 use super::sort::sorted;
 use crate::streaming::WatermarkPlanner;
 
@@ -128,8 +129,11 @@ impl QueryPlanner for Planner {
         plan: &LogicalPlan,
         session: &dyn Session,
     ) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
-        let planner =
-            DefaultPhysicalPlanner::with_extension_planners(vec![Arc::new(LayoutPlanner), Arc::new(WatermarkPlanner)]);
+        let planner = DefaultPhysicalPlanner::with_extension_planners(vec![
+            Arc::new(LayoutPlanner),
+            Arc::new(WatermarkPlanner),
+            Arc::new(MetricsPlanner),
+        ]);
         let plan = &crate::optimizer::lowered(plan.clone())?;
         super::batch_size::bound_batches(planner.create_physical_plan(plan, session).await?, session).await
     }

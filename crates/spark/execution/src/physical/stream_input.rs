@@ -4,6 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use arrow::datatypes::SchemaRef;
+use datafusion::catalog::TableProvider;
+use datafusion::catalog::streaming::StreamingTable;
 use datafusion::common::{DataFusionError, Result as DataFusionResult};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::ExecutionPlan;
@@ -19,9 +21,15 @@ pub(super) struct StreamInput {
 
 impl StreamInput {
     pub(super) fn plan(rows: SendableRecordBatchStream) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
-        let schema = rows.schema();
-        let partition = Arc::new(Self { schema: Arc::clone(&schema), rows: Mutex::new(Some(rows)) });
-        Ok(Arc::new(StreamingTableExec::try_new(schema, vec![partition], None, Vec::new(), false, None)?))
+        Ok(Arc::new(StreamingTableExec::try_new(rows.schema(), Self::partitions(rows), None, Vec::new(), false, None)?))
+    }
+
+    pub(super) fn table(rows: SendableRecordBatchStream) -> DataFusionResult<Arc<dyn TableProvider>> {
+        Ok(Arc::new(StreamingTable::try_new(rows.schema(), Self::partitions(rows))?))
+    }
+
+    fn partitions(rows: SendableRecordBatchStream) -> Vec<Arc<dyn PartitionStream>> {
+        vec![Arc::new(Self { schema: rows.schema(), rows: Mutex::new(Some(rows)) })]
     }
 }
 

@@ -107,6 +107,16 @@ pub fn is_up_cast(from: &DataType, to: &DataType) -> bool {
     }
 }
 
+/// Whether the ANSI policy for store assignments allows the cast. Nested types must be equal.
+pub fn is_store_assignment(from: &DataType, to: &DataType) -> bool {
+    use DataType::{Date32, Duration, Null, Timestamp};
+    match (from, to) {
+        (Null, _) | (Date32 | Timestamp(..), Date32 | Timestamp(..)) | (Duration(_), Duration(_)) => true,
+        _ if is_text(to) => !from.is_nested(),
+        _ => from == to || (from.is_numeric() && to.is_numeric()),
+    }
+}
+
 /// Fails if Spark does not allow the cast in this mode.
 pub fn check_cast(from: &DataType, to: &DataType, ansi: bool, is_try: bool) -> Result<(), SparkError> {
     if can_cast(from, to) && (!ansi || is_ansi_cast(from, to)) {

@@ -328,16 +328,19 @@ fn streaming_query_manager(
         }) => StreamingQueryManagerCommand::AwaitAnyTermination { timeout_ms: *timeout_ms },
         Method::ResetTerminated(_) => StreamingQueryManagerCommand::ResetTerminated,
         Method::AddListener(proto::streaming_query_manager_command::StreamingQueryListenerCommand {
-            listener_payload,
+            listener_payload: _,
             python_listener_payload,
             id,
-        }) => StreamingQueryManagerCommand::AddListener {
-            id: id.clone(),
-            payload: match python_listener_payload {
-                Some(python) => python.command.clone(),
-                None => listener_payload.clone(),
-            },
-        },
+        }) => {
+            let python = python_listener_payload
+                .as_ref()
+                .ok_or_else(|| PlanError::unsupported("a listener that needs a JVM"))?;
+            StreamingQueryManagerCommand::AddListener {
+                id: id.clone(),
+                payload: python.command.clone(),
+                python_version: python.python_ver.clone(),
+            }
+        }
         Method::RemoveListener(proto::streaming_query_manager_command::StreamingQueryListenerCommand {
             listener_payload: _,
             python_listener_payload: _,

@@ -224,6 +224,8 @@ pub enum StreamingQueryManagerCommand {
         id: String,
         /// The pickled listener.
         payload: Bytes,
+        /// A version such as `3.11`.
+        python_version: String,
     },
     RemoveListener {
         id: String,

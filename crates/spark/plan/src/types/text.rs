@@ -91,7 +91,6 @@ fn tree_type_name(data_type: &DataType) -> String {
         DataType::Array { .. } => "array".to_owned(),
         DataType::Map { .. } => "map".to_owned(),
         DataType::Struct(_) => "struct".to_owned(),
-        DataType::Udt(_) => "udt".to_owned(),
         other => type_name(other),
     }
 }
@@ -144,7 +143,7 @@ fn compact(data_type: &DataType, fields_max: usize) -> String {
             format!("struct<{}>", fields.join(","))
         }
         DataType::Variant => "variant".to_owned(),
-        DataType::Udt(_) => "udt".to_owned(),
+        DataType::Udt(udt) => udt.name(),
     }
 }
 

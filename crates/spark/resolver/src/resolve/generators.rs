@@ -185,6 +185,16 @@ pub(super) fn unnested(
         .build()?)
 }
 
+/// The types of a generator's columns.
+fn generated_types(scope: &Scope<'_>, expr: &spec::Expr) -> Result<Vec<DataType>, SparkError> {
+    let Some((call, _)) = generator(expr) else { return Ok(Vec::new()) };
+    let Generated { list, are_fields, .. } = scope.generated(call)?;
+    Ok(match element_of(&list.data_type) {
+        DataType::Struct(fields) if are_fields => fields.iter().map(|field| field.data_type().clone()).collect(),
+        element => vec![element],
+    })
+}
+
 fn is_outer(call: &Function) -> bool {
     call.name.to_lowercase().ends_with("_outer")
 }
@@ -252,8 +262,9 @@ impl Resolver<'_> {
                 items.extend(self.items(&scope, element)?);
                 continue;
             };
-            let generated;
+            let mut generated;
             (plan, generated) = self.unnest(plan, scope.generated(call)?, is_outer(call), aliases)?;
+            scope.set_udts(&mut generated, element, generated_types);
             items.extend(generated);
         }
         self.projection(plan, items)
@@ -295,19 +306,21 @@ impl Resolver<'_> {
     pub(super) fn lateral_view(
         &self,
         input: Resolved,
-        call: &spec::Expr,
+        call_expr: &spec::Expr,
         outer: bool,
         alias: Option<&str>,
         columns: &[String],
     ) -> Result<Resolved, SparkError> {
-        let Some((call, _)) = generator(call) else {
-            let message = format!("The generator is not supported: {} is expected to be a generator.", pretty(call));
+        let Some((call, _)) = generator(call_expr) else {
+            let message =
+                format!("The generator is not supported: {} is expected to be a generator.", pretty(call_expr));
             return Err(SparkError::analysis("UNSUPPORTED_GENERATOR.NOT_GENERATOR", "42K0E", message));
         };
 
         let scope = self.scope(&input);
-        let (plan, generated) =
+        let (plan, mut generated) =
             self.unnest(input.plan.clone(), scope.generated(call)?, outer || is_outer(call), columns)?;
+        scope.set_udts(&mut generated, call_expr, generated_types);
         let mut items = scope.kept_items()?;
         items.extend(
             generated

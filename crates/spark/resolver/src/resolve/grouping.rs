@@ -189,7 +189,7 @@ impl Resolver<'_> {
             })?;
 
             let keys =
-                items.into_iter().map(|Item { value, name, qualifiers, plan_ids, metadata, interval_fields }| {
+                items.into_iter().map(|Item { value, name, qualifiers, plan_ids, metadata, interval_fields, udt }| {
                     let internal = match (
                         all.iter().flatten().find(|(known, _)| *known == value.expr),
                         scope.key(value.clone()).expr,
@@ -198,7 +198,7 @@ impl Resolver<'_> {
                         (None, Expr::Column(plain)) if is_plain => plain.name,
                         _ => self.ids.column(),
                     };
-                    (value.expr, OutputColumn { name, internal, qualifiers, plan_ids, metadata, interval_fields })
+                    (value.expr, OutputColumn { name, internal, qualifiers, plan_ids, metadata, interval_fields, udt })
                 });
             all.push(keys.collect());
         }

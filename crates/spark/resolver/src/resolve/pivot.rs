@@ -196,7 +196,7 @@ impl Resolver<'_> {
 
         let (names, values): (Vec<_>, Vec<_>) =
             items.into_iter().map(|item| (Typed::text(&item.name), item.value)).unzip();
-        let values = to_common_type(&scope, values, "UNPIVOT_VALUE_DATA_TYPE_MISMATCH")?;
+        let values = to_common_type(&scope, values, "UNPIVOT_VALUE_DATA_TYPE_MISMATCH", "Unpivot")?;
         let columns =
             vec![(variable.to_owned(), false), (value.to_owned(), values.iter().any(|value| scope.may_be_null(value)))];
         let rows = scope
@@ -220,7 +220,7 @@ impl Resolver<'_> {
             let key = scope.expr(&index)?;
             let others = scope.kept_items()?.into_iter().filter(|item| item.value.expr != key.expr);
             let (names, values): (Vec<_>, Vec<_>) = others.map(|item| (item.name, item.value)).unzip();
-            let values = to_common_type(&scope, values, "TRANSPOSE_NO_LEAST_COMMON_TYPE")?;
+            let values = to_common_type(&scope, values, "TRANSPOSE_NO_LEAST_COMMON_TYPE", "Transpose")?;
             let sorted = LogicalPlanBuilder::from(rows.plan.clone()).sort([key.expr.clone().sort(true, true)])?;
             let items = [key, scope.call_named("array", values)?].map(|value| Item::new("", value));
             (names, self.projection(sorted.limit(0, Some(TRANSPOSED_ROWS_MAX + 1))?.build()?, items.into())?)
@@ -246,14 +246,19 @@ impl Resolver<'_> {
 }
 
 /// Casts the values to their common type, which is not STRING unless all are strings.
-fn to_common_type(scope: &Scope<'_>, values: Vec<Typed>, class: &str) -> Result<Vec<Typed>, SparkError> {
+fn to_common_type(
+    scope: &Scope<'_>,
+    values: Vec<Typed>,
+    class: &str,
+    operation: &str,
+) -> Result<Vec<Typed>, SparkError> {
     let Some(common) = values.iter().try_fold(DataType::Null, |common, value| tightest(&common, &value.data_type))
     else {
         let types: Vec<_> = values.iter().map(|value| sql_name(&value.data_type)).collect();
         return Err(SparkError::analysis(
             class,
             "42K09",
-            format!("The value columns must share a least common type, some types do not: {types:?}."),
+            format!("{operation} value columns must share a least common type, some types do not: {types:?}."),
         ));
     };
     values.into_iter().map(|value| scope.cast(value, &common)).collect()

@@ -27,6 +27,7 @@ pub(super) struct Item {
     pub(super) plan_ids: Vec<i64>,
     pub(super) metadata: andiron_plan::types::Metadata,
     pub(super) interval_fields: Option<types::IntervalFields>,
+    pub(super) udt: Option<Arc<spec::DataType>>,
 }
 
 impl Item {
@@ -38,6 +39,7 @@ impl Item {
             plan_ids: Vec::new(),
             metadata: andiron_plan::types::Metadata::new(),
             interval_fields: None,
+            udt: None,
         }
     }
 
@@ -50,6 +52,7 @@ impl Item {
             plan_ids: source.plan_ids.clone(),
             metadata: source.metadata.clone(),
             interval_fields: source.interval_fields,
+            udt: source.udt.clone(),
         }
     }
 }
@@ -189,6 +192,15 @@ impl Resolver<'_> {
 
     /// Resolves an element of a select list to one column, or to several for a star or a pattern.
     pub(super) fn items(&self, scope: &Scope<'_>, expression: &spec::Expr) -> Result<Vec<Item>, SparkError> {
+        let mut items = self.sql_items(scope, expression)?;
+        scope.set_udts(&mut items, expression, |scope, expression| {
+            Ok(self.sql_items(scope, expression)?.into_iter().map(|item| item.value.data_type).collect())
+        });
+        Ok(items)
+    }
+
+    /// Like [`Self::items`], but does not derive user-defined types.
+    fn sql_items(&self, scope: &Scope<'_>, expression: &spec::Expr) -> Result<Vec<Item>, SparkError> {
         match expression {
             spec::Expr::Star { target, plan_id, except } => {
                 let selects_columns = except.is_empty()
@@ -262,6 +274,7 @@ impl Resolver<'_> {
                 plan_ids: item.plan_ids,
                 metadata: item.metadata,
                 interval_fields: item.interval_fields,
+                udt: item.udt,
             });
         }
 
@@ -367,24 +380,6 @@ impl Resolver<'_> {
             }
         }
         Ok(input)
-    }
-
-    pub(super) fn to_schema(&self, input: Resolved, schema: &spec::DataType) -> Result<Resolved, SparkError> {
-        let spec::DataType::Struct(schema) = schema else {
-            return Err(SparkError::unsupported("to(schema) with a schema that is not a struct"));
-        };
-        let scope = self.scope(&input);
-        let mut items = Vec::new();
-        for field in &schema.fields {
-            let value = match input.columns.iter().any(|c| self.same_name(&c.name, &field.name)) {
-                false if field.nullable => Typed::literal(datafusion::common::ScalarValue::Null),
-                _ => scope.attribute(std::slice::from_ref(&field.name), None)?.0,
-            };
-            let mut item = Item::new(&field.name, scope.cast(value, &types::to_arrow(&field.data_type)?)?);
-            item.metadata = field.metadata.clone();
-            items.push(item);
-        }
-        self.projection(input.plan.clone(), items)
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use andiron_connectors::connector::{Capability, SourceRead};
 use andiron_execution::Resolved;
 use andiron_execution::physical::MemoryTable;
-use andiron_execution::resolved::{OutputColumn, StreamingSource, StreamingTable};
+use andiron_execution::resolved::{OutputColumn, StreamingSource, StreamingTable, udt_of};
 use andiron_functions::scalar::cast::cast_array;
 use andiron_plan::spec::{self, LocalRelation, ReadSource};
 use andiron_values::{Options, SparkError, types};
@@ -21,7 +21,7 @@ use datafusion::logical_expr::{EmptyRelation, Expr, LogicalPlan, LogicalPlanBuil
 use super::project::Item;
 use super::scope::Typed;
 use super::{Names, Resolver};
-use crate::bindings::BoundTable;
+use crate::bindings::{self, BoundTable};
 use crate::metastore::tables::TableEntry;
 
 impl Resolver<'_> {
@@ -45,6 +45,7 @@ impl Resolver<'_> {
                 plan_ids: Vec::new(),
                 metadata: field_metadata(field),
                 interval_fields: None,
+                udt: None,
             });
         }
 
@@ -103,12 +104,15 @@ impl Resolver<'_> {
     /// Reads a data source. `entry` is its catalog entry, if it is read by name.
     pub(super) async fn read(
         &self,
-        read: SourceRead,
+        mut read: SourceRead,
         entry: Option<TableEntry>,
         is_streaming: bool,
         names: &Names,
     ) -> Result<Resolved, SparkError> {
         let connector = self.session.connectors().get(&read.format, Capability::Read)?;
+        let declared = read.schema.take();
+        read.schema = declared.as_ref().map(spec::StructType::without_udts);
+
         let table: Arc<dyn TableProvider> = if is_streaming {
             let schema = connector.stream_schema(self.session, &read).await?;
             // A random id instead of a per-plan counter, because a plan may join the streams of several views.
@@ -119,7 +123,15 @@ impl Resolver<'_> {
         } else {
             connector.table(self.session, &read).await?
         };
-        self.table_rows(table)
+
+        let declared = declared.or_else(|| connector.stored_schema(&*bindings::opened(&table)));
+        let mut rows = self.table_rows(table)?;
+        if let Some(declared) = declared.filter(spec::StructType::has_udt) {
+            for column in &mut rows.columns {
+                column.udt = declared.field(&column.name).and_then(|field| udt_of(&field.data_type));
+            }
+        }
+        Ok(rows)
     }
 
     /// Decodes the rows that the client sent and casts them to its declared schema.
@@ -182,6 +194,7 @@ impl Resolver<'_> {
             if let Some(field) = local.schema.as_ref().and_then(|s| s.fields.get(i)) {
                 c.metadata = field.metadata.clone();
                 c.interval_fields = types::interval_fields(&field.data_type);
+                c.udt = udt_of(&field.data_type);
             }
         }
         Ok(rows)

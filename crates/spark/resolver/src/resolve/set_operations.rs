@@ -53,9 +53,10 @@ impl Resolver<'_> {
 
         let is_compared = kind != SetOperationKind::Union || !all;
         let (mut columns, mut sides) = (Vec::new(), [Vec::new(), Vec::new()]);
-        for (position, (Item { value, name, qualifiers, plan_ids, metadata, interval_fields }, other)) in
+        for (position, (Item { value, name, qualifiers, plan_ids, metadata, interval_fields, udt }, other)) in
             pairs.into_iter().enumerate()
         {
+            let udt = udt.or(other.udt);
             let (interval_fields, other) =
                 (super::interval_fields::widest(interval_fields, other.interval_fields), other.value);
             let (first, second) = (sql_name(&value.data_type), sql_name(&other.data_type));
@@ -77,7 +78,7 @@ impl Resolver<'_> {
             for ((side, value), name) in sides.iter_mut().zip(values).zip(names) {
                 side.push(if is_compared { scope.key(value) } else { value }.expr.alias(name));
             }
-            columns.push(OutputColumn { name, internal, qualifiers, plan_ids, metadata, interval_fields });
+            columns.push(OutputColumn { name, internal, qualifiers, plan_ids, metadata, interval_fields, udt });
         }
 
         let [left_exprs, right_exprs] = sides;

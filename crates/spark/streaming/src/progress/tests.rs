@@ -23,6 +23,7 @@ fn example() -> Progress {
             metrics: IndexMap::from([("maxOffsetsBehindLatest".to_owned(), "0".to_owned())]),
         }],
         sink: SinkProgress { description: "ConsoleSink".to_owned(), num_output_rows: 5 },
+        observed_metrics: vec![("quality".to_owned(), r#"{"rows":5}"#.to_owned())],
     }
 }
 
@@ -30,7 +31,7 @@ fn example() -> Progress {
 fn the_json_has_objects_for_offsets_and_the_totals() {
     assert_eq!(
         example().to_json(),
-        r#"{"id":"6014","runId":"52e3","name":null,"timestamp":"2026-11-23T00:03:48.765Z","batchId":3,"batchDuration":165,"numInputRows":5,"inputRowsPerSecond":5.0,"processedRowsPerSecond":30.303030303030305,"durationMs":{"triggerExecution":165,"addBatch":100},"eventTime":{},"stateOperators":[],"sources":[{"description":"KafkaV2[Subscribe[orders]]","startOffset":{"orders":{"0":1}},"endOffset":{"orders":{"0":6}},"latestOffset":null,"numInputRows":5,"inputRowsPerSecond":5.0,"processedRowsPerSecond":30.303030303030305,"metrics":{"maxOffsetsBehindLatest":"0"}}],"sink":{"description":"ConsoleSink","numOutputRows":5},"observedMetrics":{}}"#
+        r#"{"id":"6014","runId":"52e3","name":null,"timestamp":"2026-11-23T00:03:48.765Z","batchId":3,"batchDuration":165,"numInputRows":5,"inputRowsPerSecond":5.0,"processedRowsPerSecond":30.303030303030305,"durationMs":{"triggerExecution":165,"addBatch":100},"eventTime":{},"stateOperators":[],"sources":[{"description":"KafkaV2[Subscribe[orders]]","startOffset":{"orders":{"0":1}},"endOffset":{"orders":{"0":6}},"latestOffset":null,"numInputRows":5,"inputRowsPerSecond":5.0,"processedRowsPerSecond":30.303030303030305,"metrics":{"maxOffsetsBehindLatest":"0"}}],"sink":{"description":"ConsoleSink","numOutputRows":5},"observedMetrics":{"quality":{"rows":5}}}"#
     );
 }
 

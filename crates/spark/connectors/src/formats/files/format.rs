@@ -27,6 +27,11 @@ pub trait FileFormat: Debug + Send + Sync {
         false
     }
 
+    /// Whether the files record user-defined types. The encoders of other formats get their SQL types.
+    fn stores_udts(&self) -> bool {
+        false
+    }
+
     /// Checks the reader's options, infers the schema unless the listing has one, and opens the files as a table.
     fn table<'a>(
         &'a self,

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use andiron_execution::table_scan::{Planned, table_scan};
 use andiron_plan::spec::StructType;
+use andiron_plan::types::schema_from_json;
 use andiron_values::conf::Conf;
 use andiron_values::{Options, SparkError, types};
 use arrow::datatypes::{Schema, SchemaRef};
@@ -42,6 +43,9 @@ use crate::connector::{ConnectorSession, FileProperty, Pending};
 /// Footers that are read at the same time to merge schemas.
 const FOOTERS_AT_ONCE: usize = 32;
 
+/// The key in a file's metadata under which Spark stores the schema as JSON.
+const SPARK_SCHEMA_KEY: &str = "org.apache.spark.sql.parquet.row.metadata";
+
 /// Apache Parquet.
 #[derive(Debug)]
 pub struct Parquet;
@@ -55,6 +59,10 @@ impl FileFormat for Parquet {
         "Parquet"
     }
 
+    fn stores_udts(&self) -> bool {
+        true
+    }
+
     fn table<'a>(
         &'a self,
         session: &'a dyn ConnectorSession,
@@ -65,8 +73,8 @@ impl FileFormat for Parquet {
             check(options, "reading parquet", [PARQUET_READ, FILE_SELECTION])?;
             let merge = options.bool("mergeSchema")?;
             let merge = merge.unwrap_or_else(|| session.conf().bool("spark.sql.parquet.mergeSchema", false));
-            let columns = match listing.schema.take() {
-                Some(columns) => columns,
+            let (columns, stored_schema) = match listing.schema.take() {
+                Some(columns) => (columns, None),
                 None => infer_schema(session, &listing.files, merge).await?,
             };
 
@@ -79,7 +87,10 @@ impl FileFormat for Parquet {
 
             let (columns, case_sensitive) = (Schema::new(columns), listing.case_sensitive);
             let (partitions, files) = listing.into_files(&columns)?;
-            Ok(Arc::new(ParquetTable::new(&columns, partitions, files, case_sensitive)) as _)
+            Ok(Arc::new(ParquetTable {
+                stored_schema,
+                ..ParquetTable::new(&columns, partitions, files, case_sensitive)
+            }) as _)
         })
     }
 
@@ -94,29 +105,34 @@ pub struct ParquetTable {
     table: TableSchema,
     case_sensitive: bool,
     partitions: SchemaRef,
-    files: Vec<TableFile>,
+    pub(super) files: Vec<TableFile>,
+    pub(super) stored_schema: Option<StructType>,
 }
 
-/// Infers the schema from the first Parquet file, or from all files if `merge` is set.
-pub async fn infer_schema(
+/// Infers the schema from the first Parquet file, or from all files if `merge` is set. Also returns the first schema
+/// that Spark has stored in them.
+async fn infer_schema(
     session: &dyn ConnectorSession,
     files: &[FoundFile],
     merge: bool,
-) -> Result<StructType, SparkError> {
+) -> Result<(StructType, Option<StructType>), SparkError> {
     let state = session.context().state();
     let files = if merge { files } else { &files[..files.len().min(1)] };
     let located = |file| Ok((store_of(file, state.runtime_env())?, [object(file)?]));
     let objects = files.iter().map(located).collect::<DataFusionResult<Vec<_>>>()?;
 
-    let format = ParquetFormat::default().with_options(state.default_table_options().parquet);
+    let format = ParquetFormat::default().with_options(state.default_table_options().parquet).with_skip_metadata(false);
     let reads: Vec<_> = objects.iter().map(|(store, object)| format.infer_schema(&state, store, object)).collect();
     let mut schemas = futures::stream::iter(reads).buffered(FOOTERS_AT_ONCE).boxed();
     let (mut merged, case_sensitive) = (StructType { fields: Vec::new() }, session.conf().case_sensitive());
+    let mut stored = None;
     while let Some(schema) = schemas.next().await {
-        let schema = types::nullable_schema(&types::struct_from_arrow(schema?.fields())?);
+        let schema = schema?;
+        stored = stored.or_else(|| schema_from_json(schema.metadata().get(SPARK_SCHEMA_KEY)?).ok());
+        let schema = types::nullable_schema(&types::struct_from_arrow(schema.fields())?);
         merged = merge::merge_schemas(&merged, &schema, case_sensitive)?;
     }
-    Ok(merged)
+    Ok((merged, stored))
 }
 
 impl ParquetTable {
@@ -125,7 +141,7 @@ impl ParquetTable {
         let table = TableSchema::builder(Arc::new(columns.clone()))
             .with_table_partition_cols(partitions.fields().clone())
             .build();
-        Self { table, case_sensitive, partitions, files }
+        Self { table, case_sensitive, partitions, files, stored_schema: None }
     }
 
     pub(crate) fn with_property(&self, property: FileProperty, name: &str) -> Self {
@@ -134,7 +150,7 @@ impl ParquetTable {
             .with_table_partition_cols(partitions.fields().clone())
             .build();
         let files = self.files.iter().map(|file| file.with_property(property)).collect();
-        Self { table, case_sensitive: self.case_sensitive, partitions, files }
+        Self { table, case_sensitive: self.case_sensitive, partitions, files, stored_schema: None }
     }
 }
 

@@ -86,7 +86,7 @@ pub trait RowReader: Send + Sync + fmt::Debug {
 pub struct FileTable {
     schema: SchemaRef,
     partitions: SchemaRef,
-    files: Vec<Arc<TableFile>>,
+    pub(super) files: Vec<Arc<TableFile>>,
     reader: Arc<dyn RowReader>,
 }
 

@@ -139,7 +139,7 @@ impl FolderWriter {
         options: &Options,
         partition_by: &[String],
     ) -> Result<Self, SparkError> {
-        let schema = rows.schema()?;
+        let schema = if format.stores_udts() { rows.schema()? } else { rows.schema()?.without_udts() };
         check_names(schema.fields.iter().map(|field| field.name.as_str()), session.conf().case_sensitive())?;
 
         let partitions = partition_columns(session, &schema, partition_by)?;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use andiron_connectors::connector::{Batch, Capability, Connector, MicroBatchSink, Pending};
 use andiron_plan::spec::WriteStreamStart;
-use andiron_python::{BatchWorker, WorkerSetup};
+use andiron_python::BatchWorker;
 use andiron_resolver::ResolverSession;
 use andiron_values::SparkError;
 use andiron_values::limits::FOREACH_BATCH_KEPT_BYTES_MAX;
@@ -48,18 +48,7 @@ impl ForeachBatchSink {
     ) -> Result<Self, SparkError> {
         let function =
             start.foreach_batch.as_ref().ok_or_else(|| SparkError::internal("foreachBatch without function"))?;
-        let connect_url = session.engine().connect_url().ok_or_else(|| {
-            SparkError::unsupported("foreachBatch without a Spark Connect listener for the Python worker")
-        })?;
-
-        let setup = WorkerSetup {
-            connect_url,
-            user: session.user().to_owned(),
-            session_id: session.id().to_owned(),
-            python_version: function.python_version.clone(),
-            command: function.command.clone(),
-        };
-        let worker = BatchWorker::start(setup).await?;
+        let worker = BatchWorker::start(session.worker_setup(&function.command, &function.python_version)?).await?;
 
         let copy = worker.wants_session_copy().then(|| {
             let id = uuid::Uuid::new_v4().to_string();

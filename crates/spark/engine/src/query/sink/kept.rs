@@ -64,6 +64,7 @@ impl KeptRows {
         let mut relation = andiron_resolver::resolve::table(session, Arc::new(kept), &names)?;
         for (column, original) in relation.columns.iter_mut().zip(&rows.columns) {
             column.metadata = original.metadata.clone();
+            column.udt.clone_from(&original.udt);
         }
         Ok(relation)
     }

@@ -21,6 +21,12 @@ impl Scope<'_> {
         mode: CastMode,
     ) -> Resolution {
         let (value, to) = (self.expr(expr)?, types::to_arrow(target)?);
+        if let SparkType::Udt(target) = target
+            && let SparkType::Udt(source) = self.spark_type(expr, &value)?
+            && (&source.jvm_class, &source.python_class) != (&target.jvm_class, &target.python_class)
+        {
+            return Err(cannot_cast("CAST_WITHOUT_SUGGESTION", &value.data_type, &to));
+        }
         // A string keeps its Arrow type.
         if is_text(&to) && value.is_text() {
             return Ok(value);

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use andiron_plan::spec::StructType;
+use andiron_plan::spec::{DataType, StructType};
+use andiron_plan::types::to_json;
 use andiron_values::conf::Conf;
 use andiron_values::limits::PARQUET_GROUP_BYTES_MAX;
 use andiron_values::{Exception, Options, SparkError, types};
@@ -15,6 +16,7 @@ use parquet::errors::ParquetError;
 use parquet::file::metadata::KeyValue;
 use parquet::file::properties::{EnabledStatistics, WriterProperties, WriterPropertiesBuilder};
 
+use super::SPARK_SCHEMA_KEY;
 use crate::formats::files::format::{Encoder, FileWriter, Output};
 use crate::formats::files::options::PARQUET_WRITE;
 
@@ -24,13 +26,16 @@ use crate::formats::files::options::PARQUET_WRITE;
 /// Floating-point columns have no statistics: Parquet's leave out NaN, which Spark sorts above every number, so readers
 /// would skip matching rows.
 pub fn parquet_properties(schema: &Schema) -> Result<WriterPropertiesBuilder, SparkError> {
-    let version = KeyValue::new("org.apache.spark.version".to_owned(), "3.5.0".to_owned());
-    let properties = WriterProperties::builder().set_key_value_metadata(Some(vec![version]));
+    let properties = WriterProperties::builder().set_key_value_metadata(Some(vec![spark_version()]));
     let stored = ArrowSchemaConverter::new().convert(schema).map_err(|e| parquet_failed(&e))?;
     let floats = stored.columns().iter().filter(|column| matches!(column.physical_type(), Type::FLOAT | Type::DOUBLE));
     Ok(floats.fold(properties, |properties, column| {
         properties.set_column_statistics_enabled(column.path().clone(), EnabledStatistics::None)
     }))
+}
+
+fn spark_version() -> KeyValue {
+    KeyValue::new("org.apache.spark.version".to_owned(), "3.5.0".to_owned())
 }
 
 /// Parquet's compression by Spark's name, and its part of the file extension.
@@ -68,8 +73,12 @@ impl ParquetEncoder {
             parquet_compression(options.get("compression").or(setting.as_deref()))?;
 
         let schema = types::arrow_schema(columns)?;
-        let properties = parquet_properties(&schema)?.set_compression(compression).build();
-        let options = ArrowWriterOptions::new().with_properties(properties).with_skip_arrow_metadata(true);
+        let mut properties = parquet_properties(&schema)?.set_compression(compression);
+        if columns.has_udt() {
+            let stored = KeyValue::new(SPARK_SCHEMA_KEY.to_owned(), to_json(&DataType::Struct(columns.clone())));
+            properties = properties.set_key_value_metadata(Some(vec![spark_version(), stored]));
+        }
+        let options = ArrowWriterOptions::new().with_properties(properties.build()).with_skip_arrow_metadata(true);
         Ok(Self { options, compression_extension })
     }
 }

@@ -1,0 +1,96 @@
+//! Encodes the results of `observe`: as literals for the response to an action, and as JSON for a query's progress.
+
+use std::sync::Arc;
+
+use andiron_codecs::json::{JsonWriteOptions, JsonWriter};
+use andiron_execution::physical::observe::Observation;
+use andiron_plan::connect::data_type_to_proto;
+use andiron_plan::proto::execute_plan_response::ObservedMetrics;
+use andiron_plan::proto::expression::Literal;
+use andiron_plan::proto::expression::literal::{self, LiteralType};
+use andiron_values::conf::Conf;
+use andiron_values::number::write_decimal;
+use andiron_values::{Options, SparkError, types};
+use arrow::array::{ArrayRef, StructArray};
+use arrow::datatypes::{DataType, Field, Schema};
+use datafusion::common::ScalarValue;
+
+/// The message for a client.
+pub fn to_message(observation: Observation) -> Result<ObservedMetrics, SparkError> {
+    let (keys, values): (Vec<_>, Vec<_>) = observation.values.into_iter().unzip();
+    let values = values.iter().map(|value| literal(&in_client_type(value)?, 0)).collect::<Result<_, _>>()?;
+    let plan_id = observation.plan_id.unwrap_or_default();
+    Ok(ObservedMetrics { name: observation.name, keys, values, plan_id, ..Default::default() })
+}
+
+/// The name, and a JSON object with the metrics.
+pub(crate) fn to_json(observation: Observation, conf: &Conf) -> Result<(String, String), SparkError> {
+    let field = |(name, value): (String, ArrayRef)| (Field::new(name, value.data_type().clone(), true), value);
+    let (fields, values): (Vec<_>, Vec<_>) = observation.values.into_iter().map(field).unzip();
+    let row: ArrayRef = Arc::new(StructArray::try_new_with_length(fields.into(), values, None, 1)?);
+
+    let options = Options::new([("ignoreNullFields", "false"), ("timestampFormat", "yyyy-MM-dd HH:mm:ss")]);
+    let json = JsonWriter::new(JsonWriteOptions::parse(&options, conf.time_settings()?)?).write(&row)?;
+    Ok((observation.name, json.value(0).to_owned()))
+}
+
+fn in_client_type(value: &ArrayRef) -> Result<ArrayRef, SparkError> {
+    let schema = Schema::new(vec![Field::new("value", value.data_type().clone(), true)]);
+    types::conform(value, types::client_schema(&schema, types::UTC).field(0))
+}
+
+fn literals(values: &ArrayRef) -> Result<Vec<Literal>, SparkError> {
+    (0..values.len()).map(|row| literal(values, row)).collect()
+}
+
+#[allow(deprecated, reason = "PySpark reads the types of nested values from these fields")]
+fn literal(values: &ArrayRef, row: usize) -> Result<Literal, SparkError> {
+    use ScalarValue as S;
+    let type_of = |data_type: &DataType| types::from_arrow_type(data_type).map(|own| data_type_to_proto(&own));
+
+    let literal_type = match S::try_from_array(values, row)? {
+        null if null.is_null() => LiteralType::Null(type_of(values.data_type())?),
+        S::Boolean(Some(value)) => LiteralType::Boolean(value),
+        S::Int8(Some(value)) => LiteralType::Byte(value.into()),
+        S::Int16(Some(value)) => LiteralType::Short(value.into()),
+        S::Int32(Some(value)) => LiteralType::Integer(value),
+        S::Int64(Some(value)) => LiteralType::Long(value),
+        S::Float32(Some(value)) => LiteralType::Float(value),
+        S::Float64(Some(value)) => LiteralType::Double(value),
+        S::Decimal128(Some(unscaled), precision, scale) => {
+            let mut value = String::new();
+            write_decimal(&mut value, unscaled, scale);
+            LiteralType::Decimal(literal::Decimal {
+                value,
+                precision: Some(precision.into()),
+                scale: Some(scale.into()),
+            })
+        }
+        S::Utf8(Some(text)) => LiteralType::String(text),
+        S::Binary(Some(bytes)) => LiteralType::Binary(bytes.into()),
+        S::Date32(Some(days)) => LiteralType::Date(days),
+        S::TimestampMicrosecond(Some(us), Some(_)) => LiteralType::Timestamp(us),
+        S::TimestampMicrosecond(Some(us), None) => LiteralType::TimestampNtz(us),
+        S::DurationMicrosecond(Some(us)) => LiteralType::DayTimeInterval(us),
+        S::IntervalYearMonth(Some(months)) => LiteralType::YearMonthInterval(months),
+        S::List(list) => {
+            let element_type = Some(type_of(&list.value_type())?);
+            LiteralType::Array(literal::Array { element_type, elements: literals(&list.value(0))? })
+        }
+        S::Map(map) => {
+            let entries = map.value(0);
+            LiteralType::Map(literal::Map {
+                key_type: Some(type_of(map.key_type())?),
+                value_type: Some(type_of(map.value_type())?),
+                keys: literals(entries.column(0))?,
+                values: literals(entries.column(1))?,
+            })
+        }
+        S::Struct(fields) => {
+            let elements = fields.columns().iter().map(|field| literal(field, 0)).collect::<Result<_, _>>()?;
+            LiteralType::Struct(literal::Struct { struct_type: Some(type_of(values.data_type())?), elements })
+        }
+        other => return Err(SparkError::unsupported(format!("an observed metric of the type {}", other.data_type()))),
+    };
+    Ok(Literal { literal_type: Some(literal_type), data_type: None })
+}

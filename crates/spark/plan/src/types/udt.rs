@@ -1,0 +1,86 @@
+//! User-defined types within other types. The engine computes with their SQL types, and puts them back for clients.
+
+use super::{DataType, StructField, StructType, Udt, catalog_string};
+
+impl Udt {
+    /// Spark's name of the type, such as `vector`.
+    pub(super) fn name(&self) -> String {
+        let class = self.jvm_class.as_deref().and_then(|class| class.rsplit('.').next());
+        class.unwrap_or("PythonUserDefined").trim_end_matches("Type").trim_end_matches("UDT").to_lowercase()
+    }
+}
+
+impl DataType {
+    /// Whether the type is or contains a user-defined type.
+    #[must_use]
+    pub fn has_udt(&self) -> bool {
+        match self {
+            Self::Udt(_) => true,
+            Self::Array { element, .. } => element.has_udt(),
+            Self::Map { key, value, .. } => key.has_udt() || value.has_udt(),
+            Self::Struct(schema) => schema.has_udt(),
+            _ => false,
+        }
+    }
+
+    /// Replaces the outermost parts for which `replacement` returns a type.
+    #[must_use]
+    pub fn replaced(&self, replacement: &dyn Fn(&Self) -> Option<Self>) -> Self {
+        replacement(self).unwrap_or_else(|| match self {
+            Self::Array { element, contains_null } => Self::array(element.replaced(replacement), *contains_null),
+            Self::Map { key, value, value_contains_null } => {
+                Self::map(key.replaced(replacement), value.replaced(replacement), *value_contains_null)
+            }
+            Self::Struct(schema) => Self::Struct(schema.with_types(|field| field.data_type.replaced(replacement))),
+            other => other.clone(),
+        })
+    }
+
+    /// Replaces each user-defined type by its SQL type.
+    #[must_use]
+    pub fn without_udts(&self) -> Self {
+        self.replaced(&|part| if let Self::Udt(udt) = part { Some(udt.sql_type.without_udts()) } else { None })
+    }
+
+    /// Takes over the user-defined types of `declared`, wherever this type has their SQL type.
+    #[must_use]
+    pub fn with_udts_of(&self, declared: &Self) -> Self {
+        match (self, declared) {
+            (_, Self::Udt(_)) if catalog_string(self) == catalog_string(&declared.without_udts()) => declared.clone(),
+            (Self::Array { element, contains_null }, Self::Array { element: declared, .. }) => {
+                Self::array(element.with_udts_of(declared), *contains_null)
+            }
+            (Self::Map { key, value, value_contains_null }, Self::Map { key: keys, value: values, .. }) => {
+                Self::map(key.with_udts_of(keys), value.with_udts_of(values), *value_contains_null)
+            }
+            (Self::Struct(schema), Self::Struct(declared)) => Self::Struct(schema.with_udts_of(declared)),
+            _ => self.clone(),
+        }
+    }
+}
+
+impl StructType {
+    #[must_use]
+    pub fn has_udt(&self) -> bool {
+        self.fields.iter().any(|field| field.data_type.has_udt())
+    }
+
+    /// See [`DataType::without_udts`].
+    #[must_use]
+    pub fn without_udts(&self) -> Self {
+        self.with_types(|field| field.data_type.without_udts())
+    }
+
+    /// See [`DataType::with_udts_of`]. Fields are matched by name.
+    #[must_use]
+    pub fn with_udts_of(&self, declared: &Self) -> Self {
+        self.with_types(|field| match declared.field(&field.name) {
+            Some(declared) => field.data_type.with_udts_of(&declared.data_type),
+            None => field.data_type.clone(),
+        })
+    }
+
+    fn with_types(&self, new_type: impl Fn(&StructField) -> DataType) -> Self {
+        Self::new(self.fields.iter().map(|field| StructField { data_type: new_type(field), ..field.clone() }))
+    }
+}

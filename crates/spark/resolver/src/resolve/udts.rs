@@ -1,0 +1,110 @@
+//! Finds the user-defined types in the type of an expression. Plans have only their SQL types, so the expression is
+//! resolved a second time, with a placeholder for each user-defined type. Every function passes placeholders on by its
+//! own rule. An expression that fails for a placeholder, because it looks into the value, keeps the SQL types.
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use andiron_execution::resolved::udt_of;
+use andiron_plan::spec::{DataType as SparkType, Expr, Literal, StructField};
+use andiron_plan::types::{from_json, to_json};
+use andiron_values::{SparkError, types};
+use arrow::datatypes::{DataType, FieldRef};
+use datafusion::common::DFSchema;
+
+use super::project::Item;
+use super::scope::{HIDDEN, Scope, Typed};
+use super::walk::{map_children, parts};
+
+/// A placeholder is a struct whose only field is named after the type's JSON.
+fn with_placeholders(data_type: &SparkType) -> SparkType {
+    data_type.replaced(&|part| {
+        let field = || StructField::new(format!("{HIDDEN}{}", to_json(part)), SparkType::Boolean, true);
+        matches!(part, SparkType::Udt(_)).then(|| SparkType::structure([field()]))
+    })
+}
+
+fn without_placeholders(data_type: &SparkType) -> SparkType {
+    data_type.replaced(&|part| match part {
+        SparkType::Struct(schema) => from_json(schema.fields.first()?.name.strip_prefix(HIDDEN)?).ok(),
+        _ => None,
+    })
+}
+
+impl Scope<'_> {
+    /// The type of a resolved expression, with its user-defined types.
+    pub(super) fn spark_type(&self, expr: &Expr, value: &Typed) -> Result<SparkType, SparkError> {
+        let data_type = types::from_arrow_type(&value.data_type)?;
+        let declared = self.udts(expr, |scope, expr| Ok(vec![scope.expr(expr)?.data_type])).pop().flatten();
+        Ok(declared.map(|declared| data_type.with_udts_of(&declared)).unwrap_or(data_type))
+    }
+
+    /// Sets the user-defined types of the items that an expression was resolved to. `resolve` returns their types.
+    pub(super) fn set_udts(
+        &self,
+        items: &mut [Item],
+        expr: &Expr,
+        resolve: impl FnOnce(&Scope<'_>, &Expr) -> Result<Vec<DataType>, SparkError>,
+    ) {
+        for (item, udt) in items.iter_mut().zip(self.udts(expr, resolve)) {
+            item.udt = udt;
+        }
+    }
+
+    fn udts(
+        &self,
+        expr: &Expr,
+        resolve: impl FnOnce(&Scope<'_>, &Expr) -> Result<Vec<DataType>, SparkError>,
+    ) -> Vec<Option<Arc<SparkType>>> {
+        if self.columns.iter().all(|column| column.udt.is_none()) && !self.creates_udt(expr) {
+            return Vec::new();
+        }
+
+        let found = self.schema_with_placeholders().and_then(|schema| {
+            let aggregates = RefCell::default();
+            let scope = Scope { schema: &schema, aggregates: self.aggregates.map(|_| &aggregates), ..*self };
+            resolve(&scope, &self.with_declared_types(expr))
+        });
+        let udt = |found: &DataType| udt_of(&without_placeholders(&types::from_arrow_type(found).ok()?));
+        found.unwrap_or_default().iter().map(udt).collect()
+    }
+
+    fn schema_with_placeholders(&self) -> Result<DFSchema, SparkError> {
+        let field = |field: &FieldRef| {
+            let column = self.columns.iter().find(|column| column.udt.is_some() && column.internal == *field.name());
+            let Some(column) = column else { return Ok(Arc::clone(field)) };
+            let data_type = types::to_arrow(&with_placeholders(&column.spark_type(field)?))?;
+            Ok(Arc::new(field.as_ref().clone().with_data_type(data_type)))
+        };
+        let fields = self.schema.fields().iter().map(field).collect::<Result<_, SparkError>>()?;
+        Ok(DFSchema::from_unqualified_fields(fields, HashMap::new())?)
+    }
+
+    /// The type that an expression states for its result, whatever its arguments are.
+    fn declared_type(&self, expr: &Expr) -> Option<SparkType> {
+        match expr {
+            Expr::Cast { data_type, .. } | Expr::Literal(Literal::Null(data_type)) if data_type.has_udt() => {
+                Some(data_type.clone())
+            }
+            Expr::PythonUdf(udf) if udf.is_table_function() => Some(SparkType::array(udf.output_type.clone()?, false)),
+            Expr::PythonUdf(udf) => udf.output_type.clone(),
+            Expr::Function(call) if call.name == "unwrap_udt" => Some(SparkType::Null),
+            Expr::Function(call) => self.session.user_code().function(&call.name.to_lowercase())?.output_type,
+            _ => None,
+        }
+    }
+
+    fn creates_udt(&self, expr: &Expr) -> bool {
+        self.declared_type(expr).is_some_and(|declared| declared.has_udt())
+            || parts(expr).into_iter().any(|part| self.creates_udt(part))
+    }
+
+    /// Replaces each part that declares its type by a null of that type, with placeholders.
+    fn with_declared_types(&self, expr: &Expr) -> Expr {
+        match self.declared_type(expr) {
+            Some(declared) => Expr::Literal(Literal::Null(with_placeholders(&declared))),
+            None => map_children(expr, &|part| self.with_declared_types(part)),
+        }
+    }
+}
