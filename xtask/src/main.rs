@@ -6,6 +6,7 @@ mod compat;
 mod fuzz;
 mod golden;
 mod mutants;
+mod pyspark;
 mod python;
 mod simulate;
 mod tidy;
@@ -64,6 +65,8 @@ enum Command {
     },
     /// Run generated cases on Apache Spark and on Andiron, and compare the answers
     Compare(compare::Compare),
+    /// Run PySpark's own Spark Connect tests against the binary
+    Pyspark(pyspark::Pyspark),
     /// Measure a path that carries records, beside its peer in the same run
     Bench(bench::Bench),
     /// Fuzz what faces a socket or a file, a minute each, from the committed corpus
@@ -94,6 +97,7 @@ fn main() -> anyhow::Result<()> {
         Command::Demo { rest } => compat::demo(&rest),
         Command::Golden { rest } => golden::record(&rest),
         Command::Compare(what) => compare::run(&what),
+        Command::Pyspark(what) => pyspark::run(&what),
         Command::Bench(what) => bench::run(&what),
         Command::Fuzz(what) => fuzz::run(&what),
         Command::Simulate { options } => simulate::run(&options),

@@ -1,0 +1,23 @@
+//! Runs PySpark's own tests against the binary: docs/development/pyspark.md.
+
+use std::process::Command;
+
+use crate::python;
+
+#[derive(clap::Args)]
+pub struct Pyspark {
+    /// The release of PySpark; must come first
+    #[arg(long, default_value = "3.5", value_parser = ["3.5", "4.3"])]
+    spark: String,
+    /// --full, --update, --record sc://HOST:PORT, or words in the names of the tests to run
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    options: Vec<String>,
+}
+
+pub fn run(what: &Pyspark) -> anyhow::Result<()> {
+    // Only the package with Spark's jars has the tests.
+    let environment = if what.spark == "3.5" { "spark-3.5" } else { "spark-4.3-suite" };
+    let mut suite = Command::new(python::environment(environment)?);
+    suite.arg("-B").arg(crate::tidy::root()?.join("tests/pyspark_suite/suite.py"));
+    python::run(suite.arg("--andiron").arg(python::andiron(false)?).args(&what.options))
+}
