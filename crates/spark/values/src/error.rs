@@ -420,6 +420,7 @@ impl SparkError {
     pub fn cast_invalid_input(value: &str, from: &str, to: &str) -> Self {
         let exception = match to {
             "DATE" | "TIMESTAMP" | "TIMESTAMP_NTZ" => Exception::DateTime,
+            "BOOLEAN" => Exception::Runtime,
             _ => Exception::NumberFormat,
         };
         Self::new(
