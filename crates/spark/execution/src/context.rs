@@ -18,6 +18,7 @@ pub fn context(partitions: usize, memory: &QueryMemory) -> SessionContext {
     let mut config = SessionConfig::new()
         .with_target_partitions(partitions)
         .with_batch_size(BATCH_ROWS)
+        .with_extension(memory.spill_folders())
         .with_information_schema(false)
         .with_create_default_catalog_and_schema(true);
 

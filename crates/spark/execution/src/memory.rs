@@ -17,9 +17,9 @@ use datafusion::execution::memory_pool::{MemoryLimit, MemoryPool};
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 
 use pool::SharedPool;
-use spill::SpillFolders;
 
 pub use limit::process_memory_bytes;
+pub use spill::{SpillFolders, check_free_space};
 
 /// The memory and the disk that the queries of all sessions share.
 pub struct QueryMemory {
@@ -41,6 +41,10 @@ impl QueryMemory {
         self.bytes
     }
 
+    pub(crate) fn spill_folders(&self) -> Arc<SpillFolders> {
+        Arc::clone(&self.spills)
+    }
+
     /// Creates a session's `RuntimeEnv`, which shares the memory pool and spill directories but has its own object
     /// stores.
     pub fn runtime(&self) -> DataFusionResult<Arc<RuntimeEnv>> {
@@ -56,7 +60,7 @@ impl QueryMemory {
 }
 
 /// The size of a pool in bytes.
-pub(crate) fn pool_bytes(pool: &dyn MemoryPool) -> usize {
+pub fn pool_bytes(pool: &dyn MemoryPool) -> usize {
     match pool.memory_limit() {
         MemoryLimit::Finite(bytes) => bytes,
         MemoryLimit::Infinite | MemoryLimit::Unknown => usize::MAX,

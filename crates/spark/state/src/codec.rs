@@ -1,4 +1,4 @@
-//! Rows as bytes, as the tables hold them in memory.
+//! Rows as bytes, as the tables hold them.
 //!
 //! A row is its values, one after the other. A value is a header, which is 0 for null and else a length or a count plus
 //! 1, and a body. Files hold Arrow columns instead, but the bucket of a key is a hash of these bytes. So they are part
@@ -31,6 +31,7 @@ pub struct Encoded {
 
 impl Encoded {
     /// The index must be less than the number of rows that were encoded.
+    #[inline]
     pub fn row(&self, index: usize) -> &[u8] {
         &self.bytes[self.offsets[index]..self.offsets[index + 1]]
     }
@@ -66,21 +67,43 @@ impl Codec {
     }
 
     /// Returns columns of exactly the codec's types.
-    pub fn decode<'a>(&self, rows: impl IntoIterator<Item = &'a [u8]>) -> Result<Vec<ArrayRef>, SparkError> {
-        let mut builders: Vec<Builder> = self.types.iter().map(Builder::new).collect();
+    pub fn decode(&self, rows: impl IntoIterator<Item: AsRef<[u8]>>) -> Result<Vec<ArrayRef>, SparkError> {
+        let mut decoder = self.decoder();
+        rows.into_iter().try_for_each(|row| decoder.push(row.as_ref()))?;
+        decoder.finish()
+    }
 
-        for mut row in rows {
-            let is_read = builders.iter_mut().all(|builder| builder.read(&mut row).is_some());
-            if !is_read || !row.is_empty() {
-                return Err(SparkError::internal(format!("a row of state is not of the types {:?}", self.type_names)));
-            }
+    pub(crate) fn decoder(&self) -> Decoder<'_> {
+        Decoder { codec: self, builders: self.types.iter().map(Builder::new).collect() }
+    }
+}
+
+/// Columns that grow by one row at a time.
+pub(crate) struct Decoder<'a> {
+    codec: &'a Codec,
+    builders: Vec<Builder<'a>>,
+}
+
+impl Decoder<'_> {
+    #[inline]
+    pub(crate) fn push(&mut self, mut row: &[u8]) -> Result<(), SparkError> {
+        let is_read = self.builders.iter_mut().all(|builder| builder.read(&mut row).is_some());
+        if !is_read || !row.is_empty() {
+            let types = &self.codec.type_names;
+            return Err(SparkError::internal(format!("a row of state is not of the types {types:?}")));
         }
+        Ok(())
+    }
 
+    /// Takes the columns, and starts new ones.
+    pub(crate) fn finish(&mut self) -> Result<Vec<ArrayRef>, SparkError> {
+        let Self { builders, .. } = std::mem::replace(self, self.codec.decoder());
         builders.into_iter().map(|builder| builder.finish().map_err(errors::arrow)).collect()
     }
 }
 
 /// Appends an unsigned LEB128 number.
+#[inline]
 pub(crate) fn write_number(mut number: usize, out: &mut Vec<u8>) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
@@ -90,7 +113,20 @@ pub(crate) fn write_number(mut number: usize, out: &mut Vec<u8>) {
 }
 
 /// Takes an unsigned LEB128 number from the front of the bytes.
+#[inline]
 pub(crate) fn read_number(bytes: &mut &[u8]) -> Option<usize> {
+    match **bytes {
+        [byte @ ..0x80, ref rest @ ..] => {
+            *bytes = rest;
+            Some(usize::from(byte))
+        }
+        _ => read_long_number(bytes),
+    }
+}
+
+/// Apart from [`read_number`], so that the common case is small enough to be inlined.
+#[inline(never)]
+fn read_long_number(bytes: &mut &[u8]) -> Option<usize> {
     let mut number = 0;
     let mut shift = 0;
     loop {

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use andiron_store::{Location, Store};
+use andiron_store::{Location, NewFile, Store, blocking};
 use andiron_values::SparkError;
 
 use crate::errors;
@@ -86,14 +86,19 @@ impl Directory {
     }
 
     pub(crate) async fn read(&self, id: FileId) -> Result<StateFile, SparkError> {
-        let content = self.checkpoint.get(&key(&id.name())).await?;
+        let content = self.checkpoint.open(&key(&id.name())).await?;
         let content = content.ok_or_else(|| errors::missing_file(&self.location(), id.version))?;
-        StateFile::parse(self.location().join(id.name()), id.version, content)
+        let location = self.location().join(id.name());
+        blocking(move || StateFile::parse(location, id.version, content)).await
     }
 
-    /// Creates a file durably. Fails if another run has created it.
-    pub(crate) async fn create(&self, id: FileId, content: Vec<u8>) -> Result<(), SparkError> {
-        let created = self.checkpoint.put_if_absent(&key(&id.name()), content, &[]).await?;
+    pub(crate) fn new_file(&self, id: FileId) -> NewFile {
+        self.checkpoint.new_file(&key(&id.name()))
+    }
+
+    /// Makes a new file durable. Fails if another run has created it.
+    pub(crate) async fn publish(&self, id: FileId, file: NewFile) -> Result<(), SparkError> {
+        let created = file.publish().await?;
         if created { Ok(()) } else { Err(errors::concurrent(id.version - 1)) }
     }
 

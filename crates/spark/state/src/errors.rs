@@ -1,6 +1,7 @@
 //! The errors of opening and writing state, with Spark's classes where it has one.
 
 use std::fmt::Display;
+use std::io;
 
 use andiron_store::Location;
 use andiron_values::{Exception, SparkError};
@@ -10,6 +11,30 @@ const ADVICE: &str = "Restore the previous query, or start this one with a new c
 
 pub(crate) fn arrow(error: ArrowError) -> SparkError {
     SparkError::internal(format!("cannot convert the rows of state: {error}"))
+}
+
+fn io_failure(text: String) -> SparkError {
+    SparkError::plain(Exception::Spark, format!("java.io.IOException: {text}"))
+}
+
+pub(crate) fn cannot_spill(error: io::Error) -> SparkError {
+    io_failure(format!("cannot spill the state of a streaming query to spark.local.dir: {error}"))
+}
+
+pub(crate) fn cannot_read_spill(error: impl Display) -> SparkError {
+    io_failure(format!("cannot read the state that a streaming query spilled to spark.local.dir: {error}"))
+}
+
+pub(crate) fn damaged_spill() -> SparkError {
+    cannot_read_spill("the temporary file is damaged")
+}
+
+pub(crate) fn cannot_read(file: &Location, error: &io::Error) -> SparkError {
+    io_failure(format!("cannot read {file}: {error}"))
+}
+
+pub(crate) fn bucket_too_large() -> SparkError {
+    SparkError::unsupported("more than 4 GiB of state in one of a table's 1,024 buckets")
 }
 
 fn cannot_load(subclass: &str, reason: String) -> SparkError {

@@ -45,6 +45,11 @@ impl BucketRange {
         (bucket + BUCKETS - self.first) % BUCKETS < self.count
     }
 
+    /// The buckets outside the range.
+    pub(crate) fn others(self) -> Self {
+        Self { first: self.end(), count: BUCKETS - self.count }
+    }
+
     /// The bucket after the range.
     pub(crate) fn end(self) -> usize {
         (self.first + self.count) % BUCKETS

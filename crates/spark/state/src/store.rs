@@ -11,10 +11,11 @@ use crate::directory::{Directory, FileId, Listing};
 use crate::errors;
 use crate::file::{self, StateFile};
 use crate::manifest::{self, BucketRange, Manifest, Operator, Parent};
+use crate::resources::Resources;
 use crate::spec::OperatorSpec;
 use crate::table::{BUCKETS, Table};
 
-/// A file copies buckets of at least this size in memory, so that small state has a short chain.
+/// A file copies buckets of at least this size, so that small state has a short chain.
 const COPIED_BYTES_MIN: usize = 64 << 10;
 
 /// The number of files that are read at the same time while a version is loaded.
@@ -43,7 +44,7 @@ pub struct StateStore {
 
 impl StateStore {
     /// Loads a version and changes no file. `version` is the id of the next batch to run; version 0 is empty. The
-    /// `retained_versions` versions before the latest one can be opened later.
+    /// `retained_versions` versions before the latest one can be opened later. `resources` is called for each table.
     ///
     /// Without operators it only checks that the checkpoint has no state.
     pub async fn open(
@@ -51,12 +52,14 @@ impl StateStore {
         operators: &[OperatorSpec],
         version: i64,
         retained_versions: i64,
+        resources: impl Fn() -> Box<dyn Resources>,
     ) -> Result<Self, SparkError> {
-        let tables = operators.iter().map(|operator| operator.tables.iter().map(Table::new).collect());
+        let tables =
+            |operator: &OperatorSpec| operator.tables.iter().map(|spec| Table::new(spec, resources())).collect();
         let mut store = Self {
             directory: Directory::new(checkpoint),
             operators: operators.iter().map(Operator::new).collect::<Result<_, _>>()?,
-            tables: tables.collect::<Result<_, _>>()?,
+            tables: operators.iter().map(tables).collect::<Result<_, _>>()?,
             retained_versions: retained_versions.max(1),
             copied_bytes_min: COPIED_BYTES_MIN,
             version: version.max(0),
@@ -81,11 +84,6 @@ impl StateStore {
     /// The tables of the operator with this index, in the order of its spec.
     pub fn tables(&mut self, operator: usize) -> &mut [Table] {
         self.tables.get_mut(operator).map_or(&mut [], Vec::as_mut_slice)
-    }
-
-    /// An estimate of the memory of all tables.
-    pub fn memory_bytes(&self) -> usize {
-        self.tables.iter().flatten().map(Table::memory_bytes).sum()
     }
 
     /// Makes the tables durable as the next version, and deletes files that are no longer needed. Without operators it
@@ -118,7 +116,6 @@ impl StateStore {
     }
 
     async fn write(&mut self, id: FileId) -> Result<(), SparkError> {
-        self.tables.iter_mut().flatten().for_each(Table::deduplicate_changes);
         let copied = self.buckets_to_copy();
         self.note_copy(copied, id.version);
 
@@ -130,10 +127,11 @@ impl StateStore {
             operators: self.operators.clone(),
             sections: Vec::new(),
         };
-        let (content, checksum) = file::write(manifest, &self.tables)?;
-        self.directory.create(id, content).await?;
+        let mut file = self.directory.new_file(id);
+        let checksum = file::write(manifest, &self.tables, &mut file)?;
+        self.directory.publish(id, file).await?;
 
-        self.tables.iter_mut().flatten().for_each(Table::forget_changes);
+        self.tables.iter_mut().flatten().try_for_each(Table::forget_changes)?;
         self.version = id.version;
         self.file = Some(Parent { attempt: id.attempt, checksum });
         Ok(())
@@ -187,7 +185,7 @@ impl StateStore {
     }
 
     async fn load(&mut self, latest: FileId, listing: &Listing) -> Result<(), SparkError> {
-        let newest = self.directory.read(latest).await?;
+        let mut newest = self.directory.read(latest).await?;
         manifest::check_operators(&newest.manifest.operators, &self.operators)?;
 
         let ancestors = self.ancestors(latest, newest.manifest.oldest, listing).await?;
@@ -195,11 +193,11 @@ impl StateStore {
         let reads: Vec<_> = ancestors.iter().map(|id| directory.read(*id)).collect();
         let mut files = futures::stream::iter(reads).buffered(CONCURRENT_READS);
         for id in &ancestors {
-            if let Some(file) = files.try_next().await? {
-                self.replay(&file, id.attempt)?;
+            if let Some(mut file) = files.try_next().await? {
+                self.replay(&mut file, id.attempt)?;
             }
         }
-        self.replay(&newest, latest.attempt)?;
+        self.replay(&mut newest, latest.attempt)?;
 
         if self.oldest_needed() != newest.manifest.oldest {
             return Err(newest.damaged("the files that it needs do not copy every bucket"));
@@ -227,7 +225,7 @@ impl StateStore {
         Ok(chain)
     }
 
-    fn replay(&mut self, file: &StateFile, attempt: u32) -> Result<(), SparkError> {
+    fn replay(&mut self, file: &mut StateFile, attempt: u32) -> Result<(), SparkError> {
         let Manifest { version, parent, copied, .. } = file.manifest;
         if self.file.is_some() && self.file != parent {
             return Err(file.damaged(format!("it does not follow the file of version {} that is there", version - 1)));

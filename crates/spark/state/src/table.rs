@@ -1,99 +1,74 @@
-//! A table of state in memory: its rows, an index of their expiries, and what changed since the last version.
+//! A table of state: its rows, in memory as far as its resources allow, and what changed since the last version.
 
+mod bucket;
+mod grouped;
+mod hash;
 mod row;
+mod run;
+mod segment;
+mod spill_file;
 
-use std::collections::BTreeSet;
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use andiron_values::SparkError;
-use hashbrown::HashTable;
-use twox_hash::XxHash3_64;
 
-use self::row::{Row, Status};
+use self::bucket::Bucket;
+pub use self::grouped::Grouped;
+pub(crate) use self::hash::{BUCKETS, KeyHash};
+pub use self::row::{Chunk, NEVER, Row};
+use self::segment::{Status, Visited};
+use self::spill_file::SpillFile;
 use crate::codec::Codec;
+use crate::resources::{Memory, Resources};
 use crate::spec::TableSpec;
 
-/// The expiry of a row that stays until it is removed.
-pub const NEVER: i64 = i64::MAX;
-
-/// The number of buckets that keys fall into. It is part of the format.
-pub(crate) const BUCKETS: usize = 1024;
-
-/// An estimate for an entry of the index of expiries: 16 bytes in a node that is about two thirds full.
-const INDEX_ENTRY_BYTES: usize = 28;
+/// When it is refused memory, a table spills one part in this many of the rows that it has in memory.
+const SPILLED_PARTS: usize = 16;
 
 /// What a table holds for a key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry<'a> {
-    pub value: &'a [u8],
+    pub value: Cow<'a, [u8]>,
     pub expiry: i64,
 }
 
-/// A row that has expired.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Removed {
-    pub key: Box<[u8]>,
-    pub value: Box<[u8]>,
-}
-
-/// XXH3 with 64 bits and the seed 0, of an encoded key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct KeyHash(u64);
-
-impl KeyHash {
-    fn of(key: &[u8]) -> Self {
-        Self(XxHash3_64::oneshot(key))
+impl Entry<'_> {
+    fn with_key<'r>(&'r self, key: &'r [u8]) -> Row<'r> {
+        Row { key, value: &self.value, expiry: self.expiry }
     }
-
-    fn bucket(self) -> usize {
-        (self.0 % BUCKETS as u64) as usize
-    }
-
-    /// The hash within a bucket. `HashTable` uses its lowest and highest bits, so those of the bucket go to the middle.
-    fn slot(self) -> u64 {
-        self.0.rotate_right(32)
-    }
-}
-
-pub(crate) fn bucket_of(key: &[u8]) -> usize {
-    KeyHash::of(key).bucket()
-}
-
-fn slot_of(row: &Row) -> u64 {
-    KeyHash::of(row.key()).slot()
-}
-
-/// Each bucket has its own hash table, so growing one moves a small part of the rows.
-#[derive(Debug, Default)]
-struct Bucket {
-    rows: HashTable<Row>,
-    row_bytes: usize,
 }
 
 /// A map from keys to values, both encoded by the table's codecs. Bytes from elsewhere make the next commit fail.
+///
+/// Its methods block while they read or write spilled rows. After an error it must be dropped.
 #[derive(Debug)]
 pub struct Table {
     key_codec: Arc<Codec>,
     value_codec: Arc<Codec>,
     buckets: Vec<Bucket>,
-    /// Holds hashes to avoid a second copy of the keys. Rows with the same expiry and hash share an entry.
-    expiries: BTreeSet<(i64, KeyHash)>,
-    /// The hashes of the keys that were put since the last version.
-    changed: Vec<KeyHash>,
-    /// The keys of the last version that were removed since. They may have been put again.
-    removed: Vec<Box<[u8]>>,
+    /// The size of the changes since the last version, in the measure of [`Table::bucket_bytes`].
+    changed_bytes: usize,
+    /// The sum over the buckets.
+    memory: Memory,
+    resources: Box<dyn Resources>,
+    file: SpillFile,
+    /// Buckets spill in rotation, so the next one has collected rows for the longest time.
+    next_to_spill: usize,
 }
 
 impl Table {
     /// An empty table that belongs to no store.
-    pub fn new(spec: &TableSpec) -> Result<Self, SparkError> {
+    pub fn new(spec: &TableSpec, resources: Box<dyn Resources>) -> Result<Self, SparkError> {
         Ok(Self {
             key_codec: Arc::new(Codec::new(spec.keys.clone())?),
             value_codec: Arc::new(Codec::new(spec.values.clone())?),
             buckets: std::iter::repeat_with(Bucket::default).take(BUCKETS).collect(),
-            expiries: BTreeSet::new(),
-            changed: Vec::new(),
-            removed: Vec::new(),
+            changed_bytes: 0,
+            memory: Memory::default(),
+            resources,
+            file: SpillFile::default(),
+            next_to_spill: 0,
         })
     }
 
@@ -105,257 +80,237 @@ impl Table {
         Arc::clone(&self.value_codec)
     }
 
-    pub fn get(&self, key: &[u8]) -> Option<Entry<'_>> {
-        self.find(KeyHash::of(key), |row| row.key() == key).map(Row::entry)
+    pub fn get(&self, key: &[u8]) -> Result<Option<Entry<'_>>, SparkError> {
+        let hash = KeyHash::of(key);
+        Ok(self.buckets[hash.bucket()].find(hash, key)?.map(|(_, entry)| entry))
     }
 
     /// Adds a row, or replaces the value and the expiry of its key.
-    pub fn put(&mut self, key: &[u8], value: &[u8], expiry: i64) {
-        let (hash, entry) = (KeyHash::of(key), Entry { value, expiry });
+    pub fn put(&mut self, key: &[u8], value: &[u8], expiry: i64) -> Result<(), SparkError> {
+        let row = Row { key, value, expiry };
+        if self.replace(KeyHash::of(key), row, Status::Put)? {
+            self.changed_bytes += row.bytes();
+        }
+        Ok(())
+    }
 
-        let (status, is_noted) = match self.find(hash, |row| row.key() == key) {
-            Some(row) if row.entry() == entry => return,
-            Some(row) if row.status() == Status::Unchanged => (Status::Updated, false),
-            Some(row) => (row.status(), true),
-            None => (Status::Added, false),
-        };
-        if !is_noted {
-            self.changed.push(hash);
+    /// Adds a row unless its key has one, and returns whether it did.
+    pub fn put_if_absent(&mut self, key: &[u8], value: &[u8], expiry: i64) -> Result<bool, SparkError> {
+        let (hash, row) = (KeyHash::of(key), Row { key, value, expiry });
+        if self.buckets[hash.bucket()].find(hash, key)?.is_some() {
+            return Ok(false);
         }
 
-        self.insert(hash, Row::new(key, entry, status));
+        self.change(hash.bucket(), |bucket| bucket.add(hash, row, Status::Put))?;
+        self.changed_bytes += row.bytes();
+        Ok(true)
     }
 
     /// Returns whether the key had a row.
-    pub fn remove(&mut self, key: &[u8]) -> bool {
-        self.take(KeyHash::of(key), |row| row.key() == key).map(|row| self.note_removal(&row)).is_some()
+    pub fn remove(&mut self, key: &[u8]) -> Result<bool, SparkError> {
+        let had_row = self.retire(KeyHash::of(key), key, Status::Removed)?;
+        if had_row {
+            self.changed_bytes += Row::of_key(key).bytes();
+        }
+        Ok(had_row)
     }
 
-    /// Removes the rows whose expiry is at most `up_to` and is not [`NEVER`], and returns them, the earliest first.
-    pub fn take_expired(&mut self, up_to: i64) -> Vec<Removed> {
-        let mut expired = Vec::new();
+    /// Removes the rows whose expiry is at most `up_to` and is not [`NEVER`], and returns their number.
+    pub fn remove_expired(&mut self, up_to: i64) -> Result<usize, SparkError> {
+        let mut count = 0;
+        (0..BUCKETS).try_for_each(|bucket| self.evict(bucket, up_to, |_| count += 1))?;
+        Ok(count)
+    }
 
-        while let Some(&(expiry, hash)) = self.expiries.first().filter(|(expiry, _)| *expiry <= up_to) {
-            let Some(row) = self.take(hash, |row| is_indexed_as(row, expiry, hash)) else {
-                self.expiries.pop_first();
-                continue;
-            };
-            self.note_removal(&row);
-            expired.push(Removed { key: row.key().into(), value: row.entry().value.into() });
+    /// Removes some of the rows that [`Table::remove_expired`] would, and returns them, the earliest first; none if no
+    /// such row is left.
+    pub fn take_expired(&mut self, up_to: i64) -> Result<Option<Chunk>, SparkError> {
+        let mut chunk = Chunk::default();
+        for bucket in 0..BUCKETS {
+            self.evict(bucket, up_to, |row| chunk.push(row))?;
+            if chunk.is_full() {
+                break;
+            }
         }
-        expired
+
+        chunk.sort_by_key(|row| (row.expiry, KeyHash::of(row.key)));
+        Ok((!chunk.is_empty()).then_some(chunk))
     }
 
     /// All rows, in no particular order.
-    pub fn iter(&self) -> impl Iterator<Item = (&[u8], Entry<'_>)> {
-        (0..BUCKETS).flat_map(|bucket| self.bucket_rows(bucket))
+    pub fn chunks(&self) -> impl Iterator<Item = Result<Chunk, SparkError>> {
+        let mut next_bucket = 0;
+        std::iter::from_fn(move || self.next_chunk(&mut next_bucket).transpose())
+    }
+
+    /// The rows of the buckets from `next_bucket` on, which it advances; none if these are empty. Start with 0.
+    pub fn next_chunk(&self, next_bucket: &mut usize) -> Result<Option<Chunk>, SparkError> {
+        let mut chunk = Chunk::default();
+        while *next_bucket < BUCKETS && !chunk.is_full() {
+            self.visit_rows(*next_bucket, |row| {
+                chunk.push(row);
+                Ok(())
+            })?;
+            *next_bucket += 1;
+        }
+        Ok((!chunk.is_empty()).then_some(chunk))
     }
 
     pub fn len(&self) -> usize {
-        self.buckets.iter().map(|bucket| bucket.rows.len()).sum()
+        self.buckets.iter().flat_map(Bucket::segments).map(|segment| segment.sizes.live_rows).sum()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.buckets.iter().all(|bucket| bucket.rows.is_empty())
+        self.len() == 0
     }
 
-    /// An estimate of the memory of the rows and their indexes.
+    /// The memory of the rows and their indexes.
     pub fn memory_bytes(&self) -> usize {
-        let rows: usize = self.buckets.iter().map(|bucket| bucket.row_bytes + bucket.rows.allocation_size()).sum();
-        rows + self.expiries.len() * INDEX_ENTRY_BYTES
+        self.memory.row_bytes + self.memory.spill_index_bytes
     }
 
-    fn find(&self, hash: KeyHash, matches: impl Fn(&Row) -> bool) -> Option<&Row> {
-        self.buckets[hash.bucket()].rows.find(hash.slot(), matches)
+    /// The size of the temporary file.
+    pub fn spilled_bytes(&self) -> u64 {
+        self.file.bytes()
     }
 
-    fn insert(&mut self, hash: KeyHash, row: Row) {
-        let expiry = row.entry().expiry;
-        let bucket = &mut self.buckets[hash.bucket()];
-        bucket.row_bytes += row.bytes();
-
-        let previous_expiry = match bucket.rows.find_mut(hash.slot(), |other| other.key() == row.key()) {
-            Some(place) => {
-                let previous = std::mem::replace(place, row);
-                bucket.row_bytes -= previous.bytes();
-                previous.entry().expiry
-            }
-            None => {
-                bucket.rows.insert_unique(hash.slot(), row, slot_of);
-                NEVER
-            }
+    /// Returns false if the table has exactly this row.
+    fn replace(&mut self, hash: KeyHash, row: Row<'_>, status: Status) -> Result<bool, SparkError> {
+        let previous = match self.buckets[hash.bucket()].find(hash, row.key)? {
+            Some((_, entry)) if entry.with_key(row.key) == row => return Ok(false),
+            found => found.map(|(place, entry)| (place, entry.with_key(row.key).bytes())),
         };
 
-        if expiry != previous_expiry {
-            self.unindex(previous_expiry, hash);
-            if expiry != NEVER {
-                self.expiries.insert((expiry, hash));
+        self.change(hash.bucket(), |bucket| {
+            if let Some((place, bytes)) = previous {
+                bucket.retire(place, bytes, Status::Obsolete)?;
+            }
+            bucket.add(hash, row, status)
+        })?;
+        Ok(true)
+    }
+
+    /// Returns whether the key had a row.
+    fn retire(&mut self, hash: KeyHash, key: &[u8], status: Status) -> Result<bool, SparkError> {
+        let Some((place, entry)) = self.buckets[hash.bucket()].find(hash, key)? else { return Ok(false) };
+        let bytes = entry.with_key(key).bytes();
+        self.change(hash.bucket(), |bucket| bucket.retire(place, bytes, status))?;
+        Ok(true)
+    }
+
+    fn evict(&mut self, bucket: usize, up_to: i64, mut evicted: impl FnMut(Row<'_>)) -> Result<(), SparkError> {
+        self.buckets[bucket].segments_mut().try_for_each(|segment| {
+            segment.evict(up_to.min(NEVER - 1), |row| {
+                self.changed_bytes += Row::of_key(row.key).bytes();
+                evicted(row);
+            })
+        })
+    }
+
+    /// Changes a bucket, and then the reservation.
+    #[inline]
+    fn change(
+        &mut self,
+        bucket: usize,
+        change: impl FnOnce(&mut Bucket) -> Result<(), SparkError>,
+    ) -> Result<(), SparkError> {
+        let before = self.memory;
+        count_change(&mut self.buckets[bucket], &mut self.memory, change)?;
+        if self.memory == before { Ok(()) } else { self.reserve() }
+    }
+
+    /// Spills until the resources grant what is left.
+    fn reserve(&mut self) -> Result<(), SparkError> {
+        while let Err(refusal) = self.resources.reserve(self.memory) {
+            if self.memory.row_bytes == 0 {
+                return Err(refusal);
+            }
+
+            let kept_bytes = self.memory.row_bytes - self.memory.row_bytes.div_ceil(SPILLED_PARTS);
+            while self.memory.row_bytes > kept_bytes {
+                let bucket = &mut self.buckets[self.next_to_spill];
+                if bucket.memory().row_bytes > 0 {
+                    count_change(bucket, &mut self.memory, |bucket| bucket.spill(&mut self.file, &*self.resources))?;
+                }
+                self.next_to_spill = (self.next_to_spill + 1) % BUCKETS;
             }
         }
-    }
-
-    fn take(&mut self, hash: KeyHash, matches: impl Fn(&Row) -> bool) -> Option<Row> {
-        let bucket = &mut self.buckets[hash.bucket()];
-        let (row, _) = bucket.rows.find_entry(hash.slot(), matches).ok()?.remove();
-
-        bucket.row_bytes -= row.bytes();
-        if bucket.rows.len() <= bucket.rows.capacity() / 8 {
-            bucket.rows.shrink_to(bucket.rows.len() * 2, slot_of);
-        }
-
-        self.unindex(row.entry().expiry, hash);
-        Some(row)
-    }
-
-    /// Removes an entry of the index, unless a row still needs it.
-    fn unindex(&mut self, expiry: i64, hash: KeyHash) {
-        if expiry != NEVER && self.find(hash, |row| is_indexed_as(row, expiry, hash)).is_none() {
-            self.expiries.remove(&(expiry, hash));
-        }
-    }
-
-    fn note_removal(&mut self, row: &Row) {
-        if row.status() != Status::Added {
-            self.removed.push(row.key().into());
-        }
+        Ok(())
     }
 }
 
-fn is_indexed_as(row: &Row, expiry: i64, hash: KeyHash) -> bool {
-    let (key, entry) = row.parts();
-    entry.expiry == expiry && KeyHash::of(key) == hash
+/// Changes a bucket, and keeps a sum of memory that includes it up to date.
+#[inline]
+fn count_change(
+    bucket: &mut Bucket,
+    sum: &mut Memory,
+    change: impl FnOnce(&mut Bucket) -> Result<(), SparkError>,
+) -> Result<(), SparkError> {
+    let before = bucket.memory();
+    change(bucket)?;
+
+    let after = bucket.memory();
+    sum.row_bytes = sum.row_bytes + after.row_bytes - before.row_bytes;
+    sum.spill_index_bytes = sum.spill_index_bytes + after.spill_index_bytes - before.spill_index_bytes;
+    Ok(())
 }
 
 /// What the store needs to write a version.
 impl Table {
-    pub(crate) fn bucket_rows(&self, bucket: usize) -> impl Iterator<Item = (&[u8], Entry<'_>)> {
-        self.buckets[bucket].rows.iter().map(Row::parts)
+    pub(crate) fn visit_rows(&self, bucket: usize, mut visitor: impl FnMut(Row<'_>) -> Visited) -> Visited {
+        self.buckets[bucket].segments().try_for_each(|segment| segment.visit_live(|_, row| visitor(row)))
+    }
+
+    /// Visits the rows that were put since the last version.
+    pub(crate) fn visit_put(&self, bucket: usize, mut visitor: impl FnMut(Row<'_>) -> Visited) -> Visited {
+        let mut segments = self.buckets[bucket].segments();
+        segments.try_for_each(|segment| segment.visit_changed(Status::Put, |_, row| visitor(row)))
+    }
+
+    /// Visits the keys that were removed since the last version. They may have been put again.
+    pub(crate) fn visit_removed(&self, bucket: usize, mut visitor: impl FnMut(&[u8]) -> Visited) -> Visited {
+        let mut segments = self.buckets[bucket].segments();
+        segments.try_for_each(|segment| segment.visit_changed(Status::Removed, |_, row| visitor(row.key)))
     }
 
     pub(crate) fn bucket_bytes(&self, bucket: usize) -> usize {
-        self.buckets[bucket].row_bytes
+        self.buckets[bucket].segments().map(|segment| segment.sizes.live_bytes).sum()
     }
 
-    pub(crate) fn removed_keys(&self) -> impl Iterator<Item = &[u8]> {
-        self.removed.iter().map(|key| &**key)
-    }
-
-    /// A key that was added, removed and added again is noted twice until this is called.
-    pub(crate) fn deduplicate_changes(&mut self) {
-        self.changed.sort_unstable();
-        self.changed.dedup();
-    }
-
-    /// The rows that were put since the last version.
-    pub(crate) fn changed_rows(&self) -> impl Iterator<Item = (&[u8], Entry<'_>)> {
-        self.changed.iter().flat_map(|&hash| {
-            let candidates = self.buckets[hash.bucket()].rows.iter_hash(hash.slot());
-            candidates
-                .filter(move |row| row.status() != Status::Unchanged && KeyHash::of(row.key()) == hash)
-                .map(Row::parts)
-        })
-    }
-
-    /// The size of the changes, in the measure of [`Table::bucket_bytes`].
     pub(crate) fn changed_bytes(&self) -> usize {
-        let rows = self.changed_rows().map(|(key, entry)| key.len() + entry.value.len());
-        rows.chain(self.removed_keys().map(<[u8]>::len)).map(|bytes| bytes + row::OVERHEAD_MAX).sum()
+        self.changed_bytes
     }
 
     /// Makes the present rows the last version.
-    pub(crate) fn forget_changes(&mut self) {
-        self.removed = Vec::new();
-        for hash in std::mem::take(&mut self.changed) {
-            self.buckets[hash.bucket()].rows.iter_hash_mut(hash.slot()).for_each(Row::mark_unchanged);
+    pub(crate) fn forget_changes(&mut self) -> Result<(), SparkError> {
+        if std::mem::take(&mut self.changed_bytes) == 0 {
+            return Ok(());
         }
+
+        for bucket in &mut self.buckets {
+            count_change(bucket, &mut self.memory, |bucket| bucket.forget_changes(&mut self.file, &*self.resources))?;
+        }
+        self.reserve()
     }
 }
 
 /// What the store needs to read a version. None of it counts as a change.
 impl Table {
-    pub(crate) fn restore(&mut self, key: &[u8], entry: Entry<'_>) {
-        self.insert(KeyHash::of(key), Row::new(key, entry, Status::Unchanged));
+    pub(crate) fn restore(&mut self, hash: KeyHash, row: Row<'_>) -> Result<(), SparkError> {
+        self.replace(hash, row, Status::Unchanged).map(drop)
     }
 
-    pub(crate) fn restore_removal(&mut self, key: &[u8]) {
-        self.take(KeyHash::of(key), |row| row.key() == key);
+    pub(crate) fn restore_removal(&mut self, hash: KeyHash, key: &[u8]) -> Result<(), SparkError> {
+        self.retire(hash, key, Status::Obsolete).map(drop)
     }
 
-    pub(crate) fn clear_bucket(&mut self, bucket: usize) {
-        for row in std::mem::take(&mut self.buckets[bucket]).rows {
-            self.unindex(row.entry().expiry, KeyHash::of(row.key()));
-        }
+    pub(crate) fn clear_bucket(&mut self, bucket: usize) -> Result<(), SparkError> {
+        self.change(bucket, |bucket| {
+            *bucket = Bucket::default();
+            Ok(())
+        })
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn table() -> Table {
-        Table::new(&TableSpec { name: "rows", keys: vec![], values: vec![] }).unwrap()
-    }
-
-    /// The values are those of the reference implementation of XXH3. Stored state depends on them.
-    #[test]
-    fn the_hash_never_changes() {
-        let cases: [(&[u8], u64, usize); 8] = [
-            (b"", 0x2d06_8005_38d3_94c2, 194),
-            (b"\x00", 0xc44b_dff4_074e_ecdb, 219),
-            (b"\x02a", 0x9134_6750_400e_332e, 814),
-            (b"\x03\x2c\x01", 0x6ab3_16b6_a889_78fe, 254),
-            (b"\x0ftwelve letters", 0x0234_13df_03e4_bd7b, 379),
-            (&[b'x'; 100], 0xc909_84ff_df50_ce42, 578),
-            (&[b'x'; 200], 0x50ef_124f_b1e4_de53, 595),
-            (&[b'x'; 2000], 0xb500_ad12_968c_7634, 564),
-        ];
-        for (key, hash, bucket) in cases {
-            assert_eq!((KeyHash::of(key).0, bucket_of(key)), (hash, bucket));
-        }
-    }
-
-    #[test]
-    fn rows_expire_in_order_by_their_latest_expiry() {
-        let mut table = table();
-        for (key, expiry) in [(b"a", 5), (b"b", 3), (b"c", NEVER), (b"d", i64::MIN), (b"e", 1), (b"e", 6), (b"f", 2)] {
-            table.put(key, b"", expiry);
-        }
-        table.put(b"f", b"", NEVER);
-        let mut take = |up_to| table.take_expired(up_to).iter().map(|row| row.key[0]).collect::<Vec<_>>();
-
-        assert_eq!(take(5), b"dba");
-        assert_eq!(take(5), b"");
-        assert_eq!(take(NEVER), b"e");
-        assert_eq!(table.len(), 2);
-    }
-
-    #[test]
-    fn only_the_net_changes_are_noted() {
-        let mut table = table();
-        [b"a", b"b", b"c"].iter().for_each(|key| table.put(*key, b"1", NEVER));
-        table.forget_changes();
-
-        table.put(b"a", b"1", NEVER);
-        table.remove(b"b");
-        table.put(b"d", b"1", NEVER);
-        table.remove(b"d");
-        for _ in 0..3 {
-            table.remove(b"c");
-            table.put(b"c", b"2", NEVER);
-        }
-        table.deduplicate_changes();
-
-        assert_eq!(table.changed_rows().map(|(key, _)| key).collect::<Vec<_>>(), [b"c"]);
-        assert_eq!(table.removed_keys().collect::<Vec<_>>(), [b"b", b"c"]);
-    }
-
-    #[test]
-    fn memory_is_small_and_is_returned() {
-        let mut table = table();
-        (0..20_000_i64).for_each(|key| table.put(&key.to_le_bytes(), b"123456", key));
-        assert!(table.memory_bytes() < 20_000 * 100, "{}", table.memory_bytes());
-
-        assert_eq!(table.take_expired(20_000).len(), 20_000);
-        assert_eq!(table.memory_bytes(), 0);
-    }
-}
+pub(crate) mod tests;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use andiron_state::{Encoded, NEVER, OperatorSpec, Table, TableSpec};
+use andiron_state::{Chunk, Encoded, Grouped, NEVER, OperatorSpec, Row, Table, TableSpec};
 use andiron_streaming::OutputMode;
 use andiron_values::SparkError;
 use andiron_values::limits::BATCH_ROWS;
@@ -14,7 +14,9 @@ use datafusion::logical_expr::{Aggregate, LogicalPlan};
 use futures::future::BoxFuture;
 
 use crate::accumulators::{Accumulators, appended};
-use crate::operator::{Context, Operator, Output, batch_of, event_time_column, event_times, only};
+use crate::operator::{
+    Context, Executor, Operator, Output, batch_of, event_time_column, event_times, only, stored_values,
+};
 
 pub(crate) struct Aggregation {
     pub accumulators: Accumulators,
@@ -78,10 +80,8 @@ impl Aggregation {
             .collect();
 
         // The stored state comes first, for functions that depend on the order of rows.
-        let stored = first_rows.iter().enumerate();
-        let (stored_groups, stored): (Vec<usize>, Vec<&[u8]>) =
-            stored.filter_map(|(group, row)| Some((group, table.get(encoded.row(*row))?.value))).unzip();
-        let stored = table.value_codec().decode(stored)?;
+        let touched: Grouped = first_rows.iter().map(|row| Row::of_key(encoded.row(*row))).collect();
+        let (stored_groups, stored) = stored_values(table, touched.rows().map(|(group, row)| (group, row.key)))?;
         let (keys, states) = partial.columns().split_at(self.key_count);
         let count = first_rows.len();
         let states = self.accumulators.merge(&appended(&stored, states)?, &[stored_groups, groups].concat(), count)?;
@@ -89,26 +89,51 @@ impl Aggregation {
         let keys = take_arrays(keys, &UInt64Array::from_iter_values(first_rows.iter().map(|row| *row as u64)), None)?;
         let times = self.time_key.map(|index| event_times(&keys[index])).transpose()?;
         let values = table.value_codec().encode(&states, count)?;
-        for (group, row) in first_rows.into_iter().enumerate() {
+        let rows = first_rows.into_iter().enumerate().map(|(group, row)| {
             let expiry = times.as_ref().filter(|times| times.is_valid(group)).map_or(NEVER, |times| times.value(group));
-            table.put(encoded.row(row), values.row(group), expiry);
-        }
+            Row { key: encoded.row(row), value: values.row(group), expiry }
+        });
+        Grouped::from_iter(rows).rows().try_for_each(|(_, row)| table.put(row.key, row.value, row.expiry))?;
         Ok(Updated { keys, states, count })
     }
 
-    fn results(&self, mut keys: Vec<ArrayRef>, states: &[ArrayRef], count: usize) -> Result<RecordBatch, SparkError> {
+    /// The results of some groups, which count against the memory limit.
+    fn results(
+        &self,
+        mut keys: Vec<ArrayRef>,
+        states: &[ArrayRef],
+        count: usize,
+        executor: &Executor<'_>,
+    ) -> Result<RecordBatch, SparkError> {
         keys.extend(self.accumulators.evaluate(states, count)?);
-        batch_of(&self.schema, &keys, count)
+        let batch = batch_of(&self.schema, &keys, count)?;
+        executor.reserve(&batch)?;
+        Ok(batch)
     }
 
     /// The results for rows of the state.
-    pub fn stored_results(&self, rows: &[(&[u8], &[u8])], table: &Table) -> Result<Vec<RecordBatch>, SparkError> {
+    pub fn stored_results(
+        &self,
+        rows: &Chunk,
+        table: &Table,
+        executor: &Executor<'_>,
+    ) -> Result<Vec<RecordBatch>, SparkError> {
+        let rows = Vec::from_iter(rows.rows());
         let results = rows.chunks(BATCH_ROWS).map(|rows| {
-            let keys = table.key_codec().decode(rows.iter().map(|(key, _)| *key))?;
-            let states = table.value_codec().decode(rows.iter().map(|(_, value)| *value))?;
-            self.results(keys, &states, rows.len())
+            let keys = table.key_codec().decode(rows.iter().map(|row| row.key))?;
+            let states = table.value_codec().decode(rows.iter().map(|row| row.value))?;
+            self.results(keys, &states, rows.len(), executor)
         });
         results.collect()
+    }
+
+    /// The results for all rows of the state.
+    pub fn all_results(&self, table: &Table, executor: &Executor<'_>) -> Result<Vec<RecordBatch>, SparkError> {
+        let mut batches = Vec::new();
+        for chunk in table.chunks() {
+            batches.extend(self.stored_results(&chunk?, table, executor)?);
+        }
+        Ok(batches)
     }
 }
 
@@ -139,23 +164,21 @@ impl Operator for Aggregation {
                 let Updated { keys, states, count } = self.update(&partial, table)?;
                 output.progress.rows_updated = count as i64;
                 if self.mode == OutputMode::Update {
-                    output.batches.push(self.results(keys, &states, count)?);
+                    output.batches.push(self.results(keys, &states, count, context.executor)?);
                 }
             }
 
-            if self.mode == OutputMode::Complete {
-                let all: Vec<_> = table.iter().map(|(key, entry)| (key, entry.value)).collect();
-                output.batches = self.stored_results(&all, table)?;
-            } else {
-                let expired = table.take_expired(context.eviction_us);
-                output.progress.rows_removed = expired.len() as i64;
-                if self.mode == OutputMode::Append {
-                    let rows: Vec<_> = expired.iter().map(|row| (&*row.key, &*row.value)).collect();
-                    output.batches = self.stored_results(&rows, table)?;
+            match self.mode {
+                OutputMode::Complete => output.batches = self.all_results(table, context.executor)?,
+                OutputMode::Update => output.progress.rows_removed = table.remove_expired(context.eviction_us)? as i64,
+                OutputMode::Append => {
+                    while let Some(expired) = table.take_expired(context.eviction_us)? {
+                        output.progress.rows_removed += expired.len() as i64;
+                        output.batches.extend(self.stored_results(&expired, table, context.executor)?);
+                    }
                 }
             }
 
-            output.batches.iter().try_for_each(|batch| context.executor.reserve(batch))?;
             output.progress.rows_total = table.len() as i64;
             Ok(output)
         })

@@ -1,16 +1,22 @@
 //! `dropDuplicates` and `dropDuplicatesWithinWatermark` of a stream. The state has the keys that were seen.
 
+use andiron_execution::physical::used_bytes;
 use andiron_execution::streaming::Deduplicate;
-use andiron_state::{NEVER, OperatorSpec, Table, TableSpec};
+use andiron_state::{Grouped, NEVER, OperatorSpec, Row, Table, TableSpec};
 use andiron_streaming::progress::StateOperatorProgress;
 use andiron_values::{SparkError, types};
 use arrow::array::{Array as _, BooleanArray, RecordBatch};
 use arrow::datatypes::FieldRef;
+use datafusion::execution::SendableRecordBatchStream;
 use datafusion::logical_expr::LogicalPlan;
-use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
+use futures::stream::Fuse;
+use futures::{StreamExt as _, TryStreamExt as _};
 
 use crate::operator::{Context, Operator, Output, analysis_error, event_time_column, event_times, only};
+
+/// Input is collected up to this size before its keys are looked up, so that each bucket of the state gets many.
+const COLLECTED_BYTES: usize = 8 << 20;
 
 pub(crate) struct Deduplication {
     /// The key columns with their indexes.
@@ -51,23 +57,51 @@ impl Deduplication {
     /// Returns the rows that are neither late nor duplicates, and stores their keys.
     fn first_rows(
         &self,
-        batch: &RecordBatch,
+        batches: &[RecordBatch],
         table: &mut Table,
         late_us: i64,
         progress: &mut StateOperatorProgress,
-    ) -> Result<RecordBatch, SparkError> {
+    ) -> Result<Vec<RecordBatch>, SparkError> {
+        let (mut timely, mut count) = (Grouped::default(), 0);
+        for batch in batches {
+            progress.rows_dropped_by_watermark += self.add_timely_keys(batch, count, table, late_us, &mut timely)?;
+            count += batch.num_rows();
+        }
+
+        let mut is_first = vec![false; count];
+        for (position, row) in timely.rows() {
+            is_first[position] = table.put_if_absent(row.key, row.value, row.expiry)?;
+        }
+        let is_first = BooleanArray::from(is_first);
+        progress.rows_updated += is_first.true_count() as i64;
+
+        let (mut kept, mut start) = (Vec::new(), 0);
+        for batch in batches {
+            kept.push(arrow::compute::filter_record_batch(batch, &is_first.slice(start, batch.num_rows()))?);
+            start += batch.num_rows();
+        }
+        Ok(kept)
+    }
+
+    /// Adds the keys of the rows that are not late, with positions from `start` on. Returns the number of late rows.
+    fn add_timely_keys(
+        &self,
+        batch: &RecordBatch,
+        start: usize,
+        table: &Table,
+        late_us: i64,
+        timely: &mut Grouped,
+    ) -> Result<i64, SparkError> {
         let keys = self.keys.iter().map(|(index, field)| types::conform(batch.column(*index), field));
         let keys = table.key_codec().encode(&keys.collect::<Result<Vec<_>, _>>()?, batch.num_rows())?;
         let times = self.time_column.map(|index| event_times(batch.column(index))).transpose()?;
 
-        let is_first = (0..batch.num_rows()).map(|row| {
+        let mut late_rows = 0;
+        for row in 0..batch.num_rows() {
             let time_us = times.as_ref().filter(|times| times.is_valid(row)).map(|times| times.value(row));
             if time_us.is_some_and(|us| us <= late_us) {
-                progress.rows_dropped_by_watermark += 1;
-                return false;
-            }
-            if table.get(keys.row(row)).is_some() {
-                return false;
+                late_rows += 1;
+                continue;
             }
 
             let expiry = match self.expiry {
@@ -76,12 +110,23 @@ impl Deduplication {
                 // Spark reads a null time as 1970 here.
                 Expiry::AfterDelay(delay_us) => time_us.unwrap_or(0).saturating_add(delay_us),
             };
-            table.put(keys.row(row), &[], expiry);
-            progress.rows_updated += 1;
-            true
-        });
-        Ok(arrow::compute::filter_record_batch(batch, &BooleanArray::from(is_first.collect::<Vec<_>>()))?)
+            timely.push(start + row, Row { key: keys.row(row), value: &[], expiry });
+        }
+        Ok(late_rows)
     }
+}
+
+/// The next batches of a stream, up to [`COLLECTED_BYTES`]; none at its end.
+async fn collect_some(rows: &mut Fuse<SendableRecordBatchStream>) -> Result<Option<Vec<RecordBatch>>, SparkError> {
+    let (mut batches, mut bytes) = (Vec::new(), 0);
+    while bytes < COLLECTED_BYTES
+        && let Some(batch) = rows.try_next().await?
+    {
+        // A row's position and its flag take memory even if its columns take none.
+        bytes += used_bytes(&batch) + batch.num_rows() * size_of::<usize>();
+        batches.push(batch);
+    }
+    Ok((!batches.is_empty()).then_some(batches))
 }
 
 impl Operator for Deduplication {
@@ -101,15 +146,16 @@ impl Operator for Deduplication {
             let Output { mut batches, mut progress } = Output::default();
             let mut input_rows = 0;
 
-            let mut rows = context.executor.stream(only(inputs)?).await?;
-            while let Some(batch) = rows.try_next().await? {
-                input_rows += batch.num_rows() as i64;
-                let kept = self.first_rows(&batch, table, context.late_us, &mut progress)?;
-                context.executor.reserve(&kept)?;
-                batches.push(kept);
+            let mut rows = context.executor.stream(only(inputs)?).await?.fuse();
+            while let Some(input) = collect_some(&mut rows).await? {
+                input_rows += input.iter().map(|batch| batch.num_rows() as i64).sum::<i64>();
+                for kept in self.first_rows(&input, table, context.late_us, &mut progress)? {
+                    context.executor.reserve(&kept)?;
+                    batches.push(kept);
+                }
             }
 
-            progress.rows_removed = table.take_expired(context.eviction_us).len() as i64;
+            progress.rows_removed = table.remove_expired(context.eviction_us)? as i64;
             progress.rows_total = table.len() as i64;
             let duplicates = input_rows - progress.rows_updated - progress.rows_dropped_by_watermark;
             progress.custom.push(("numDroppedDuplicateRows", duplicates));

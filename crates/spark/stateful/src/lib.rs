@@ -8,6 +8,7 @@ mod limit;
 mod operator;
 mod pruning;
 mod query;
+mod resources;
 mod session;
 mod stages;
 

@@ -34,7 +34,7 @@ impl Operator for GlobalLimit {
     fn run<'a>(&'a self, inputs: Vec<LogicalPlan>, context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
         Box::pin(async move {
             let table = only(context.tables)?;
-            let stored = only(table.value_codec().decode(table.get(&[]).map(|entry| entry.value))?)?;
+            let stored = only(table.value_codec().decode(table.get(&[])?.map(|entry| entry.value))?)?;
             let before = stored.as_primitive::<Int64Type>().values().first().map_or(0, |count| *count as usize);
 
             // All rows are read, so that the progress counts them and their event times.
@@ -52,7 +52,7 @@ impl Operator for GlobalLimit {
             if emitted > before {
                 let count: ArrayRef = Arc::new(Int64Array::from(vec![emitted as i64]));
                 let value = table.value_codec().encode(&[count], 1)?;
-                table.put(&[], value.row(0), NEVER);
+                table.put(&[], value.row(0), NEVER)?;
                 output.progress.rows_updated = 1;
             }
             output.progress.rows_total = table.len() as i64;

@@ -102,6 +102,21 @@ pub(crate) fn only<T>(all: impl IntoIterator<Item = T>) -> Result<T, SparkError>
     all.into_iter().next().ok_or_else(|| SparkError::internal("a stateful operator lacks its input or table"))
 }
 
+/// Looks up keys that have positions. Returns the positions of those that the table has, and the columns of their values.
+pub(crate) fn stored_values<'k>(
+    table: &Table,
+    keys: impl IntoIterator<Item = (usize, &'k [u8])>,
+) -> Result<(Vec<usize>, Vec<ArrayRef>), SparkError> {
+    let (mut positions, mut values) = (Vec::new(), Vec::new());
+    for (position, key) in keys {
+        if let Some(entry) = table.get(key)? {
+            positions.push(position);
+            values.push(entry.value);
+        }
+    }
+    Ok((positions, table.value_codec().decode(values)?))
+}
+
 /// Makes a batch with exactly the types of a schema.
 pub(crate) fn batch_of(schema: &SchemaRef, columns: &[ArrayRef], rows: usize) -> Result<RecordBatch, SparkError> {
     let columns = columns.iter().zip(schema.fields()).map(|(column, field)| types::conform(column, field));

@@ -15,6 +15,7 @@ use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::logical_expr::LogicalPlan;
 
 use crate::operator::{Context, Executor, analysis_error};
+use crate::resources::table_resources;
 use crate::stages::{Stages, has_stages};
 
 /// Runs a query's stateful operators and watermarks; for a query without either it does nothing. For each batch, call
@@ -31,7 +32,6 @@ pub struct StatefulQuery {
     watermarks: Watermarks,
     /// The batch between `run` and `commit`.
     running: Option<Stages>,
-    state_memory: MemoryReservation,
     batch_memory: MemoryReservation,
 }
 
@@ -60,7 +60,7 @@ impl StatefulQuery {
             }
         }
 
-        let reservation = |name: &str| MemoryConsumer::new(name).register(&context.runtime_env().memory_pool);
+        let pool = &context.runtime_env().memory_pool;
         Ok(Self {
             context: context.clone(),
             mode,
@@ -71,8 +71,7 @@ impl StatefulQuery {
             store: None,
             watermarks: Watermarks::default(),
             running: None,
-            state_memory: reservation("the state of a streaming query"),
-            batch_memory: reservation("the rows of a stateful micro-batch"),
+            batch_memory: MemoryConsumer::new("the rows of a stateful micro-batch").register(pool),
         })
     }
 
@@ -84,8 +83,8 @@ impl StatefulQuery {
         watermarks: Watermarks,
         retained_batches: i64,
     ) -> Result<(), SparkError> {
-        let store = StateStore::open(checkpoint, &self.specs, batch, retained_batches).await?;
-        self.state_memory.try_resize(store.memory_bytes())?;
+        let resources = || table_resources(&self.context);
+        let store = StateStore::open(checkpoint, &self.specs, batch, retained_batches, resources).await?;
         (self.store, self.watermarks) = (Some(store), watermarks);
         Ok(())
     }
@@ -130,7 +129,6 @@ impl StatefulQuery {
             let context = Context { executor: &executor, tables: store.tables(stage.id), late_us, eviction_us };
             let output = stage.operator.run(inputs, context).await?;
             stage.output.set(&output.batches)?;
-            self.state_memory.try_resize(store.memory_bytes())?;
 
             let tables = store.tables(stage.id);
             self.progress[stage.id] = StateOperatorProgress {
@@ -140,6 +138,8 @@ impl StatefulQuery {
                 store_instances: tables.len() as i64,
                 ..output.progress
             };
+            let spilled_bytes: i64 = tables.iter().map(|table| table.spilled_bytes() as i64).sum();
+            self.progress[stage.id].custom.extend((spilled_bytes > 0).then_some(("spilledBytes", spilled_bytes)));
         }
 
         let plan = bound(cut.rest.clone())?;

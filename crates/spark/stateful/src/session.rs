@@ -19,7 +19,7 @@ use futures::future::BoxFuture;
 
 use crate::accumulators::appended;
 use crate::aggregate::Aggregation;
-use crate::operator::{Context, Operator, Output, analysis_error, event_times, only};
+use crate::operator::{Context, Executor, Operator, Output, analysis_error, event_times, only, stored_values};
 
 /// Start and end in microseconds.
 type Bounds = (i64, i64);
@@ -161,12 +161,12 @@ impl SessionWindows {
         }
 
         let keys = table.key_codec().encode(&self.key_columns(rows, &stored)?, stored.len())?;
-        let values = (0..stored.len()).map(|row| table.get(keys.row(row)).map(|entry| entry.value));
-        let values = values.collect::<Option<Vec<_>>>();
-        let values = values.ok_or_else(|| SparkError::internal("a session window has no state"))?;
-        let stored_states = table.value_codec().decode(values)?;
+        let (found, stored_states) = stored_values(table, (0..stored.len()).map(|row| (row, keys.row(row))))?;
+        if found.len() < stored.len() {
+            return Err(SparkError::internal("a session window has no state"));
+        }
         for row in 0..stored.len() {
-            table.remove(keys.row(row));
+            table.remove(keys.row(row))?;
         }
 
         let states = appended(&rows.columns()[self.groups.key_count..], &stored_states)?;
@@ -190,16 +190,23 @@ impl SessionWindows {
         };
 
         for (row, expiry) in expiries.iter().enumerate() {
-            table.put(keys.row(row), values.row(row), expiry.unwrap_or(NEVER));
+            table.put(keys.row(row), values.row(row), expiry.unwrap_or(NEVER))?;
         }
         Ok(())
     }
 
     /// Removes the sessions that the watermark has passed, and returns their results.
-    fn evict(&self, up_to_us: i64, table: &mut Table, windows: &mut Table) -> Result<Vec<RecordBatch>, SparkError> {
-        let removed = table.take_expired(up_to_us);
-        let removed: Vec<_> = removed.iter().map(|row| (&*row.key, &*row.value)).collect();
-        let results = self.groups.stored_results(&removed, table)?;
+    fn evict(
+        &self,
+        up_to_us: i64,
+        table: &mut Table,
+        windows: &mut Table,
+        executor: &Executor<'_>,
+    ) -> Result<Vec<RecordBatch>, SparkError> {
+        let mut results = Vec::new();
+        while let Some(removed) = table.take_expired(up_to_us)? {
+            results.extend(self.groups.stored_results(&removed, table, executor)?);
+        }
 
         for batch in &results {
             let keys = windows.key_codec().encode(&self.without_window(batch.columns()), batch.num_rows())?;
@@ -221,9 +228,7 @@ impl SessionWindows {
 
 /// The windows of each key's sessions.
 fn read_windows(windows: &Table, keys: &[&[u8]]) -> Result<Vec<Vec<Bounds>>, SparkError> {
-    let stored = keys.iter().enumerate().filter_map(|(index, key)| Some((index, windows.get(key)?.value)));
-    let (indices, values): (Vec<_>, Vec<_>) = stored.unzip();
-    let columns = windows.value_codec().decode(values)?;
+    let (indices, columns) = stored_values(windows, keys.iter().copied().enumerate())?;
 
     let stored = columns[0].as_list::<i32>();
     let times = stored.values().as_primitive::<Int64Type>().values();
@@ -243,9 +248,9 @@ fn write_windows(windows: &mut Table, keys: &[&[u8]], lists: &[Vec<Bounds>]) -> 
 
     for (row, (key, list)) in keys.iter().zip(lists).enumerate() {
         if list.is_empty() {
-            windows.remove(key);
+            windows.remove(key)?;
         } else {
-            windows.put(key, values.row(row), NEVER);
+            windows.put(key, values.row(row), NEVER)?;
         }
     }
     Ok(())
@@ -286,15 +291,13 @@ impl Operator for SessionWindows {
             }
 
             let batches = if self.groups.mode == OutputMode::Complete {
-                let all: Vec<_> = table.iter().map(|(key, entry)| (key, entry.value)).collect();
-                self.groups.stored_results(&all, table)?
+                self.groups.all_results(table, context.executor)?
             } else {
-                let ended = self.evict(context.eviction_us, table, windows)?;
+                let ended = self.evict(context.eviction_us, table, windows, context.executor)?;
                 progress.rows_removed += ended.iter().map(|batch| batch.num_rows() as i64).sum::<i64>();
                 ended
             };
 
-            batches.iter().try_for_each(|batch| context.executor.reserve(batch))?;
             progress.rows_total = table.len() as i64;
             Ok(Output { batches, progress })
         })

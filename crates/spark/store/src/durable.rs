@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
@@ -102,13 +102,13 @@ pub fn remove_file(path: &Path) -> Result<(), SparkError> {
     }
 }
 
-/// Durable content under a hidden name. It is removed on drop unless it was published.
+/// Content under a hidden name. It is removed on drop unless it was published.
 pub struct StagedFile {
     path: PathBuf,
 }
 
 impl StagedFile {
-    /// Writes the content beside `target`, while it syncs the files and directories that the content refers to.
+    /// Writes the content durably beside `target`, while it syncs the files and directories that the content refers to.
     pub async fn new(target: &Path, content: Vec<u8>, referred: BTreeSet<PathBuf>) -> Result<Self, SparkError> {
         let target = target.to_owned();
         let (staged, synced) = futures::join!(blocking(move || Self::write(&target, &content)), sync_all(referred));
@@ -116,14 +116,34 @@ impl StagedFile {
     }
 
     fn write(target: &Path, content: &[u8]) -> Result<Self, SparkError> {
+        let staged = Self::beside(target)?;
+        staged.append(target, content)?;
+        sync(&staged.path)?;
+        Ok(staged)
+    }
+
+    /// Chooses the hidden name; the first append creates the file. Blocks.
+    pub(crate) fn beside(target: &Path) -> Result<Self, SparkError> {
         let directory = parent(target);
         create_directory(directory)?;
 
         let name = target.file_name().unwrap_or_default().to_string_lossy();
-        let staged = Self { path: directory.join(format!(".{name}.{}.tmp", uuid::Uuid::new_v4())) };
-        std::fs::write(&staged.path, content).map_err(|error| io_error("write", target, &error))?;
-        sync(&staged.path)?;
-        Ok(staged)
+        Ok(Self { path: directory.join(format!(".{name}.{}.tmp", uuid::Uuid::new_v4())) })
+    }
+
+    /// Does not sync. Blocks.
+    pub(crate) fn append(&self, target: &Path, content: &[u8]) -> Result<(), SparkError> {
+        let file = File::options().create(true).append(true).open(&self.path);
+        file.and_then(|mut file| file.write_all(content)).map_err(|error| io_error("write", target, &error))
+    }
+
+    /// Appends the rest of the content, and makes the file durable under its name; false if the name is taken.
+    pub(crate) async fn finish(self, target: &Path, rest: Vec<u8>) -> Result<bool, SparkError> {
+        let path = target.to_owned();
+        let staged = blocking(move || self.append(&path, &rest).and_then(|()| sync(&self.path)).map(|()| self)).await?;
+        let created = staged.publish(target)?;
+        sync_name(target).await?;
+        Ok(created)
     }
 
     /// Gives the file a name in its directory, atomically; false if the name is taken. The caller syncs the name.

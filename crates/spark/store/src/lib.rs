@@ -4,6 +4,7 @@
 pub mod catalog;
 mod client;
 pub mod durable;
+mod large;
 pub mod local;
 mod location;
 mod remote;
@@ -18,10 +19,11 @@ use object_store::{ObjectStoreExt, PutMode};
 
 pub use self::client::remote_error;
 use self::durable::io_error;
+pub use self::large::{NewFile, Reader};
 pub use self::location::Location;
 pub use self::remote::{Remote, TEST_CLIENTS};
 
-/// The files below a location, with only the operations that an object store has too: files are read, created and
+/// The files below a location, with only the operations that an object store has too: files appear and are
 /// deleted in one piece, and nothing is renamed or appended to. A key is a relative path with `/` between its parts.
 #[derive(Debug, Clone)]
 pub struct Store {

@@ -14,8 +14,9 @@ use datafusion::common::{DataFusionError, Result as DataFusionResult};
 use datafusion::execution::spill_file::{SpillFile, SpillWriter, TempFileFactory};
 use futures::{Stream, StreamExt};
 
-/// The spill directories, used round-robin.
-pub(super) struct SpillFolders {
+/// The spill directories, used round-robin. They are an extension of each session's configuration.
+#[derive(Debug)]
+pub struct SpillFolders {
     folders: Vec<PathBuf>,
     next: AtomicUsize,
 }
@@ -26,19 +27,35 @@ impl SpillFolders {
         let folders = if folders.is_empty() { vec![std::env::temp_dir()] } else { folders.to_vec() };
         Self { folders, next: AtomicUsize::new(0) }
     }
+
+    #[expect(clippy::disallowed_methods, reason = "spill files are local and temporary")]
+    pub fn create_file(&self) -> io::Result<File> {
+        let folder = &self.folders[self.next.fetch_add(1, Ordering::Relaxed) % self.folders.len()];
+        let created = std::fs::create_dir_all(folder).and_then(|()| tempfile::tempfile_in(folder));
+        created.map_err(|error| {
+            let text = format!("cannot make a temporary file in {} (spark.local.dir): {error}", folder.display());
+            io::Error::new(error.kind(), text)
+        })
+    }
 }
 
 impl TempFileFactory for SpillFolders {
-    #[expect(clippy::disallowed_methods, reason = "spill files are local and temporary")]
     fn create_temp_file(&self, _description: &str) -> DataFusionResult<Arc<dyn SpillFile>> {
-        let folder = &self.folders[self.next.fetch_add(1, Ordering::Relaxed) % self.folders.len()];
-        let created = std::fs::create_dir_all(folder).and_then(|()| tempfile::tempfile_in(folder));
-        let file = created.map_err(|error| {
-            let text = format!("cannot make a temporary file in {} (spark.local.dir): {error}", folder.display());
-            DataFusionError::IoError(io::Error::new(error.kind(), text))
-        })?;
-        Ok(Arc::new(UnlinkedFile { file: Arc::new(file), bytes: Arc::default() }))
+        Ok(Arc::new(UnlinkedFile { file: Arc::new(self.create_file()?), bytes: Arc::default() }))
     }
+}
+
+/// Fails if free space is low on the disk of a spill file, because the broker's logs may be on the same disk.
+pub fn check_free_space(file: &File) -> io::Result<()> {
+    let disk = rustix::fs::fstatvfs(file)?;
+    let (free, total) = (disk.f_bavail * disk.f_frsize, disk.f_blocks * disk.f_frsize);
+    if free < SPILL_DISK_FREE_BYTES_MIN.min(total / 20) {
+        return Err(io::Error::new(
+            io::ErrorKind::StorageFull,
+            format!("No space left on device: a query that needs more than memory stops with {free} bytes free"),
+        ));
+    }
+    Ok(())
 }
 
 struct UnlinkedFile {
@@ -95,30 +112,14 @@ struct Appender {
     checked: Option<u64>,
 }
 
-impl Appender {
-    /// Fails if free space is low, because the broker's logs may be on the same disk.
-    fn check_free_space(&mut self, size: u64) -> io::Result<()> {
-        if self.checked.is_some_and(|checked| size < checked + SPILL_DISK_CHECK_BYTES) {
-            return Ok(());
-        }
-
-        let disk = rustix::fs::fstatvfs(&*self.file)?;
-        let (free, total) = (disk.f_bavail * disk.f_frsize, disk.f_blocks * disk.f_frsize);
-        if free < SPILL_DISK_FREE_BYTES_MIN.min(total / 20) {
-            return Err(io::Error::new(
-                io::ErrorKind::StorageFull,
-                format!("No space left on device: a query that needs more than memory stops with {free} bytes free"),
-            ));
-        }
-        self.checked = Some(size);
-        Ok(())
-    }
-}
-
 impl Write for Appender {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let offset = self.bytes.load(Ordering::Relaxed);
-        self.check_free_space(offset)?;
+        if self.checked.is_none_or(|checked| offset >= checked + SPILL_DISK_CHECK_BYTES) {
+            check_free_space(&self.file)?;
+            self.checked = Some(offset);
+        }
+
         self.file.write_all_at(bytes, offset)?;
         self.bytes.store(offset + bytes.len() as u64, Ordering::Relaxed);
         Ok(bytes.len())

@@ -68,6 +68,10 @@ impl<'a> Builder<'a> {
         match &mut self.values {
             Values::Null => {}
             Values::Boolean(values) => values.append(length > 0),
+            Values::Fixed { width: 8, bytes } if length <= 8 => {
+                let number = row.split_off(..length)?.iter().rfold(0, |high, byte| high << 8 | u64::from(*byte));
+                bytes.push(number.to_le());
+            }
             Values::Fixed { width, bytes } => {
                 let zeros = width.checked_sub(length)?;
                 bytes.extend_from_slice(row.split_off(..length)?);

@@ -76,6 +76,17 @@ fn fixed(array: &dyn Array, width: usize) -> Writer<'_> {
     let data = array.to_data();
     let values = data.buffers()[0].slice(data.offset() * width);
 
+    // The most common width needs no loop and no copy of a variable length.
+    if width == size_of::<u64>() {
+        return Box::new(move |index, out| {
+            let value = values.as_chunks().0[index];
+            let zeros = u64::from_le_bytes(value).leading_zeros() as usize / 8;
+            out.push((value.len() - zeros + 1) as u8);
+            out.extend_from_slice(&value);
+            out.truncate(out.len() - zeros);
+        });
+    }
+
     Box::new(move |index, out| {
         let value = &values[index * width..][..width];
         let length = value.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);

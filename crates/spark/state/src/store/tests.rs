@@ -4,7 +4,6 @@ mod fixture;
 mod refusals;
 mod reruns;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use andiron_store::{Location, Remote, Store};
@@ -14,10 +13,8 @@ use object_store::memory::InMemory;
 
 use super::{PRUNE_INTERVAL, StateStore};
 use crate::table::BUCKETS;
-use crate::{NEVER, OperatorSpec, Table, TableSpec};
-
-/// Keys with their values and expiries.
-type Rows = BTreeMap<Vec<u8>, (Vec<u8>, i64)>;
+use crate::table::tests::{Budget, Random, Rows, change, rows_of};
+use crate::{NEVER, OperatorSpec, Resources, Table, TableSpec};
 
 fn in_memory() -> Location {
     Remote::new("s3a://bucket".parse().unwrap(), Arc::new(InMemory::new())).join("checkpoint").into()
@@ -28,9 +25,24 @@ fn operator(name: &'static str) -> OperatorSpec {
     OperatorSpec { name, signature: vec![("functions", "max".to_owned())], tables: vec![table] }
 }
 
-/// Opens a store that copies few buckets, so that small state has a long chain.
+/// Lets each table hold rows of this size in memory.
+fn budget(row_bytes: usize) -> impl Fn() -> Box<dyn Resources> {
+    move || Box::new(Budget::of_rows(row_bytes))
+}
+
 async fn open_with(checkpoint: &Location, operators: &[OperatorSpec], version: i64, retained: i64) -> StateStore {
-    let mut store = StateStore::open(checkpoint, operators, version, retained).await.unwrap();
+    open_within(checkpoint, operators, version, retained, usize::MAX).await
+}
+
+/// Opens a store that copies few buckets, so that small state has a long chain.
+async fn open_within(
+    checkpoint: &Location,
+    operators: &[OperatorSpec],
+    version: i64,
+    retained: i64,
+    row_bytes: usize,
+) -> StateStore {
+    let mut store = StateStore::open(checkpoint, operators, version, retained, budget(row_bytes)).await.unwrap();
     store.copied_bytes_min = 0;
     store
 }
@@ -55,15 +67,13 @@ async fn commit(store: &mut StateStore, keys: std::ops::Range<i64>, value: &str)
     let table = &mut store.tables(0)[0];
     for key in keys {
         let (key, value) = encode(table, key, value);
-        table.put(&key, &value, NEVER);
+        table.put(&key, &value, NEVER).unwrap();
     }
     store.commit().await.unwrap();
 }
 
 fn contents(store: &StateStore) -> Vec<Rows> {
-    let rows =
-        |table: &Table| table.iter().map(|(key, row)| (key.to_vec(), (row.value.to_vec(), row.expiry))).collect();
-    store.tables.iter().flatten().map(rows).collect()
+    store.tables.iter().flatten().map(rows_of).collect()
 }
 
 fn files(checkpoint: &Location) -> Store {
@@ -81,37 +91,8 @@ async fn overwrite(checkpoint: &Location, name: &str, content: &[u8]) {
     assert!(files(checkpoint).put_if_absent(name, content.to_vec(), &[]).await.unwrap());
 }
 
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, bound: i64) -> i64 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) as i64 % bound
-    }
-}
-
-fn change(table: &mut Table, model: &mut Rows, random: &mut Random) {
-    let (key, value) = encode(table, random.below(150) - 20, &"v".repeat(random.below(4) as usize));
-    assert_eq!(table.get(&key).map(|row| (row.value.to_vec(), row.expiry)), model.get(&key).cloned());
-
-    match random.below(20) {
-        0 => {
-            let up_to = random.below(30) - 10;
-            let mut expired: Vec<_> = table.take_expired(up_to).into_iter().map(|row| (row.key, row.value)).collect();
-            expired.sort();
-            let expected = model.extract_if(.., |_, (_, expiry)| *expiry <= up_to);
-            assert_eq!(expired, expected.map(|(key, (value, _))| (key.into(), value.into())).collect::<Vec<_>>());
-        }
-        1..=5 => assert_eq!(table.remove(&key), model.remove(&key).is_some()),
-        _ => {
-            let expiry = if random.below(3) == 0 { NEVER } else { random.below(60) - 10 };
-            table.put(&key, &value, expiry);
-            model.insert(key, (value, expiry));
-        }
-    }
-}
-
-/// Batches change random rows. Some runs end before a commit, and some go back to a retained version.
+/// Batches change random rows. Some runs end before a commit, and some go back to a retained version. Each run
+/// has all, some or none of its rows in memory.
 async fn run_against_model(checkpoint: &Location, seed: u64) {
     let mut random = Random(seed);
     let retained = 1 + random.below(6);
@@ -120,14 +101,21 @@ async fn run_against_model(checkpoint: &Location, seed: u64) {
     join.tables.push(TableSpec { name: "single", keys: vec![], values: vec![DataType::Utf8] });
     let operators = [operator("stateStoreSave"), join];
 
-    let mut store = open_with(checkpoint, &operators, 0, retained).await;
+    let open = async |version, random: &mut Random| {
+        open_within(checkpoint, &operators, version, retained, [0, 2_000, usize::MAX][random.below(3) as usize]).await
+    };
+
+    let mut store = open(0, &mut random).await;
     let mut versions = vec![vec![Rows::new(); 4]];
     let mut highest = 0;
     for _ in 0..120 {
         let mut model = versions.last().unwrap().clone();
         let changes = [0, 2, 2, 5, 5, 10, 10, 150][random.below(8) as usize];
         for (table, model) in store.tables.iter_mut().flatten().zip(&mut model) {
-            (0..random.below(changes + 1)).for_each(|_| change(table, model, &mut random));
+            for _ in 0..random.below(changes + 1) {
+                let row = encode(table, random.below(150) - 20, &"v".repeat(random.below(4) as usize));
+                change(table, model, row, 20, &mut random);
+            }
             assert_eq!(table.len(), model.len(), "seed {seed}");
         }
 
@@ -142,7 +130,7 @@ async fn run_against_model(checkpoint: &Location, seed: u64) {
             let back = random.below(2) * random.below(retained + 1);
             let version = (store.version - back).max(highest - retained).max(0);
             versions.truncate(version as usize + 1);
-            store = open_with(checkpoint, &operators, version, retained).await;
+            store = open(version, &mut random).await;
         }
         assert_eq!(&contents(&store), versions.last().unwrap(), "seed {seed}");
     }
@@ -163,9 +151,23 @@ async fn the_store_agrees_with_a_model_on_disk_and_can_run_in_a_task() {
 }
 
 #[tokio::test]
+async fn a_file_of_many_record_batches_is_written_and_read_with_little_memory() {
+    let directory = tempfile::tempdir().unwrap();
+    let (checkpoint, operators) = (Location::Local(directory.path().to_owned()), [operator("stateStoreSave")]);
+    let mut store = open_within(&checkpoint, &operators, 0, 100, 1 << 20).await;
+    commit(&mut store, 0..20_000, &"a".repeat(200)).await;
+
+    let mut reopened = open_within(&checkpoint, &operators, 1, 100, 1 << 20).await;
+    assert!(contents(&reopened) == contents(&store));
+    assert_eq!(reopened.tables(0)[0].len(), 20_000);
+    assert!(reopened.tables(0)[0].memory_bytes() < 2 << 20);
+}
+
+#[tokio::test]
 async fn small_state_needs_only_its_latest_file() {
     let checkpoint = in_memory();
-    let mut store = StateStore::open(&checkpoint, &[operator("stateStoreSave")], 0, 2).await.unwrap();
+    let mut store =
+        StateStore::open(&checkpoint, &[operator("stateStoreSave")], 0, 2, budget(usize::MAX)).await.unwrap();
     overwrite(&checkpoint, ".1.0.state.0f3a.tmp", b"left by a killed process").await;
     overwrite(&checkpoint, "notes", b"").await;
 

@@ -1,74 +1,84 @@
-//! A key, its value and its expiry in one allocation.
+//! The bytes of a row, in memory and in the spill file: the length of the key with a flag for the expiry, the length of
+//! the value, the expiry unless it is [`NEVER`], the key and the value.
 
-use super::{Entry, NEVER};
 use crate::codec::{read_number, write_number};
 
-/// The most that a row with a short key takes beyond its key and value.
-pub(super) const OVERHEAD_MAX: usize = 17;
+/// The expiry of a row that stays until it is removed.
+pub const NEVER: i64 = i64::MAX;
 
-const HAS_EXPIRY: u8 = 1;
-const STATUS_SHIFT: u8 = 1;
-
-/// How a row relates to the last version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Status {
-    Unchanged = 0,
-    Updated = 1,
-    /// Its removal need not be written: the last version lacks the key, or its removal is already noted.
-    Added = 2,
+pub struct Row<'a> {
+    pub key: &'a [u8],
+    pub value: &'a [u8],
+    pub expiry: i64,
 }
 
-/// A byte of flags, the expiry unless it is [`NEVER`], the length of the key, the key and the value.
-#[derive(Debug)]
-pub(super) struct Row(Box<[u8]>);
-
-impl Row {
-    pub(super) fn new(key: &[u8], entry: Entry<'_>, status: Status) -> Self {
-        let expiry = entry.expiry.to_le_bytes();
-        let (flags, expiry) = if entry.expiry == NEVER { (0, &[][..]) } else { (HAS_EXPIRY, &expiry[..]) };
-        let length_bytes = key.len().max(1).ilog2() as usize / 7 + 1;
-
-        let mut bytes = Vec::with_capacity(1 + expiry.len() + length_bytes + key.len() + entry.value.len());
-        bytes.push(flags | (status as u8) << STATUS_SHIFT);
-        bytes.extend_from_slice(expiry);
-        write_number(key.len(), &mut bytes);
-        bytes.extend_from_slice(key);
-        bytes.extend_from_slice(entry.value);
-        Self(bytes.into_boxed_slice())
+impl<'a> Row<'a> {
+    /// A row without a value or an expiry.
+    pub fn of_key(key: &'a [u8]) -> Self {
+        Self { key, value: &[], expiry: NEVER }
     }
 
-    pub(super) fn parts(&self) -> (&[u8], Entry<'_>) {
-        let (expiry, mut rest) = match self.0[1..].split_first_chunk() {
-            Some((expiry, rest)) if self.0[0] & HAS_EXPIRY != 0 => (i64::from_le_bytes(*expiry), rest),
-            _ => (NEVER, &self.0[1..]),
-        };
-        let length = read_number(&mut rest).unwrap_or_default();
-        let (key, value) = rest.split_at(length);
-        (key, Entry { value, expiry })
-    }
-
-    pub(super) fn key(&self) -> &[u8] {
-        self.parts().0
-    }
-
-    pub(super) fn entry(&self) -> Entry<'_> {
-        self.parts().1
-    }
-
-    pub(super) fn status(&self) -> Status {
-        match self.0[0] >> STATUS_SHIFT {
-            0 => Status::Unchanged,
-            1 => Status::Updated,
-            _ => Status::Added,
+    #[inline]
+    pub(super) fn write(self, out: &mut Vec<u8>) {
+        let expires = self.expiry != NEVER;
+        write_number(self.key.len() << 1 | usize::from(expires), out);
+        write_number(self.value.len(), out);
+        if expires {
+            out.extend_from_slice(&self.expiry.to_le_bytes());
         }
+        out.extend_from_slice(self.key);
+        out.extend_from_slice(self.value);
     }
 
-    pub(super) fn mark_unchanged(&mut self) {
-        self.0[0] &= HAS_EXPIRY;
+    /// Takes a row from the front of the bytes.
+    #[inline]
+    pub(super) fn read(bytes: &mut &'a [u8]) -> Option<Self> {
+        let (header, value_length) = (read_number(bytes)?, read_number(bytes)?);
+        let expiry = if header & 1 == 0 { NEVER } else { i64::from_le_bytes(*bytes.split_off(..8)?.first_chunk()?) };
+        Some(Self { key: bytes.split_off(..header >> 1)?, value: bytes.split_off(..value_length)?, expiry })
     }
 
-    /// The size of the allocation, which allocators round up.
-    pub(super) fn bytes(&self) -> usize {
-        self.0.len().next_multiple_of(size_of::<usize>())
+    /// The size of the written row, if each of its lengths takes one byte.
+    #[inline]
+    pub(super) fn bytes(self) -> usize {
+        2 + self.key.len() + self.value.len() + if self.expiry == NEVER { 0 } else { size_of::<i64>() }
+    }
+}
+
+/// Copies of some rows of a table.
+#[derive(Debug, Default)]
+pub struct Chunk {
+    bytes: Vec<u8>,
+    starts: Vec<usize>,
+}
+
+impl Chunk {
+    /// A chunk ends with the bucket that brings it to this size.
+    const BYTES: usize = 4 << 20;
+
+    pub fn rows(&self) -> impl Iterator<Item = Row<'_>> {
+        self.starts.iter().filter_map(|start| Row::read(&mut &self.bytes[*start..]))
+    }
+
+    pub fn len(&self) -> usize {
+        self.starts.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.starts.is_empty()
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.bytes.len() >= Self::BYTES
+    }
+
+    pub(super) fn push(&mut self, row: Row<'_>) {
+        self.starts.push(self.bytes.len());
+        row.write(&mut self.bytes);
+    }
+
+    pub(super) fn sort_by_key<K: Ord>(&mut self, key: impl Fn(Row<'_>) -> K) {
+        self.starts.sort_by_cached_key(|start| Row::read(&mut &self.bytes[*start..]).map(&key));
     }
 }

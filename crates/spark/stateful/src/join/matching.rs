@@ -260,16 +260,16 @@ impl<'a> Matcher<'a> {
     pub(super) fn finish(mut self) -> Result<Output, SparkError> {
         for side in [LEFT, RIGHT] {
             let Some(up_to) = self.eviction_us[side] else { continue };
-            let removed = self.rows[side].evict(up_to)?;
-
-            // Spark 3.5 does not count the rows that leave an outer side.
-            if !self.join.is_outer(side) {
-                self.progress.rows_removed += removed.len() as i64;
-                continue;
-            }
-            for chunk in removed.chunks(BATCH_ROWS) {
-                let stored = self.rows[side].decoded(chunk.iter().map(|row| &*row.value))?;
-                self.emit_unmatched(side, &batch_of(stored.columns, chunk.len())?, &not(&stored.has_matched)?)?;
+            while let Some(removed) = self.rows[side].evict(up_to)? {
+                // Spark 3.5 does not count the rows that leave an outer side.
+                if !self.join.is_outer(side) {
+                    self.progress.rows_removed += removed.len() as i64;
+                    continue;
+                }
+                for rows in Vec::from_iter(removed.rows()).chunks(BATCH_ROWS) {
+                    let stored = self.rows[side].decoded(rows.iter().map(|row| row.value))?;
+                    self.emit_unmatched(side, &batch_of(stored.columns, rows.len())?, &not(&stored.has_matched)?)?;
+                }
             }
         }
 

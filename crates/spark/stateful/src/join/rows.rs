@@ -7,11 +7,13 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use andiron_state::{Encoded, NEVER, Removed, Table, TableSpec};
+use andiron_state::{Chunk, Encoded, NEVER, Table, TableSpec};
 use andiron_values::SparkError;
 use arrow::array::{ArrayRef, AsArray as _, BooleanArray, Int64Array, UInt32Array};
 use arrow::compute::take_arrays;
 use arrow::datatypes::{DataType, Int64Type};
+
+use crate::operator::stored_values;
 
 const TABLE_NAMES: [[&str; 2]; 2] =
     [["left-keyToNumValues", "left-keyWithIndexToValue"], ["right-keyToNumValues", "right-keyWithIndexToValue"]];
@@ -48,6 +50,13 @@ pub(super) struct Stored {
     pub(super) has_matched: BooleanArray,
 }
 
+impl Stored {
+    fn new(mut columns: Vec<ArrayRef>) -> Result<Self, SparkError> {
+        let has_matched = columns.pop().and_then(|flags| flags.as_boolean_opt().cloned()).ok_or_else(missing)?;
+        Ok(Self { columns, has_matched })
+    }
+}
+
 pub(super) struct Rows<'a> {
     counts: &'a mut Table,
     rows: &'a mut Table,
@@ -82,10 +91,8 @@ impl<'a> Rows<'a> {
 
     /// The number of stored rows for each group.
     pub(super) fn counts(&self, keys: &Keys) -> Result<Vec<i64>, SparkError> {
-        let found =
-            (0..keys.groups.len()).filter_map(|group| Some((group, self.counts.get(keys.of_group(group))?.value)));
-        let (groups, values): (Vec<usize>, Vec<&[u8]>) = found.unzip();
-        let mut decoded = self.counts.value_codec().decode(values)?;
+        let (groups, mut decoded) =
+            stored_values(self.counts, (0..keys.groups.len()).map(|group| (group, keys.of_group(group))))?;
 
         let mut counts = vec![0; keys.groups.len()];
         for (group, count) in groups.into_iter().zip(pop_numbers(&mut decoded)?.values()) {
@@ -99,9 +106,9 @@ impl<'a> Rows<'a> {
         let values = self.counts.value_codec().encode(&[column], counts.len())?;
         for (position, (group, count)) in counts.iter().enumerate() {
             if *count == 0 {
-                self.counts.remove(keys.of_group(*group));
+                self.counts.remove(keys.of_group(*group))?;
             } else {
-                self.counts.put(keys.of_group(*group), values.row(position), NEVER);
+                self.counts.put(keys.of_group(*group), values.row(position), NEVER)?;
             }
         }
         Ok(())
@@ -116,15 +123,12 @@ impl<'a> Rows<'a> {
     }
 
     pub(super) fn read(&self, addresses: &Encoded, count: usize) -> Result<Stored, SparkError> {
-        let values =
-            (0..count).map(|row| self.rows.get(addresses.row(row)).map(|entry| entry.value).ok_or_else(missing));
-        self.decoded(values.collect::<Result<Vec<_>, _>>()?)
+        let (found, columns) = stored_values(self.rows, (0..count).map(|row| (row, addresses.row(row))))?;
+        if found.len() < count { Err(missing()) } else { Stored::new(columns) }
     }
 
     pub(super) fn decoded<'v>(&self, values: impl IntoIterator<Item = &'v [u8]>) -> Result<Stored, SparkError> {
-        let mut columns = self.rows.value_codec().decode(values)?;
-        let has_matched = columns.pop().and_then(|flags| flags.as_boolean_opt().cloned()).ok_or_else(missing)?;
-        Ok(Stored { columns, has_matched })
+        Stored::new(self.rows.value_codec().decode(values)?)
     }
 
     /// Encodes the rows at some positions of a batch, with their flags.
@@ -149,8 +153,8 @@ impl<'a> Rows<'a> {
         let values = self.encoded(&stored.columns, rows, |_| true)?;
         for (position, row) in rows.iter().enumerate() {
             let address = addresses.row(*row as usize);
-            let expiry = self.rows.get(address).ok_or_else(missing)?.expiry;
-            self.rows.put(address, values.row(position), expiry);
+            let expiry = self.rows.get(address)?.ok_or_else(missing)?.expiry;
+            self.rows.put(address, values.row(position), expiry)?;
         }
         Ok(())
     }
@@ -179,16 +183,16 @@ impl<'a> Rows<'a> {
         let addresses = self.addresses(keys, &slots)?;
         let values = self.encoded(columns, &rows, |row| has_matched[row as usize])?;
         for (position, row) in rows.iter().enumerate() {
-            self.rows.put(addresses.row(position), values.row(position), expiries[*row as usize].unwrap_or(NEVER));
+            self.rows.put(addresses.row(position), values.row(position), expiries[*row as usize].unwrap_or(NEVER))?;
         }
         self.set_counts(keys, &counts)?;
         Ok(rows.len())
     }
 
-    /// Removes and returns the rows whose expiry is at most `up_to`.
-    pub(super) fn evict(&mut self, up_to: i64) -> Result<Vec<Removed>, SparkError> {
-        let removed = self.rows.take_expired(up_to);
-        let mut columns = self.rows.key_codec().decode(removed.iter().map(|row| &*row.key))?;
+    /// Removes and returns some of the rows whose expiry is at most `up_to`; none if no such row is left.
+    pub(super) fn evict(&mut self, up_to: i64) -> Result<Option<Chunk>, SparkError> {
+        let Some(removed) = self.rows.take_expired(up_to)? else { return Ok(None) };
+        let mut columns = self.rows.key_codec().decode(removed.rows().map(|row| row.key))?;
         let indexes = pop_numbers(&mut columns)?;
         let keys = self.keys(columns, removed.len())?;
 
@@ -209,13 +213,13 @@ impl<'a> Rows<'a> {
 
         let (from, to) = (self.addresses(&keys, &moving)?, self.addresses(&keys, &gaps)?);
         for position in 0..gaps.len() {
-            let entry = self.rows.get(from.row(position)).ok_or_else(missing)?;
-            let (value, expiry) = (entry.value.to_vec(), entry.expiry);
-            self.rows.remove(from.row(position));
-            self.rows.put(to.row(position), &value, expiry);
+            let entry = self.rows.get(from.row(position))?.ok_or_else(missing)?;
+            let (value, expiry) = (entry.value.into_owned(), entry.expiry);
+            self.rows.remove(from.row(position))?;
+            self.rows.put(to.row(position), &value, expiry)?;
         }
         self.set_counts(&keys, &counts)?;
-        Ok(removed)
+        Ok(Some(removed))
     }
 }
 
@@ -229,7 +233,10 @@ fn missing() -> SparkError {
 
 #[cfg(test)]
 mod tests {
+    use datafusion::execution::context::SessionContext;
+
     use super::*;
+    use crate::resources::table_resources;
 
     const KEYS: i64 = 5;
 
@@ -254,7 +261,8 @@ mod tests {
     #[test]
     fn rows_remain_reachable_when_others_of_their_key_are_evicted() {
         let specs = specs(0, &[DataType::Int64], vec![DataType::Int64]);
-        let [mut counts, mut table] = specs.map(|spec| Table::new(&spec).unwrap());
+        let [mut counts, mut table] =
+            specs.map(|spec| Table::new(&spec, table_resources(&SessionContext::new())).unwrap());
         let mut rows = Rows { counts: &mut counts, rows: &mut table };
         let mut expected = Vec::new();
 
@@ -269,7 +277,7 @@ mod tests {
             let before = expected.len();
             expected.retain(|(_, time)| *time > batch);
             expected.sort_unstable();
-            assert_eq!(rows.evict(batch).unwrap().len(), before - expected.len());
+            assert_eq!(rows.evict(batch).unwrap().map_or(0, |removed| removed.len()), before - expected.len());
             assert_eq!(all_rows(&rows), expected);
         }
 

@@ -19,7 +19,7 @@ async fn write(checkpoint: &Location) -> StateStore {
     let columns: Vec<_> = columns().into_iter().map(|(_, column)| column).collect();
     let rows = table.key_codec().encode(&columns, 3).unwrap();
     for (row, expiry) in [-5, 1_700_000_000_000_000, NEVER].into_iter().enumerate() {
-        table.put(rows.row(row), rows.row((row + 1) % 3), expiry);
+        table.put(rows.row(row), rows.row((row + 1) % 3), expiry).unwrap();
     }
     commit(&mut store, 0..60, "first").await;
     commit(&mut store, 0..1, "superseded").await;
@@ -28,7 +28,7 @@ async fn write(checkpoint: &Location) -> StateStore {
     commit(&mut store, 58..62, "second").await;
 
     let table = &mut store.tables(0)[0];
-    (10..14).for_each(|key| assert!(table.remove(&encode(table, key, "").0)));
+    (10..14).for_each(|key| assert!(table.remove(&encode(table, key, "").0).unwrap()));
     commit(&mut store, 0..0, "").await;
     store
 }

@@ -8,7 +8,7 @@ use super::*;
 /// The text of the error. Checks that no file appears or disappears.
 async fn refusal(checkpoint: &Location, operators: &[OperatorSpec], version: i64) -> String {
     let before = names(checkpoint).await;
-    let error = StateStore::open(checkpoint, operators, version, 100).await.map(drop).unwrap_err();
+    let error = StateStore::open(checkpoint, operators, version, 100, budget(usize::MAX)).await.map(drop).unwrap_err();
     assert_eq!(names(checkpoint).await, before);
     error.to_string()
 }
@@ -131,7 +131,7 @@ async fn names_nullability_and_layout_may_change() {
         [operator]
     };
     let mut store = open_with(&checkpoint, &plan(Field::new("a", DataType::Utf8, false)), 0, 100).await;
-    store.tables(0)[0].put(b"\x01\x02k", b"\x02v", 5);
+    store.tables(0)[0].put(b"\x01\x02k", b"\x02v", 5).unwrap();
     store.commit().await.unwrap();
 
     let reopened = open_with(&checkpoint, &plan(Field::new("b", DataType::Utf8View, true)), 1, 100).await;
