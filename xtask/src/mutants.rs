@@ -2,7 +2,9 @@
 //! catch it, and fails if that test still passes. See docs/development/crashes.md and docs/development/simulation.md.
 
 mod cluster;
+mod state;
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
@@ -27,10 +29,12 @@ struct Mutant {
 }
 
 /// What must fail with a mutant.
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Check {
     /// The simulator's tests whose names contain this.
     Tests(&'static str),
+    /// The crash tests of stateful queries whose names begin with this.
+    State(&'static str),
     /// The cluster simulation with this seed. A change of the broker changes what a seed does, so later ones are tried too.
     Seed(u64),
 }
@@ -39,6 +43,7 @@ impl Check {
     fn name(self) -> &'static str {
         match self {
             Check::Tests(name) => name,
+            Check::State(_) => "stateful",
             Check::Seed(_) => "cluster",
         }
     }
@@ -271,13 +276,13 @@ const MUTANTS: [Mutant; 31] = [
 ];
 
 fn all() -> impl Iterator<Item = &'static Mutant> {
-    MUTANTS.iter().chain(cluster::MUTANTS)
+    MUTANTS.iter().chain(cluster::MUTANTS).chain(state::MUTANTS)
 }
 
 /// Which mutants to try.
 #[derive(Args)]
 pub struct Mutants {
-    /// Those whose names contain this, or `cluster` for those of the cluster simulation (default: all)
+    /// Those whose names contain this, `cluster` for those of the cluster simulation, or `stateful` (default: all)
     only: Option<String>,
 }
 
@@ -290,11 +295,10 @@ pub fn run(what: &Mutants) -> anyhow::Result<()> {
     let folder = crate::python::cache()?.join("mutants");
     let tree = folder.join("tree");
     copy_tree(&crate::tidy::root()?, &tree)?;
-    for found_by in [POWER, LOG, CLEANER, DELETION, JOURNAL] {
-        if chosen.iter().any(|m| m.found_by == found_by) {
-            let original = test(&tree, &folder, found_by, 0)?;
-            ensure!(original.status.success(), "{} fails without a mutant:\n{}", found_by.name(), words(&original));
-        }
+    let checks: BTreeSet<Check> = chosen.iter().map(|m| m.found_by).collect();
+    for found_by in checks.into_iter().filter(|check| !matches!(check, Check::Seed(_))) {
+        let original = test(&tree, &folder, found_by, 0)?;
+        ensure!(original.status.success(), "{} fails without a mutant:\n{}", found_by.name(), words(&original));
     }
     let mut missed = Vec::new();
     for mutant in &chosen {
@@ -356,6 +360,11 @@ fn test(tree: &Path, folder: &Path, check: Check, minutes: u32) -> anyhow::Resul
             "--nocapture",
             name,
         ])?,
+        Check::State(name) => {
+            let mut cargo = crate::verify::command(&["test", "--quiet", "--package", "andiron-engine", "--lib"])?;
+            cargo.args(["--", "--nocapture", &format!("state::crashes::{name}")]);
+            cargo
+        }
         Check::Seed(seed) => {
             let mut cargo = crate::simulate::command()?;
             cargo.args(["--jobs", "1"]);

@@ -69,7 +69,18 @@ async fn a_crash_around_a_batch_without_data_changes_no_result() {
 
 #[tokio::test]
 async fn a_power_loss_changes_no_batch() {
-    let shape = shape("update", WINDOWS);
+    assert_power_loss_changes_no_batch(shape("update", WINDOWS)).await;
+}
+
+/// This state is too large for each file to copy all of it, so a version needs the files of earlier batches.
+#[tokio::test]
+async fn a_power_loss_leaves_a_whole_chain_of_state_files() {
+    let sql = "SELECT id, struct(count(*), length(max(repeat(string(id), 30000)))) FROM l GROUP BY id";
+    assert_power_loss_changes_no_batch(shape("update", sql)).await;
+}
+
+/// Restarts a query on what a power loss before each sync or rename can leave.
+async fn assert_power_loss_changes_no_batch(shape: Shape) {
     for seed in seeds(2) {
         let (world, mut random) = (world_with_fixed_batches(seed), Random(seed));
         if seed % 2 == 0 {
