@@ -3,29 +3,25 @@
 Andiron's CPU includes serving the records; Spark's does not. The first run of each query warms up, the median of the others counts.
 """
 
-import contextlib
 import json
 import os
-import pathlib
 import statistics
-import subprocess
 import sys
 import tempfile
-import time
 import urllib.request
 from base64 import b64encode
 from typing import Any
 
 import measure
 from google.protobuf.descriptor_pb2 import FileDescriptorSet
-from peers import ApacheSpark, Missing, jars
-from pyspark.sql import SparkSession
+from peers import Missing, jars
 from pyspark.sql.avro.functions import from_avro, to_avro
 from pyspark.sql.functions import concat, expr, lit, struct
 from pyspark.sql.protobuf.functions import from_protobuf, to_protobuf
 from server import Andiron
+from sessions import PARTITIONS, andiron, apache_spark, fill_topic, read_topic, timed
 
-ROWS, PARTITIONS, RUNS = 3_000_000, 4, 3
+ROWS, RUNS = 3_000_000, 3
 # Name, Avro type, Protobuf type, value.
 FIELDS = [
     ("order_id", "long", "TYPE_INT64", "id + 1"),
@@ -50,10 +46,7 @@ def fill(spark: Any, server: Andiron) -> None:
         request = urllib.request.Request(f"{server.registry}/subjects/{topic}-value/versions", body, {"Content-Type": "application/json"})
         with urllib.request.urlopen(request) as response:
             prefix = json.load(response)["id"].to_bytes(5, "big")
-        create = ["kafka-topics", "--bootstrap-server", server.bootstrap, "--create", "--topic", topic, f"--partitions={PARTITIONS}"]
-        subprocess.run([server.binary, *create], check=True, capture_output=True)
-        records = spark.range(ROWS).select(concat(lit(prefix), data).alias("value"), expr(f"cast(id % {PARTITIONS} AS int)").alias("partition"))
-        records.write.format("kafka").option("kafka.bootstrap.servers", server.bootstrap).option("topic", topic).save()
+        fill_topic(server, topic, spark.range(ROWS).withColumn("value", concat(lit(prefix), data)))
 
 
 def decoder(topic: str, registry: str = "") -> Any:
@@ -68,35 +61,27 @@ def decoder(topic: str, registry: str = "") -> Any:
 
 def rates(spark: Any, pid: int, bootstrap: str, topic: str, decoded: Any) -> list[str]:
     """Rows per second and per CPU second."""
-    runs = []
-    for _ in range(1 + RUNS):
-        began, cpu = time.perf_counter(), measure.cpu_seconds(pid)
-        records = spark.read.format("kafka").option("kafka.bootstrap.servers", bootstrap).option("subscribe", topic).load()
-        totals = records.select(decoded.alias("r")).selectExpr(*TOTALS).collect()
-        runs.append((time.perf_counter() - began, measure.cpu_seconds(pid) - cpu))
+
+    def run() -> None:
+        totals = read_topic(spark, bootstrap, topic).select(decoded.alias("r")).selectExpr(*TOTALS).collect()
         assert totals == [tuple(TOTALS.values())], totals
+
+    runs = [timed(pid, run) for _ in range(1 + RUNS)]
     return [f"{ROWS / statistics.median(seconds):,.0f}" for seconds in zip(*runs[1:])]
 
 
 def main(binary: str) -> None:
     rows = []
-    with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as running:
-        server = Andiron(binary, pathlib.Path(folder, "andiron")).start()
-        running.callback(server.stop)
-        spark = SparkSession.builder.remote(server.remote).getOrCreate()
+    with tempfile.TemporaryDirectory() as folder, andiron(binary, folder) as (server, spark):
         fill(spark, server)
         for topic in ("Avro", "Protobuf"):
             for how, registry in [("registry", server.registry), ("one schema", "")]:
                 rows.append([f"{topic}, Andiron, {how}", *rates(spark, server.process.pid, server.bootstrap, topic, decoder(topic, registry))])
-        spark.stop()
         try:
             os.environ["SPARK_DIST_CLASSPATH"] = os.pathsep.join(map(str, (jars("spark-formats") / "jars").glob("spark-*.jar")))
-            peer = ApacheSpark(pathlib.Path(folder, "spark"))
-            running.callback(peer.stop)
-            spark = SparkSession.builder.remote(peer.start().remote).getOrCreate()
-            for topic in ("Avro", "Protobuf"):
-                rows.append([f"{topic}, Apache Spark, one schema", *rates(spark, peer.process.pid, server.bootstrap, topic, decoder(topic))])
-            spark.stop()
+            with apache_spark(folder) as (peer, spark):
+                for topic in ("Avro", "Protobuf"):
+                    rows.append([f"{topic}, Apache Spark, one schema", *rates(spark, peer.process.pid, server.bootstrap, topic, decoder(topic))])
         except Missing as why:
             print(f"without Apache Spark: {why}", file=sys.stderr)
     measure.table(f"Decoding {ROWS:,} records of five fields from {PARTITIONS} partitions", ["rows/s", "rows per CPU second"], sorted(rows))

@@ -1,84 +1,127 @@
-"""A windowed aggregation and a deduplication of JSON records from a topic, beside Apache Spark 3.5 with each of its state stores.
+"""Stateful queries from JSON in topics into a topic, beside Apache Spark 3.5 with each of its state stores, and Apache Flink.
 
-Andiron's CPU includes serving the records; Spark's does not. The first run of each query warms up, the median of the others counts.
+Each system warms up with all queries on a quarter of the rows, and then runs each once. The results of all systems must be equal.
+Andiron's CPU time includes serving the records; that of the others does not.
 """
 
+import argparse
+import collections
 import contextlib
-import pathlib
-import statistics
-import subprocess
+import datetime
+import json
 import sys
 import tempfile
-import time
-from collections.abc import Callable
 from typing import Any
 
 import measure
-from peers import ApacheSpark, Missing
-from pyspark.sql import SparkSession
-from pyspark.sql.functions import col, count, expr, from_json, window
-from server import Andiron
+from peers import Missing
+from sessions import andiron, create_topic, fill_topic, read_topic
+from stateful_events import END_MS
+from stateful_queries import QUERIES
+from stateful_systems import SPARK_STORES, Job, SparkSystem, System, Topic, peers
 
-ROWS, KEYS, PARTITIONS, BATCH_ROWS, RUNS = 2_000_000, 10_000, 4, 250_000, 2
-# Each event is sent twice, and there are 1,000 events in a second.
-EVENT = f"to_json(named_struct('id', id div 2, 'key', concat('key-', id div 2 % {KEYS}), 'amount', id div 2 % 100, 'ms', 1600000200000 + id div 2))"
-QUERIES: dict[str, tuple[Callable[[Any], Any], int]] = {
-    # With the rows that enter the state or, for the aggregation, leave it.
-    "window": (lambda events: events.groupBy(window("time", "5 minutes"), "key").agg(count("*"), expr("sum(amount)")), 3 * KEYS),
-    "deduplication": (lambda events: events.dropDuplicates(["id", "time"]), ROWS // 2),
-}
-STORES = {"HDFS": "HDFSBackedStateStoreProvider", "RocksDB": "RocksDBStateStoreProvider"}
+SYSTEMS = ["andiron", *SPARK_STORES, "flink"]
+WARM_UP_DIVISOR, ROWS_MIN = 4, 10_000
+LAST_DAY = f"{datetime.datetime.fromtimestamp(END_MS / 1000, datetime.timezone.utc):%Y-%m-%d}"
 
 
-def fill(spark: Any, server: Andiron) -> None:
-    create = ["kafka-topics", "--bootstrap-server", server.bootstrap, "--create", "--topic", "events", f"--partitions={PARTITIONS}"]
-    subprocess.run([server.binary, *create], check=True, capture_output=True)
-    records = spark.range(0, ROWS, 1, 1).selectExpr(f"{EVENT} AS value", f"cast(id % {PARTITIONS} AS int) AS partition")
-    records.write.format("kafka").option("kafka.bootstrap.servers", server.bootstrap).option("topic", "events").save()
+def is_of_last_record(row: dict[str, Any]) -> bool:
+    """Whether a row is of a window that only Flink closes, because its input ends."""
+    return row.get("opened", "").startswith(LAST_DAY)
 
 
-def rates(spark: Any, pid: int, bootstrap: str, name: str) -> list[str]:
-    """Rows per second and per CPU second."""
-    spark.conf.set("spark.sql.shuffle.partitions", "2")
-    options = {"kafka.bootstrap.servers": bootstrap, "subscribe": "events", "startingOffsets": "earliest", "maxOffsetsPerTrigger": BATCH_ROWS}
-    parsed = from_json(col("value").cast("string"), "id BIGINT, key STRING, amount BIGINT, ms BIGINT")
-    events = spark.readStream.format("kafka").options(**options).load().select(parsed.alias("e")).selectExpr("e.*", "timestamp_millis(e.ms) AS time")
-    operator, expected_rows = QUERIES[name]
-    writer = operator(events.withWatermark("time", "10 seconds")).writeStream.format("noop").trigger(availableNow=True)
+class Bench:
+    """The topics on an Andiron server, and what the systems have made of them."""
 
-    runs = []
-    for _ in range(1 + RUNS):
-        with tempfile.TemporaryDirectory() as checkpoint:
-            began, cpu = time.perf_counter(), measure.cpu_seconds(pid)
-            query = writer.option("checkpointLocation", checkpoint).start()
-            query.awaitTermination()
-            runs.append((time.perf_counter() - began, measure.cpu_seconds(pid) - cpu))
-        figure = "numRowsRemoved" if name == "window" else "numRowsUpdated"
-        assert sum(state[figure] for progress in query.recentProgress for state in progress["stateOperators"]) == expected_rows
-    return [f"{ROWS / statistics.median(seconds):,.0f}" for seconds in zip(*runs[1:], strict=True)]
+    def __init__(self, server: Any, spark: Any, rows_by_query: dict[str, int]) -> None:
+        self.server, self.spark = server, spark
+        self.filled: set[str] = set()
+        self.warm_ups = [self.job(name, rows // WARM_UP_DIVISOR) for name, rows in rows_by_query.items()]
+        self.jobs = [self.job(name, rows) for name, rows in rows_by_query.items()]
+        # By query: the first system that ran it, with its result.
+        self.results: dict[str, tuple[str, collections.Counter[str]]] = {}
+        self.failures: list[str] = []
+        # By system and query: rows per CPU second.
+        self.rates: dict[str, dict[str, float]] = {}
+
+    def job(self, name: str, rows: int) -> Job:
+        """Fills the topics of a query with about so many records in all."""
+        query = QUERIES[name]
+        rounds = rows // sum(stream.share for stream in query.streams)
+        topics = [Topic(f"{stream.name}-{rounds}", stream, rounds * stream.share) for stream in query.streams]
+        for topic in topics:
+            if topic.name not in self.filled:
+                fill_topic(self.server, topic.name, topic.stream.records(self.spark, topic.records))
+                self.filled.add(topic.name)
+        return Job(name, query, self.server.bootstrap, topics)
+
+    def measure(self, name: str, system: System) -> None:
+        create_topic(self.server, f"{name}-warm-up")
+        for job in self.warm_ups:
+            system.run(job, f"{name}-warm-up")
+
+        for job in self.jobs:
+            output = f"{name}-{job.name}"
+            create_topic(self.server, output)
+            seconds = system.run(job, output)
+            result = self.result(output)
+            print(f"  {name}, {job.name}: {seconds.elapsed:.1f} s, {seconds.cpu:.2f} CPU s, {result.total():,} rows of result", flush=True)
+
+            self.rates.setdefault(name, {})[job.name] = job.rows() / seconds.cpu
+            self.compare(job.name, name, result)
+
+    def compare(self, query: str, system: str, result: collections.Counter[str]) -> None:
+        first, expected = self.results.setdefault(query, (system, result))
+        if not result:
+            self.failures.append(f"{query}: {system} has no result")
+        elif result != expected:
+            self.failures.append(f"{query}: only {first} has {list(expected - result)[:5]}, only {system} has {list(result - expected)[:5]}")
+
+    def result(self, topic: str) -> collections.Counter[str]:
+        rows = [json.loads(record.value) for record in read_topic(self.spark, self.server.bootstrap, topic).select("value").collect()]
+        return collections.Counter(str(row) for row in rows if not is_of_last_record(row))
 
 
-def main(binary: str) -> None:
-    rows = []
-    with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as running:
-        server = Andiron(binary, pathlib.Path(folder, "andiron")).start()
-        running.callback(server.stop)
-        spark = SparkSession.builder.remote(server.remote).getOrCreate()
-        fill(spark, server)
-        rows += [[f"{name}, Andiron", *rates(spark, server.process.pid, server.bootstrap, name)] for name in QUERIES]
-        spark.stop()
+def print_table(rates: dict[str, dict[str, float]], rows_by_query: dict[str, int]) -> None:
+    queries = list(rows_by_query)
+    columns = {"rows": [f"{rows:,}" for rows in rows_by_query.values()]}
+    columns |= {name: [f"{rate[query]:,.0f}" for query in queries] for name, rate in rates.items()}
+    for peer in ("spark", "flink"):
+        measured = [rate for name, rate in rates.items() if name.startswith(peer)]
+        if measured and "andiron" in rates:
+            columns[f"andiron / {peer}"] = [f"{rates['andiron'][query] / max(rate[query] for rate in measured):.1f}" for query in queries]
+    measure.table("Rows per CPU second", list(columns), list(zip(queries, *columns.values(), strict=True)))
+
+
+def arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("binary")
+    parser.add_argument("--queries", nargs="+", choices=list(QUERIES), default=list(QUERIES), help="the queries to run (default: all)")
+    parser.add_argument("--systems", nargs="+", choices=SYSTEMS, default=SYSTEMS, help="the systems to measure (default: all)")
+    parser.add_argument("--rows", type=int, help="the records that each query reads (default: its own number)")
+    chosen = parser.parse_args()
+    if chosen.rows is not None and chosen.rows < ROWS_MIN:
+        parser.error(f"--rows must be at least {ROWS_MIN}")
+    return chosen
+
+
+def main() -> None:
+    chosen = arguments()
+    rows_by_query = {name: chosen.rows or QUERIES[name].rows for name in chosen.queries}
+    with tempfile.TemporaryDirectory() as folder, andiron(chosen.binary, folder) as (server, spark):
+        bench = Bench(server, spark, rows_by_query)
+        if "andiron" in chosen.systems:
+            bench.measure("andiron", SparkSystem(spark, server.process.pid))
         try:
-            peer = ApacheSpark(pathlib.Path(folder, "spark"))
-            running.callback(peer.stop)
-            spark = SparkSession.builder.remote(peer.start().remote).getOrCreate()
-            for store, provider in STORES.items():
-                spark.conf.set("spark.sql.streaming.stateStore.providerClass", f"org.apache.spark.sql.execution.streaming.state.{provider}")
-                rows += [[f"{name}, Apache Spark, {store}", *rates(spark, peer.process.pid, server.bootstrap, name)] for name in QUERIES]
-            spark.stop()
+            with contextlib.closing(peers(chosen.systems, folder)) as systems:
+                for name, system in systems:
+                    bench.measure(name, system)
         except Missing as why:
-            print(f"without Apache Spark: {why}", file=sys.stderr)
-    measure.table(f"{ROWS:,} JSON records in batches of {BATCH_ROWS:,}", ["rows/s", "rows per CPU second"], sorted(rows))
+            print(f"without the remaining systems: {why}", file=sys.stderr)
+    print_table(bench.rates, rows_by_query)
+    if bench.failures:
+        sys.exit("\n".join(bench.failures))
 
 
 if __name__ == "__main__":
-    main(sys.argv[1])
+    main()

@@ -14,6 +14,9 @@ pub struct Bench {
     /// Another build of andiron: runs both in turns instead of the peer, and fails if this one takes more CPU per record
     #[arg(long, value_name = "BINARY")]
     against: Option<PathBuf>,
+    /// Options of the benchmark stateful: [--queries NAME...] [--systems NAME...] [--rows N]
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    options: Vec<String>,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -37,7 +40,7 @@ enum Benchmark {
     Registry,
     /// Avro and Protobuf records decoded per second from a topic, beside Apache Spark 3.5
     Formats,
-    /// A windowed aggregation and a deduplication from a topic, beside Apache Spark 3.5
+    /// A windowed aggregation, a deduplication and four Nexmark queries, beside Apache Spark 3.5 and Apache Flink
     Stateful,
     /// 1 and 10 million keys of state: bytes per key, a small batch, a restart; in memory, spilled, and in 1 GB
     State,
@@ -54,6 +57,9 @@ pub fn run(bench: &Bench) -> anyhow::Result<()> {
     if bench.against.is_some() && !matches!(bench.what, Benchmark::Flights | Benchmark::Broker) {
         bail!("--against measures flights and broker, not {what}");
     }
+    if !bench.options.is_empty() && !matches!(bench.what, Benchmark::Stateful) {
+        bail!("{what} has no option {}", bench.options.join(" "));
+    }
     let against = match &bench.against {
         Some(old) => Some(old.canonicalize().with_context(|| format!("--against {}", old.display()))?),
         None => None,
@@ -69,6 +75,9 @@ pub fn run(bench: &Bench) -> anyhow::Result<()> {
     };
     if matches!(bench.what, Benchmark::Latency | Benchmark::Cluster) {
         command.env("ANDIRON_LATENCY", crate::python::latency()?);
+    }
+    if matches!(bench.what, Benchmark::Stateful) {
+        command.args(&bench.options).env("ANDIRON_FLINK_PYTHON", crate::python::environment("flink")?);
     }
     crate::python::run(command.env("ANDIRON_CACHE", crate::python::cache()?))
 }

@@ -1,0 +1,61 @@
+"""What the benchmarks of queries over topics share: Andiron and Apache Spark, each with a session; filling a topic; timing a run."""
+
+import contextlib
+import pathlib
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from typing import Any, NamedTuple
+
+import measure
+from peers import ApacheSpark
+from pyspark.sql import SparkSession
+from server import Andiron
+
+PARTITIONS = 4
+
+
+class Seconds(NamedTuple):
+    elapsed: float
+    cpu: float
+
+
+@contextlib.contextmanager
+def connected(server: Any) -> Iterator[tuple[Any, Any]]:
+    """Starts a server, and gives it with a session."""
+    with contextlib.ExitStack() as running:
+        running.callback(server.stop)
+        spark = SparkSession.builder.remote(server.start().remote).create()
+        running.callback(spark.stop)
+        yield server, spark
+
+
+def andiron(binary: str, folder: str) -> contextlib.AbstractContextManager[tuple[Any, Any]]:
+    return connected(Andiron(binary, pathlib.Path(folder, "andiron")))
+
+
+def apache_spark(folder: str) -> contextlib.AbstractContextManager[tuple[Any, Any]]:
+    return connected(ApacheSpark(pathlib.Path(folder, "spark")))
+
+
+def create_topic(server: Andiron, topic: str) -> None:
+    create = ["kafka-topics", "--bootstrap-server", server.bootstrap, "--create", "--topic", topic, f"--partitions={PARTITIONS}"]
+    subprocess.run([server.binary, *create], check=True, capture_output=True)
+
+
+def fill_topic(server: Andiron, topic: str, rows: Any) -> None:
+    """Creates a topic from the column `value` of a DataFrame, whose `id` chooses the partition."""
+    create_topic(server, topic)
+    records = rows.selectExpr("value", f"cast(id % {PARTITIONS} AS int) AS partition")
+    records.write.format("kafka").option("kafka.bootstrap.servers", server.bootstrap).option("topic", topic).save()
+
+
+def read_topic(spark: Any, bootstrap: str, topic: str) -> Any:
+    return spark.read.format("kafka").option("kafka.bootstrap.servers", bootstrap).option("subscribe", topic).load()
+
+
+def timed(pid: int, run: Callable[[], None]) -> Seconds:
+    """How long `run` takes, and how much CPU time a process uses meanwhile."""
+    began, cpu = time.perf_counter(), measure.cpu_seconds(pid)
+    run()
+    return Seconds(time.perf_counter() - began, measure.cpu_seconds(pid) - cpu)
