@@ -61,7 +61,7 @@ pub fn event_time_delay<'a>(mut plan: &'a LogicalPlan, mut name: &'a str) -> Opt
     }
 }
 
-/// Whether an output column of a stream is the result of `session_window`, under any name.
+/// Whether an output column is the result of `session_window`, under any name.
 pub fn is_session_window<'a>(mut plan: &'a LogicalPlan, mut name: &'a str) -> bool {
     loop {
         (plan, name) = match origin(plan, name) {

@@ -100,6 +100,8 @@ pub(crate) fn other_types(part: &str, operator: &str, stored: &[String], planned
 }
 
 pub(crate) fn other_signature(operator: &str, property: &str, stored: &str, planned: &str) -> SparkError {
+    // The stored names of a join's properties have the article.
+    let property = property.trim_start_matches("the ");
     SparkError::unsupported(format!(
         "changing the {property} of the stateful operator {operator} from `{stored}` to `{planned}` on an existing \
          checkpoint"

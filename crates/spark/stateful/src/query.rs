@@ -10,6 +10,7 @@ use andiron_streaming::OutputMode;
 use andiron_streaming::progress::StateOperatorProgress;
 use andiron_streaming::watermark::Watermarks;
 use andiron_values::SparkError;
+use andiron_values::conf::Conf;
 use datafusion::execution::context::SessionContext;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::logical_expr::LogicalPlan;
@@ -18,6 +19,8 @@ use crate::operator::{Context, Executor, analysis_error};
 use crate::resources::table_resources;
 use crate::stages::{Stages, has_stages};
 
+const ALLOW_MULTIPLE: &str = "spark.sql.streaming.statefulOperator.allowMultiple";
+
 /// Runs a query's stateful operators and watermarks; for a query without either it does nothing. For each batch, call
 /// [`Self::run`], write the result to the sink, and call [`Self::commit`]. After an error it must be dropped.
 pub struct StatefulQuery {
@@ -25,6 +28,8 @@ pub struct StatefulQuery {
     mode: OutputMode,
     has_stages: bool,
     has_watermark: bool,
+    /// Whether all operators drop late rows and evict by the batch's own watermark, as before Spark 3.4.
+    has_one_watermark: bool,
     /// By operator number, as is `progress`.
     specs: Vec<OperatorSpec>,
     progress: Vec<StateOperatorProgress>,
@@ -47,7 +52,12 @@ pub struct BatchSummary {
 
 impl StatefulQuery {
     /// Checks the stateful operators of a plan.
-    pub fn new(plan: &LogicalPlan, mode: OutputMode, context: &SessionContext) -> Result<Self, SparkError> {
+    pub fn new(
+        plan: &LogicalPlan,
+        mode: OutputMode,
+        conf: &Conf,
+        context: &SessionContext,
+    ) -> Result<Self, SparkError> {
         let has_stages = has_stages(plan, mode)?;
         let (mut specs, mut has_watermark) = (Vec::new(), false);
         if has_stages {
@@ -66,6 +76,7 @@ impl StatefulQuery {
             mode,
             has_stages,
             has_watermark,
+            has_one_watermark: !conf.bool(ALLOW_MULTIPLE, true),
             specs,
             progress: Vec::new(),
             store: None,
@@ -114,13 +125,13 @@ impl StatefulQuery {
         let Resolved { plan, columns } = rows.with_bounded_sources(now_ms, unbounded)?;
         let session = self.context.state();
         let cut = Stages::of(plan, self.mode, &session)?;
-        if cut.is_watermark_redefined && self.watermarks.current_ms > 0 {
+        if cut.is_watermark_redefined && !self.has_one_watermark && self.watermarks.current_ms > 0 {
             return Err(analysis_error("Redefining watermark is disallowed."));
         }
 
         let executor = Executor { session: &session, reservation: &self.batch_memory };
-        let [late_ms, eviction_ms] =
-            [self.watermarks.previous_ms, self.watermarks.current_ms].map(|ms| cut.input_watermarks_ms(ms));
+        let [before_ms, eviction_ms] = cut.input_watermarks_ms(&self.watermarks, self.has_one_watermark);
+        let late_ms = if self.has_one_watermark { &eviction_ms } else { &before_ms };
         self.progress = vec![StateOperatorProgress::default(); self.specs.len()];
         for (index, stage) in cut.stages.iter().enumerate() {
             let started = Instant::now();
@@ -171,8 +182,7 @@ impl StatefulQuery {
         let candidates = candidates.map(|(times, node)| times.map(|[_, max, _]| max.saturating_sub(node.delay_ms)));
         self.watermarks.advance(&candidates.collect::<Vec<_>>());
 
-        let [before_ms, after_ms] =
-            [self.watermarks.previous_ms, self.watermarks.current_ms].map(|ms| cut.input_watermarks_ms(ms));
+        let [before_ms, after_ms] = cut.input_watermarks_ms(&self.watermarks, self.has_one_watermark);
         summary.needs_another_batch = (cut.stages.iter().enumerate())
             .any(|(index, stage)| stage.operator.uses_watermark() && after_ms[index] > before_ms[index]);
         Ok(summary)

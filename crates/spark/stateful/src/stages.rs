@@ -6,6 +6,7 @@ use andiron_execution::physical::MemoryTable;
 use andiron_execution::streaming::{Deduplicate, EventTimes, SessionAggregate, Watermark, extension, plan_of};
 use andiron_execution::table_scan::{Planned, table_scan};
 use andiron_streaming::OutputMode;
+use andiron_streaming::watermark::Watermarks;
 use andiron_values::SparkError;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
@@ -98,8 +99,14 @@ impl Stages {
         Ok(Self { stages, watermarks, is_watermark_redefined, rest })
     }
 
+    /// The input watermarks of the stages in the batch before and in this one. With `are_global` each has the query's.
+    pub fn input_watermarks_ms(&self, query: &Watermarks, are_global: bool) -> [Vec<i64>; 2] {
+        let of_stages = |ms| if are_global { vec![ms; self.stages.len()] } else { self.propagated_ms(ms) };
+        [query.previous_ms, query.current_ms].map(of_stages)
+    }
+
     /// The input watermark of each stage, given the query's. It is 0 for a stage that no watermark reaches.
-    pub fn input_watermarks_ms(&self, global_ms: i64) -> Vec<i64> {
+    fn propagated_ms(&self, global_ms: i64) -> Vec<i64> {
         let mut inputs_ms: Vec<i64> = Vec::with_capacity(self.stages.len());
         for stage in &self.stages {
             let upstream_ms = stage.upstream.iter().map(|upstream| match *upstream {

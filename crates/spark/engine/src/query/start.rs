@@ -71,7 +71,7 @@ pub(super) async fn prepare(
     }
 
     let mode = supported::check(&rows, &start.output_mode, session.conf())?;
-    let state = StatefulQuery::new(&rows.plan, mode, session.runner().context())?;
+    let state = StatefulQuery::new(&rows.plan, mode, session.conf(), session.runner().context())?;
     let trigger = trigger(&start.trigger)?;
     let connector = sink::connector(session, start).await?;
     let name = (!start.query_name.is_empty()).then(|| start.query_name.clone());

@@ -6,17 +6,17 @@
 use andiron_execution::physical::layout;
 use andiron_execution::resolved::Resolved;
 use andiron_execution::streaming::{
-    Deduplicate, SessionAggregate, Watermark, aggregate_of, event_time_delay, extension, is_stream,
+    Deduplicate, SessionAggregate, aggregate_of, event_time_delay, extension, is_stream,
 };
 use andiron_functions::scalar::{random, udf};
 use andiron_streaming::OutputMode;
 use andiron_values::conf::Conf;
 use andiron_values::{Exception, SparkError};
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::logical_expr::utils::grouping_set_to_exprlist;
 use datafusion::logical_expr::{Distinct, Expr, Join, JoinType, LogicalPlan, Window};
 
 const CHECK_CORRECTNESS: &str = "spark.sql.streaming.statefulOperator.checkCorrectness.enabled";
-const ALLOW_MULTIPLE: &str = "spark.sql.streaming.statefulOperator.allowMultiple";
 
 /// Checks that a query can run in the named output mode, and returns that mode.
 pub(super) fn check(rows: &Resolved, output_mode: &str, conf: &Conf) -> Result<OutputMode, SparkError> {
@@ -27,11 +27,6 @@ pub(super) fn check(rows: &Resolved, output_mode: &str, conf: &Conf) -> Result<O
     check_aggregations(&nodes, mode)?;
     for node in nodes.iter().rev() {
         check_node(node, mode)?;
-    }
-
-    // Spark then drops late rows by the watermark of the current batch, not by that of the batch before.
-    if !conf.bool(ALLOW_MULTIPLE, true) && nodes.iter().any(|node| extension::<Watermark>(node).is_some()) {
-        return Err(SparkError::unsupported(format!("a watermark with {ALLOW_MULTIPLE}=false")));
     }
 
     if mode != OutputMode::Append && nodes.iter().any(|node| drops_late_rows(node) && is_above(node, is_aggregation)) {
@@ -140,8 +135,10 @@ fn check_expressions(plan: &LogicalPlan) -> Result<(), SparkError> {
 fn check_aggregations(nodes: &[&LogicalPlan], mode: OutputMode) -> Result<(), SparkError> {
     let never_ends = |node: &&LogicalPlan| match (aggregate_of(node), node) {
         (Some(aggregate), _) => {
-            let mut keys = aggregate.group_expr.iter().filter_map(Expr::try_as_col);
-            keys.all(|key| event_time_delay(&aggregate.input, &key.name).is_none())
+            let keys = grouping_set_to_exprlist(&aggregate.group_expr).unwrap_or_default();
+            keys.into_iter()
+                .filter_map(Expr::try_as_col)
+                .all(|key| event_time_delay(&aggregate.input, &key.name).is_none())
         }
         (_, LogicalPlan::Distinct(Distinct::All(input))) => !has_event_time(input),
         _ => false,

@@ -16,7 +16,7 @@ use datafusion::functions_aggregate::{bit_and_or_xor as bits, bool_and_or as boo
 use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment};
 use datafusion::logical_expr::{AggregateUDF, Expr, when};
 
-use self::Input::{Any, Binary, Boolean, Double, Integral, Number, Quantity, Sortable};
+use self::Input::{Any, Binary, Boolean, Double, Integral, Number, Quantity, Sortable, Summand};
 use super::coerce::sql_name;
 use super::names::pretty;
 use super::operands::check_arity;
@@ -37,6 +37,8 @@ enum Input {
     Double,
     /// A number or an interval.
     Number,
+    /// A number, an interval, or a timestamp as its seconds.
+    Summand,
     /// A number, an interval, a date or a timestamp.
     Quantity,
 }
@@ -64,10 +66,10 @@ const TABLE: &[AggregateDef] = &[
     define(&["count"], 1, &[], reduced::count),
     define(&["count_if"], 1, &[Boolean], reduced::count_if),
     define(&["approx_count_distinct"], 1, &[Any, Double], reduced::approx_count_distinct),
-    define(&["sum"], 1, &[Number], reduced::sum),
-    define(&["try_sum"], 1, &[Number], reduced::sum),
-    define(&["avg", "mean"], 1, &[Number], reduced::average),
-    define(&["try_avg"], 1, &[Number], reduced::average),
+    define(&["sum"], 1, &[Summand], reduced::sum),
+    define(&["try_sum"], 1, &[Summand], reduced::sum),
+    define(&["avg", "mean"], 1, &[Summand], reduced::average),
+    define(&["try_avg"], 1, &[Summand], reduced::average),
     define(&["product"], 1, &[Double], reduced::statistic),
     define(&["min"], 1, &[Sortable], reduced::extreme),
     define(&["max"], 1, &[Sortable], reduced::extreme),
@@ -230,11 +232,12 @@ impl Aggregation<'_> {
             Any => return Ok(()),
             Sortable => return self.scope.ordered_key(value, &self.sql).map(drop),
             Integral if actual.is_integer() => return Ok(()),
-            Number | Quantity if actual.is_numeric() || is_interval => return Ok(()),
+            Number | Summand | Quantity if actual.is_numeric() || is_interval => return Ok(()),
+            Summand if matches!(actual, DataType::Timestamp(_, Some(_))) => DataType::Float64,
             Quantity if matches!(actual, DataType::Date32 | DataType::Timestamp(..) | DataType::Time64(_)) => {
                 return Ok(());
             }
-            Double | Number | Quantity if actual.is_numeric() || is_untyped => DataType::Float64,
+            Double | Number | Summand | Quantity if actual.is_numeric() || is_untyped => DataType::Float64,
             Boolean if actual == &DataType::Boolean || actual.is_null() || (is_untyped && self.scope.rules.ansi) => {
                 DataType::Boolean
             }
@@ -244,7 +247,7 @@ impl Aggregation<'_> {
             Binary => return Err(self.wrong_type(index, "BINARY")),
             Integral => return Err(self.wrong_type(index, "INTEGRAL")),
             Double => return Err(self.wrong_type(index, "DOUBLE")),
-            Number | Quantity => return Err(self.wrong_type(index, "NUMERIC\" or \"ANSI INTERVAL")),
+            Number | Summand | Quantity => return Err(self.wrong_type(index, "NUMERIC\" or \"ANSI INTERVAL")),
         };
         self.args[index] = self.scope.cast(value, &target)?;
         Ok(())

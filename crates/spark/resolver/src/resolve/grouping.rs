@@ -45,8 +45,7 @@ impl Resolver<'_> {
     }
 
     fn aggregate_list(&self, input: Resolved, aggregate: &spec::Aggregate) -> Result<Resolved, SparkError> {
-        let (input, windowed) =
-            self.windowed(input, [&aggregate.grouping, &aggregate.aggregates], &without_ordinals(aggregate))?;
+        let (input, windowed) = self.windowed(input, [&aggregate.grouping, &aggregate.aggregates])?;
         if let Some([grouping, aggregates]) = windowed {
             return self.aggregate_list(input, &spec::Aggregate { grouping, aggregates, ..aggregate.clone() });
         }
@@ -82,10 +81,17 @@ impl Resolver<'_> {
             calls.push(datafusion::functions_aggregate::count::count(lit(1i64)).alias(&row_count));
         }
 
-        let keyed = self.aggregation_input(&input, &keys, &mut calls)?;
+        let mut keyed = self.aggregation_input(&input, &keys, &mut calls)?;
+        let mut session = session_key(&input, &keys);
+        if let Some(position) = session.take_if(|_| !input.is_streaming()) {
+            let mut names: Vec<&str> = keys.iter().map(|(_, key_column)| key_column.internal.as_str()).collect();
+            let window = names.remove(position);
+            keyed = self.with_merged_sessions(keyed, window, &names)?;
+        }
+
         let groups = if is_plain { key_columns(&keys) } else { vec![grouping_sets(aggregate, &keys_by_expression)] };
         let grouped = Aggregate::try_new(Arc::new(keyed), groups, calls)?;
-        let mut plan = match (streaming_session_key(&input, &keys), is_plain) {
+        let mut plan = match (session, is_plain) {
             (None, true) => LogicalPlan::Aggregate(grouped),
             (None, false) => self.finish_grouping_sets(grouped, &keys, &row_count)?,
             (Some(window), true) => plan_of(SessionAggregate { aggregate: grouped, window }),
@@ -344,30 +350,13 @@ impl Resolver<'_> {
     }
 }
 
-/// The grouping expressions, with each ordinal of SQL replaced by its element of the select list.
-fn without_ordinals(aggregate: &spec::Aggregate) -> Vec<spec::Expr> {
-    let replaced = |key: &spec::Expr| {
-        let element = match key {
-            spec::Expr::Literal(spec::Literal::Integer(position)) if aggregate.is_select_list => {
-                selected(aggregate, *position)
-            }
-            _ => None,
-        };
-        match element.unwrap_or(key) {
-            spec::Expr::Alias { expr, .. } => (**expr).clone(),
-            other => other.clone(),
-        }
-    };
-    aggregate.grouping.iter().map(replaced).collect()
-}
-
 /// The element of the select list at a position, counted from 1.
 fn selected(aggregate: &spec::Aggregate, position: i32) -> Option<&spec::Expr> {
     aggregate.aggregates.get(usize::try_from(position).ok()?.checked_sub(1)?)
 }
 
-/// The position of the key that is a session window of a stream.
-fn streaming_session_key(input: &Resolved, keys: &[Key]) -> Option<usize> {
+/// The position of the key that is a session window.
+fn session_key(input: &Resolved, keys: &[Key]) -> Option<usize> {
     keys.iter().position(|(key, _)| key.try_as_col().is_some_and(|key| is_session_window(&input.plan, &key.name)))
 }
 

@@ -183,7 +183,7 @@ impl Resolver<'_> {
         if expressions.iter().any(super::aggregates::has_aggregate) {
             return self.aggregate_all(input, expressions);
         }
-        let (input, windowed) = self.windowed(input, [expressions], &[])?;
+        let (input, windowed) = self.windowed(input, [expressions])?;
         if let Some([expressions]) = windowed {
             return self.project_list(input, &expressions);
         }

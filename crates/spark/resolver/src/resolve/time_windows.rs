@@ -10,12 +10,13 @@ use andiron_functions::scalar::table::{Nulls, list_of};
 use andiron_plan::spec::{self, Function};
 use andiron_values::SparkError;
 use datafusion::common::ScalarValue;
-use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::{Expr, LogicalPlan};
 
 use super::Resolver;
+use super::hidden::projected;
 use super::names::pretty;
 use super::project::Item;
-use super::scope::{HIDDEN, Typed};
+use super::scope::{HIDDEN, Scope, Typed, column};
 use super::walk::{map_children, parts};
 
 /// Finds the call of `window` or `session_window` in an expression.
@@ -37,6 +38,13 @@ fn replaced(expr: &spec::Expr, call: &Function) -> spec::Expr {
     }
 }
 
+/// A window that is marked as a session's, so that a grouping by it merges it with others.
+fn session_window(scope: &Scope<'_>, start: spec::Expr, end: spec::Expr) -> Result<Typed, SparkError> {
+    let time = scope.expr(&start)?;
+    let window = scope.expr(&spec::Expr::function("struct", vec![start.alias("start"), end.alias("end")]))?;
+    Ok(scope.run(SESSION_WINDOW, KernelId::Identity, Nulls::First, window.data_type, vec![window.expr, time.expr]))
+}
+
 /// A relation, and the rewritten expressions if it has gained a window column.
 pub(super) type Windowed<const N: usize> = (Resolved, Option<[Vec<spec::Expr>; N]>);
 
@@ -47,7 +55,6 @@ impl Resolver<'_> {
         &self,
         input: Resolved,
         lists: [&[spec::Expr]; N],
-        keys: &[spec::Expr],
     ) -> Result<Windowed<N>, SparkError> {
         let Some(call) = lists.iter().flat_map(|list| list.iter()).find_map(find).cloned() else {
             return Ok((input, None));
@@ -62,22 +69,18 @@ impl Resolver<'_> {
         }
 
         let is_session = call.name.eq_ignore_ascii_case(SESSION_WINDOW);
-        Ok((
-            if is_session { self.with_session(input, &call, keys)? } else { self.with_window(input, &call)? },
-            Some(lists),
-        ))
+        Ok((if is_session { self.with_session(input, &call)? } else { self.with_window(input, &call)? }, Some(lists)))
     }
 
-    /// Each row has a window from its time to the end of the gap. In a grouping, windows with the same other keys are
-    /// merged if they overlap or touch. Those of a stream are merged later, by its `SessionAggregate`.
-    fn with_session(&self, input: Resolved, call: &Function, keys: &[spec::Expr]) -> Result<Resolved, SparkError> {
-        use spec::{Expr as E, FrameBound, Literal};
+    /// Each row has a window from its time to the end of the gap. A grouping by these windows merges them.
+    fn with_session(&self, input: Resolved, call: &Function) -> Result<Resolved, SparkError> {
+        use spec::{Expr as E, Literal};
         let cast =
             |expr: &E, data_type| E::Cast { expr: Box::new(expr.clone()), data_type, mode: spec::CastMode::Session };
 
         let scope = self.scope(&input);
         let (time, gap) = (scope.expr(&call.arguments[0])?, scope.expr(&call.arguments[1])?);
-        let mut start = match time.data_type {
+        let start = match time.data_type {
             arrow::datatypes::DataType::Timestamp(..) => call.arguments[0].clone(),
             arrow::datatypes::DataType::Struct(_) => E::function("window_time", vec![call.arguments[0].clone()]),
             _ => cast(&call.arguments[0], spec::DataType::Timestamp),
@@ -88,48 +91,64 @@ impl Resolver<'_> {
             None => call.arguments[1].clone(),
         };
 
-        let mut end = E::function("+", vec![start.clone(), gap]);
-        let mut rows = self.filter(input, &E::function("<", vec![start.clone(), end.clone()]))?;
-
-        if !keys.is_empty() && !rows.is_streaming() {
-            let mut partition: Vec<E> = keys.iter().filter(|key| find(key).is_none()).cloned().collect();
-            let order = [spec::SortOrder { child: start.clone(), ascending: true, nulls_first: true }];
-            let over = |name: &str, value: E, partition: &[E], order: &[spec::SortOrder], frame| {
-                E::Window(Box::new(spec::Window {
-                    function: E::function(name, vec![value]),
-                    partition_by: partition.to_vec(),
-                    order_by: order.to_vec(),
-                    frame,
-                }))
-            };
-            let earlier = spec::WindowFrame {
-                is_rows: true,
-                lower: FrameBound::Unbounded,
-                upper: FrameBound::Value(E::Literal(Literal::Integer(-1))),
-            };
-
-            let is_new =
-                E::function(">", vec![start.clone(), over("max", end.clone(), &partition, &order, Some(earlier))]);
-            let (marked, is_new) = self.with_hidden_column(rows, &self.ids.alias(), &is_new)?;
-            let session;
-            (rows, session) = self.with_hidden_column(
-                marked,
-                &self.ids.alias(),
-                &over("count_if", is_new, &partition, &order, None),
-            )?;
-            partition.push(session);
-            (start, end) = (over("min", start, &partition, &[], None), over("max", end, &partition, &[], None));
-        }
+        let end = E::function("+", vec![start.clone(), gap]);
+        let rows = self.filter(input, &E::function("<", vec![start.clone(), end.clone()]))?;
 
         let scope = self.scope(&rows);
-        let mut window = scope.expr(&E::function("struct", vec![start.clone().alias("start"), end.alias("end")]))?;
-        if rows.is_streaming() {
-            let args = vec![window.expr, scope.expr(&start)?.expr];
-            window = scope.run(SESSION_WINDOW, KernelId::Identity, Nulls::First, window.data_type, args);
-        }
         let mut items = scope.kept_items()?;
+        let window = session_window(&scope, start, end)?;
         items.push(Item { qualifiers: vec![HIDDEN.to_owned()], ..Item::new(SESSION_WINDOW, window) });
         self.projection(rows.plan.clone(), items)
+    }
+
+    /// Merges the session windows in the column `window` that overlap or touch, among the rows with the same `keys`.
+    /// Those of a stream are merged by its `SessionAggregate` instead.
+    pub(super) fn with_merged_sessions(
+        &self,
+        plan: LogicalPlan,
+        window: &str,
+        keys: &[&str],
+    ) -> Result<LogicalPlan, SparkError> {
+        use spec::{Expr as E, FrameBound, Literal};
+        let items: Vec<Item> = (plan.schema().fields().iter())
+            .map(|field| {
+                Item::new(field.name(), Typed { expr: column(field.name()), data_type: field.data_type().clone() })
+            })
+            .collect();
+        let (count, rows) = (items.len(), self.projection(plan, items)?);
+
+        let [start, end] = ["start", "end"].map(|field| E::attribute([window, field]));
+        let mut partition: Vec<E> = keys.iter().map(|key| E::attribute([*key])).collect();
+        let order = [spec::SortOrder { child: start.clone(), ascending: true, nulls_first: true }];
+        let over = |name: &str, value: E, partition: &[E], order: &[spec::SortOrder], frame| {
+            E::Window(Box::new(spec::Window {
+                function: E::function(name, vec![value]),
+                partition_by: partition.to_vec(),
+                order_by: order.to_vec(),
+                frame,
+            }))
+        };
+        let earlier = spec::WindowFrame {
+            is_rows: true,
+            lower: FrameBound::Unbounded,
+            upper: FrameBound::Value(E::Literal(Literal::Integer(-1))),
+        };
+
+        let is_new = E::function(">", vec![start.clone(), over("max", end.clone(), &partition, &order, Some(earlier))]);
+        let (rows, is_new) = self.with_hidden_column(rows, &self.ids.alias(), &is_new)?;
+        let number = over("count_if", is_new, &partition, &order, None);
+        let (rows, number) = self.with_hidden_column(rows, &self.ids.alias(), &number)?;
+        partition.push(number);
+
+        let scope = self.scope(&rows);
+        let (start, end) = (over("min", start, &partition, &[], None), over("max", end, &partition, &[], None));
+        let merged = Item::new(window, session_window(&scope, start, end)?);
+        let mut items: Vec<Item> =
+            scope.kept_items()?.into_iter().take(count).filter(|item| item.name != window).collect();
+        items.push(merged);
+
+        let Resolved { plan, columns } = self.projection(rows.plan.clone(), items)?;
+        projected(plan, columns.iter().map(|c| column(&c.internal).alias(&c.name)))
     }
 
     fn with_window(&self, input: Resolved, call: &Function) -> Result<Resolved, SparkError> {
@@ -176,10 +195,8 @@ impl Resolver<'_> {
         // A null time belongs to no window.
         let name = self.ids.column();
         let plan = super::generators::unnested(&self.ids, input.plan.clone(), list.expr, &name)?;
-        let window = scope.with_nullability(
-            Typed { expr: super::scope::column(&name), data_type: calendar::window_type() },
-            slide < size,
-        );
+        let window =
+            scope.with_nullability(Typed { expr: column(&name), data_type: calendar::window_type() }, slide < size);
         let mut items = scope.kept_items()?;
         items.push(Item { qualifiers: vec![HIDDEN.to_owned()], ..Item::new("window", window) });
         self.projection(plan, items)

@@ -278,20 +278,14 @@ async fn aggregations_equal_the_batch_query() {
 #[tokio::test]
 async fn session_windows_equal_the_batch_query() {
     let computed = "SELECT session_window(t, concat(v * 2 - 1, ' seconds')) AS w, k, max(id) FROM l GROUP BY 1, 2";
-    assert_equal_to_batch_query(&[shape("append", SESSIONS), shape("complete", SESSIONS), shape("append", computed)])
-        .await;
-}
-
-#[tokio::test]
-async fn session_windows_that_are_selected_first_merge_too() {
-    let world = World::with_topics();
-    world.kafka.append("l", 0, events(&mut Random(3), 12, 0));
-    let selected = "SELECT k, w, count(*), avg(v), sort_array(collect_set(v))
-        FROM (SELECT k, v, session_window(t, '3 seconds') AS w FROM l) GROUP BY k, w";
-
-    let (stream, selected) = (Stream::new(&world, "checkpoint"), shape("complete", selected));
-    stream.run(selected, 5).await.unwrap();
-    assert_eq!(stream.result(selected), world.batch_result(shape("complete", SESSIONS)).await);
+    let selected = "SELECT k, w, count(*) FROM (SELECT k, session_window(t, '3 seconds') AS w FROM l) GROUP BY k, w";
+    assert_equal_to_batch_query(&[
+        shape("append", SESSIONS),
+        shape("complete", SESSIONS),
+        shape("append", computed),
+        shape("append", selected),
+    ])
+    .await;
 }
 
 #[tokio::test]
