@@ -40,6 +40,6 @@ def test_batches_are_those_of_apache_spark_for_new_events(spark, andiron, binary
 
     # In a process of its own: PySpark is either a client of Spark Connect or a driver.
     environment = {name: value for name, value in os.environ.items() if not name.startswith("SPARK_")}
-    command = [sys.executable, stateful_cases.__file__, "record", binary, "--folder", tmp_path, "--seeds", str(seed)]
+    command = [sys.executable, stateful_cases.__file__, "record", binary, os.environ.get("SHAPES", ""), "--folder", tmp_path, "--seeds", str(seed)]
     subprocess.run(command, env=environment, check=True)
     replay(spark, andiron, stateful_cases.read(tmp_path))

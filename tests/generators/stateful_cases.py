@@ -17,6 +17,7 @@ import os
 import pathlib
 import random
 import re
+import subprocess
 import sys
 import tempfile
 import threading
@@ -25,27 +26,31 @@ from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
 import harness
+import peers
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from pyspark.errors import PySparkException
 from server import Andiron
 from stateful_known import KNOWN, UNSUPPORTED
-from stateful_shapes import SHAPES, Shape
+from stateful_shapes import SHAPES, STORED_SINKS, Shape
 
 RECORDED = harness.HERE / "recorded/stateful"
 ORIGIN = datetime.datetime(2020, 1, 1, tzinfo=datetime.timezone.utc)
 EVENT = re.compile(r"([LR]?)([a-z_])(-?[\d.]+|_)(?:=(\d|_))?")
 TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z")
+MEAN_TIME = re.compile(r"(\d+ \| [-\d.]+ [-\d.]+ )([-\d.]+)( .*)")
 RESTART = "restart "
 CONCURRENT_QUERIES = 3
 SPARK_SETTINGS = {
     "spark.sql.codegen.wholeStage": "false",
     "spark.sql.codegen.factoryMode": "NO_CODEGEN",
-    "spark.sql.streaming.pollingDelay": "50ms",
+    "spark.sql.streaming.pollingDelay": "200ms",
     "spark.sql.streaming.checkpointFileManagerClass": "org.apache.spark.sql.execution.streaming.FileSystemBasedCheckpointFileManager",
     "spark.broadcast.blockSize": "64k",
     "spark.broadcast.compress": "false",
     "spark.shuffle.compress": "false",
+    "spark.buffer.pageSize": "256k",
+    "spark.sql.ui.explainMode": "simple",
     "spark.master": "local[2]",
 }
 
@@ -63,7 +68,7 @@ class Case(NamedTuple):
         return f"{self.shape} {self.seed}"
 
 
-def generate(shape: str, seed: int) -> Case:
+def generate(shape: str, seed: int, random_steps: int) -> Case:
     """Times are mostly whole seconds near a clock that advances, so that many fall on a watermark or the end of a window."""
     if fixed := SHAPES[shape].steps:
         return Case(shape, seed, fixed.split("; "), [])
@@ -71,7 +76,7 @@ def generate(shape: str, seed: int) -> Case:
     draw = random.Random(f"{shape} {seed}")
     clock, steps = 0, []
     earlier: list[tuple[str, str]] = []
-    for number in range(6):
+    for number in range(random_steps):
         events = []
         for _ in range(draw.randint(4, 8) if "join" in shape else draw.randint(1, 6)):
             fraction = draw.choices(["0", "0.001", "-0.001", "0.0005", "-0.000001"], [20, 1, 1, 1, 1])[0]
@@ -84,7 +89,10 @@ def generate(shape: str, seed: int) -> Case:
 
         steps.append((RESTART if number and draw.random() < 0.2 else "") + " ".join(events))
         clock += draw.choice([0, 1, 2, 3, 5, 5, 10, 15])
-    return Case(shape, seed, [*steps, f"La{clock + 30}=5 Ra{clock + 30}=5"], [])
+
+    # The watermark passes all other events.
+    steps[-1] += f" La{clock + 30}=5 Ra{clock + 30}=5"
+    return Case(shape, seed, steps, [])
 
 
 def record_of(step: str) -> str:
@@ -119,20 +127,25 @@ def show_operator(operator: dict[str, Any]) -> str:
     return f"{operator['operatorName']} {figures}" + (f" d{duplicates}" if duplicates else "")
 
 
-def show_batch(progress: dict[str, Any], rows: list[str]) -> str:
+def show_batch(progress: dict[str, Any], rows: str) -> str:
     times = progress.get("eventTime") or {}
     shown = " ".join(show(times[name]) for name in ["watermark", "min", "avg", "max"] if name in times)
-    return f"{progress['batchId']} | {shown} | {' '.join(rows)} | {' + '.join(map(show_operator, progress['stateOperators']))}".rstrip()
+    return f"{progress['batchId']} | {shown} | {rows} | {' + '.join(map(show_operator, progress['stateOperators']))}".rstrip()
 
 
 def show_error(error: Exception) -> str:
-    """The message without the ids of the query and its plan."""
-    text = str(error).split("terminated with exception: ")[-1].strip().split("\n")[0]
-    return f"{type(error).__name__}: {re.sub(r'#[0-9]+', '', text).rstrip(';')}"
+    """The message without the ids of the query, its task and its plan, and without the case's folder."""
+    text = re.split(r"terminated with exception: |executor driver\): ", str(error).strip().split("\n")[0])[-1]
+    return f"{type(error).__name__}: {re.sub(r'#[0-9]+|[^ =]*/case[0-9a-f]{32}', '', text).rstrip(';')}"
+
+
+def show_rows(values: Iterable[Any], ordered: bool = False) -> str:
+    rows = [show(json.loads(value))[1:-1] for value in values]
+    return " ".join(rows if ordered else sorted(rows))
 
 
 class Runner:
-    """Runs cases in one session, from a topic of `bootstrap` into another."""
+    """Runs cases in one session, from a topic of `bootstrap` into another, or into the shape's sink."""
 
     def __init__(self, spark: Any, bootstrap: str, folder: pathlib.Path) -> None:
         self.spark, self.bootstrap, self.folder = spark, bootstrap, folder
@@ -144,8 +157,12 @@ class Runner:
     def start(self, shape: Shape, topic: str) -> Any:
         with self.starting, contextlib.ExitStack() as undo:
             for key, value in shape.settings.items():
+                before = self.spark.conf.get(key, None)
                 self.spark.conf.set(key, value)
-                undo.callback(self.spark.conf.unset, key)
+                if before is None:
+                    undo.callback(self.spark.conf.unset, key)
+                else:
+                    undo.callback(self.spark.conf.set, key, before)
 
             kafka = {"kafka.bootstrap.servers": self.bootstrap}
             source = {"subscribe": topic, "startingOffsets": "earliest", "kafka.fetch.max.wait.ms": "20"}
@@ -156,8 +173,23 @@ class Runner:
             result = shape.query(events.selectExpr("e.s", "e.k", "timestamp_micros(e.t) AS t", "e.v"))
 
             options = "map('ignoreNullFields', 'false', 'timestampFormat', \"yyyy-MM-dd'T'HH:mm:ss.SSSSSSXXX\")"
-            writer = result.selectExpr(f"to_json(struct(*), {options}) AS value").writeStream.outputMode(shape.mode).format("kafka")
-            return writer.options(**kafka, topic=f"{topic}-out", checkpointLocation=str(self.folder / topic)).start()
+            writer = result.selectExpr(f"to_json(struct(*), {options}) AS value").writeStream.outputMode(shape.mode)
+            writer, path = writer.option("checkpointLocation", str(self.folder / topic)), str(self.folder / f"{topic}-out")
+            if shape.sink == "foreachBatch":
+                return writer.foreachBatch(lambda rows, _: rows.write.mode("append").text(path)).start()
+            target = {**kafka, "topic": f"{topic}-out"} if shape.sink == "kafka" else {"path": path} if shape.sink in STORED_SINKS else {}
+            return writer.format(shape.sink).queryName(topic).options(**target).start()
+
+    def contents(self, sink: str, topic: str) -> list[str]:
+        """A line with all rows of a sink that can be read as a table."""
+        if sink == "memory":
+            rows = self.spark.table(topic)
+        elif sink in [*STORED_SINKS, "foreachBatch"]:
+            reader = self.spark.read if sink == "delta" else self.spark.read.schema("value string")
+            rows = reader.format(sink.replace("foreachBatch", "text")).load(str(self.folder / f"{topic}-out"))
+        else:
+            return []
+        return [f"has {show_rows(row.value for row in rows.collect())}".rstrip()]
 
     def batches(self, case: Case, topic: str, consumer: Any) -> Iterator[list[str]]:
         """The lines of each step."""
@@ -166,7 +198,7 @@ class Runner:
             for step in case.steps:
                 if query and step.startswith(RESTART):
                     query.stop()
-                    query = None
+                    shape, query = shape.changed or shape, None
                 self.producer.produce(topic, record_of(step), partition=0)
                 assert self.producer.flush(60) == 0
                 query = query or self.start(shape, topic)
@@ -176,10 +208,10 @@ class Runner:
                 for progress in query.recentProgress:
                     if progress["batchId"] > last and "addBatch" in progress["durationMs"]:
                         last, count = progress["batchId"], progress["sink"]["numOutputRows"]
-                        records = consumer.consume(count, 20) if count > 0 else []
-                        rows = [show(json.loads(record.value()))[1:-1] for record in records]
-                        lines.append(show_batch(progress, rows if shape.ordered else sorted(rows)))
-                yield lines
+                        records = consumer.consume(count, 20) if shape.sink == "kafka" and count > 0 else []
+                        rows = show_rows((record.value() for record in records), shape.ordered)
+                        lines.append(show_batch(progress, rows if shape.sink == "kafka" else f"{count} rows"))
+                yield lines + self.contents(shape.sink, topic)
         except PySparkException as error:
             yield [f"{'failed' if query else 'refused'} {show_error((query and query.exception()) or error)}"]
         finally:
@@ -187,7 +219,7 @@ class Runner:
                 query.stop()
 
     def run(self, case: Case) -> Case:
-        topic = uuid.uuid4().hex
+        topic = f"case{uuid.uuid4().hex}"
         for created in self.admin.create_topics([NewTopic(topic, 1), NewTopic(f"{topic}-out", 1)]).values():
             created.result()
 
@@ -222,22 +254,46 @@ def read(folder: pathlib.Path, pattern: str = "") -> list[Case]:
     return [case for case in cases if re.search(pattern, case.name)]
 
 
-def record(binary: str, folder: pathlib.Path, pattern: str, seeds: Iterable[int]) -> None:
+def shrink_hadoop_settings(spark: Any, file_system: str) -> None:
+    """Spark serialises Hadoop's thousand defaults and its own settings for each copy of a plan, which is most of a small batch's cost."""
+    hadoop = spark.sparkContext._jsc.hadoopConfiguration()
+    # Otherwise the defaults return whenever one of Hadoop's classes adds a file of them.
+    loads_defaults = hadoop.getClass().getDeclaredField("loadDefaults")
+    loads_defaults.setAccessible(True)
+    loads_defaults.setBoolean(hadoop, False)
+    hadoop.clear()
+
+    hadoop.set("fs.file.impl", file_system)
+    hadoop.set("fs.AbstractFileSystem.file.impl", "org.apache.hadoop.fs.local.RawLocalFs")
+    spark._jvm.org.apache.hadoop.fs.FileSystem.closeAll()
+
+    for name, _ in spark.sparkContext.getConf().getAll():
+        if not name.startswith(("spark.sql.", "spark.databricks.")):
+            spark._jsparkSession.sessionState().conf().unsetConf(name)
+
+
+@contextlib.contextmanager
+def apache_runner(binary: str) -> Iterator[Runner]:
+    """Apache Spark, set up for many small batches."""
+    with scratch() as work, broker(binary, work) as server:
+        source = peers.HERE / "ModelessFileSystem.java"
+        subprocess.run(["javac", "-proc:none", "-cp", f"{peers.spark_home(sys.executable)}/jars/*", "-d", work, source], check=True)
+        os.environ.update(SPARK_DIST_CLASSPATH=str(work), SPARK_LOCAL_DIRS=str(work))
+
+        with harness.apache_spark(sys.modules[__name__]) as spark:
+            shrink_hadoop_settings(spark, source.stem)
+            yield Runner(spark, server.bootstrap, work)
+
+
+def record(runner: Runner, folder: pathlib.Path, pattern: str, seeds: Iterable[int], random_steps: int) -> None:
     """Appends each answer to the file of its family. Shapes with fixed events have only the seed 0."""
     known = {case.name for case in read(folder)}
-    cases = [generate(name, seed) for seed in seeds for name, shape in SHAPES.items() if seed == 0 or not shape.steps]
-    cases = [case for case in cases if case.name not in known and re.search(pattern, case.name)]
+    cases = [generate(name, seed, random_steps) for seed in seeds for name, shape in SHAPES.items() if seed == 0 or not shape.steps]
     folder.mkdir(parents=True, exist_ok=True)
 
-    with scratch() as work, broker(binary, work) as server, harness.apache_spark(sys.modules[__name__]) as spark:
-        # Spark serialises Hadoop's thousand defaults several times in each batch, which is most of a small batch's cost.
-        hadoop = spark.sparkContext._jsc.hadoopConfiguration()
-        hadoop.clear()
-        hadoop.set("fs.file.impl", "org.apache.hadoop.fs.RawLocalFileSystem")
-
-        for case in Runner(spark, server.bootstrap, work).run_all(cases):
-            with (folder / f"{SHAPES[case.shape].family}.txt").open("a") as file:
-                file.write(text_of(case))
+    for case in runner.run_all(case for case in cases if case.name not in known and re.search(pattern, case.name)):
+        with (folder / f"{SHAPES[case.shape].family}.txt").open("a") as file:
+            file.write(text_of(case))
 
 
 def comparable(case: Case, line: str) -> str:
@@ -247,17 +303,25 @@ def comparable(case: Case, line: str) -> str:
     return line
 
 
+def are_equal(spark: str, andiron: str) -> bool:
+    """The mean event time may differ by a millisecond: Spark keeps a running mean in a double, and Andiron's is exact."""
+    wanted, got = (MEAN_TIME.fullmatch(line) for line in [spark, andiron])
+    if not wanted or not got:
+        return spark == andiron
+    return wanted.group(1, 3) == got.group(1, 3) and abs(decimal.Decimal(wanted[2]) - decimal.Decimal(got[2])) * 1000 <= 1
+
+
 def difference(expected: Case, actual: Case) -> str | None:
     """The case up to the first batch that differs in more than stateful_known.py allows."""
     for cases, feature in UNSUPPORTED.items():
-        if re.search(cases, expected.name) and re.search(rf"refused .*UNSUPPORTED_FEATURE.*{feature}", str(actual.answer)):
+        if re.search(cases, expected.name) and re.search(rf"(refused|failed) .*{feature}", str(actual.answer)):
             return None
 
     lines = [f"== {expected.name}"]
     for step, wanted, got in itertools.zip_longest(expected.steps, expected.answer, actual.answer, fillvalue=()):
         lines.append(f"> {step}")
         for spark, andiron in itertools.zip_longest(wanted, got, fillvalue="no batch"):
-            if comparable(expected, spark) != comparable(expected, andiron):
+            if not are_equal(comparable(expected, spark), comparable(expected, andiron)):
                 return "\n".join([*lines, f"Spark:   {spark}", f"Andiron: {andiron}"])
             lines.append(f"         {spark}")
     return None
@@ -292,9 +356,11 @@ def main() -> None:
     parser.add_argument("pattern", nargs="?", default="", help="a regular expression for the names of the cases")
     parser.add_argument("--folder", type=pathlib.Path, default=RECORDED, help="where the answers are")
     parser.add_argument("--seeds", type=int, nargs="+", default=[0], help="the seeds to record")
+    parser.add_argument("--steps", type=int, default=6, help="the number of steps in a random sequence")
     arguments = parser.parse_args()
     if arguments.command == "record":
-        record(arguments.binary, arguments.folder, arguments.pattern, arguments.seeds)
+        with apache_runner(arguments.binary) as runner:
+            record(runner, arguments.folder, arguments.pattern, arguments.seeds, arguments.steps)
         return
 
     from pyspark.sql import SparkSession
@@ -305,7 +371,8 @@ def main() -> None:
         spark.conf.set("spark.sql.session.timeZone", "UTC")
         found = replay(spark, server.bootstrap, cases)
         spark.stop()
-    print(*found, f"{len(found)} of {len(cases)} cases differ", sep="\n\n")
+    batches = sum(line[0].isdigit() for case in cases for step in case.answer for line in step)
+    print(*found, f"{len(found)} of {len(cases)} cases with {batches} batches differ", sep="\n\n")
     sys.exit(bool(found))
 
 

@@ -17,10 +17,12 @@ MODES = {"A": "append", "U": "update", "C": "complete"}
 NO_EMPTY_BATCHES = {"spark.sql.streaming.noDataMicroBatches.enabled": "false"}
 POLICY_MAX = {"spark.sql.streaming.multipleWatermarkPolicy": "max"}
 ONE_WATERMARK = {"spark.sql.streaming.statefulOperator.allowMultiple": "false"}
+STORED_SINKS = ["delta", "parquet", "json", "csv", "text", "avro"]
 
 
 class Shape(NamedTuple):
-    """`steps` are fixed events in place of random ones; `ordered` says that the query defines the order of its rows."""
+    """`steps` are fixed events in place of random ones; `ordered` says that the query defines the order of its rows.
+    `changed` runs in place of this shape after a restart."""
 
     family: str
     query: Query
@@ -28,15 +30,19 @@ class Shape(NamedTuple):
     settings: dict[str, str]
     steps: str | None
     ordered: bool
+    sink: str = "kafka"
+    changed: Shape | None = None
 
 
 SHAPES: dict[str, Shape] = {}
 
 
-def define(name: str, modes: str, query: Query, settings: dict[str, str] | None = None, steps: str | None = None, ordered: bool = False) -> None:
+def define(
+    name: str, modes: str, query: Query, settings: dict[str, str] | None = None, steps: str | None = None, ordered: bool = False, **others: Any
+) -> None:
     """One shape for each output mode. The name begins with the family, which has a file of recorded answers."""
     for mode in map(MODES.__getitem__, modes):
-        SHAPES[f"{name}.{mode}"] = Shape(name.split(".")[0], query, mode, settings or {}, steps, ordered)
+        SHAPES[f"{name}.{mode}"] = Shape(name.split(".")[0], query, mode, settings or {}, steps, ordered, **others)
 
 
 def marked(events: Frame, seconds: float = 3) -> Frame:
@@ -170,9 +176,14 @@ define("aggregates.filter_time", "A", lambda e: counts(marked(e).where("second(t
 define("aggregates.filter_result", "AU", lambda e: counts(marked(e), "k", window(10)).where("count > 1 AND k <> 'b'"))
 define("aggregates.unused_results", "U", lambda e: aggregated(marked(e).groupBy("k", window(10)), "sum(v); max(v)").select("c1"))
 define("aggregates.rollup", "UC", lambda e: aggregated(e.rollup("s", "k"), "count(*); grouping_id()"))
-define("aggregates.cube_window", "U", lambda e: marked(e).cube("s", window(20)).count())
+define("aggregates.cube_window", "AU", lambda e: marked(e).cube("s", window(20)).count())
+define("aggregates.rollup_time", "A", lambda e: aggregated(marked(e).rollup("t", "s"), "count(*); grouping_id()"))
+define("aggregates.sql_grouping_sets", "A", sql(
+    "SELECT w, k, sum(v) n FROM (SELECT window(t, '10 seconds') w, * FROM events) GROUP BY GROUPING SETS ((w, k), (w))"
+))
 define("aggregates.one_watermark", "A", lambda e: counts(marked(e), window()), {**ONE_WATERMARK, **NO_EMPTY_BATCHES})
 define("aggregates.two_windows_one_watermark", "A", two_windows, ONE_WATERMARK, "a1 a2; a20")
+define("aggregates.second_watermark", "A", lambda e: counts(marked(marked(e, 1).dropDuplicates(["k", "t"]), 4), window()), ONE_WATERMARK)
 define("aggregates.before_1970", "AU", lambda e: counts(marked(e), "t"), steps=BEFORE_1970)
 define("aggregates.constant_key", "U", lambda e: counts(marked(e).where("v > 4"), F.lit("x")), steps="a1=1; a2=5; a3=1; restart a9=6")
 define("aggregates.union_of_windows", "A", lambda e: counts(marked(e, 1), window()).union(counts(marked(e.where("v > 4")), window(10))))
@@ -205,6 +216,23 @@ FUNCTIONS = {
     "others": f"sum(make_dt_interval(0, 0, 0, v)); avg(make_ym_interval(0, v)); max({DOUBLE}); sum(float(v / 4))",
     "sketches": "hll_sketch_estimate(hll_sketch_agg(v)); bitmap_count(bitmap_construct_agg(v))",
 }
+# The other aggregate functions of Spark 3.5, and other types of arguments.
+MORE_FUNCTIONS = {
+    "synonyms": "mean(v); std(v); variance(v); every(v > 1); some(v > 8); any(v = 7); first_value(v); last_value(v, true); "
+    "sort_array(array_agg(v)); approx_percentile(v, 0.5, 100)",
+    "more_moments": "stddev_pop(v); stddev_samp(v); var_samp(v); covar_pop(v, second(t)); regr_avgy(v, second(t)); "
+    "regr_intercept(v, second(t)); regr_sxx(v, second(t)); regr_syy(v, second(t))",
+    "within_group": "percentile_cont(0.3) WITHIN GROUP (ORDER BY v); percentile_disc(0.3) WITHIN GROUP (ORDER BY v DESC); "
+    "percentile(v, array(0.2, 0.9), ascii(k) - 96); median(make_dt_interval(0, v)); percentile_approx(t, 0.5); median(CAST(v AS DEC(4, 1)))",
+    "histogram": "histogram_numeric(v, 3)",
+    "bitmaps": "bitmap_count(bitmap_construct_agg(v)); bitmap_count(bitmap_or_agg(binary(k)))",
+    "count_min_sketch": "md5(count_min_sketch(v, 0.5D, 0.5D, 1))",
+    "nested": "first(array(k)); last(struct(k, v)); first(map('v', v)); max_by(array(k), t); min_by(map('k', k), t); "
+    "sort_array(collect_list(struct(k, v))); sort_array(collect_set(array(v))); approx_count_distinct(k); approx_count_distinct(t, 0.2)",
+    "types": f"max(binary(k)); min(date(t)); max(v > 8); sum(tinyint(v)); avg(t); min({DOUBLE}); sum({DOUBLE}); bit_xor(bigint(v)); "
+    "max(make_ym_interval(v)); try_avg(CAST(v AS DEC(5, 1))); try_sum(make_dt_interval(v)); mode(date(t)); sum(string(v)); max(NULL)",
+}
+RESTARTS = "La1=3 Lb2=7 R_3=_; restart Lc4=9 Ra5=2 La6=3; restart Rd7=8 L_8=_ Rb9=5 Lb10=1"
 
 
 def by_side(calls: str) -> Query:
@@ -214,6 +242,9 @@ def by_side(calls: str) -> Query:
 for group, calls in FUNCTIONS.items():
     define(f"functions.{group}", "U", by_side(calls))
     define(f"functions.{group}_of_nulls", "U", by_side(calls), steps="L_1=_ Ra2=_; La3=4 R__=_; restart L_4=_ Rb5=2")
+for group, calls in MORE_FUNCTIONS.items():
+    define(f"functions.{group}", "U", by_side(calls), steps=RESTARTS)
+define("functions.product", "U", lambda e: e.groupBy("s").agg(F.product("v").alias("p")), steps=RESTARTS)
 define("functions.global", "C", lambda e: aggregated(e.where("v > 6").groupBy(), "; ".join(FUNCTIONS[n] for n in ["plain", "collections"])))
 define("functions.window", "A", lambda e: aggregated(marked(e).groupBy(window(10)), "; ".join(FUNCTIONS[n] for n in ["decimal", "percentiles"])))
 
@@ -235,6 +266,7 @@ define("duplicates.time_unused", "A", lambda e: marked(e, 0).dropDuplicates(["k"
 define("duplicates.within_time_unused", "A", lambda e: marked(e, 2).dropDuplicatesWithinWatermark(["k"]).select("k"), steps="a1 b9; c20; d3 a21")
 define("duplicates.within_null_time", "A", lambda e: marked(e).dropDuplicatesWithinWatermark(["k"]), steps="a_ b1; a2 c_; b20; a21 c_")
 define("duplicates.time_projected_away", "A", lambda e: marked(e, 0).select("k").distinct(), steps="a1 b9; c20; d3")
+define("duplicates.one_watermark", "A", lambda e: marked(e).dropDuplicatesWithinWatermark(["k"]), {**ONE_WATERMARK, **NO_EMPTY_BATCHES})
 define("duplicates.limit", "A", lambda e: e.limit(14))
 define("duplicates.then_limit", "A", lambda e: marked(e).dropDuplicates(["k", "t"]).limit(9).selectExpr("1 AS one"))
 define("duplicates.window_limit", "A", lambda e: counts(marked(e), window()).limit(3).selectExpr("1 AS one"))
@@ -259,6 +291,7 @@ define("joins.filter_after", "A", lambda e: join("left", RANGE)(e).where("rv > 2
 define("joins.of_counts", "A", joined_counts)
 define("joins.of_deduplicated", "A", lambda e: side(e, "l", 2).dropDuplicates(["lk", "lt"]).join(side(e, "r", 2), F.expr(RANGE)))
 define("joins.outer_then_window", "A", lambda e: aggregated(join("left", RANGE)(e).drop("rt").groupBy(window(5, "lt")), "count(*); count(rk)"))
+define("joins.one_watermark", "A", lambda e: counts(join("left", RANGE)(e).drop("rt"), window(5, "lt")), ONE_WATERMARK)
 define("joins.left_condition", "A", join("left", f"{RANGE} AND lv < 6"))
 define("joins.filter_before", "A", lambda e: side(e, "l", 2).where("lk <> 'a'").join(side(e, "r", 2), F.expr(RANGE)))
 define("joins.no_time_selected", "A", lambda e: join("inner", "lk = rk AND lv = rv")(e).select("lk", "rv"))
@@ -294,7 +327,78 @@ define("sessions.filter_result", "A", lambda e: sessions(lambda: "4 seconds")(e)
 define("sessions.ordered", "AC", lambda e: aggregated(marked(e).groupBy("k", F.session_window("t", "3 seconds")), "min(t); first(t); last(t)"))
 define("sessions.selected_first", "A", lambda e: marked(e).select("k", F.session_window("t", "3 seconds")).groupBy("k", "session_window").count())
 define("sessions.of_windows", "A", lambda e: counts(counts(marked(e), "k", window(2)), "k", F.session_window("window", "5 seconds")))
+define("sessions.one_watermark", "A", sessions(lambda: "4 seconds"), {**ONE_WATERMARK, **NO_EMPTY_BATCHES})
 define("sessions.sql", "A", sql("SELECT s, session_window.end, avg(v) mean FROM events GROUP BY s, session_window(t, '2 seconds')"))
+
+
+def keyed(kind: str, key: str) -> None:
+    """Each operator with a key that is made of k and v. The steps have every key before and after a restart."""
+    steps = "La1=1 Lb1=1 L_1=1 La1=0 Rc1=2 Ra1=2; restart Ra2=1 Rc2=1 R_2=1 Rb2=0 Lb2=2 La2=2 Lc2=1; Ld30=1 Rd30=1"
+    queries: dict[str, Query] = {
+        "count": lambda e: counts(marked(e), "k", window()),
+        "sessions": sessions(lambda: "4 seconds"),
+        "duplicates": lambda e: marked(e).dropDuplicatesWithinWatermark(["k"]),
+        "join": join("left", RANGE.replace("BETWEEN lt", "BETWEEN lt - INTERVAL 2 SECONDS")),
+        "null_safe_join": join("full", RANGE.replace("lk = rk", "lk <=> rk")),
+    }
+
+    def over_keys(query: Query) -> Query:
+        return lambda events: query(events.withColumn("k", F.expr(f"IF(v = 0, NULL, {key})")))
+
+    for name, query in queries.items():
+        define(f"keys.{kind}_{name}", "A", over_keys(query), steps=steps)
+
+
+keyed("float", f"float({DOUBLE})")
+keyed("struct", f"named_struct('d', {DOUBLE}, 'a', array(nullif(v, 2)))")
+keyed("array", f"array_repeat({DOUBLE}, v)")
+
+for sink in ["kafka", "memory", "console", "noop", "foreachBatch", *STORED_SINKS]:
+    define(f"sinks.{sink}", "AUC", lambda e: counts(marked(e), "k", window()), steps="a1 a2 b7; a3 b12; restart b13 c20", sink=sink)
+
+
+def changed(name: str, modes: str, before: Query, after: Query, settings: dict[str, str] | None = None) -> None:
+    """A restart with another query, in the second of `modes` if there are two, and with these settings."""
+    later = Shape("changes", after, MODES[modes[-1]], settings or {}, None, False)
+    define(f"changes.{name}", modes[0], before, steps="La1=1 Lb7=2 Ra6=3; restart La2=4 Lb8=5 Rb9=6 La20=7 Ra21=8", changed=later)
+
+
+def by_window(calls: str = "sum(v)", key: str = "k", delay: float = 3, seconds: int = 5) -> Query:
+    return lambda events: aggregated(marked(events, delay).groupBy(F.expr(key).alias("key"), window(seconds)), calls)
+
+
+def unique(*keys: str) -> Query:
+    return lambda events: marked(events).dropDuplicates(list(keys))
+
+
+changed("filter", "A", by_window(), lambda e: by_window()(e.where("k = 'b' OR v > 6")).where("c0 > 1"))
+changed("delay", "A", by_window(), by_window(delay=30))
+changed("no_watermark", "U", by_window(), lambda e: aggregated(e.groupBy("k", window()), "sum(v)"))
+changed("first_watermark", "U", lambda e: aggregated(e.groupBy("k", window()), "sum(v)"), by_window())
+changed("window_length", "A", by_window(), by_window(seconds=10))
+changed("gap", "A", sessions(lambda: "4 seconds"), sessions(lambda: "1 second"))
+changed("range", "A", join("left", RANGE), join("left", RANGE.replace("5 SECONDS", "1 SECOND")))
+changed("to_update", "AU", by_window(), by_window())
+changed("to_complete", "AC", by_window(), by_window())
+changed("to_append", "CA", by_window(), by_window())
+changed("partitions", "A", by_window(), by_window(), {"spark.sql.shuffle.partitions": "3"})
+changed("policy", "A", join("left", RANGE, 0, 6), join("left", RANGE, 0, 6), POLICY_MAX)
+changed("one_watermark", "A", by_window(), by_window(), ONE_WATERMARK)
+changed("limit", "A", lambda e: e.limit(2), lambda e: e.limit(4))
+changed("other_argument", "U", by_window(), by_window("sum(v * 10)"))
+changed("other_key", "U", by_window(), by_window(key="s"))
+changed("other_columns", "A", lambda e: unique("k")(e).select("k", "t"), unique("k"))
+changed("other_function", "U", by_window("max(v)"), by_window("min(v)"))
+changed("join_type", "A", join("inner", RANGE), join("left", RANGE))
+changed("key_type", "U", by_window(), by_window(key="v"))
+changed("key_added", "A", unique("k"), unique("k", "s"))
+changed("argument_type", "U", by_window(), by_window("sum(v / 2)"))
+changed("function_added", "U", by_window(), by_window("sum(v); count(*)"))
+changed("join_column_added", "A", lambda e: join("inner", RANGE)(e).drop("lv"), join("inner", RANGE))
+changed("first_operator", "A", marked, unique("k"))
+changed("operator_added", "A", by_window(), lambda e: aggregated(unique("k", "t")(e).groupBy("k", window()), "sum(v)"))
+changed("operator_exchanged", "A", unique("k"), by_window())
+changed("operator_removed", "A", unique("k"), marked)
 
 
 def refused(name: str, modes: str, query: Query, settings: dict[str, str] | None = None) -> None:

@@ -1,0 +1,9 @@
+import org.apache.hadoop.fs.Path;
+import org.apache.hadoop.fs.RawLocalFileSystem;
+import org.apache.hadoop.fs.permission.FsPermission;
+
+/** Local files that keep their default mode. Without its native library, Hadoop starts `chmod` for each file that it creates. */
+public class ModelessFileSystem extends RawLocalFileSystem {
+    @Override
+    public void setPermission(Path path, FsPermission permission) {}
+}
