@@ -6,6 +6,7 @@ import uuid
 import pytest
 from pyspark.errors import PySparkException
 from pyspark.sql import functions as F
+from test_logs import await_line
 
 pytestmark = pytest.mark.spark
 
@@ -223,3 +224,23 @@ def test_progress_and_the_list_of_queries_show_the_state(binary, andiron, words)
     listed = subprocess.run([binary, "queries", "--remote", andiron.remote], capture_output=True, text=True, check=True).stdout
     assert "STATE ROWS" in listed
     assert [line.split()[4:6] for line in listed.splitlines() if " shown " in line] == [["2", "1970-01-01T00:01:28.000Z"]]
+
+
+@pytest.mark.parametrize("shape, mode, reason", [
+    (lambda rows: rows.groupBy("value").count(), "update", "no grouping key is a column with a watermark"),
+    (lambda rows: rows.groupBy("timestamp").count(), "complete", "complete mode keeps every group"),
+    (lambda rows: rows.groupBy("value", F.session_window("timestamp", "1 second")).count(), "complete", "complete mode keeps every group"),
+    (lambda rows: rows.dropDuplicates(["value"]), "append", "no key of dropDuplicates has a watermark"),
+    (lambda rows: rows.groupBy("timestamp").count(), "update", None),
+    (lambda rows: rows.groupBy().count(), "complete", None),
+    (lambda rows: rows.dropDuplicatesWithinWatermark(["value"]), "append", None),
+])
+def test_state_that_is_never_evicted_gets_one_warning(spark, andiron, shape, mode, reason):
+    before = len(andiron.said())
+    query = shape(spark.readStream.format("rate").load().withWatermark("timestamp", "1 second")).writeStream.outputMode(mode).format("noop").start()
+    query.stop()
+
+    # The log keeps its order, and may lag.
+    await_line(andiron, f"streaming query stopped.*{query.runId}")
+    warnings = [line for line in andiron.said()[before:].splitlines() if "never evicted" in line]
+    assert [reason in line for line in warnings] == ([True] if reason else [])
