@@ -15,18 +15,10 @@ CASES = pathlib.Path(__file__).with_name("dataframes.txt")
 ONLY_4 = "# Only PySpark 4"
 
 
-def answered(text, remote):
-    """The lines of the file, with the answers of the server at `remote`."""
+def evaluated(text, names):
+    """The lines of a file of cases, each case with its answer. The cases may use `names`."""
     from pyspark.errors import PySparkException
-    from pyspark.sql import Observation, SparkSession, Window, functions, types
 
-    spark = SparkSession.builder.remote(remote).create()
-    spark.conf.set("spark.sql.session.timeZone", "UTC")
-    rows = [(1, "a", 1.5), (2, "a", float("nan")), (3, None, None), (4, "b", -2.0)]
-    names = {"spark": spark, "sql": spark.sql, "catalog": spark.catalog, "F": functions}
-    names |= {"Window": Window, "Observation": Observation, "types": types}
-    names["t"] = spark.createDataFrame(rows, "id int, g string, d double").coalesce(1)
-    names["u"] = spark.createDataFrame([(1, "one"), (1, "one"), (5, "five")], "id int, w string").coalesce(1)
     for line in text.splitlines():
         if line.startswith("#"):
             yield line
@@ -39,6 +31,27 @@ def answered(text, remote):
             except PySparkException as error:
                 answer = str(error).split()[0] if str(error).startswith("[") else type(error).__name__
             yield f"{line}\n\t{answer}"
+
+
+def assert_answers(text, cases):
+    wanted = text.replace("\n\t", "\t").splitlines()
+    got = [case.replace("\n\t", "\t") for case in cases]
+    differences = [f"Spark: {wanted[at]}\nhere:  {case}" for at, case in enumerate(got) if case != wanted[at]]
+    assert not differences, "\n".join(differences)
+
+
+def answered(text, remote):
+    """The lines of the file, with the answers of the server at `remote`."""
+    from pyspark.sql import Observation, SparkSession, Window, functions, types
+
+    spark = SparkSession.builder.remote(remote).create()
+    spark.conf.set("spark.sql.session.timeZone", "UTC")
+    rows = [(1, "a", 1.5), (2, "a", float("nan")), (3, None, None), (4, "b", -2.0)]
+    names = {"spark": spark, "sql": spark.sql, "catalog": spark.catalog, "F": functions}
+    names |= {"Window": Window, "Observation": Observation, "types": types}
+    names["t"] = spark.createDataFrame(rows, "id int, g string, d double").coalesce(1)
+    names["u"] = spark.createDataFrame([(1, "one"), (1, "one"), (5, "five")], "id int, w string").coalesce(1)
+    yield from evaluated(text, names)
     spark.stop()
 
 
@@ -49,10 +62,7 @@ def test_answers_are_sparks(tmp_path, monkeypatch, start):
     text = CASES.read_text(encoding="utf-8")
     if pyspark.__version__.startswith("3"):
         text = text[: text.index(ONLY_4)]
-    wanted = text.replace("\n\t", "\t").splitlines()
-    got = [case.replace("\n\t", "\t") for case in answered(text, start().remote)]
-    differences = [f"Spark: {wanted[at]}\nhere:  {case}" for at, case in enumerate(got) if case != wanted[at]]
-    assert not differences, "\n".join(differences)
+    assert_answers(text, answered(text, start().remote))
 
 
 def test_rows_know_their_file(tmp_path, start):

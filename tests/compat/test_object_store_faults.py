@@ -14,8 +14,12 @@ import pytest
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from demo import HERE
+from load import create
+from pyspark.sql import SparkSession
+from pyspark.sql import functions as F
 from server import free_port
 from stores import Minio, Proxy
+from test_stateful_recovery import ORIGIN, send, stream
 
 pytestmark = [pytest.mark.spark, pytest.mark.usefixtures("no_cloud")]
 
@@ -57,6 +61,10 @@ def column(minio, folder, name):
     return sorted(table.to_pyarrow_table(columns=[name])[name].to_pylist())
 
 
+def newest(minio, folder, log):
+    return max((int(key) for key in minio.keys(f"{folder}/checkpoint/{log}/") if key.isdigit()), default=-1)
+
+
 @pytest.fixture
 def behind_proxy(start, minio, monkeypatch):
     """behind_proxy(proxy, **options) -> a server that reaches S3 through the proxy."""
@@ -74,16 +82,13 @@ def test_every_flight_once_after_kills(behind_proxy, minio, kills, fail_every):
     print(f"SEED={seed}")
     draw, folder, batches = random.Random(seed), uuid.uuid4().hex, 3 * kills + 2
 
-    def newest(log):
-        return max((int(key) for key in minio.keys(f"{folder}/checkpoint/{log}/") if key.isdigit()), default=-1)
-
     with Proxy(minio, fail_every) as proxy:
         andiron = behind_proxy(proxy)
         departed = send_flights(andiron, batches * ROWS_PER_BATCH)
         interrupted = []
         for target in range(1, 3 * kills, 3):
             client, deadline = pipeline(andiron, folder), time.monotonic() + 120
-            while newest("offsets") < target:
+            while newest(minio, folder, "offsets") < target:
                 assert client.poll() is None, client.communicate()[0]
                 assert time.monotonic() < deadline, f"batch {target} did not begin: {andiron.said()[-2000:]}"
                 time.sleep(0.01)
@@ -95,8 +100,8 @@ def test_every_flight_once_after_kills(behind_proxy, minio, kills, fail_every):
             andiron.kill()
             client.kill()
             client.communicate()
-            if newest("offsets") > newest("commits"):
-                interrupted.append(newest("offsets"))
+            if newest(minio, folder, "offsets") > newest(minio, folder, "commits"):
+                interrupted.append(newest(minio, folder, "offsets"))
             andiron.start()
 
         run_to_the_end(andiron, folder)
@@ -104,6 +109,44 @@ def test_every_flight_once_after_kills(behind_proxy, minio, kills, fail_every):
         assert len(proxy.faults) == (len(Proxy.FAULTS) if fail_every else 0)
     assert len(interrupted) >= kills // 3
     assert column(minio, folder, "flight") == departed
+
+
+def test_a_windowed_count_continues_after_kills(behind_proxy, minio):
+    folder, sessions = uuid.uuid4().hex, []
+    root = f"s3a://{Minio.BUCKET}/{folder}"
+    events = [{"k": n % 3, "t": ORIGIN + n} for n in range(12 * ROWS_PER_BATCH)]
+
+    def start_query():
+        sessions.append(SparkSession.builder.remote(andiron.remote).create())
+        marked = stream(sessions[-1], andiron.bootstrap, "events", ROWS_PER_BATCH).withWatermark("t", "10 seconds")
+        counts = marked.groupBy(F.window("t", "100 seconds"), "k").count().selectExpr("array(bigint(window.start), k, count) AS row")
+        return counts.writeStream.format("delta").start(f"{root}/table", checkpointLocation=f"{root}/checkpoint")
+
+    with Proxy(minio) as proxy:
+        andiron = behind_proxy(proxy)
+        create(andiron.bootstrap, "events", 1)
+        send(andiron.bootstrap, "events", events)
+
+        # One kill follows the offsets of a batch, and one its state.
+        for written in ["offsets/2", "state/7.0.state"]:
+            query, deadline = start_query(), time.monotonic() + 60
+            while not minio.keys(f"{folder}/checkpoint/{written}"):
+                assert time.monotonic() < deadline, f"no {written}: {query.exception()}"
+                time.sleep(0.001)
+            andiron.kill()
+            andiron.start()
+
+        query = start_query()
+        query.processAllAvailable()
+        state = sessions[-1].read.format("statestore").load(f"{root}/checkpoint")
+        open_windows = [list(row) for row in state.selectExpr("bigint(key.window.start)", "key.k", "value.count").collect()]
+        query.stop()
+        for session in sessions:
+            session.stop()
+
+    expected = collections.Counter((event["t"] // 100 * 100, event["k"]) for event in events)
+    assert len(open_windows) == 3
+    assert column(minio, folder, "row") + sorted(open_windows) == sorted([*group, count] for group, count in expected.items())
 
 
 @pytest.mark.parametrize("writes, fail_every", [(8, 10), pytest.param(60, 10, marks=pytest.mark.wide)])

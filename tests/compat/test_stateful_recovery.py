@@ -123,3 +123,22 @@ def test_state_does_not_depend_on_what_foreach_batch_reads(spark, andiron, tmp_p
         "deduplicate": ([[1], [2]], [[7]], [[8]]),
     }[operator]
     assert list(map(json.loads, log.read_text().splitlines())) == [[first, first], 1, None, [len(fourth), fourth], fifth]
+
+
+@pytest.mark.parametrize("varying", ["time", "table"])
+def test_each_batch_has_its_own_time_and_table(spark, andiron, tmp_path, varying):
+    create(andiron.bootstrap, varying, 1)
+    spark.range(1).write.format("delta").save(str(tmp_path))
+    keys = stream(spark, andiron.bootstrap, varying, 1).select("k")
+    if varying == "time":
+        distinct = keys.agg(F.size(F.collect_set(F.current_timestamp())))
+    else:
+        distinct = keys.crossJoin(spark.read.format("delta").load(str(tmp_path))).agg(F.size(F.collect_set("id")))
+
+    query = distinct.writeStream.outputMode("complete").format("memory").queryName(f"by_{varying}").start()
+    for number in [1, 2]:
+        spark.range(number, number + 1).write.format("delta").mode("overwrite").save(str(tmp_path))
+        send(andiron.bootstrap, varying, [{"k": number}])
+        query.processAllAvailable()
+    query.stop()
+    assert spark.table(f"by_{varying}").collect() == [(2,)]

@@ -52,6 +52,11 @@ impl CheckpointStore {
         Ok(self.store.try_exists(OFFSETS).await?.then(|| self.root().join(OFFSETS)))
     }
 
+    /// The batches in the commit log, ascending.
+    pub async fn committed_batches(&self) -> Result<Vec<i64>, SparkError> {
+        self.batches(COMMITS).await
+    }
+
     /// Reads the ends of both logs, for recovery.
     pub async fn state(&self, sources: usize) -> Result<CheckpointState, SparkError> {
         // An earlier run may have ended before it synced a name that this run relies on.

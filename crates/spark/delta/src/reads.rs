@@ -210,10 +210,7 @@ impl<'a> PartitionMatcher<'a> {
         let mut filter = PartitionFilter { schema: DFSchema::empty(), variants: Vec::new() };
         // The statement has evaluated `current_date()` at some time between these two.
         for now_ms in [self.start_ms, andiron_values::datetime::now_ms()] {
-            let no_stream =
-                |_: &andiron_execution::StreamingSource| Err(SparkError::internal("a stream in a condition"));
-            let LogicalPlan::Projection(projection) = resolved.with_bounded_sources(now_ms, no_stream).ok()?.plan
-            else {
+            let LogicalPlan::Projection(projection) = resolved.clone().in_micro_batch(now_ms).ok()?.plan else {
                 return None;
             };
             filter.schema = projection.input.schema().as_ref().clone();

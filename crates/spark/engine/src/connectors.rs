@@ -3,6 +3,7 @@
 
 mod console;
 pub(crate) mod memory;
+mod state;
 
 use andiron_connectors::connector::Connectors;
 use andiron_connectors::formats::files::{self, Files};
@@ -21,6 +22,8 @@ pub(crate) const ALL: Connectors = Connectors::new(&[
     &memory::Memory,
     &noop::Noop,
     &rate::Rate,
+    &state::StateMetadata,
+    &state::StateRows,
 ]);
 
 /// The provider of a table that is created without one.

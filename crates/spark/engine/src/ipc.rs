@@ -1,11 +1,12 @@
 //! Encodes rows for a Spark Connect client. Each message is a complete Arrow IPC stream with the schema and one batch,
 //! small enough for any client's limits.
 
+use std::sync::Arc;
 use std::task::Poll;
 
 use andiron_values::SparkError;
 use andiron_values::limits::{CLIENT_CHUNK_BYTES, CLIENT_CHUNK_ROWS_MAX};
-use arrow::datatypes::SchemaRef;
+use arrow::datatypes::{DataType, FieldRef, Fields, Schema, SchemaRef};
 use arrow::ipc::writer::StreamWriter;
 use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
@@ -23,9 +24,11 @@ pub struct Chunk {
 impl Execution {
     /// Splits the rows into chunks. An empty result has one empty chunk, from which the client takes the schema.
     pub fn into_chunks(self) -> impl Stream<Item = Result<Chunk, SparkError>> + Send {
-        let schema = self.arrow_schema;
+        let schema =
+            Arc::new(Schema::new(self.arrow_schema.fields().iter().map(with_unique_names).collect::<Fields>()));
+        let of_chunks = Arc::clone(&schema);
         let rows = self.batches.map_ok(|batch| stream::iter(slices(&batch).into_iter().map(Ok))).try_flatten();
-        let chunks = rows.and_then(|batch| async move { encode(&batch.schema(), &[batch]) });
+        let chunks = rows.and_then(move |batch| std::future::ready(encode(&of_chunks, &[batch])));
         let empty = move || encode(&schema, &[]);
 
         let mut has_chunks = false;
@@ -58,6 +61,24 @@ impl Execution {
         let batches: Vec<RecordBatch> = self.batches.try_collect().await?;
         Ok(encode(&schema, &batches)?.data)
     }
+}
+
+/// Numbers the fields of a struct that have the same name: `a_0`, `a_1`. PySpark expects that, and restores the names.
+fn with_unique_names(field: &FieldRef) -> FieldRef {
+    let data_type = match field.data_type() {
+        DataType::List(element) => DataType::List(with_unique_names(element)),
+        DataType::Map(entries, is_sorted) => DataType::Map(with_unique_names(entries), *is_sorted),
+        DataType::Struct(fields) => {
+            let numbered = fields.iter().enumerate().map(|(index, field)| {
+                let count = |fields: &[FieldRef]| fields.iter().filter(|other| other.name() == field.name()).count();
+                let suffix = if count(fields) > 1 { format!("_{}", count(&fields[..index])) } else { String::new() };
+                Arc::unwrap_or_clone(with_unique_names(field)).with_name(field.name().clone() + &suffix)
+            });
+            DataType::Struct(numbered.collect())
+        }
+        _ => return Arc::clone(field),
+    };
+    Arc::new(field.as_ref().clone().with_data_type(data_type))
 }
 
 /// Splits a batch into non-empty slices of bounded size.

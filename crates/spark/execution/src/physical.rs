@@ -27,7 +27,7 @@ use datafusion::physical_plan::ExecutionPlan;
 
 use crate::workarounds::{self, names};
 pub use batch_size::used_bytes;
-pub use concatenate::{ConcatenateExec, ahead};
+pub use concatenate::{ConcatenateExec, ahead, execute_in_order};
 pub use memory_table::MemoryTable;
 pub use sort::compact;
 pub(crate) use steps::execute_unsliced;

@@ -15,7 +15,7 @@ use datafusion::catalog::{Session as DataFusionSession, TableProvider};
 use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
 use datafusion::common::{DFSchema, Result as DataFusionResult, ScalarValue};
 use datafusion::datasource::{DefaultTableSource, TableType};
-use datafusion::logical_expr::{Expr, ExprSchemable as _, LogicalPlan, TableScanBuilder};
+use datafusion::logical_expr::{Expr, ExprSchemable as _, LogicalPlan};
 use datafusion::physical_plan::ExecutionPlan;
 use futures::Stream;
 
@@ -112,33 +112,12 @@ impl Resolved {
         !self.streaming_sources().is_empty()
     }
 
-    /// Binds the relation to one micro-batch. `table` returns the batch's rows for each streaming source, with the
-    /// columns of the source's schema.
+    /// Gives the relation the time and the seeds of one micro-batch.
     ///
     /// `now_ms` is the value of `current_timestamp()` in milliseconds since the epoch. A batch that runs again has the
     /// time that its offsets were written with (Spark's `batchTimestampMs`).
-    pub fn with_bounded_sources(
-        &self,
-        now_ms: i64,
-        mut table: impl FnMut(&StreamingSource) -> Result<Arc<dyn TableProvider>, SparkError>,
-    ) -> Result<Self, SparkError> {
-        let plan = self
-            .plan
-            .clone()
-            .transform_up_with_subqueries(|node| {
-                let Some(source) = streaming_scan(&node) else {
-                    return node
-                        .map_expressions(|expression| expression.transform_up(|leaf| bind_to_batch(leaf, now_ms)));
-                };
-                let LogicalPlan::TableScan(scan) = node else { return Ok(Transformed::no(node)) };
-                let rows = table(&source).map_err(SparkError::into_datafusion)?;
-                let scan = TableScanBuilder::new(scan.table_name.clone(), Arc::new(DefaultTableSource::new(rows)))
-                    .with_projection(scan.projection.clone())
-                    .build()?;
-                Ok(Transformed::yes(LogicalPlan::TableScan(scan)))
-            })?
-            .data;
-        Ok(Self { plan, columns: self.columns.clone() })
+    pub fn in_micro_batch(self, now_ms: i64) -> Result<Self, SparkError> {
+        Ok(Self { plan: with_replaced(self.plan, |expr| bind_to_batch(expr, now_ms))?.data, columns: self.columns })
     }
 
     /// Fixes the value of `current_timestamp()`, for a statement that runs several queries.
@@ -147,10 +126,26 @@ impl Resolved {
             Expr::ScalarFunction(call) if call.name() == "now" => bind_to_batch(leaf, now_ms),
             _ => Ok(Transformed::no(leaf)),
         };
-        let plan =
-            self.plan.transform_up_with_subqueries(|node| node.map_expressions(|expr| expr.transform_up(fixed)))?;
-        Ok(Self { plan: plan.data, columns: self.columns })
+        Ok(Self { plan: with_replaced(self.plan, fixed)?.data, columns: self.columns })
     }
+}
+
+/// Whether the micro-batches of a plan differ in more than the rows of its streams: in time, seeds or static tables.
+pub fn varies_by_batch(plan: &LogicalPlan) -> Result<bool, SparkError> {
+    let mut reads_table = false;
+    plan.apply_with_subqueries(|node| {
+        reads_table |= matches!(node, LogicalPlan::TableScan(_)) && streaming_scan(node).is_none();
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(reads_table || with_replaced(plan.clone(), |expr| bind_to_batch(expr, 0))?.transformed)
+}
+
+/// Applies `replace` to every part of a plan's expressions.
+fn with_replaced(
+    plan: LogicalPlan,
+    replace: impl Fn(Expr) -> DataFusionResult<Transformed<Expr>>,
+) -> DataFusionResult<Transformed<LogicalPlan>> {
+    plan.transform_up_with_subqueries(|node| node.map_expressions(|expr| expr.transform_up(&replace)))
 }
 
 /// Replaces `now()` with a literal, and gives a random function a new seed. Other expressions are unchanged.

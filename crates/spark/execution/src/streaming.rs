@@ -1,5 +1,6 @@
 //! Plan nodes that only streaming queries have, and which columns of a plan are event times.
 
+mod names;
 mod session;
 mod watermark;
 
@@ -8,10 +9,12 @@ use std::sync::Arc;
 
 use datafusion::common::tree_node::TreeNode as _;
 use datafusion::common::{Column, DFSchemaRef, Result, internal_datafusion_err};
+use datafusion::functions_aggregate::count::count;
 use datafusion::logical_expr::utils::grouping_set_to_exprlist;
-use datafusion::logical_expr::{Aggregate, Distinct, Expr, Extension, LogicalPlan, UserDefinedLogicalNodeCore};
+use datafusion::logical_expr::{Aggregate, Distinct, Expr, Extension, LogicalPlan, UserDefinedLogicalNodeCore, lit};
 
 use crate::resolved::streaming_scan;
+pub use names::{ColumnNames, with_column_names};
 pub use session::SessionAggregate;
 pub(crate) use watermark::WatermarkPlanner;
 pub use watermark::{EventTimes, Watermark};
@@ -39,6 +42,12 @@ pub fn aggregate_of(plan: &LogicalPlan) -> Option<&Aggregate> {
         LogicalPlan::Aggregate(aggregate) => Some(aggregate),
         _ => extension::<SessionAggregate>(plan).map(|node| &node.aggregate),
     }
+}
+
+/// The call that every aggregation by grouping sets has. DataFusion gives the empty set a row even without input, which
+/// is told by its count of 0.
+pub fn row_count() -> Expr {
+    count(lit(1i64))
 }
 
 /// Makes a plan of an extension node.

@@ -6,6 +6,7 @@ mod distinct;
 pub mod extreme;
 mod numeric;
 pub mod registers;
+pub mod sketch;
 pub mod sliding;
 pub(crate) mod spec;
 pub mod statistics;

@@ -57,7 +57,7 @@ pub(crate) fn newer_format(file: &Location, found: u64, known: u64) -> SparkErro
 }
 
 pub(crate) fn written_by_spark(directory: &Location) -> SparkError {
-    SparkError::unsupported(format!("continuing from the state that Apache Spark wrote in {directory}"))
+    SparkError::unsupported(format!("reading the state that Apache Spark wrote in {directory}"))
 }
 
 pub(crate) fn no_state(directory: &Location, version: i64) -> SparkError {

@@ -6,6 +6,7 @@
 mod codec;
 mod directory;
 mod errors;
+mod fields;
 mod file;
 mod manifest;
 mod resources;
@@ -18,4 +19,5 @@ pub use self::codec::{Codec, Encoded};
 pub use self::resources::{Memory, Resources};
 pub use self::spec::{OperatorSpec, TableSpec};
 pub use self::store::StateStore;
+pub use self::store::stored::{StoredOperator, StoredTable, StoredVersion};
 pub use self::table::{Chunk, Entry, Grouped, NEVER, Row, Table};

@@ -12,7 +12,7 @@ use crate::{errors, types};
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Manifest {
     pub version: i64,
-    /// The file of the version before; version 1 has none.
+    /// The file of the version before; the first of a chain may have none.
     pub parent: Option<Parent>,
     /// The version of the oldest file that is needed to load this one.
     pub oldest: i64,
@@ -79,23 +79,26 @@ pub(crate) enum Kind {
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Operator {
-    name: String,
-    signature: Vec<(String, String)>,
-    tables: Vec<TableTypes>,
+    pub name: String,
+    pub signature: Vec<(String, String)>,
+    pub tables: Vec<TableTypes>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-struct TableTypes {
-    name: String,
-    keys: Vec<String>,
-    values: Vec<String>,
+pub(crate) struct TableTypes {
+    pub name: String,
+    pub keys: Vec<String>,
+    pub values: Vec<String>,
+    /// Of the columns and their fields, as [`crate::fields`] says.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub names: Vec<String>,
 }
 
 impl Operator {
     pub(crate) fn new(spec: &OperatorSpec) -> Result<Self, SparkError> {
         let table = |table: &TableSpec| {
             let (keys, values) = (types::names(&table.keys)?, types::names(&table.values)?);
-            Ok(TableTypes { name: table.name.to_owned(), keys, values })
+            Ok(TableTypes { name: table.name.to_owned(), keys, values, names: Vec::new() })
         };
 
         Ok(Self {

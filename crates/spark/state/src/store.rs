@@ -3,6 +3,8 @@
 //! A file holds the changes of one batch and a full copy of the next buckets in rotation. So a version needs the files
 //! back to the oldest of its buckets' latest copies, and no batch has to write a snapshot of a large state.
 
+pub(crate) mod stored;
+
 use andiron_store::Location;
 use andiron_values::SparkError;
 use futures::{StreamExt, TryStreamExt};

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use andiron_execution::streaming::row_count;
 use andiron_values::SparkError;
 use arrow::array::{ArrayRef, Int64Array, RecordBatch};
 use arrow::compute::kernels::cmp::gt;
@@ -12,7 +13,7 @@ use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::logical_expr::utils::grouping_set_to_exprlist;
 use datafusion::logical_expr::{Aggregate, EmitTo, Expr, GroupingSet, GroupsAccumulator, LogicalPlan, Projection};
-use datafusion::physical_expr::aggregate::{LoweredAggregate, LoweredAggregateBuilder};
+use datafusion::physical_expr::aggregate::{AggregateFunctionExpr, LoweredAggregate, LoweredAggregateBuilder};
 use datafusion::physical_expr::execution_props::ExecutionProps;
 use datafusion::physical_expr::{GroupsAccumulatorAdapter, PhysicalExpr, expressions};
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode, PhysicalGroupBy};
@@ -26,6 +27,8 @@ pub(crate) struct Accumulators {
     key_count: usize,
     /// For each grouping set, which keys it leaves out.
     grouping_sets: Option<Vec<Vec<bool>>>,
+    /// With grouping sets, the column of the partial rows that has their [`row_count`].
+    row_count: Option<usize>,
     /// Each function, and the number of its state columns.
     functions: Vec<(LoweredAggregate, usize)>,
     /// The keys, then the states.
@@ -44,17 +47,24 @@ impl Accumulators {
 
         let key_count = aggregate.group_expr_len()?;
         let mut fields: Vec<FieldRef> = aggregate.schema.fields()[..key_count].to_vec();
-        let mut functions = Vec::new();
+        let (mut functions, mut count_column) = (Vec::new(), None);
         let (properties, planning) = (ExecutionProps::new(), PhysicalPlanningContext::default());
         for call in &calls {
+            if *call == row_count() {
+                count_column = Some(fields.len());
+            }
             let function =
                 LoweredAggregateBuilder::new(call, &schema, schema.as_arrow(), &properties, &planning).build()?;
             let state = function.aggregate.state_fields()?;
             functions.push((function, state.len()));
             fields.extend(state.iter().map(|field| Arc::new(field.as_ref().clone().with_nullable(true))));
         }
+
         let grouping_sets = grouping_sets(&aggregate.group_expr, &keys);
-        Ok(Self { inputs, key_count, grouping_sets, functions, partial_schema: Arc::new(Schema::new(fields)) })
+        let uncounted = || SparkError::internal("an aggregation by grouping sets does not count its rows");
+        let row_count = grouping_sets.as_ref().map(|_| count_column.ok_or_else(uncounted)).transpose()?;
+        let partial_schema = Arc::new(Schema::new(fields));
+        Ok(Self { inputs, key_count, grouping_sets, row_count, functions, partial_schema })
     }
 
     pub fn key_types(&self) -> Vec<DataType> {
@@ -63,6 +73,23 @@ impl Accumulators {
 
     pub fn state_types(&self) -> Vec<DataType> {
         self.partial_schema.fields()[self.key_count..].iter().map(|field| field.data_type().clone()).collect()
+    }
+
+    /// The names of the keys, then those of the states.
+    pub fn column_names(&self) -> Vec<String> {
+        let keys = self.partial_schema.fields()[..self.key_count].iter().map(|field| field.name().clone());
+        let states = self.functions().flat_map(|(function, width)| state_names(function.fun().name(), width));
+        let mut names: Vec<String> = keys.chain(states).collect();
+        if let Some(row_count) = self.row_count {
+            "spark_grouping_id".clone_into(&mut names[self.key_count - 1]);
+            "rows".clone_into(&mut names[row_count]);
+        }
+        names
+    }
+
+    /// Each function, and the number of its state columns.
+    pub fn functions(&self) -> impl Iterator<Item = (&AggregateFunctionExpr, usize)> {
+        self.functions.iter().map(|(function, width)| (&*function.aggregate, *width))
     }
 
     /// The names of the accumulators, whose states no other accumulator may continue.
@@ -87,8 +114,7 @@ impl Accumulators {
         let batches = batches.iter().map(|batch| batch_of(&self.partial_schema, batch.columns(), batch.num_rows()));
         let partial = concat_batches(&self.partial_schema, &batches.collect::<Result<Vec<_>, _>>()?)?;
 
-        // DataFusion gives the empty grouping set a row even without input. The resolver's last function counts the rows.
-        match partial.columns().last().filter(|_| self.grouping_sets.is_some()) {
+        match self.row_count.map(|index| partial.column(index)) {
             Some(counts) => Ok(filter_record_batch(&partial, &gt(counts, &Int64Array::new_scalar(0))?)?),
             None => Ok(partial),
         }
@@ -153,6 +179,27 @@ impl Accumulators {
         }
         Ok(accumulators)
     }
+}
+
+/// The names of an accumulator's state columns: Spark's where it has such a column.
+fn state_names(function: &str, width: usize) -> Vec<String> {
+    let names: &[&str] = match (function, width) {
+        ("percentile_approx" | "histogram_numeric", _) => &["buf"],
+        ("collect_list" | "collect_set", _) => &["values"],
+        ("approx_count_distinct", _) => &["registers"],
+        ("bool_and", _) => &["min"],
+        ("bool_or", _) => &["max"],
+        ("first_value", _) => &["first", "valueSet"],
+        ("last_value", _) => &["last", "valueSet"],
+        ("max_by" | "min_by", _) => &["valueWithExtremumOrdering", "extremumOrdering"],
+        ("avg" | "try_avg" | "regr_avgx" | "regr_avgy", _) => &["count", "sum"],
+        // The other statistics of doubles.
+        (_, 2) => &["rows", function.trim_start_matches("try_").trim_end_matches("_double")],
+        (_, 5) => &["n", "avg", "m2", "m3", "m4"],
+        (_, 6) => &["n", "xAvg", "yAvg", "ck", "xMk", "yMk"],
+        _ => &[],
+    };
+    (0..width).map(|index| names.get(index).copied().unwrap_or(function).to_owned()).collect()
 }
 
 /// The rows of `first`, then those of `second`.

@@ -1,14 +1,11 @@
 //! Streaming aggregation. The state has a row of accumulator states for each group.
 
-use std::sync::Arc;
-
 use andiron_state::{Chunk, Encoded, Grouped, NEVER, OperatorSpec, Row, Table, TableSpec};
 use andiron_streaming::OutputMode;
 use andiron_values::SparkError;
 use andiron_values::limits::BATCH_ROWS;
 use arrow::array::{Array as _, ArrayRef, BooleanArray, RecordBatch, UInt64Array};
 use arrow::compute::{filter_record_batch, take_arrays};
-use arrow::datatypes::SchemaRef;
 use datafusion::common::{HashMap, HashSet};
 use datafusion::logical_expr::{Aggregate, LogicalPlan};
 use futures::future::BoxFuture;
@@ -18,13 +15,16 @@ use crate::operator::{
     Context, Executor, Operator, Output, batch_of, event_time_column, event_times, only, stored_values,
 };
 
+/// The property of the signature that lists the accumulators.
+pub(crate) const FUNCTIONS_PROPERTY: &str = "aggregate functions";
+
 pub(crate) struct Aggregation {
     pub accumulators: Accumulators,
     pub key_count: usize,
     /// The index of the key that is an event time.
     pub time_key: Option<usize>,
     pub mode: OutputMode,
-    schema: SchemaRef,
+    node: Aggregate,
 }
 
 /// The groups that got rows in a batch.
@@ -42,7 +42,7 @@ impl Aggregation {
             key_count,
             time_key: event_time_column(&LogicalPlan::Aggregate(node.clone()), key_count)?.map(|(index, _)| index),
             mode,
-            schema: Arc::clone(node.schema.inner()),
+            node: node.clone(),
         })
     }
 
@@ -106,7 +106,7 @@ impl Aggregation {
         executor: &Executor<'_>,
     ) -> Result<RecordBatch, SparkError> {
         keys.extend(self.accumulators.evaluate(states, count)?);
-        let batch = batch_of(&self.schema, &keys, count)?;
+        let batch = batch_of(self.node.schema.inner(), &keys, count)?;
         executor.reserve(&batch)?;
         Ok(batch)
     }
@@ -143,11 +143,19 @@ impl Operator for Aggregation {
         Ok(OperatorSpec {
             name: "stateStoreSave",
             signature: vec![
-                ("aggregate functions", self.accumulators.signature()),
+                (FUNCTIONS_PROPERTY, self.accumulators.signature()),
                 ("event time key", self.time_key.map_or("none".to_owned(), |index| (index + 1).to_string())),
             ],
             tables: vec![TableSpec { name: "default", keys, values }],
         })
+    }
+
+    fn column_names(&self) -> Vec<Vec<String>> {
+        vec![self.accumulators.column_names()]
+    }
+
+    fn aggregation(&self) -> Option<&Aggregate> {
+        Some(&self.node)
     }
 
     fn run<'a>(&'a self, inputs: Vec<LogicalPlan>, context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {

@@ -140,6 +140,10 @@ impl Operator for Deduplication {
         })
     }
 
+    fn column_names(&self) -> Vec<Vec<String>> {
+        vec![self.keys.iter().map(|(_, field)| field.name().clone()).collect()]
+    }
+
     fn run<'a>(&'a self, inputs: Vec<LogicalPlan>, context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
         Box::pin(async move {
             let table = only(context.tables)?;

@@ -87,6 +87,11 @@ impl Operator for StreamJoin {
         })
     }
 
+    fn column_names(&self) -> Vec<Vec<String>> {
+        let of_side = |side: &LogicalPlan| rows::column_names(self.condition.keys.len(), side.schema().fields());
+        sides(&self.join).into_iter().flat_map(of_side).collect()
+    }
+
     fn run<'a>(&'a self, inputs: Vec<LogicalPlan>, context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
         Box::pin(async move {
             self.check_runnable()?;

@@ -2,14 +2,19 @@
 
 mod accumulators;
 mod aggregate;
+mod batch_tables;
 mod deduplicate;
 mod join;
 mod limit;
+mod migration;
 mod operator;
 mod pruning;
 mod query;
+mod reader;
 mod resources;
 mod session;
 mod stages;
 
+pub use batch_tables::SourceTables;
 pub use query::{BatchSummary, StatefulQuery};
+pub use reader::{DEFAULT_STORE, StoreId, StoredState};

@@ -31,6 +31,10 @@ impl Operator for GlobalLimit {
         Ok(OperatorSpec { name: "globalLimit", signature: Vec::new(), tables: vec![table] })
     }
 
+    fn column_names(&self) -> Vec<Vec<String>> {
+        vec![vec!["value".to_owned()]]
+    }
+
     fn run<'a>(&'a self, inputs: Vec<LogicalPlan>, context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
         Box::pin(async move {
             let table = only(context.tables)?;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use andiron_execution::physical::{ConcatenateExec, used_bytes};
+use andiron_execution::physical::{execute_in_order, used_bytes};
 use andiron_execution::streaming::event_time_delay;
 use andiron_state::{OperatorSpec, Table};
 use andiron_streaming::progress::StateOperatorProgress;
@@ -13,15 +13,26 @@ use arrow::datatypes::{SchemaRef, TimestampMicrosecondType};
 use datafusion::common::DFSchema;
 use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::execution::{SendableRecordBatchStream, SessionState};
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan};
 use datafusion::physical_expr::PhysicalExpr;
-use datafusion::physical_plan::{ExecutionPlan, execute_stream};
+use datafusion::physical_plan::ExecutionPlan;
 use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
 
-/// A plan node that keeps state. It is built again for each batch; its data is in the tables of the [`Context`].
+/// A plan node that keeps state. Its data is in the tables of the [`Context`].
 pub(crate) trait Operator: Send + Sync {
     fn spec(&self) -> Result<OperatorSpec, SparkError>;
+
+    /// For each table of the spec, the names of its keys and values, as the reader `statestore` shows them. Columns of
+    /// the plan have their internal names.
+    fn column_names(&self) -> Vec<Vec<String>> {
+        Vec::new()
+    }
+
+    /// The aggregation whose states the first table holds, if there is one.
+    fn aggregation(&self) -> Option<&Aggregate> {
+        None
+    }
 
     /// Runs one batch. `inputs` stand for the node's inputs and have their schemas.
     fn run<'a>(&'a self, inputs: Vec<LogicalPlan>, context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>>;
@@ -70,11 +81,8 @@ impl Executor<'_> {
         self.execute(self.session.create_physical_plan(&plan).await?)
     }
 
-    pub fn execute(&self, mut plan: Arc<dyn ExecutionPlan>) -> Result<SendableRecordBatchStream, SparkError> {
-        if plan.properties().output_partitioning().partition_count() > 1 {
-            plan = Arc::new(ConcatenateExec::new(plan, 1));
-        }
-        Ok(execute_stream(plan, self.session.task_ctx())?)
+    pub fn execute(&self, plan: Arc<dyn ExecutionPlan>) -> Result<SendableRecordBatchStream, SparkError> {
+        Ok(execute_in_order(plan, self.session.task_ctx())?)
     }
 
     pub async fn collect_stream(&self, mut rows: SendableRecordBatchStream) -> Result<Vec<RecordBatch>, SparkError> {

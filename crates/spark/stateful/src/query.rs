@@ -1,9 +1,10 @@
 //! The state and the watermarks of one run of a query.
 
-use std::sync::Arc;
 use std::time::Instant;
 
-use andiron_execution::resolved::{Resolved, StreamingSource, StreamingTable};
+use andiron_execution::physical::observe::CollectMetrics;
+use andiron_execution::resolved::{Resolved, varies_by_batch};
+use andiron_execution::streaming::extension;
 use andiron_state::{OperatorSpec, StateStore};
 use andiron_store::Location;
 use andiron_streaming::OutputMode;
@@ -11,13 +12,15 @@ use andiron_streaming::progress::StateOperatorProgress;
 use andiron_streaming::watermark::Watermarks;
 use andiron_values::SparkError;
 use andiron_values::conf::Conf;
+use datafusion::common::tree_node::TreeNode as _;
 use datafusion::execution::context::SessionContext;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::logical_expr::LogicalPlan;
 
+use crate::batch_tables::{BatchTables, SourceTables};
+use crate::migration::open_converted;
 use crate::operator::{Context, Executor, analysis_error};
-use crate::resources::table_resources;
-use crate::stages::{Stages, has_stages};
+use crate::stages::{Stage, Stages, has_stages};
 
 const ALLOW_MULTIPLE: &str = "spark.sql.streaming.statefulOperator.allowMultiple";
 
@@ -26,8 +29,10 @@ const ALLOW_MULTIPLE: &str = "spark.sql.streaming.statefulOperator.allowMultiple
 pub struct StatefulQuery {
     context: SessionContext,
     mode: OutputMode,
-    has_stages: bool,
-    has_watermark: bool,
+    /// None for a query without operators and watermarks.
+    cut: Option<Stages>,
+    /// Whether the plan has to be cut again for each batch, because the operators keep the expressions of their nodes.
+    varies_by_batch: bool,
     /// Whether all operators drop late rows and evict by the batch's own watermark, as before Spark 3.4.
     has_one_watermark: bool,
     /// By operator number, as is `progress`.
@@ -35,8 +40,6 @@ pub struct StatefulQuery {
     progress: Vec<StateOperatorProgress>,
     store: Option<StateStore>,
     watermarks: Watermarks,
-    /// The batch between `run` and `commit`.
-    running: Option<Stages>,
     batch_memory: MemoryReservation,
 }
 
@@ -58,30 +61,25 @@ impl StatefulQuery {
         conf: &Conf,
         context: &SessionContext,
     ) -> Result<Self, SparkError> {
-        let has_stages = has_stages(plan, mode)?;
-        let (mut specs, mut has_watermark) = (Vec::new(), false);
-        if has_stages {
-            let Stages { mut stages, watermarks, .. } = Stages::of(plan.clone(), mode, &context.state())?;
-            stages.sort_by_key(|stage| stage.id);
-            specs = stages.iter().map(|stage| stage.operator.spec()).collect::<Result<_, _>>()?;
-            has_watermark = !watermarks.is_empty();
-            for reason in stages.iter().filter_map(|stage| stage.operator.why_unbounded()) {
-                tracing::warn!(reason, "the state of a streaming query is never evicted");
-            }
+        let cut = has_stages(plan, mode)?.then(|| Stages::of(plan.clone(), mode, &context.state())).transpose()?;
+        let stages = by_number(cut.as_ref());
+        let specs = stages.iter().map(|stage| stage.operator.spec()).collect::<Result<_, _>>()?;
+        for reason in stages.iter().filter_map(|stage| stage.operator.why_unbounded()) {
+            tracing::warn!(reason, "the state of a streaming query is never evicted");
         }
 
+        let is_observed = plan.exists(|node| Ok(extension::<CollectMetrics>(node).is_some()))?;
         let pool = &context.runtime_env().memory_pool;
         Ok(Self {
             context: context.clone(),
             mode,
-            has_stages,
-            has_watermark,
+            cut,
+            varies_by_batch: varies_by_batch(plan)? || is_observed,
             has_one_watermark: !conf.bool(ALLOW_MULTIPLE, true),
             specs,
             progress: Vec::new(),
             store: None,
             watermarks: Watermarks::default(),
-            running: None,
             batch_memory: MemoryConsumer::new("the rows of a stateful micro-batch").register(pool),
         })
     }
@@ -94,8 +92,10 @@ impl StatefulQuery {
         watermarks: Watermarks,
         retained_batches: i64,
     ) -> Result<(), SparkError> {
-        let resources = || table_resources(&self.context);
-        let store = StateStore::open(checkpoint, &self.specs, batch, retained_batches, resources).await?;
+        let stages = by_number(self.cut.as_ref());
+        let mut store =
+            open_converted(checkpoint, &stages, &self.specs, batch, retained_batches, &self.context).await?;
+        stages.iter().for_each(|stage| store.name_columns(stage.id, &stage.column_names()));
         (self.store, self.watermarks) = (Some(store), watermarks);
         Ok(())
     }
@@ -105,26 +105,18 @@ impl StatefulQuery {
         &self.watermarks
     }
 
-    /// Runs the stateful operators over one batch, and returns the rest of the query. `bound` replaces the streaming
-    /// sources of a plan by the batch's rows.
-    pub async fn run(
-        &mut self,
-        rows: Resolved,
-        now_ms: i64,
-        bound: impl Fn(LogicalPlan) -> Result<LogicalPlan, SparkError> + Sync,
-    ) -> Result<Resolved, SparkError> {
-        if !self.has_stages {
-            return Ok(Resolved { plan: bound(rows.plan)?, columns: rows.columns });
-        }
+    /// Runs the stateful operators over one batch, and returns the rest of the query. `rows` is the query with the
+    /// batch's time, seeds, static tables and observations.
+    pub async fn run(&mut self, rows: Resolved, sources: SourceTables) -> Result<Resolved, SparkError> {
+        let (Resolved { plan, columns }, mut batch) = (rows, BatchTables::new(sources));
+        let Some(cut) = &mut self.cut else { return Ok(Resolved { plan: batch.bind(plan)?, columns }) };
         let store =
             self.store.as_mut().ok_or_else(|| SparkError::internal("a batch runs before its state is loaded"))?;
 
-        // The operators keep the expressions of their nodes, so these get the batch's time and seeds first.
-        let unbounded =
-            |source: &StreamingSource| Ok(Arc::new(StreamingTable { source: Arc::new(source.clone()) }) as _);
-        let Resolved { plan, columns } = rows.with_bounded_sources(now_ms, unbounded)?;
         let session = self.context.state();
-        let cut = Stages::of(plan, self.mode, &session)?;
+        if self.varies_by_batch {
+            *cut = Stages::of(plan, self.mode, &session)?;
+        }
         if cut.is_watermark_redefined && !self.has_one_watermark && self.watermarks.current_ms > 0 {
             return Err(analysis_error("Redefining watermark is disallowed."));
         }
@@ -135,11 +127,11 @@ impl StatefulQuery {
         self.progress = vec![StateOperatorProgress::default(); self.specs.len()];
         for (index, stage) in cut.stages.iter().enumerate() {
             let started = Instant::now();
-            let inputs = stage.inputs.iter().cloned().map(&bound).collect::<Result<_, _>>()?;
+            let inputs = stage.inputs.iter().map(|input| batch.bind(input.clone())).collect::<Result<_, _>>()?;
             let [late_us, eviction_us] = [late_ms[index], eviction_ms[index]].map(|ms| ms.saturating_mul(1000));
             let context = Context { executor: &executor, tables: store.tables(stage.id), late_us, eviction_us };
             let output = stage.operator.run(inputs, context).await?;
-            stage.output.set(&output.batches)?;
+            batch.add_output(stage, &output.batches)?;
 
             let tables = store.tables(stage.id);
             self.progress[stage.id] = StateOperatorProgress {
@@ -153,9 +145,7 @@ impl StatefulQuery {
             self.progress[stage.id].custom.extend((spilled_bytes > 0).then_some(("spilledBytes", spilled_bytes)));
         }
 
-        let plan = bound(cut.rest.clone())?;
-        self.running = Some(cut);
-        Ok(Resolved { plan, columns })
+        Ok(Resolved { plan: batch.bind(cut.rest.clone())?, columns })
     }
 
     /// Makes the batch's state durable and advances the watermarks.
@@ -165,7 +155,7 @@ impl StatefulQuery {
         if let Some(store) = &mut self.store {
             store.commit().await?;
         }
-        let Some(cut) = self.running.take() else {
+        let Some(cut) = &self.cut else {
             self.watermarks.advance(&[]);
             return Ok(summary);
         };
@@ -174,7 +164,7 @@ impl StatefulQuery {
         summary.operators = std::mem::take(&mut self.progress);
         summary.operators.iter_mut().for_each(|operator| operator.commit_ms = started.elapsed().as_millis() as i64);
 
-        let observed: Vec<_> = cut.watermarks.iter().map(|node| node.times.min_max_average()).collect();
+        let observed: Vec<_> = cut.watermarks.iter().map(|node| node.times.take_min_max_average()).collect();
         if let Some([min, max, average]) = observed.iter().flatten().next() {
             summary.event_times_ms.splice(..0, [("avg", *average), ("max", *max), ("min", *min)]);
         }
@@ -190,7 +180,14 @@ impl StatefulQuery {
 
     /// The summary of a trigger that runs no batch.
     pub fn idle_summary(&self) -> BatchSummary {
-        let watermark = self.has_watermark.then_some(("watermark", self.watermarks.current_ms));
+        let has_watermark = self.cut.as_ref().is_some_and(|cut| !cut.watermarks.is_empty());
+        let watermark = has_watermark.then_some(("watermark", self.watermarks.current_ms));
         BatchSummary { event_times_ms: Vec::from_iter(watermark), ..BatchSummary::default() }
     }
+}
+
+fn by_number(cut: Option<&Stages>) -> Vec<&Stage> {
+    let mut stages: Vec<_> = cut.iter().flat_map(|cut| &cut.stages).collect();
+    stages.sort_by_key(|stage| stage.id);
+    stages
 }

@@ -14,12 +14,15 @@ use arrow::array::{Array as _, ArrayRef, AsArray as _, Int64Array, ListArray, Re
 use arrow::compute::{cast, take_arrays};
 use arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::{HashMap, HashSet};
-use datafusion::logical_expr::LogicalPlan;
+use datafusion::logical_expr::{Aggregate, LogicalPlan};
 use futures::future::BoxFuture;
 
 use crate::accumulators::appended;
 use crate::aggregate::Aggregation;
 use crate::operator::{Context, Executor, Operator, Output, analysis_error, event_times, only, stored_values};
+
+/// The property of the signature that has the position of the window among the keys, counted from 1.
+pub(crate) const WINDOW_PROPERTY: &str = "session window key";
 
 /// Start and end in microseconds.
 type Bounds = (i64, i64);
@@ -264,8 +267,16 @@ impl Operator for SessionWindows {
         let sessions = TableSpec { name: "sessions", keys, values: accumulators.state_types() };
 
         let mut signature = self.groups.spec()?.signature;
-        signature.push(("session window key", (self.window + 1).to_string()));
+        signature.push((WINDOW_PROPERTY, (self.window + 1).to_string()));
         Ok(OperatorSpec { name: "sessionWindowStateStoreSaveExec", signature, tables: vec![sessions, windows] })
+    }
+
+    fn column_names(&self) -> Vec<Vec<String>> {
+        self.groups.column_names()
+    }
+
+    fn aggregation(&self) -> Option<&Aggregate> {
+        self.groups.aggregation()
     }
 
     fn run<'a>(&'a self, inputs: Vec<LogicalPlan>, context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {

@@ -1,19 +1,19 @@
 //! Cuts a plan at its stateful operators into parts without state.
 
-use std::sync::{Arc, OnceLock};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use andiron_execution::physical::MemoryTable;
-use andiron_execution::streaming::{Deduplicate, EventTimes, SessionAggregate, Watermark, extension, plan_of};
-use andiron_execution::table_scan::{Planned, table_scan};
+use andiron_execution::streaming::{
+    ColumnNames, Deduplicate, EventTimes, SessionAggregate, Watermark, extension, plan_of,
+};
 use andiron_streaming::OutputMode;
 use andiron_streaming::watermark::Watermarks;
 use andiron_values::SparkError;
-use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
-use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRewriter};
-use datafusion::common::{Result as DataFusionResult, internal_datafusion_err};
-use datafusion::datasource::{TableType, provider_as_source};
+use datafusion::common::{Result as DataFusionResult, TableReference};
+use datafusion::datasource::empty::EmptyTable;
+use datafusion::datasource::provider_as_source;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::{Aggregate, Distinct, Expr, LogicalPlan, LogicalPlanBuilder};
 
@@ -21,7 +21,7 @@ use crate::aggregate::Aggregation;
 use crate::deduplicate::Deduplication;
 use crate::join::{self, StreamJoin};
 use crate::limit::GlobalLimit;
-use crate::operator::{Operator, batch_of};
+use crate::operator::Operator;
 use crate::pruning::with_pruned_inputs;
 use crate::session::SessionWindows;
 
@@ -49,10 +49,31 @@ fn operator_of(node: &LogicalPlan, mode: OutputMode) -> Result<Option<Box<dyn Op
     }))
 }
 
+/// An operator that is refused counts too; it is refused again when the plan is cut.
+fn is_operator(node: &LogicalPlan, mode: OutputMode) -> bool {
+    !matches!(operator_of(node, mode), Ok(None))
+}
+
 /// Whether a plan has a watermark or an operator that keeps state.
 pub(crate) fn has_stages(plan: &LogicalPlan, mode: OutputMode) -> DataFusionResult<bool> {
-    // An operator that is refused here is refused again when the plan is cut.
-    plan.exists(|node| Ok(extension::<Watermark>(node).is_some() || !matches!(operator_of(node, mode), Ok(None))))
+    plan.exists(|node| Ok(extension::<Watermark>(node).is_some() || is_operator(node, mode)))
+}
+
+/// The user's names of columns, by their internal names.
+type Names = BTreeMap<String, String>;
+
+/// Removes the [`ColumnNames`] from a plan, and returns them by operator number.
+fn without_names(plan: LogicalPlan, mode: OutputMode) -> DataFusionResult<(LogicalPlan, Vec<Names>)> {
+    let mut all = Vec::new();
+    let plan = plan.transform_down(|node| {
+        let Some(ColumnNames { input, names }) = extension::<ColumnNames>(&node).cloned() else {
+            all.extend(is_operator(&node, mode).then(Names::new));
+            return Ok(Transformed::no(node));
+        };
+        all.push(names);
+        Ok(Transformed::yes(input))
+    })?;
+    Ok((plan.data, all))
 }
 
 /// A plan that is cut at its stateful operators. Its streaming sources are not bounded yet.
@@ -72,8 +93,18 @@ pub(crate) struct Stage {
     pub id: usize,
     pub operator: Box<dyn Operator>,
     pub inputs: Vec<LogicalPlan>,
-    pub output: Arc<StageOutput>,
+    /// Of its output.
+    pub schema: SchemaRef,
+    names: Names,
     upstream: Vec<Upstream>,
+}
+
+impl Stage {
+    /// Those of [`Operator::column_names`], with the user's names in place of internal ones.
+    pub fn column_names(&self) -> Vec<Vec<String>> {
+        let shown = |name: String| self.names.get(&name).cloned().unwrap_or(name);
+        self.operator.column_names().into_iter().map(|names| names.into_iter().map(shown).collect()).collect()
+    }
 }
 
 pub(crate) struct ObservedWatermark {
@@ -91,9 +122,10 @@ enum Upstream {
 
 impl Stages {
     pub fn of(plan: LogicalPlan, mode: OutputMode, session: &SessionState) -> Result<Self, SparkError> {
+        let (plan, names) = without_names(plan, mode)?;
         join::check_all(&plan)?;
         let plan = join::optimized(andiron_execution::optimizer::before_staging(plan, session)?, session)?;
-        let mut cutter = Cutter { mode, ..Cutter::default() };
+        let mut cutter = Cutter { mode, names, ..Cutter::default() };
         let rest = with_pruned_inputs(plan)?.rewrite(&mut cutter)?.data;
         let Cutter { stages, watermarks, is_watermark_redefined, .. } = cutter;
         Ok(Self { stages, watermarks, is_watermark_redefined, rest })
@@ -122,6 +154,8 @@ impl Stages {
 #[derive(Default)]
 struct Cutter {
     mode: OutputMode,
+    /// By operator number.
+    names: Vec<Names>,
     /// For each node from the root to the current one.
     path: Vec<Visit>,
     operator_count: usize,
@@ -160,12 +194,13 @@ impl TreeNodeRewriter for Cutter {
 
         let is_cut = operator.is_some();
         if let Some((id, operator)) = operator {
-            let output = Arc::new(StageOutput { schema: Arc::clone(node.schema().inner()), rows: OnceLock::new() });
+            let schema = Arc::clone(node.schema().inner());
             let inputs = node.inputs().into_iter().cloned().collect();
-            node = scan_of(&output, id)?;
+            node = scan_of(&schema, id)?;
 
             let passed_on = upstream.first().map(|_| Upstream::Stage(self.stages.len()));
-            self.stages.push(Stage { id, operator, inputs, output, upstream });
+            let names = self.names.get(id).cloned().unwrap_or_default();
+            self.stages.push(Stage { id, operator, inputs, schema, names, upstream });
             upstream = Vec::from_iter(passed_on);
         }
 
@@ -176,49 +211,16 @@ impl TreeNodeRewriter for Cutter {
     }
 }
 
+/// The name of the table that stands for an operator's output until a batch binds it.
+pub(crate) fn output_name(id: usize) -> TableReference {
+    TableReference::bare(format!("state{id}"))
+}
+
 /// A plan that reads an operator's output under the names of its columns.
-fn scan_of(output: &Arc<StageOutput>, id: usize) -> DataFusionResult<LogicalPlan> {
-    let scan = LogicalPlanBuilder::scan(format!("state{id}"), provider_as_source(Arc::clone(output) as _), None)?;
+fn scan_of(schema: &SchemaRef, id: usize) -> DataFusionResult<LogicalPlan> {
+    let table = provider_as_source(Arc::new(EmptyTable::new(Arc::clone(schema))));
+    let scan = LogicalPlanBuilder::scan(output_name(id), table, None)?;
     let columns = scan.schema().columns().into_iter().map(|column| Expr::Column(column.clone()).alias(column.name));
     let columns: Vec<Expr> = columns.collect();
     scan.project(columns)?.build()
-}
-
-/// The rows that an operator has emitted in this batch.
-#[derive(Debug)]
-pub(crate) struct StageOutput {
-    schema: SchemaRef,
-    rows: OnceLock<MemoryTable>,
-}
-
-impl StageOutput {
-    pub fn set(&self, batches: &[RecordBatch]) -> Result<(), SparkError> {
-        let batches = batches.iter().filter(|batch| batch.num_rows() > 0);
-        let batches = batches.map(|batch| batch_of(&self.schema, batch.columns(), batch.num_rows()));
-        let rows = MemoryTable::new(Arc::clone(&self.schema), vec![batches.collect::<Result<_, _>>()?]);
-        self.rows.set(rows).map_err(|_| SparkError::internal("a stateful operator ran twice in one batch"))
-    }
-
-    fn planned<'a>(
-        &'a self,
-        _session: &'a dyn Session,
-        projection: Option<&'a Vec<usize>>,
-        _filters: &'a [Expr],
-        _limit: Option<usize>,
-    ) -> Planned<'a> {
-        let rows = self.rows.get().ok_or_else(|| internal_datafusion_err!("a stateful operator has not run yet"));
-        Box::pin(std::future::ready(rows.and_then(|rows| rows.plan(projection))))
-    }
-}
-
-impl TableProvider for StageOutput {
-    fn schema(&self) -> SchemaRef {
-        Arc::clone(&self.schema)
-    }
-
-    fn table_type(&self) -> TableType {
-        TableType::Temporary
-    }
-
-    table_scan!(planned);
 }

@@ -1,6 +1,5 @@
 //! One task per query: carries out each action of the micro-batch machine and passes it the outcome.
 
-use std::collections::HashMap;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -10,7 +9,7 @@ use andiron_connectors::connector::{Batch, BoundedRows, MicroBatchSink, MicroBat
 use andiron_execution::physical::observe::Observations;
 use andiron_execution::resolved::{Resolved, StreamingSource};
 use andiron_resolver::{ResolverSession, bindings};
-use andiron_stateful::StatefulQuery;
+use andiron_stateful::{SourceTables, StatefulQuery};
 use andiron_streaming::checkpoint::{CommitMetadata, OffsetSeq, OffsetSeqMetadata, pinned_confs};
 use andiron_streaming::limits::{MIN_BATCHES_TO_RETAIN, POLLING_DELAY_MS};
 use andiron_streaming::machine::{OffsetText, Settings, Step};
@@ -21,8 +20,6 @@ use andiron_streaming::watermark::{POLICY_CONF, Policy, Watermarks};
 use andiron_streaming::{Action, MicroBatch, Outcome, events};
 use andiron_values::SparkError;
 use andiron_values::datetime::now_ms;
-use datafusion::catalog::TableProvider;
-use datafusion::datasource::empty::EmptyTable;
 
 use super::progress::{BatchStats, ProgressReporter};
 use crate::query_manager::StreamingQuery;
@@ -280,7 +277,7 @@ impl Driver {
         self.batch = Some(batch);
         self.progress.processing();
 
-        let mut bounded: HashMap<u64, Arc<dyn TableProvider>> = HashMap::new();
+        let mut bounded = SourceTables::new();
         let mut counters = Vec::with_capacity(self.sources.len());
         for ((planned, start), end) in self.sources.iter_mut().zip(&start).zip(&end) {
             let counted = match end {
@@ -295,20 +292,13 @@ impl Driver {
             counters.push(counted);
         }
 
-        let now_ms = self.batch_time_ms;
-        let with_rows = |plan| {
-            let rows = Resolved { plan, columns: Vec::new() }.with_bounded_sources(now_ms, |leaf| {
-                let table = bounded.get(&leaf.id).cloned();
-                Ok(table.unwrap_or_else(|| Arc::new(EmptyTable::new(Arc::clone(&leaf.schema)))))
-            });
-            Ok(rows?.plan)
-        };
         let rows =
             self.progress.time("queryPlanning", bindings::current(&self.start_session, &self.rows, false)).await?;
         self.query.set_explain(rows.plan.display_indent().to_string());
         let observations = Observations::default();
         let rows = Resolved { plan: observations.attached_to(rows.plan)?, columns: rows.columns };
-        let rows = self.progress.time("addBatch", self.state.run(rows, now_ms, with_rows)).await?;
+        let rows = rows.in_micro_batch(self.batch_time_ms)?;
+        let rows = self.progress.time("addBatch", self.state.run(rows, bounded)).await?;
 
         let request = Batch { id: batch, again, rows: &rows, session: &self.start_session, query_id: self.query.id() };
         let written = self.progress.time("addBatch", self.sink.add_batch(&request)).await?;

@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use andiron_connectors::connector::Pending;
-use andiron_execution::physical::ConcatenateExec;
+use andiron_execution::physical::execute_in_order;
 use andiron_execution::resolved::{BatchStream, Resolved, streaming_must_be_started};
 use andiron_functions::result_limit::with_result_limit;
 use andiron_plan::spec::{CatalogOperation, Relation};
@@ -11,7 +11,7 @@ use andiron_resolver::{PlanRunner, ResolverSession};
 use andiron_values::types;
 use arrow::datatypes::SchemaRef;
 use datafusion::execution::context::SessionContext;
-use datafusion::physical_plan::{ExecutionPlan, execute_stream};
+use datafusion::physical_plan::ExecutionPlan;
 use futures::StreamExt;
 
 use super::Engine;
@@ -53,13 +53,7 @@ impl PlanRunner for LocalRunner {
 
     fn run<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, BatchStream> {
         Box::pin(async move {
-            let plan = self.physical_plan(rows).await?;
-            let plan: Arc<dyn ExecutionPlan> = if plan.properties().output_partitioning().partition_count() > 1 {
-                Arc::new(ConcatenateExec::new(plan, 1))
-            } else {
-                plan
-            };
-            let stream = execute_stream(plan, self.context().task_ctx())?;
+            let stream = execute_in_order(self.physical_plan(rows).await?, self.context().task_ctx())?;
             Ok(renamed(stream, rows.arrow_schema()))
         })
     }

@@ -14,7 +14,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::stream::{RecordBatchReceiverStreamBuilder, RecordBatchStreamAdapter};
 use datafusion::physical_plan::{
     ChildStats, DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, Partitioning, PlanProperties,
-    StatisticsArgs,
+    StatisticsArgs, execute_stream,
 };
 use futures::StreamExt;
 use tokio::sync::Semaphore;
@@ -42,6 +42,17 @@ impl ConcatenateExec {
         );
         Self { input, partitions, properties: Arc::new(properties) }
     }
+}
+
+/// Runs a plan, and returns its rows partition after partition.
+pub fn execute_in_order(
+    mut plan: Arc<dyn ExecutionPlan>,
+    context: Arc<TaskContext>,
+) -> DataFusionResult<SendableRecordBatchStream> {
+    if plan.output_partitioning().partition_count() > 1 {
+        plan = Arc::new(ConcatenateExec::new(plan, 1));
+    }
+    execute_stream(plan, context)
 }
 
 impl DisplayAs for ConcatenateExec {

@@ -26,7 +26,7 @@ use crate::physical::per_partition::PerPartitionExec;
 use crate::workarounds::names;
 
 /// Aggregate functions whose result depends on the order of the rows.
-const ORDERED_FUNCTIONS: [&str; 11] = [
+const ORDERED_FUNCTIONS: [&str; 13] = [
     "first_value",
     "last_value",
     "nth_value",
@@ -38,6 +38,8 @@ const ORDERED_FUNCTIONS: [&str; 11] = [
     "mode",
     "max_by",
     "min_by",
+    "percentile_approx",
+    "histogram_numeric",
 ];
 
 /// Whether the result of an aggregation depends on the order of its rows.

@@ -49,9 +49,9 @@ impl Summary {
 }
 
 impl EventTimes {
-    /// The minimum, maximum and average in milliseconds; `None` without rows.
-    pub fn min_max_average(&self) -> Option<[i64; 3]> {
-        self.0.lock().map(|all| [all.min_ms, all.max_ms, (all.sum_ms / all.count) as i64])
+    /// The minimum, maximum and average in milliseconds since the last call; `None` without rows.
+    pub fn take_min_max_average(&self) -> Option<[i64; 3]> {
+        self.0.lock().take().map(|all| [all.min_ms, all.max_ms, (all.sum_ms / all.count) as i64])
     }
 
     /// As in Spark, a null time counts as 1970.
@@ -89,7 +89,7 @@ pub struct Watermark {
     /// A timestamp column of the input.
     pub column: String,
     pub delay_ms: i64,
-    /// Set in the plan of a micro-batch.
+    /// Set in the plan of a running query.
     pub observed: Option<EventTimes>,
 }
 

@@ -12,6 +12,7 @@ use super::collect::Collect;
 use super::extreme::Extreme;
 use super::numeric::{Reduction, Statistic};
 use super::registers::RegisterKind;
+use super::sketch::Sketch;
 use super::sliding::Sliding;
 use super::statistics::statistic;
 use super::{Aggregator as _, Function, uses_moments};
@@ -27,6 +28,7 @@ pub(crate) enum AggregateSpec {
         key: DataType,
     },
     Registers(RegisterKind),
+    Sketch(Sketch),
     Collect {
         is_set: bool,
     },
@@ -40,6 +42,8 @@ impl AggregateSpec {
             Self::Extreme { is_max: *is_max, value: value.data_type(), key: key.data_type() }
         } else if let Some(Function(kind, _)) = inner.downcast_ref::<Function<RegisterKind>>() {
             Self::Registers(*kind)
+        } else if let Some(Function(sketch, _)) = inner.downcast_ref::<Function<Sketch>>() {
+            Self::Sketch(sketch.clone())
         } else if let Some(Collect { is_set, .. }) = inner.downcast_ref() {
             Self::Collect { is_set: *is_set }
         } else if let Some(Sliding(function)) = inner.downcast_ref() {
@@ -59,6 +63,7 @@ impl AggregateSpec {
             }
             Self::Extreme { is_max, value, key } => Extreme::new(is_max, &value, &key)?.function(),
             Self::Registers(kind) => kind.function(),
+            Self::Sketch(sketch) => sketch.function(),
             Self::Collect { is_set } => Collect::function(is_set),
             Self::Sliding(function) => Arc::new(Sliding(function.build(builtins)?).into()),
         })

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use andiron_values::keys::{normalized, reinterpreted};
 use andiron_values::{Exception, SparkError};
-use arrow::array::{Array, ArrayRef, AsArray, Float32Array, Float64Array, StructArray, UInt32Array};
+use arrow::array::{Array, ArrayRef, AsArray, Float32Array, Float64Array, UInt32Array};
 use arrow::compute::{self, SortOptions};
 use arrow::datatypes::{DataType, Decimal128Type, Decimal256Type, Float32Type, Float64Type, Int64Type, i256};
 use arrow::row::{RowConverter, Rows, SortField};
 use indexmap::{IndexMap, IndexSet};
 
 use super::arithmetic::overflow;
-use super::table::{ArrayResult, Call, ListOffsets, bytes, each, each_bytes, element_of, list, numbers, range};
+use super::table::{ArrayResult, Call, ListOffsets, bytes, each, each_bytes, list, numbers, range};
 
 fn sort_keys(columns: &[ArrayRef], options: impl Fn(usize) -> SortOptions) -> Result<Rows, SparkError> {
     let fields =
@@ -152,20 +152,6 @@ pub fn percentiles(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     out.finish(Arc::new(Float64Array::from(results)), call.returns)
 }
 
-/// `percentile_approx`, computed exactly: for each percentage, the smallest value that at least this fraction of the
-/// values does not exceed.
-pub fn quantiles(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (lists, percentages) = (list(&args[0])?, list(&args[1])?);
-    let (keys, fractions) = (ascending(lists.values())?, numbers::<Float64Type>(percentages.values())?);
-    select_elements(call, &args[0], lists.values(), |row, mut elements| {
-        elements.sort_by_key(|index| keys.row(*index));
-        let rank = |index: usize| ((fractions.value(index) * elements.len() as f64).ceil() as usize).saturating_sub(1);
-        let found: Option<Vec<_>> =
-            range(percentages.value_offsets(), row).map(|index| elements.get(rank(index)).copied()).collect();
-        found.filter(|found| !found.is_empty())
-    })
-}
-
 /// The most frequent value. Ties go to the value that occurs first.
 pub fn mode(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
@@ -177,74 +163,6 @@ pub fn mode(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
         counts.values().rev().max_by_key(|(count, _)| *count).map(|(_, index)| *index as u32)
     });
     Ok(compute::take(lists.values(), &indices.collect::<UInt32Array>(), None)?)
-}
-
-/// The seed with which Spark breaks ties between equally close bins.
-const HISTOGRAM_SEED: u64 = 31183;
-
-/// The linear congruential generator that `java.util.Random` specifies.
-struct JavaRandom(u64);
-
-impl JavaRandom {
-    const MULTIPLIER: u64 = 0x5_DEEC_E66D;
-
-    fn new(seed: u64) -> Self {
-        Self(seed ^ Self::MULTIPLIER)
-    }
-
-    fn double(&mut self) -> f64 {
-        let [high, low] = [26, 27].map(|bits| {
-            self.0 = self.0.wrapping_mul(Self::MULTIPLIER).wrapping_add(11) % (1 << 48);
-            self.0 >> (48 - bits)
-        });
-        ((high << 27) + low) as f64 / (1u64 << 53) as f64
-    }
-}
-
-/// Returns the index of the bin that is closest to its predecessor.
-fn closest(bins: &[(f64, f64)], random: &mut JavaRandom) -> usize {
-    let gap = |index: usize| bins[index].0 - bins[index - 1].0;
-    let (mut best, mut ties) = (1, 1.0);
-    for index in 2..bins.len() {
-        if gap(index) < gap(best) {
-            (best, ties) = (index, 1.0);
-        } else if gap(index) == gap(best) {
-            ties += 1.0;
-            best = if random.double() <= 1.0 / ties { index } else { best };
-        }
-    }
-    best
-}
-
-/// The streaming histogram of Ben-Haim and Tom-Tov: when there is one bin too many, the two closest are merged.
-pub fn histogram(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (lists, sizes) = (list(&args[0])?, numbers::<Int64Type>(&args[1])?);
-    let DataType::Struct(fields) = element_of(call.returns) else {
-        return Err(SparkError::internal("a histogram must be a list of structs"));
-    };
-
-    let (values, mut out, mut all) = (numbers::<Float64Type>(lists.values())?, ListOffsets::new(), Vec::new());
-    for row in 0..lists.len() {
-        let mut bins: Vec<(f64, f64)> = Vec::new();
-        let mut random = JavaRandom::new(HISTOGRAM_SEED);
-        for value in &values.values()[range(lists.value_offsets(), row)] {
-            match bins.binary_search_by(|bin| bin.0.total_cmp(value)) {
-                Ok(index) => bins[index].1 += 1.0,
-                Err(index) => bins.insert(index, (*value, 1.0)),
-            }
-            if bins.len() as i64 > sizes.value(row) {
-                let index = closest(&bins, &mut random);
-                let ((a, n), (b, m)) = (bins[index - 1], bins.remove(index));
-                bins[index - 1] = (a * (n / (n + m)) + b / (n + m) * m, n + m);
-            }
-        }
-        all.extend_from_slice(&bins);
-        out.end(all.len(), !bins.is_empty())?;
-    }
-
-    let (x, y): (Vec<f64>, Vec<f64>) = all.into_iter().unzip();
-    let x = reinterpreted(&(Arc::new(Float64Array::from(x)) as ArrayRef), fields[0].data_type())?;
-    out.finish(Arc::new(StructArray::try_new(fields, vec![x, Arc::new(Float64Array::from(y))], None)?), call.returns)
 }
 
 /// `vector_sum` and `vector_avg`. Vectors with a null element are skipped.

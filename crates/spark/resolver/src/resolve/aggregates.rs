@@ -114,8 +114,8 @@ const TABLE: &[AggregateDef] = &[
     define(&["percentile"], 2, &[Number, Any, Integral], collected::percentile),
     define(&["percentile_cont"], 1, &[Any], collected::percentile_within_group),
     define(&["percentile_disc"], 1, &[Any], collected::percentile_within_group),
-    define(&["percentile_approx", "approx_percentile"], 2, &[Quantity, Any, Integral], collected::percentile_approx),
-    define(&["histogram_numeric"], 2, &[Quantity, Integral], collected::histogram),
+    define(&["percentile_approx", "approx_percentile"], 2, &[Quantity, Any, Integral], reduced::percentile_approx),
+    define(&["histogram_numeric"], 2, &[Quantity, Integral], reduced::histogram),
     define(&["vector_sum"], 1, &[Any], collected::vectors),
     define(&["vector_avg"], 1, &[Any], collected::vectors),
 ];

@@ -245,8 +245,8 @@ impl Scope<'_> {
             // The target is not a qualifier, so it must be a struct.
             let (value, _) = self.attribute(target, *plan_id)?;
             let DataType::Struct(fields) = &value.data_type else { return Err(self.cannot_expand_star(target)) };
-            for field in fields.iter().filter(|field| !is_excepted(field.name())) {
-                found.push((field.name().clone(), self.field(value.clone(), field.name())?));
+            for (index, field) in fields.iter().enumerate().filter(|(_, field)| !is_excepted(field.name())) {
+                found.push((field.name().clone(), self.field_at(value.clone(), fields, index)?));
             }
             return Ok(found);
         }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use andiron_execution::Resolved;
 use andiron_execution::resolved::OutputColumn;
-use andiron_execution::streaming::{Deduplicate, SessionAggregate, is_session_window, plan_of};
+use andiron_execution::streaming::{
+    Deduplicate, SessionAggregate, is_session_window, plan_of, row_count, with_column_names,
+};
 use andiron_plan::spec::{self, GroupKind};
 use andiron_values::SparkError;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -76,9 +78,9 @@ impl Resolver<'_> {
             .into_iter()
             .map(|(expr, name, _)| Ok(bind_grouping_call(expr, &keys, is_plain)?.alias(name)));
         let mut calls = calls.collect::<Result<Vec<_>, SparkError>>()?;
-        let row_count = self.ids.column();
+        let count = self.ids.column();
         if !is_plain || keys.is_empty() && calls.is_empty() {
-            calls.push(datafusion::functions_aggregate::count::count(lit(1i64)).alias(&row_count));
+            calls.push(row_count().alias(&count));
         }
 
         let mut keyed = self.aggregation_input(&input, &keys, &mut calls)?;
@@ -92,9 +94,9 @@ impl Resolver<'_> {
         let groups = if is_plain { key_columns(&keys) } else { vec![grouping_sets(aggregate, &keys_by_expression)] };
         let grouped = Aggregate::try_new(Arc::new(keyed), groups, calls)?;
         let mut plan = match (session, is_plain) {
-            (None, true) => LogicalPlan::Aggregate(grouped),
-            (None, false) => self.finish_grouping_sets(grouped, &keys, &row_count)?,
-            (Some(window), true) => plan_of(SessionAggregate { aggregate: grouped, window }),
+            (None, true) => with_key_names(LogicalPlan::Aggregate(grouped), &keys),
+            (None, false) => self.finish_grouping_sets(grouped, &keys, &count)?,
+            (Some(window), true) => with_key_names(plan_of(SessionAggregate { aggregate: grouped, window }), &keys),
             (Some(_), false) => return Err(SparkError::unsupported("session windows in grouping sets of a stream")),
         };
 
@@ -166,7 +168,8 @@ impl Resolver<'_> {
             exprs.push(lit(datafusion::common::ScalarValue::try_new_null(field.data_type())?).alias(&unused.internal));
         }
 
-        let found = Filter::try_new(column(count).gt(lit(0i64)), Arc::new(LogicalPlan::Aggregate(grouped)))?;
+        let grouped = with_key_names(LogicalPlan::Aggregate(grouped), keys);
+        let found = Filter::try_new(column(count).gt(lit(0i64)), Arc::new(grouped))?;
         projected(LogicalPlan::Filter(found), exprs)
     }
 
@@ -334,7 +337,8 @@ impl Resolver<'_> {
             // In a stream Spark does not normalize the keys, so 0.0 and -0.0 differ.
             let Resolved { plan, columns } = self.projection(input.plan.clone(), items)?;
             let keys = columns.iter().filter(|c| is_key(&c.name)).map(|c| c.internal.clone()).collect();
-            return Ok(Resolved { plan: plan_of(Deduplicate { input: plan, keys, within_watermark }), columns });
+            let plan = with_column_names(plan_of(Deduplicate { input: plan, keys, within_watermark }), &columns);
+            return Ok(Resolved { plan, columns });
         }
 
         for item in items.iter_mut().filter(|item| is_key(&item.name)) {
@@ -362,6 +366,15 @@ fn session_key(input: &Resolved, keys: &[Key]) -> Option<usize> {
 
 fn uses_moments(call: &Expr) -> bool {
     matches!(call.clone().unalias(), Expr::AggregateFunction(call) if andiron_functions::aggregates::uses_moments(&call.func))
+}
+
+/// Names the keys of a streaming aggregation's state as Spark does.
+fn with_key_names(aggregation: LogicalPlan, keys: &[Key]) -> LogicalPlan {
+    let named = keys.iter().map(|(expr, key_column)| match expr {
+        Expr::Column(_) => key_column.clone(),
+        _ => OutputColumn { name: "_groupingexpression".to_owned(), ..key_column.clone() },
+    });
+    with_column_names(aggregation, &named.collect::<Vec<_>>())
 }
 
 fn key_columns(keys: &[Key]) -> Vec<Expr> {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use andiron_execution::Resolved;
 use andiron_execution::resolved::OutputColumn;
+use andiron_execution::streaming::with_column_names;
 use andiron_plan::spec::{self, JoinCriteria, JoinKind, RelationNode as Node};
 use andiron_values::SparkError;
 use arrow::datatypes::DataType;
@@ -90,7 +91,7 @@ impl Resolver<'_> {
             true => {
                 decorrelate::dependent_join(&self.ids, left.plan.clone(), &left.plan, &right.plan, kind, condition)?
             }
-            false => joined(left.plan, right.plan, kind, condition)?,
+            false => with_column_names(joined(left.plan, right.plan, kind, condition)?, &both.columns),
         };
 
         let columns = if matches!(kind, JoinType::LeftAnti | JoinType::LeftSemi) { left.columns } else { both.columns };

@@ -250,15 +250,7 @@ impl Scope<'_> {
             DataType::Map(..) => self.map_value(parent, Typed::text(name)),
             DataType::List(element) if let DataType::Struct(fields) = element.data_type() => {
                 let index = self.find_field(fields, name)?;
-                let returns = list_of(fields[index].data_type().clone());
-                let position = Typed::literal(ScalarValue::Int32(i32::try_from(index).ok()));
-                Ok(self.run(
-                    "array_field",
-                    KernelId::ArrayField,
-                    Nulls::Given,
-                    returns,
-                    vec![parent.expr, position.expr],
-                ))
+                Ok(self.field_of_all(parent.expr, fields, index))
             }
             other => {
                 let (base, type_name) = (display_name(&parent.expr, self), sql_name(other));
@@ -270,6 +262,23 @@ impl Scope<'_> {
                     .with("other", format!("\"{type_name}\"")))
             }
         }
+    }
+
+    /// The field at a position of each struct of an array.
+    fn field_of_all(&self, structs: Expr, fields: &Fields, index: usize) -> Typed {
+        let returns = list_of(fields[index].data_type().clone());
+        let position = Typed::literal(ScalarValue::Int32(i32::try_from(index).ok()));
+        self.run("array_field", KernelId::ArrayField, Nulls::Given, returns, vec![structs, position.expr])
+    }
+
+    /// The field at a position of a struct, also if another has its name.
+    pub(crate) fn field_at(&self, parent: Typed, fields: &Fields, index: usize) -> Result<Typed, SparkError> {
+        if self.find_field(fields, fields[index].name()).is_ok() {
+            return self.field(parent, fields[index].name());
+        }
+        // DataFusion finds a field only by its name.
+        let values = self.field_of_all(self.call_named("array", vec![parent])?.expr, fields, index);
+        self.call_named("get", vec![values, Typed::literal(0i32.into())])
     }
 
     fn find_field(&self, fields: &Fields, name: &str) -> Result<usize, SparkError> {

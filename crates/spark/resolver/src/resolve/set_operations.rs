@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use andiron_execution::Resolved;
 use andiron_execution::column_ids::ColumnIds;
-use andiron_execution::physical::{ConcatenateExec, MemoryTable};
+use andiron_execution::physical::{MemoryTable, execute_in_order};
 use andiron_execution::resolved::OutputColumn;
+use andiron_execution::streaming::with_column_names;
 use andiron_functions::scalar::conditional::coalesce;
 use andiron_plan::spec::SetOperationKind;
 use andiron_values::{Exception, SparkError};
@@ -14,7 +15,6 @@ use arrow::array::RecordBatch;
 use arrow::datatypes::{DataType, Fields};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Distinct, JoinType, LogicalPlan, LogicalPlanBuilder};
-use datafusion::physical_plan::ExecutionPlan;
 use futures::TryStreamExt;
 
 use super::Resolver;
@@ -97,7 +97,8 @@ impl Resolver<'_> {
         let scope = self.scope(&input);
         let items = scope.kept_items()?.into_iter().map(|item| Item { value: scope.key(item.value.clone()), ..item });
         let Resolved { plan, columns } = self.projection(input.plan.clone(), items.collect())?;
-        Ok(Resolved { plan: LogicalPlan::Distinct(Distinct::All(Arc::new(plan))), columns })
+        let plan = with_column_names(LogicalPlan::Distinct(Distinct::All(Arc::new(plan))), &columns);
+        Ok(Resolved { plan, columns })
     }
 
     /// A column of an intersection is non-nullable if that of the right side is.
@@ -118,7 +119,7 @@ impl Resolver<'_> {
         let plan = self.session.runner().physical_plan(&input).await?;
         let schema = plan.schema();
         let task = self.session.runner().context().task_ctx();
-        let mut stream = Arc::new(ConcatenateExec::new(plan, 1)).execute(0, task)?;
+        let mut stream = execute_in_order(plan, task)?;
 
         let (mut last, mut kept) = (VecDeque::new(), 0);
         while let Some(batch) = stream.try_next().await? {

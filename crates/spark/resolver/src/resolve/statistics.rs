@@ -49,12 +49,15 @@ impl Resolver<'_> {
                 }
                 bivariate("corr", column_1, column_2, "corr")
             }
-            Statistic::ApproxQuantile { columns, probabilities, .. } => {
+            Statistic::ApproxQuantile { columns, probabilities, relative_error } => {
+                // The cast saturates, so a relative error of 0 gives exact quantiles.
+                let accuracy = E::Literal(Literal::Integer(((1.0 / relative_error.abs()).ceil() as i32).max(1)));
                 let shares: Vec<E> = probabilities.iter().map(|p| E::Literal(Literal::Double(*p))).collect();
                 let of_column = |name: &String| {
                     let number =
                         E::function("nanvl", vec![double(name), E::Literal(Literal::Null(spec::DataType::Double))]);
-                    let found = E::function("percentile_approx", vec![number, E::function("array", shares.clone())]);
+                    let arguments = vec![number, E::function("array", shares.clone()), accuracy.clone()];
+                    let found = E::function("percentile_approx", arguments);
                     E::function("coalesce", vec![found, E::function("array", Vec::new())])
                 };
                 let all = E::function("array", columns.iter().map(of_column).collect());

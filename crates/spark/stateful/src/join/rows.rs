@@ -11,7 +11,7 @@ use andiron_state::{Chunk, Encoded, NEVER, Table, TableSpec};
 use andiron_values::SparkError;
 use arrow::array::{ArrayRef, AsArray as _, BooleanArray, Int64Array, UInt32Array};
 use arrow::compute::take_arrays;
-use arrow::datatypes::{DataType, Int64Type};
+use arrow::datatypes::{DataType, Fields, Int64Type};
 
 use crate::operator::stored_values;
 
@@ -24,6 +24,16 @@ pub(super) fn specs(side: usize, keys: &[DataType], mut columns: Vec<DataType>) 
     [
         TableSpec { name: counts, keys: keys.to_vec(), values: vec![DataType::Int64] },
         TableSpec { name: rows, keys: [keys, &[DataType::Int64]].concat(), values: columns },
+    ]
+}
+
+/// The names of the columns of [`specs`].
+pub(super) fn column_names(key_count: usize, columns: &Fields) -> [Vec<String>; 2] {
+    let keys = || (0..key_count).map(|index| format!("field{index}"));
+    let columns = columns.iter().map(|field| field.name().clone());
+    [
+        keys().chain(["value".to_owned()]).collect(),
+        keys().chain(["index".to_owned()]).chain(columns).chain(["matched".to_owned()]).collect(),
     ]
 }
 

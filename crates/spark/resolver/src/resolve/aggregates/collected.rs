@@ -7,7 +7,7 @@ use andiron_functions::scalar::table::{Nulls, element_of, full_list_of, list_of}
 use andiron_plan::spec::{self, Function, Literal};
 use andiron_values::{SparkError, keys};
 use arrow::array::AsArray;
-use arrow::datatypes::{DataType, Field, Float64Type};
+use arrow::datatypes::{DataType, Float64Type};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, lit};
 
@@ -54,8 +54,8 @@ impl Aggregation<'_> {
         self.scope.run(self.name, kernel, Nulls::Always, returns, args)
     }
 
-    /// The second argument as a constant list of percentages.
-    fn percentages(&self) -> Result<Expr, SparkError> {
+    /// The second argument, a constant percentage or list of percentages.
+    pub(super) fn percentages(&self) -> Result<Vec<f64>, SparkError> {
         let given = match &self.args[1] {
             list if matches!(list.data_type, DataType::List(_)) => list.clone(),
             one => self.scope.call_named("array", vec![one.clone()])?,
@@ -70,17 +70,18 @@ impl Aggregation<'_> {
             _ => None,
         };
         let values = values.ok_or_else(|| mismatch("UNEXPECTED_NULL", &self.sql, "The percentage must not be null"))?;
-        match values.as_primitive::<Float64Type>().values().iter().find(|value| !(0.0..=1.0).contains(*value)) {
+        let values = values.as_primitive::<Float64Type>().values();
+        match values.iter().find(|value| !(0.0..=1.0).contains(*value)) {
             Some(wrong) => {
                 let reason = format!("The percentage must be between [0.0, 1.0] (current value = {wrong})");
                 Err(mismatch("VALUE_OUT_OF_RANGE", &self.sql, reason))
             }
-            None => Ok(given.expr),
+            None => Ok(values.to_vec()),
         }
     }
 
     /// The list of percentiles, or its only element if one percentage was given.
-    fn list_or_scalar(&self, percentiles: Typed) -> Built {
+    pub(super) fn list_or_scalar(&self, percentiles: Typed) -> Built {
         match self.args[1].data_type {
             DataType::List(_) => Ok(percentiles),
             _ => self.scope.call_named("get", vec![percentiles, literal(0i32)]),
@@ -216,27 +217,14 @@ pub(super) fn percentile(mut a: Aggregation<'_>) -> Built {
         // Spark 4.3 and 3.5 interpolate with different formulas, whose results differ in the last digits.
         a.name = "percentile_by_difference";
     }
+    let percentages: Vec<ScalarValue> = a.percentages()?.into_iter().map(ScalarValue::from).collect();
+    let percentages = ScalarValue::List(ScalarValue::new_list_nullable(&percentages, &DataType::Float64));
     let results = a.finish(
         KernelId::Percentiles,
         full_list_of(DataType::Float64),
-        vec![pairs, a.percentages()?, lit(a.descending())],
+        vec![pairs, lit(percentages), lit(a.descending())],
     );
     a.list_or_scalar(a.scope.reinterpret(results, full_list_of(returns)))
-}
-
-pub(super) fn percentile_approx(a: Aggregation<'_>) -> Built {
-    if let Some(accuracy) = a.args.get(2) {
-        a.scope.integer_in_range(accuracy, "accuracy", 1..=i32::MAX, &a.sql)?;
-    }
-    let returns = full_list_of(a.args[0].data_type.clone());
-    a.list_or_scalar(a.finish(KernelId::Quantiles, returns, vec![a.collect(a.args[0].clone())?, a.percentages()?]))
-}
-
-pub(super) fn histogram(a: Aggregation<'_>) -> Built {
-    let bins = a.scope.integer_in_range(&a.args[1], "nb", 2..=i32::MAX, &a.sql)?;
-    let fields = vec![Field::new("x", a.args[0].data_type.clone(), true), Field::new("y", DataType::Float64, true)];
-    let values = a.collect(a.scope.reinterpret(a.args[0].clone(), DataType::Float64))?;
-    Ok(a.finish(KernelId::Histogram, list_of(DataType::Struct(fields.into())), vec![values, lit(bins)]))
 }
 
 pub(super) fn vectors(a: Aggregation<'_>) -> Built {

@@ -1,15 +1,16 @@
-//! Aggregate functions that need a state of fixed size for each group.
+//! Aggregate functions that need a state of bounded size for each group.
 
 use std::sync::Arc;
 
 use andiron_functions::aggregates::extreme::Extreme;
 use andiron_functions::aggregates::registers::RegisterKind;
+use andiron_functions::aggregates::sketch::{Sketch, SketchKind};
 use andiron_functions::aggregates::sliding::Sliding;
 use andiron_functions::aggregates::{Aggregator, statistics};
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::Nulls;
 use andiron_values::SparkError;
-use arrow::datatypes::{DataType, TimeUnit};
+use arrow::datatypes::{DataType, Field, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::functions_aggregate::count::count_udaf;
 use datafusion::functions_aggregate::first_last::{first_value_udaf, last_value_udaf};
@@ -23,6 +24,9 @@ use crate::resolve::scope::Typed;
 
 /// HyperLogLog has at most 2^24 registers, which is a relative standard deviation of 0.03%.
 const REGISTER_BITS_MAX: f64 = 24.0;
+
+/// The default of `percentile_approx`.
+const ACCURACY: i64 = 10_000;
 
 impl Aggregation<'_> {
     /// One of [`statistics`] over the arguments as doubles.
@@ -81,6 +85,25 @@ pub(super) fn approx_count_distinct(mut a: Aggregation<'_>) -> Built {
     a.skip_nulls(0);
     a.args = vec![a.scope.call_named("xxhash64", vec![a.scope.key(a.args[0].clone())])?];
     a.idempotent(RegisterKind::HyperLogLog(bits as u32).function())
+}
+
+pub(super) fn percentile_approx(a: Aggregation<'_>) -> Built {
+    let accuracy = a.args.get(2).map(|given| a.scope.integer_in_range(given, "accuracy", 1..=i32::MAX, &a.sql));
+    let accuracy = accuracy.transpose()?.unwrap_or(ACCURACY) as u32;
+    let percentages = a.percentages()?.into_iter().map(f64::to_bits).collect();
+
+    let element = Arc::new(Field::new("element", a.args[0].data_type.clone(), false));
+    let sketch = Sketch { kind: SketchKind::Quantiles { accuracy, percentages }, element };
+    a.list_or_scalar(a.accumulate(sketch.function(), vec![a.args[0].clone()])?)
+}
+
+pub(super) fn histogram(a: Aggregation<'_>) -> Built {
+    let bins_max = a.scope.integer_in_range(&a.args[1], "nb", 2..=i32::MAX, &a.sql)? as u32;
+    let fields = vec![Field::new("x", a.args[0].data_type.clone(), true), Field::new("y", DataType::Float64, true)];
+
+    let element = Arc::new(Field::new_struct("element", fields, true));
+    let sketch = Sketch { kind: SketchKind::Histogram { bins_max }, element };
+    a.accumulate(sketch.function(), vec![a.scope.reinterpret(a.args[0].clone(), DataType::Float64)])
 }
 
 pub(super) fn sum(a: Aggregation<'_>) -> Built {

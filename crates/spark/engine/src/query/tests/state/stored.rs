@@ -9,7 +9,17 @@ const FUNCTIONS: &str = "SELECT k, struct(count(v), sum(v), sum(v / 2), sum(cast
         approx_count_distinct(id), collect_list(v), sort_array(collect_set(v)), median(v), percentile_approx(v, 0.5))
     FROM l GROUP BY k";
 
-const CHECKPOINTS: [(&str, Shape); 7] = [
+const SKETCHES: &str =
+    "SELECT k, window, percentile_approx(id, array(0.2, 0.8), 3), count(*), percentile_approx(id, 0.5),
+        histogram_numeric(v, 2), percentile_approx(t, 0.5) FILTER (WHERE v > 9)
+    FROM l GROUP BY k, window(t, '1 minute')";
+const SESSION_SKETCHES: &str = "SELECT k, percentile_approx(v, 0.5) FROM l GROUP BY k, session_window(t, '3 seconds')";
+
+/// In `functions` and those named `lists`, the approximate functions have lists of all values, which are converted.
+const CHECKPOINTS: [(&str, Shape); 10] = [
+    ("lists", shape("append", SKETCHES)),
+    ("session-lists", shape("append", SESSION_SKETCHES)),
+    ("sketches", shape("append", SKETCHES)),
     ("functions", shape("update", FUNCTIONS)),
     (
         "global",
@@ -54,10 +64,14 @@ async fn stored_checkpoints_continue_like_new_ones() {
         copy_folder(&stored, old.checkpoint.as_ref());
         new.batches.lock().clear();
 
+        let run_both = async || {
+            new.run(shape, 100).await.expect(name);
+            old.run(shape, 100).await.expect(name);
+        };
         append(&all[10..]);
+        run_both().await;
         world.append_last_events();
-        new.run(shape, 100).await.expect(name);
-        old.run(shape, 100).await.expect(name);
+        run_both().await;
         assert!(new.batches().values().any(|rows| !rows.is_empty()), "{name}");
         assert_eq!(old.batches(), new.batches(), "{name}");
     }

@@ -1,0 +1,118 @@
+//! A version as its files describe it, for readers that do not know the query.
+
+use andiron_store::Location;
+use andiron_values::SparkError;
+use arrow::datatypes::Fields;
+
+use super::StateStore;
+use crate::directory::{Directory, FileId, Listing};
+use crate::manifest::{Operator, TableTypes};
+use crate::resources::Resources;
+use crate::spec::{OperatorSpec, TableSpec};
+use crate::table::Table;
+use crate::{errors, fields};
+
+#[derive(Debug)]
+pub struct StoredVersion {
+    pub operators: Vec<StoredOperator>,
+    checkpoint: Location,
+    file: FileId,
+    listing: Listing,
+    /// As in the manifest.
+    described: Vec<Operator>,
+}
+
+/// What [`OperatorSpec`] has declared.
+#[derive(Debug)]
+pub struct StoredOperator {
+    pub name: String,
+    pub signature: Vec<(String, String)>,
+    pub tables: Vec<StoredTable>,
+}
+
+#[derive(Debug)]
+pub struct StoredTable {
+    pub name: String,
+    pub keys: Fields,
+    pub values: Fields,
+}
+
+impl StoredVersion {
+    /// Reads the manifest of a version. None if the checkpoint has no state at all.
+    pub async fn find(checkpoint: &Location, version: i64) -> Result<Option<Self>, SparkError> {
+        let directory = Directory::new(checkpoint);
+        let listing = directory.list().await?;
+        let latest = listing.files(version).next_back();
+        let file = match latest {
+            Some(file) => file,
+            None if !listing.attempts.is_empty() => return Err(errors::missing_file(&directory.location(), version)),
+            None if listing.has_spark_state => return Err(errors::written_by_spark(&directory.location())),
+            None => return Ok(None),
+        };
+
+        let content = directory.read(file).await?;
+        let described = content.manifest.operators.clone();
+        let operators = described.iter().map(StoredOperator::parse).collect::<Option<_>>();
+        let operators = operators.ok_or_else(|| content.damaged("its manifest has an invalid type"))?;
+        Ok(Some(Self { operators, checkpoint: checkpoint.clone(), file, listing, described }))
+    }
+
+    /// Loads all tables, and returns one. Its codecs have the types of the [`StoredTable`].
+    pub async fn load(
+        &self,
+        operator: usize,
+        table: usize,
+        resources: impl Fn() -> Box<dyn Resources>,
+    ) -> Result<Table, SparkError> {
+        let specs: Vec<_> = self.operators.iter().map(StoredOperator::unnamed_spec).collect();
+        let mut store = StateStore::open(&self.checkpoint, &specs, 0, 1, resources).await?;
+        store.operators.clone_from(&self.described);
+        store.load(self.file, &self.listing).await?;
+
+        let found = store.tables.into_iter().nth(operator).and_then(|tables| tables.into_iter().nth(table));
+        found.ok_or_else(|| SparkError::internal(format!("the operator {operator} has no table {table}")))
+    }
+}
+
+impl StoredOperator {
+    fn parse(operator: &Operator) -> Option<Self> {
+        let table = |table: &TableTypes| {
+            let names = &mut table.names.as_slice();
+            let (keys, values) =
+                (fields::parse(&table.keys, names, "key")?, fields::parse(&table.values, names, "value")?);
+            Some(StoredTable { name: table.name.clone(), keys, values })
+        };
+        let tables = operator.tables.iter().map(table).collect::<Option<_>>()?;
+        Some(Self { name: operator.name.clone(), signature: operator.signature.clone(), tables })
+    }
+
+    /// Enough of a spec to create the tables.
+    fn unnamed_spec(&self) -> OperatorSpec {
+        let types = |fields: &Fields| fields.iter().map(|field| field.data_type().clone()).collect();
+        let table =
+            |table: &StoredTable| TableSpec { name: "", keys: types(&table.keys), values: types(&table.values) };
+        OperatorSpec { name: "", signature: Vec::new(), tables: self.tables.iter().map(table).collect() }
+    }
+}
+
+/// What the next versions say about their operators.
+impl StateStore {
+    /// Names the keys and values of an operator's first tables. The names are not compared at a restart.
+    pub fn name_columns(&mut self, operator: usize, names: &[Vec<String>]) {
+        let tables = self.operators[operator].tables.iter_mut().zip(&self.tables[operator]);
+        for ((described, table), names) in tables.zip(names) {
+            let (keys, values) = (table.key_codec(), table.value_codec());
+            described.names.clear();
+            for (name, data_type) in names.iter().zip(keys.types().iter().chain(values.types())) {
+                fields::push_names(name, data_type, &mut described.names);
+            }
+        }
+    }
+
+    /// Gives an operator another spec, after the caller has replaced its tables. The next version starts a new chain.
+    pub fn replace_spec(&mut self, operator: usize, spec: &OperatorSpec) -> Result<(), SparkError> {
+        self.operators[operator] = Operator::new(spec)?;
+        self.file = None;
+        Ok(())
+    }
+}
