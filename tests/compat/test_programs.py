@@ -310,6 +310,27 @@ print(ANSWER, spark.sparkContext.appName, spark.sparkContext.master, spark.conf.
     assert (done.stdout, done.stderr) == ("42 nightly local[3] 7 ['job.py', '--name', 'mine']\n", "")
 
 
+def test_functions_have_the_environment_of_their_program(binary, tmp_path):
+    (tmp_path / "beside.py").write_text("def twice(n):\n    return 2 * n\n")
+    (tmp_path / "rate.txt").write_text("0.5")
+    (tmp_path / "job.py").write_text('''
+import os, pathlib
+from beside import twice
+from pyspark import SparkFiles
+from pyspark.sql import SparkSession, functions as F
+os.environ["REGION"] = "north"
+spark = SparkSession.builder.getOrCreate()
+spark.sparkContext.addFile("rate.txt")
+names = spark.sparkContext.broadcast({1: "one"})
+def describe(n):
+    print("seen", n)
+    return f"{twice(n)} {os.environ['REGION']} {names.value[n]} {pathlib.Path(SparkFiles.get('rate.txt')).read_text()}"
+print(spark.range(1, 2).select(F.udf(describe)("id")).first()[0])
+''')
+    done = run(binary, tmp_path, "job.py")
+    assert (done.stdout, done.stderr) == ("2 north one 0.5\n", "seen 1\n")
+
+
 def test_an_unknown_option_is_named(binary, tmp_path):
     done = run(binary, tmp_path, "--pakages", "x", "job.py")
     assert done.returncode == 2 and "'--pakages'" in done.stderr and "'--packages'" in done.stderr

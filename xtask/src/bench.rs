@@ -44,6 +44,8 @@ enum Benchmark {
     Stateful,
     /// 1 and 10 million keys of state: bytes per key, a small batch, a restart; in memory, spilled, and in 1 GB
     State,
+    /// A plain UDF, a pandas UDF and applyInPandas over 5 million rows, beside Apache Spark 3.5; the time of a warm worker
+    Udf,
     /// Sort, join, aggregation and distinct over up to 50 million rows in 2 GB, while a producer and a consumer go on
     Memory,
     /// Queries run out of memory in 1 GB and the engine process is killed, while a producer and a consumer go on

@@ -12,6 +12,9 @@ from collections.abc import Sequence
 from types import ModuleType
 from typing import Any
 
+# The environment before the program has run.
+INHERITED = dict(os.environ)
+
 
 class Finder(importlib.abc.MetaPathFinder):
     """Finds our `findspark`, and has PySpark adapted once its own code has run."""

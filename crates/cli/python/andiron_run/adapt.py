@@ -11,6 +11,7 @@ def adapt(pyspark: ModuleType) -> None:
     """Runs once, right after `import pyspark`."""
     # From the first line of the program on: functions and UDFs are made for the session that will be.
     os.environ["SPARK_CONNECT_MODE_ENABLED"] = "1"
+    from pyspark import cloudpickle
     from pyspark.sql.connect import column, dataframe, readwriter
     from pyspark.sql.connect import session as connect
     from pyspark.sql.connect.streaming import readwriter as streaming
@@ -18,6 +19,8 @@ def adapt(pyspark: ModuleType) -> None:
     from andiron_run import context, rdd, session
 
     session.adapt()
+    # Functions use `Broadcast` and `SparkFiles` in workers, which do not have this package.
+    cloudpickle.register_pickle_by_value(context)
     replace("pyspark", SparkContext=context.SparkContext, SparkFiles=context.SparkFiles, Broadcast=context.Broadcast, RDD=rdd.RDD,
             SQLContext=context.SQLContext, HiveContext=context.SQLContext)
     replace("pyspark.context", SparkContext=context.SparkContext)

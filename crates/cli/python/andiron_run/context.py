@@ -194,10 +194,13 @@ class SparkContext:
 
     def addPyFile(self, path: str) -> None:
         """Makes a module, a zip or an egg importable."""
+        from andiron_run.session import share_environment
+
         copy = SparkFiles._fetch(path)
         folder = copy if copy.endswith((".zip", ".egg", ".jar")) else os.path.dirname(copy)
         if folder not in sys.path:
             sys.path.insert(1, folder)
+        share_environment(self._session)
 
     def addFile(self, path: str, recursive: bool = False) -> None:
         """Fetches a file, which SparkFiles finds."""

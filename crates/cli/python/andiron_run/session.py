@@ -3,11 +3,13 @@ from __future__ import annotations
 
 import json
 import os
+import sys
 import warnings
 from typing import Any
 
 from pyspark.sql.connect import session as connect
 
+from andiron_run import INHERITED
 from andiron_run.context import SparkContext
 
 # The settings of the command line.
@@ -50,6 +52,7 @@ class Builder(connect.SparkSession.Builder):
     def _apply_options(self, session: Any) -> None:
         # What the session was made with; its context tells it.
         session.__dict__.setdefault("_options", dict(self._options))
+        share_environment(session)
         for key, value in self._options.items():
             if key.startswith(LOCAL) or value is None:
                 continue
@@ -72,6 +75,15 @@ def is_own(session: Any) -> bool:
     return options_of(session).get("spark.remote", remote) == remote and "ANDIRON_RUN_REMOTE" not in os.environ
 
 
+def share_environment(session: Any) -> None:
+    """Gives Python functions the program's modules and the variables that it has set, as the workers of a local Spark have them."""
+    if not is_own(session):
+        return
+    changed = {name: value for name, value in os.environ.items() if INHERITED.get(name) != value and not name.startswith("SPARK_")}
+    for name, value in {**changed, "PYTHONPATH": os.pathsep.join(map(os.path.abspath, sys.path))}.items():
+        session.conf.set(f"spark.executorEnv.{name}", value)
+
+
 def adapt() -> None:
     """Gives the class of sessions what a local session has."""
     cls = connect.SparkSession
@@ -89,6 +101,7 @@ def adapt() -> None:
     def new_session(self: Any) -> Any:
         session = cls(connection=os.environ["SPARK_REMOTE"])
         self.sparkContext._jsc.hadoopConfiguration().attach(session)
+        share_environment(session)
         return session
 
     cls.__new__ = new

@@ -76,6 +76,7 @@ pub(super) fn value(session: &ConnectSession, key: &str) -> Option<String> {
     set_value(session, key).or_else(|| match key {
         "spark.sql.session.timeZone" => Some(conf.time_zone_name()),
         "spark.sql.warehouse.dir" => Some(session.session.engine().options().warehouse_dir.display().to_string()),
+        key if defaults::is_true_in(key, conf.version()) => Some("true".to_owned()),
         key => defaults::find(key).and_then(|setting| default(setting, session.is_version_4())).map(str::to_owned),
     })
 }

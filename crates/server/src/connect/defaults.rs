@@ -1,6 +1,8 @@
 //! Spark's defaults for the settings that clients and programs read. As in Spark, a key that is not listed here and has
 //! not been set is unknown.
 
+use andiron_engine::conf::SparkVersion;
+
 #[derive(Debug)]
 pub(super) struct Setting {
     pub(super) key: &'static str,
@@ -23,6 +25,16 @@ pub(super) fn former_name(key: &str) -> Option<&'static str> {
         "spark.sql.execution.arrow.pyspark.fallback.enabled" => Some("spark.sql.execution.arrow.fallback.enabled"),
         _ => None,
     }
+}
+
+/// Whether a setting whose default is false in Spark 4.0 has become true in a later version.
+pub(super) fn is_true_in(key: &str, version: SparkVersion) -> bool {
+    let minor = match key {
+        "spark.sql.execution.pandas.convertToArrowArraySafely" => 1,
+        "spark.sql.execution.pythonUDF.arrow.enabled" | "spark.sql.execution.pythonUDTF.arrow.enabled" => 2,
+        _ => return false,
+    };
+    version >= SparkVersion { major: 4, minor }
 }
 
 const fn both(key: &'static str, default: &'static str) -> Setting {

@@ -36,13 +36,19 @@ pub(super) fn status(error: &SparkError, session: Option<&ConnectSession>) -> St
         metadata.insert("errorId".to_owned(), session.remember_error(error.clone()));
     }
 
-    let text = error.to_string();
-    let text = match text.char_indices().nth(STATUS_CHARS_MAX) {
-        Some((end, _)) => format!("{}...", &text[..end]),
-        None => text,
-    };
+    let text = shortened(error.to_string());
     let reason = classes.first().copied().unwrap_or("org.apache.spark.SparkException");
     Status::with_error_details(Code::Internal, text, ErrorDetails::with_error_info(reason, DOMAIN, metadata))
+}
+
+/// Leaves out the middle of a message that is too long for a status. A traceback names its exception at the end.
+fn shortened(text: String) -> String {
+    let (head, tail) =
+        (text.char_indices().nth(STATUS_CHARS_MAX / 2), text.char_indices().nth_back(STATUS_CHARS_MAX / 2));
+    match head.zip(tail) {
+        Some(((end, _), (start, _))) if end < start => format!("{}...{}", &text[..end], &text[start..]),
+        _ => text,
+    }
 }
 
 /// Converts an error for the response to FetchErrorDetails.

@@ -3,9 +3,11 @@
 
 pub mod column_ids;
 pub mod context;
+pub mod decorrelate;
 pub mod memory;
 pub mod optimizer;
 pub mod physical;
+pub mod plans;
 pub mod resolved;
 pub mod streaming;
 pub mod table_scan;

@@ -11,6 +11,7 @@ mod memory_table;
 pub mod observe;
 mod order;
 mod per_partition;
+pub mod python;
 mod sort;
 mod steps;
 mod stream_input;

@@ -1,14 +1,21 @@
 //! Worker processes that run the user's Python code. A foreachBatch query has a worker of its own, which uses PySpark's
-//! socket protocol; UDFs share a pool. The client pickles the functions, so the workers' interpreter (`PYSPARK_PYTHON`,
+//! socket protocol; all other functions share a pool of workers that run the package `andiron_worker`.
+//! The client pickles the functions, so the workers' interpreter (`PYSPARK_PYTHON`,
 //! else `python3`) should have the client's minor version.
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests prepare and inspect files"))]
 
-mod scalar;
+mod function;
+mod kernel;
+mod pool;
+mod spec;
+mod task;
 mod user_code;
 mod wire;
 mod worker;
 
-pub use scalar::{PythonFunction, PythonSpec};
+pub use function::PythonFunction;
+pub use spec::{Argument, Grouping, Mode, PythonSpec};
+pub use task::{CancelGuard, Task, cancelled};
 pub use user_code::UserCode;
 pub use worker::{BatchWorker, ListenerWorker, WorkerSetup};
 

@@ -4,7 +4,6 @@
 mod aggregates;
 mod calls;
 mod coerce;
-mod decorrelate;
 mod expression;
 mod filters;
 mod generators;
@@ -20,6 +19,7 @@ mod observe;
 mod operands;
 mod pivot;
 mod project;
+mod python;
 mod recursion;
 mod scans;
 mod scope;
@@ -58,6 +58,7 @@ use parking_lot::Mutex;
 use crate::session::ResolverSession;
 use hidden::Hidden;
 pub(crate) use names::pretty;
+pub use python::foreach;
 use scope::Scope;
 use subqueries::{Outer, ResolvedSubquery};
 
@@ -289,7 +290,11 @@ impl<'a> Resolver<'a> {
                 self.partitioned_range(*start, *end, *step, *parts)
             }
             Node::Range { start, end, step, .. } => self.range(*start, *end, *step),
-            Node::TableFunction { name, arguments } => self.table_function(name, arguments),
+            Node::TableFunction { name, arguments } => {
+                let rows = self.over_table_argument(name, arguments, names, depth).boxed().await?;
+                rows.map_or_else(|| self.table_function(name, arguments), Ok)
+            }
+            Node::CoGroupMap { sides, function } => self.co_group_map(sides, function, names, depth).boxed().await,
             Node::Catalog(operation) => {
                 let rows = self.session.runner().run_catalog_operation(self.session, operation).await?;
                 self.relation(&rows, names, depth).await
@@ -321,7 +326,10 @@ impl<'a> Resolver<'a> {
             }
             Node::Tail { limit, .. } => self.tail(input, usize::try_from(*limit).unwrap_or(0)).await,
             Node::Aggregate(aggregate) => match &aggregate.kind {
-                GroupKind::Pivot { column, values } => self.pivot(input, aggregate, column, values).await,
+                GroupKind::Pivot { column, values } => {
+                    self.check_python_aggregates(&input, aggregate)?;
+                    self.pivot(input, aggregate, column, values).await
+                }
                 _ => self.aggregate(input, aggregate),
             },
             Node::ShowString { num_rows, truncate, vertical, .. } => {
@@ -399,6 +407,9 @@ impl<'a> Resolver<'a> {
             Node::Unpivot { ids, values, variable_column, value_column, .. } => {
                 self.unpivot(input, ids, values.as_deref(), variable_column, value_column)
             }
+            Node::MapPartitions { is_barrier: true, .. } => Err(SparkError::unsupported("the barrier mode of tasks")),
+            Node::MapPartitions { function, .. } => self.map_partitions(input, function),
+            Node::GroupMap { grouping, function, .. } => self.group_map(input, grouping, function),
             Node::LateralView { generator, outer, alias, columns, .. } => {
                 self.lateral_view(input, generator, *outer, alias.as_deref(), columns)
             }

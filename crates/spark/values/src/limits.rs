@@ -124,11 +124,11 @@ pub const WORKER_START_SECONDS_MAX: u64 = 120;
 /// The size of a Python worker's results for one batch.
 pub const WORKER_RESPONSE_BYTES_MAX: u64 = 2 << 30;
 
-/// The functions that a Python worker caches before its cache is cleared.
-pub const WORKER_FUNCTIONS_MAX: usize = 1_000;
+/// How long the Python function of a cancelled task may go on before its worker is killed.
+pub const WORKER_KILL_SECONDS: u64 = 2;
 
-/// The idle Python workers that are kept for later calls.
-pub const WORKERS_IDLE_MAX: usize = 8;
+/// The size of the pool of Python workers on a machine with few cores.
+pub const WORKERS_POOLED_MIN: usize = 8;
 
 /// How long an idle Python worker is kept.
 pub const WORKERS_IDLE_SECONDS: u64 = 60;

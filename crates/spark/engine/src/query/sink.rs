@@ -1,5 +1,6 @@
 //! Chooses and creates the sink of a streaming query.
 
+mod foreach;
 mod foreach_batch;
 mod kept;
 mod target;
@@ -23,7 +24,7 @@ pub(crate) async fn connector(
         return Ok(&foreach_batch::ForeachBatch);
     }
     if start.foreach_writer.is_some() {
-        return Err(SparkError::unsupported("writeStream.foreach"));
+        return Ok(&foreach::Foreach);
     }
 
     // A connector for batch writes only is found too, and refuses when its sink is created.
@@ -41,6 +42,10 @@ pub(crate) async fn create(
 ) -> Result<Box<dyn MicroBatchSink>, SparkError> {
     if start.foreach_batch.is_some() {
         return Ok(Box::new(foreach_batch::ForeachBatchSink::start(session, start, query_id).await?));
+    }
+    if let Some(function) = start.foreach_writer.clone() {
+        let session = session.with_settings(&session.conf().settings());
+        return Ok(Box::new(foreach::ForeachSink { session, function }));
     }
 
     let options = Options::new(start.options.iter().cloned());

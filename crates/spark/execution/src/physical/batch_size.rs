@@ -33,6 +33,7 @@ use parking_lot::Mutex;
 
 use super::coalesce::coalesced;
 use super::order::with_children;
+use super::python::{PythonTaskExec, calls_python};
 use super::steps::{StepsExec, is_step, split_steps};
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -60,10 +61,19 @@ fn bound(plan: Plan) -> DataFusionResult<Plan> {
     };
     if is_step(plan.as_ref()) {
         let (steps, input) = split_steps(plan);
+        let has_python = steps.iter().any(calls_python);
         let rebuilt = |below, step| replace_children_if_necessary(step, vec![below]);
-        return Ok(Arc::new(StepsExec::new(steps.into_iter().try_fold(bound(input)?, rebuilt)?, width)));
+        let plan: Plan = Arc::new(StepsExec::new(steps.into_iter().try_fold(bound(input)?, rebuilt)?, width));
+        return Ok(if has_python { Arc::new(PythonTaskExec(plan)) } else { plan });
     }
 
+    let has_python = calls_python(&plan);
+    let plan = bound_operator(plan)?;
+    Ok(if has_python { Arc::new(PythonTaskExec(plan)) } else { plan })
+}
+
+/// Bounds an operator other than a projection or filter, and its inputs.
+fn bound_operator(plan: Plan) -> DataFusionResult<Plan> {
     let is_join = plan.is::<HashJoinExec>() || plan.is::<NestedLoopJoinExec>();
     // A file that is opened before the build side is complete would miss the join's dynamic filter.
     let is_sampled = is_join && !plan.children()[1].exists(|node| Ok(parquet_scan(node).is_some()))?;

@@ -21,6 +21,7 @@ use datafusion::physical_planner::{DefaultPhysicalPlanner, ExtensionPlanner, Phy
 
 use super::concatenate::ConcatenateExec;
 use super::observe::MetricsPlanner;
+use super::python::PythonMapPlanner;
 use super::sort::sorted;
 use crate::streaming::WatermarkPlanner;
 
@@ -133,6 +134,7 @@ impl QueryPlanner for Planner {
             Arc::new(LayoutPlanner),
             Arc::new(WatermarkPlanner),
             Arc::new(MetricsPlanner),
+            Arc::new(PythonMapPlanner),
         ]);
         let plan = &crate::optimizer::lowered(plan.clone())?;
         super::batch_size::bound_batches(planner.create_physical_plan(plan, session).await?, session).await

@@ -21,6 +21,7 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, Partitioning, replace_children_if_necessary};
 
 use super::concatenate::ConcatenateExec;
+use super::python::PythonMapExec;
 use super::steps::{StepsExec, is_step, split_steps};
 use crate::physical::per_partition::PerPartitionExec;
 use crate::workarounds::names;
@@ -88,7 +89,9 @@ impl KeepSorts {
         let below = match plan.downcast_ref::<AggregateExec>() {
             Some(aggregate) => is_ordered(aggregate),
             None if plan.is::<HashJoinExec>() || plan.is::<CrossJoinExec>() || plan.is::<NestedLoopJoinExec>() => false,
-            None => order_matters || is_limit(plan.as_ref()) || plan.is::<PerPartitionExec>(),
+            None => {
+                order_matters || is_limit(plan.as_ref()) || plan.is::<PerPartitionExec>() || plan.is::<PythonMapExec>()
+            }
         };
 
         // This is the ordering requirement of the whole query, which needs no second one.

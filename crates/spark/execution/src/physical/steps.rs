@@ -6,6 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use andiron_functions::result_limit::with_result_limit;
+use andiron_python::Task;
 use andiron_values::limits::{RESULT_BYTES_SLICED, RESULT_SLICES};
 use arrow::array::{RecordBatch, RecordBatchOptions};
 use arrow::compute::filter_record_batch;
@@ -96,6 +97,8 @@ struct Evaluation {
     pending: Vec<(usize, RecordBatch)>,
     /// The limit for a function's result when there is only one row.
     row_bytes_max: usize,
+    /// The task of the steps' Python functions, which another thread may evaluate.
+    task: Option<Arc<Task>>,
 }
 
 impl Iterator for Evaluation {
@@ -111,7 +114,11 @@ impl Iterator for Evaluation {
             let Some(step) = self.steps.get(index) else { return Some(Ok(batch)) };
 
             let limit = if rows > 1 { RESULT_BYTES_SLICED.min(self.row_bytes_max) } else { self.row_bytes_max };
-            match with_result_limit(limit, || step.apply(&batch)) {
+            let apply = || match &self.task {
+                Some(task) => task.enter(|| step.apply(&batch)),
+                None => step.apply(&batch),
+            };
+            match with_result_limit(limit, apply) {
                 (_, true) if rows > 1 => {
                     let length = rows.div_ceil(RESULT_SLICES);
                     let slices = (0..rows).step_by(length).map(|from| batch.slice(from, length.min(rows - from)));
@@ -242,7 +249,13 @@ impl ExecutionPlan for StepsExec {
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DataFusionResult<SendableRecordBatchStream> {
         let input = self.input.execute(partition, Arc::clone(&context))?;
         let (steps, row_bytes_max) = (Arc::clone(&self.steps), pool_bytes(context.memory_pool().as_ref()));
-        let evaluate = move |batch| Evaluation { steps: Arc::clone(&steps), pending: vec![(0, batch)], row_bytes_max };
+        let task = Task::current();
+        let evaluate = move |batch| Evaluation {
+            steps: Arc::clone(&steps),
+            pending: vec![(0, batch)],
+            row_bytes_max,
+            task: task.clone(),
+        };
 
         let rows = if self.width > 1 {
             self.in_parallel(input, evaluate)

@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 
 use andiron_plan::spec::{DataType as SparkType, PythonUdf};
-use andiron_python::PythonSpec;
+use andiron_python::{Mode, PythonSpec};
 use andiron_values::Options;
 use andiron_values::datetime::Zone;
 use arrow::datatypes::Field;
@@ -71,7 +71,7 @@ fn bound_calls_are_rebuilt_from_their_arguments() {
             corrupt_record_column: None,
         },
         KernelSpec::ToFramedJson { options: framed, values: integers(&["x"]) },
-        KernelSpec::Python(PythonSpec::new(&udf, vec![None], "UTC".to_owned()).unwrap()),
+        KernelSpec::Python(PythonSpec::new(&udf, Mode::Scalar, &[], &Default::default()).unwrap()),
     ];
     specs.into_iter().map(bound).for_each(assert_round_trip);
 }

@@ -71,6 +71,8 @@ pub struct BoundCall {
     pub binding: Arc<Binding>,
     kernel: Arc<dyn BoundKernel>,
     returns: DataType,
+    /// The kernel again, if it calls Python.
+    pub python: Option<Arc<PythonFunction>>,
 }
 
 impl BoundCall {
@@ -81,6 +83,7 @@ impl BoundCall {
     pub fn bind(binding: Binding, clients: &RegistryClients, user_code: &UserCode) -> Result<Self, SparkError> {
         let Binding { spec, latest_version } = binding;
         let mut binder = Binder::new(clients, latest_version);
+        let mut python = None;
         let (kernel, returns) = match &spec {
             KernelSpec::FromAvro { schema, options } => binder.avro_reader(schema, options)?,
             KernelSpec::ToAvro { schema, options, values, nullable } => {
@@ -97,14 +100,13 @@ impl BoundCall {
             }
             KernelSpec::ToFramedJson { options, values } => binder.json_framer(options, values)?,
             KernelSpec::Python(spec) => {
-                let function = PythonFunction::new(spec.clone(), user_code)?;
-                let returns = function.returns().clone();
-                (Arc::new(function) as _, returns)
+                let function = python.insert(Arc::new(PythonFunction::new(spec.clone(), user_code)?));
+                (Arc::clone(function) as _, function.returns().clone())
             }
         };
 
         let binding = Arc::new(Binding { spec, latest_version: binder.latest_version() });
-        Ok(Self { binding, kernel, returns })
+        Ok(Self { binding, kernel, returns, python })
     }
 
     pub fn kernel(&self) -> &dyn BoundKernel {
@@ -118,7 +120,7 @@ impl BoundCall {
     /// Prunes the call's struct result to the wanted fields. Returns `None` if nothing can be pruned.
     pub fn with_fields(&self, wanted: &dyn Fn(&str) -> bool) -> Option<Self> {
         let (kernel, returns) = self.kernel.with_fields(wanted)?;
-        Some(Self { binding: Arc::clone(&self.binding), kernel, returns })
+        Some(Self { kernel, returns, ..self.clone() })
     }
 
     pub fn into_expr(self, args: Vec<Expr>) -> Expr {

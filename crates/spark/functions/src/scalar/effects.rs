@@ -70,6 +70,7 @@ pub struct Effects {
     pub(crate) determinism: Determinism,
     /// Parses records or calls Python, and so must be evaluated once per row.
     pub(crate) is_expensive: bool,
+    pub calls_python: bool,
 }
 
 impl Effects {
@@ -113,6 +114,7 @@ impl Effects {
             failure: self.failure.max(other.failure),
             determinism: self.determinism.max(other.determinism),
             is_expensive: self.is_expensive || other.is_expensive,
+            calls_python: self.calls_python || other.calls_python,
         }
     }
 }
@@ -159,8 +161,15 @@ fn call_effects(call: &ScalarFunction) -> Effects {
         Some(ScalarKernel::FromJson(reader, _)) if reader.is_permissive() => expensive(Failure::Never),
         Some(ScalarKernel::FromJson(..) | ScalarKernel::Csv(_)) => expensive(Failure::Common),
         Some(ScalarKernel::ToJson(_) | ScalarKernel::CastForInsert(..)) => failing(Failure::Rare),
-        Some(ScalarKernel::Bound(call)) if call.kernel().is_deterministic() => expensive(Failure::Common),
-        Some(ScalarKernel::Bound(_)) => Effects { determinism: Determinism::Stateful, ..expensive(Failure::Common) },
+        Some(ScalarKernel::Bound(call)) => Effects {
+            determinism: if call.kernel().is_deterministic() {
+                Determinism::Deterministic
+            } else {
+                Determinism::Stateful
+            },
+            calls_python: call.python.is_some(),
+            ..expensive(Failure::Common)
+        },
         Some(ScalarKernel::Lambda(call)) => {
             let checks_results = matches!(call.kind, Kind::TransformKeys | Kind::ArraySort);
             let bodies = Effects::of_all(call.lambdas.iter().map(|lambda| &lambda.body));

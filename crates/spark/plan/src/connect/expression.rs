@@ -263,12 +263,19 @@ impl Lower<'_> {
     }
 
     fn subquery(&mut self, subquery: &proto::SubqueryExpression) -> Result<Expr, PlanError> {
-        let proto::SubqueryExpression { plan_id, subquery_type, table_arg_options: _, in_subquery_values } = subquery;
+        let proto::SubqueryExpression { plan_id, subquery_type, table_arg_options, in_subquery_values } = subquery;
         let kind = match SubqueryType::try_from(*subquery_type) {
             Ok(SubqueryType::Scalar) => SubqueryKind::Scalar,
             Ok(SubqueryType::Exists) => SubqueryKind::Exists { negated: false },
             Ok(SubqueryType::In) => SubqueryKind::In { values: self.expressions(in_subquery_values)?, negated: false },
-            Ok(SubqueryType::TableArg) => SubqueryKind::TableArgument,
+            Ok(SubqueryType::TableArg) => SubqueryKind::TableArgument(match table_arg_options {
+                Some(options) => crate::spec::TablePartitioning {
+                    partition_by: self.expressions(&options.partition_spec)?,
+                    order_by: self.sort_orders(&options.order_spec)?,
+                    is_single_partition: options.with_single_partition.unwrap_or(false),
+                },
+                None => crate::spec::TablePartitioning::default(),
+            }),
             _ => return Err(PlanError::invalid("a subquery of an unknown kind")),
         };
         Ok(Expr::Subquery { kind, query: SubqueryRef::PlanId(*plan_id) })

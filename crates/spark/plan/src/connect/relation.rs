@@ -79,6 +79,7 @@ impl Lower<'_> {
             RelType::Parse(m) => self.parse(m)?,
             RelType::MapPartitions(m) => self.map_partitions(m)?,
             RelType::GroupMap(m) => self.group_map(m)?,
+            RelType::CoGroupMap(m) => self.co_group_map(m)?,
             RelType::WithRelations(m) => self.with_relations(m)?,
             RelType::UnresolvedTableValuedFunction(m) => self.unresolved_table_valued_function(m)?,
             RelType::FillNa(m) => self.fill_na(m)?,
@@ -98,7 +99,6 @@ impl Lower<'_> {
                 RelationNode::Extension(Extension { type_url: any.type_url.clone(), value: any.value.clone().into() })
             }
 
-            RelType::CoGroupMap(_) => return other("CoGroupMap"),
             RelType::ApplyInPandasWithState(_) => return other("ApplyInPandasWithState"),
             RelType::CommonInlineUserDefinedDataSource(_) => return other("CommonInlineUserDefinedDataSource"),
             RelType::AsOfJoin(_) => return other("AsOfJoin"),

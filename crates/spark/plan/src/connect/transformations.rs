@@ -256,6 +256,26 @@ impl Lower<'_> {
         })
     }
 
+    pub(super) fn co_group_map(&mut self, message: &proto::CoGroupMap) -> Result<RelationNode, PlanError> {
+        // Only functions in Scala have sorting expressions.
+        let proto::CoGroupMap {
+            input,
+            input_grouping_expressions,
+            other,
+            other_grouping_expressions,
+            func,
+            input_sorting_expressions: _,
+            other_sorting_expressions: _,
+        } = message;
+        Ok(RelationNode::CoGroupMap {
+            sides: [
+                (self.input(input)?, self.expressions(input_grouping_expressions)?),
+                (self.input(other)?, self.expressions(other_grouping_expressions)?),
+            ],
+            function: self.python_udf(required(func.as_ref(), "a function")?)?,
+        })
+    }
+
     pub(super) fn with_relations(&mut self, message: &proto::WithRelations) -> Result<RelationNode, PlanError> {
         let proto::WithRelations { root, references } = message;
         let root = self.input(root)?;

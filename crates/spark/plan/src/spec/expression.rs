@@ -102,7 +102,15 @@ pub enum SubqueryKind {
         negated: bool,
     },
     /// A table argument of a function.
-    TableArgument,
+    TableArgument(TablePartitioning),
+}
+
+/// How the rows of a table argument are divided among the instances of a table function.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct TablePartitioning {
+    pub partition_by: Vec<Expr>,
+    pub order_by: Vec<SortOrder>,
+    pub is_single_partition: bool,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -199,6 +207,12 @@ impl PythonUdf {
     #[must_use]
     pub fn is_table_function(&self) -> bool {
         (300..=302).contains(&self.eval_type)
+    }
+
+    /// Whether it reduces the series or arrays of a group to a value.
+    #[must_use]
+    pub fn is_aggregate(&self) -> bool {
+        matches!(self.eval_type, 202 | 217 | 252 | 254)
     }
 }
 

@@ -49,6 +49,7 @@ impl RelationNode {
     pub fn expressions(&self) -> Vec<&Expr> {
         match self {
             Self::Project { expressions, .. } | Self::Drop { columns: expressions, .. } => expressions.iter().collect(),
+            Self::GroupMap { grouping, .. } => grouping.iter().collect(),
             Self::Filter { condition: expr, .. } | Self::LateralView { generator: expr, .. } => vec![expr],
             Self::Sort { order, .. } => order.iter().map(|order| &order.child).collect(),
             Self::WithColumns { columns, .. } => columns.iter().map(|column| &column.expr).collect(),
@@ -102,6 +103,7 @@ impl RelationNode {
             Self::Parse { .. } => "Parse",
             Self::MapPartitions { .. } => "MapPartitions",
             Self::GroupMap { .. } => "GroupMap",
+            Self::CoGroupMap { .. } => "CoGroupMap",
             Self::FillNa { .. } => "NAFill",
             Self::DropNa { .. } => "NADrop",
             Self::ReplaceNa { .. } => "NAReplace",

@@ -275,10 +275,16 @@ pub enum RelationNode {
         /// Whether all partitions must run at the same time.
         is_barrier: bool,
     },
-    /// `applyInPandas`.
+    /// `applyInPandas` and `applyInArrow`.
     GroupMap {
         input: Box<Relation>,
         grouping: Vec<Expr>,
+        function: PythonUdf,
+    },
+    /// The same after `cogroup`.
+    CoGroupMap {
+        /// Two relations, each with its grouping expressions.
+        sides: [(Box<Relation>, Vec<Expr>); 2],
         function: PythonUdf,
     },
     FillNa {

@@ -64,7 +64,7 @@ fn show(expr: &Expr) -> String {
                 SubqueryKind::Scalar => "scalar".to_owned(),
                 SubqueryKind::Exists { negated } => format!("exists {negated}"),
                 SubqueryKind::In { values, negated } => format!("{} in {negated}", list(values)),
-                SubqueryKind::TableArgument => "table".to_owned(),
+                SubqueryKind::TableArgument(_) => "table".to_owned(),
             };
             format!("{kind} [{}]", tree(query))
         }

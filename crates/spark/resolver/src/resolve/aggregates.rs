@@ -134,6 +134,7 @@ pub(crate) fn has_aggregate(expr: &spec::Expr) -> bool {
     use spec::Expr as E;
     match expr {
         E::Function(f) if is_aggregate(&f.name) => true,
+        E::PythonUdf(udf) if udf.is_aggregate() => true,
         E::Window(window) => {
             parts(&window.function).into_iter().any(has_aggregate) || parts(expr).into_iter().skip(1).any(has_aggregate)
         }

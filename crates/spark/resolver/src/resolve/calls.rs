@@ -120,6 +120,9 @@ impl Scope<'_> {
     pub(crate) fn function(&self, call: &Function, call_expr: &spec::Expr) -> Result<Typed, SparkError> {
         let lower = call.name.to_lowercase();
         if let Some(udf) = self.session.user_code().function(&lower) {
+            if call.is_distinct || call.filter.is_some() {
+                return Err(super::aggregates::unsupported_syntax(&call.name, "DISTINCT or FILTER"));
+            }
             return self.python_call(&udf, &call.arguments);
         }
 

@@ -2,6 +2,7 @@
 
 use andiron_execution::Resolved;
 use andiron_execution::column_ids::ColumnIds;
+use andiron_execution::plans::projected;
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::{Nulls, element_of, has_nullable_values, list_of};
 use andiron_plan::spec::{self, Function};
@@ -11,7 +12,6 @@ use datafusion::common::{Column, ScalarValue, UnnestOptions};
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 
 use super::coerce::{sql_name, tightest};
-use super::hidden::projected;
 use super::names::pretty;
 use super::operands::{check_arity, mismatch};
 use super::project::Item;
@@ -96,7 +96,7 @@ fn posexplode(scope: &Scope<'_>, args: Vec<Typed>, sql: &str) -> Result<Generate
     Ok(Generated { list, columns, are_fields: true })
 }
 
-fn inline(scope: &Scope<'_>, mut args: Vec<Typed>, sql: &str) -> Result<Generated, SparkError> {
+pub(super) fn inline(scope: &Scope<'_>, mut args: Vec<Typed>, sql: &str) -> Result<Generated, SparkError> {
     if let DataType::List(element) = &args[0].data_type
         && let DataType::Struct(fields) = element.data_type()
     {

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use andiron_execution::Resolved;
+use andiron_execution::plans::projected;
 use andiron_execution::resolved::OutputColumn;
 use andiron_execution::streaming::{
     Deduplicate, SessionAggregate, is_session_window, plan_of, row_count, with_column_names,
@@ -14,7 +15,6 @@ use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::{Aggregate, Distinct, Expr, Filter, GroupingSet, LogicalPlan, LogicalPlanBuilder, lit};
 
 use super::aggregates::{has_aggregate, is_aggregate};
-use super::hidden::projected;
 use super::names::pretty;
 use super::project::Item;
 use super::scope::{Aggregates, Scope, Typed, column};
@@ -39,6 +39,7 @@ impl Resolver<'_> {
     }
 
     pub(super) fn aggregate(&self, input: Resolved, aggregate: &spec::Aggregate) -> Result<Resolved, SparkError> {
+        self.check_python_aggregates(&input, aggregate)?;
         self.with_laterals(input, &aggregate.aggregates, true, |input, list| {
             self.with_generators(input, list, |input, list| {
                 self.aggregate_list(input, &spec::Aggregate { aggregates: list.to_vec(), ..aggregate.clone() })

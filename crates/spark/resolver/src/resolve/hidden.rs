@@ -2,16 +2,16 @@
 //! sides of a join with USING and, for a filter or a sort, the columns that a projection below has dropped.
 
 use std::collections::HashSet;
-use std::sync::Arc;
 
 use andiron_execution::Resolved;
 use andiron_execution::column_ids::ColumnIds;
+use andiron_execution::plans::projected;
 use andiron_execution::resolved::OutputColumn;
 use andiron_execution::streaming::aggregate_of;
 use andiron_functions::scalar::effects::{Effects, has_subquery};
 use andiron_plan::spec::{self, RelationNode as Node};
 use andiron_values::SparkError;
-use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
+use datafusion::logical_expr::{Expr, LogicalPlan};
 
 use super::Resolver;
 use super::scope::{HIDDEN, column, is_visible};
@@ -140,10 +140,6 @@ pub(super) fn propagate_column(
         exprs.push(column(name));
     }
     Ok(Some(plan.with_new_exprs(exprs, inputs)?).filter(|plan| plan.schema().has_column_with_unqualified_name(name)))
-}
-
-pub(super) fn projected(plan: LogicalPlan, exprs: impl IntoIterator<Item = Expr>) -> Result<LogicalPlan, SparkError> {
-    Ok(LogicalPlan::Projection(Projection::try_new(exprs.into_iter().collect(), Arc::new(plan))?))
 }
 
 /// Computes the expressions that are not pure in a projection, and replaces them with its columns. Sorts and windows

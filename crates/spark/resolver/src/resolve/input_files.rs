@@ -4,6 +4,7 @@
 use andiron_connectors::connector::{Connectors, FileProperty};
 use andiron_execution::Resolved;
 use andiron_execution::column_ids::ColumnIds;
+use andiron_execution::plans::projected;
 use andiron_functions::scalar::conditional::coalesce;
 use andiron_plan::spec;
 use andiron_values::SparkError;
@@ -13,7 +14,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
 use super::Resolver;
-use super::hidden::{projected, propagate_column};
+use super::hidden::propagate_column;
 use super::project::Item;
 use super::scope::{HIDDEN, Scope, Typed, column};
 use super::walk::parts;

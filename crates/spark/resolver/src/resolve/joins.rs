@@ -1,49 +1,24 @@
 //! Joins.
 
-use std::sync::Arc;
-
 use andiron_execution::Resolved;
+use andiron_execution::decorrelate::dependent_join;
+use andiron_execution::plans::joined;
 use andiron_execution::resolved::OutputColumn;
 use andiron_execution::streaming::with_column_names;
 use andiron_plan::spec::{self, JoinCriteria, JoinKind, RelationNode as Node};
 use andiron_values::SparkError;
 use arrow::datatypes::DataType;
-use datafusion::common::NullEquality;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
-use datafusion::logical_expr::{Expr, Join, JoinConstraint, JoinType, LogicalPlan, LogicalPlanBuilder, Operator, lit};
+use datafusion::logical_expr::{Expr, JoinType, LogicalPlanBuilder, Operator};
 
 use super::coerce::sql_name;
 use super::hidden::{Hidden, trimmed};
 use super::project::Item;
 use super::scope::{column, is_visible};
-use super::{Names, Resolver, decorrelate, pretty};
+use super::{Names, Resolver, pretty};
 
 /// The left and the right column for one name in USING.
 type KeyPair = [OutputColumn; 2];
-
-/// Builds a join from a condition. The optimizer extracts the equi-join keys.
-pub(super) fn joined(
-    left: LogicalPlan,
-    right: LogicalPlan,
-    kind: JoinType,
-    condition: Option<Expr>,
-) -> Result<LogicalPlan, SparkError> {
-    let condition = condition.or_else(|| (kind != JoinType::Inner).then(|| lit(true)));
-    let (left, right, nulls) = (Arc::new(left), Arc::new(right), NullEquality::NullEqualsNothing);
-    Ok(LogicalPlan::Join(Join::try_new(left, right, Vec::new(), condition, kind, JoinConstraint::On, nulls, false)?))
-}
-
-/// The condition that the columns of each pair are equal or both null.
-pub(super) fn not_distinct(
-    left: impl IntoIterator<Item = Expr>,
-    right: impl IntoIterator<Item = Expr>,
-) -> Option<Expr> {
-    conjunction(
-        left.into_iter()
-            .zip(right)
-            .map(|(a, b)| datafusion::logical_expr::binary_expr(a, Operator::IsNotDistinctFrom, b)),
-    )
-}
 
 impl Resolver<'_> {
     pub(super) async fn join(
@@ -88,9 +63,7 @@ impl Resolver<'_> {
             true if left.is_streaming() && !right.plan.all_out_ref_exprs().is_empty() => {
                 return Err(SparkError::unsupported("a lateral subquery that refers to a stream"));
             }
-            true => {
-                decorrelate::dependent_join(&self.ids, left.plan.clone(), &left.plan, &right.plan, kind, condition)?
-            }
+            true => dependent_join(&self.ids, left.plan.clone(), &left.plan, &right.plan, kind, condition)?,
             false => with_column_names(joined(left.plan, right.plan, kind, condition)?, &both.columns),
         };
 

@@ -115,8 +115,12 @@ fn with_lateral_references(expr: &spec::Expr, is_column: &dyn Fn(&[String]) -> b
 
 impl Resolver<'_> {
     pub(super) fn project(&self, input: Resolved, expressions: &[spec::Expr]) -> Result<Resolved, SparkError> {
-        let is_grouped = expressions.iter().any(super::aggregates::has_aggregate);
+        let is_grouped = self.is_grouped(expressions);
         self.with_laterals(input, expressions, is_grouped, |input, list| self.project_list(input, list))
+    }
+
+    fn is_grouped(&self, list: &[spec::Expr]) -> bool {
+        list.iter().any(|e| super::aggregates::has_aggregate(e) || super::python::has_python_aggregate(self.session, e))
     }
 
     /// Resolves a select list with lateral column aliases: an element may refer to an earlier alias, unless an input
@@ -180,7 +184,7 @@ impl Resolver<'_> {
     }
 
     fn project_list(&self, input: Resolved, expressions: &[spec::Expr]) -> Result<Resolved, SparkError> {
-        if expressions.iter().any(super::aggregates::has_aggregate) {
+        if self.is_grouped(expressions) {
             return self.aggregate_all(input, expressions);
         }
         let (input, windowed) = self.windowed(input, [expressions])?;

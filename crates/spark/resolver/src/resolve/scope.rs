@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use andiron_execution::column_ids::ColumnIds;
+pub(crate) use andiron_execution::plans::column;
 use andiron_execution::resolved::OutputColumn;
 use andiron_functions::scalar::cast::CastRules;
 use andiron_functions::scalar::kernels::KernelId;
@@ -11,7 +12,7 @@ use andiron_functions::scalar::table::{Nulls, list_of};
 use andiron_functions::scalar::words::distance;
 use andiron_values::SparkError;
 use arrow::datatypes::{DataType, Field, Fields};
-use datafusion::common::{Column, DFSchema, ScalarValue};
+use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::logical_expr::{Expr, ExprSchemable};
 use parking_lot::Mutex;
 
@@ -25,11 +26,6 @@ pub(crate) const HIDDEN: &str = "\u{1}";
 /// Whether a column is not hidden.
 pub(crate) fn is_visible(column: &OutputColumn) -> bool {
     !column.qualifiers.iter().any(|q| q == HIDDEN)
-}
-
-/// A column of a plan by its internal name.
-pub(crate) fn column(internal: &str) -> Expr {
-    Expr::Column(Column::new_unqualified(internal))
 }
 
 /// An expression with its type.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use andiron_execution::Resolved;
 use andiron_execution::column_ids::ColumnIds;
 use andiron_execution::physical::{MemoryTable, execute_in_order};
+use andiron_execution::plans::{joined, not_distinct, numbered, projected};
 use andiron_execution::resolved::OutputColumn;
 use andiron_execution::streaming::with_column_names;
 use andiron_functions::scalar::conditional::coalesce;
@@ -19,11 +20,9 @@ use futures::TryStreamExt;
 
 use super::Resolver;
 use super::coerce::sql_name;
-use super::hidden::{projected, trimmed};
-use super::joins::{joined, not_distinct};
+use super::hidden::trimmed;
 use super::project::Item;
 use super::scope::{Scope, Typed, column};
-use super::windows::numbered;
 
 impl Resolver<'_> {
     pub(super) fn set_operation(

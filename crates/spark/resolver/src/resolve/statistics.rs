@@ -1,6 +1,7 @@
 //! `describe`, `summary` and the `DataFrame.stat` functions, built from aggregates.
 
 use andiron_execution::Resolved;
+use andiron_execution::plans::joined;
 use andiron_plan::spec::{self, Expr as E, Literal, Statistic};
 use andiron_plan::sql;
 use andiron_values::SparkError;
@@ -118,7 +119,7 @@ impl Resolver<'_> {
                 sql::expression(&format!("(collect_set(struct(item)) FILTER (WHERE share >= {support:e})).item"))?;
             let frequent =
                 self.project(self.aggregate(input.clone(), &counts)?, &[items.alias(format!("{name}_freqItems"))])?;
-            all.plan = super::joins::joined(all.plan, frequent.plan, datafusion::logical_expr::JoinType::Inner, None)?;
+            all.plan = joined(all.plan, frequent.plan, datafusion::logical_expr::JoinType::Inner, None)?;
             all.columns.extend(frequent.columns);
         }
         Ok(all)

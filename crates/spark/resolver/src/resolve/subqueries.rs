@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use andiron_execution::Resolved;
 use andiron_execution::column_ids::ColumnIds;
+use andiron_execution::decorrelate::dependent_join;
+use andiron_execution::plans::projected;
 use andiron_execution::resolved::OutputColumn;
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::Nulls;
@@ -19,8 +21,6 @@ use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{Aggregate, Expr, Filter, JoinType, LogicalPlan, Subquery, lit, when};
 
 use super::coerce::sql_name;
-use super::decorrelate::dependent_join;
-use super::hidden::projected;
 use super::names::pretty;
 use super::operands::mismatch;
 use super::scope::{Scope, Typed, column};
@@ -200,17 +200,20 @@ impl Resolver<'_> {
         for expr in found {
             let spec::Expr::Subquery { query, .. } = expr else { continue };
             let inner = self.subquery_resolver(over)?;
-            let relation = match query {
-                SubqueryRef::Relation(relation) => relation.as_ref(),
-                SubqueryRef::PlanId(id) => {
-                    let known = names.references.iter().find(|r| r.plan_id == Some(*id));
-                    known.ok_or_else(|| SparkError::internal(format!("no relation {id} for a subquery")))?
-                }
-            };
-            let resolved = inner.relation(relation, names, depth + 1).await?;
+            let resolved = inner.relation(relation_of(query, names)?, names, depth + 1).await?;
             self.known.lock().push((expr.clone(), resolved));
         }
         Ok(())
+    }
+}
+
+pub(super) fn relation_of<'r>(query: &'r SubqueryRef, names: &'r Names) -> Result<&'r spec::Relation, SparkError> {
+    match query {
+        SubqueryRef::Relation(relation) => Ok(relation),
+        SubqueryRef::PlanId(id) => {
+            let known = names.references.iter().find(|r| r.plan_id == Some(*id));
+            known.ok_or_else(|| SparkError::internal(format!("no relation {id} for a subquery")))
+        }
     }
 }
 
@@ -249,7 +252,7 @@ impl Scope<'_> {
                 expr: self.in_subquery(values, &query, *negated, &pretty(expr))?,
                 data_type: DataType::Boolean,
             }),
-            SubqueryKind::TableArgument => Err(SparkError::unsupported("a table as an argument")),
+            SubqueryKind::TableArgument(_) => Err(SparkError::unsupported("a table as an argument")),
         }
     }
 

@@ -3,6 +3,7 @@
 //! column too.
 
 use andiron_execution::Resolved;
+use andiron_execution::plans::projected;
 use andiron_execution::streaming::SESSION_WINDOW;
 use andiron_functions::scalar::calendar;
 use andiron_functions::scalar::kernels::KernelId;
@@ -13,7 +14,6 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
 use super::Resolver;
-use super::hidden::projected;
 use super::names::pretty;
 use super::project::Item;
 use super::scope::{HIDDEN, Scope, Typed, column};

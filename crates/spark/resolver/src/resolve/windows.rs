@@ -7,11 +7,13 @@ use andiron_functions::aggregates::sliding::Sliding;
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::Nulls;
 use andiron_plan::spec::{self, FrameBound};
+use andiron_python::Mode;
 use andiron_values::datetime::SECOND_US;
 use andiron_values::{Exception, SparkError};
 use arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::functions_aggregate::min_max;
 use datafusion::functions_window::{cume_dist, lead_lag, nth_value, ntile, rank, row_number};
 use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment, Sort, WindowFunction};
 use datafusion::logical_expr::{
@@ -182,6 +184,9 @@ impl Scope<'_> {
             let message = format!("Expression \"{sql}\" not supported within a window function.");
             SparkError::analysis("UNSUPPORTED_EXPR_FOR_WINDOW", "42P20", message)
         };
+        if let Some(udf) = super::python::as_aggregate(self.session, &window.function) {
+            return self.python_over(&udf, window);
+        }
         let spec::Expr::Function(call) = &window.function else { return Err(unsupported()) };
 
         if is_aggregate(&call.name) {
@@ -204,6 +209,35 @@ impl Scope<'_> {
 
         let args = call.arguments.iter().map(|a| self.expr(a)).collect::<Result<_, _>>()?;
         build(&WindowCall { scope: self, window, args, ignore_nulls: call.ignore_nulls, sql })
+    }
+
+    /// A Python aggregate over a window. It gets each partition of the window, and the bounds of each row's frame.
+    fn python_over(&self, udf: &spec::PythonUdf, window: &spec::Window) -> Built {
+        let keys = window.partition_by.iter().map(|key| self.expr(key)).collect::<Result<_, _>>()?;
+        let mut values = self.python_arguments(udf, &udf.arguments)?;
+        let has_bounds = match &window.frame {
+            Some(frame) => [&frame.lower, &frame.upper] != [&FrameBound::Unbounded; 2],
+            None => !window.order_by.is_empty(),
+        };
+        if !has_bounds {
+            let order = window.order_by.iter().map(|order| self.sort(order)).collect::<Result<_, _>>()?;
+            return self.python_value(udf, Mode::Window { has_bounds }, Some((keys, order)), values);
+        }
+
+        let whole = spec::Window { frame: None, ..window.clone() };
+        let number = self.over(WindowFunction::new(row_number::row_number_udwf(), Vec::new()), &whole)?.expr;
+        let order = vec![number.clone().sort(true, true)];
+        for function in [min_max::max_udaf(), min_max::min_udaf()] {
+            let mut bound = self.over(WindowFunction::new(function, vec![number.clone()]), window)?;
+            // Rows that are equal in the window's order must stay as they were numbered.
+            if let Expr::WindowFunction(call) = &mut bound.expr
+                && window.frame.as_ref().is_some_and(|frame| frame.is_rows)
+            {
+                call.params.order_by.clone_from(&order);
+            }
+            values.insert(0, super::python::passed("bound".to_owned(), bound)?);
+        }
+        self.python_value(udf, Mode::Window { has_bounds }, Some((keys, order)), values)
     }
 
     /// The zero-based position of each row, for `zipWithIndex`.
@@ -366,15 +400,17 @@ impl Scope<'_> {
     }
 }
 
-/// Computes the window functions of the expressions above a plan, and replaces them with their columns.
+/// Computes the window functions of the expressions above a plan, and replaces them with their columns. Then
+/// does the same for the Python functions that need an operator.
 pub(super) fn computed<'e>(
     ids: &ColumnIds,
     mut plan: LogicalPlan,
     exprs: impl Iterator<Item = &'e mut Expr>,
 ) -> Result<LogicalPlan, SparkError> {
     let mut calls: Vec<(WindowFunction, String)> = Vec::new();
-    for expr in exprs {
-        let replaced = std::mem::take(expr).transform_up(|part| {
+    let mut exprs: Vec<_> = exprs.collect();
+    for expr in &mut exprs {
+        let replaced = std::mem::take(*expr).transform_up(|part| {
             let Expr::WindowFunction(call) = part else { return Ok(Transformed::no(part)) };
             let index = calls.iter().position(|(known, _)| *known == *call).unwrap_or(calls.len());
             if index == calls.len() {
@@ -382,7 +418,7 @@ pub(super) fn computed<'e>(
             }
             Ok(Transformed::yes(column(&calls[index].1)))
         });
-        *expr = replaced?.data;
+        **expr = replaced?.data;
     }
 
     // A node has one partitioning and order, and its functions cannot use each other's results.
@@ -408,17 +444,5 @@ pub(super) fn computed<'e>(
         let node = node.into_iter().map(with_keys).collect();
         plan = LogicalPlan::Window(Window::try_new(node, Arc::new(plan))?);
     }
-    Ok(plan)
-}
-
-/// Adds a column that numbers the rows of each partition from 1.
-pub(super) fn numbered(
-    plan: LogicalPlan,
-    partition_by: Vec<Expr>,
-    order_by: Vec<Sort>,
-    name: &str,
-) -> Result<LogicalPlan, SparkError> {
-    let mut function = WindowFunction::new(row_number::row_number_udwf(), Vec::new());
-    (function.params.partition_by, function.params.order_by) = (partition_by, order_by);
-    Ok(LogicalPlan::Window(Window::try_new(vec![Expr::from(function).alias(name)], Arc::new(plan))?))
+    exprs.into_iter().try_fold(plan, |plan, expr| super::python::computed(ids, plan, expr))
 }

@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 
-use andiron_execution::column_ids::ColumnIds;
 use andiron_values::SparkError;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::logical_expr::utils::conjunction;
@@ -14,17 +13,17 @@ use datafusion::logical_expr::{
     lit, when,
 };
 
-use super::hidden::projected;
-use super::joins::{joined, not_distinct};
-use super::scope::column;
-use super::windows::numbered;
+use crate::column_ids::ColumnIds;
+use crate::physical::python::PythonMap;
+use crate::plans::{column, joined, not_distinct, numbered, projected};
+use crate::streaming::extension;
 
 /// A plan, and its columns that hold the values of the domain.
 type Keyed = (LogicalPlan, Vec<Expr>);
 
 /// Joins `left` with a `right` side that may refer to it. `outer` has the rows of `left`, and at least the columns that
 /// `right` refers to.
-pub(super) fn dependent_join(
+pub fn dependent_join(
     ids: &ColumnIds,
     left: LogicalPlan,
     outer: &LogicalPlan,
@@ -109,6 +108,9 @@ impl Domain<'_> {
                 plan.with_new_exprs(bound(&plan.expressions())?, vec![input])?
             }
             P::Unnest(_) => plan.with_new_exprs(Vec::new(), vec![input])?,
+            _ if extension(plan).is_some_and(PythonMap::is_by_row) => {
+                plan.with_new_exprs(plan.expressions(), vec![input])?
+            }
             P::Limit(node) => limited(self.ids, input, node, &keys)?,
             P::Aggregate(node) if !matches!(node.group_expr.as_slice(), [Expr::GroupingSet(_)]) => {
                 let groups = [node.group_expr.clone(), keys.clone()].concat();

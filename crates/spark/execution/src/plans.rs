@@ -1,0 +1,52 @@
+//! Builders of logical plans, for the resolver and for rewrites.
+
+use std::sync::Arc;
+
+use andiron_values::SparkError;
+use datafusion::common::{Column, NullEquality};
+use datafusion::functions_window::row_number;
+use datafusion::logical_expr::expr::{Sort, WindowFunction};
+use datafusion::logical_expr::utils::conjunction;
+use datafusion::logical_expr::{Expr, Join, JoinConstraint, JoinType, LogicalPlan, Operator, Projection, Window, lit};
+
+/// A column of a plan by its internal name.
+pub fn column(internal: &str) -> Expr {
+    Expr::Column(Column::new_unqualified(internal))
+}
+
+pub fn projected(plan: LogicalPlan, exprs: impl IntoIterator<Item = Expr>) -> Result<LogicalPlan, SparkError> {
+    Ok(LogicalPlan::Projection(Projection::try_new(exprs.into_iter().collect(), Arc::new(plan))?))
+}
+
+/// Builds a join from a condition. The optimizer extracts the equi-join keys.
+pub fn joined(
+    left: LogicalPlan,
+    right: LogicalPlan,
+    kind: JoinType,
+    condition: Option<Expr>,
+) -> Result<LogicalPlan, SparkError> {
+    let condition = condition.or_else(|| (kind != JoinType::Inner).then(|| lit(true)));
+    let (left, right, nulls) = (Arc::new(left), Arc::new(right), NullEquality::NullEqualsNothing);
+    Ok(LogicalPlan::Join(Join::try_new(left, right, Vec::new(), condition, kind, JoinConstraint::On, nulls, false)?))
+}
+
+/// The condition that the columns of each pair are equal or both null.
+pub fn not_distinct(left: impl IntoIterator<Item = Expr>, right: impl IntoIterator<Item = Expr>) -> Option<Expr> {
+    conjunction(
+        left.into_iter()
+            .zip(right)
+            .map(|(a, b)| datafusion::logical_expr::binary_expr(a, Operator::IsNotDistinctFrom, b)),
+    )
+}
+
+/// Adds a column that numbers the rows of each partition from 1.
+pub fn numbered(
+    plan: LogicalPlan,
+    partition_by: Vec<Expr>,
+    order_by: Vec<Sort>,
+    name: &str,
+) -> Result<LogicalPlan, SparkError> {
+    let mut function = WindowFunction::new(row_number::row_number_udwf(), Vec::new());
+    (function.params.partition_by, function.params.order_by) = (partition_by, order_by);
+    Ok(LogicalPlan::Window(Window::try_new(vec![Expr::from(function).alias(name)], Arc::new(plan))?))
+}

@@ -1,0 +1,83 @@
+"""Runs the server's requests one at a time, and gives each task its own functions and context."""
+
+from __future__ import annotations
+
+import faulthandler
+import importlib
+import json
+import os
+import sys
+import traceback
+from typing import IO, Any
+
+import pyarrow as pa
+import pyspark
+
+from andiron_worker import modes, tables
+from andiron_worker.call import Call
+from andiron_worker.channel import DONE, FAILED, Channel, Run
+from andiron_worker.function import Function
+
+MODES = {mode.__name__: mode for mode in (modes.scalar, modes.iterator, modes.aggregate, modes.window, modes.partitions, modes.groups,
+                                          modes.cogroups, modes.writer, tables.table, tables.analyze)}
+
+
+def serve(socket: IO[bytes]) -> None:
+    faulthandler.enable()
+    channel, task_id = Channel(socket), None
+    functions: dict[str, Function] = {}
+    while True:
+        task, call, command, schema = json.loads(channel.read()), channel.read(), channel.read(), channel.read()
+        try:
+            if task["id"] != task_id:
+                task_id, functions = task["id"], {}
+                begin_task(task)
+            if call:
+                functions[task["function"]] = Function(Call(**json.loads(call)), command, task["partition"])
+            run(functions[task["function"]], Run(channel, pa.ipc.open_stream(schema).schema))
+        except BaseException as error:
+            channel.write(FAILED, describe(error).encode(errors="backslashreplace"))
+        else:
+            channel.write(DONE)
+
+
+def run(function: Function, rows: Run) -> None:
+    add_paths(function.call.includes)
+    MODES[function.call.mode["name"]](function, rows)
+    rows.flush()
+
+
+def begin_task(task: dict[str, Any]) -> None:
+    pyspark.TaskContext._setTaskContext(None)
+    context = pyspark.TaskContext._getOrCreate()
+    context._partitionId, context._taskAttemptId = task["partition"], task["id"]
+    context._stageId, context._attemptNumber, context._cpus = 0, 0, 1
+    context._resources, context._localProperties = {}, {}
+    if task["files"] is not None:
+        use_files(task["files"])
+
+
+def use_files(folder: str) -> None:
+    """Makes the session's modules importable, and points `SparkFiles` to its other files."""
+    # The package `pyspark-client` lacks the class.
+    if hasattr(pyspark, "SparkFiles"):
+        pyspark.SparkFiles._root_directory, pyspark.SparkFiles._is_running_on_worker = os.path.join(folder, "files"), True
+
+    modules = os.path.join(folder, "pyfiles")
+    names = sorted(os.listdir(modules)) if os.path.isdir(modules) else []
+    add_paths([modules, *(os.path.join(modules, name) for name in names if name.endswith((".zip", ".egg")))])
+    importlib.invalidate_caches()
+
+
+def add_paths(paths: list[str]) -> None:
+    for path in paths:
+        if path not in sys.path:
+            sys.path.insert(1, path)
+
+
+def describe(error: BaseException) -> str:
+    """The traceback from the user's first frame on, or only the exception if it has none."""
+    frames, wrappers = error.__traceback__, ("andiron_worker", os.path.dirname(pyspark.__file__) + os.sep)
+    while frames is not None and frames.tb_frame.f_code.co_filename.startswith(wrappers):
+        frames = frames.tb_next
+    return "".join(traceback.format_exception(type(error), error, frames))

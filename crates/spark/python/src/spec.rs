@@ -1,0 +1,166 @@
+//! The description of a call of a Python function: plain data, which the worker reads as JSON.
+
+use std::collections::BTreeMap;
+
+use andiron_plan::spec::{DataType as SparkType, PythonUdf, StructField};
+use andiron_plan::types::to_json;
+use andiron_values::conf::Conf;
+use andiron_values::datetime::Zone;
+use andiron_values::{SparkError, types};
+use arrow::datatypes::DataType;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use bytes::Bytes;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// The prefixes of the settings that PySpark's worker reads.
+const WORKER_SETTINGS: [&str; 2] = ["spark.sql.execution.", "spark.sql.legacy.execution."];
+
+/// What the worker does with the rows that it is sent.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "name", rename_all = "snake_case")]
+pub enum Mode {
+    /// Computes a value for each row.
+    Scalar,
+    /// The same, by a function that iterates over the batches of a partition.
+    Iterator,
+    /// Computes a value for each row of its only column, which has the arguments of a group as an array of structs.
+    Aggregate,
+    /// Computes an aggregate for each row of a group. With `has_bounds`, the first two arguments are the numbers of the
+    /// first and the last row of the frame, from 1; otherwise the frame is the group.
+    Window { has_bounds: bool },
+    /// Computes an array of rows for each row. `analysis` is the pickled result of [`Self::Analyze`], in base64.
+    Table { table_argument: Option<usize>, analysis: Option<String> },
+    /// Calls `analyze` of a table function with one row, and returns its result as JSON.
+    Analyze { table_argument: Option<usize>, constants: Vec<bool> },
+    /// Replaces the rows of a partition.
+    Partitions,
+    /// Replaces the rows of each group. The arguments begin with the keys.
+    Groups { keys: usize },
+    /// The same for two relations. The keys are followed by a struct for each, which is null in the rows of the other.
+    Cogroups { keys: usize },
+    /// Passes the rows of a partition to the function of `writeStream.foreach`.
+    Writer { query_id: String, batch_id: i64 },
+}
+
+impl Mode {
+    /// Whether the call is an expression that cannot be evaluated batch by batch. An operator appends its value to the
+    /// rows.
+    pub fn appends_column(&self) -> bool {
+        matches!(self, Self::Iterator | Self::Window { .. } | Self::Table { .. })
+    }
+
+    /// Whether the function is called for a partition that has no rows.
+    pub fn runs_without_rows(&self) -> bool {
+        matches!(self, Self::Partitions | Self::Writer { .. })
+    }
+}
+
+/// Divides the rows into sorted groups by the leading columns of a call, which the function does not get.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Grouping {
+    pub keys: usize,
+    /// For each column after the keys: whether it ascends, and whether nulls come first.
+    pub order: Vec<(bool, bool)>,
+}
+
+/// A value that a function gets.
+#[derive(Debug, Clone)]
+pub struct Argument {
+    /// The name of its series or column.
+    pub name: String,
+    pub keyword: Option<String>,
+    pub data_type: SparkType,
+}
+
+/// A call of a Python function.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct PythonSpec {
+    pub(crate) call: Box<Call>,
+    /// The pickled function.
+    #[serde(serialize_with = "to_base64", deserialize_with = "from_base64")]
+    pub(crate) command: Bytes,
+    pub(crate) returns: DataType,
+    pub(crate) deterministic: bool,
+    /// The variables of `spark.executorEnv`.
+    pub(crate) environment: BTreeMap<String, String>,
+}
+
+/// The part of a [`PythonSpec`] that `andiron_worker/call.py` reads.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Call {
+    pub(crate) name: String,
+    pub(crate) mode: Mode,
+    pub(crate) grouping: Option<Grouping>,
+    /// PySpark's `PythonEvalType`.
+    eval_type: i32,
+    python_version: String,
+    includes: Vec<String>,
+    /// The arguments as a struct, in Spark's JSON.
+    input_type: String,
+    keywords: Vec<Option<String>>,
+    /// The type that the function declares, in Spark's JSON.
+    return_type: String,
+    settings: BTreeMap<String, String>,
+    pub(crate) zone: String,
+}
+
+impl PythonSpec {
+    pub fn new(udf: &PythonUdf, mode: Mode, arguments: &[Argument], conf: &Conf) -> Result<Self, SparkError> {
+        let declared = udf.output_type.clone().unwrap_or_else(|| SparkType::structure([]));
+        let returns = match mode {
+            Mode::Table { .. } => SparkType::array(declared.clone(), false),
+            Mode::Analyze { .. } => SparkType::String,
+            _ => declared.clone(),
+        };
+        let fields =
+            arguments.iter().map(|argument| StructField::new(&argument.name, argument.data_type.clone(), true));
+
+        let mut settings = conf.all();
+        let variable = |(key, value): (&String, &String)| {
+            Some((key.strip_prefix("spark.executorEnv.")?.to_owned(), value.clone()))
+        };
+        let environment = settings.iter().filter_map(variable).collect();
+        settings.retain(|key, _| WORKER_SETTINGS.iter().any(|prefix| key.starts_with(prefix)));
+
+        let call = Call {
+            name: udf.name.clone(),
+            mode,
+            grouping: None,
+            eval_type: udf.eval_type,
+            python_version: udf.python_version.clone(),
+            includes: udf.additional_includes.clone(),
+            input_type: to_json(&SparkType::structure(fields)),
+            keywords: arguments.iter().map(|argument| argument.keyword.clone()).collect(),
+            return_type: to_json(&declared),
+            settings,
+            zone: python_zone(Zone::of_session(&conf.time_zone_name())?),
+        };
+        let (command, returns) = (udf.command.clone(), types::to_arrow(&returns)?);
+        Ok(Self { call: Box::new(call), command, returns, deterministic: udf.deterministic, environment })
+    }
+
+    pub fn grouped(mut self, grouping: Option<Grouping>) -> Self {
+        self.call.grouping = grouping;
+        self
+    }
+}
+
+/// The name by which pandas and Arrow know a zone. They lack Java's `PST` and `GMT+8`.
+fn python_zone(zone: Zone) -> String {
+    match zone {
+        Zone::Fixed(0, _) => types::UTC.to_owned(),
+        Zone::Fixed(seconds, _) => {
+            let (sign, minutes) = (if seconds < 0 { '-' } else { '+' }, seconds.abs() / 60);
+            format!("{sign}{:02}:{:02}", minutes / 60, minutes % 60)
+        }
+        Zone::Named(_) => zone.into(),
+    }
+}
+
+fn to_base64<S: Serializer>(bytes: &Bytes, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&BASE64_STANDARD.encode(bytes))
+}
+
+fn from_base64<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::Error> {
+    BASE64_STANDARD.decode(String::deserialize(deserializer)?).map(Bytes::from).map_err(serde::de::Error::custom)
+}

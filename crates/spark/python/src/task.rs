@@ -1,0 +1,196 @@
+//! A task: the calls of Python functions for one partition. It has a worker for each batch that is evaluated at
+//! the same time, and a worker unpickles each function once.
+//!
+//! A run of a function begins with four frames: the task, the call, the pickled function and the schema of the output.
+//! From then on only one side speaks at a time, so neither buffers more than a batch: the worker asks for each batch of
+//! input and sends its output in between. `andiron_worker/channel.py` is the other side.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use andiron_values::limits::WORKER_KILL_SECONDS;
+use andiron_values::{Exception, SparkError, types};
+use arrow::array::RecordBatch;
+use arrow::datatypes::{Schema, SchemaRef};
+use arrow::ipc::reader::StreamReader;
+use arrow::ipc::writer::StreamWriter;
+use parking_lot::Mutex;
+
+use super::PythonFunction;
+use super::pool::{Process, Worker};
+
+const NEEDS_INPUT: u8 = b'N';
+const OUTPUT: u8 = b'O';
+const DONE: u8 = b'D';
+const FAILED: u8 = b'F';
+
+static LAST_ID: AtomicU64 = AtomicU64::new(0);
+
+thread_local! {
+    static CURRENT: RefCell<Option<Arc<Task>>> = const { RefCell::new(None) };
+}
+
+pub struct Task {
+    id: u64,
+    partition: usize,
+    /// The workers between two runs, each with the keys of the functions that it has unpickled.
+    idle: Mutex<Vec<(Worker, Vec<String>)>>,
+    status: Arc<Mutex<Status>>,
+}
+
+#[derive(Default)]
+struct Status {
+    is_cancelled: bool,
+    /// The processes of the current runs.
+    running: Vec<Arc<Process>>,
+}
+
+/// Cancels a task when it is dropped. A function that then does not return soon is killed.
+pub struct CancelGuard(Arc<Mutex<Status>>);
+
+impl Drop for CancelGuard {
+    fn drop(&mut self) {
+        let mut status = self.0.lock();
+        status.is_cancelled = true;
+        if !status.running.is_empty() {
+            let status = Arc::clone(&self.0);
+            std::thread::spawn(move || {
+                std::thread::sleep(Duration::from_secs(WORKER_KILL_SECONDS));
+                for process in &status.lock().running {
+                    process.kill();
+                }
+            });
+        }
+    }
+}
+
+/// The error of a task whose result is no longer wanted.
+pub fn cancelled() -> SparkError {
+    SparkError::plain(Exception::Spark, "the task of the Python function was cancelled")
+}
+
+impl Task {
+    pub fn new(partition: usize) -> (Arc<Self>, CancelGuard) {
+        let task = Self::unguarded(partition);
+        let guard = CancelGuard(Arc::clone(&task.status));
+        (task, guard)
+    }
+
+    pub(crate) fn unguarded(partition: usize) -> Arc<Self> {
+        let id = LAST_ID.fetch_add(1, Ordering::Relaxed);
+        Arc::new(Self { id, partition, idle: Mutex::default(), status: Arc::default() })
+    }
+
+    /// Makes this the task of the expressions that `work` evaluates. DataFusion passes no context to a function.
+    pub fn enter<T>(self: &Arc<Self>, work: impl FnOnce() -> T) -> T {
+        struct Restore(Option<Arc<Task>>);
+        impl Drop for Restore {
+            fn drop(&mut self) {
+                CURRENT.set(self.0.take());
+            }
+        }
+
+        let _restore = Restore(CURRENT.replace(Some(Arc::clone(self))));
+        work()
+    }
+
+    /// The task that this thread has entered.
+    pub fn current() -> Option<Arc<Self>> {
+        CURRENT.with_borrow(Clone::clone)
+    }
+
+    /// Streams batches through a function, and blocks until it has returned. The output has the columns of `schema`.
+    pub fn run(
+        &self,
+        function: &PythonFunction,
+        schema: &SchemaRef,
+        input: impl FnMut() -> Result<Option<RecordBatch>, SparkError>,
+        output: impl FnMut(RecordBatch) -> Result<(), SparkError>,
+    ) -> Result<(), SparkError> {
+        let (environment, idle) = (function.environment(), self.idle.lock().pop());
+        let (mut worker, mut known) = match idle.filter(|(worker, _)| worker.environment == environment) {
+            Some(idle) => idle,
+            None => (Worker::acquire(environment)?, Vec::new()),
+        };
+
+        let is_known = known.contains(&function.key);
+        let outcome = self.begin(&mut worker, function, is_known, schema);
+        let outcome = outcome.and_then(|()| exchange(&mut worker, &function.spec.call.zone, schema, input, output));
+        self.status.lock().running.retain(|process| !Arc::ptr_eq(process, &worker.process));
+
+        // After any other error than the function's own, the worker is in the middle of a run. Dropping it ends it.
+        let traceback = outcome?;
+        if !is_known && traceback.is_none() {
+            known.push(function.key.clone());
+        }
+        self.idle.lock().push((worker, known));
+        traceback.map_or(Ok(()), |traceback| Err(SparkError::plain(Exception::Python, traceback)))
+    }
+
+    fn begin(
+        &self,
+        worker: &mut Worker,
+        function: &PythonFunction,
+        is_known: bool,
+        schema: &Schema,
+    ) -> Result<(), SparkError> {
+        match &mut *self.status.lock() {
+            Status { is_cancelled: true, .. } => return Err(cancelled()),
+            status => status.running.push(Arc::clone(&worker.process)),
+        }
+
+        let task = serde_json::json!({
+            "id": self.id,
+            "partition": self.partition,
+            "files": worker.environment.files,
+            "function": function.key,
+        });
+        let (call, command): (&[u8], &[u8]) =
+            if is_known { (&[], &[]) } else { (&function.description, &function.spec.command) };
+        let schema = StreamWriter::try_new(Vec::new(), &types::client_schema(schema, &function.spec.call.zone))?;
+        worker.send(&[task.to_string().as_bytes(), call, command, &schema.into_inner()?])
+    }
+}
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        for (worker, _) in self.idle.get_mut().drain(..) {
+            worker.release();
+        }
+    }
+}
+
+/// Answers the worker until the run ends. Returns the traceback if the function raised an exception.
+fn exchange(
+    worker: &mut Worker,
+    zone: &str,
+    schema: &SchemaRef,
+    mut input: impl FnMut() -> Result<Option<RecordBatch>, SparkError>,
+    mut output: impl FnMut(RecordBatch) -> Result<(), SparkError>,
+) -> Result<Option<String>, SparkError> {
+    loop {
+        match worker.receive()? {
+            (NEEDS_INPUT, _) => {
+                let encoded = input()?.map(|batch| encode(&batch, zone)).transpose()?;
+                worker.send(&[&encoded.unwrap_or_default()])?;
+            }
+            (OUTPUT, content) => {
+                for batch in StreamReader::try_new(content.as_slice(), None)? {
+                    output(types::to_client(&batch?, schema)?)?;
+                }
+            }
+            (DONE, _) => return Ok(None),
+            (FAILED, traceback) => return Ok(Some(String::from_utf8_lossy(&traceback).into_owned())),
+            (other, _) => return Err(SparkError::internal(format!("unexpected frame {other} from a Python worker"))),
+        }
+    }
+}
+
+fn encode(batch: &RecordBatch, zone: &str) -> Result<Vec<u8>, SparkError> {
+    let schema = types::client_schema(&batch.schema(), zone);
+    let mut writer = StreamWriter::try_new(Vec::new(), &schema)?;
+    writer.write(&types::to_client(batch, &schema)?)?;
+    Ok(writer.into_inner()?)
+}
