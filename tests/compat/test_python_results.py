@@ -79,6 +79,15 @@ def answers(spark, kind, zone, value):
     return [answer(spark, kind, value, returns) for returns in TYPES]
 
 
+def is_same(ours, theirs, returns):
+    if ours == theirs or {ours, theirs} & {"error", "NULL"}:
+        return ours == theirs
+    if returns == "float":
+        # Java 17 prints some floats with a digit too many.
+        return numpy.float32(ours.strip("'")) == numpy.float32(theirs.strip("'"))
+    return bool(JAVA_OBJECT.search(theirs))
+
+
 def recorded():
     return [line.split("\t") for line in ANSWERS.read_text().splitlines()]
 
@@ -91,7 +100,7 @@ def test_results_are_sparks(spark, is_wide):
     differences = []
     for kind, zone, value, *expected in lines:
         for returns, theirs, ours in zip(TYPES, expected, answers(spark, kind, zone, value)):
-            if ours != theirs and not (JAVA_OBJECT.search(theirs) and ours not in ("error", "NULL")):
+            if not is_same(ours, theirs, returns):
                 differences.append(f"{kind} in {zone}, {value} as {returns}: Spark {theirs}, here {ours}")
     assert not differences, "\n".join(differences)
 

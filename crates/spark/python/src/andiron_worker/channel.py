@@ -65,6 +65,8 @@ class Run:
 
         table = pa.concat_tables(tables).combine_chunks()
         check_types(table.schema.types, self.schema.types)
+        # An unsafe cast can leave decimals with more digits than their type has.
+        table.validate(full=True)
         for batch in table.to_batches(BATCH_ROWS):
             stream = pa.BufferOutputStream()
             with pa.ipc.new_stream(stream, batch.schema) as writer:
