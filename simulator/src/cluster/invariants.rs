@@ -14,7 +14,7 @@ mod single_metadata_log;
 mod single_owner;
 mod stable_reads;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use andiron_broker::{Node, ReplicaStatus};
 use andiron_metadata::Image;
@@ -103,8 +103,8 @@ pub(super) struct Invariants {
     pub(super) corruption: Option<Corruption>,
     /// The state of each running node's replicas when they were last checked.
     replicas: BTreeMap<(i32, PartitionId), ReplicaStatus>,
-    /// The replicas whose high watermark was last seen above their durable end.
-    unsynced: BTreeSet<(i32, PartitionId)>,
+    /// The high watermarks that replicas have not committed yet. A restart lowers a high watermark, but syncs nothing.
+    unsynced: BTreeMap<(i32, PartitionId), i64>,
     histories: BTreeMap<PartitionId, History>,
     leaders: SingleLeader,
     metadata: SingleMetadataLog,
@@ -132,7 +132,7 @@ impl Invariants {
     /// Whether a leader whose commits wait for the disk lets consumers read records that it has neither synced nor
     /// acknowledged. A power loss may take those back (docs/decisions/0005-read-before-durable.md).
     pub(super) fn serves_unsynced(&self, id: i32) -> bool {
-        self.unsynced.iter().any(|(node, _)| *node == id)
+        self.unsynced.keys().any(|(node, _)| *node == id)
     }
 
     /// Makes the next check of a node read its logs from their start.
@@ -187,10 +187,9 @@ impl Invariants {
                 committed_records::check_leader(history, status).context("committed_records")?;
             }
         }
-        if status.committed < status.high_watermark {
-            self.unsynced.insert((id, partition));
-        } else {
-            self.unsynced.remove(&(id, partition));
+        let served = self.unsynced.remove(&(id, partition)).unwrap_or(0).min(status.log_end).max(status.high_watermark);
+        if status.committed < served {
+            self.unsynced.insert((id, partition), served);
         }
         let corruption =
             self.corruption.filter(|corruption| (corruption.node, corruption.partition) == (id, partition));

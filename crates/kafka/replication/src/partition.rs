@@ -226,7 +226,7 @@ impl<T> ReplicaState<T> {
         self.high_watermark
     }
 
-    /// The committed offset: at most the high watermark, and equal to it on a follower.
+    /// The committed offset: at most the high watermark. A follower takes it from its leader's high watermark.
     pub fn committed(&self) -> i64 {
         self.committed
     }
@@ -355,7 +355,9 @@ impl<T> ReplicaState<T> {
         if high_watermark > self.high_watermark {
             effects.push(Effect::HighWatermark(high_watermark));
         }
-        (self.log_end, self.high_watermark, self.committed) = (log_end, high_watermark, high_watermark);
+        // What this node served as a leader before it was synced is not committed just because the node now follows.
+        self.committed = self.committed.max(leader_high_watermark).min(log_end);
+        (self.log_end, self.high_watermark) = (log_end, high_watermark);
     }
 
     /// Advances the leader's high watermark and committed offset, and completes waiting appends.
