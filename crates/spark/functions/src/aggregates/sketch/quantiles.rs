@@ -13,6 +13,11 @@ const PENDING_MAX: usize = 50_000;
 /// The first number of an encoded summary. It has no effect, being less than [`PENDING_MAX`].
 const COMPRESS_THRESHOLD: u32 = 10_000;
 
+/// Merging equally accurate summaries uses up the tolerance that it gains, so Spark's summary grows with each merge.
+/// Beyond this many samples for each unit of accuracy ours allows a larger error, which leaves room to compress.
+const SAMPLES_PER_ACCURACY: f64 = 10.0;
+const ERROR_WIDENING: f64 = 1.25;
+
 #[derive(Debug, Clone, Copy)]
 struct Sample {
     value: f64,
@@ -88,7 +93,10 @@ impl Samples {
         }
         merged.extend(self.list[next[0]..].iter().chain(&other.list[next[1]..]));
 
-        let relative_error = self.relative_error.max(other.relative_error);
+        let mut relative_error = self.relative_error.max(other.relative_error);
+        if self.relative_error == other.relative_error && merged.len() as f64 > SAMPLES_PER_ACCURACY / relative_error {
+            relative_error *= ERROR_WIDENING;
+        }
         *self = Self { relative_error, count: self.count + other.count, list: merged };
         self.compress();
     }
@@ -205,10 +213,12 @@ mod tests {
             all.merge(&part.encode()).unwrap();
         }
 
-        assert!(all.encode().len() < 20_000, "{}", all.encode().len());
+        // Without the wider error it has 73,000 samples.
+        assert!(all.samples.list.len() < 500, "{}", all.samples.list.len());
+        assert_eq!(all.samples.relative_error, 0.01 * ERROR_WIDENING);
         for percentage in [0.05, 0.25, 0.5, 0.9] {
             let found = all.samples.quantile(percentage).unwrap() / COUNT as f64;
-            assert!((found - percentage).abs() <= 0.01, "{found} for {percentage}");
+            assert!((found - percentage).abs() <= 0.01 * ERROR_WIDENING, "{found} for {percentage}");
         }
     }
 }
