@@ -78,6 +78,7 @@ pub(crate) struct Batch {
     pub(crate) values: Vec<String>,
     /// The number of the request that it is under way with.
     sent_as: Option<u64>,
+    attempts: u32,
 }
 
 /// What a producer sends to one partition.
@@ -99,7 +100,7 @@ impl Lane {
     pub(crate) fn push(&mut self, values: Vec<String>, timestamp: i64) {
         let sequence = self.next_sequence;
         self.next_sequence += values.len() as i32;
-        self.open.push_back(Batch { sequence, timestamp, values, sent_as: None });
+        self.open.push_back(Batch { sequence, timestamp, values, sent_as: None, attempts: 0 });
     }
 
     /// Nothing that is under way will be answered.
@@ -111,6 +112,7 @@ impl Lane {
     pub(crate) fn next(&mut self, what: u64) -> Option<&Batch> {
         let batch = self.open.iter_mut().find(|batch| batch.sent_as.is_none())?;
         batch.sent_as = Some(what);
+        batch.attempts += 1;
         Some(batch)
     }
 
@@ -127,7 +129,9 @@ impl Lane {
             return;
         };
         let batch = self.open.remove(at).unwrap();
-        truth.keep_what_was_read();
+        if batch.attempts == 1 {
+            truth.keep_what_was_read();
+        }
         for (offset, value) in (offset..).zip(batch.values) {
             let other = truth.acknowledged[partition].insert(offset, value.clone());
             assert!(

@@ -40,8 +40,8 @@ pub(crate) struct Transactional {
     number: i64,
     commit: bool,
     moves_group: bool,
-    /// The end was asked for, if it was answered or not.
-    end_was_sent: bool,
+    /// How often the end was asked for, if it was answered or not.
+    end_attempts: u32,
     finishing: bool,
 }
 
@@ -58,7 +58,7 @@ impl Transactional {
             number: 0,
             commit: false,
             moves_group: false,
-            end_was_sent: false,
+            end_attempts: 0,
             finishing: false,
         }
     }
@@ -79,7 +79,7 @@ impl Transactional {
         self.number += 1;
         self.commit = !wire.draw.one_in(4);
         self.moves_group = wire.draw.one_in(3);
-        self.end_was_sent = false;
+        self.end_attempts = 0;
         let mut records = Vec::new();
         for _ in 0..=wire.draw.below(5) {
             let partition = wire.draw.below(PARTITIONS as u64) as usize;
@@ -172,7 +172,9 @@ impl Transactional {
         let answer = decode::<EndTxnRequest>(version, frame);
         let done = is_done("EndTxn", answer.error_code);
         if done {
-            truth.keep_what_was_read();
+            if self.end_attempts == 1 {
+                truth.keep_what_was_read();
+            }
             self.is_over(if self.commit { Outcome::Committed } else { Outcome::Aborted }, truth);
             if self.second_version {
                 self.identity = Identity { id: answer.producer_id.0, epoch: answer.producer_epoch };
@@ -208,7 +210,7 @@ impl Client for Transactional {
             Stage::AddOffsets => wire.send(me, what, 3, &self.add_offsets()),
             Stage::CommitOffsets => wire.send(me, what, offsets_version, &self.commit_offsets()),
             Stage::End => {
-                self.end_was_sent = true;
+                self.end_attempts += 1;
                 wire.send(me, what, end_version, &self.end());
             }
         }
@@ -262,7 +264,7 @@ impl Client for Transactional {
         }
         // A new instance, which knows nothing of what the old one was at.
         if self.stage != Stage::Begin {
-            let may_be_committed = self.commit && self.end_was_sent;
+            let may_be_committed = self.commit && self.end_attempts > 0;
             self.is_over(if may_be_committed { Outcome::Unknown } else { Outcome::Aborted }, truth);
         }
         self.stage = Stage::Initialise;

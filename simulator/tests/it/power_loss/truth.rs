@@ -196,7 +196,8 @@ impl Truth {
         }
     }
 
-    /// A request is acknowledged: what had been read before it was sent stays.
+    /// A request is acknowledged: what had been read before it was sent stays. That does not hold for a retry, which may
+    /// be answered from what an earlier attempt appended.
     pub(crate) fn keep_what_was_read(&mut self) {
         for (kept, read) in self.kept.iter_mut().zip(self.read_before) {
             *kept = read.max(*kept);
