@@ -18,6 +18,10 @@ from server import Andiron, free_port  # noqa: E402
 from stores import Minio  # noqa: E402
 from tools_table import DIFFERENT  # noqa: E402
 
+# PySpark 4 takes a main module without a file, as a worker of pytest has, for a run of its own doctests.
+main = sys.modules["__main__"]
+main.__file__ = getattr(main, "__file__", __file__)
+
 
 def pytest_configure(config):
     config.addinivalue_line("markers", "kafka: judged by a Kafka client or tool")
@@ -161,9 +165,6 @@ def spark(andiron):
     """A session of PySpark on the server of a file."""
     from pyspark.sql import SparkSession
 
-    # PySpark 4 takes a main module without a file, as a worker of pytest has, for a run of its own doctests.
-    main = sys.modules["__main__"]
-    main.__file__ = getattr(main, "__file__", __file__)
     session = SparkSession.builder.remote(andiron.remote).create()
     session.conf.set("spark.sql.session.timeZone", "UTC")
     yield session
