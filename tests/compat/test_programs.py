@@ -161,13 +161,14 @@ class Monitor(StreamingQueryListener):
         metrics.put(event.progress.observedMetrics["input"])
 
     def onQueryTerminated(self, event):
-        pass
+        metrics.put("terminated")
 
 monitor = Monitor()
 spark.streams.addListener(monitor)
 spark.readStream.format("kafka").options(**kafka).option("subscribe", TOPIC).option("startingOffsets", "earliest").load() \\
     .observe("input", F.count("*").alias("rows")).writeStream.format("noop").trigger(availableNow=True).start().awaitTermination()
-print(metrics.get())
+# The removeListener of PySpark 4 deadlocks if an event is still on its way.
+print(*iter(metrics.get, "terminated"))
 spark.streams.removeListener(monitor)
 ''', '''
 Row(rows=3)
