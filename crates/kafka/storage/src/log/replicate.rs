@@ -36,7 +36,13 @@ impl Log {
         if self.producers.producers().values().all(|producer| producer.coordinator_epoch < 0) {
             return;
         }
-        match self.fail("reading", self.replay_transactions(high_watermark, loaded)) {
+        let from =
+            self.snapshots.range(..=high_watermark).next_back().map_or(self.start, |offset| self.start.max(*offset));
+        let replayed = self.correct_flipped_bits(from, loaded).and_then(|damage| {
+            self.replayed_damage = self.replayed_damage.max(damage);
+            self.fail("reading", self.replay_transactions(high_watermark, loaded))
+        });
+        match replayed {
             Ok(replayed) => self.producers.merge_unreplicated(replayed),
             Err(error) => {
                 tracing::error!(partition = %self.partition, %error, "cannot determine the last stable offset")

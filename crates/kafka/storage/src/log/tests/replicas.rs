@@ -153,10 +153,9 @@ fn a_checkpoint_that_starts_an_epoch_too_late_is_repaired_instead_of_the_batches
     assert_eq!([1, 3].map(|epoch| log.epoch_end(epoch)), [(1, 10), (3, 40)]);
 }
 
-#[test]
-fn an_unreplicated_marker_holds_back_the_last_stable_offset_after_a_restart() {
-    let place = Fixture::new();
-    let mut log = new_log(&place);
+/// Closes a log with a transaction from offset 10 to its marker at 220.
+fn close_after_a_marker(place: &Fixture) {
+    let mut log = new_log(place);
     let options = BatchOptions { producer_id: 7, producer_epoch: 0, transactional: true, ..BatchOptions::default() };
     fill(&mut log, 1);
     append(&mut log, &batch_of(BatchOptions { base_sequence: 0, ..options }, 10, 10));
@@ -169,11 +168,34 @@ fn an_unreplicated_marker_holds_back_the_last_stable_offset_after_a_restart() {
     );
     log.append_as_leader(&marker.build().unwrap(), 3, AppendOrigin::Coordinator, NOW).unwrap();
     log.close_clean().unwrap();
+}
+
+#[test]
+fn an_unreplicated_marker_holds_back_the_last_stable_offset_after_a_restart() {
+    let place = Fixture::new();
+    close_after_a_marker(&place);
     for (high_watermark, last_stable) in [(30, 10), (220, 10), (221, 221)] {
         let mut log = new_log(&place);
         log.restore_unreplicated(high_watermark);
         assert_eq!(log.last_stable_offset(high_watermark), last_stable);
     }
+}
+
+#[test]
+fn a_flipped_bit_in_an_unreplicated_marker_does_not_hold_back_the_last_stable_offset_for_ever() {
+    let place = Fixture::new();
+    close_after_a_marker(&place);
+    let mut log = new_log(&place);
+    fill(&mut log, 1);
+    let segment = &log.segments[log.floor_segment(220)];
+    let (position, _) = segment.find(220).unwrap().unwrap();
+    // The marker's offset grows by 2^40.
+    segment.log().unwrap().write_at(&[IoSlice::new(&[1])], position + 2).unwrap();
+
+    log.restore_unreplicated(30);
+    assert_eq!(log.last_stable_offset(30), 10);
+    log.producers.on_high_watermark(231);
+    assert_eq!(log.last_stable_offset(231), 231);
 }
 
 #[test]
