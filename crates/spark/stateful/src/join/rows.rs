@@ -15,6 +15,9 @@ use arrow::datatypes::{DataType, Fields, Int64Type};
 
 use crate::operator::stored_values;
 
+/// The most memory for the addresses of evicted rows.
+const EVICTED_BYTES_MAX: usize = 16 << 20;
+
 const TABLE_NAMES: [[&str; 2]; 2] =
     [["left-keyToNumValues", "left-keyWithIndexToValue"], ["right-keyToNumValues", "right-keyWithIndexToValue"]];
 
@@ -70,6 +73,9 @@ impl Stored {
 pub(super) struct Rows<'a> {
     counts: &'a mut Table,
     rows: &'a mut Table,
+    /// The addresses of evicted rows whose gaps are still open.
+    evicted: Vec<Vec<u8>>,
+    evicted_bytes: usize,
 }
 
 impl<'a> Rows<'a> {
@@ -78,7 +84,11 @@ impl<'a> Rows<'a> {
         let [left_counts, left_rows, right_counts, right_rows] = tables else {
             return Err(SparkError::internal("a join has four state tables"));
         };
-        Ok([Self { counts: left_counts, rows: left_rows }, Self { counts: right_counts, rows: right_rows }])
+        Ok([Self::new(left_counts, left_rows), Self::new(right_counts, right_rows)])
+    }
+
+    fn new(counts: &'a mut Table, rows: &'a mut Table) -> Self {
+        Self { counts, rows, evicted: Vec::new(), evicted_bytes: 0 }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -199,12 +209,29 @@ impl<'a> Rows<'a> {
         Ok(rows.len())
     }
 
-    /// Removes and returns some of the rows whose expiry is at most `up_to`; none if no such row is left.
+    /// Removes and returns some of the rows whose expiry is at most `up_to`; none if no such row is left. The rest
+    /// can be read again only after that.
     pub(super) fn evict(&mut self, up_to: i64) -> Result<Option<Chunk>, SparkError> {
-        let Some(removed) = self.rows.take_expired(up_to)? else { return Ok(None) };
-        let mut columns = self.rows.key_codec().decode(removed.rows().map(|row| row.key))?;
+        let removed = self.rows.take_expired(up_to)?;
+        for row in removed.iter().flat_map(Chunk::rows) {
+            self.evicted.push(row.key.to_vec());
+            self.evicted_bytes += row.key.len() + size_of::<Vec<u8>>();
+        }
+        // A row that is moved into a gap early may be evicted next.
+        if removed.is_none() || self.evicted_bytes > EVICTED_BYTES_MAX {
+            self.close_gaps()?;
+        }
+        Ok(removed)
+    }
+
+    fn close_gaps(&mut self) -> Result<(), SparkError> {
+        let (evicted, _) = (std::mem::take(&mut self.evicted), std::mem::take(&mut self.evicted_bytes));
+        if evicted.is_empty() {
+            return Ok(());
+        }
+        let mut columns = self.rows.key_codec().decode(&evicted)?;
         let indexes = pop_numbers(&mut columns)?;
-        let keys = self.keys(columns, removed.len())?;
+        let keys = self.keys(columns, evicted.len())?;
 
         let (mut gaps, mut moving, mut counts) = (Vec::new(), Vec::new(), Vec::new());
         for (group, before) in self.counts(&keys)?.into_iter().enumerate() {
@@ -228,8 +255,7 @@ impl<'a> Rows<'a> {
             self.rows.remove(from.row(position))?;
             self.rows.put(to.row(position), &value, expiry)?;
         }
-        self.set_counts(&keys, &counts)?;
-        Ok(Some(removed))
+        self.set_counts(&keys, &counts)
     }
 }
 
@@ -268,12 +294,16 @@ mod tests {
         all
     }
 
+    fn evict_all(rows: &mut Rows<'_>, up_to: i64) -> usize {
+        std::iter::from_fn(|| rows.evict(up_to).unwrap()).map(|removed| removed.len()).sum()
+    }
+
     #[test]
     fn rows_remain_reachable_when_others_of_their_key_are_evicted() {
         let specs = specs(0, &[DataType::Int64], vec![DataType::Int64]);
         let [mut counts, mut table] =
             specs.map(|spec| Table::new(&spec, table_resources(&SessionContext::new())).unwrap());
-        let mut rows = Rows { counts: &mut counts, rows: &mut table };
+        let mut rows = Rows::new(&mut counts, &mut table);
         let mut expected = Vec::new();
 
         for batch in 0..40 {
@@ -287,11 +317,11 @@ mod tests {
             let before = expected.len();
             expected.retain(|(_, time)| *time > batch);
             expected.sort_unstable();
-            assert_eq!(rows.evict(batch).unwrap().map_or(0, |removed| removed.len()), before - expected.len());
+            assert_eq!(evict_all(&mut rows, batch), before - expected.len());
             assert_eq!(all_rows(&rows), expected);
         }
 
-        rows.evict(100).unwrap();
+        evict_all(&mut rows, 100);
         assert!(counts.is_empty() && table.is_empty());
     }
 }
