@@ -1,4 +1,4 @@
-"""State that is larger than the queries' memory gives the same batches as state in memory, across restarts."""
+"""State that is larger than the queries' memory gives the same batches as state in memory, across kill -9."""
 import itertools
 import random
 
@@ -73,6 +73,14 @@ def test_spilled_state_gives_the_same_batches(spark, andiron, start, events, tmp
         send(andiron.bootstrap, name, part)
         for topic, session in sessions.items():
             reports[topic] += run(session, andiron.bootstrap, name, topic, tmp_path / topic)
+
+        sessions[f"{name}-spilled"].stop()
+        small.kill()
+        sessions[f"{name}-spilled"] = SparkSession.builder.remote(small.start().remote).create()
+
+    if name != "join":
+        stored = sessions[f"{name}-spilled"].read.format("statestore").load(str(tmp_path / f"{name}-spilled"))
+        assert stored.count() == reports[f"{name}-spilled"][-1]["stateOperators"][0]["numRowsTotal"]
     sessions[f"{name}-spilled"].stop()
 
     expected, actual = (batches(spark, andiron.bootstrap, topic, reports[topic]) for topic in sessions)
