@@ -6,6 +6,7 @@ Without names it runs all tests of the module. suite.py starts it.
 """
 from __future__ import annotations
 
+import importlib
 import json
 import os
 import signal
@@ -61,6 +62,8 @@ def main(results: str, module: str, *names: str) -> None:
     # Python 3.12 has removed these aliases.
     for alias, method in [("assertEquals", "assertEqual"), ("assertRaisesRegexp", "assertRaisesRegex")]:
         setattr(unittest.TestCase, alias, getattr(unittest.TestCase, method))
+    # The tests of PySpark 4 then expect no JVM in this process.
+    setattr(importlib.import_module("pyspark.util"), "_is_remote_only", True)  # noqa: B010
     signal.signal(signal.SIGALRM, interrupt)
     signal.alarm(SECONDS_MAX)
 

@@ -7,8 +7,8 @@ fn keyword(token: Option<&TokenWithSpan>) -> K {
     token.map_or(K::NoKeyword, |token| super::keywords::keyword(&token.token))
 }
 
-/// Rewrites `TABLE t` to `SELECT * FROM t` and `VALUES 1, 2` to `VALUES (1), (2)`. Also handles DESCRIBE QUERY and the
-/// modes of EXPLAIN.
+/// Rewrites `TABLE t` to `SELECT * FROM t` and `VALUES 1, 2` to `VALUES (1), (2)`. Also handles DESCRIBE QUERY, the
+/// modes of EXPLAIN, and a query as the table argument of a function.
 pub(super) fn rewritten(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     if !tokens
         .iter()
@@ -18,6 +18,7 @@ pub(super) fn rewritten(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     }
 
     tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
+    parenthesize_table_arguments(&mut tokens);
     let (mut out, mut at) = (Vec::with_capacity(tokens.len()), 0);
     while let Some(token) = tokens.get(at) {
         let with_span = |new: Token| TokenWithSpan { token: new, span: token.span };
@@ -50,6 +51,20 @@ pub(super) fn rewritten(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         }
     }
     out
+}
+
+/// Rewrites the argument `TABLE(SELECT ..)` to `TABLE((SELECT ..))`, which is parsed as a call with a subquery.
+fn parenthesize_table_arguments(tokens: &mut Vec<TokenWithSpan>) {
+    for at in (1..tokens.len()).rev() {
+        if keyword(tokens.get(at)) == K::TABLE
+            && matches!(tokens[at - 1].token, Token::LParen | Token::Comma | Token::RArrow)
+            && matches!(keyword(tokens.get(at + 2)), K::SELECT | K::WITH | K::VALUES)
+            && let Some(length) = parenthesized_row(&tokens[at + 1..])
+        {
+            tokens.insert(at + length, tokens[at + length].clone());
+            tokens.insert(at + 1, tokens[at + 1].clone());
+        }
+    }
 }
 
 /// Numbers each `?` in the order of the text, which is not the order in which clauses are lowered.
