@@ -1,11 +1,10 @@
-"""Stateful streaming queries give Apache Spark 3.5's rows, watermarks and state figures, batch by batch. See docs/development/stateful.md."""
+"""Stateful streaming queries give Apache Spark's rows, watermarks and state figures, batch by batch. See docs/development/stateful.md."""
 import os
 import pathlib
 import random
 import subprocess
 import sys
 
-import pyspark
 import pytest
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "generators"))
@@ -14,7 +13,10 @@ import stateful_cases  # noqa: E402
 from peers import jars  # noqa: E402
 from stateful_shapes import SHAPES  # noqa: E402
 
-pytestmark = [pytest.mark.spark, pytest.mark.skipif(not pyspark.__version__.startswith("3.5"), reason="recorded from Spark 3.5")]
+pytestmark = pytest.mark.spark
+
+# Of the families that were recorded from Spark 3.5, PySpark 4 replays the one that runs its worker.
+FAMILIES = {"groups", "processors"} if stateful_cases.IS_SPARK_4 else {shape.family for shape in SHAPES.values()} - {"processors"}
 
 
 def replay(spark, andiron, cases):
@@ -27,12 +29,13 @@ def test_every_shape_has_a_recorded_answer():
     assert {case.shape for case in stateful_cases.read(stateful_cases.RECORDED)} == SHAPES.keys()
 
 
-@pytest.mark.parametrize("family", sorted({shape.family for shape in SHAPES.values()}))
+@pytest.mark.parametrize("family", sorted(FAMILIES))
 def test_batches_are_those_recorded_from_apache_spark(spark, andiron, family):
     replay(spark, andiron, stateful_cases.read(stateful_cases.RECORDED, rf"^{family}\."))
 
 
 @pytest.mark.wide
+@pytest.mark.skipif(stateful_cases.IS_SPARK_4, reason="pyspark-client has no JVM")
 def test_batches_are_those_of_apache_spark_for_new_events(spark, andiron, binary, tmp_path):
     jars("spark")
     seed = int(os.environ.get("SEED", random.randrange(1, 2**32)))

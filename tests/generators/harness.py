@@ -66,10 +66,12 @@ def error_class(error: BaseException) -> str:
 
 @contextlib.contextmanager
 def apache_spark(generator: ModuleType) -> Iterator[Any]:
+    from pyspark import __version__
     from pyspark.sql import SparkSession
 
-    wanted = re.compile(r"delta-|spark-avro|spark-protobuf|spark-.*-kafka-|kafka-clients|commons-pool2")
-    jars = [str(jar) for name in ("spark", "spark-formats") for jar in (peers.jars(name) / "jars").glob("*.jar") if wanted.match(jar.name)]
+    sets = ("spark", "spark-formats") if __version__.startswith("3.") else ("spark-4",)
+    wanted = re.compile(r"delta-|unitycatalog-|spark-avro|spark-protobuf|spark-.*-kafka-|kafka-clients|commons-pool2")
+    jars = [str(jar) for name in sets for jar in (peers.jars(name) / "jars").glob("*.jar") if wanted.match(jar.name)]
     os.environ.update(SPARK_LOCAL_IP="127.0.0.1", PYSPARK_PYTHON=sys.executable)
 
     with tempfile.TemporaryDirectory() as folder:

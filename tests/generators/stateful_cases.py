@@ -1,6 +1,6 @@
 """Runs the queries of stateful_shapes.py over sequences of events, batch by batch. See docs/development/stateful.md.
 
-    stateful_cases.py record BINARY [PATTERN]     runs the cases that have no answer yet on Apache Spark 3.5; BINARY is its broker
+    stateful_cases.py record BINARY [PATTERN]     runs the cases that have no answer yet on the installed Apache Spark; BINARY is its broker
     stateful_cases.py replay BINARY [PATTERN]     runs the recorded cases on Andiron and prints the first differing batch of each
 """
 
@@ -27,6 +27,8 @@ from typing import Any, NamedTuple
 
 import harness
 import peers
+import pyspark
+import stateful_python  # noqa: F401
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from pyspark.errors import PySparkException
@@ -41,11 +43,15 @@ TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z")
 MEAN_TIME = re.compile(r"(\d+ \| [-\d.]+ [-\d.]+ )([-\d.]+)( .*)")
 RESTART = "restart "
 CONCURRENT_QUERIES = 3
+# The one family that is recorded from Spark 4.
+SPARK_4_FAMILY = "processors"
+IS_SPARK_4 = not pyspark.__version__.startswith("3.")
 SPARK_SETTINGS = {
     "spark.sql.codegen.wholeStage": "false",
     "spark.sql.codegen.factoryMode": "NO_CODEGEN",
     "spark.sql.streaming.pollingDelay": "200ms",
-    "spark.sql.streaming.checkpointFileManagerClass": "org.apache.spark.sql.execution.streaming.FileSystemBasedCheckpointFileManager",
+    "spark.sql.streaming.checkpointFileManagerClass":
+        f"org.apache.spark.sql.execution.streaming.{'checkpointing.' if IS_SPARK_4 else ''}FileSystemBasedCheckpointFileManager",
     "spark.broadcast.blockSize": "64k",
     "spark.broadcast.compress": "false",
     "spark.shuffle.compress": "false",
@@ -124,7 +130,8 @@ def show(value: Any) -> str:
 def show_operator(operator: dict[str, Any]) -> str:
     figures = "/".join(str(operator[f"numRows{name}"]) for name in ["Total", "Updated", "Removed", "DroppedByWatermark"])
     duplicates = operator.get("customMetrics", {}).get("numDroppedDuplicateRows")
-    return f"{operator['operatorName']} {figures}" + (f" d{duplicates}" if duplicates else "")
+    timers = [operator.get("customMetrics", {}).get(f"num{name}Timers", 0) for name in ["Registered", "Deleted"]]
+    return f"{operator['operatorName']} {figures}" + (f" d{duplicates}" if duplicates else "") + (" t{}/{}".format(*timers) if any(timers) else "")
 
 
 def show_batch(progress: dict[str, Any], rows: str) -> str:
@@ -281,14 +288,17 @@ def apache_runner(binary: str) -> Iterator[Runner]:
         os.environ.update(SPARK_DIST_CLASSPATH=str(work), SPARK_LOCAL_DIRS=str(work))
 
         with harness.apache_spark(sys.modules[__name__]) as spark:
-            shrink_hadoop_settings(spark, source.stem)
+            # RocksDB needs the defaults.
+            if not IS_SPARK_4:
+                shrink_hadoop_settings(spark, source.stem)
             yield Runner(spark, server.bootstrap, work)
 
 
 def record(runner: Runner, folder: pathlib.Path, pattern: str, seeds: Iterable[int], random_steps: int) -> None:
     """Appends each answer to the file of its family. Shapes with fixed events have only the seed 0."""
     known = {case.name for case in read(folder)}
-    cases = [generate(name, seed, random_steps) for seed in seeds for name, shape in SHAPES.items() if seed == 0 or not shape.steps]
+    shapes = {name: shape for name, shape in SHAPES.items() if (shape.family == SPARK_4_FAMILY) == IS_SPARK_4}
+    cases = [generate(name, seed, random_steps) for seed in seeds for name, shape in shapes.items() if seed == 0 or not shape.steps]
     folder.mkdir(parents=True, exist_ok=True)
 
     for case in runner.run_all(case for case in cases if case.name not in known and re.search(pattern, case.name)):

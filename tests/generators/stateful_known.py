@@ -49,10 +49,11 @@ KNOWN = [
     Known("Andiron names the function without its column and window", r"^refused\.ranking", r"\(\) \(as column `n`\)|\. \(window specification.*"),
     Known(
         "For state that does not fit the query, Andiron has the classes of Spark 4 or names the change",
-        r"^changes\.",
+        r"^changes\.|other_state",
         r"^failed .*(StateSchemaNotCompatible|Error reading delta file|_SCHEMA_NOT_COMPATIBLE|STREAMING_STATEFUL_OPERATOR_|changing the).*",
         "failed: other state",
     ),
+    Known("In Spark, `put` of a list resets numRowsUpdated", r"^processors\.pandas_variables\.update 1", r"(?<=Exec )(\d+)/\d+", r"\1"),
     Known("Andiron counts the rows that it writes to a Delta table", r"^sinks\.delta", r"-?\d+ rows"),
     Known("Andiron's advice is shorter", r"^refused\.(second_watermark|watermark_text)", r"\. You can .*"),
 ]

@@ -3,4 +3,5 @@
 pub mod files;
 pub mod kafka;
 pub mod noop;
+pub mod python;
 pub mod rate;

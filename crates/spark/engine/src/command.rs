@@ -62,6 +62,21 @@ pub(crate) async fn run(session: &ResolverSession, command: &Command) -> Result<
             session.user_code().register(udf.clone());
             Ok(CommandOutcome::Done)
         }
+        Command::RegisterDataSource(class) => {
+            // In Spark the sink `memory` is no data source, and does not take the name.
+            let mut names = session.connectors().iter().map(|connector| connector.name());
+            if names.any(|name| name != "memory" && name.eq_ignore_ascii_case(&class.name)) {
+                let message = format!(
+                    "Data source '{}' already exists. Please choose a different name for the new data source.",
+                    class.name
+                );
+                return Err(
+                    SparkError::analysis("DATA_SOURCE_ALREADY_EXISTS", "42710", message).with("provider", &class.name)
+                );
+            }
+            session.user_code().register_data_source(class.clone());
+            Ok(CommandOutcome::Done)
+        }
         Command::MergeIntoTable(merge) => merge_into(session, merge).await,
         Command::Extension(extension) => Err(SparkError::unsupported(format!("the extension {}", extension.type_url))),
         Command::Other { name } => Err(SparkError::unsupported(format!("the command {name}"))),
@@ -90,11 +105,12 @@ async fn save(session: &ResolverSession, write: &Write) -> Result<CommandOutcome
     }
 
     let format = write.source.clone().filter(|f| !f.is_empty()).unwrap_or_else(|| session.conf().default_format());
-    let sink = session.connectors().get(&format, Capability::Write)?;
+    let sink = session.connector(&format, Capability::Write)?;
     let rows = session.resolve(&write.input).await?;
     refuse_streaming(&rows)?;
     let (mode, partition_by) = (write.mode, write.partitioning_columns.clone());
-    sink.write(session, &rows, &SinkWrite { options, mode, partition_by, table: TableWrite::default() }).await?;
+    sink.write(session, &rows, &SinkWrite { format, options, mode, partition_by, table: TableWrite::default() })
+        .await?;
     Ok(CommandOutcome::Done)
 }
 

@@ -1,6 +1,7 @@
 //! Plan nodes that only streaming queries have, and which columns of a plan are event times.
 
 mod names;
+mod python;
 mod session;
 mod watermark;
 
@@ -15,6 +16,7 @@ use datafusion::logical_expr::{Aggregate, Distinct, Expr, Extension, LogicalPlan
 
 use crate::resolved::streaming_scan;
 pub use names::{ColumnNames, with_column_names};
+pub use python::{PythonState, StateCall};
 pub use session::SessionAggregate;
 pub(crate) use watermark::WatermarkPlanner;
 pub use watermark::{EventTimes, Watermark};
@@ -61,6 +63,9 @@ pub fn event_time_delay<'a>(mut plan: &'a LogicalPlan, mut name: &'a str) -> Opt
     loop {
         if let Some(watermark) = extension::<Watermark>(plan) {
             return (watermark.column == name).then_some(watermark.delay_ms);
+        }
+        if let Some(node) = extension::<PythonState>(plan) {
+            return node.input_delay_ms().filter(|_| node.call.event_time.as_deref() == Some(name));
         }
         let (input, origin) = origin(plan, name)?;
         (plan, name) = match origin {

@@ -6,7 +6,7 @@ mod text;
 mod udt;
 
 pub use ddl::{from_ddl, schema_from_ddl};
-pub use json::{from_json, schema_from_json, schema_from_text, to_json};
+pub use json::{from_json, schema_from_json, schema_from_text, struct_from_text, to_json};
 pub use text::{catalog_string, quote_if_needed, simple_string, sql_string, to_ddl, tree_string};
 
 pub type Metadata = serde_json::Map<String, serde_json::Value>;

@@ -7,6 +7,7 @@
 mod function;
 mod kernel;
 mod pool;
+mod request;
 mod spec;
 mod task;
 mod user_code;
@@ -14,7 +15,8 @@ mod wire;
 mod worker;
 
 pub use function::PythonFunction;
-pub use spec::{Argument, Grouping, Mode, PythonSpec};
+pub use request::{AsyncTask, Event, Request};
+pub use spec::{Argument, Grouping, Mode, PythonSpec, TimeMode};
 pub use task::{CancelGuard, Task, cancelled};
 pub use user_code::UserCode;
 pub use worker::{BatchWorker, ListenerWorker, WorkerSetup};

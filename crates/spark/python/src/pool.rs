@@ -25,7 +25,22 @@ macro_rules! modules {
 /// The modules of the package `andiron_worker`, each after those that it imports. `launch.py` gets them as the first
 /// frame, so nothing is installed or written to disk.
 const MODULES: &[(&str, &str)] = &modules![
-    "channel", "call", "pickled", "v3_5", "v4_0", "v4_1", "v4_2", "v4_3", "function", "modes", "tables", "serve"
+    "channel",
+    "call",
+    "pickled",
+    "v3_5",
+    "v4_0",
+    "v4_1",
+    "v4_2",
+    "v4_3",
+    "function",
+    "modes",
+    "tables",
+    "group_state",
+    "variables",
+    "processor",
+    "sources",
+    "serve"
 ];
 
 const LAUNCH: &str = include_str!("andiron_worker/launch.py");

@@ -6,7 +6,7 @@ use andiron_plan::spec::{DataType as SparkType, PythonUdf, StructField};
 use andiron_plan::types::to_json;
 use andiron_values::conf::Conf;
 use andiron_values::datetime::Zone;
-use andiron_values::{SparkError, types};
+use andiron_values::{Exception, SparkError, types};
 use arrow::datatypes::DataType;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
@@ -40,6 +40,42 @@ pub enum Mode {
     Cogroups { keys: usize },
     /// Passes the rows of a partition to the function of `writeStream.foreach`.
     Writer { query_id: String, batch_id: i64 },
+    /// `applyInPandasWithState`. The arguments begin with the keys; `state_type` is in Spark's JSON.
+    GroupsWithState { keys: usize, time: TimeMode, state_type: String },
+    /// `transformWithState`. The arguments begin with the keys.
+    Processor { keys: usize, time: TimeMode },
+    /// Calls the method of a data source that the parameters of a request name.
+    DataSource,
+}
+
+/// The clock of timeouts and timers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum TimeMode {
+    None,
+    ProcessingTime,
+    EventTime,
+}
+
+impl TimeMode {
+    /// Parses `timeoutConf` of `applyInPandasWithState`.
+    pub fn of_timeout(name: &str) -> Result<Self, SparkError> {
+        match name.to_ascii_lowercase().as_str() {
+            "notimeout" => Ok(Self::None),
+            "processingtimetimeout" => Ok(Self::ProcessingTime),
+            "eventtimetimeout" => Ok(Self::EventTime),
+            _ => Err(SparkError::illegal_argument(format!("Invalid string for GroupStateTimeout: {name}"))),
+        }
+    }
+
+    /// Parses `timeMode` of `transformWithState`.
+    pub fn of_name(name: &str) -> Result<Self, SparkError> {
+        let all = [Self::None, Self::ProcessingTime, Self::EventTime];
+        all.into_iter().find(|mode| format!("{mode:?}").eq_ignore_ascii_case(name)).ok_or_else(|| {
+            let message =
+                format!("Unknown time mode {name}. Accepted timeMode modes are 'none', 'processingTime', 'eventTime'");
+            SparkError::new(Exception::IllegalArgument, "STATEFUL_PROCESSOR_UNKNOWN_TIME_MODE", "42802", message)
+        })
+    }
 }
 
 impl Mode {

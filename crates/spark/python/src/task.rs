@@ -1,15 +1,17 @@
 //! A task: the calls of Python functions for one partition. It has a worker for each batch that is evaluated at
 //! the same time, and a worker unpickles each function once.
 //!
-//! A run of a function begins with four frames: the task, the call, the pickled function and the schema of the output.
+//! A run of a function begins with these frames: the task, the call, the pickled function and the schema of each output.
 //! From then on only one side speaks at a time, so neither buffers more than a batch: the worker asks for each batch of
-//! input and sends its output in between. `andiron_worker/channel.py` is the other side.
+//! input and sends its output in between. It ends with a result in JSON. `andiron_worker/channel.py` is the other side.
 
 use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use andiron_plan::spec::DataType as SparkType;
+use andiron_plan::types::{struct_from_text, to_json};
 use andiron_values::limits::WORKER_KILL_SECONDS;
 use andiron_values::{Exception, SparkError, types};
 use arrow::array::RecordBatch;
@@ -17,12 +19,15 @@ use arrow::datatypes::{Schema, SchemaRef};
 use arrow::ipc::reader::StreamReader;
 use arrow::ipc::writer::StreamWriter;
 use parking_lot::Mutex;
+use serde_json::{Value, json};
 
 use super::PythonFunction;
 use super::pool::{Process, Worker};
 
 const NEEDS_INPUT: u8 = b'N';
-const OUTPUT: u8 = b'O';
+/// The kind of a frame with rows is the digit of their output.
+const FIRST_OUTPUT: u8 = b'0';
+const PARSE_SCHEMA: u8 = b'S';
 const DONE: u8 = b'D';
 const FAILED: u8 = b'F';
 
@@ -107,8 +112,20 @@ impl Task {
         function: &PythonFunction,
         schema: &SchemaRef,
         input: impl FnMut() -> Result<Option<RecordBatch>, SparkError>,
-        output: impl FnMut(RecordBatch) -> Result<(), SparkError>,
+        mut output: impl FnMut(RecordBatch) -> Result<(), SparkError>,
     ) -> Result<(), SparkError> {
+        self.request(function, &Value::Null, std::slice::from_ref(schema), input, |_, batch| output(batch)).map(drop)
+    }
+
+    /// [`Self::run`] with parameters, a result, and an output for each schema.
+    pub(crate) fn request(
+        &self,
+        function: &PythonFunction,
+        parameters: &Value,
+        schemas: &[SchemaRef],
+        input: impl FnMut() -> Result<Option<RecordBatch>, SparkError>,
+        output: impl FnMut(usize, RecordBatch) -> Result<(), SparkError>,
+    ) -> Result<Value, SparkError> {
         let (environment, idle) = (function.environment(), self.idle.lock().pop());
         let (mut worker, mut known) = match idle.filter(|(worker, _)| worker.environment == environment) {
             Some(idle) => idle,
@@ -116,17 +133,17 @@ impl Task {
         };
 
         let is_known = known.contains(&function.key);
-        let outcome = self.begin(&mut worker, function, is_known, schema);
-        let outcome = outcome.and_then(|()| exchange(&mut worker, &function.spec.call.zone, schema, input, output));
+        let outcome = self.begin(&mut worker, function, is_known, parameters, schemas);
+        let outcome = outcome.and_then(|()| exchange(&mut worker, &function.spec.call.zone, schemas, input, output));
         self.status.lock().running.retain(|process| !Arc::ptr_eq(process, &worker.process));
 
         // After any other error than the function's own, the worker is in the middle of a run. Dropping it ends it.
-        let traceback = outcome?;
-        if !is_known && traceback.is_none() {
+        let result = outcome?;
+        if !is_known && result.is_ok() {
             known.push(function.key.clone());
         }
         self.idle.lock().push((worker, known));
-        traceback.map_or(Ok(()), |traceback| Err(SparkError::plain(Exception::Python, traceback)))
+        result.map_err(|traceback| SparkError::plain(Exception::Python, traceback))
     }
 
     fn begin(
@@ -134,23 +151,29 @@ impl Task {
         worker: &mut Worker,
         function: &PythonFunction,
         is_known: bool,
-        schema: &Schema,
+        parameters: &Value,
+        schemas: &[SchemaRef],
     ) -> Result<(), SparkError> {
         match &mut *self.status.lock() {
             Status { is_cancelled: true, .. } => return Err(cancelled()),
             status => status.running.push(Arc::clone(&worker.process)),
         }
 
-        let task = serde_json::json!({
+        let task = json!({
             "id": self.id,
             "partition": self.partition,
             "files": worker.environment.files,
             "function": function.key,
-        });
+            "parameters": parameters,
+            "outputs": schemas.len(),
+        })
+        .to_string();
         let (call, command): (&[u8], &[u8]) =
             if is_known { (&[], &[]) } else { (&function.description, &function.spec.command) };
-        let schema = StreamWriter::try_new(Vec::new(), &types::client_schema(schema, &function.spec.call.zone))?;
-        worker.send(&[task.to_string().as_bytes(), call, command, &schema.into_inner()?])
+        let schemas = schemas.iter().map(|schema| encode_schema(schema, &function.spec.call.zone));
+        let schemas = schemas.collect::<Result<Vec<_>, _>>()?;
+        let frames = [task.as_bytes(), call, command].into_iter().chain(schemas.iter().map(Vec::as_slice));
+        worker.send(&frames.collect::<Vec<_>>())
     }
 }
 
@@ -162,30 +185,41 @@ impl Drop for Task {
     }
 }
 
-/// Answers the worker until the run ends. Returns the traceback if the function raised an exception.
+/// Answers the worker until the run ends. The inner error is the traceback of an exception in the function.
 fn exchange(
     worker: &mut Worker,
     zone: &str,
-    schema: &SchemaRef,
+    schemas: &[SchemaRef],
     mut input: impl FnMut() -> Result<Option<RecordBatch>, SparkError>,
-    mut output: impl FnMut(RecordBatch) -> Result<(), SparkError>,
-) -> Result<Option<String>, SparkError> {
+    mut output: impl FnMut(usize, RecordBatch) -> Result<(), SparkError>,
+) -> Result<Result<Value, String>, SparkError> {
     loop {
         match worker.receive()? {
             (NEEDS_INPUT, _) => {
                 let encoded = input()?.map(|batch| encode(&batch, zone)).transpose()?;
                 worker.send(&[&encoded.unwrap_or_default()])?;
             }
-            (OUTPUT, content) => {
+            (PARSE_SCHEMA, text) => {
+                let parsed = struct_from_text(&String::from_utf8_lossy(&text))?;
+                let schema = encode_schema(&*types::arrow_schema(&parsed)?, zone)?;
+                worker.send(&[to_json(&SparkType::Struct(parsed)).as_bytes(), &schema])?;
+            }
+            (DONE, result) => return serde_json::from_slice(&result).map(Ok).map_err(SparkError::internal),
+            (FAILED, traceback) => return Ok(Err(String::from_utf8_lossy(&traceback).into_owned())),
+            (kind, content) => {
+                let index = usize::from(kind.wrapping_sub(FIRST_OUTPUT));
+                let schema = schemas.get(index);
+                let schema = schema.ok_or_else(|| SparkError::internal(format!("frame {kind} of a Python worker")))?;
                 for batch in StreamReader::try_new(content.as_slice(), None)? {
-                    output(types::to_client(&batch?, schema)?)?;
+                    output(index, types::to_client(&batch?, schema)?)?;
                 }
             }
-            (DONE, _) => return Ok(None),
-            (FAILED, traceback) => return Ok(Some(String::from_utf8_lossy(&traceback).into_owned())),
-            (other, _) => return Err(SparkError::internal(format!("unexpected frame {other} from a Python worker"))),
         }
     }
+}
+
+fn encode_schema(schema: &Schema, zone: &str) -> Result<Vec<u8>, SparkError> {
+    Ok(StreamWriter::try_new(Vec::new(), &types::client_schema(schema, zone))?.into_inner()?)
 }
 
 fn encode(batch: &RecordBatch, zone: &str) -> Result<Vec<u8>, SparkError> {

@@ -1,4 +1,4 @@
-//! The Python functions that a session has registered, and the files that it has uploaded for them.
+//! The Python functions and data sources that a session has registered, and the files that it has uploaded for them.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -14,6 +14,7 @@ use tempfile::TempDir;
 pub struct UserCode {
     functions: Arc<Mutex<HashMap<String, PythonUdf>>>,
     table_functions: Arc<Mutex<HashMap<String, PythonUdf>>>,
+    data_sources: Arc<Mutex<HashMap<String, PythonUdf>>>,
     folder: Arc<Mutex<Option<Arc<TempDir>>>>,
 }
 
@@ -34,6 +35,16 @@ impl UserCode {
 
     pub fn table_function(&self, name: &str) -> Option<PythonUdf> {
         self.table_functions.lock().get(name).cloned()
+    }
+
+    /// Implements `spark.dataSource.register`. It replaces a source of the same name.
+    pub fn register_data_source(&self, class: PythonUdf) {
+        self.data_sources.lock().insert(class.name.to_lowercase(), class);
+    }
+
+    /// Finds a data source by its name, in any case.
+    pub fn data_source(&self, name: &str) -> Option<PythonUdf> {
+        self.data_sources.lock().get(&name.to_lowercase()).cloned()
     }
 
     /// Stores a file of `spark.addArtifact`: `pyfiles/…` can be imported by functions, and `files/…` is in their

@@ -6,6 +6,7 @@ use andiron_connectors::connector::{ConnectorSession, Pending};
 use andiron_connectors::kafka_access::KafkaConnector;
 use andiron_execution::resolved::{BatchStream, Resolved};
 use andiron_plan::spec::{Expr, Relation, StructType};
+use andiron_python::UserCode;
 use andiron_values::SparkError;
 use andiron_values::conf::Conf;
 use datafusion::catalog::TableProvider;
@@ -50,6 +51,10 @@ impl ConnectorSession for ResolverSession {
 
     fn kafka(&self) -> Arc<dyn KafkaConnector> {
         Arc::clone(&self.shared().kafka.read())
+    }
+
+    fn user_code(&self) -> &UserCode {
+        self.user_code()
     }
 
     fn resolve_with<'a>(&'a self, inputs: Vec<(String, Resolved)>, relation: &'a Relation) -> Pending<'a, Resolved> {

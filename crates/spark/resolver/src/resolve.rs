@@ -20,6 +20,7 @@ mod operands;
 mod pivot;
 mod project;
 mod python;
+mod python_state;
 mod recursion;
 mod scans;
 mod scope;
@@ -341,6 +342,7 @@ impl<'a> Resolver<'a> {
                 self.text_row("html_string", &text)
             }
             Node::Statistic { kind, .. } => self.statistic(input, kind).await,
+            Node::GroupMapWithState(map) => self.group_map_with_state(input, map, names, depth).await,
             Node::Transpose { index_columns, .. } => self.transpose(input, index_columns).await,
             other => self.transformed(other, input),
         }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use andiron_codecs::registry::RegistryClients;
-use andiron_connectors::connector::{Connectors, Pending};
+use andiron_connectors::connector::{Capability, Connector, Connectors, Pending};
+use andiron_connectors::formats::python::Python;
 use andiron_execution::resolved::{BatchStream, Resolved};
 use andiron_plan::spec::{CatalogOperation, Relation};
 use andiron_python::UserCode;
@@ -101,6 +102,11 @@ impl ResolverSession {
     /// The data sources that `format(name)` finds.
     pub fn connectors(&self) -> Connectors {
         self.shared.connectors
+    }
+
+    /// The connector of `format(name)`, which may be a data source in Python.
+    pub fn connector(&self, name: &str, capability: Capability) -> Result<&'static dyn Connector, SparkError> {
+        self.user_code.data_source(name).map_or_else(|| self.connectors().get(name, capability), |_| Ok(&Python))
     }
 
     /// The functions and files that the client's programs registered.

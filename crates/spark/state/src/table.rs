@@ -137,6 +137,11 @@ impl Table {
         Ok((!chunk.is_empty()).then_some(chunk))
     }
 
+    /// A time before which no row expires; [`NEVER`] if none does.
+    pub fn expiry_min(&self) -> i64 {
+        self.buckets.iter().flat_map(Bucket::segments).map(|segment| segment.expiry_min).min().unwrap_or(NEVER)
+    }
+
     /// All rows, in no particular order.
     pub fn chunks(&self) -> impl Iterator<Item = Result<Chunk, SparkError>> {
         let mut next_bucket = 0;

@@ -147,7 +147,7 @@ impl Operator for Deduplication {
     fn run<'a>(&'a self, inputs: Vec<LogicalPlan>, context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
         Box::pin(async move {
             let table = only(context.tables)?;
-            let Output { mut batches, mut progress } = Output::default();
+            let Output { mut batches, mut progress, due_ms } = Output::default();
             let mut input_rows = 0;
 
             let mut rows = context.executor.stream(only(inputs)?).await?.fuse();
@@ -163,7 +163,7 @@ impl Operator for Deduplication {
             progress.rows_total = table.len() as i64;
             let duplicates = input_rows - progress.rows_updated - progress.rows_dropped_by_watermark;
             progress.custom.push(("numDroppedDuplicateRows", duplicates));
-            Ok(Output { batches, progress })
+            Ok(Output { batches, progress, due_ms })
         })
     }
 

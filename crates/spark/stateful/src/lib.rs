@@ -9,6 +9,7 @@ mod limit;
 mod migration;
 mod operator;
 mod pruning;
+mod python;
 mod query;
 mod reader;
 mod resources;

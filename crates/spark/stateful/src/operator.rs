@@ -45,6 +45,11 @@ pub(crate) trait Operator: Send + Sync {
         None
     }
 
+    /// Whether the following operators get a watermark through this one.
+    fn passes_watermark(&self) -> bool {
+        true
+    }
+
     /// The watermark that the following operators get.
     fn output_watermark_ms(&self, input_ms: i64) -> i64 {
         input_ms
@@ -59,6 +64,8 @@ pub(crate) struct Context<'a> {
     pub late_us: i64,
     /// State that expires up to this time is evicted.
     pub eviction_us: i64,
+    /// The processing time of the batch.
+    pub batch_ms: i64,
 }
 
 #[derive(Default)]
@@ -66,6 +73,8 @@ pub(crate) struct Output {
     /// The node's columns, by position.
     pub batches: Vec<RecordBatch>,
     pub progress: StateOperatorProgress,
+    /// The processing time at which the operator has work, even if no data arrives.
+    pub due_ms: Option<i64>,
 }
 
 /// Runs the stateless parts of a batch's plan.

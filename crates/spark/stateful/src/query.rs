@@ -38,6 +38,8 @@ pub struct StatefulQuery {
     /// By operator number, as is `progress`.
     specs: Vec<OperatorSpec>,
     progress: Vec<StateOperatorProgress>,
+    /// The earliest processing time at which an operator of the current batch has work again.
+    due_ms: Option<i64>,
     store: Option<StateStore>,
     watermarks: Watermarks,
     batch_memory: MemoryReservation,
@@ -49,8 +51,8 @@ pub struct BatchSummary {
     pub operators: Vec<StateOperatorProgress>,
     /// The event times by Spark's names, in milliseconds.
     pub event_times_ms: Vec<(&'static str, i64)>,
-    /// Whether the next watermark gives an operator work, even if no data arrives.
-    pub needs_another_batch: bool,
+    /// The time from which an operator has work even if no data arrives, because of the next watermark or a timer.
+    pub next_batch_ms: Option<i64>,
 }
 
 impl StatefulQuery {
@@ -78,6 +80,7 @@ impl StatefulQuery {
             has_one_watermark: !conf.bool(ALLOW_MULTIPLE, true),
             specs,
             progress: Vec::new(),
+            due_ms: None,
             store: None,
             watermarks: Watermarks::default(),
             batch_memory: MemoryConsumer::new("the rows of a stateful micro-batch").register(pool),
@@ -107,7 +110,7 @@ impl StatefulQuery {
 
     /// Runs the stateful operators over one batch, and returns the rest of the query. `rows` is the query with the
     /// batch's time, seeds, static tables and observations.
-    pub async fn run(&mut self, rows: Resolved, sources: SourceTables) -> Result<Resolved, SparkError> {
+    pub async fn run(&mut self, rows: Resolved, sources: SourceTables, batch_ms: i64) -> Result<Resolved, SparkError> {
         let (Resolved { plan, columns }, mut batch) = (rows, BatchTables::new(sources));
         let Some(cut) = &mut self.cut else { return Ok(Resolved { plan: batch.bind(plan)?, columns }) };
         let store =
@@ -129,9 +132,11 @@ impl StatefulQuery {
             let started = Instant::now();
             let inputs = stage.inputs.iter().map(|input| batch.bind(input.clone())).collect::<Result<_, _>>()?;
             let [late_us, eviction_us] = [late_ms[index], eviction_ms[index]].map(|ms| ms.saturating_mul(1000));
-            let context = Context { executor: &executor, tables: store.tables(stage.id), late_us, eviction_us };
+            let context =
+                Context { executor: &executor, tables: store.tables(stage.id), late_us, eviction_us, batch_ms };
             let output = stage.operator.run(inputs, context).await?;
             batch.add_output(stage, &output.batches)?;
+            self.due_ms = self.due_ms.into_iter().chain(output.due_ms).min();
 
             let tables = store.tables(stage.id);
             self.progress[stage.id] = StateOperatorProgress {
@@ -173,8 +178,10 @@ impl StatefulQuery {
         self.watermarks.advance(&candidates.collect::<Vec<_>>());
 
         let [before_ms, after_ms] = cut.input_watermarks_ms(&self.watermarks, self.has_one_watermark);
-        summary.needs_another_batch = (cut.stages.iter().enumerate())
+        let has_risen = (cut.stages.iter().enumerate())
             .any(|(index, stage)| stage.operator.uses_watermark() && after_ms[index] > before_ms[index]);
+        let due_ms = self.due_ms.take();
+        summary.next_batch_ms = has_risen.then_some(i64::MIN).or(due_ms);
         Ok(summary)
     }
 

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use andiron_state::{Row, StoredOperator, StoredVersion, Table};
+use andiron_state::{NEVER, Row, StoredOperator, StoredVersion, Table};
 use andiron_store::Location;
 use andiron_values::SparkError;
 use arrow::array::{
@@ -48,9 +48,10 @@ impl StoredState {
         let mut stores = Vec::new();
         for (operator, stored) in self.0.operators.iter().enumerate() {
             let id = |(table, name)| StoreId { operator, operator_name: &stored.name, name, table };
-            match session_key(stored) {
-                Some(_) => stores.push(id((0, DEFAULT_STORE))),
-                None => stores.extend(stored.tables.iter().map(|table| table.name.as_str()).enumerate().map(id)),
+            if session_key(stored).is_some() || is_processor(stored) {
+                stores.push(id((0, DEFAULT_STORE)));
+            } else {
+                stores.extend(stored.tables.iter().map(|table| table.name.as_str()).enumerate().map(id));
             }
         }
         stores
@@ -64,6 +65,9 @@ impl StoredState {
         is_join_side: bool,
         context: &SessionContext,
     ) -> Result<Arc<dyn TableProvider>, SparkError> {
+        if is_processor(&self.0.operators[store.operator]) {
+            return Err(SparkError::unsupported("reading the state of transformWithState"));
+        }
         let reader = Reader { state: Arc::clone(self), operator: store.operator, table: store.table, is_join_side };
 
         let stored = &self.0.operators[store.operator].tables[store.table];
@@ -73,6 +77,10 @@ impl StoredState {
         let scan = Scan { reader, schema: Arc::clone(&schema), context: context.clone() };
         Ok(Arc::new(StreamingTable::try_new(schema, vec![Arc::new(scan)])?))
     }
+}
+
+fn is_processor(operator: &StoredOperator) -> bool {
+    operator.name.starts_with("transformWithState")
 }
 
 /// The index of the key that is a session window.
@@ -125,6 +133,10 @@ impl Reader {
             "dedupe" => values.push(("__dummy__".to_owned(), Arc::new(NullArray::new(rows)))),
             "dedupeWithinWatermark" => {
                 values.push(("expiresAtMicros".to_owned(), Arc::new(Int64Array::from(expiries))))
+            }
+            "applyInPandasWithState" if operator.signature.iter().any(|(_, time_mode)| time_mode != "None") => {
+                let timeouts = expiries.into_iter().map(|ms| if ms == NEVER { -1 } else { ms });
+                values.push(("timeoutTimestamp".to_owned(), Arc::new(Int64Array::from_iter_values(timeouts))))
             }
             "globalLimit" => keys.push(("key".to_owned(), Arc::new(NullArray::new(rows)))),
             _ if self.is_join_side => drop((keys.pop(), values.pop())),

@@ -310,7 +310,7 @@ impl Operator for SessionWindows {
             };
 
             progress.rows_total = table.len() as i64;
-            Ok(Output { batches, progress })
+            Ok(Output { batches, progress, due_ms: None })
         })
     }
 

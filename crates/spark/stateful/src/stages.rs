@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use andiron_execution::streaming::{
-    ColumnNames, Deduplicate, EventTimes, SessionAggregate, Watermark, extension, plan_of,
+    ColumnNames, Deduplicate, EventTimes, PythonState, SessionAggregate, Watermark, extension, plan_of,
 };
 use andiron_streaming::OutputMode;
 use andiron_streaming::watermark::Watermarks;
@@ -23,6 +23,7 @@ use crate::join::{self, StreamJoin};
 use crate::limit::GlobalLimit;
 use crate::operator::Operator;
 use crate::pruning::with_pruned_inputs;
+use crate::python::PythonOperator;
 use crate::session::SessionWindows;
 
 /// The operator for a plan node, if that keeps state.
@@ -33,6 +34,9 @@ fn operator_of(node: &LogicalPlan, mode: OutputMode) -> Result<Option<Box<dyn Op
     }
     if let Some(node) = extension::<SessionAggregate>(node) {
         return Ok(Some(Box::new(SessionWindows::new(node, mode)?)));
+    }
+    if let Some(node) = extension::<PythonState>(node) {
+        return Ok(Some(Box::new(PythonOperator::new(node))));
     }
 
     Ok(Some(match node {
@@ -198,7 +202,8 @@ impl TreeNodeRewriter for Cutter {
             let inputs = node.inputs().into_iter().cloned().collect();
             node = scan_of(&schema, id)?;
 
-            let passed_on = upstream.first().map(|_| Upstream::Stage(self.stages.len()));
+            let has_watermark = !upstream.is_empty() && operator.passes_watermark();
+            let passed_on = has_watermark.then_some(Upstream::Stage(self.stages.len()));
             let names = self.names.get(id).cloned().unwrap_or_default();
             self.stages.push(Stage { id, operator, inputs, schema, names, upstream });
             upstream = Vec::from_iter(passed_on);

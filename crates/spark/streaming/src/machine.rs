@@ -128,8 +128,8 @@ pub struct MicroBatch {
     trigger_started: Option<i64>,
     next_trigger: Option<i64>,
     nothing_new: bool,
-    /// The next batch runs even without new data.
-    is_batch_due: bool,
+    /// From this time on, the next batch runs even without new data.
+    batch_due: Option<i64>,
     stopping: bool,
     ran_once: bool,
 }
@@ -155,7 +155,7 @@ impl MicroBatch {
             trigger_started: None,
             next_trigger: None,
             nothing_new: false,
-            is_batch_due: false,
+            batch_due: None,
             stopping: false,
             ran_once: false,
         }
@@ -179,9 +179,9 @@ impl MicroBatch {
         self.nothing_new
     }
 
-    /// Lets the next batch run even if no source has new data, because the watermark has given it work.
-    pub fn request_batch(&mut self) {
-        self.is_batch_due = true;
+    /// Lets the next batch run even if no source has new data, in the first trigger from `due` on.
+    pub fn request_batch(&mut self, due: i64) {
+        self.batch_due = Some(due);
     }
 
     /// Requests a stop: the next action is [`Action::Stop`], regardless of the current phase.
@@ -278,11 +278,12 @@ impl MicroBatch {
         // A source that reports no offset keeps its committed one.
         let end: Vec<OffsetText> =
             self.committed.iter().zip(latest).map(|(committed, new)| new.or_else(|| committed.clone())).collect();
-        if !std::mem::take(&mut self.is_batch_due) && end == self.committed {
+        let is_due = self.batch_due.is_some_and(|due| due <= self.trigger_started.unwrap_or(now));
+        if !is_due && end == self.committed {
             self.nothing_new = true;
             self.end_trigger(now, self.settings.polling_delay_ms);
         } else {
-            self.nothing_new = false;
+            (self.nothing_new, self.batch_due) = (false, None);
             self.phase = Phase::WritingOffsets { end };
         }
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use andiron_execution::Resolved;
 use andiron_execution::resolved::BatchStream;
 use andiron_plan::spec::{Expr, Relation, RelationNode};
+use andiron_python::UserCode;
 use andiron_values::SparkError;
 use andiron_values::conf::Conf;
 use datafusion::catalog::TableProvider;
@@ -24,6 +25,8 @@ pub trait ConnectorSession: Send + Sync + 'static {
     fn partitions(&self) -> usize;
 
     fn kafka(&self) -> Arc<dyn KafkaConnector>;
+
+    fn user_code(&self) -> &UserCode;
 
     /// Resolves a relation in which `CachedRemoteRelation` may refer to `inputs` by their ids.
     fn resolve_with<'a>(&'a self, inputs: Vec<(String, Resolved)>, relation: &'a Relation) -> Pending<'a, Resolved>;

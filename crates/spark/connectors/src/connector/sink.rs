@@ -13,6 +13,8 @@ use crate::connector::ConnectorSession;
 /// A batch write.
 #[derive(Debug, Clone)]
 pub struct SinkWrite {
+    /// The name of the data source.
+    pub format: String,
     /// The writer's options; `path` is among them when there is one.
     pub options: Options,
     /// The treatment of existing data.

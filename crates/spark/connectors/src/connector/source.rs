@@ -53,4 +53,7 @@ pub trait MicroBatchSource: Send {
     fn metrics(&self, _consumed: Option<&str>) -> IndexMap<String, String> {
         IndexMap::new()
     }
+
+    /// Called when the query terminates.
+    async fn close(&mut self) {}
 }

@@ -135,6 +135,7 @@ pub(crate) async fn create_table(
     Location::check_options(&entry.location, &options, "a table")?;
     options.set("path", &entry.location);
     let request = SinkWrite {
+        format: entry.provider.clone(),
         options,
         mode: create.mode,
         partition_by: create.partitioning.clone(),
@@ -261,6 +262,7 @@ pub(crate) async fn save_as_table(
     let rows = session.resolve(&write.input).await?;
     refuse_streaming(&rows)?;
     let request = SinkWrite {
+        format: provider.clone(),
         options,
         mode: write.mode,
         partition_by: write.partitioning_columns.clone(),
@@ -354,7 +356,7 @@ async fn write_rows(
     let mode = if write.mode == SaveMode::Overwrite { SaveMode::Overwrite } else { SaveMode::Append };
     let partition_by = if has_log { write.partitioning_columns.clone() } else { entry.partition_by.clone() };
     let table = TableWrite { by_name: true, replaced, ..TableWrite::default() };
-    let request = SinkWrite { options, mode, partition_by, table };
+    let request = SinkWrite { format: entry.provider.clone(), options, mode, partition_by, table };
     session.connectors().get(&entry.provider, Capability::Write)?.write(session, &rows, &request).await?;
     Ok(CommandOutcome::Done)
 }

@@ -73,6 +73,9 @@ impl Driver {
             _ = stop.wait_for(|stop| *stop) => Ok(()),
         };
         self.sink.close().await;
+        for planned in &mut self.sources {
+            planned.source.close().await;
+        }
 
         let (name, id, run_id, batch) = (query.name(), query.id(), query.run_id(), self.batch);
         let failure = match outcome {
@@ -197,9 +200,9 @@ impl Driver {
                 Outcome::OffsetsWritten
             }
             Action::RunBatch { batch, start, end, again } => {
-                let needs_another = andiron_delta::track_reads(self.run_batch(batch, start, end, again)).await?;
-                if needs_another && self.runs_batches_without_data() {
-                    machine.request_batch();
+                let next_batch_ms = andiron_delta::track_reads(self.run_batch(batch, start, end, again)).await?;
+                if let Some(due) = next_batch_ms.filter(|_| self.runs_batches_without_data()) {
+                    machine.request_batch(due);
                 }
                 Outcome::BatchDone
             }
@@ -266,14 +269,14 @@ impl Driver {
         Ok(latest)
     }
 
-    /// Writes a batch to the sink and then stores its state. Returns whether the state needs a further batch.
+    /// Writes a batch to the sink and then stores its state. Returns when the state needs a further batch.
     async fn run_batch(
         &mut self,
         batch: i64,
         start: Vec<OffsetText>,
         end: Vec<OffsetText>,
         again: bool,
-    ) -> Result<bool, SparkError> {
+    ) -> Result<Option<i64>, SparkError> {
         self.batch = Some(batch);
         self.progress.processing();
 
@@ -298,7 +301,7 @@ impl Driver {
         let observations = Observations::default();
         let rows = Resolved { plan: observations.attached_to(rows.plan)?, columns: rows.columns };
         let rows = rows.in_micro_batch(self.batch_time_ms)?;
-        let rows = self.progress.time("addBatch", self.state.run(rows, bounded)).await?;
+        let rows = self.progress.time("addBatch", self.state.run(rows, bounded, self.batch_time_ms)).await?;
 
         let request = Batch { id: batch, again, rows: &rows, session: &self.start_session, query_id: self.query.id() };
         let written = self.progress.time("addBatch", self.sink.add_batch(&request)).await?;
@@ -306,10 +309,10 @@ impl Driver {
         let observed_metrics = observations.finish().await?.into_iter().map(to_json).collect::<Result<_, _>>()?;
         let state = self.progress.time("addBatch", self.state.commit()).await?;
 
-        let needs_another_batch = state.needs_another_batch;
+        let next_batch_ms = state.next_batch_ms;
         let input_rows = counters.iter().map(|counted| counted.as_ref().map_or(0, |counted| counted())).collect();
         let sink = SinkProgress { description: self.sink.description(), num_output_rows: written.unwrap_or(-1) };
         self.progress.record_batch(BatchStats { start, end, input_rows, sink, state, observed_metrics });
-        Ok(needs_another_batch)
+        Ok(next_batch_ms)
     }
 }

@@ -28,8 +28,9 @@ pub(crate) async fn connector(
     }
 
     // A connector for batch writes only is found too, and refuses when its sink is created.
-    let (format, connectors) = (target::format(session, start).await?, session.connectors());
-    connectors.get(&format, Capability::StreamWrite).or_else(|_| connectors.get(&format, Capability::Write))
+    let format = target::format(session, start).await?;
+    let built_in = session.connectors().get(&format, Capability::StreamWrite);
+    built_in.or_else(|_| session.connector(&format, Capability::Write))
 }
 
 /// Creates the sink of a query, and the table of `toTable` if it is missing.

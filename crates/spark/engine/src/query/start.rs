@@ -95,7 +95,7 @@ pub(super) async fn prepare(
 
     let mut sources = Vec::new();
     for leaf in rows.streaming_sources() {
-        let reader = session.connectors().get(&leaf.read.format, Capability::Read)?;
+        let reader = session.connector(&leaf.read.format, Capability::Read)?;
         let source = reader.micro_batch_source(session.for_connectors(), &leaf.read).await?;
         sources.push(PlannedSource { leaf, source });
     }

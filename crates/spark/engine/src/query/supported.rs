@@ -6,9 +6,10 @@
 use andiron_execution::physical::layout;
 use andiron_execution::resolved::Resolved;
 use andiron_execution::streaming::{
-    Deduplicate, SessionAggregate, aggregate_of, event_time_delay, extension, is_stream,
+    Deduplicate, PythonState, SessionAggregate, aggregate_of, event_time_delay, extension, is_stream,
 };
 use andiron_functions::scalar::{random, udf};
+use andiron_python::TimeMode;
 use andiron_streaming::OutputMode;
 use andiron_values::conf::Conf;
 use andiron_values::{Exception, SparkError};
@@ -24,12 +25,20 @@ pub(super) fn check(rows: &Resolved, output_mode: &str, conf: &Conf) -> Result<O
     check_expressions(&rows.plan)?;
 
     let nodes = streaming_nodes(&rows.plan);
+    if nodes.iter().filter(|node| group_state(node).is_some()).count() > 1 {
+        refuse("Multiple applyInPandasWithStates are not supported on a streaming DataFrames/Datasets")?;
+    }
     check_aggregations(&nodes, mode)?;
     for node in nodes.iter().rev() {
         check_node(node, mode)?;
+        check_python_state(node, &nodes, mode)?;
     }
 
-    if mode != OutputMode::Append && nodes.iter().any(|node| drops_late_rows(node) && is_above(node, is_aggregation)) {
+    let emits_late_rows = |node: &LogicalPlan| {
+        (mode != OutputMode::Append && is_aggregation(node))
+            || group_state(node).is_some_and(|node| node.call.time == TimeMode::EventTime)
+    };
+    if nodes.iter().any(|node| drops_late_rows(node) && is_above(node, emits_late_rows)) {
         let message = format!(
             "Detected pattern of possible 'correctness' issue due to global watermark. The query contains stateful \
              operation which can emit rows older than the current watermark plus allowed late record delay, which are \
@@ -48,7 +57,9 @@ pub(super) fn check(rows: &Resolved, output_mode: &str, conf: &Conf) -> Result<O
 /// The mode in which the sink of a checked query writes. Without state, update mode only appends, so every sink can
 /// take it.
 pub(super) fn sink_mode(rows: &Resolved, output_mode: &str) -> Result<OutputMode, SparkError> {
-    let has_state = |node: &&LogicalPlan| is_aggregation(node) || extension::<Deduplicate>(node).is_some();
+    let has_state = |node: &&LogicalPlan| {
+        is_aggregation(node) || extension::<Deduplicate>(node).is_some() || extension::<PythonState>(node).is_some()
+    };
     Ok(match parse(output_mode)? {
         OutputMode::Update if !streaming_nodes(&rows.plan).iter().any(has_state) => OutputMode::Append,
         mode => mode,
@@ -80,7 +91,7 @@ fn streaming_nodes(plan: &LogicalPlan) -> Vec<&LogicalPlan> {
 }
 
 /// Whether a node has a streaming node of some kind below it.
-fn is_above(node: &LogicalPlan, is_kind: fn(&LogicalPlan) -> bool) -> bool {
+fn is_above(node: &LogicalPlan, is_kind: impl Fn(&LogicalPlan) -> bool) -> bool {
     streaming_nodes(node).into_iter().skip(1).any(is_kind)
 }
 
@@ -100,8 +111,46 @@ fn drops_late_rows(node: &LogicalPlan) -> bool {
         (_, Some(Deduplicate { input, keys, within_watermark })) => {
             *within_watermark || keys.iter().any(|key| event_time_delay(input, key).is_some())
         }
-        _ => is_aggregation(node),
+        _ => is_aggregation(node) || extension::<PythonState>(node).is_some(),
     }
+}
+
+/// The node of `applyInPandasWithState`.
+fn group_state(node: &LogicalPlan) -> Option<&PythonState> {
+    extension::<PythonState>(node).filter(|node| node.call.group_state.is_some())
+}
+
+/// Checks the output mode and the watermark of a Python function with state.
+fn check_python_state(node: &LogicalPlan, nodes: &[&LogicalPlan], mode: OutputMode) -> Result<(), SparkError> {
+    let Some(state) = extension::<PythonState>(node) else { return Ok(()) };
+    let (own_mode, has_watermark) = (parse(&state.call.output_mode)?, state.event_time_column().is_some());
+    let lacks_watermark = state.call.time == TimeMode::EventTime && !has_watermark;
+    if group_state(node).is_none() {
+        if state.call.event_time.is_some() && !has_watermark {
+            let message = "Watermark needs to be defined to reassign event time column. Failed to find watermark definition in the streaming query.";
+            return Err(SparkError::analysis("CANNOT_ASSIGN_EVENT_TIME_COLUMN_WITHOUT_WATERMARK", "42611", message));
+        }
+        return Ok(());
+    }
+
+    let context = match (own_mode, nodes.iter().any(|node| is_aggregation(node))) {
+        (OutputMode::Complete, _) => {
+            return Err(SparkError::illegal_argument("The output mode of function should be append or update"));
+        }
+        (_, false) if own_mode != mode => format!("with {mode} output mode"),
+        (OutputMode::Update, true) => "with aggregation".to_owned(),
+        _ if is_above(node, is_aggregation) => "after aggregation".to_owned(),
+        _ if lacks_watermark => {
+            return refuse(
+                "Watermark must be specified in the query using '[Dataset/DataFrame].withWatermark()' for using event-time timeout in a applyInPandasWithState. Event-time timeout not supported without watermark.",
+            );
+        }
+        _ => return Ok(()),
+    };
+    let own_mode = own_mode.name();
+    refuse(format!(
+        "applyInPandasWithState in {own_mode} mode is not supported {context} on a streaming DataFrame/Dataset"
+    ))
 }
 
 fn has_event_time(plan: &LogicalPlan) -> bool {

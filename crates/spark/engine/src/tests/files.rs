@@ -164,7 +164,7 @@ async fn save(
         .write(
             session.for_connectors(),
             &rows,
-            &SinkWrite { options, mode, partition_by, table: TableWrite::default() },
+            &SinkWrite { format: format.to_owned(), options, mode, partition_by, table: TableWrite::default() },
         )
         .await
 }

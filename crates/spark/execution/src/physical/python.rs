@@ -13,6 +13,7 @@ use arrow::datatypes::Fields;
 use datafusion::common::{Column, DFSchema, DFSchemaRef, Result, internal_datafusion_err};
 use datafusion::logical_expr::{Expr, LogicalPlan, UserDefinedLogicalNodeCore};
 
+pub use map::in_groups;
 pub(super) use map::{PythonMapExec, PythonMapPlanner};
 pub(super) use task::{PythonTaskExec, calls_python};
 

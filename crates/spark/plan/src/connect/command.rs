@@ -53,7 +53,7 @@ impl Lower<'_> {
                 Ok(Command::Extension(Extension { type_url: any.type_url.clone(), value: any.value.clone().into() }))
             }
             CommandType::RegisterTableFunction(udtf) => Ok(Command::RegisterFunction(self.python_udtf(udtf)?)),
-            CommandType::RegisterDataSource(_) => other("RegisterDataSource"),
+            CommandType::RegisterDataSource(source) => data_source(source).map(Command::RegisterDataSource),
             CommandType::CreateResourceProfileCommand(_) => other("CreateResourceProfileCommand"),
             CommandType::ExecuteExternalCommand(_) => other("ExecuteExternalCommand"),
             CommandType::PipelineCommand(_) => other("PipelineCommand"),
@@ -348,4 +348,12 @@ fn streaming_query_manager(
         }) => StreamingQueryManagerCommand::RemoveListener { id: id.clone() },
         Method::ListListeners(_) => StreamingQueryManagerCommand::ListListeners,
     })
+}
+
+fn data_source(message: &proto::CommonInlineUserDefinedDataSource) -> Result<PythonUdf, PlanError> {
+    let proto::common_inline_user_defined_data_source::DataSource::PythonDataSource(source) =
+        required(message.data_source.as_ref(), "a data source's code")?;
+    let (command, python_ver) = (source.command.clone(), source.python_ver.clone());
+    let class = python_function(&proto::PythonUdf { command, python_ver, ..Default::default() })?;
+    Ok(PythonUdf { name: message.name.clone(), ..class })
 }

@@ -55,6 +55,7 @@ impl Lower<'_> {
             }
             RelType::Sample(m) => self.sample(m)?,
             RelType::Deduplicate(m) => self.deduplicate(m)?,
+            RelType::ApplyInPandasWithState(m) => self.apply_with_state(m)?,
             RelType::Range(proto::Range { start, end, step, num_partitions }) => RelationNode::Range {
                 start: start.unwrap_or(0),
                 end: *end,
@@ -99,7 +100,6 @@ impl Lower<'_> {
                 RelationNode::Extension(Extension { type_url: any.type_url.clone(), value: any.value.clone().into() })
             }
 
-            RelType::ApplyInPandasWithState(_) => return other("ApplyInPandasWithState"),
             RelType::CommonInlineUserDefinedDataSource(_) => return other("CommonInlineUserDefinedDataSource"),
             RelType::AsOfJoin(_) => return other("AsOfJoin"),
             RelType::RelationChanges(_) => return other("RelationChanges"),

@@ -3,7 +3,8 @@
 use super::{Lower, required, sorted_options, types::data_type_from_proto};
 use crate::{
     PlanError, proto,
-    spec::{Expr, Join, JoinKind, Literal, RelationNode, Statistic},
+    spec::{Expr, GroupMapWithState, Join, JoinKind, Literal, RelationNode, Statistic},
+    types::struct_from_text,
 };
 
 impl Lower<'_> {
@@ -237,23 +238,62 @@ impl Lower<'_> {
             func,
             sorting_expressions,
             initial_input,
-            initial_grouping_expressions: _,
+            initial_grouping_expressions,
             is_map_groups_with_state,
-            output_mode: _,
+            output_mode,
             timeout_conf: _,
             state_schema: _,
             transform_with_state_info,
         } = message;
-        let has_state =
-            is_map_groups_with_state.is_some() || transform_with_state_info.is_some() || initial_input.is_some();
-        if has_state || !sorting_expressions.is_empty() {
+        // Only Scala has these.
+        if is_map_groups_with_state.is_some() || !sorting_expressions.is_empty() {
             return Ok(RelationNode::Other { name: "GroupMap" });
         }
-        Ok(RelationNode::GroupMap {
+
+        let (input, grouping) = (self.input(input)?, self.expressions(grouping_expressions)?);
+        let function = self.python_udf(required(func.as_ref(), "a function")?)?;
+        let Some(info) = transform_with_state_info else {
+            return Ok(RelationNode::GroupMap { input, grouping, function });
+        };
+        Ok(RelationNode::GroupMapWithState(Box::new(GroupMapWithState {
+            input,
+            grouping,
+            function,
+            output_mode: output_mode.clone().unwrap_or_default(),
+            time_mode: info.time_mode.clone(),
+            state_schema: None,
+            initial_state: match initial_input {
+                Some(_) => Some((self.input(initial_input)?, self.expressions(initial_grouping_expressions)?)),
+                None => None,
+            },
+            event_time_column: info.event_time_column_name.clone().filter(|name| !name.is_empty()),
+        })))
+    }
+
+    pub(super) fn apply_with_state(
+        &mut self,
+        message: &proto::ApplyInPandasWithState,
+    ) -> Result<RelationNode, PlanError> {
+        // The function has the output's schema too.
+        let proto::ApplyInPandasWithState {
+            input,
+            grouping_expressions,
+            func,
+            output_schema: _,
+            state_schema,
+            output_mode,
+            timeout_conf,
+        } = message;
+        Ok(RelationNode::GroupMapWithState(Box::new(GroupMapWithState {
             input: self.input(input)?,
             grouping: self.expressions(grouping_expressions)?,
             function: self.python_udf(required(func.as_ref(), "a function")?)?,
-        })
+            output_mode: output_mode.clone(),
+            time_mode: timeout_conf.clone(),
+            state_schema: Some(struct_from_text(state_schema)?),
+            initial_state: None,
+            event_time_column: None,
+        })))
     }
 
     pub(super) fn co_group_map(&mut self, message: &proto::CoGroupMap) -> Result<RelationNode, PlanError> {

@@ -41,6 +41,8 @@ pub enum Command {
     },
     /// `spark.udf.register`.
     RegisterFunction(PythonUdf),
+    /// `spark.dataSource.register`. The pickled function is the class of the source.
+    RegisterDataSource(PythonUdf),
     /// MERGE INTO through the DataFrame API.
     MergeIntoTable(Box<MergeIntoTable>),
     /// `spark.sparkContext.resources`.

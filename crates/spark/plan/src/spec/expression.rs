@@ -209,6 +209,16 @@ impl PythonUdf {
         (300..=302).contains(&self.eval_type)
     }
 
+    /// Spark's name for the operator of a function with state.
+    #[must_use]
+    pub fn state_operator_name(&self) -> &'static str {
+        match self.eval_type {
+            211 | 212 => "transformWithStateInPandasExec",
+            213 | 214 => "transformWithStateInPySparkExec",
+            _ => "applyInPandasWithState",
+        }
+    }
+
     /// Whether it reduces the series or arrays of a group to a value.
     #[must_use]
     pub fn is_aggregate(&self) -> bool {

@@ -40,6 +40,7 @@ impl RelationNode {
             | Self::ReplaceNa { input, .. }
             | Self::Statistic { input, .. } => Some(input),
             Self::Aggregate(aggregate) => Some(&aggregate.input),
+            Self::GroupMapWithState(map) => Some(&map.input),
             _ => None,
         }
     }
@@ -50,6 +51,7 @@ impl RelationNode {
         match self {
             Self::Project { expressions, .. } | Self::Drop { columns: expressions, .. } => expressions.iter().collect(),
             Self::GroupMap { grouping, .. } => grouping.iter().collect(),
+            Self::GroupMapWithState(map) => map.grouping.iter().collect(),
             Self::Filter { condition: expr, .. } | Self::LateralView { generator: expr, .. } => vec![expr],
             Self::Sort { order, .. } => order.iter().map(|order| &order.child).collect(),
             Self::WithColumns { columns, .. } => columns.iter().map(|column| &column.expr).collect(),
@@ -103,6 +105,7 @@ impl RelationNode {
             Self::Parse { .. } => "Parse",
             Self::MapPartitions { .. } => "MapPartitions",
             Self::GroupMap { .. } => "GroupMap",
+            Self::GroupMapWithState(_) => "GroupMapWithState",
             Self::CoGroupMap { .. } => "CoGroupMap",
             Self::FillNa { .. } => "NAFill",
             Self::DropNa { .. } => "NADrop",

@@ -281,7 +281,8 @@ pub enum RelationNode {
         grouping: Vec<Expr>,
         function: PythonUdf,
     },
-    /// The same after `cogroup`.
+    GroupMapWithState(Box<GroupMapWithState>),
+    /// [`Self::GroupMap`] after `cogroup`.
     CoGroupMap {
         /// Two relations, each with its grouping expressions.
         sides: [(Box<Relation>, Vec<Expr>); 2],
@@ -470,4 +471,21 @@ pub enum Statistic {
         fractions: Vec<(Literal, f64)>,
         seed: Option<i64>,
     },
+}
+
+/// `applyInPandasWithState`, `transformWithStateInPandas` and `transformWithState`.
+#[derive(Debug, Clone, PartialEq)]
+pub struct GroupMapWithState {
+    pub input: Box<Relation>,
+    pub grouping: Vec<Expr>,
+    pub function: PythonUdf,
+    pub output_mode: String,
+    /// `timeoutConf` or `timeMode`.
+    pub time_mode: String,
+    /// Only `applyInPandasWithState` declares its state here.
+    pub state_schema: Option<StructType>,
+    /// A relation with its grouping expressions.
+    pub initial_state: Option<(Box<Relation>, Vec<Expr>)>,
+    /// The output column that is an event time.
+    pub event_time_column: Option<String>,
 }

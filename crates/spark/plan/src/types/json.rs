@@ -27,6 +27,11 @@ pub fn schema_from_text(text: &str) -> Result<DataType, PlanError> {
     if text.trim_start().starts_with(['{', '"']) { from_json(text) } else { ddl::from_ddl(text) }
 }
 
+/// [`schema_from_text`] where only a struct is allowed.
+pub fn struct_from_text(text: &str) -> Result<StructType, PlanError> {
+    if text.trim_start().starts_with('{') { schema_from_json(text) } else { ddl::schema_from_ddl(text) }
+}
+
 /// The compact JSON form.
 #[must_use]
 pub fn to_json(data_type: &DataType) -> String {

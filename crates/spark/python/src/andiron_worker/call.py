@@ -10,6 +10,8 @@ PLAIN_UDF, ARROW_OPTIMIZED_UDF = 100, 101
 PLAIN_UDTF, ARROW_OPTIMIZED_UDTF, ARROW_UDTF = 300, 301, 302
 # From the kind of an aggregate function to its kind over a window.
 OVER_WINDOW = {202: 203, 252: 253}
+# From a kind of `transformWithState` with an initial state to the kind without one.
+WITHOUT_INITIAL_STATE = {212: 211, 214: 213}
 # The kinds that get all columns as one struct: `mapInPandas`, `mapInArrow` and the two forms of `applyInArrow`.
 TAKE_A_STRUCT = (205, 207, 209, 215)
 

@@ -8,7 +8,7 @@ from typing import IO, Any
 
 import pyarrow as pa
 
-NEEDS_INPUT, OUTPUT, DONE, FAILED = b"N", b"O", b"D", b"F"
+NEEDS_INPUT, PARSE_SCHEMA, DONE, FAILED = b"N", b"S", b"D", b"F"
 # The size of the server's batches.
 BATCH_ROWS, BATCH_BYTES = 8192, 8 << 20
 
@@ -29,23 +29,19 @@ class Channel:
         self.responses.write(content)
         self.responses.flush()
 
+    def parse_schema(self, text: str) -> tuple[str, pa.StructType]:
+        """Has the server convert DDL or JSON to Spark's JSON and to Arrow."""
+        self.write(PARSE_SCHEMA, text.encode())
+        return self.read().decode(), pa.struct(list(pa.ipc.open_stream(self.read()).schema))
 
-class Run:
-    """The input and output of one run of a function. Small results are merged, but not held back while input is awaited."""
 
-    def __init__(self, channel: Channel, schema: pa.Schema) -> None:
-        self.channel, self.schema = channel, schema
+class Output:
+    """One output of a run. Small results are merged."""
+
+    def __init__(self, channel: Channel, index: int, schema: pa.Schema) -> None:
+        self.channel, self.kind, self.schema = channel, str(index).encode(), schema
         self.pending: list[pa.Table] = []
         self.pending_rows = self.pending_bytes = 0
-
-    def batches(self) -> Iterator[pa.RecordBatch]:
-        while True:
-            self.flush()
-            self.channel.write(NEEDS_INPUT)
-            frame = self.channel.read()
-            if not frame:
-                return
-            yield pa.ipc.open_stream(frame).read_next_batch()
 
     def emit(self, columns: Sequence[Any]) -> None:
         table = pa.Table.from_arrays(list(columns), names=[str(index) for index in range(len(columns))])
@@ -71,7 +67,25 @@ class Run:
             stream = pa.BufferOutputStream()
             with pa.ipc.new_stream(stream, batch.schema) as writer:
                 writer.write_batch(batch)
-            self.channel.write(OUTPUT, stream.getvalue())
+            self.channel.write(self.kind, stream.getvalue())
+
+
+class Run(Output):
+    """One run of a function: its parameters, its input and its first output, which is not held back while input is awaited."""
+
+    def __init__(self, channel: Channel, parameters: Any, schemas: list[pa.Schema]) -> None:
+        super().__init__(channel, 0, schemas[0] if schemas else pa.schema([]))
+        self.parameters = parameters
+        self.others = [Output(channel, index, schema) for index, schema in enumerate(schemas[1:], 1)]
+
+    def batches(self) -> Iterator[pa.RecordBatch]:
+        while True:
+            self.flush()
+            self.channel.write(NEEDS_INPUT)
+            frame = self.channel.read()
+            if not frame:
+                return
+            yield pa.ipc.open_stream(frame).read_next_batch()
 
 
 def check_types(actual: list[pa.DataType], declared: list[pa.DataType]) -> None:

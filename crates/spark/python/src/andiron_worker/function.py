@@ -43,15 +43,21 @@ class Function:
         self.input_type = _parse_datatype_json_string(call.input_type)
         # Where each argument is among the columns that PySpark gets.
         self.offsets = list(range(len(call.keywords)))
+        # What a mode keeps from one run to the next.
+        self.kept: Any = None
 
     @cached_property
     def wrapped(self) -> Wrapped:
         """Unpickles the function at its first use."""
         return Wrapped(self.protocol.read_udf(self.offsets), self.partition)
 
+    def batch_rows(self) -> int:
+        """The most rows that the session allows in a batch; not positive without a limit."""
+        return int(self.call.settings.get("spark.sql.execution.arrow.maxRecordsPerBatch", 10_000))
+
     def limited(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         """Cuts batches to the size that the session allows."""
-        limit = int(self.call.settings.get("spark.sql.execution.arrow.maxRecordsPerBatch", 10_000))
+        limit = self.batch_rows()
         for batch in batches:
             yield from (batch.slice(start, limit) for start in range(0, len(batch), limit)) if 0 < limit < len(batch) else [batch]
 
@@ -85,6 +91,10 @@ class Wrapped:
         return self.function(self.partition, rows)
 
     def over_stream(self, chunks: Iterator[Any], take: Callable[[pa.Array], None]) -> None:
+        """`over_batches` for results of one column."""
+        self.over_batches(chunks, lambda batch: take(batch.column(0)))
+
+    def over_batches(self, chunks: Iterator[Any], take: Callable[[pa.RecordBatch], None]) -> None:
         """Calls a function whose input and output are Arrow streams. `take` gets each result before more input is read."""
         results, sink = self.function(self.partition, self.deserializer.load_stream(Source(chunks))), Sink(take)
 
@@ -117,11 +127,11 @@ class Source:
 
 
 class Sink:
-    """A file for an Arrow stream of one column, which can be decoded whenever its writer is between two batches."""
+    """A file for an Arrow stream, which can be decoded whenever its writer is between two batches."""
 
     closed = False
 
-    def __init__(self, take: Callable[[pa.Array], None]) -> None:
+    def __init__(self, take: Callable[[pa.RecordBatch], None]) -> None:
         self.take = take
         self.chunks: list[Any] = []
         self.schema: pa.Schema | None = None
@@ -138,4 +148,4 @@ class Sink:
             if self.schema is None:
                 self.schema = pa.ipc.read_schema(message.serialize())
             elif (batch := pa.ipc.read_record_batch(message, self.schema)).num_rows:
-                self.take(batch.column(0))
+                self.take(batch)

@@ -8,18 +8,21 @@ import json
 import os
 import sys
 import traceback
-from typing import IO, Any
+from typing import IO, Any, Callable
 
 import pyarrow as pa
 import pyspark
 
-from andiron_worker import modes, tables
+from andiron_worker import group_state, modes, processor, sources, tables
 from andiron_worker.call import Call
 from andiron_worker.channel import DONE, FAILED, Channel, Run
 from andiron_worker.function import Function
 
-MODES = {mode.__name__: mode for mode in (modes.scalar, modes.iterator, modes.aggregate, modes.window, modes.partitions, modes.groups,
-                                          modes.cogroups, modes.writer, tables.table, tables.analyze)}
+MODES: dict[str, Callable[[Function, Run], Any]] = {
+    mode.__name__: mode
+    for mode in (modes.scalar, modes.iterator, modes.aggregate, modes.window, modes.partitions, modes.groups, modes.cogroups, modes.writer,
+                 tables.table, tables.analyze, group_state.groups_with_state, processor.processor, sources.data_source)
+}
 
 
 def serve(socket: IO[bytes]) -> None:
@@ -27,24 +30,27 @@ def serve(socket: IO[bytes]) -> None:
     channel, task_id = Channel(socket), None
     functions: dict[str, Function] = {}
     while True:
-        task, call, command, schema = json.loads(channel.read()), channel.read(), channel.read(), channel.read()
+        task, call, command = json.loads(channel.read()), channel.read(), channel.read()
+        schemas = [pa.ipc.open_stream(channel.read()).schema for _ in range(task["outputs"])]
         try:
             if task["id"] != task_id:
                 task_id, functions = task["id"], {}
                 begin_task(task)
             if call:
                 functions[task["function"]] = Function(Call(**json.loads(call)), command, task["partition"])
-            run(functions[task["function"]], Run(channel, pa.ipc.open_stream(schema).schema))
+            result = json.dumps(run(functions[task["function"]], Run(channel, task["parameters"], schemas)))
         except BaseException as error:
             channel.write(FAILED, describe(error).encode(errors="backslashreplace"))
         else:
-            channel.write(DONE)
+            channel.write(DONE, result.encode())
 
 
-def run(function: Function, rows: Run) -> None:
+def run(function: Function, rows: Run) -> Any:
     add_paths(function.call.includes)
-    MODES[function.call.mode["name"]](function, rows)
-    rows.flush()
+    result = MODES[function.call.mode["name"]](function, rows)
+    for output in [rows, *rows.others]:
+        output.flush()
+    return result
 
 
 def begin_task(task: dict[str, Any]) -> None:

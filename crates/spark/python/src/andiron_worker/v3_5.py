@@ -89,7 +89,10 @@ class Protocol:
         return {**self.call.settings, "spark.sql.session.timeZone": self.call.zone, "pandas_window_bound_types": bounds}
 
     def preamble(self) -> bytes:
-        return b"" if self.call.eval_type in (PLAIN_UDF, PLAIN_UDTF) else pairs(self.settings())
+        return b"" if self.call.eval_type in (PLAIN_UDF, PLAIN_UDTF) else pairs(self.settings()) + self.state_types()
+
+    def state_types(self) -> bytes:
+        return sized(self.call.mode["state_type"]) if "state_type" in self.call.mode else b""
 
     def arguments(self, offsets: list[int]) -> bytes:
         if any(self.call.keywords):

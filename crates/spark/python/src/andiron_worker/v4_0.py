@@ -1,4 +1,4 @@
-"""PySpark 4.0 adds named arguments, profilers and `analyze`."""
+"""PySpark 4.0 adds named arguments, profilers, `analyze` and processors."""
 
 from __future__ import annotations
 
@@ -12,6 +12,8 @@ from andiron_worker.call import PLAIN_UDTF
 from andiron_worker.v3_5 import boolean, counted, integer, sized
 
 END_OF_STREAM = -4
+# The address and the keys of the JVM's state server, which a processor does not use here.
+NO_PORT, NO_FIELDS = 0, '{"type": "struct", "fields": []}'
 
 
 def optional(content: bytes | str | None) -> bytes:
@@ -35,11 +37,14 @@ class Protocol(v3_5.Protocol):
         has_profiler = boolean(False) if self.call.eval_type < PLAIN_UDTF else b""
         return super().preamble() + self.input_types() + has_profiler
 
+    def state_types(self) -> bytes:
+        return integer(NO_PORT) + sized(NO_FIELDS) if self.call.mode["name"] == "processor" else super().state_types()
+
     def input_types(self) -> bytes:
         return b""
 
     def has_keywords(self) -> bool:
-        return self.call.mode["name"] not in ("partitions", "groups", "cogroups")
+        return self.call.mode["name"] not in ("partitions", "groups", "cogroups", "groups_with_state", "processor")
 
     def arguments(self, offsets: list[int]) -> bytes:
         if not self.has_keywords():

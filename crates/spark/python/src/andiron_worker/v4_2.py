@@ -6,9 +6,11 @@ import io
 from typing import Any
 
 from pyspark import worker
+from pyspark.sql.types import _parse_datatype_json_string
 
 from andiron_worker import v4_1
 from andiron_worker.v3_5 import counted, pairs
+from andiron_worker.v4_0 import NO_FIELDS, NO_PORT
 
 PROFILER_RESULT_ID = bytes(8)
 
@@ -28,8 +30,17 @@ class Protocol(v4_1.Protocol):
         return response.getvalue()
 
     def configuration(self) -> tuple[int, Any, Any]:
-        evaluation = {"input_type": self.call.input_type, "table_arg_offsets": ",".join(map(str, self.table_offsets()))}
-        return self.call.eval_type, worker.RunnerConf(io.BytesIO(pairs(self.settings()))), worker.EvalConf(io.BytesIO(pairs(evaluation)))
+        class EvalConf(worker.EvalConf):
+            # PySpark would read this setting in lower case, and then fail for arrays and maps.
+            state_value_schema = _parse_datatype_json_string(self.call.mode.get("state_type", NO_FIELDS))
+
+        evaluation = {
+            "input_type": self.call.input_type,
+            "table_arg_offsets": ",".join(map(str, self.table_offsets())),
+            "state_server_socket_port": str(NO_PORT),
+            "grouping_key_schema": NO_FIELDS,
+        }
+        return self.call.eval_type, worker.RunnerConf(io.BytesIO(pairs(self.settings()))), EvalConf(io.BytesIO(pairs(evaluation)))
 
     def has_keywords(self) -> bool:
         return True

@@ -152,6 +152,16 @@ impl Resolver<'_> {
         grouping: &[spec::Expr],
         function: &PythonUdf,
     ) -> Result<Resolved, SparkError> {
+        let (plan, keys, values) = self.keys_and_columns(input, grouping)?;
+        self.mapped(plan, function, Mode::Groups { keys }, Some(keys), values)
+    }
+
+    /// The plan with the windows of a grouping, the number of keys, and the keys followed by all columns.
+    pub(super) fn keys_and_columns(
+        &self,
+        input: Resolved,
+        grouping: &[spec::Expr],
+    ) -> Result<(LogicalPlan, usize, Values), SparkError> {
         let (input, windowed) = self.windowed(input, [grouping])?;
         let (scope, mut values) = (self.scope(&input), Vec::new());
         for key in windowed.as_ref().map_or(grouping, |[keys]| keys) {
@@ -162,7 +172,7 @@ impl Resolver<'_> {
 
         let keys = values.len();
         values.extend(scope.all_columns()?);
-        self.mapped(input.plan, function, Mode::Groups { keys }, Some(keys), values)
+        Ok((input.plan, keys, values))
     }
 
     /// The same after `cogroup`: groups the union of both sides.
@@ -221,6 +231,12 @@ impl Resolver<'_> {
         let args = keys.chain(values.iter().map(|(_, value)| Ok(value.expr.clone())));
         let args = args.collect::<Result<_, SparkError>>()?;
 
+        let (results, items) = self.results_of(udf)?;
+        self.projection(python_map(&self.ids, plan, function, args, results)?, items)
+    }
+
+    /// New columns for the rows that a function returns, and the items that select them.
+    pub(super) fn results_of(&self, udf: &PythonUdf) -> Result<(Fields, Vec<Item>), SparkError> {
         let fields = match &udf.output_type {
             Some(spec::DataType::Struct(schema)) => schema.fields.as_slice(),
             Some(_) => {
@@ -235,7 +251,7 @@ impl Resolver<'_> {
             let item = Item::new(&field.name, Typed { expr: column(&name), data_type });
             items.push(Item { metadata: field.metadata.clone(), udt: udt_of(&field.data_type), ..item });
         }
-        self.projection(python_map(&self.ids, plan, function, args, results.into())?, items)
+        Ok((results.into(), items))
     }
 
     /// Resolves a function in FROM, if it is a `udtf` with a table among its arguments.

@@ -109,7 +109,7 @@ impl Resolver<'_> {
         is_streaming: bool,
         names: &Names,
     ) -> Result<Resolved, SparkError> {
-        let connector = self.session.connectors().get(&read.format, Capability::Read)?;
+        let connector = self.session.connector(&read.format, Capability::Read)?;
         let declared = read.schema.take();
         read.schema = declared.as_ref().map(spec::StructType::without_udts);
 

@@ -96,7 +96,7 @@ pub(super) struct Segment<C: ?Sized = dyn Content> {
     pages: Vec<Page>,
     changed_pages: Vec<u32>,
     /// No live row expires earlier.
-    expiry_min: i64,
+    pub(super) expiry_min: i64,
     pub sizes: Sizes,
     pub content: C,
 }

@@ -274,7 +274,7 @@ impl<'a> Matcher<'a> {
         }
 
         self.progress.rows_total = self.rows.iter().map(Rows::len).sum::<usize>() as i64;
-        Ok(Output { batches: self.batches, progress: self.progress })
+        Ok(Output { batches: self.batches, progress: self.progress, due_ms: None })
     }
 }
 

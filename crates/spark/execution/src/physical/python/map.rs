@@ -154,7 +154,9 @@ impl ExecutionPlan for PythonMapExec {
         let tasks = (partition * inputs / outputs..(partition + 1) * inputs / outputs).map(move |number| {
             let rows = input.execute(number, Arc::clone(&context))?;
             let rows = match call.function.grouping() {
-                Some(grouping) => in_groups(rows, &call, grouping, Arc::clone(&context))?,
+                Some(grouping) => {
+                    in_groups(rows, grouping, &call.grouping_columns, call.sent_columns.clone(), Arc::clone(&context))?
+                }
                 None => {
                     let call = Arc::clone(&call);
                     rows.map(move |batch| Ok(batch?.project(&call.sent_columns)?)).boxed()
@@ -199,11 +201,12 @@ fn through_worker(rows: Batches, call: Arc<Call>, partition: usize) -> SendableR
     guarded(builder.build(), guard)
 }
 
-/// Sorts the rows into groups. After the columns for the worker comes one that is true for the first row of a group.
-fn in_groups(
+/// Sorts the rows into groups. After the sent columns comes one that is true for the first row of a group.
+pub fn in_groups(
     rows: SendableRecordBatchStream,
-    call: &Arc<Call>,
     grouping: &Grouping,
+    grouping_columns: &[usize],
+    sent_columns: Vec<usize>,
     context: Arc<TaskContext>,
 ) -> Result<Batches> {
     // The sort is not stable, and the rows of a group should keep their order.
@@ -212,16 +215,16 @@ fn in_groups(
     let ascending = SortOptions::default();
     let order = grouping.order.iter().map(|(ascends, nulls_first)| SortOptions::new(!ascends, *nulls_first));
     let options = std::iter::repeat_n(ascending, grouping.keys).chain(order).chain([ascending]);
-    let indexes = call.grouping_columns.iter().copied().chain([schema.fields().len() - 1]);
+    let indexes = grouping_columns.iter().copied().chain([schema.fields().len() - 1]);
     let order = indexes.zip(options).map(|(index, options)| PhysicalSortExpr::new(column(&schema, index), options));
     let order = LexOrdering::new(order).ok_or_else(|| internal_datafusion_err!("groups have no order"))?;
 
-    let keys = call.grouping_columns[..grouping.keys].to_vec();
+    let keys = grouping_columns[..grouping.keys].to_vec();
     // The column of nulls gives the rows a length even without keys.
     let types = keys.iter().map(|key| schema.field(*key).data_type().clone()).chain([DataType::Null]);
     let converter = RowConverter::new(types.map(SortField::new).collect())?;
 
-    let (call, mut last_key) = (Arc::clone(call), None);
+    let mut last_key = None;
     let mark = move |batch: Result<RecordBatch>| {
         let batch = batch?;
         let nulls: ArrayRef = Arc::new(NullArray::new(batch.num_rows()));
@@ -235,7 +238,7 @@ fn in_groups(
             }
             starts.push(is_new);
         }
-        with_column(&batch.project(&call.sent_columns)?, Arc::new(BooleanArray::from(starts)))
+        with_column(&batch.project(&sent_columns)?, Arc::new(BooleanArray::from(starts)))
     };
     Ok(sorted(rows, order, context).map(mark).boxed())
 }
