@@ -34,12 +34,6 @@ def topics(broker, *words):
     return said.splitlines()[0] if said else "", time.monotonic() - began
 
 
-def own_topics(broker, *words):
-    """The first line that our own kafka-topics prints, which starts in milliseconds."""
-    command = [os.environ["ANDIRON"], "kafka-topics", "--bootstrap-server", broker.bootstrap, *words]
-    return subprocess.run(command, check=False, capture_output=True, text=True, timeout=60).stdout.split("\n")[0]
-
-
 def limit(broker, entity, *what):
     """Through our own kafka-configs, which starts in milliseconds."""
     command = [os.environ["ANDIRON"], "kafka-configs", "--bootstrap-server", broker.bootstrap, "--alter", *entity, *what]
@@ -60,20 +54,16 @@ def answered(broker, wait=5.0):
     return None
 
 
-def test_partitions_beyond_the_rate_are_refused(broker, tmp_path):
+def test_partitions_beyond_the_rate_are_refused(broker):
     clients = ("--entity-type", "clients", "--entity-default")
     limit(broker, clients, "--add-config", "controller_mutation_rate=0.5")
-    (tmp_path / "client.properties").write_text("client.id=operator")
-    client = ("--command-config", str(tmp_path / "client.properties"))
-    create = (*client, "--create", "--partitions", "20", "--topic")
+    told = [topics(broker, "--create", "--topic", f"t{n}", "--partitions", "20")[0] for n in range(2)]
     refused = "Error while executing topic command : The throttling quota has been exceeded."
-    # The quota is exceeded for 29 s, in which only one JVM has to start.
-    assert topics(broker, *create, "t0")[0] == "Created topic t0."
-    assert own_topics(broker, *client, "--delete", "--topic", "t0") == refused
-    assert own_topics(broker, *client, "--alter", "--topic", "t0", "--partitions", "21") == refused
-    assert topics(broker, *create, "t1")[0] == refused
+    assert told == ["Created topic t0.", refused]
+    assert topics(broker, "--delete", "--topic", "t0")[0] == refused
+    assert topics(broker, "--alter", "--topic", "t0", "--partitions", "21")[0] == refused
     limit(broker, clients, "--delete-config", "controller_mutation_rate")
-    assert topics(broker, *create, "t1")[0] == "Created topic t1."
+    assert topics(broker, "--create", "--topic", "t1", "--partitions", "20")[0] == "Created topic t1."
 
 
 def let_in(broker, tries):
