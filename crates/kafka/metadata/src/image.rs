@@ -18,6 +18,7 @@ pub use apply::ApplyError;
 pub use events::{BrokerEvent, MetadataEvent, PartitionEvent};
 pub use topic::{
     DATA_LOSS_DIRECTORY, LOST_DIRECTORY, NO_LEADER, Partition, RECOVERED, RECOVERING, Topic, UNASSIGNED_DIRECTORY,
+    UNOPENED_DIRECTORY_FLAG,
 };
 
 use crate::records::{

@@ -7,7 +7,9 @@
 
 use std::sync::Arc;
 
-use andiron_metadata::image::{Broker, DATA_LOSS_DIRECTORY, Image, NO_LEADER, Partition, UNASSIGNED_DIRECTORY};
+use andiron_metadata::image::{
+    Broker, DATA_LOSS_DIRECTORY, Image, NO_LEADER, Partition, UNASSIGNED_DIRECTORY, UNOPENED_DIRECTORY_FLAG,
+};
 use andiron_protocol::Uuid;
 use andiron_storage::{Log, LogDir, LogDirError, TopicPartition};
 
@@ -22,8 +24,9 @@ const UNSTORED_VERSION: usize = 4;
 const INCARNATIONS_MAX: usize = 16;
 
 /// Makes an incarnation id of a random one, and stores it in the directories.
-pub(super) fn new_incarnation(dirs: &[Arc<LogDir>], random: Uuid) -> Uuid {
-    let with_version = |version| Uuid::from_u128(random.as_u128() & !(0xF << 76) | ((version as u128) << 76));
+pub(super) fn new_incarnation(dirs: &[Arc<LogDir>], any_unopened: bool, random: Uuid) -> Uuid {
+    let flag = if any_unopened { UNOPENED_DIRECTORY_FLAG } else { 0 };
+    let with_version = |version| Uuid::from_u128(random.as_u128() & !(0xF << 76) | (((version | flag) as u128) << 76));
     let store = |dir: &Arc<LogDir>| {
         let mut all = dir.incarnations()?;
         all.push(with_version(STORED_VERSION));
@@ -94,7 +97,7 @@ impl Node {
     fn directory_changes(&self, previous: Option<&Broker>) -> DirectoryChanges {
         let Some(previous) = previous else { return DirectoryChanges { stale: Vec::new(), any_gone: true } };
         let is_stale = |dir: &LogDir| {
-            previous.incarnation_id.get_version_num() == STORED_VERSION
+            previous.incarnation_id.get_version_num() & !UNOPENED_DIRECTORY_FLAG == STORED_VERSION
                 && previous.log_dirs.contains(&dir.id())
                 && dir.incarnations().is_ok_and(|all| !all.contains(&previous.incarnation_id))
         };

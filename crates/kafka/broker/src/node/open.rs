@@ -254,7 +254,7 @@ impl Directories {
             }
         };
 
-        let quorum = open_quorum(config, &self.dirs, &identity, random, now)?;
+        let quorum = open_quorum(config, self, &identity, random, now)?;
         Ok((identity, contents, quorum))
     }
 
@@ -289,7 +289,7 @@ impl Contents {
 /// Formats the directories that are new and opens the metadata log.
 fn open_quorum(
     config: &BrokerConfig,
-    dirs: &[Arc<LogDir>],
+    Directories { dirs, failed }: &Directories,
     identity: &Identity,
     random: &Random,
     now: i64,
@@ -306,7 +306,7 @@ fn open_quorum(
     let log_dirs = &dirs[..config.log_dirs.len()];
     let ids = log_dirs.iter().map(|dir| dir.id()).collect();
     let driver = Driver::new(config, stored, dir.id(), ids, random.number(), now)?;
-    Ok(QuorumRuntime::new(driver, new_incarnation(log_dirs, random.uuid())))
+    Ok(QuorumRuntime::new(driver, new_incarnation(log_dirs, !failed.is_empty(), random.uuid())))
 }
 
 /// What the folders hold: checkpoints, partitions, and what an unfinished deletion left.

@@ -170,6 +170,24 @@ fn a_broker_starts_without_a_directory_whose_checkpoint_or_journal_cannot_be_rea
 }
 
 #[test]
+fn directories_that_cannot_be_opened_in_turn_are_not_taken_for_new_ones() {
+    let mut brokers = stopped_cluster(true, "1", Brokers::kill);
+    for disk in ["b", "a"] {
+        let [path, aside] = [disk, "aside"].map(|name| brokers.dir(1).join(name));
+        fs::rename(&path, &aside).unwrap();
+        fs::write(&path, "").unwrap();
+        brokers.start(1);
+        brokers.kill(1);
+        fs::remove_file(&path).unwrap();
+        fs::rename(&aside, &path).unwrap();
+    }
+
+    brokers.start(1);
+    brokers.run_for(2_000);
+    assert_eq!(brokers.produce(1, ALL, 1), Ok(5));
+}
+
+#[test]
 fn a_log_takes_no_start_offset_from_the_checkpoint_of_another_directory() {
     let mut brokers = Brokers::new(TWO_DISKS);
     brokers.create("orders", &[1], &[]);

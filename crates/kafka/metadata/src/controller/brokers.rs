@@ -15,7 +15,7 @@ use super::{directories, features, words};
 use crate::config::BrokerConfig;
 use crate::cordoning;
 use crate::features::{CONTROLLER_REGISTRATION_SINCE, DIRECTORIES_SINCE};
-use crate::image::{Broker, Image};
+use crate::image::{Broker, Image, UNOPENED_DIRECTORY_FLAG};
 use crate::limits::PRODUCER_ID_BLOCK;
 use crate::records::{
     BrokerRegistrationChangeRecord, Endpoint, ProducerIdsRecord, Record, RegisterBrokerRecord,
@@ -73,14 +73,17 @@ pub(super) fn register(
         }
         return (records, response.with_broker_epoch(old.epoch));
     }
+    // The directories of the old registration may be those that the broker could not open this time.
+    let has_unopened = request.incarnation_id.get_version_num() & UNOPENED_DIRECTORY_FLAG != 0;
+    let has_new_disks = |old: &Broker| !shares_directory(old, request) && !has_unopened;
     let change = match old {
         Some(old) if old.epoch == request.previous_broker_epoch => BrokerChange::Stopped,
-        Some(old) if !old.log_dirs.is_empty() && !shares_directory(old, request) => BrokerChange::LostDisk,
+        Some(old) if !old.log_dirs.is_empty() && has_new_disks(old) => BrokerChange::LostDisk,
         _ => BrokerChange::LostRecords,
     };
     records = partition_change::for_broker(image, config, change(record.broker_id));
     // A single missing directory may return with its replicas, so they stay offline while another broker can serve them.
-    if let Some(old) = old.filter(|old| !shares_directory(old, request) || image.brokers().count() == 1) {
+    if let Some(old) = old.filter(|old| has_new_disks(old) || image.brokers().count() == 1) {
         records.extend(directories::relocate(image, old, &request.log_dirs));
     }
     record.broker_epoch = image.offset() + 1 + records.len() as i64;

@@ -24,6 +24,9 @@ pub const LOST_DIRECTORY: Uuid = Uuid::from_u128(2);
 /// The directory that a broker reports for a replica that has lost records. Apache Kafka takes it for an offline one.
 pub const DATA_LOSS_DIRECTORY: Uuid = Uuid::from_u128(0x6a77_62ae_89e0_8c1e_9d6a_b5ab_3e8b_2cb0);
 
+/// Set in the UUID version of a broker's incarnation id if it could not open one of its log directories.
+pub const UNOPENED_DIRECTORY_FLAG: usize = 1;
+
 /// The leader in a change that leaves it as it was.
 const SAME_LEADER: i32 = -2;
 
