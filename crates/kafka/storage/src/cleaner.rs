@@ -50,6 +50,8 @@ pub struct Cleanable {
     pub first_dirty: i64,
     /// The first offset that may not be compacted yet; always a segment base offset.
     pub first_uncleanable: i64,
+    /// No record below this offset is truncated, except after an unclean election.
+    pub last_stable: i64,
     /// Bytes of segments that begin in the clean part.
     pub clean_bytes: u64,
     /// The size of the cleanable segments that contain dirty records.

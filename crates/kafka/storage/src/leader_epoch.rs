@@ -2,6 +2,7 @@
 //! diverges.
 
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -61,16 +62,19 @@ impl LeaderEpochs {
         true
     }
 
-    /// Adds `epoch` at `start`, or moves its start back there, if that keeps the entries in order. Returns whether it did.
-    pub fn backdate(&mut self, epoch: i32, start: i64) -> bool {
-        let at = self.entries.partition_point(|(_, s)| *s < start);
-        let (before, after) = self.entries.split_at(at);
-        let after = &after[usize::from(after.first().is_some_and(|(e, s)| *s == start && *e < epoch))..];
-        if before.last().is_some_and(|(e, _)| *e >= epoch) || after.first().is_some_and(|(e, _)| *e < epoch) {
+    /// Gives `epoch` to these offsets, and to those after them that have an earlier one. Returns false and changes nothing
+    /// if the offsets before them have a later epoch.
+    pub fn correct(&mut self, epoch: i32, offsets: Range<i64>) -> bool {
+        let before = &self.entries[..self.entries.partition_point(|(_, start)| *start < offsets.start)];
+        let previous = before.last().map(|(previous, _)| *previous);
+        if epoch < previous.unwrap_or(0) {
             return false;
         }
-        let later = after.iter().filter(|(e, _)| *e > epoch);
-        self.entries = before.iter().chain(&[(epoch, start)]).chain(later).copied().collect();
+        let own = (previous != Some(epoch)).then_some((epoch, offsets.start));
+        let following = self.epoch_for(offsets.end).map(|following| (following, offsets.end));
+        let after = self.entries.iter().copied().filter(|(_, start)| *start > offsets.end);
+        let later = following.into_iter().chain(after).filter(|(later, _)| *later > epoch);
+        self.entries = before.iter().copied().chain(own).chain(later).collect();
         true
     }
 

@@ -47,3 +47,6 @@ pub const FREE_SPACE_CHECK_MS: i64 = 100;
 pub const FREE_SPACE_CHECK_BYTES: usize = 256 << 10;
 /// The maximum number of per-record errors reported for a rejected batch.
 pub const RECORD_ERRORS_MAX: usize = 10_000;
+
+/// How far after a corrupt header the next intact batch is searched for.
+pub const BATCH_SEARCH_BYTES_MAX: usize = 16 << 20;

@@ -14,8 +14,8 @@ use super::transactions::Transactions;
 /// The last write of an active producer.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LastRecord {
-    /// The offset of its last data record; `None` if its state comes only from a marker.
-    pub data_offset: Option<i64>,
+    /// Its batches from this offset on are its last one, or could be after a truncation; `None` if its state comes only from a marker.
+    pub data_from: Option<i64>,
     /// Its epoch.
     pub epoch: i16,
 }
@@ -89,8 +89,8 @@ impl Filter<'_> {
     /// Whether the batch carries an active producer's last sequence number or, if it has none, its epoch.
     fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
         header.has_producer_id()
-            && self.producers.get(&header.producer_id).is_some_and(|last| match last.data_offset {
-                Some(offset) => header.last_offset() == offset,
+            && self.producers.get(&header.producer_id).is_some_and(|last| match last.data_from {
+                Some(offset) => !header.attributes.is_control() && header.last_offset() >= offset,
                 None => header.attributes.is_control() && header.producer_epoch == last.epoch,
             })
     }

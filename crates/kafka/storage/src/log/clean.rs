@@ -42,6 +42,7 @@ impl Log {
         let cleanable = Cleanable {
             first_dirty,
             first_uncleanable: self.segments[bound].base,
+            last_stable,
             clean_bytes: bytes(&self.segments[..clean]),
             cleanable_bytes: bytes(&self.segments[dirty.min(bound)..bound]),
             overdue: self.is_overdue(dirty, active, now)?,
@@ -83,8 +84,11 @@ impl Log {
             sources.push(Source { base: segment.base, next_base, size: segment.size, file, dirty_position });
         }
         let producers = self.producers.producers().iter().map(|(id, entry)| {
-            let last = LastRecord { data_offset: entry.batches.last().map(|b| b.last_offset), epoch: entry.epoch };
-            (*id, last)
+            let offsets = || entry.batches.iter().map(|batch| batch.last_offset);
+            // The sequence of a transaction's first batch is checked by its verification.
+            let is_kept = |offset: &i64| *offset < cleanable.last_stable || entry.current_txn_first_offset.is_some();
+            let data_from = offsets().rfind(is_kept).or(offsets().next().map(|_| self.start));
+            (*id, LastRecord { data_from, epoch: entry.epoch })
         });
         Ok(CleanJob {
             disk: self.disk.clone(),

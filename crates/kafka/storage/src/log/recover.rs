@@ -3,12 +3,12 @@
 
 use std::io::{self, IoSlice};
 
-use andiron_protocol::batch::{BatchHeader, Batches, HEADER_BYTES};
+use andiron_protocol::batch::{Batch, BatchHeader, Batches, HEADER_BYTES};
 
 use super::append::{control_of, end_transaction};
 use super::{Log, OpenLog};
 use crate::journal::JournalRecovery;
-use crate::limits::{PRODUCER_RECALL_MS, PRODUCER_RECALL_OFFSETS};
+use crate::limits::{BATCH_SEARCH_BYTES_MAX, PRODUCER_RECALL_MS, PRODUCER_RECALL_OFFSETS};
 use crate::producer_state::snapshot;
 use crate::scan::{Scan, ScanError, find_header};
 use crate::txn_index;
@@ -123,17 +123,13 @@ impl Log {
     /// Reads the leader epochs of a segment that needs no recovery. Its indexes are deliberately not rebuilt: if a crash lost
     /// the new ones, the next startup would find a valid epoch checkpoint and not rescan the segment.
     fn gather_epochs(&mut self, at: usize, last_end: &mut Option<i64>) -> Result<(), LogError> {
-        let segment = &self.segments[at];
         let mut starts: Vec<(i32, i64)> = Vec::new();
-        let walked = segment.log().and_then(|file| {
-            find_header(&**file, 0, u64::from(segment.size), |header, _| {
-                let start = last_end.replace(header.next_offset()).unwrap_or(segment.base);
-                // The first two batches of each epoch, so that the second can confirm it.
-                if starts.last_chunk().is_none_or(|[(a, _), (b, _)]| a != b || *b != header.partition_leader_epoch) {
-                    starts.push((header.partition_leader_epoch, start));
-                }
-                false
-            })
+        let walked = self.visit_headers(at, |header| {
+            let start = last_end.replace(header.next_offset()).unwrap_or(self.segments[at].base);
+            // The first two batches of each epoch, so that the second can confirm it.
+            if starts.last_chunk().is_none_or(|[(a, _), (b, _)]| a != b || *b != header.partition_leader_epoch) {
+                starts.push((header.partition_leader_epoch, start));
+            }
         });
         self.io("reading", walked)?;
         let next_segment =
@@ -146,6 +142,33 @@ impl Log {
             self.epochs.assign(self.confirmed_epoch(epoch, following), start);
         }
         Ok(())
+    }
+
+    /// Visits the headers of a segment. After one with a corrupt length it goes on with the next intact batch.
+    fn visit_headers(&self, at: usize, mut visit: impl FnMut(&BatchHeader)) -> io::Result<()> {
+        let (base, size) = (self.segments[at].base, u64::from(self.segments[at].size));
+        let is_here = |header: &BatchHeader| u32::try_from(header.base_offset.wrapping_sub(base)).is_ok();
+        let mut last = 0..0;
+        loop {
+            find_header(&**self.segments[at].log()?, last.end, size, |header, position| {
+                if is_here(header) {
+                    visit(header);
+                    last = position..position + header.size() as u64;
+                }
+                !is_here(header)
+            })?;
+            if last.end == size {
+                return Ok(());
+            }
+
+            let from = last.start + 1;
+            let bytes =
+                self.bytes_at(at, from, BATCH_SEARCH_BYTES_MAX.min((size - from) as usize))?.unwrap_or_default();
+            let is_intact = |batch: Batch<'_>| is_here(&batch.header) && batch.check_crc().is_ok();
+            let found = (0..bytes.len()).find(|skipped| Batch::first(&bytes[*skipped..]).is_ok_and(is_intact));
+            let Some(skipped) = found else { return Ok(()) };
+            last = from + skipped as u64..from + skipped as u64;
+        }
     }
 
     /// A batch's leader epoch, unless that of the following batch shows that a flipped bit has raised it.

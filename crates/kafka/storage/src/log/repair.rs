@@ -20,11 +20,17 @@ impl Log {
         self.online()?;
         let read = self.read_verified(offset, 0, self.end, true)?;
         let Some(damage) = read.damage.filter(|_| read.range.is_none()) else { return Ok(true) };
-        if replica.is_none()
-            && let Some(header) = self.io("reading", self.unlisted_epoch(damage))?
-            && self.epochs.backdate(header.partition_leader_epoch, header.base_offset)
+        let unlisted = match replica {
+            Some(batches) => self.unlisted_epoch_of_copy(damage, batches),
+            None => self.unlisted_epoch(damage),
+        };
+        if let Some(header) = self.io("reading", unlisted)?
+            && self.epochs.correct(header.partition_leader_epoch, header.base_offset..header.next_offset())
         {
-            return self.write_epochs().map(|()| true);
+            self.write_epochs()?;
+            if replica.is_none() {
+                return Ok(true);
+            }
         }
         let patch = match replica {
             Some(batches) => self.matching_batches(damage, batches),
@@ -70,6 +76,17 @@ impl Log {
         let in_order = header.base_offset >= damage.offset;
         Ok((in_order && following == Some(header.partition_leader_epoch) && listed.is_some() && listed < following)
             .then_some(header))
+    }
+
+    /// The header of another replica's copy of the batch at `damage`, if the checkpoint has another leader epoch for it. A
+    /// recovery has then rebuilt the checkpoint from a corrupt header.
+    fn unlisted_epoch_of_copy(&self, damage: Cursor, batches: &[u8]) -> io::Result<Option<BatchHeader>> {
+        let Ok(copy @ Batch { header, bytes }) = Batch::first(batches) else { return Ok(None) };
+        let local = self.bytes_at(damage.segment, damage.position, bytes.len())?;
+        let is_same =
+            header.base_offset >= damage.offset && local.is_some_and(|local| local[CRC.start..] == bytes[CRC.start..]);
+        let is_listed = self.epochs.epoch_for(header.last_offset()) == Some(header.partition_leader_epoch);
+        Ok((is_same && !is_listed && copy.check_crc().is_ok()).then_some(header))
     }
 
     /// The shortest prefix of `batches` that exactly fills the space up to a later batch. A replica that was compacted

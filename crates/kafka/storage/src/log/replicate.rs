@@ -1,6 +1,7 @@
 //! The follower's side of a log: appends the leader's batches unchanged and finds where two logs diverge.
 
 use std::io::{self, IoSlice};
+use std::ops::Range;
 
 use andiron_protocol::batch::{Batch, Batches, NO_TIMESTAMP};
 use andiron_protocol::topic::is_internal;
@@ -36,11 +37,9 @@ impl Log {
         if self.producers.producers().values().all(|producer| producer.coordinator_epoch < 0) {
             return;
         }
-        let from =
-            self.snapshots.range(..=high_watermark).next_back().map_or(self.start, |offset| self.start.max(*offset));
-        let replayed = self.correct_flipped_bits(from, loaded).and_then(|damage| {
-            self.replayed_damage = self.replayed_damage.max(damage);
-            self.fail("reading", self.replay_transactions(high_watermark, loaded))
+        let replayed = self.fail("reading", self.snapshot_up_to(high_watermark)).and_then(|(state, from)| {
+            self.replayed_damage = self.replayed_damage.max(self.correct_flipped_bits(from.max(self.start), loaded)?);
+            self.fail("reading", self.replay_transactions(state, from..loaded, high_watermark))
         });
         match replayed {
             Ok(replayed) => self.producers.merge_unreplicated(replayed),
@@ -50,15 +49,26 @@ impl Log {
         }
     }
 
-    /// The transactions as of offset `end`, replayed from the last snapshot at or below `high_watermark`.
-    fn replay_transactions(&self, high_watermark: i64, end: i64) -> io::Result<ProducerState> {
+    /// The last producer snapshot at or below an offset, and its offset. Without one, an empty state at the log start.
+    fn snapshot_up_to(&self, offset_max: i64) -> io::Result<(ProducerState, i64)> {
         let (mut state, mut from) = (ProducerState::default(), self.start);
-        if let Some(&offset) = self.snapshots.range(..=high_watermark).next_back()
+        if let Some(&offset) = self.snapshots.range(..=offset_max).next_back()
             && let Some(entries) = snapshot::read(&*self.disk, &snapshot::path(&self.dir, offset))?
         {
             state.load(entries, 0, i64::MAX);
             from = offset;
         }
+        Ok((state, from))
+    }
+
+    /// Applies the transactional batches in a range of offsets to a state.
+    fn replay_transactions(
+        &self,
+        mut state: ProducerState,
+        offsets: Range<i64>,
+        high_watermark: i64,
+    ) -> io::Result<ProducerState> {
+        let Range { start: from, end } = offsets;
         for segment in self.segments[self.floor_segment(from)..].iter().take_while(|segment| segment.base < end) {
             find_header(&**segment.log()?, segment.floor_position(from)?, segment.size.into(), |header, _| {
                 if header.attributes.is_transactional() && header.last_offset() >= from {

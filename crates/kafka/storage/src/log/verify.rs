@@ -148,10 +148,11 @@ impl Log {
     /// Whether `batch` is intact and can be the batch at `cursor`.
     pub(super) fn is_valid(&self, batch: &Batch<'_>, cursor: Cursor) -> io::Result<bool> {
         let header = &batch.header;
-        let epoch = self.epochs.epoch_for(header.last_offset());
+        // The checkpoint lists no negative epoch. Only -1 is valid, for a batch without one.
+        let (epoch, listed) = (header.partition_leader_epoch, self.epochs.epoch_for(header.last_offset()));
         if header.base_offset < cursor.offset
             || header.last_offset() >= self.segment_end(cursor.segment)
-            || epoch.is_some_and(|epoch| epoch != header.partition_leader_epoch)
+            || listed.map_or(epoch < -1, |listed| listed != epoch)
             || batch.check_crc().is_err()
         {
             return Ok(false);

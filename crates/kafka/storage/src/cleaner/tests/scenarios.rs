@@ -61,6 +61,26 @@ fn a_batch_that_loses_nothing_is_copied_byte_by_byte() {
 }
 
 #[test]
+fn a_producer_keeps_its_sequence_if_its_uncommitted_batches_are_truncated() {
+    for uncommitted in [1, 6] {
+        let mut topic = Topic::new(compacted());
+        topic.append(Writer::Idempotent(5), Codec::None, &[("a", Some("1"))]);
+        topic.put(&[("a", "2")]);
+        topic.roll();
+        for _ in 0..uncommitted {
+            topic.append(Writer::Idempotent(5), Codec::None, &[("b", Some("3"))]);
+        }
+        topic.clean();
+        assert_eq!(topic.offsets()[0], 1);
+
+        // Recovery removes the producer snapshots.
+        topic.crash();
+        topic.log.truncate_to(2, topic.now).unwrap();
+        assert_eq!(topic.log.producers()[0].1.last_sequence(), 0);
+    }
+}
+
+#[test]
 fn a_tombstone_goes_when_its_time_is_over_and_not_before() {
     let mut topic = Topic::new(compacted());
     topic.put(&[("a", "1"), ("b", "1")]);

@@ -327,6 +327,25 @@ fn a_torn_epoch_checkpoint_is_not_rebuilt_from_a_flipped_epoch() {
 }
 
 #[test]
+fn a_torn_epoch_checkpoint_is_rebuilt_beyond_a_corrupt_header() {
+    // In the base offset, the length and the magic byte of the last batch of an epoch.
+    for (byte, bit) in [(0, 1), (8, 1), (11, 1), (11, 64), (16, 1)] {
+        let place = Fixture::new();
+        let mut log = new_log(&place);
+        fill_epochs(&mut log, [1, 1, 2, 2].into_iter().chain([3; 18]));
+        let [whole, copy] = [0, 10].map(|offset| log.read_batches(offset, usize::MAX).unwrap());
+        let (all, position) = (all_bytes(&log), whole.len() - copy.len() + byte);
+        overwrite(&log, position, &[whole[position] ^ bit]);
+        std::fs::write(place.file("leader-epoch-checkpoint"), "").unwrap();
+
+        let mut log = recover_replica(&log, 220);
+        assert_eq!(log.epoch_end(2), (2, 40), "byte {byte}");
+        assert!(log.repair(10, Some(&copy)).unwrap() && all_bytes(&log) == all, "byte {byte}");
+        assert_eq!(log.epoch_end(1), (1, 20), "byte {byte}");
+    }
+}
+
+#[test]
 fn the_loss_of_a_first_batch_that_contains_the_recovery_point_leaves_no_gap() {
     let place = Fixture::new();
     let mut log = new_log(&place);
@@ -345,4 +364,28 @@ fn a_flipped_epoch_in_the_last_batch_of_an_epoch_is_repaired_after_a_crash() {
     let mut log = recover_replica(&log, 0);
     assert!(log.repair(0, Some(&whole)).unwrap());
     assert_eq!(all_bytes(&log), whole);
+}
+
+#[test]
+fn a_flipped_epoch_that_a_recovery_has_read_is_repaired_unless_the_epochs_stay_in_order() {
+    let epochs = [0, 0, 3, 3, 3, 6, 7, 7];
+    for (number, bit) in (0..7).flat_map(|number| [0, 1, 2, 3, 31].map(|bit| (number, bit))) {
+        let mut flipped: [i32; 8] = epochs;
+        flipped[number] ^= 1 << bit;
+        if flipped.is_sorted() && flipped[0] >= 0 {
+            continue;
+        }
+        let place = Fixture::new();
+        let mut log = new_log(&place);
+        fill_epochs(&mut log, epochs);
+        let from: Vec<Bytes> = (0..8).map(|n| log.read_batches(n * 10, usize::MAX).unwrap()).collect();
+        overwrite(&log, from[0].len() - from[number].len() + 12, &flipped[number].to_be_bytes());
+
+        let mut log = recover_replica(&log, 0);
+        for (offset, copy) in (0..).step_by(10).zip(&from) {
+            assert!(log.repair(offset, Some(copy)).unwrap(), "{flipped:?}");
+        }
+        assert!(all_bytes(&log) == from[0], "{flipped:?}");
+        assert_eq!([0, 3, 6, 7].map(|epoch| log.epoch_end(epoch)), [(0, 20), (3, 50), (6, 60), (7, 80)], "{flipped:?}");
+    }
 }
