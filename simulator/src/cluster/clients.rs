@@ -105,8 +105,8 @@ impl Clients {
         self.spawn(queue, VOTER_REPLACEMENT, |client| operator::replace_voter(client, id, directory_id));
     }
 
-    pub(super) fn spawn_unclean_election(&mut self, queue: &mut EventQueue) {
-        self.spawn(queue, "operator", operator::elect_uncleanly);
+    pub(super) fn spawn_unclean_election(&mut self, queue: &mut EventQueue, partition: (String, i32)) {
+        self.spawn(queue, "operator", |client| operator::elect_uncleanly(client, partition));
     }
 
     pub(super) fn is_replacing_voter(&self) -> bool {

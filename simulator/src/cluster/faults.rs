@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 
+use andiron_protocol::batch::Batches;
 use andiron_storage::{Disk as _, OpenMode};
 use anyhow::Result;
 use clap::ValueEnum;
@@ -333,12 +334,13 @@ impl Cluster {
         let Some(&[base, end]) = self.random.sample(segments, 1).pop() else { return Ok(()) };
         self.invariants.corruption = Some(Corruption { node: id, partition: (topic, 0), end });
         self.machine(id).unrecovered = Some(Loss::Power);
-        self.flip_bit(id, &dir.join(format!("{base:020}.log")))
+        let epoch = self.image().partition(ORDERS, 0).map_or(0, |partition| partition.leader_epoch);
+        self.flip_bit(id, &dir.join(format!("{base:020}.log")), |intact, flipped| is_detectable(intact, flipped, epoch))
     }
 
     /// Flips a bit in one of the newest segments or snapshots, and mostly restarts the node so that it reads the file.
     fn corrupt_metadata(&mut self, id: i32, ms: i64) -> Result<()> {
-        let dir = Path::new(self.plan.metadata_dir(id)).join("__cluster_metadata-0");
+        let dir = self.metadata_folder(id);
         let (disk, suffix) = (self.machine(id).disk.clone(), self.random.pick(&[".log", ".checkpoint"]));
         let names = disk.list(&dir).unwrap_or_default().into_iter().map(|entry| entry.name);
         let paths = names.filter(|name| name.ends_with(suffix)).map(|name| dir.join(name));
@@ -347,18 +349,23 @@ impl Cluster {
         let Some(path) = self.random.sample(newest, 1).pop() else { return Ok(()) };
         self.machine(id).has_corrupt_metadata = true;
         self.leave_founding_settings(id)?;
-        self.flip_bit(id, &path)?;
+        self.flip_bit(id, &path, |_, _| true)?;
         if self.random.one_in(4) { Ok(()) } else { self.stop(id, ms) }
     }
 
-    fn flip_bit(&mut self, id: i32, path: &Path) -> Result<()> {
+    fn flip_bit(&mut self, id: i32, path: &Path, is_wanted: impl Fn(&[u8], &[u8]) -> bool) -> Result<()> {
         let file = self.machine(id).disk.open(path, OpenMode::Write)?;
-        let (position, mut byte) = (self.random.below(file.size()?), [0]);
-        trace!("a bit flips at byte {position} of {}", path.display());
-        file.read_exact_at(&mut byte, position)?;
-        byte[0] ^= 1 << self.random.below(8);
-        file.write_at(&[IoSlice::new(&byte)], position)?;
-        Ok(file.sync_data()?)
+        let mut intact = vec![0; file.size()? as usize];
+        file.read_exact_at(&mut intact, 0)?;
+        loop {
+            let (position, mut flipped) = (self.random.below(intact.len() as u64) as usize, intact.clone());
+            flipped[position] ^= 1 << self.random.below(8);
+            if is_wanted(&intact, &flipped) {
+                trace!("a bit flips at byte {position} of {}", path.display());
+                file.write_at(&[IoSlice::new(&flipped[position..=position])], position as u64)?;
+                return Ok(file.sync_data()?);
+            }
+        }
     }
 
     /// Ends all faults and starts the nodes that are down.
@@ -376,4 +383,14 @@ impl Cluster {
             self.start_after(id, 0);
         }
     }
+}
+
+/// False if a flip has changed a batch's leader epoch and left the epochs in order. A recovery cannot tell that from a valid log.
+fn is_detectable(intact: &[u8], flipped: &[u8], epoch_max: i32) -> bool {
+    let epochs = |bytes| -> Vec<i32> {
+        let epochs = Batches::new(bytes).flatten().map(|batch| batch.header.partition_leader_epoch);
+        [0].into_iter().chain(epochs).chain([epoch_max]).collect()
+    };
+    let (before, after) = (epochs(intact), epochs(flipped));
+    before == after || before.len() != after.len() || !after.is_sorted()
 }

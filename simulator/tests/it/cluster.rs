@@ -241,6 +241,20 @@ fn records_survive_a_leaders_power_loss_while_all_its_followers_crash() -> Resul
     cluster.finish().map(drop)
 }
 
+/// Otherwise it would take a flipped bit for an incomplete write, and vote for a node that lacks committed records.
+#[test]
+fn a_voter_knows_the_end_of_its_synced_metadata_after_a_power_loss() -> Result<()> {
+    let mut cluster = start(Plan { min_isr: 1, ..Plan::scripted(Topology::Combined(3)) })?;
+    for _ in 0..5 {
+        let follower = (cluster.controller() + 1) % 3;
+        let before = cluster.metadata_file(follower, "synced-end-checkpoint")?;
+        cluster.inject(FaultKind::PowerLoss, follower, 500)?;
+        assert!(before.is_some() && cluster.metadata_file(follower, "synced-end-checkpoint")? == before);
+        cluster.run_until(30_000, Cluster::check_healthy)?;
+    }
+    cluster.finish().map(drop)
+}
+
 #[test]
 fn records_survive_a_blackout_with_fsync_always() -> Result<()> {
     let mut cluster = start(Plan { fsync_always: true, ..Plan::scripted(Topology::Combined(3)) })?;

@@ -140,9 +140,9 @@ async fn reassign(client: &mut Client, (topic, index): (&str, i32), replicas: Op
     Ok(())
 }
 
-/// Runs an unclean election for the scratch topic, until it has a leader.
-pub(super) async fn elect_uncleanly(mut client: Client) -> Result<()> {
-    let topic = TopicPartitions::default().with_topic(wire::topic(SCRATCH)).with_partitions(vec![0]);
+/// Runs an unclean election for a partition, until it has a leader.
+pub(super) async fn elect_uncleanly(mut client: Client, (topic, index): (String, i32)) -> Result<()> {
+    let topic = TopicPartitions::default().with_topic(wire::topic(&topic)).with_partitions(vec![index]);
     let request = ElectLeadersRequest::default()
         .with_election_type(UNCLEAN_ELECTION)
         .with_topic_partitions(Some(vec![topic]))

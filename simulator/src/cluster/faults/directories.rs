@@ -1,12 +1,12 @@
 //! Faults of whole directories, and what the operator does about them. A machine has one such incident at a time. Volumes
 //! change only while the node is down, just before its next start.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use andiron_metadata::{features, snapshot};
 use andiron_protocol::Uuid;
-use andiron_storage::disk::replace_small;
+use andiron_storage::disk::{read_small, replace_small};
 use andiron_storage::{Disk as _, LogDir, MetaProperties};
 use anyhow::Result;
 
@@ -59,6 +59,15 @@ impl Cluster {
         let dirs = self.plan.log_dirs();
         let machine = self.machine(id);
         machine.backup = dirs.iter().map(|dir| (*dir, machine.disk.volume(Path::new(dir)))).collect();
+    }
+
+    /// The content of a file in the folder of a node's metadata log.
+    pub fn metadata_file(&self, id: i32, name: &str) -> Result<Option<Vec<u8>>> {
+        Ok(read_small(&self.machines[id as usize].disk, &self.metadata_folder(id).join(name))?)
+    }
+
+    pub(super) fn metadata_folder(&self, id: i32) -> PathBuf {
+        Path::new(self.plan.metadata_dir(id)).join("__cluster_metadata-0")
     }
 
     /// One of the elements, or all.
@@ -224,7 +233,7 @@ impl Cluster {
     }
 
     fn has_metadata_log(&self, id: i32) -> bool {
-        let folder = Path::new(self.plan.metadata_dir(id)).join("__cluster_metadata-0");
+        let folder = self.metadata_folder(id);
         let is_used = |name: &str| name.ends_with(".log") || name == "quorum-state";
         self.machines[id as usize].disk.list(&folder).is_ok_and(|files| files.iter().any(|file| is_used(&file.name)))
     }

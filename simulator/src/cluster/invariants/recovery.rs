@@ -8,7 +8,6 @@ use anyhow::{Context as _, Result, ensure};
 use super::{Corruption, committed_records};
 use crate::Loss;
 use crate::cluster::clients::Phase;
-use crate::cluster::plan::SCRATCH;
 use crate::cluster::{Cluster, Summary};
 
 /// The bound for each step. A request that was lost just before the faults stopped takes 30 seconds to time out.
@@ -21,12 +20,14 @@ impl Cluster {
         self.heal();
         let healed_at = self.now();
         self.clients.begin(Phase::Recovery);
-        let is_settled =
-            |cluster: &Cluster| if cluster.needs_unclean_election() { Ok(()) } else { cluster.check_healthy() };
-        self.run_until(RECOVERY_MS_MAX, is_settled).context("recovery")?;
-        if self.needs_unclean_election() {
-            self.clients.spawn_unclean_election(&mut self.queue);
-            self.run_until(RECOVERY_MS_MAX, Cluster::check_healthy).context("recovery")?;
+        let mut elected = Vec::new();
+        loop {
+            let next = |cluster: &Cluster| cluster.without_eligible_replica().find(|it| !elected.contains(it));
+            let is_settled = |cluster: &Cluster| if next(cluster).is_some() { Ok(()) } else { cluster.check_healthy() };
+            self.run_until(RECOVERY_MS_MAX, is_settled).context("recovery")?;
+            let Some(partition) = next(&self) else { break };
+            self.clients.spawn_unclean_election(&mut self.queue, partition.clone());
+            elected.push(partition);
         }
         let recovery_ms_max = self.now() - healed_at;
         self.clients.begin(Phase::Finish);
@@ -52,15 +53,17 @@ impl Cluster {
         })
     }
 
-    /// Whether the scratch topic was created with a single in-sync replica that has since lost its log, and has committed
-    /// nothing. The controller cannot know the latter, and rightly elects no other replica unasked.
-    fn needs_unclean_election(&self) -> bool {
-        let Some(topic) = self.image().topic(SCRATCH) else { return false };
-        topic.partition(0).is_some_and(|partition| {
-            let mut eligible = partition.isr.iter().chain(&partition.elr).chain(&partition.last_known_elr);
-            partition.leader == NO_LEADER
-                && self.invariants.committed_end((topic.id, 0)) == 0
-                && eligible.all(|id| partition.directory(*id) == Some(DATA_LOSS_DIRECTORY))
+    /// The partitions that have committed nothing, and whose only in-sync replica has no log. The controller cannot know the
+    /// former, and rightly elects no other replica unasked.
+    fn without_eligible_replica(&self) -> impl Iterator<Item = (String, i32)> {
+        self.image().topics().flat_map(move |topic| {
+            let partitions = (0..).zip(&topic.partitions).filter(move |(index, partition)| {
+                let mut eligible = partition.isr.iter().chain(&partition.elr).chain(&partition.last_known_elr);
+                partition.leader == NO_LEADER
+                    && self.invariants.committed_end((topic.id, *index)) == 0
+                    && eligible.all(|id| partition.directory(*id) == Some(DATA_LOSS_DIRECTORY))
+            });
+            partitions.map(|(index, _)| (topic.name.to_string(), index))
         })
     }
 

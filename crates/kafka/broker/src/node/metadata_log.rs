@@ -202,8 +202,9 @@ impl MetadataLog {
         self.log.dir()
     }
 
-    /// Makes all appends durable. `end` is the end of the log.
-    pub(super) fn sync(&mut self, end: LogPosition) {
+    /// Makes all appends durable. `end` is the end of the log. If the node `votes` with others, it must know that end after a
+    /// power loss: it would take a corrupt batch for an incomplete write, and vote for a node without committed records.
+    pub(super) fn sync(&mut self, end: LogPosition, votes: bool) {
         match self.log.sync_ticket().map(|ticket| ticket.run().map(|()| ticket)) {
             Some(Ok(ticket)) => self.log.synced(&ticket),
             Some(Err(error)) => _ = self.fail(error),
@@ -214,7 +215,7 @@ impl MetadataLog {
             return;
         }
 
-        self.synced_end.advance(end);
+        self.synced_end.advance(end, votes);
         if std::mem::take(&mut self.is_incomplete) {
             tracing::info!(end_offset = end.offset, "the lost records of the metadata log were fetched again");
             let _ = self.disk.remove_dir_all(&self.path().join(BACKUP));
@@ -239,7 +240,7 @@ impl MetadataLog {
         };
         let (index, _) = reopen().map_err(|error| self.fail(error))?;
 
-        self.sync(index.end());
+        self.sync(index.end(), true);
         Ok(index)
     }
 

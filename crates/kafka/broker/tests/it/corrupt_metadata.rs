@@ -90,6 +90,30 @@ fn a_broker_fetches_a_damaged_log_again() {
 }
 
 #[test]
+fn a_wrong_epoch_in_the_last_batch_is_not_taken_for_an_incomplete_write() {
+    let mut brokers = Brokers::new("");
+    brokers.create("orders", &[1, 2, 3], &[]);
+    for bit in [0x80, 0x01] {
+        // A power loss undoes the last update of this file.
+        let synced_end = brokers.dir(2).join("__cluster_metadata-0/synced-end-checkpoint");
+        let earlier = std::fs::read(&synced_end).unwrap();
+        brokers.create(&format!("topic-{bit}"), &[1], &[]);
+        brokers.kill(2);
+        std::fs::write(synced_end, earlier).unwrap();
+
+        let path = damage(&brokers.dir(2), "log", |_| {});
+        let mut bytes = std::fs::read(&path).unwrap();
+        let last = start_of_batch(&bytes, Batches::new(&bytes).count() - 1);
+        bytes[last + 12] ^= bit;
+        std::fs::write(&path, bytes).unwrap();
+        brokers.start(2);
+
+        assert_whole(&mut brokers, "an epoch");
+        assert_eq!(brokers.nodes[&2].image().epoch(), brokers.nodes[&0].image().epoch());
+    }
+}
+
+#[test]
 fn a_broker_fetches_a_damaged_snapshot_again() {
     let mut brokers = Brokers::new("metadata.log.max.record.bytes.between.snapshots=1\n");
     brokers.create("orders", &[1, 2, 3], &[]);

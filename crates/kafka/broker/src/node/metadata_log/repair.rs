@@ -67,7 +67,7 @@ impl Repair<'_> {
             survey.corrupt_snapshots.first().map(|id| LogPosition { epoch: id.epoch, offset: id.end_offset });
         let known = self.synced_end.position.max(snapshot).unwrap_or_default();
         let at_end =
-            survey.defect.as_ref().is_some_and(|defect| defect.offset >= intact_end.offset && !defect.is_overlap);
+            survey.defect.as_ref().is_some_and(|defect| defect.offset >= intact_end.offset && !defect.is_corruption);
 
         if at_end && !self.is_clean && known <= intact_end {
             // What follows an incomplete write was never acknowledged.
@@ -102,7 +102,6 @@ impl Repair<'_> {
     fn rewrite(&mut self, survey: &Survey, intact: &[u8], former_end: LogPosition) -> io::Result<()> {
         let (disk, dir, base) = (self.disk, self.dir, survey.snapshot.end_offset);
         self.synced_end.store(former_end.max(survey.intact_end))?;
-        disk.sync_dir(dir)?;
 
         let backup = dir.join(BACKUP);
         if survey.intact_end < former_end

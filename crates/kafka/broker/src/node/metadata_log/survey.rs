@@ -18,7 +18,7 @@ pub(super) struct Defect {
     /// The offset that was expected there.
     pub(super) offset: i64,
     /// A crash during an append cannot have caused it.
-    pub(super) is_overlap: bool,
+    pub(super) is_corruption: bool,
 }
 
 /// What the files hold.
@@ -96,6 +96,12 @@ impl Survey {
                     self.keep(&header, &window.file, position);
                     position += header.size() as u64;
                 }
+                // The batch was written completely, and only its epoch is wrong.
+                Some(header) if self.next_offset == Some(header.base_offset) => {
+                    self.last_end = self.last_end.max(LogPosition { offset: header.next_offset(), ..self.intact_end });
+                    self.note_defect(path, true);
+                    position += header.size() as u64;
+                }
                 // A length cannot be trusted here, so the next batch is searched for.
                 _ => {
                     self.note_defect(path, false);
@@ -143,10 +149,10 @@ impl Survey {
         }
     }
 
-    fn note_defect(&mut self, path: &Path, is_overlap: bool) {
+    fn note_defect(&mut self, path: &Path, is_corruption: bool) {
         let offset = self.next_offset.take().unwrap_or_default();
         self.epoch = None;
-        self.defect.get_or_insert_with(|| Defect { path: path.to_owned(), offset, is_overlap });
+        self.defect.get_or_insert_with(|| Defect { path: path.to_owned(), offset, is_corruption });
     }
 }
 

@@ -221,9 +221,10 @@ impl Driver {
 
     fn sync_log(&mut self, node: &Node) {
         let end = self.replica.log().end();
+        let votes = node.config.is_controller && !self.replica.is_only_voter();
         let log = self.replica.storage();
         let durable = log.durable_end();
-        log.sync(end);
+        log.sync(end, votes);
         self.run_again |= log.durable_end() > durable;
 
         if log.is_corrupt && log.failure.is_none() && self.now >= self.next_repair {
