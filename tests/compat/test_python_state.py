@@ -1,7 +1,9 @@
 """State in Python across crashes, in processing time, and after changes. test_stateful.py compares its batches with Spark's."""
 import contextlib
+import decimal
 import os
 import pathlib
+import pickle
 import shutil
 import signal
 import sys
@@ -14,6 +16,7 @@ from load import create
 from pyspark import cloudpickle
 from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
+from pyspark.sql import functions as F
 from server import free_port
 from test_python_functions import since
 from test_stateful import stateful_cases
@@ -116,12 +119,10 @@ class Notes:
         create(self.bootstrap, name, 1)
         self.groups = stream(spark, self.bootstrap, name, 100).groupBy("k")
 
-    def start(self, frame):
-        self.query = frame.writeStream.outputMode("update").format("memory").queryName(self.name).start()
-
-    def send(self, *keys):
+    def start(self, frame, *keys):
+        """The keys are sent first, so that the first batch has them."""
         send(self.bootstrap, self.name, [{"k": key} for key in keys])
-        self.query.processAllAvailable()
+        self.query = frame.writeStream.outputMode("update").format("memory").queryName(self.name).start()
 
     def become(self, expected):
         deadline = time.monotonic() + 60
@@ -141,8 +142,7 @@ def test_a_timeout_in_processing_time_fires_without_data_and_an_idle_query_runs_
             state.setTimeoutDuration(300)
 
     notes = Notes(spark, andiron, "timeouts")
-    notes.start(notes.groups.applyInPandasWithState(function, NOTES, "since long", "update", "ProcessingTimeTimeout"))
-    notes.send(1, 2)
+    notes.start(notes.groups.applyInPandasWithState(function, NOTES, "since long", "update", "ProcessingTimeTimeout"), 1, 2)
     notes.become([("1", "waited_True"), ("2", "waited_True")])
     assert [report["stateOperators"][0]["numRowsTotal"] for report in notes.query.recentProgress if report["stateOperators"]] == [2, 0]
     notes.query.stop()
@@ -165,8 +165,7 @@ def test_values_expire_and_timers_fire_in_processing_time(spark, andiron):
             yield self.note(key, self.short.get(), self.long.get(), list(self.list.get()), list(self.map.keys()))
 
     notes = Notes(spark, andiron, "expiring")
-    notes.start(notes.groups.transformWithStateInPandas(Expiring(), NOTES, "Update", "ProcessingTime"))
-    notes.send(1)
+    notes.start(notes.groups.transformWithStateInPandas(Expiring(), NOTES, "Update", "ProcessingTime"), 1)
     notes.become([("1", "(1,)_(2,)_[(3,)]_[(4,)]"), ("1", "None_(2,)_[]_[]")])
     states = [report["stateOperators"][0] for report in notes.query.recentProgress if report["stateOperators"]]
     assert (states[0]["numRowsTotal"], states[-1]["numRowsTotal"]) == (4, 1)
@@ -244,6 +243,34 @@ def test_the_stored_state_of_a_processor_opens(spark, andiron, tmp_path):
     [row] = spark.read.format("delta").load(str(tmp_path / "rows")).collect()
     assert row.note.startswith("(1,)_(datetime.date(2020,_1,_1),_datetime.datetime(")
     assert row.note.endswith("Decimal('2.01'),_[2,_None],_{'a':_2},_Row(x=1.0),_b'x')_(('a',),_(3,))_4000000000000")
+
+
+@since(4, 1)
+def test_a_result_behind_the_watermark_fails_the_query(spark, andiron):
+    class Early(Processor):
+        def handleInputRows(self, key, rows, timerValues):
+            yield pd.DataFrame({"u": [pd.Timestamp("2001-01-01")]})
+
+    create(andiron.bootstrap, "early", 1)
+    send(andiron.bootstrap, "early", [{"k": 1, "t": ORIGIN + second} for second in range(3)])
+    groups = stream(spark, andiron.bootstrap, "early", 1).withWatermark("t", "1 second").groupBy("k")
+    frame = groups.transformWithStateInPandas(Early(), "u timestamp", "Append", "EventTime", eventTimeColumnName="u")
+    with pytest.raises(PySparkException, match="EMITTING_ROWS_OLDER_THAN_WATERMARK_NOT_ALLOWED"):
+        frame.writeStream.format("noop").trigger(availableNow=True).start().awaitTermination()
+
+
+def test_stored_state_cannot_refer_to_a_function(spark):
+    def load(stored):
+        from andiron_worker.variables import KeyState
+
+        return repr(KeyState.load(stored).timers)
+
+    def loaded(timer):
+        return spark.range(1).select(F.udf(load)(F.lit(pickle.dumps(({timer}, {}))))).first()[0]
+
+    assert loaded(decimal.Decimal(1)) == "{Decimal('1')}"
+    with pytest.raises(PySparkException, match="the stored state refers to builtins.len"):
+        loaded(len)
 
 
 def test_the_state_of_groups_can_be_read(spark, andiron, tmp_path):

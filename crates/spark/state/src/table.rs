@@ -137,9 +137,33 @@ impl Table {
         Ok((!chunk.is_empty()).then_some(chunk))
     }
 
-    /// A time before which no row expires; [`NEVER`] if none does.
-    pub fn expiry_min(&self) -> i64 {
-        self.buckets.iter().flat_map(Bucket::segments).map(|segment| segment.expiry_min).min().unwrap_or(NEVER)
+    /// The rows that [`Table::remove_expired`] would remove, without their values, the earliest first.
+    pub fn expired_keys(&mut self, up_to: i64) -> Result<Chunk, SparkError> {
+        let mut chunk = Chunk::default();
+        for segment in self.buckets.iter_mut().flat_map(Bucket::segments_mut) {
+            segment.expire(up_to.min(NEVER - 1), |row| {
+                chunk.push(Row { value: &[], ..row });
+                false
+            })?;
+        }
+
+        chunk.sort_by_key(|row| (row.expiry, KeyHash::of(row.key)));
+        Ok(chunk)
+    }
+
+    /// The earliest expiry of a row; [`NEVER`] if there is none.
+    pub fn next_expiry(&mut self) -> Result<i64, SparkError> {
+        let mut earliest = NEVER;
+        for segment in self.buckets.iter_mut().flat_map(Bucket::segments_mut) {
+            // A segment's bound may be that of a row that is gone. Reading its page raises it.
+            while segment.expiry_min < earliest {
+                segment.expire(segment.expiry_min, |row| {
+                    earliest = row.expiry;
+                    false
+                })?;
+            }
+        }
+        Ok(earliest)
     }
 
     /// All rows, in no particular order.
@@ -205,9 +229,10 @@ impl Table {
 
     fn evict(&mut self, bucket: usize, up_to: i64, mut evicted: impl FnMut(Row<'_>)) -> Result<(), SparkError> {
         self.buckets[bucket].segments_mut().try_for_each(|segment| {
-            segment.evict(up_to.min(NEVER - 1), |row| {
+            segment.expire(up_to.min(NEVER - 1), |row| {
                 self.changed_bytes += Row::of_key(row.key).bytes();
                 evicted(row);
+                true
             })
         })
     }

@@ -9,6 +9,7 @@ use andiron_streaming::progress::StateOperatorProgress;
 use andiron_values::{Exception, SparkError, types};
 use arrow::array::{Array as _, ArrayRef, AsArray as _, Int64Array, RecordBatch, RecordBatchOptions};
 use arrow::buffer::NullBuffer;
+use arrow::compute::filter_record_batch;
 use arrow::datatypes::{SchemaRef, TimestampMicrosecondType};
 use datafusion::common::DFSchema;
 use datafusion::execution::memory_pool::MemoryReservation;
@@ -147,6 +148,19 @@ pub(crate) fn event_times(column: &ArrayRef) -> Result<Int64Array, SparkError> {
     let times = times.as_primitive_opt::<TimestampMicrosecondType>();
     let times = times.ok_or_else(|| SparkError::internal("an event time is neither a timestamp nor a window"))?;
     Ok(Int64Array::new(times.values().clone(), NullBuffer::union(column.nulls(), times.nulls())))
+}
+
+/// The rows whose event time in a column is null or after `late_us`, and the number of the others.
+pub(crate) fn without_late_rows(
+    batch: &RecordBatch,
+    column: usize,
+    late_us: i64,
+) -> Result<(RecordBatch, i64), SparkError> {
+    let times = event_times(batch.column(column))?;
+    let is_timely: Vec<bool> = times.iter().map(|us| us.is_none_or(|us| us > late_us)).collect();
+    let timely = filter_record_batch(batch, &is_timely.into())?;
+    let late = batch.num_rows() - timely.num_rows();
+    Ok((timely, late as i64))
 }
 
 /// The event time among the first `count` columns of a plan: its index, and its watermark's delay in milliseconds.

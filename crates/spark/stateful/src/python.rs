@@ -16,7 +16,7 @@ use andiron_values::{Exception, SparkError, types};
 use arrow::array::{
     Array as _, ArrayRef, AsArray as _, BinaryArray, BooleanArray, RecordBatch, UInt32Array, new_null_array,
 };
-use arrow::compute::{filter_record_batch, take};
+use arrow::compute::take;
 use arrow::datatypes::{DataType, Field, Int64Type, Schema, SchemaRef};
 use datafusion::common::Result as DataFusionResult;
 use datafusion::logical_expr::LogicalPlan;
@@ -26,7 +26,7 @@ use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde_json::{Value, json};
 
-use crate::operator::{Context, Operator, Output, event_times, only, stored_values};
+use crate::operator::{Context, Operator, Output, event_times, only, stored_values, without_late_rows};
 
 /// The `customMetrics` that the worker of `transformWithState` counts.
 const METRICS: [&str; 11] = [
@@ -157,11 +157,9 @@ impl MicroBatch<'_> {
         let schema = rows.schema();
         let timely = rows.map(move |batch| {
             let Some((column, count)) = &late else { return batch };
-            let batch = batch?;
-            let times = event_times(batch.column(*column)).map_err(SparkError::into_datafusion)?;
-            let is_timely: BooleanArray = times.iter().map(|us| Some(us.is_none_or(|us| us > late_us))).collect();
-            count.fetch_add(is_timely.false_count() as i64, Ordering::Relaxed);
-            Ok(filter_record_batch(&batch, &is_timely)?)
+            let (timely, late) = without_late_rows(&batch?, *column, late_us).map_err(SparkError::into_datafusion)?;
+            count.fetch_add(late, Ordering::Relaxed);
+            Ok(timely)
         });
 
         let (keys, columns) = (self.operator.call.keys, Vec::from_iter(0..schema.fields().len()));
@@ -175,7 +173,7 @@ impl MicroBatch<'_> {
         i64::from(!self.operator.is_processor())
     }
 
-    /// A group for each key that is due, with one row of nulls. The keys keep their state.
+    /// A group for each key that is due, with one row of nulls.
     fn expired_groups(&mut self) -> Result<Groups, SparkError> {
         let now_ms = match self.operator.call.time {
             TimeMode::None => return Ok(futures::stream::empty().boxed()),
@@ -184,12 +182,10 @@ impl MicroBatch<'_> {
         };
         let up_to = now_ms - self.timeout_delay_ms();
         let table = only(&mut *self.context.tables)?;
-        let chunks = std::iter::from_fn(|| table.take_expired(up_to).transpose()).collect::<Result<Vec<_>, _>>()?;
+        let expired = table.expired_keys(up_to)?;
 
         let mut batches = Vec::new();
-        for rows in Vec::from_iter(chunks.iter().flat_map(|chunk| chunk.rows())).chunks(BATCH_ROWS) {
-            rows.iter().try_for_each(|row| table.put(row.key, row.value, row.expiry))?;
-
+        for rows in Vec::from_iter(expired.rows()).chunks(BATCH_ROWS) {
             let mut columns = table.key_codec().decode(rows.iter().map(|row| row.key))?;
             let values = &self.operator.input_types[columns.len()..];
             columns.extend(values.iter().map(|data_type| new_null_array(data_type, rows.len())));
@@ -277,11 +273,11 @@ impl MicroBatch<'_> {
         let delay_ms = self.timeout_delay_ms();
         let Self { operator, context, mut output, result, .. } = self;
         let count = |name: &str| result[name].as_i64().unwrap_or(0);
-        let states = only(&*context.tables)?;
+        let states = only(&mut *context.tables)?;
 
         (output.progress.rows_updated, output.progress.rows_removed) = (count("updated"), count("removed"));
         output.progress.rows_total = result["total"].as_i64().unwrap_or(states.len() as i64);
-        let expiry_ms = (operator.call.time == TimeMode::ProcessingTime).then(|| states.expiry_min());
+        let expiry_ms = (operator.call.time == TimeMode::ProcessingTime).then(|| states.next_expiry()).transpose()?;
         output.due_ms = expiry_ms.filter(|ms| *ms != NEVER).map(|ms| (ms + delay_ms).max(now_ms() + TIMER_PAUSE_MS));
 
         if let Some(table) = context.tables.get_mut(1) {

@@ -222,9 +222,9 @@ impl<C: Content + ?Sized> Segment<C> {
         self.sizes.obsolete_bytes += std::mem::take(&mut self.sizes.removed_bytes);
     }
 
-    /// Removes the rows whose expiry is at most `up_to`, which is below [`NEVER`]. It reads only their pages, and once
-    /// a page whose earliest row was replaced or removed.
-    pub(super) fn evict(&mut self, up_to: i64, mut evicted: impl FnMut(Row<'_>)) -> Result<(), SparkError> {
+    /// Visits the rows whose expiry is at most `up_to`, which is below [`NEVER`], and removes those that `evicts` selects.
+    /// It reads only their pages, and once a page whose earliest row was replaced or removed.
+    pub(super) fn expire(&mut self, up_to: i64, mut evicts: impl FnMut(Row<'_>) -> bool) -> Result<(), SparkError> {
         if self.expiry_min > up_to {
             return Ok(());
         }
@@ -232,16 +232,13 @@ impl<C: Content + ?Sized> Segment<C> {
         let due = self.pages_with(|page| page.expiry_min <= up_to);
         let mut rows = Vec::with_capacity(due.len() * PAGE_ROWS as usize);
         self.visit_live_in(&due, |id, row| {
-            if row.expiry <= up_to {
-                evicted(row);
-            }
-            rows.push((id, row.expiry, row.bytes()));
+            rows.push((id, row.expiry, row.bytes(), row.expiry <= up_to && evicts(row)));
             Ok(())
         })?;
 
         due.into_iter().for_each(|number| self.pages[number as usize].expiry_min = NEVER);
-        for (id, expiry, bytes) in rows {
-            if expiry <= up_to {
+        for (id, expiry, bytes, is_evicted) in rows {
+            if is_evicted {
                 self.retire(id, bytes, Status::Removed);
             } else {
                 let page = &mut self.pages[id.page() as usize];

@@ -74,7 +74,11 @@ pub(crate) fn change(table: &mut Table, model: &mut Rows, row: (Vec<u8>, Vec<u8>
 
     if random.below(odds) == 0 {
         let up_to = random.below(30) - 10;
+        assert_eq!(table.next_expiry().unwrap(), model.values().map(|(_, expiry)| *expiry).min().unwrap_or(NEVER));
         let expected: Rows = model.extract_if(.., |_, (_, expiry)| *expiry <= up_to).collect();
+        let mut keys: Vec<_> = table.expired_keys(up_to).unwrap().rows().map(|row| row.key.to_vec()).collect();
+        keys.sort();
+        assert!(keys.iter().eq(expected.keys()));
         if random.below(2) == 0 {
             return assert_eq!(table.remove_expired(up_to).unwrap(), expected.len());
         }
