@@ -203,6 +203,13 @@ class ApacheSpark(Server):
         wait_for_port(self.port, self.process, 120)
         return self
 
+    def stop(self):
+        """After queries with RocksDB, Spark may never finish its shutdown."""
+        try:
+            super().stop()
+        except subprocess.TimeoutExpired:
+            self.kill()
+
 
 class SparkAnswers(Server):
     """Answers.java on the Spark of `python`, set up for many tiny queries."""

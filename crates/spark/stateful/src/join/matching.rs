@@ -19,7 +19,7 @@ use futures::TryStreamExt as _;
 use super::bounds::Bound;
 use super::rows::{Keys, Rows, Slot, Stored};
 use super::{LEFT, RIGHT, StreamJoin, sides};
-use crate::operator::{Context, Executor, Output, event_times};
+use crate::operator::{Context, Executor, Output, event_times, without_late_rows};
 
 type Compiled = Arc<dyn PhysicalExpr>;
 
@@ -65,7 +65,7 @@ impl<'a> Matcher<'a> {
             late_us: context.late_us,
             eviction_us: join.bounds.each_ref().map(eviction_us),
             pair_condition: PairCondition::new(join, context.executor)?,
-            rows: Rows::of_sides(context.tables)?,
+            rows: Rows::of_sides(context.tables, join.bounds.each_ref().map(|bound| matches!(bound, Bound::Key(_))))?,
             batches: Vec::new(),
             progress: StateOperatorProgress::default(),
         })
@@ -79,8 +79,12 @@ impl<'a> Matcher<'a> {
         let keys = condition.keys.iter().map(|key| compile(&key.values[side])).collect::<Result<Vec<_>, _>>()?;
 
         let mut batches = self.executor.stream(input).await?;
-        while let Some(batch) = batches.try_next().await? {
-            let mut batch = self.without_late_rows(side, batch)?;
+        while let Some(mut batch) = batches.try_next().await? {
+            if let Some(column) = self.join.event_times[side].first() {
+                let (timely, late) = without_late_rows(&batch, *column, self.late_us)?;
+                self.progress.rows_dropped_by_watermark += late;
+                batch = timely;
+            }
             if let Some(filter) = &filter {
                 let passes = is_true(filter, &batch)?;
                 if self.join.is_outer(side) {
@@ -93,16 +97,6 @@ impl<'a> Matcher<'a> {
             }
         }
         Ok(())
-    }
-
-    fn without_late_rows(&mut self, side: usize, batch: RecordBatch) -> Result<RecordBatch, SparkError> {
-        let Some(column) = self.join.event_times[side].first() else { return Ok(batch) };
-        let times = event_times(batch.column(*column))?;
-        let is_timely: Vec<bool> = times.iter().map(|time| time.is_none_or(|time| time > self.late_us)).collect();
-
-        let timely = filter_record_batch(&batch, &is_timely.into())?;
-        self.progress.rows_dropped_by_watermark += (batch.num_rows() - timely.num_rows()) as i64;
-        Ok(timely)
     }
 
     async fn add_batch(&mut self, side: usize, batch: &RecordBatch, keys: &[Compiled]) -> Result<(), SparkError> {

@@ -2,16 +2,17 @@
 //!
 //! `keyToNumValues` has the number of rows of each key. `keyWithIndexToValue` has each row under its key and an index
 //! below that number, with a flag that says whether it has matched. When rows are evicted, the last rows of the key move
-//! into the gaps. So adding or evicting a row costs the same however many rows its key has.
+//! into the gaps. So adding or evicting a row costs the same however many rows its key has. If the event time is
+//! part of the key, its rows are evicted together, and no gaps arise.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
-use andiron_state::{Chunk, Encoded, NEVER, Table, TableSpec};
+use andiron_state::{Chunk, Encoded, Grouped, NEVER, Row, Table, TableSpec};
 use andiron_values::SparkError;
 use arrow::array::{ArrayRef, AsArray as _, BooleanArray, Int64Array, UInt32Array};
 use arrow::compute::take_arrays;
 use arrow::datatypes::{DataType, Fields, Int64Type};
+use datafusion::common::HashMap;
 
 use crate::operator::stored_values;
 
@@ -73,6 +74,8 @@ impl Stored {
 pub(super) struct Rows<'a> {
     counts: &'a mut Table,
     rows: &'a mut Table,
+    /// Whether all rows of a key have the same expiry.
+    expires_by_key: bool,
     /// The addresses of evicted rows whose gaps are still open.
     evicted: Vec<Vec<u8>>,
     evicted_bytes: usize,
@@ -80,15 +83,18 @@ pub(super) struct Rows<'a> {
 
 impl<'a> Rows<'a> {
     /// Both sides, from the tables of their [`specs`].
-    pub(super) fn of_sides(tables: &'a mut [Table]) -> Result<[Self; 2], SparkError> {
+    pub(super) fn of_sides(
+        tables: &'a mut [Table],
+        [left_by_key, right_by_key]: [bool; 2],
+    ) -> Result<[Self; 2], SparkError> {
         let [left_counts, left_rows, right_counts, right_rows] = tables else {
             return Err(SparkError::internal("a join has four state tables"));
         };
-        Ok([Self::new(left_counts, left_rows), Self::new(right_counts, right_rows)])
+        Ok([Self::new(left_counts, left_rows, left_by_key), Self::new(right_counts, right_rows, right_by_key)])
     }
 
-    fn new(counts: &'a mut Table, rows: &'a mut Table) -> Self {
-        Self { counts, rows, evicted: Vec::new(), evicted_bytes: 0 }
+    fn new(counts: &'a mut Table, rows: &'a mut Table, expires_by_key: bool) -> Self {
+        Self { counts, rows, expires_by_key, evicted: Vec::new(), evicted_bytes: 0 }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -106,6 +112,7 @@ impl<'a> Rows<'a> {
                 None => groups.push(vec![row as u32]),
             }
         }
+        drop(numbers);
         Ok(Keys { columns, encoded, groups })
     }
 
@@ -213,6 +220,11 @@ impl<'a> Rows<'a> {
     /// can be read again only after that.
     pub(super) fn evict(&mut self, up_to: i64) -> Result<Option<Chunk>, SparkError> {
         let removed = self.rows.take_expired(up_to)?;
+        if self.expires_by_key {
+            removed.iter().try_for_each(|removed| self.remove_counts(removed))?;
+            return Ok(removed);
+        }
+
         for row in removed.iter().flat_map(Chunk::rows) {
             self.evicted.push(row.key.to_vec());
             self.evicted_bytes += row.key.len() + size_of::<Vec<u8>>();
@@ -222,6 +234,15 @@ impl<'a> Rows<'a> {
             self.close_gaps()?;
         }
         Ok(removed)
+    }
+
+    /// Removes the count of each key whose row with the index 0 is among these. An address is the key followed by the
+    /// index, and no key is a prefix of another.
+    fn remove_counts(&mut self, removed: &Chunk) -> Result<(), SparkError> {
+        let zero = self.counts.value_codec().encode(&[Arc::new(Int64Array::from(vec![0]))], 1)?;
+        let keys: Grouped =
+            removed.rows().filter_map(|row| row.key.strip_suffix(zero.row(0)).map(Row::of_key)).collect();
+        keys.rows().try_for_each(|(_, row)| self.counts.remove(row.key).map(drop))
     }
 
     fn close_gaps(&mut self) -> Result<(), SparkError> {
@@ -298,16 +319,17 @@ mod tests {
         std::iter::from_fn(|| rows.evict(up_to).unwrap()).map(|removed| removed.len()).sum()
     }
 
-    #[test]
-    fn rows_remain_reachable_when_others_of_their_key_are_evicted() {
+    /// Adds `count` rows in each of some batches, with the times that `time` gives to a batch, a row and its key.
+    fn check_eviction(by_key: bool, batches: i64, count: i64, time: fn(i64, i64, i64) -> i64) {
         let specs = specs(0, &[DataType::Int64], vec![DataType::Int64]);
         let [mut counts, mut table] =
             specs.map(|spec| Table::new(&spec, table_resources(&SessionContext::new())).unwrap());
-        let mut rows = Rows::new(&mut counts, &mut table);
+        let mut rows = Rows::new(&mut counts, &mut table, by_key);
         let mut expected = Vec::new();
 
-        for batch in 0..40 {
-            let new: Vec<(i64, i64)> = (0..30).map(|row| (row * batch % KEYS, batch + row * 7 % 11)).collect();
+        for batch in 1..=batches {
+            let new = (0..count).map(|row| (row * batch % KEYS, time(batch, row, row * batch % KEYS)));
+            let new: Vec<(i64, i64)> = new.collect();
             let keys = rows.keys(numbers(new.iter().map(|row| row.0)), new.len()).unwrap();
             let has_matched: Vec<bool> = new.iter().map(|row| row.1 % 2 == 0).collect();
             let expiries: Vec<_> = new.iter().map(|row| Some(row.1)).collect();
@@ -318,10 +340,26 @@ mod tests {
             expected.retain(|(_, time)| *time > batch);
             expected.sort_unstable();
             assert_eq!(evict_all(&mut rows, batch), before - expected.len());
-            assert_eq!(all_rows(&rows), expected);
+            assert!(all_rows(&rows) == expected);
         }
 
         evict_all(&mut rows, 100);
         assert!(counts.is_empty() && table.is_empty());
+    }
+
+    #[test]
+    fn rows_remain_reachable_when_others_of_their_key_are_evicted() {
+        check_eviction(false, 40, 30, |batch, row, _| batch + row * 7 % 11);
+    }
+
+    #[test]
+    fn rows_remain_reachable_when_gaps_are_closed_before_the_eviction_ends() {
+        let count = EVICTED_BYTES_MAX / size_of::<Vec<u8>>();
+        check_eviction(false, 1, count as i64, |_, row, _| i64::from(row % 11 == 0) * 2);
+    }
+
+    #[test]
+    fn a_count_goes_with_the_rows_of_its_key() {
+        check_eviction(true, 40, 30, |_, _, key| key * 9);
     }
 }
