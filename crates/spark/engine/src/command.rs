@@ -3,6 +3,7 @@
 pub(crate) mod catalog_command;
 pub(crate) mod table_command;
 
+use andiron_catalog::{databases, views};
 use andiron_connectors::connector::{Capability, Replaced, RowCounts, SinkWrite, TableWrite};
 use andiron_execution::resolved::refuse_streaming;
 use andiron_plan::spec::{
@@ -10,7 +11,6 @@ use andiron_plan::spec::{
     WriteV2, WriteV2Mode,
 };
 use andiron_resolver::ResolverSession;
-use andiron_resolver::metastore::{databases, views};
 use andiron_resolver::show::ExplainMode;
 use andiron_values::{Options, SparkError};
 

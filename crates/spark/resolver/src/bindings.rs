@@ -6,6 +6,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
+use andiron_catalog::tables::TableEntry;
 use andiron_connectors::connector::{
     Capability, Connector, Connectors, FileProperty, Pending, SourceRead, TableFormat,
 };
@@ -25,7 +26,6 @@ use datafusion::logical_expr::{
 };
 use parking_lot::Mutex;
 
-use crate::metastore::tables::TableEntry;
 use crate::session::ResolverSession;
 
 /// A batch read that can be opened again.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use andiron_catalog::CatalogSession;
 use andiron_connectors::connector::{ConnectorSession, Pending};
 use andiron_connectors::kafka_access::KafkaConnector;
 use andiron_execution::resolved::{BatchStream, Resolved};
@@ -38,7 +39,7 @@ impl ResolverSession {
 
 impl ConnectorSession for ResolverSession {
     fn conf(&self) -> &Conf {
-        self.conf()
+        CatalogSession::conf(self)
     }
 
     fn context(&self) -> &SessionContext {

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use andiron_catalog::{Definition, GLOBAL_DATABASE, TemporaryView};
+use andiron_catalog::{databases, tables, views};
 use andiron_plan::spec::{Relation, RelationNode, Statement, ViewScope};
 use andiron_values::error::quote_name;
 use andiron_values::{Exception, SparkError};
 
-use crate::catalog::{Definition, GLOBAL_DATABASE, TemporaryView};
-use crate::metastore::{databases, tables, views};
 use crate::resolve;
 use crate::session::ResolverSession;
 

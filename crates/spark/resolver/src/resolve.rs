@@ -77,7 +77,7 @@ pub async fn stored(session: &ResolverSession, relation: &Relation) -> Result<Re
 /// Resolves the query of CREATE VIEW.
 pub(crate) async fn new_view(
     session: &ResolverSession,
-    view: &crate::catalog::Definition,
+    view: &andiron_catalog::Definition,
 ) -> Result<Resolved, SparkError> {
     Resolver::new(session)?.view_query(view, true, &Names { is_stored: true, ..Names::default() }, 0).await
 }

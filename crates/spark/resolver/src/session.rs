@@ -1,20 +1,19 @@
 //! The resolver's view of a client session: settings, a catalog, registered functions, and a way to run plans.
 
+use std::ops::Deref;
 use std::sync::Arc;
 
+use andiron_catalog::{CatalogSession, SharedState};
 use andiron_codecs::registry::RegistryClients;
-use andiron_connectors::connector::{Capability, Connector, Connectors, Pending};
+use andiron_connectors::connector::{Capability, Connector, Pending};
 use andiron_connectors::formats::python::Python;
 use andiron_execution::resolved::{BatchStream, Resolved};
 use andiron_plan::spec::{CatalogOperation, Relation};
 use andiron_python::UserCode;
-use andiron_store::Location;
 use andiron_values::SparkError;
-use andiron_values::conf::{Conf, Settings};
+use andiron_values::conf::Settings;
 use datafusion::execution::context::SessionContext;
 use datafusion::physical_plan::ExecutionPlan;
-
-use crate::catalog::{Catalog, SharedState};
 
 /// Runs plans. Some relations need that while they are resolved: a pivot without values, `show`, a recursive query.
 pub trait PlanRunner: Send + Sync {
@@ -40,9 +39,7 @@ pub trait PlanRunner: Send + Sync {
 pub struct ResolverSession {
     user: String,
     id: String,
-    conf: Conf,
-    catalog: Arc<Catalog>,
-    shared: Arc<SharedState>,
+    names: CatalogSession,
     user_code: UserCode,
     registry_clients: Arc<RegistryClients>,
     runner: Arc<dyn PlanRunner>,
@@ -50,28 +47,25 @@ pub struct ResolverSession {
 
 impl ResolverSession {
     pub fn new(user: &str, id: &str, shared: Arc<SharedState>, runner: Arc<dyn PlanRunner>) -> Self {
-        let (conf, catalog, user_code, registry_clients) = Default::default();
-        Self { user: user.to_owned(), id: id.to_owned(), conf, catalog, shared, user_code, registry_clients, runner }
+        let (names, user_code, registry_clients) = (CatalogSession::new(shared), Default::default(), Arc::default());
+        Self { user: user.to_owned(), id: id.to_owned(), names, user_code, registry_clients, runner }
     }
 
     /// Copies settings and catalog for another session of the same user.
     pub fn cloned_as(&self, id: &str, runner: Arc<dyn PlanRunner>) -> Self {
-        let catalog = Arc::new(Catalog::clone(&self.catalog));
-        Self { id: id.to_owned(), catalog, runner, ..self.with_conf(self.conf.clone()) }
+        Self { id: id.to_owned(), runner, ..self.with_names(self.names.copied()) }
     }
 
     /// The same session with fixed settings, which later changes by the client do not affect.
     pub fn with_settings(&self, settings: &Settings) -> Self {
-        self.with_conf(self.conf.with_settings(settings))
+        self.with_names(self.names.with_settings(settings))
     }
 
-    fn with_conf(&self, conf: Conf) -> Self {
+    fn with_names(&self, names: CatalogSession) -> Self {
         Self {
             user: self.user.clone(),
             id: self.id.clone(),
-            conf,
-            catalog: Arc::clone(&self.catalog),
-            shared: Arc::clone(&self.shared),
+            names,
             user_code: self.user_code.clone(),
             registry_clients: Arc::clone(&self.registry_clients),
             runner: Arc::clone(&self.runner),
@@ -85,23 +79,6 @@ impl ResolverSession {
     /// The id that the client chose.
     pub fn id(&self) -> &str {
         &self.id
-    }
-
-    pub fn conf(&self) -> &Conf {
-        &self.conf
-    }
-
-    pub fn catalog(&self) -> &Catalog {
-        &self.catalog
-    }
-
-    pub fn shared(&self) -> &SharedState {
-        &self.shared
-    }
-
-    /// The data sources that `format(name)` finds.
-    pub fn connectors(&self) -> Connectors {
-        self.shared.connectors
     }
 
     /// The connector of `format(name)`, which may be a data source in Python.
@@ -125,16 +102,14 @@ impl ResolverSession {
     /// Whether the session has temporary views, cached relations, registered functions or a non-default current
     /// database.
     pub fn has_state(&self) -> bool {
-        !self.catalog.is_initial() || self.user_code.has_functions()
+        !self.catalog().is_initial() || self.user_code.has_functions()
     }
+}
 
-    /// The directory of managed tables.
-    pub fn warehouse(&self) -> Result<Location, SparkError> {
-        let default = &self.shared.warehouse_dir;
-        match self.conf.get("spark.sql.warehouse.dir") {
-            Some(directory) => Location::parse_catalog(&directory, &self.conf),
-            None if Location::is_local(&default.to_string_lossy()) => Ok(default.clone().into()),
-            None => Location::parse_catalog(&default.to_string_lossy(), &self.conf),
-        }
+impl Deref for ResolverSession {
+    type Target = CatalogSession;
+
+    fn deref(&self) -> &CatalogSession {
+        &self.names
     }
 }

@@ -65,7 +65,8 @@ pub const SETTINGS: &OptionTable = &[
     ("spark.sql.parquet.outputTimestampType", Harmless),
     ("spark.sql.parser.escapedStringLiterals", Only("false")),
     ("spark.sql.parser.quotedRegexColumnNames", Only("false")),
-    ("spark.sql.retainGroupColumns", Only("true")),
+    // Spark Connect ignores it too.
+    ("spark.sql.retainGroupColumns", Harmless),
     ("spark.sql.session.timeZone", Honoured),
     ("spark.sql.sources.default", Honoured),
     ("spark.sql.sources.partitionColumnTypeInference.enabled", Honoured),

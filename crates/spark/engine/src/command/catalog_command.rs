@@ -1,14 +1,14 @@
 //! The operations of `spark.catalog`, and the SHOW and DESCRIBE statements.
 
+use andiron_catalog::tables::{self, CATALOG};
+use andiron_catalog::{DEFAULT_DATABASE, GLOBAL_DATABASE};
+use andiron_catalog::{databases, views};
 use andiron_plan::spec::{
     CatalogOperation as Op, CreateTable, DataType, Expr, Literal, LocalRelation, NameParts, Relation, RelationNode,
     SaveMode, StructField, StructType,
 };
 use andiron_plan::sql::name_parts;
 use andiron_plan::types::{schema_from_text, simple_string};
-use andiron_resolver::catalog::{DEFAULT_DATABASE, GLOBAL_DATABASE};
-use andiron_resolver::metastore::tables::{self, CATALOG};
-use andiron_resolver::metastore::{databases, views};
 use andiron_resolver::{ResolverSession, bindings};
 use andiron_values::SparkError;
 use andiron_values::options::redacted;

@@ -1,5 +1,7 @@
 //! CREATE, INSERT, TRUNCATE, DROP and DESCRIBE of tables, and writes to a named table.
 
+use andiron_catalog::tables::{self, TableEntry};
+use andiron_catalog::views;
 use andiron_connectors::connector::{
     Capability, Connector, Replaced, SinkWrite, TableDetails, TableFormat, TableWrite, TargetTable,
 };
@@ -9,8 +11,6 @@ use andiron_plan::spec::{
     StructType, Write,
 };
 use andiron_plan::types::{schema_from_json, simple_string, to_json};
-use andiron_resolver::metastore::tables::{self, TableEntry};
-use andiron_resolver::metastore::views;
 use andiron_resolver::{ResolverSession, bindings};
 use andiron_store::{Location, catalog};
 use andiron_values::{Options, SparkError};

@@ -5,9 +5,9 @@ use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
+use andiron_catalog::SharedState;
 use andiron_connectors::kafka_access::{KafkaConnector, Sockets};
 use andiron_execution::memory::QueryMemory;
-use andiron_resolver::catalog::SharedState;
 use parking_lot::{Mutex, RwLock};
 
 use crate::connectors;

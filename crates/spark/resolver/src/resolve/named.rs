@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use andiron_catalog::Definition;
+use andiron_catalog::{tables, views};
 use andiron_connectors::connector::{Capability, SourceRead};
 use andiron_execution::Resolved;
 use andiron_execution::column_ids::ColumnIds;
@@ -17,8 +19,6 @@ use super::coerce::sql_name;
 use super::project::{Item, renamed};
 use super::{Names, Resolver};
 use crate::bindings;
-use crate::catalog::Definition;
-use crate::metastore::{tables, views};
 use crate::session::ResolverSession;
 
 /// Spark's `spark.sql.view.maxNestedViewDepth`.

@@ -281,6 +281,13 @@ impl Resolver<'_> {
         self.projection(plan, items).map(Some)
     }
 
+    /// Adds the quoted names of the aggregate functions in Python that an expression calls, each once.
+    fn add_python_aggregates(&self, expr: &spec::Expr, names: &mut Vec<String>) {
+        let name = as_aggregate(self.session, expr).map(|udf| andiron_values::error::quote_name(&udf.name));
+        names.extend(name.filter(|name| !names.contains(name)));
+        parts(expr).into_iter().for_each(|part| self.add_python_aggregates(part, names));
+    }
+
     /// Refuses what Spark does not do with aggregate functions in Python.
     pub(super) fn check_python_aggregates(
         &self,
@@ -296,8 +303,15 @@ impl Resolver<'_> {
                 && as_aggregate(self.session, part).is_none()
         };
         if aggregate.aggregates.iter().any(|expr| has_part(expr, &is_built_in)) {
-            let message = "A group aggregate pandas UDF cannot be invoked together with other aggregate functions.";
-            return Err(SparkError::analysis("INVALID_PANDAS_UDF_PLACEMENT", "0A000", message));
+            let mut names = Vec::new();
+            aggregate.aggregates.iter().for_each(|expr| self.add_python_aggregates(expr, &mut names));
+            let names = names.join(", ");
+            let message = format!(
+                "The group aggregate pandas UDF {names} cannot be invoked together with as other, non-pandas aggregate functions."
+            );
+            return Err(
+                SparkError::analysis("INVALID_PANDAS_UDF_PLACEMENT", "0A000", message).with("functionList", names)
+            );
         }
         if let spec::GroupKind::Pivot { .. } = aggregate.kind {
             let message = "The feature is not supported: Pandas user defined aggregate function in the PIVOT clause.";

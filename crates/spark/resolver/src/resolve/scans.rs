@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use andiron_catalog::tables::TableEntry;
 use andiron_connectors::connector::{Capability, SourceRead};
 use andiron_execution::Resolved;
 use andiron_execution::physical::MemoryTable;
@@ -22,7 +23,6 @@ use super::project::Item;
 use super::scope::Typed;
 use super::{Names, Resolver};
 use crate::bindings::{self, BoundTable};
-use crate::metastore::tables::TableEntry;
 
 impl Resolver<'_> {
     /// Scans a table and gives its columns internal names.

@@ -42,8 +42,8 @@ pub(super) async fn resolve(session: &ResolverSession, request: &mut StreamWrite
             return Ok(());
         }
     };
-    if andiron_resolver::metastore::views::is_stored(session, name).await? {
-        return Err(andiron_resolver::metastore::views::not_a_table(name, "toTable"));
+    if andiron_catalog::views::is_stored(session, name).await? {
+        return Err(andiron_catalog::views::not_a_table(name, "toTable"));
     }
 
     if table_command::find(session, name).await?.is_none() {

@@ -4,10 +4,11 @@ use andiron_execution::resolved::OutputColumn;
 use andiron_functions::scalar::bound::KernelSpec;
 use andiron_plan::spec::{self, PythonUdf, TablePartitioning};
 use andiron_python::{Argument, Grouping, Mode, PythonSpec};
-use andiron_values::SparkError;
+use andiron_values::{Exception, SparkError, types};
 use datafusion::logical_expr::expr::Sort;
 use serde::Deserialize;
 
+use super::super::coerce::sql_name;
 use super::super::python::{Values, as_table, passed, positional};
 use super::super::scope::{Scope, Typed, is_visible};
 
@@ -137,6 +138,12 @@ impl Scope<'_> {
 
     /// Treats a `udtf` as a function that returns an array of rows.
     pub(crate) fn python_table_call(&self, udf: &PythonUdf) -> Result<Typed, SparkError> {
+        if let Some(returned) = udf.output_type.as_ref().filter(|it| !matches!(it, spec::DataType::Struct(_))) {
+            let name = sql_name(&types::to_arrow(returned)?);
+            let message = format!("Invalid schema type. Expect a struct type, but got \"{name}\".");
+            return Err(SparkError::new(Exception::InvalidPlan, "INVALID_SCHEMA_TYPE_NON_STRUCT", "42K09", message));
+        }
+
         let mut values = self.python_arguments(udf, &udf.arguments)?;
         let table = udf.arguments.iter().enumerate().find_map(|(index, argument)| Some((index, as_table(argument)?)));
         let table_argument = table.as_ref().map(|(index, _)| *index);

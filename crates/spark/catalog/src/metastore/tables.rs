@@ -9,9 +9,9 @@ use andiron_values::{Exception, SparkError};
 use futures::{StreamExt, TryStreamExt};
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::DEFAULT_DATABASE;
-use crate::metastore::databases;
-use crate::session::ResolverSession;
+use super::databases;
+use crate::session::CatalogSession;
+use crate::temporary::DEFAULT_DATABASE;
 
 /// The warehouse directory of entry files. Table listings skip names with its leading underscore.
 const ENTRIES_DIRECTORY: &str = "_andiron_tables";
@@ -64,12 +64,12 @@ impl TableEntry {
     }
 
     /// The table format, if the table has a transaction log.
-    pub fn format(&self, session: &ResolverSession) -> Option<&'static dyn TableFormat> {
+    pub fn format(&self, session: &CatalogSession) -> Option<&'static dyn TableFormat> {
         session.connectors().table_format(&self.provider)
     }
 
     /// The parsed location, with the session's credentials.
-    pub fn folder(&self, session: &ResolverSession) -> Result<Location, SparkError> {
+    pub fn folder(&self, session: &CatalogSession) -> Result<Location, SparkError> {
         Location::parse_catalog(&self.location, session.conf())
     }
 
@@ -80,7 +80,7 @@ impl TableEntry {
 }
 
 /// Splits a name into database and table, both in lower case.
-pub fn parts(session: &ResolverSession, name: &[String]) -> Result<(String, String), SparkError> {
+pub fn parts(session: &CatalogSession, name: &[String]) -> Result<(String, String), SparkError> {
     let without_catalog = match name {
         [catalog, rest @ ..] if rest.len() > 1 && catalog.eq_ignore_ascii_case(CATALOG) => rest,
         all => all,
@@ -93,7 +93,7 @@ pub fn parts(session: &ResolverSession, name: &[String]) -> Result<(String, Stri
 }
 
 /// The location of a managed table. As in Spark, it is `warehouse/table` or `warehouse/database.db/table`.
-pub fn managed_location(session: &ResolverSession, name: &[String]) -> Result<Location, SparkError> {
+pub fn managed_location(session: &CatalogSession, name: &[String]) -> Result<Location, SparkError> {
     let (database, table) = parts(session, name)?;
     // Names come from users and must not escape the warehouse.
     if table.is_empty() || [&database, &table].iter().any(|part| part.contains('/') || part.starts_with('.')) {
@@ -107,13 +107,13 @@ pub fn managed_location(session: &ResolverSession, name: &[String]) -> Result<Lo
 }
 
 /// The entry file of a table or view; `suffix` selects which.
-pub(crate) fn entry_file(session: &ResolverSession, name: &[String], suffix: &str) -> Result<Location, SparkError> {
+pub(crate) fn entry_file(session: &CatalogSession, name: &[String], suffix: &str) -> Result<Location, SparkError> {
     let (database, table) = parts(session, name)?;
     Ok(session.warehouse()?.join(ENTRIES_DIRECTORY).join(format!("{}.{}{suffix}", escaped(&database), escaped(&table))))
 }
 
 /// The provider of the table with a transaction log in a directory, if there is one.
-async fn provider_at(session: &ResolverSession, directory: &Location) -> Result<Option<&'static str>, SparkError> {
+async fn provider_at(session: &CatalogSession, directory: &Location) -> Result<Option<&'static str>, SparkError> {
     for connector in session.connectors().iter() {
         if let Some(format) = connector.table_format()
             && format.is_table(directory).await?
@@ -125,7 +125,7 @@ async fn provider_at(session: &ResolverSession, directory: &Location) -> Result<
 }
 
 /// Looks up a table.
-pub async fn find(session: &ResolverSession, name: &[String]) -> Result<Option<TableEntry>, SparkError> {
+pub async fn find(session: &CatalogSession, name: &[String]) -> Result<Option<TableEntry>, SparkError> {
     if let Some(text) = catalog::read(&entry_file(session, name, SUFFIX)?).await? {
         return serde_json::from_slice(&text).map(Some).map_err(|error| {
             SparkError::internal(format!("the catalog entry of the table {} is damaged: {error}", name.join(".")))
@@ -136,7 +136,7 @@ pub async fn find(session: &ResolverSession, name: &[String]) -> Result<Option<T
 }
 
 /// Looks up a table; fails with Spark's error if it does not exist.
-pub async fn get(session: &ResolverSession, name: &[String]) -> Result<TableEntry, SparkError> {
+pub async fn get(session: &CatalogSession, name: &[String]) -> Result<TableEntry, SparkError> {
     match find(session, name).await? {
         Some(table) => Ok(table),
         None => Err(not_found(session, name).await),
@@ -144,7 +144,7 @@ pub async fn get(session: &ResolverSession, name: &[String]) -> Result<TableEntr
 }
 
 /// Spark's error for a table that does not exist.
-pub async fn not_found(session: &ResolverSession, name: &[String]) -> SparkError {
+pub async fn not_found(session: &CatalogSession, name: &[String]) -> SparkError {
     let error = SparkError::table_not_found(&name.join("."));
     match bare_name_note(session, name).await {
         Some(note) => error.with_note(&note),
@@ -154,7 +154,7 @@ pub async fn not_found(session: &ResolverSession, name: &[String]) -> SparkError
 
 /// Versions without databases stored a Delta table under the last part of its name. Returns a note for the error if
 /// `name` may refer to such a table.
-async fn bare_name_note(session: &ResolverSession, name: &[String]) -> Option<String> {
+async fn bare_name_note(session: &CatalogSession, name: &[String]) -> Option<String> {
     let (table, database) = name.split_last()?;
     let bare = managed_location(session, &[DEFAULT_DATABASE.to_owned(), table.clone()]).ok()?;
     let may_be_meant = !database.is_empty()
@@ -172,17 +172,17 @@ async fn bare_name_note(session: &ResolverSession, name: &[String]) -> Option<St
 
 /// Checks the database of a new table. One that does not exist is created with the table, unless the name may mean an
 /// old table.
-pub async fn check_database(session: &ResolverSession, name: &[String]) -> Result<(), SparkError> {
+pub async fn check_database(session: &CatalogSession, name: &[String]) -> Result<(), SparkError> {
     let (database, _) = parts(session, name)?;
     match bare_name_note(session, name).await {
         Some(note) => Err(databases::not_found(&database).with_note(&note)),
-        None if database == crate::catalog::GLOBAL_DATABASE => Err(databases::not_found(&database)),
+        None if database == crate::temporary::GLOBAL_DATABASE => Err(databases::not_found(&database)),
         None => Ok(()),
     }
 }
 
 /// Registers a table under its name. A managed table with a transaction log needs no entry.
-pub async fn remember(session: &ResolverSession, name: &[String], mut entry: TableEntry) -> Result<(), SparkError> {
+pub async fn remember(session: &CatalogSession, name: &[String], mut entry: TableEntry) -> Result<(), SparkError> {
     let file = entry_file(session, name, SUFFIX)?;
     if entry.format(session).is_some() && !entry.external {
         return forget(session, name).await;
@@ -207,12 +207,12 @@ pub(crate) async fn store(file: &Location, entry: &(impl Serialize + Sync)) -> R
 }
 
 /// Removes the entry of a table, but not its directory.
-pub async fn forget(session: &ResolverSession, name: &[String]) -> Result<(), SparkError> {
+pub async fn forget(session: &CatalogSession, name: &[String]) -> Result<(), SparkError> {
     catalog::remove_file(&entry_file(session, name, SUFFIX)?).await
 }
 
 /// The sorted names of the tables in a database.
-pub async fn names(session: &ResolverSession, database: &str) -> Result<Vec<String>, SparkError> {
+pub async fn names(session: &CatalogSession, database: &str) -> Result<Vec<String>, SparkError> {
     let database = database.to_lowercase();
     let folder = &databases::folder(session, &database)?;
     let if_table =
@@ -229,7 +229,7 @@ pub async fn names(session: &ResolverSession, database: &str) -> Result<Vec<Stri
 
 /// The names in a database that have an entry file with this suffix.
 pub(crate) async fn entry_names(
-    session: &ResolverSession,
+    session: &CatalogSession,
     database: &str,
     suffix: &str,
 ) -> Result<Vec<String>, SparkError> {

@@ -3,10 +3,10 @@
 use andiron_store::{Location, catalog};
 use andiron_values::{Exception, SparkError};
 
-use crate::catalog::DEFAULT_DATABASE;
-use crate::metastore::tables::{self, CATALOG};
-use crate::metastore::views;
-use crate::session::ResolverSession;
+use super::tables::{self, CATALOG};
+use super::views;
+use crate::session::CatalogSession;
+use crate::temporary::DEFAULT_DATABASE;
 
 /// The name of a database without its catalog, in lower case.
 fn normalized_name(name: &[String]) -> String {
@@ -16,12 +16,12 @@ fn normalized_name(name: &[String]) -> String {
     }
 }
 
-pub fn folder(session: &ResolverSession, name: &str) -> Result<Location, SparkError> {
+pub fn folder(session: &CatalogSession, name: &str) -> Result<Location, SparkError> {
     let warehouse = session.warehouse()?;
     Ok(if name == DEFAULT_DATABASE { warehouse } else { warehouse.join(format!("{name}.db")) })
 }
 
-pub async fn names(session: &ResolverSession) -> Result<Vec<String>, SparkError> {
+pub async fn names(session: &CatalogSession) -> Result<Vec<String>, SparkError> {
     let warehouse = session.warehouse()?;
     let mut names = vec![DEFAULT_DATABASE.to_owned()];
     for entry in catalog::names(&warehouse).await? {
@@ -36,7 +36,7 @@ pub async fn names(session: &ResolverSession) -> Result<Vec<String>, SparkError>
 }
 
 /// Whether a database has a directory or a table.
-pub async fn exists(session: &ResolverSession, name: &[String]) -> Result<bool, SparkError> {
+pub async fn exists(session: &CatalogSession, name: &[String]) -> Result<bool, SparkError> {
     let name = normalized_name(name);
     Ok(name == DEFAULT_DATABASE
         || names(session).await?.contains(&name)
@@ -44,7 +44,7 @@ pub async fn exists(session: &ResolverSession, name: &[String]) -> Result<bool, 
 }
 
 /// Returns the normalized name of a database, or an error if it does not exist.
-pub async fn get(session: &ResolverSession, name: &[String]) -> Result<String, SparkError> {
+pub async fn get(session: &CatalogSession, name: &[String]) -> Result<String, SparkError> {
     let database = normalized_name(name);
     if exists(session, name).await? { Ok(database) } else { Err(not_found(&database)) }
 }
@@ -61,7 +61,7 @@ fn is_valid(name: &str) -> bool {
 }
 
 /// USE. The name of the catalog alone changes nothing.
-pub async fn set_current(session: &ResolverSession, name: &[String]) -> Result<(), SparkError> {
+pub async fn set_current(session: &CatalogSession, name: &[String]) -> Result<(), SparkError> {
     if !matches!(name, [catalog] if catalog.eq_ignore_ascii_case(CATALOG)) {
         let database = get(session, name).await?;
         session.catalog().set_database(database);
@@ -69,7 +69,7 @@ pub async fn set_current(session: &ResolverSession, name: &[String]) -> Result<(
     Ok(())
 }
 
-pub async fn create(session: &ResolverSession, name: &[String], if_not_exists: bool) -> Result<(), SparkError> {
+pub async fn create(session: &CatalogSession, name: &[String], if_not_exists: bool) -> Result<(), SparkError> {
     let database = normalized_name(name);
     if !is_valid(&database) {
         let message = format!(
@@ -77,7 +77,7 @@ pub async fn create(session: &ResolverSession, name: &[String], if_not_exists: b
         );
         return Err(SparkError::analysis("INVALID_SCHEMA_OR_RELATION_NAME", "42602", message));
     }
-    if database == crate::catalog::GLOBAL_DATABASE {
+    if database == crate::temporary::GLOBAL_DATABASE {
         let message =
             format!("{database} is a system preserved database, you cannot create a database with this name.");
         return Err(SparkError::plain(Exception::Analysis, message));
@@ -95,7 +95,7 @@ pub async fn create(session: &ResolverSession, name: &[String], if_not_exists: b
 }
 
 pub async fn remove(
-    session: &ResolverSession,
+    session: &CatalogSession,
     name: &[String],
     if_exists: bool,
     cascade: bool,

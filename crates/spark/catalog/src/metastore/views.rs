@@ -9,9 +9,9 @@ use andiron_values::conf::Settings;
 use andiron_values::error::quote_name;
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::{Definition, GLOBAL_DATABASE, TemporaryView, view_exists};
-use crate::metastore::tables::{self, CATALOG};
-use crate::session::ResolverSession;
+use super::tables::{self, CATALOG};
+use crate::session::CatalogSession;
+use crate::temporary::{Definition, GLOBAL_DATABASE, TemporaryView, view_exists};
 
 /// The file name suffix of a view's entry.
 const SUFFIX: &str = ".view";
@@ -30,7 +30,7 @@ struct StoredView {
 }
 
 /// Looks up a temporary view, local or global.
-pub fn temporary(session: &ResolverSession, name: &[String]) -> Option<TemporaryView> {
+pub fn temporary(session: &CatalogSession, name: &[String]) -> Option<TemporaryView> {
     match name {
         [view] => session.catalog().temporary_view(view),
         [database, view] if database.eq_ignore_ascii_case(GLOBAL_DATABASE) => {
@@ -40,8 +40,8 @@ pub fn temporary(session: &ResolverSession, name: &[String]) -> Option<Temporary
     }
 }
 
-pub(crate) fn add_temporary(
-    session: &ResolverSession,
+pub fn add_temporary(
+    session: &CatalogSession,
     name: &str,
     view: TemporaryView,
     is_global: bool,
@@ -59,34 +59,34 @@ pub(crate) fn add_temporary(
     Ok(())
 }
 
-pub(crate) fn not_a_definition() -> SparkError {
+pub fn not_a_definition() -> SparkError {
     SparkError::internal("the definition of a view is not a CREATE VIEW statement")
 }
 
 /// The query and the column names of CREATE VIEW.
-pub(crate) fn parse(statement: &str) -> Result<(Relation, Vec<String>), SparkError> {
+pub fn parse(statement: &str) -> Result<(Relation, Vec<String>), SparkError> {
     match andiron_plan::sql::statement(statement, &Default::default())? {
         Statement::CreateView { query, columns, .. } => Ok((*query, columns)),
         _ => Err(not_a_definition()),
     }
 }
 
-pub(crate) fn full_name(session: &ResolverSession, name: &[String]) -> Result<Vec<String>, SparkError> {
+pub fn full_name(session: &CatalogSession, name: &[String]) -> Result<Vec<String>, SparkError> {
     let (database, view) = tables::parts(session, name)?;
     Ok(vec![CATALOG.to_owned(), database, view])
 }
 
-fn file(session: &ResolverSession, name: &[String]) -> Result<Location, SparkError> {
+fn file(session: &CatalogSession, name: &[String]) -> Result<Location, SparkError> {
     tables::entry_file(session, name, SUFFIX)
 }
 
 /// The permanent views of a database.
-pub async fn stored_names(session: &ResolverSession, database: &str) -> Result<Vec<String>, SparkError> {
+pub async fn stored_names(session: &CatalogSession, database: &str) -> Result<Vec<String>, SparkError> {
     tables::entry_names(session, database, SUFFIX).await
 }
 
 /// Whether a permanent view of this name exists.
-pub async fn is_stored(session: &ResolverSession, name: &[String]) -> Result<bool, SparkError> {
+pub async fn is_stored(session: &CatalogSession, name: &[String]) -> Result<bool, SparkError> {
     // A path used as a name must work without access to the warehouse.
     if tables::parts(session, name).map_or(true, |(_, view)| view.contains('/')) {
         return Ok(false);
@@ -95,7 +95,7 @@ pub async fn is_stored(session: &ResolverSession, name: &[String]) -> Result<boo
 }
 
 /// Looks up a permanent view.
-pub async fn stored(session: &ResolverSession, name: &[String]) -> Result<Option<Definition>, SparkError> {
+pub async fn stored(session: &CatalogSession, name: &[String]) -> Result<Option<Definition>, SparkError> {
     if !is_stored(session, name).await? {
         return Ok(None);
     }
@@ -116,7 +116,7 @@ pub async fn stored(session: &ResolverSession, name: &[String]) -> Result<Option
 }
 
 /// Drops a temporary view; false if there is none.
-pub fn drop_temporary(session: &ResolverSession, name: &[String]) -> bool {
+pub fn drop_temporary(session: &CatalogSession, name: &[String]) -> bool {
     match name {
         [view] => session.catalog().drop_view(view),
         [database, view] if database.eq_ignore_ascii_case(GLOBAL_DATABASE) => {
@@ -127,7 +127,7 @@ pub fn drop_temporary(session: &ResolverSession, name: &[String]) -> bool {
 }
 
 /// Drops a permanent view; false if there is none.
-pub(crate) async fn drop_stored(session: &ResolverSession, name: &[String]) -> Result<bool, SparkError> {
+pub async fn drop_stored(session: &CatalogSession, name: &[String]) -> Result<bool, SparkError> {
     if !is_stored(session, name).await? {
         return Ok(false);
     }
@@ -135,7 +135,7 @@ pub(crate) async fn drop_stored(session: &ResolverSession, name: &[String]) -> R
 }
 
 /// DROP VIEW.
-pub async fn drop(session: &ResolverSession, name: &[String], if_exists: bool) -> Result<(), SparkError> {
+pub async fn drop(session: &CatalogSession, name: &[String], if_exists: bool) -> Result<(), SparkError> {
     if drop_temporary(session, name) || drop_stored(session, name).await? {
         return Ok(());
     }
@@ -166,8 +166,8 @@ pub fn not_a_table(name: &[String], operation: &str) -> SparkError {
 }
 
 /// Writes a permanent view to the warehouse.
-pub(crate) async fn store(
-    session: &ResolverSession,
+pub async fn store(
+    session: &CatalogSession,
     name: &[String],
     definition: Definition,
     text: &str,

@@ -1,11 +1,8 @@
 //! The catalog of a session: temporary views, the current database, and relations that a client refers to by id.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::path::PathBuf;
 use std::sync::Arc;
 
-use andiron_connectors::connector::Connectors;
-use andiron_connectors::kafka_access::KafkaConnector;
 use andiron_execution::Resolved;
 use andiron_plan::spec::{Relation, StructType};
 use andiron_values::SparkError;
@@ -35,26 +32,14 @@ pub struct Definition {
     pub name: String,
     pub query: Relation,
     /// The column list of CREATE VIEW; empty if there is none.
-    pub(crate) aliases: Vec<String>,
+    pub aliases: Vec<String>,
     /// The columns of the query; unknown for a new view and for one that an older version stored.
     pub columns: Option<StructType>,
     /// The database of unqualified names.
     pub database: String,
     pub settings: Option<Settings>,
     /// The temporary views of the session that the query can refer to; none for a permanent view.
-    pub(crate) temporary_views: Option<BTreeSet<String>>,
-}
-
-/// State that all sessions of an engine share.
-pub struct SharedState {
-    /// The directory of managed tables, unless a session sets `spark.sql.warehouse.dir`.
-    pub warehouse_dir: PathBuf,
-    pub connectors: Connectors,
-    /// The provider of a table that is created without one.
-    pub default_provider: &'static str,
-    pub kafka: RwLock<Arc<dyn KafkaConnector>>,
-    /// The views of [`GLOBAL_DATABASE`].
-    pub global_views: RwLock<HashMap<String, TemporaryView>>,
+    pub temporary_views: Option<BTreeSet<String>>,
 }
 
 /// Views and remembered relations of one session.
@@ -85,7 +70,7 @@ impl Catalog {
     }
 
     /// Whether names resolve as in a new session.
-    pub(crate) fn is_initial(&self) -> bool {
+    pub fn is_initial(&self) -> bool {
         self.views.read().is_empty() && self.remembered.read().is_empty() && self.database() == DEFAULT_DATABASE
     }
 

@@ -1,0 +1,9 @@
+//! The databases, tables and views of a session.
+
+mod metastore;
+mod session;
+mod temporary;
+
+pub use metastore::{databases, tables, views};
+pub use session::{CatalogSession, SharedState};
+pub use temporary::{Catalog, DEFAULT_DATABASE, Definition, GLOBAL_DATABASE, TemporaryView};

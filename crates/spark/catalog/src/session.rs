@@ -1,0 +1,78 @@
+//! What a session needs to find a database, table or view.
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use andiron_connectors::connector::Connectors;
+use andiron_connectors::kafka_access::KafkaConnector;
+use andiron_store::Location;
+use andiron_values::SparkError;
+use andiron_values::conf::{Conf, Settings};
+use parking_lot::RwLock;
+
+use crate::temporary::{Catalog, TemporaryView};
+
+/// State that all sessions of an engine share.
+pub struct SharedState {
+    /// The directory of managed tables, unless a session sets `spark.sql.warehouse.dir`.
+    pub warehouse_dir: PathBuf,
+    pub connectors: Connectors,
+    /// The provider of a table that is created without one.
+    pub default_provider: &'static str,
+    pub kafka: RwLock<Arc<dyn KafkaConnector>>,
+    /// The views of [`crate::GLOBAL_DATABASE`].
+    pub global_views: RwLock<HashMap<String, TemporaryView>>,
+}
+
+/// The settings and the catalog of a session.
+pub struct CatalogSession {
+    conf: Conf,
+    catalog: Arc<Catalog>,
+    shared: Arc<SharedState>,
+}
+
+impl CatalogSession {
+    pub fn new(shared: Arc<SharedState>) -> Self {
+        Self { conf: Conf::default(), catalog: Arc::default(), shared }
+    }
+
+    /// Copies settings and catalog for another session.
+    pub fn copied(&self) -> Self {
+        let catalog = Arc::new(Catalog::clone(&self.catalog));
+        Self { conf: self.conf.clone(), catalog, shared: Arc::clone(&self.shared) }
+    }
+
+    /// The same catalog with fixed settings.
+    pub fn with_settings(&self, settings: &Settings) -> Self {
+        let conf = self.conf.with_settings(settings);
+        Self { conf, catalog: Arc::clone(&self.catalog), shared: Arc::clone(&self.shared) }
+    }
+
+    pub fn conf(&self) -> &Conf {
+        &self.conf
+    }
+
+    pub fn catalog(&self) -> &Catalog {
+        &self.catalog
+    }
+
+    pub fn shared(&self) -> &SharedState {
+        &self.shared
+    }
+
+    /// The data sources that `format(name)` finds.
+    pub fn connectors(&self) -> Connectors {
+        self.shared.connectors
+    }
+
+    /// The directory of managed tables.
+    pub fn warehouse(&self) -> Result<Location, SparkError> {
+        let default = &self.shared.warehouse_dir;
+        match self.conf.get("spark.sql.warehouse.dir") {
+            Some(directory) => Location::parse_catalog(&directory, &self.conf),
+            None if Location::is_local(&default.to_string_lossy()) => Ok(default.clone().into()),
+            None => Location::parse_catalog(&default.to_string_lossy(), &self.conf),
+        }
+    }
+}
