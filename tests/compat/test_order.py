@@ -8,6 +8,7 @@ import sys
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
+from pyspark.sql import functions as F
 
 pytestmark = pytest.mark.spark
 
@@ -106,3 +107,10 @@ def test_records_of_a_key_keep_their_order(andiron, tmp_path, partitions):
     assert told == [["projection", RECORDS, 0], ["filter", sevens, 0], ["from_json", RECORDS, 0], ["foreachBatch", RECORDS, 0]]
     assert latest == ["latest", {f"key {n % KEYS}": n for n in range(RECORDS - KEYS, RECORDS)}]
     assert late(andiron.bootstrap, f"{topic}.copy", partitions) == (RECORDS, 0)
+
+
+def test_an_aggregate_sees_the_rows_of_a_key_partition_after_partition(spark):
+    groups = spark.range(0, 70_000, 1, 8).selectExpr("id", "id % 7 AS key").groupBy("key")
+    for _ in range(5):
+        rows = groups.agg(F.first("id"), F.last("id"), F.collect_list("id")).collect()
+        assert sorted(rows) == [(key, key, 69_993 + key, list(range(key, 70_000, 7))) for key in range(7)]

@@ -142,12 +142,16 @@ impl KeepOrder {
             }
         }
 
+        let is_python = plan.downcast_ref::<PythonMapExec>().is_some_and(PythonMapExec::has_groups);
         let below = match plan.downcast_ref::<AggregateExec>() {
             Some(aggregate) => is_ordered(aggregate) || merges_moments(aggregate),
             None if plan.is::<SortExec>() => false,
-            None => order_matters || is_limit(plan.as_ref()),
+            None => order_matters || is_python || is_limit(plan.as_ref()),
         };
-        let plan = with_children(plan, |child| Self::apply(child, below, cores))?;
+        let mut plan = with_children(plan, |child| Self::apply(child, below, cores))?;
+        if is_python || plan.downcast_ref::<AggregateExec>().is_some_and(is_ordered) {
+            plan = with_children(plan, shuffled_in_order)?;
+        }
 
         let Some(merged) = plan.downcast_ref::<CoalescePartitionsExec>().filter(|_| below) else { return Ok(plan) };
         if merged.input().output_partitioning().partition_count() == 1 {
@@ -171,6 +175,16 @@ impl KeepOrder {
         }
         Ok(if is_spread { Arc::new(StepsExec::new(plan, cores)) } else { plan })
     }
+}
+
+/// Makes a repartitioning by keys read its input partition after partition, so that the rows of a key keep their order.
+fn shuffled_in_order(plan: Plan) -> DataFusionResult<Plan> {
+    let shuffle = plan.downcast_ref::<RepartitionExec>().filter(|shuffle| !shuffle.preserve_order());
+    let Some(shuffle) = shuffle.filter(|shuffle| shuffle.input().output_partitioning().partition_count() > 1) else {
+        return Ok(plan);
+    };
+    let in_order = Arc::new(ConcatenateExec::new(Arc::clone(shuffle.input()), 1));
+    Ok(Arc::new(RepartitionExec::try_new(in_order, shuffle.partitioning().clone())?))
 }
 
 /// Turns a concurrent scan whose partitions are merged into a scan by one task. A Delta table with deletion vectors

@@ -1,5 +1,6 @@
 //! The plan node that streams partitions, or the sorted groups in them, through a Python function.
 
+mod groups;
 mod map;
 mod task;
 
@@ -13,7 +14,7 @@ use arrow::datatypes::Fields;
 use datafusion::common::{Column, DFSchema, DFSchemaRef, Result, internal_datafusion_err};
 use datafusion::logical_expr::{Expr, LogicalPlan, UserDefinedLogicalNodeCore};
 
-pub use map::in_groups;
+pub use groups::in_groups;
 pub(super) use map::{PythonMapExec, PythonMapPlanner};
 pub(super) use task::{PythonTaskExec, calls_python};
 

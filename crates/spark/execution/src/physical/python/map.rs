@@ -1,39 +1,38 @@
 //! The operator of [`PythonMap`].
 
+use std::collections::HashMap;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use andiron_python::{Grouping, PythonFunction, Task, cancelled};
 use andiron_values::SparkError;
-use arrow::array::{ArrayRef, BooleanArray, NullArray, RecordBatch, UInt64Array};
-use arrow::compute::SortOptions;
-use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
-use arrow::row::{OwnedRow, RowConverter, SortField};
+use arrow::datatypes::SchemaRef;
 use async_trait::async_trait;
 use datafusion::catalog::Session;
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{DataFusionError, Result, internal_datafusion_err};
+use datafusion::common::{DataFusionError, Result, SharedResult};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::logical_expr::{LogicalPlan, UserDefinedLogicalNode};
-use datafusion::physical_expr::expressions::Column;
-use datafusion::physical_expr::{Distribution, EquivalenceProperties, LexOrdering, PhysicalExpr, PhysicalSortExpr};
+use datafusion::physical_expr::{Distribution, EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_plan::stream::{RecordBatchReceiverStreamBuilder, RecordBatchStreamAdapter};
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, InputDistributionRequirements, Partitioning,
     PlanProperties,
 };
 use datafusion::physical_planner::{ExtensionPlanner, PhysicalPlanner};
-use futures::stream::BoxStream;
-use futures::{StreamExt as _, TryStreamExt as _};
+use futures::future::{BoxFuture, Shared};
+use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _, TryStreamExt as _};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::PythonMap;
+use super::groups::{Batches, column, in_groups, partitions_in_groups};
 use super::task::guarded;
-use crate::physical::sort::sorted;
 
 type Plan = Arc<dyn ExecutionPlan>;
-type Batches = BoxStream<'static, Result<RecordBatch>>;
+/// The groups of each task, by its number, until the task takes them.
+type Groups = Shared<BoxFuture<'static, SharedResult<Arc<Mutex<HashMap<usize, Batches>>>>>>;
 
 pub(crate) struct PythonMapPlanner;
 
@@ -85,6 +84,7 @@ pub(crate) struct PythonMapExec {
     input: Plan,
     call: Arc<Call>,
     properties: Arc<PlanProperties>,
+    groups: OnceLock<Groups>,
 }
 
 impl PythonMapExec {
@@ -96,7 +96,20 @@ impl PythonMapExec {
             input.pipeline_behavior(),
             input.boundedness(),
         );
-        Self { input, call, properties: Arc::new(properties) }
+        Self { input, call, properties: Arc::new(properties), groups: OnceLock::new() }
+    }
+
+    pub(crate) fn has_groups(&self) -> bool {
+        self.call.function.grouping().is_some()
+    }
+
+    fn groups(&self, grouping: Grouping, context: Arc<TaskContext>) -> Groups {
+        let (input, call) = (Arc::clone(&self.input), Arc::clone(&self.call));
+        let all = partitions_in_groups(input, Arc::clone(&context), move |rows| {
+            in_groups(rows, &grouping, &call.grouping_columns, call.sent_columns.clone(), Arc::clone(&context))
+        });
+        let by_number = all.map_ok(|all| Arc::new(Mutex::new(all.into_iter().enumerate().collect())));
+        self.groups.get_or_init(|| by_number.map_err(Arc::new).boxed().shared()).clone()
     }
 }
 
@@ -150,15 +163,17 @@ impl ExecutionPlan for PythonMapExec {
         let (input, call) = (Arc::clone(&self.input), Arc::clone(&self.call));
         let (inputs, outputs) =
             (input.output_partitioning().partition_count(), self.properties.output_partitioning().partition_count());
+        let groups = call.function.grouping().map(|grouping| self.groups(grouping.clone(), Arc::clone(&context)));
 
         let tasks = (partition * inputs / outputs..(partition + 1) * inputs / outputs).map(move |number| {
-            let rows = input.execute(number, Arc::clone(&context))?;
-            let rows = match call.function.grouping() {
-                Some(grouping) => {
-                    in_groups(rows, grouping, &call.grouping_columns, call.sent_columns.clone(), Arc::clone(&context))?
+            let rows = match &groups {
+                Some(groups) => {
+                    let own =
+                        groups.clone().map_ok(move |all| futures::stream::iter(all.lock().remove(&number)).flatten());
+                    own.map_err(DataFusionError::Shared).try_flatten_stream().boxed()
                 }
                 None => {
-                    let call = Arc::clone(&call);
+                    let (rows, call) = (input.execute(number, Arc::clone(&context))?, Arc::clone(&call));
                     rows.map(move |batch| Ok(batch?.project(&call.sent_columns)?)).boxed()
                 }
             };
@@ -199,71 +214,4 @@ fn through_worker(rows: Batches, call: Arc<Call>, partition: usize) -> SendableR
     };
     builder.spawn_blocking(move || run().map_err(SparkError::into_datafusion));
     guarded(builder.build(), guard)
-}
-
-/// Sorts the rows into groups. After the sent columns comes one that is true for the first row of a group.
-pub fn in_groups(
-    rows: SendableRecordBatchStream,
-    grouping: &Grouping,
-    grouping_columns: &[usize],
-    sent_columns: Vec<usize>,
-    context: Arc<TaskContext>,
-) -> Result<Batches> {
-    // The sort is not stable, and the rows of a group should keep their order.
-    let rows = numbered(rows);
-    let schema = rows.schema();
-    let ascending = SortOptions::default();
-    let order = grouping.order.iter().map(|(ascends, nulls_first)| SortOptions::new(!ascends, *nulls_first));
-    let options = std::iter::repeat_n(ascending, grouping.keys).chain(order).chain([ascending]);
-    let indexes = grouping_columns.iter().copied().chain([schema.fields().len() - 1]);
-    let order = indexes.zip(options).map(|(index, options)| PhysicalSortExpr::new(column(&schema, index), options));
-    let order = LexOrdering::new(order).ok_or_else(|| internal_datafusion_err!("groups have no order"))?;
-
-    let keys = grouping_columns[..grouping.keys].to_vec();
-    // The column of nulls gives the rows a length even without keys.
-    let types = keys.iter().map(|key| schema.field(*key).data_type().clone()).chain([DataType::Null]);
-    let converter = RowConverter::new(types.map(SortField::new).collect())?;
-
-    let mut last_key = None;
-    let mark = move |batch: Result<RecordBatch>| {
-        let batch = batch?;
-        let nulls: ArrayRef = Arc::new(NullArray::new(batch.num_rows()));
-        let columns: Vec<_> = keys.iter().map(|key| Arc::clone(batch.column(*key))).chain([nulls]).collect();
-
-        let mut starts = Vec::with_capacity(batch.num_rows());
-        for key in &converter.convert_columns(&columns)? {
-            let is_new = last_key.as_ref().is_none_or(|last: &OwnedRow| last.row() != key);
-            if is_new {
-                last_key = Some(key.owned());
-            }
-            starts.push(is_new);
-        }
-        with_column(&batch.project(&sent_columns)?, Arc::new(BooleanArray::from(starts)))
-    };
-    Ok(sorted(rows, order, context).map(mark).boxed())
-}
-
-/// Appends the number of each row.
-fn numbered(rows: SendableRecordBatchStream) -> SendableRecordBatchStream {
-    let (schema, mut count) = (with_field(&rows.schema(), DataType::UInt64), 0);
-    let rows = rows.map(move |batch| {
-        let (batch, first) = (batch?, count);
-        count += batch.num_rows() as u64;
-        with_column(&batch, Arc::new(UInt64Array::from_iter_values(first..count)))
-    });
-    Box::pin(RecordBatchStreamAdapter::new(schema, rows))
-}
-
-fn with_field(schema: &Schema, data_type: DataType) -> SchemaRef {
-    let added = Arc::new(Field::new("added", data_type, false));
-    Arc::new(Schema::new(schema.fields().iter().cloned().chain([added]).collect::<Vec<_>>()))
-}
-
-fn with_column(batch: &RecordBatch, added: ArrayRef) -> Result<RecordBatch> {
-    let schema = with_field(&batch.schema(), added.data_type().clone());
-    Ok(RecordBatch::try_new(schema, batch.columns().iter().cloned().chain([added]).collect())?)
-}
-
-fn column(schema: &Schema, index: usize) -> Arc<dyn PhysicalExpr> {
-    Arc::new(Column::new(schema.field(index).name(), index))
 }
