@@ -3,6 +3,7 @@
 import datetime
 import os
 import select
+import shutil
 import signal
 import threading
 from collections.abc import Iterator
@@ -12,7 +13,7 @@ import pandas as pd
 import pyarrow as pa
 import pyspark
 import pytest
-from pyspark.errors import AnalysisException, PythonException
+from pyspark.errors import AnalysisException, ParseException, PythonException
 from pyspark.sql import Window
 from pyspark.sql import functions as F
 
@@ -143,7 +144,7 @@ def test_partitions_are_mapped(spark, sales):
     assert rows(large) == [("b", 2, 5), (None, 4, 7)]
     sizes = spark.range(0, 30_000, 1, 3).mapInArrow(lambda batches: [pa.record_batch([[sum(map(len, batches))]], ["n"])], "n long")
     assert rows(sizes) == [(10_000,)] * 3
-    with pytest.raises(PythonException, match="declares the types int32, but returned string"):
+    with pytest.raises(PythonException, match="SQL_MAP_ARROW_ITER_UDF: expected int32, got string"):
         sales.select("shop").mapInArrow(lambda batches: batches, "shop int").collect()
 
 
@@ -156,6 +157,29 @@ def test_groups_are_mapped_in_the_order_of_their_rows(spark, sales):
     assert rows(sales.where("false").groupBy("shop").applyInPandas(days, "n int")) == []
     sizes = spark.range(0, 50_000, 1, 3).groupBy(F.col("id") % 2).applyInPandas(lambda frame: frame.count().to_frame().T, "id long")
     assert rows(sizes) == [(25_000,)] * 2
+
+
+def test_small_inputs_have_their_groups_in_the_order_of_their_keys(spark):
+    def size(key, frame):
+        return pd.DataFrame([(*key, len(frame), frame.id.is_monotonic_increasing)])
+
+    def sizes(count):
+        return spark.range(0, count, 1, 3).groupBy(-F.col("id") % 7).applyInPandas(size, "k long, n long, is_in_order boolean")
+
+    assert sizes(70).collect() == [(key, 10, True) for key in range(-6, 1)]
+    assert sizes(1).collect() == [(0, 1, True)]
+    assert sorted(sizes(700_000).collect()) == [(key, 100_000, True) for key in range(-6, 1)]
+
+
+def test_large_types_are_passed_if_the_session_asks_for_them(spark, setting):
+    def types(batches):
+        for batch in batches:
+            yield pa.RecordBatch.from_pydict({"types": [str(batch.schema.types)]}, pa.schema({"types": pa.large_string()}))
+
+    setting("spark.sql.execution.arrow.useLargeVarTypes", "true")
+    frame = spark.sql("SELECT 'a' AS s, array(x'01') AS a, map('k', struct('v')) AS m")
+    assert frame.mapInArrow(types, "types string").first().types.count("large_") == 4
+    assert rows(frame.select(F.udf(lambda s, a: s + str(len(a[0])))("s", "a"))) == [("a1",)]
 
 
 def test_cogroups_have_the_keys_of_either_side(spark, sales):
@@ -228,6 +252,49 @@ def test_a_table_is_an_argument_in_sql(spark, sales):
     sales.createOrReplaceTempView("sales")
     assert rows(spark.sql("SELECT * FROM days(TABLE(sales))")) == [([1, 2, 3, 4, 5],)]
     assert rows(spark.sql("SELECT * FROM days(TABLE((SELECT day FROM sales WHERE n > 4)))")) == [([2, 4],)]
+    assert rows(spark.sql("SELECT * FROM days(TABLE(FROM sales))")) == [([1, 2, 3, 4, 5],)]
+
+
+def test_a_table_argument_is_partitioned_in_sql(spark, sales):
+    def days(clauses):
+        return [row.days for row in spark.sql(f"SELECT * FROM days(TABLE(SELECT * FROM sales) {clauses})").collect()]
+
+    spark.udtf.register("days", F.udtf(days_of_a_table(), returnType="days array<int>"))
+    sales.createOrReplaceTempView("sales")
+    assert days("PARTITION BY shop ORDER BY n") == days("distribute by (shop) sort by (n, day)") == [[4], [3, 5, 1], [2]]
+    assert days("PARTITION BY (shop, n > 2) ORDER BY (n + 1) * 2 DESC") == [[4], [5, 3], [1], [2]]
+    assert days("WITH SINGLE PARTITION ORDER BY n") == [[3, 5, 1, 2, 4]]
+    for clauses in ["PARTITION BY shop, n", "ORDER BY n", "PARTITION BY", "PARTITION BY ((shop", "WITH SINGLE"]:
+        with pytest.raises(ParseException):
+            days(clauses)
+
+
+@pytest.mark.parametrize(("kind", "alias"), [("zip", "#model"), ("gztar", "")])
+def test_an_archive_is_unpacked_in_the_working_directory(spark, tmp_path, kind, alias):
+    (tmp_path / "content").mkdir()
+    (tmp_path / "content/weights.txt").write_text("1 2")
+    archive = shutil.make_archive(tmp_path / "packed", kind, tmp_path / "content")
+    spark.addArtifacts(archive + alias, archive=True)
+
+    read = F.udf(lambda _: open(f"{alias[1:] or os.path.basename(archive)}/weights.txt").read())
+    assert rows(spark.range(0, 2, 1, 2).select(read("id"))) == [("1 2",)] * 2
+
+
+def test_a_registered_function_can_be_dropped(spark):
+    spark.udf.register("one", lambda: 1, "int")
+    for statement, error in [
+        ("DROP FUNCTION IF EXISTS one", "EXPECT_PERSISTENT_FUNCTION_NOT_TEMP"),
+        ("DROP TEMPORARY FUNCTION abs", "FORBIDDEN_OPERATION"),
+        ("DROP FUNCTION IF EXISTS abs", "FORBIDDEN_OPERATION"),
+        ("DROP TEMP FUNCTION two", "ROUTINE_NOT_FOUND"),
+        ("DROP FUNCTION two", "ROUTINE_NOT_FOUND"),
+    ]:
+        with pytest.raises(AnalysisException, match=error):
+            spark.sql(statement)
+
+    for statement in ["DROP TEMPORARY FUNCTION One", "DROP TEMPORARY FUNCTION IF EXISTS one", "DROP FUNCTION IF EXISTS nowhere.one"]:
+        spark.sql(statement)
+        assert not spark.catalog.functionExists("one")
 
 
 @since(4, 0)
@@ -295,6 +362,15 @@ def test_a_dead_worker_fails_the_query_with_its_last_words(spark, andiron):
         spark.range(1).select(F.udf(die)("id")).collect()
     assert "out of ideas" in andiron.said()
     assert rows(spark.range(1).select(F.udf(lambda n: n + 1, "long")("id"))) == [(1,)]
+
+
+def test_a_hanging_worker_is_ended_after_the_idle_timeout(spark, setting):
+    hanging = spark.range(1).select(F.udf(lambda _: threading.Event().wait())("id"))
+    setting("spark.sql.execution.pyspark.udf.killOnIdleTimeout", "true")
+    for timeout, error in [("1", r"idle timeout \(timeout: 1 seconds\)"), ("1000ms", "idle timeout"), ("soon", "such as 30s, but is soon")]:
+        setting("spark.sql.execution.pyspark.udf.idleTimeoutSeconds", timeout)
+        with pytest.raises(Exception, match=error):
+            hanging.collect()
 
 
 @pytest.mark.parametrize("kind", ["select", "aggregate", "mapInPandas"])

@@ -24,7 +24,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("streaming", &[]),
     ("values", &["plan", "client"]),
     ("codecs", &["values", "schemas"]),
-    ("python", &["codecs"]),
+    ("python", &["codecs", "streaming"]),
     ("functions", &["python"]),
     ("execution", &["functions"]),
     ("store", &["values"]),

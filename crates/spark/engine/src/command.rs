@@ -255,6 +255,9 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
         Statement::Drop { kind: DropKind::Database, name, if_exists, cascade } => {
             databases::remove(session, name, *if_exists, *cascade).await.map(done)
         }
+        Statement::Drop { kind: DropKind::Function { is_temporary }, name, if_exists, .. } => {
+            catalog_command::drop_function(session, name, *is_temporary, *if_exists).map(done)
+        }
         Statement::CreateDatabase { name, if_not_exists } => {
             databases::create(session, name, *if_not_exists).await.map(done)
         }

@@ -14,6 +14,7 @@ mod query;
 mod query_tokens;
 mod rows;
 mod statement;
+mod table_arguments;
 mod time_travel;
 mod tokens;
 

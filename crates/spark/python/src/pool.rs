@@ -184,7 +184,7 @@ impl Worker {
     /// Receives a byte that tells the kind of a frame, and the frame.
     pub(crate) fn receive(&mut self) -> Result<(u8, Vec<u8>), SparkError> {
         let mut header = [0; 9];
-        self.responses.read_exact(&mut header).map_err(|_| self.crash_error())?;
+        self.read_exact(&mut header)?;
         let [kind, length @ ..] = header;
         let length = u64::from_be_bytes(length);
         if length > WORKER_RESPONSE_BYTES_MAX {
@@ -193,8 +193,25 @@ impl Worker {
         }
 
         let mut content = vec![0; length as usize];
-        self.responses.read_exact(&mut content).map_err(|_| self.crash_error())?;
+        self.read_exact(&mut content)?;
         Ok((kind, content))
+    }
+
+    /// Limits the time that [`Self::receive`] waits.
+    pub(crate) fn set_idle_timeout(&self, timeout: Option<Duration>) -> Result<(), SparkError> {
+        Ok(self.process.socket.set_read_timeout(timeout)?)
+    }
+
+    fn read_exact(&mut self, bytes: &mut [u8]) -> Result<(), SparkError> {
+        self.responses.read_exact(bytes).map_err(|error| match self.process.socket.read_timeout() {
+            Ok(Some(timeout)) if error.kind() == io::ErrorKind::WouldBlock => {
+                let seconds = timeout.as_secs();
+                let message =
+                    format!("Python worker process terminated due to idle timeout (timeout: {seconds} seconds)");
+                SparkError::plain(Exception::Spark, message)
+            }
+            _ => self.crash_error(),
+        })
     }
 
     /// The error for a worker that has closed its socket, with the last that it printed.

@@ -1,9 +1,11 @@
 //! The description of a call of a Python function: plain data, which the worker reads as JSON.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use andiron_plan::spec::{DataType as SparkType, PythonUdf, StructField};
 use andiron_plan::types::to_json;
+use andiron_streaming::time::duration_ms;
 use andiron_values::conf::Conf;
 use andiron_values::datetime::Zone;
 use andiron_values::{Exception, SparkError, types};
@@ -119,6 +121,8 @@ pub struct PythonSpec {
     pub(crate) deterministic: bool,
     /// The variables of `spark.executorEnv`.
     pub(crate) environment: BTreeMap<String, String>,
+    /// How long a worker may be silent before it is killed.
+    pub(crate) idle_timeout: Option<Duration>,
 }
 
 /// The part of a [`PythonSpec`] that `andiron_worker/call.py` reads.
@@ -172,13 +176,29 @@ impl PythonSpec {
             zone: python_zone(Zone::of_session(&conf.time_zone_name())?),
         };
         let (command, returns) = (udf.command.clone(), types::to_arrow(&returns)?);
-        Ok(Self { call: Box::new(call), command, returns, deterministic: udf.deterministic, environment })
+        let (deterministic, idle_timeout) = (udf.deterministic, idle_timeout(conf)?);
+        Ok(Self { call: Box::new(call), command, returns, deterministic, environment, idle_timeout })
     }
 
     pub fn grouped(mut self, grouping: Option<Grouping>) -> Self {
         self.call.grouping = grouping;
         self
     }
+}
+
+/// `idleTimeoutSeconds`, if `killOnIdleTimeout` is set. Each also has an older name, which Spark falls back to.
+fn idle_timeout(conf: &Conf) -> Result<Option<Duration>, SparkError> {
+    let setting = |name: &str| {
+        let keys = ["spark.sql.execution.pyspark.udf", "spark.python.worker"].map(|prefix| format!("{prefix}.{name}"));
+        keys.iter().find_map(|key| conf.get(key))
+    };
+    let kills = setting("killOnIdleTimeout").is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
+    let Some(text) = setting("idleTimeoutSeconds").filter(|_| kills) else { return Ok(None) };
+
+    let seconds = text.trim().parse().ok().or_else(|| u64::try_from(duration_ms(&text)? / 1000).ok());
+    let invalid =
+        || SparkError::illegal_argument(format!("idleTimeoutSeconds must be a time such as 30s, but is {text}"));
+    Ok(Some(Duration::from_secs(seconds.ok_or_else(invalid)?)).filter(|timeout| !timeout.is_zero()))
 }
 
 /// The name by which pandas and Arrow know a zone. They lack Java's `PST` and `GMT+8`.

@@ -159,6 +159,7 @@ impl Task {
             status => status.running.push(Arc::clone(&worker.process)),
         }
 
+        worker.set_idle_timeout(function.spec.idle_timeout)?;
         let task = json!({
             "id": self.id,
             "partition": self.partition,

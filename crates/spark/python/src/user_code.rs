@@ -25,6 +25,11 @@ impl UserCode {
         functions.lock().insert(function.name.to_lowercase(), function);
     }
 
+    /// Removes the function or else the table function of this name. Returns whether there was one.
+    pub fn unregister(&self, name: &str) -> bool {
+        self.functions.lock().remove(name).is_some() || self.table_functions.lock().remove(name).is_some()
+    }
+
     pub fn has_functions(&self) -> bool {
         !self.functions.lock().is_empty() || !self.table_functions.lock().is_empty()
     }
@@ -47,11 +52,11 @@ impl UserCode {
         self.data_sources.lock().get(&name.to_lowercase()).cloned()
     }
 
-    /// Stores a file of `spark.addArtifact`: `pyfiles/…` can be imported by functions, and `files/…` is in their
-    /// working directory. The caller must ensure that `name` does not escape the folder.
+    /// Stores a file of `spark.addArtifact`: `pyfiles/…` can be imported by functions, `files/…` is in their working
+    /// directory, and a worker unpacks `archives/…` there. The caller must ensure that `name` does not escape the folder.
     #[expect(clippy::disallowed_methods, reason = "temporary files for Python workers")]
     pub fn add_file(&self, name: &str, content: &[u8]) -> Result<(), SparkError> {
-        if !["pyfiles/", "files/"].iter().any(|kind| name.starts_with(kind)) {
+        if !["pyfiles/", "files/", "archives/"].iter().any(|kind| name.starts_with(kind)) {
             return Ok(());
         }
 

@@ -335,3 +335,34 @@ pub(crate) fn settings(session: &ResolverSession, key: Option<&str>) -> Rows {
     let keys = key.map_or_else(|| conf.all().into_keys().collect(), |key| vec![key.to_owned()]);
     rows("key string, value string", keys.iter().map(|key| vec![text(key), text(value(key))]))
 }
+
+/// DROP FUNCTION. Every registered function is temporary.
+pub(super) fn drop_function(
+    session: &ResolverSession,
+    name: &[String],
+    is_temporary: bool,
+    if_exists: bool,
+) -> Result<(), SparkError> {
+    let (code, name) = (session.user_code(), name.join(".").to_lowercase());
+    if is_temporary && code.unregister(&name) {
+        return Ok(());
+    }
+
+    if code.function(&name).or_else(|| code.table_function(&name)).is_some() {
+        let message = format!(
+            "`{name}` is a temporary function. 'DROP FUNCTION' expects a persistent function. Please use DROP TEMPORARY FUNCTION to drop a temporary function."
+        );
+        Err(SparkError::analysis("EXPECT_PERSISTENT_FUNCTION_NOT_TEMP", "42809", message))
+    } else if if_exists && is_temporary {
+        Ok(())
+    } else if andiron_resolver::resolve::function_exists(session, &name)? {
+        let message = format!("The operation DROP is not allowed on the FUNCTION: `{name}`.");
+        Err(SparkError::analysis("FORBIDDEN_OPERATION", "42809", message))
+    } else if if_exists {
+        Ok(())
+    } else {
+        let message =
+            format!("The routine `{name}` cannot be found. To tolerate the error on drop use DROP ... IF EXISTS.");
+        Err(SparkError::analysis("ROUTINE_NOT_FOUND", "42883", message))
+    }
+}

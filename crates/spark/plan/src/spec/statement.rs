@@ -26,7 +26,7 @@ pub enum Statement {
         name: NameParts,
         if_not_exists: bool,
     },
-    /// DROP TABLE, VIEW or DATABASE.
+    /// DROP TABLE, VIEW, DATABASE or FUNCTION.
     Drop {
         kind: DropKind,
         name: NameParts,
@@ -124,6 +124,7 @@ pub enum DropKind {
     Table,
     View,
     Database,
+    Function { is_temporary: bool },
 }
 
 #[derive(Debug, Clone, PartialEq)]

@@ -3,12 +3,12 @@
 use sqlparser::keywords::Keyword as K;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-fn keyword(token: Option<&TokenWithSpan>) -> K {
+pub(super) fn keyword(token: Option<&TokenWithSpan>) -> K {
     token.map_or(K::NoKeyword, |token| super::keywords::keyword(&token.token))
 }
 
 /// Rewrites `TABLE t` to `SELECT * FROM t` and `VALUES 1, 2` to `VALUES (1), (2)`. Also handles DESCRIBE QUERY, the
-/// modes of EXPLAIN, and a query as the table argument of a function.
+/// modes of EXPLAIN, and the table arguments of functions.
 pub(super) fn rewritten(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     if !tokens
         .iter()
@@ -18,7 +18,7 @@ pub(super) fn rewritten(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     }
 
     tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
-    parenthesize_table_arguments(&mut tokens);
+    super::table_arguments::rewrite(&mut tokens);
     let (mut out, mut at) = (Vec::with_capacity(tokens.len()), 0);
     while let Some(token) = tokens.get(at) {
         let with_span = |new: Token| TokenWithSpan { token: new, span: token.span };
@@ -53,20 +53,6 @@ pub(super) fn rewritten(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     out
 }
 
-/// Rewrites the argument `TABLE(SELECT ..)` to `TABLE((SELECT ..))`, which is parsed as a call with a subquery.
-fn parenthesize_table_arguments(tokens: &mut Vec<TokenWithSpan>) {
-    for at in (1..tokens.len()).rev() {
-        if keyword(tokens.get(at)) == K::TABLE
-            && matches!(tokens[at - 1].token, Token::LParen | Token::Comma | Token::RArrow)
-            && matches!(keyword(tokens.get(at + 2)), K::SELECT | K::WITH | K::VALUES)
-            && let Some(length) = parenthesized_row(&tokens[at + 1..])
-        {
-            tokens.insert(at + length, tokens[at + length].clone());
-            tokens.insert(at + 1, tokens[at + 1].clone());
-        }
-    }
-}
-
 /// Numbers each `?` in the order of the text, which is not the order in which clauses are lowered.
 pub(super) fn with_numbered_markers(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let markers = tokens.iter_mut().filter(|token| matches!(&token.token, Token::Placeholder(text) if text == "?"));
@@ -93,7 +79,7 @@ fn has_alias(mut tokens: &[TokenWithSpan]) -> bool {
 }
 
 /// Returns the number of tokens in a leading parenthesized group, including its parentheses.
-fn parenthesized_row(tokens: &[TokenWithSpan]) -> Option<usize> {
+pub(super) fn parenthesized_row(tokens: &[TokenWithSpan]) -> Option<usize> {
     let mut depth = 0;
     let end = tokens.iter().position(|next| {
         depth += i32::from(next.token == Token::LParen) - i32::from(next.token == Token::RParen);

@@ -152,10 +152,11 @@ impl Words<'_> {
     }
 
     fn drop(&mut self) -> Option<Result<Statement, PlanError>> {
-        self.skip(&["TEMPORARY", "TEMP"]);
+        let is_temporary = self.skip(&["TEMPORARY", "TEMP"]);
         let kind = match self.word()?.to_ascii_uppercase().as_str() {
             "TABLE" => DropKind::Table,
             "VIEW" => DropKind::View,
+            "FUNCTION" => DropKind::Function { is_temporary },
             "DATABASE" | "SCHEMA" | "NAMESPACE" => DropKind::Database,
             other => return Some(Ok(Statement::Other { name: format!("DROP {other}") })),
         };

@@ -40,6 +40,7 @@ class Output:
 
     def __init__(self, channel: Channel, index: int, schema: pa.Schema) -> None:
         self.channel, self.kind, self.schema = channel, str(index).encode(), schema
+        self.kind_of_function = "the function"
         self.pending: list[pa.Table] = []
         self.pending_rows = self.pending_bytes = 0
 
@@ -60,7 +61,10 @@ class Output:
             return
 
         table = pa.concat_tables(tables).combine_chunks()
-        check_types(table.schema.types, self.schema.types)
+        check_types(table.schema.types, self.schema.types, self.kind_of_function)
+        for number, (field, column) in enumerate(zip(self.schema, table.columns), 1):
+            if column.null_count and not field.nullable:
+                raise ValueError(f"A value in column {number} is null, but the function declares the column NOT NULL.")
         # An unsafe cast can leave decimals with more digits than their type has.
         table.validate(full=True)
         for batch in table.to_batches(BATCH_ROWS):
@@ -88,11 +92,11 @@ class Run(Output):
             yield pa.ipc.open_stream(frame).read_next_batch()
 
 
-def check_types(actual: list[pa.DataType], declared: list[pa.DataType]) -> None:
+def check_types(actual: list[pa.DataType], declared: list[pa.DataType], source: str) -> None:
     """PySpark passes on whatever a function of Arrow batches returns. The server would cast it, and lose values in silence."""
     if actual != declared and list(map(shape, actual)) != list(map(shape, declared)):
         expected, got = (", ".join(map(str, types)) for types in (declared, actual))
-        raise TypeError(f"[ARROW_TYPE_MISMATCH] The function declares the types {expected}, but returned {got}.")
+        raise TypeError(f"[ARROW_TYPE_MISMATCH] Invalid schema from {source}: expected {expected}, got {got}.")
 
 
 def shape(of: pa.DataType) -> Any:

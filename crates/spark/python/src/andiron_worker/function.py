@@ -13,7 +13,7 @@ import pyspark
 from pyspark.sql.types import _parse_datatype_json_string
 
 from andiron_worker import pickled, v3_5, v4_0, v4_1, v4_2, v4_3
-from andiron_worker.call import OVER_WINDOW, Call
+from andiron_worker.call import OVER_WINDOW, PLAIN_UDF, PLAIN_UDTF, Call
 
 PROTOCOLS = {(3, 5): v3_5.Protocol, (4, 0): v4_0.Protocol, (4, 1): v4_1.Protocol, (4, 2): v4_2.Protocol, (4, 3): v4_3.Protocol}
 START_OF_ARROW_STREAM = v3_5.integer(-6)
@@ -23,6 +23,18 @@ def installed_protocol() -> type[v3_5.Protocol]:
     """The protocol of the installed PySpark, or of the nearest known version."""
     version = tuple(int(number) for number in pyspark.__version__.split(".")[:2])
     return PROTOCOLS[max((known for known in PROTOCOLS if known <= version), default=min(PROTOCOLS))]
+
+
+def enlarged(field: pa.Field) -> pa.Field:
+    """A field whose strings and binary values have offsets of 64 bits."""
+    of = field.type
+    if pa.types.is_struct(of):
+        return field.with_type(pa.struct(map(enlarged, of)))
+    if pa.types.is_map(of):
+        return field.with_type(pa.map_(enlarged(of.key_field), enlarged(of.item_field)))
+    if pa.types.is_list(of):
+        return field.with_type(pa.list_(enlarged(of.value_field)))
+    return field.with_type({pa.string(): pa.large_string(), pa.binary(): pa.large_binary()}.get(of, of))
 
 
 class Function:
@@ -43,6 +55,8 @@ class Function:
         self.input_type = _parse_datatype_json_string(call.input_type)
         # Where each argument is among the columns that PySpark gets.
         self.offsets = list(range(len(call.keywords)))
+        is_plain = call.eval_type in (PLAIN_UDF, PLAIN_UDTF) or call.mode["name"] == "writer"
+        self.uses_large_types = not is_plain and call.settings.get("spark.sql.execution.arrow.useLargeVarTypes", "").lower() == "true"
         # What a mode keeps from one run to the next.
         self.kept: Any = None
 
@@ -68,7 +82,7 @@ class Function:
             return batch.select([])
         first = batch.num_columns - len(names)
         fields = [batch.schema.field(first + index).with_name(name) for index, name in enumerate(names)]
-        return pa.RecordBatch.from_arrays(batch.columns[first:], schema=pa.schema(fields))
+        return pa.RecordBatch.from_arrays(batch.columns[first:], schema=pa.schema(map(enlarged, fields) if self.uses_large_types else fields))
 
     def rows(self, batch: pa.RecordBatch) -> Iterator[tuple[Any, ...]]:
         """The arguments of a plain function for each row."""

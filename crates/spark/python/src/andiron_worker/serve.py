@@ -6,12 +6,15 @@ import faulthandler
 import importlib
 import json
 import os
+import pathlib
+import shutil
 import sys
+import tempfile
 import traceback
 from typing import IO, Any, Callable
 
 import pyarrow as pa
-import pyspark
+import pyspark.worker
 
 from andiron_worker import group_state, modes, processor, sources, tables
 from andiron_worker.call import Call
@@ -23,6 +26,7 @@ MODES: dict[str, Callable[[Function, Run], Any]] = {
     for mode in (modes.scalar, modes.iterator, modes.aggregate, modes.window, modes.partitions, modes.groups, modes.cogroups, modes.writer,
                  tables.table, tables.analyze, group_state.groups_with_state, processor.processor, sources.data_source)
 }
+KINDS = {number: name for name, number in vars(pyspark.worker.PythonEvalType).items() if name.startswith("SQL_")}
 
 
 def serve(socket: IO[bytes]) -> None:
@@ -47,6 +51,7 @@ def serve(socket: IO[bytes]) -> None:
 
 def run(function: Function, rows: Run) -> Any:
     add_paths(function.call.includes)
+    rows.kind_of_function = KINDS.get(function.call.eval_type, rows.kind_of_function)
     result = MODES[function.call.mode["name"]](function, rows)
     for output in [rows, *rows.others]:
         output.flush()
@@ -69,10 +74,31 @@ def use_files(folder: str) -> None:
     if hasattr(pyspark, "SparkFiles"):
         pyspark.SparkFiles._root_directory, pyspark.SparkFiles._is_running_on_worker = os.path.join(folder, "files"), True
 
+    for archive in pathlib.Path(folder).glob("archives/*"):
+        unpack(archive, pathlib.Path(folder, "files"))
+
     modules = os.path.join(folder, "pyfiles")
     names = sorted(os.listdir(modules)) if os.path.isdir(modules) else []
     add_paths([modules, *(os.path.join(modules, name) for name in names if name.endswith((".zip", ".egg")))])
     importlib.invalidate_caches()
+
+
+def unpack(archive: pathlib.Path, files: pathlib.Path) -> None:
+    """Unpacks `NAME` or `NAME#FOLDER` into the folder of that name, unless a worker has done so."""
+    name, _, alias = archive.name.partition("#")
+    target = files / (alias or name)
+    if target.exists():
+        return
+
+    with tempfile.TemporaryDirectory(dir=files.parent) as folder:
+        unpacked = pathlib.Path(folder, "unpacked")
+        unpacked.mkdir()
+        shutil.unpack_archive(archive, unpacked, "zip" if name.endswith((".zip", ".jar")) else "tar")
+        try:
+            unpacked.rename(target)
+        except OSError:
+            if not target.exists():
+                raise
 
 
 def add_paths(paths: list[str]) -> None:

@@ -37,12 +37,18 @@ pub(super) fn positional(index: usize) -> String {
     format!("_{index}")
 }
 
-/// The relation and its partitioning, if an argument is a table. SQL's `TABLE(..)` is parsed as a call.
+/// The relation and its partitioning, if an argument is a table. SQL's `TABLE(..)` is parsed as a call, and
+/// its partitioning as a window.
 pub(super) fn as_table(argument: &spec::Expr) -> Option<(SubqueryRef, TablePartitioning)> {
     match argument {
         spec::Expr::NamedArgument { value, .. } => as_table(value),
         spec::Expr::Subquery { kind: spec::SubqueryKind::TableArgument(partitioning), query } => {
             Some((query.clone(), partitioning.clone()))
+        }
+        spec::Expr::Window(window) => {
+            let (partition_by, order_by) = (window.partition_by.clone(), window.order_by.clone());
+            let is_single_partition = partition_by.is_empty();
+            Some((as_table(&window.function)?.0, TablePartitioning { partition_by, order_by, is_single_partition }))
         }
         spec::Expr::Function(call) if call.name.eq_ignore_ascii_case("table") => {
             let query = match call.arguments.as_slice() {
