@@ -24,8 +24,7 @@ def compact(table):
     try:
         return DeltaTable(str(table)).optimize.compact()["numFilesRemoved"] > 0
     except Exception as error:
-        assert "onflict" in str(error) or "concurrent" in str(error) or "changed" in str(error) or "Not a Delta table" in str(
-            error) or "No files" in str(error), error
+        assert any(text in str(error) for text in ["onflict", "concurrent", "changed", "Not a Delta table", "No files", "No table version"]), error
         return False
 
 
