@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from peers import ApacheKafka, tool
+from peers import ApacheKafka, Jvm
 from server import Andiron
 
 pytestmark = pytest.mark.kafka
@@ -24,14 +24,18 @@ def broker(request, binary, tmp_path_factory):
     started.stop()
 
 
-def topics(broker, *words):
-    """What kafka-topics says first, and for how long it was at it."""
-    began = time.monotonic()
-    try:
-        said = tool(TOPICS, "--bootstrap-server", broker.bootstrap, *words)
-    except AssertionError as complaint:
-        said = str(complaint).split("\n", 1)[1]
-    return said.splitlines()[0] if said else "", time.monotonic() - began
+@pytest.fixture
+def topics(broker, tmp_path):
+    """What kafka-topics says first. One JVM runs it each time: on a busy machine three starts outlast the throttling."""
+    jvm, settings = Jvm(), tmp_path / "client.properties"
+    settings.write_text("client.id=limited\n")
+
+    def run(*words):
+        _, out, err = jvm.run([TOPICS, "--bootstrap-server", broker.bootstrap, "--command-config", str(settings), *words])
+        return (out + err).partition("\n")[0]
+
+    yield run
+    jvm.close()
 
 
 def limit(broker, entity, *what):
@@ -54,16 +58,16 @@ def answered(broker, wait=5.0):
     return None
 
 
-def test_partitions_beyond_the_rate_are_refused(broker):
+def test_partitions_beyond_the_rate_are_refused(broker, topics):
     clients = ("--entity-type", "clients", "--entity-default")
     limit(broker, clients, "--add-config", "controller_mutation_rate=0.5")
-    told = [topics(broker, "--create", "--topic", f"t{n}", "--partitions", "20")[0] for n in range(2)]
+    told = [topics("--create", "--topic", f"t{n}", "--partitions", "20") for n in range(2)]
     refused = "Error while executing topic command : The throttling quota has been exceeded."
     assert told == ["Created topic t0.", refused]
-    assert topics(broker, "--delete", "--topic", "t0")[0] == refused
-    assert topics(broker, "--alter", "--topic", "t0", "--partitions", "21")[0] == refused
+    assert topics("--delete", "--topic", "t0") == refused
+    assert topics("--alter", "--topic", "t0", "--partitions", "21") == refused
     limit(broker, clients, "--delete-config", "controller_mutation_rate")
-    assert topics(broker, "--create", "--topic", "t1", "--partitions", "20")[0] == "Created topic t1."
+    assert topics("--create", "--topic", "t1", "--partitions", "20") == "Created topic t1."
 
 
 def let_in(broker, tries):

@@ -99,6 +99,8 @@ def scenario(binary, folder, *options):
         group_of_three_loses_a_member(server)
         transaction_times_out(server)
         query(server)
+        # The server copies the engine's lines to its log, so that a kill can lose the last ones.
+        await_line(server, "streaming query stopped")
         server.kill()
         server.start()
         run(server, "console-producer --topic orders", "twelve\n")

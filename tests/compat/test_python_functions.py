@@ -16,6 +16,7 @@ import pytest
 from pyspark.errors import AnalysisException, ParseException, PythonException
 from pyspark.sql import Window
 from pyspark.sql import functions as F
+from test_logs import await_line
 
 pytestmark = [pytest.mark.spark, pytest.mark.filterwarnings("ignore::UserWarning")]
 
@@ -360,7 +361,7 @@ def test_a_dead_worker_fails_the_query_with_its_last_words(spark, andiron):
 
     with pytest.raises(Exception, match=r"exited unexpectedly \(crashed\): signal: 9.*\nout of ideas"):
         spark.range(1).select(F.udf(die)("id")).collect()
-    assert "out of ideas" in andiron.said()
+    await_line(andiron, "out of ideas")
     assert rows(spark.range(1).select(F.udf(lambda n: n + 1, "long")("id"))) == [(1,)]
 
 
