@@ -65,6 +65,11 @@ class Function:
         """Unpickles the function at its first use."""
         return Wrapped(self.protocol.read_udf(self.offsets), self.partition)
 
+    @cached_property
+    def plain(self) -> Callable[..., Any]:
+        """As `wrapped`, for a plain scalar function. Named arguments come last, so PySpark keeps the order of the columns."""
+        return self.protocol.read_plain_udf(self.offsets)[1]
+
     def batch_rows(self) -> int:
         """The most rows that the session allows in a batch; not positive without a limit."""
         return int(self.call.settings.get("spark.sql.execution.arrow.maxRecordsPerBatch", 10_000))
@@ -101,7 +106,7 @@ class Wrapped:
         self.partition = partition
 
     def over_rows(self, rows: Iterator[Any]) -> Iterator[Any]:
-        """Calls a plain function. Its serializers would only pickle the values, so they are left out."""
+        """Calls a plain table function. Its serializers would only pickle the values, so they are left out."""
         return self.function(self.partition, rows)
 
     def over_stream(self, chunks: Iterator[Any], take: Callable[[pa.Array], None]) -> None:

@@ -25,7 +25,7 @@ def scalar(function: Function, run: Run) -> None:
         function.wrapped.over_stream(arrow_stream(function.limited(map(function.arguments, run.batches()))), lambda column: run.emit([column]))
         return
     for batch in run.batches():
-        run.emit([pickled.to_column(list(function.wrapped.over_rows(function.rows(batch))), run.schema.types[0])])
+        run.emit([pickled.to_column(list(itertools.starmap(function.plain, function.rows(batch))), run.schema.types[0])])
 
 
 def iterator(function: Function, run: Run) -> None:

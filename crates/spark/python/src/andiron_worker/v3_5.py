@@ -69,6 +69,10 @@ class Protocol:
     def read_udf(self, offsets: list[int]) -> Any:
         return worker.read_udfs(worker.pickleSer, io.BytesIO(self.preamble() + counted([self.udf(offsets)])), self.call.eval_type)
 
+    def read_plain_udf(self, offsets: list[int]) -> Any:
+        """The offsets of the arguments, and a function of these. What `read_udf` adds to it takes more time than a simple function."""
+        return worker.read_single_udf(worker.pickleSer, io.BytesIO(self.udf(offsets)), PLAIN_UDF, {}, 0)
+
     def read_udtf(self, offsets: list[int]) -> Any:
         return worker.read_udtf(worker.pickleSer, io.BytesIO(self.preamble() + self.udtf(offsets)), self.call.eval_type)
 

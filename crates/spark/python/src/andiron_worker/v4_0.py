@@ -6,9 +6,12 @@ import base64
 import io
 import itertools
 import os
+from typing import Any
+
+from pyspark import worker
 
 from andiron_worker import v3_5
-from andiron_worker.call import PLAIN_UDTF
+from andiron_worker.call import PLAIN_UDF, PLAIN_UDTF
 from andiron_worker.v3_5 import boolean, counted, integer, sized
 
 END_OF_STREAM = -4
@@ -21,6 +24,9 @@ def optional(content: bytes | str | None) -> bytes:
 
 
 class Protocol(v3_5.Protocol):
+    def read_plain_udf(self, offsets: list[int]) -> Any:
+        return worker.read_single_udf(worker.pickleSer, io.BytesIO(self.udf(offsets)), PLAIN_UDF, {}, 0, profiler=None)
+
     def analyze(self, request: bytes) -> bytes:
         from pyspark.sql.worker import analyze_udtf
 

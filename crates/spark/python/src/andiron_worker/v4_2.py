@@ -19,6 +19,12 @@ class Protocol(v4_1.Protocol):
     def read_udf(self, offsets: list[int]) -> Any:
         return worker.read_udfs(worker.pickleSer, io.BytesIO(counted([self.udf(offsets)])), *self.configuration())
 
+    def read_plain_udf(self, offsets: list[int]) -> Any:
+        return worker.read_single_udf(worker.pickleSer, self.udf_info(offsets), *self.configuration()[:2], 0)
+
+    def udf_info(self, offsets: list[int]) -> Any:
+        return io.BytesIO(self.udf(offsets))
+
     def read_udtf(self, offsets: list[int]) -> Any:
         return worker.read_udtf(worker.pickleSer, io.BytesIO(self.udtf(offsets)), *self.configuration())
 

@@ -12,9 +12,12 @@ from andiron_worker import v4_2
 
 class Protocol(v4_2.Protocol):
     def read_udf(self, offsets: list[int]) -> Any:
+        return worker.read_udfs(worker.pickleSer, [self.udf_info(offsets)], *self.configuration())
+
+    def udf_info(self, offsets: list[int]) -> Any:
         from pyspark.worker_message import UDFInfo
 
-        return worker.read_udfs(worker.pickleSer, [UDFInfo.from_stream(io.BytesIO(self.udf(offsets)))], *self.configuration())
+        return UDFInfo.from_stream(super().udf_info(offsets))
 
     def read_udtf(self, offsets: list[int]) -> Any:
         from pyspark.worker_message import UDTFInfo
