@@ -49,12 +49,20 @@ pub(crate) fn physical_rules(rules: impl Iterator<Item = PhysicalRule>) -> Vec<P
 /// Merges the inputs of a repartitioning, which spills to files. Several writers can have several files open, and the
 /// reader then waits for one while its rows are in another: the query would never end.
 pub(crate) fn with_one_writer(plan: Arc<dyn ExecutionPlan>) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
+    with_merged_input(plan, CoalescePartitionsExec::new)
+}
+
+/// Puts `merge` below a repartitioning that reads several partitions in any order.
+pub(crate) fn with_merged_input<Merge: ExecutionPlan>(
+    plan: Arc<dyn ExecutionPlan>,
+    merge: impl FnOnce(Arc<dyn ExecutionPlan>) -> Merge,
+) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
     let Some(repartition) = plan.downcast_ref::<RepartitionExec>() else { return Ok(Transformed::no(plan)) };
     let input = repartition.input();
     if repartition.preserve_order() || input.output_partitioning().partition_count() == 1 {
         return Ok(Transformed::no(plan));
     }
 
-    let merged = Arc::new(CoalescePartitionsExec::new(Arc::clone(input)));
+    let merged = Arc::new(merge(Arc::clone(input)));
     Ok(Transformed::yes(Arc::new(RepartitionExec::try_new(merged, repartition.partitioning().clone())?)))
 }

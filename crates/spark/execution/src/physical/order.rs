@@ -24,7 +24,7 @@ use super::concatenate::ConcatenateExec;
 use super::python::PythonMapExec;
 use super::steps::{StepsExec, is_step, split_steps};
 use crate::physical::per_partition::PerPartitionExec;
-use crate::workarounds::names;
+use crate::workarounds::{names, with_merged_input};
 
 /// Aggregate functions whose result depends on the order of the rows.
 const ORDERED_FUNCTIONS: [&str; 13] = [
@@ -142,14 +142,16 @@ impl KeepOrder {
             }
         }
 
-        let is_python = plan.downcast_ref::<PythonMapExec>().is_some_and(PythonMapExec::has_groups);
-        let below = match plan.downcast_ref::<AggregateExec>() {
-            Some(aggregate) => is_ordered(aggregate) || merges_moments(aggregate),
-            None if plan.is::<SortExec>() => false,
-            None => order_matters || is_python || is_limit(plan.as_ref()),
+        let aggregate = plan.downcast_ref::<AggregateExec>();
+        let has_ordered_groups = aggregate.is_some_and(is_ordered)
+            || plan.downcast_ref::<PythonMapExec>().is_some_and(PythonMapExec::has_groups);
+        let below = match aggregate {
+            _ if has_ordered_groups => true,
+            Some(aggregate) => merges_moments(aggregate),
+            None => !plan.is::<SortExec>() && (order_matters || is_limit(plan.as_ref())),
         };
         let mut plan = with_children(plan, |child| Self::apply(child, below, cores))?;
-        if is_python || plan.downcast_ref::<AggregateExec>().is_some_and(is_ordered) {
+        if has_ordered_groups {
             plan = with_children(plan, shuffled_in_order)?;
         }
 
@@ -179,12 +181,7 @@ impl KeepOrder {
 
 /// Makes a repartitioning by keys read its input partition after partition, so that the rows of a key keep their order.
 fn shuffled_in_order(plan: Plan) -> DataFusionResult<Plan> {
-    let shuffle = plan.downcast_ref::<RepartitionExec>().filter(|shuffle| !shuffle.preserve_order());
-    let Some(shuffle) = shuffle.filter(|shuffle| shuffle.input().output_partitioning().partition_count() > 1) else {
-        return Ok(plan);
-    };
-    let in_order = Arc::new(ConcatenateExec::new(Arc::clone(shuffle.input()), 1));
-    Ok(Arc::new(RepartitionExec::try_new(in_order, shuffle.partitioning().clone())?))
+    Ok(with_merged_input(plan, |input| ConcatenateExec::new(input, 1))?.data)
 }
 
 /// Turns a concurrent scan whose partitions are merged into a scan by one task. A Delta table with deletion vectors
