@@ -326,11 +326,18 @@ impl MetadataLog {
         let mut next = None;
         let is_valid = |batch: Batch<'_>| {
             let (base, end) = (batch.header.base_offset, batch.header.next_offset());
-            next.replace(end).map_or((base..end).contains(&offset), |next| next == base)
+            next.replace(end).map_or_else(|| self.has_offset(&batch, offset), |next| next == base)
                 && self.log.epoch_for_offset(base).is_none_or(|epoch| epoch == batch.header.partition_leader_epoch)
                 && batch.check_crc().is_ok()
         };
         !batches.is_empty() && Batches::new(batches).map_while(Result::ok).all(is_valid)
+    }
+
+    /// Whether the record at `offset` is in this batch. A base offset that a flipped bit has lowered belongs to another batch.
+    fn has_offset(&self, batch: &Batch<'_>, offset: i64) -> bool {
+        let (base, end) = (batch.header.base_offset, batch.header.next_offset());
+        let is_at_base = || self.log.read_batches(base, 1).is_ok_and(|found| found == batch.bytes);
+        base == offset || ((base..end).contains(&offset) && is_at_base())
     }
 
     /// To be called before the end of the log goes back at the leader's demand.

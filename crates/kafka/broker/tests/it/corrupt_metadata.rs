@@ -142,6 +142,22 @@ fn a_running_leader_replaces_a_damaged_log_or_snapshot_by_its_image() {
 }
 
 #[test]
+fn a_running_leader_finds_a_lowered_offset_in_the_only_batch_of_a_fetch() {
+    let mut brokers = Brokers::new("controller.quorum.fetch.max.bytes=1\n");
+    brokers.run_for(200);
+    brokers.kill(2);
+    let path = damage(&brokers.dir(0), "log", |_| {});
+    let position = std::fs::read(&path).unwrap().len();
+    brokers.create("orders", &[1], &[]);
+
+    let mut bytes = std::fs::read(&path).unwrap();
+    bytes[position + 7] -= 1;
+    std::fs::write(&path, bytes).unwrap();
+    brokers.start(2);
+    assert_whole(&mut brokers, "an offset");
+}
+
+#[test]
 fn a_single_voter_that_lost_records_names_the_file_and_changes_nothing() {
     for (what, change) in DAMAGES {
         for is_clean in [false, true] {
