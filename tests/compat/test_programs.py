@@ -226,6 +226,62 @@ print(spark.read.csv(SparkFiles.get("people.csv"), header=True).collect(), helpe
 ''', '''
 [Row(name='Ann', age='30')] 4
 '''),
+    "arguments_that_change_later": ('''
+import pathlib
+from pyspark.sql import SparkSession, functions as F
+
+spark = SparkSession.builder.master("local[1]").getOrCreate()
+one, frames = spark.range(1), []
+shared = F.udf(lambda n: n + step, "long")
+for step in (1, 2):
+    rows = F.udtf(type("Rows", (), {"eval": lambda _: [(step,)]}), returnType="n int", useArrow=False)
+    frames += [one.select(F.udf(lambda n: n + step, "long")("id"), shared("id")), rows(),
+               one.mapInPandas(lambda parts: (part + step for part in parts), "id long"),
+               one.groupBy("id").applyInPandas(lambda group: group + step, "id long")]
+print([tuple(frame.first()) for frame in frames])
+
+pathlib.Path("pairs.csv").write_text("a,b\\n1,x\\n1,y\\n")
+reader, keys, names = spark.read.option("header", True), ["a"], {"a": "first"}
+pairs = reader.csv("pairs.csv")
+frames = [pairs.dropDuplicates(keys), pairs.join(pairs, keys), pairs.withColumnsRenamed(names), pairs.dropna(subset=keys)]
+reader.option("header", False), keys.append("b"), names.update(b="second")
+print([(frame.columns, frame.count()) for frame in frames])
+''', '''
+[(1, 1), (1,), (1,), (1,), (2, 1), (2,), (2,), (2,)]
+[(['a', 'b'], 1), (['a', 'b', 'b'], 4), (['first', 'b'], 2), (['a', 'b'], 2)]
+'''),
+    "classes_and_results": ('''
+import datetime, json, os
+os.environ["PYARROW_IGNORE_TIMEZONE"] = "1"
+import pyspark.testing
+from pyspark import RDD
+from pyspark.sql import *
+from pyspark.sql import functions as F
+from pyspark.sql.streaming import DataStreamReader, DataStreamWriter, StreamingQuery, StreamingQueryManager
+
+spark = SparkSession.builder.master("local[1]").getOrCreate()
+df = spark.createDataFrame([(1, [5, 6], None), (0, [7], datetime.date(2024, 1, 2))], "n int, items array<int>, day date")
+stream = spark.readStream.format("rate").load()
+query = stream.writeStream.format("noop").start()
+objects = {Catalog: spark.catalog, Column: df.n, DataFrameNaFunctions: df.na, DataFrameStatFunctions: df.stat, GroupedData: df.groupBy(),
+           DataFrameReader: spark.read, DataFrameWriter: df.write, DataFrameWriterV2: df.writeTo("t"), UDFRegistration: spark.udf,
+           WindowSpec: Window.orderBy("n"), DataStreamReader: spark.readStream, DataStreamWriter: stream.writeStream, StreamingQuery: query,
+           StreamingQueryManager: spark.streams, RDD: df.toJSON()}
+query.stop()
+print([kind for kind, found in objects.items() if not isinstance(found, kind)])
+print(json.dumps([df.count(), Catalog(spark).tableExists("t"), spark.catalog.dropTempView("t"), spark.catalog.databaseExists("default")]))
+print(*(type(value).__name__ for value in [df.cov("n", "n"), df.corr("n", "n"), *df.approxQuantile("n", [0.5], 0)]))
+window = Window.partitionBy("n").orderBy("n").rowsBetween(Window.unboundedPreceding, 0)
+print(*df.where("n = 0").select(df["items"][df.n], F.row_number().over(window)).first())
+lines: RDD[str] = df.toJSON()
+print(lines.collect(), lines.first(), df.toJSON(False).take(1), spark.read.json(lines).columns)
+''', '''
+[]
+[2, false, false, true]
+float float float
+7 1
+['{"n":1,"items":[5,6]}', '{"n":0,"items":[7],"day":"2024-01-02"}'] {"n":1,"items":[5,6]} [b'{"n":1,"items":[5,6]}'] ['day', 'items', 'n']
+'''),
     "main_guard": ('''
 import argparse
 from pyspark.sql import SparkSession
@@ -321,12 +377,13 @@ from pyspark import SparkFiles
 from pyspark.sql import SparkSession, functions as F
 os.environ["REGION"] = "north"
 spark = SparkSession.builder.getOrCreate()
-spark.sparkContext.addFile("rate.txt")
 names = spark.sparkContext.broadcast({1: "one"})
 def describe(n):
     print("seen", n)
     return f"{twice(n)} {os.environ['REGION']} {names.value[n]} {pathlib.Path(SparkFiles.get('rate.txt')).read_text()}"
-print(spark.range(1, 2).select(F.udf(describe)("id")).first()[0])
+described = spark.range(1, 2).select(F.udf(describe)("id"))
+spark.sparkContext.addFile("rate.txt")
+print(described.first()[0])
 ''')
     done = run(binary, tmp_path, "job.py")
     assert (done.stdout, done.stderr) == ("2 north one 0.5\n", "seen 1\n")

@@ -1,10 +1,25 @@
 """Puts the classes of this package in the places of PySpark's that need a JVM."""
 from __future__ import annotations
 
+import importlib
 import os
 import sys
 from types import ModuleType
 from typing import Any, Callable
+
+# By their module in `pyspark.sql`: the classes for which Spark Connect may have unrelated ones of the same name.
+CLASSES = {
+    "catalog": "Catalog",
+    "column": "Column",
+    "dataframe": "DataFrame DataFrameNaFunctions DataFrameStatFunctions",
+    "group": "GroupedData",
+    "readwriter": "DataFrameReader DataFrameWriter DataFrameWriterV2",
+    "session": "SparkSession",
+    "streaming.query": "StreamingQuery StreamingQueryManager",
+    "streaming.readwriter": "DataStreamReader DataStreamWriter",
+    "udf": "UDFRegistration",
+    "window": "Window WindowSpec",
+}
 
 
 def adapt(pyspark: ModuleType) -> None:
@@ -12,13 +27,13 @@ def adapt(pyspark: ModuleType) -> None:
     # From the first line of the program on: functions and UDFs are made for the session that will be.
     os.environ["SPARK_CONNECT_MODE_ENABLED"] = "1"
     from pyspark import cloudpickle
-    from pyspark.sql.connect import column, dataframe, readwriter
-    from pyspark.sql.connect import session as connect
+    from pyspark.sql.connect import dataframe, readwriter
     from pyspark.sql.connect.streaming import readwriter as streaming
 
-    from andiron_run import context, rdd, session
+    from andiron_run import arguments, context, rdd, session
 
     session.adapt()
+    arguments.adapt()
     # Functions use `Broadcast` and `SparkFiles` in workers, which do not have this package.
     cloudpickle.register_pickle_by_value(context)
     replace("pyspark", SparkContext=context.SparkContext, SparkFiles=context.SparkFiles, Broadcast=context.Broadcast, RDD=rdd.RDD,
@@ -28,19 +43,16 @@ def adapt(pyspark: ModuleType) -> None:
     replace("pyspark.broadcast", Broadcast=context.Broadcast)
     replace("pyspark.rdd", RDD=rdd.RDD)
     replace("pyspark.streaming", StreamingContext=context.StreamingContext)
-    replace("pyspark.sql", SparkSession=connect.SparkSession, SQLContext=context.SQLContext, HiveContext=context.SQLContext)
-    replace("pyspark.sql.session", SparkSession=connect.SparkSession)
+    replace("pyspark.sql", SQLContext=context.SQLContext, HiveContext=context.SQLContext)
     replace("pyspark.sql.context", SQLContext=context.SQLContext, HiveContext=context.SQLContext)
-    if not issubclass(dataframe.DataFrame, pyspark.sql.DataFrame):
-        # PySpark 3.5 has classes of their own for Spark Connect: `DataFrame.union` and isinstance mean those.
-        replace("pyspark.sql", DataFrame=dataframe.DataFrame, Column=column.Column)
-        replace("pyspark.sql.dataframe", DataFrame=dataframe.DataFrame)
-        replace("pyspark.sql.column", Column=column.Column)
+    replace_classes()
+
     frame = dataframe.DataFrame
     if hasattr(frame, "_check_same_session"):
         # A batch of foreachBatch belongs to a copy of the session; it can be joined with the program's other frames.
         frame._check_same_session = lambda self, other: other
     frame.rdd = property(rdd.of_frame)
+    frame.toJSON = rdd.to_json
     frame.foreach = lambda self, f: self.rdd.foreach(f)
     frame.foreachPartition = lambda self, f: self.rdd.foreachPartition(f)
     readwriter.DataFrameReader.json = of_lines(readwriter.DataFrameReader.json)
@@ -48,11 +60,21 @@ def adapt(pyspark: ModuleType) -> None:
 
     streaming.DataStreamWriter.foreachBatch = run_here(streaming.DataStreamWriter.foreachBatch)
     if pyspark.__version__.startswith("3."):
-        from pyspark.sql.connect.streaming.query import StreamingQueryManager
+        from andiron_run import v3_5
 
-        from andiron_run import listeners
+        v3_5.adapt()
 
-        StreamingQueryManager.addListener = listeners.run_here(StreamingQueryManager.addListener)
+
+def replace_classes() -> None:
+    """Makes isinstance, constructors and `DataFrame.union` mean the classes of the objects that a program gets."""
+    # Spark Connect's modules use the others while they are imported.
+    modules = {name: importlib.import_module(f"pyspark.sql.connect.{name}") for name in CLASSES}
+    for module, names in CLASSES.items():
+        public = importlib.import_module(f"pyspark.sql.{module}")
+        for name in names.split():
+            if not issubclass(used := getattr(modules[module], name), getattr(public, name)):
+                setattr(public, name, used)
+                setattr(sys.modules[public.__name__.rpartition(".")[0]], name, used)
 
 
 def run_here(foreach_batch: Callable[..., Any]) -> Callable[..., Any]:
@@ -71,8 +93,9 @@ def run_here(foreach_batch: Callable[..., Any]) -> Callable[..., Any]:
 
 def replace(module: str, **names: Any) -> None:
     """Sets names in a module, which is made if this PySpark has none."""
-    found = sys.modules.get(module)
-    if found is None:
+    try:
+        found = importlib.import_module(module)
+    except ImportError:
         found = sys.modules[module] = ModuleType(module)
         parent, _, name = module.rpartition(".")
         setattr(sys.modules[parent], name, found)

@@ -209,13 +209,13 @@ class SparkContext:
     def broadcast(self, value: Any) -> Broadcast:
         return Broadcast(value)
 
-    def parallelize(self, c: Iterable[Any], numSlices: int | None = None) -> RDD:
+    def parallelize(self, c: Iterable[Any], numSlices: int | None = None) -> RDD[Any]:
         return RDD(self._session, list(c), numSlices or self.defaultParallelism)
 
-    def range(self, start: int, end: int | None = None, step: int = 1, numSlices: int | None = None) -> RDD:
+    def range(self, start: int, end: int | None = None, step: int = 1, numSlices: int | None = None) -> RDD[Any]:
         return self.parallelize(range(0, start, step) if end is None else range(start, end, step), numSlices)
 
-    def emptyRDD(self) -> RDD:
+    def emptyRDD(self) -> RDD[Any]:
         return self.parallelize([])
 
     def setLocalProperty(self, key: str, value: str) -> None:

@@ -4,10 +4,11 @@ from __future__ import annotations
 import os
 import tempfile
 from collections.abc import Iterable, Iterator
-from typing import Any, Callable
+from typing import Any, Callable, Generic, TypeVar
 
 from andiron_run.errors import refused
 
+T = TypeVar("T")
 AGGREGATE = "use df.groupBy(...).agg(...)"
 # The DataFrame way of what an RDD does.
 INSTEAD = {
@@ -27,7 +28,7 @@ INSTEAD = {
 }
 
 
-class RDD:
+class RDD(Generic[T]):
     """Rows that are collected, counted, or made a DataFrame again."""
 
     def __init__(self, session: Any, source: Any, partitions: int) -> None:
@@ -75,13 +76,13 @@ class RDD:
     def getNumPartitions(self) -> int:
         return self._partitions
 
-    def cache(self) -> RDD:
+    def cache(self) -> RDD[T]:
         return self
 
-    def persist(self, storageLevel: Any = None) -> RDD:
+    def persist(self, storageLevel: Any = None) -> RDD[T]:
         return self
 
-    def unpersist(self, blocking: bool = False) -> RDD:
+    def unpersist(self, blocking: bool = False) -> RDD[T]:
         return self
 
     def __iter__(self) -> Iterator[Any]:
@@ -96,7 +97,25 @@ class RDD:
         raise refused(f"RDD.{name}", INSTEAD.get(name, "toDF() makes a DataFrame of it"))
 
 
-def of_frame(frame: Any) -> RDD:
+class Values(RDD[Any]):
+    """The values of a DataFrame's only column."""
+
+    def collect(self) -> list[Any]:
+        return [value for (value,) in super().collect()]
+
+    def take(self, num: int) -> list[Any]:
+        return [value for (value,) in super().take(num)]
+
+
+def to_json(frame: Any, use_unicode: bool = True) -> RDD[Any]:
+    """`df.toJSON()`"""
+    lines = frame.selectExpr("to_json(struct(*)) AS value")
+    if not use_unicode:
+        return RDD(frame.sparkSession, [line.encode() for (line,) in lines.collect()], frame.rdd.getNumPartitions())
+    return Values(frame.sparkSession, lines, frame.rdd.getNumPartitions())
+
+
+def of_frame(frame: Any) -> RDD[Any]:
     """`df.rdd`"""
     asked = getattr(frame._plan, "_num_partitions", None)
     return RDD(frame.sparkSession, frame, asked or frame.sparkSession.sparkContext.defaultParallelism)

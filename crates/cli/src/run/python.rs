@@ -18,6 +18,7 @@ const BRIDGE: &[(&str, &str)] = &[
     ("findspark.py", include_str!("../../python/findspark.py")),
     ("andiron_run/__init__.py", include_str!("../../python/andiron_run/__init__.py")),
     ("andiron_run/adapt.py", include_str!("../../python/andiron_run/adapt.py")),
+    ("andiron_run/arguments.py", include_str!("../../python/andiron_run/arguments.py")),
     ("andiron_run/context.py", include_str!("../../python/andiron_run/context.py")),
     ("andiron_run/errors.py", include_str!("../../python/andiron_run/errors.py")),
     ("andiron_run/foreach_batch.py", include_str!("../../python/andiron_run/foreach_batch.py")),
@@ -25,6 +26,7 @@ const BRIDGE: &[(&str, &str)] = &[
     ("andiron_run/listeners.py", include_str!("../../python/andiron_run/listeners.py")),
     ("andiron_run/rdd.py", include_str!("../../python/andiron_run/rdd.py")),
     ("andiron_run/session.py", include_str!("../../python/andiron_run/session.py")),
+    ("andiron_run/v3_5.py", include_str!("../../python/andiron_run/v3_5.py")),
 ];
 
 /// The interpreter, with what a script needs in it: PYSPARK_PYTHON, the one of the virtual environment in which this binary is

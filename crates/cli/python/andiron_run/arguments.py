@@ -1,0 +1,52 @@
+"""A DataFrame keeps its arguments as they were when it was made. Spark Connect's client reads them again at each action."""
+from __future__ import annotations
+
+import pickle
+from functools import wraps
+from typing import Any, Callable
+
+from pyspark.serializers import CloudPickleSerializer
+from pyspark.sql.connect import plan, udf, udtf
+
+from andiron_run.context import SparkFiles
+
+
+class Pickled:
+    """A function with the values that its variables had. Unpickling gives the function."""
+
+    def __init__(self, function: Any) -> None:
+        # The function takes the folder's name with it, and must find the files that are added later.
+        SparkFiles.getRootDirectory()
+        self.content = CloudPickleSerializer().dumps(function)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return pickle.loads, (self.content,)
+
+
+def pickled_at_first_use(build: Callable[..., Any]) -> Callable[..., Any]:
+    @wraps(build)
+    def builds(self: Any, *arguments: Any, **keywords: Any) -> Any:
+        call = build(self, *arguments, **keywords)
+        if "_pickled" not in vars(self):
+            self._pickled = Pickled(self.func)
+        call._function._func = self._pickled
+        return call
+
+    return builds
+
+
+def with_copies(init: Callable[..., None]) -> Callable[..., None]:
+    @wraps(init)
+    def inits(self: Any, *arguments: Any, **keywords: Any) -> None:
+        init(self, *arguments, **keywords)
+        vars(self).update({name: value.copy() for name, value in vars(self).items() if isinstance(value, (list, dict))})
+
+    return inits
+
+
+def adapt() -> None:
+    for kind, name in [(udf.UserDefinedFunction, "_build_common_inline_user_defined_function"),
+                       (udtf.UserDefinedTableFunction, "_build_common_inline_user_defined_table_function")]:
+        setattr(kind, name, pickled_at_first_use(getattr(kind, name)))
+    for node in plan.LogicalPlan.__subclasses__():
+        node.__init__ = with_copies(node.__init__)
