@@ -459,3 +459,20 @@ fn the_topic_id_survives_a_kill_before_the_first_sync_and_a_later_power_loss() -
     }
     Ok(())
 }
+
+#[test]
+fn a_new_log_that_restarts_at_another_offset_survives_a_power_loss() -> anyhow::Result<()> {
+    for seed in 0..20 {
+        let (disk, clock) = (SimDisk::new(seed), SimClock::new(0));
+        let log_of = |disk: &SimDisk| {
+            let Ok((scenario, _)) = open(&(Arc::new(disk.clone()) as _), &clock, false) else { panic!("seed {seed}") };
+            scenario.log
+        };
+        log_of(&disk).truncate_fully_and_start_at(7, 0)?;
+
+        let disk = disk.restart(Loss::Power);
+        assert_eq!(Log::stored_topic_id(&disk, &Path::new(ROOT).join("t-0"))?, Some(Uuid::from_u128(5)));
+        assert_eq!(log_of(&disk).log_end_offset(), 7);
+    }
+    Ok(())
+}

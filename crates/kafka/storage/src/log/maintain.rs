@@ -104,6 +104,9 @@ impl Log {
         self.producers.clear();
         self.remove_snapshots(|_| true)?;
         self.producers.map_end_offset = offset;
+        // The offset counts as durable, so the directory of a new log and its topic id must be durable too.
+        let synced = self.sync_pending();
+        self.fail("syncing", synced)?;
         self.sync_names()
     }
 
@@ -148,6 +151,11 @@ impl Log {
     pub(super) fn sync_names(&mut self) -> Result<(), LogError> {
         let synced = self.disk.sync_dir(&self.dir);
         self.fail("syncing", synced)
+    }
+
+    fn sync_pending(&mut self) -> std::io::Result<()> {
+        self.pending.files.drain(..).try_for_each(|(_, file)| unless_gone(file.sync_data()))?;
+        self.pending.dirs.drain(..).try_for_each(|(_, dir)| unless_gone(self.disk.sync_dir(&dir)))
     }
 
     pub(super) fn remove_snapshots(&mut self, which: impl Fn(i64) -> bool) -> Result<(), LogError> {
@@ -263,11 +271,8 @@ impl Log {
             dirty = dirty.and_then(|()| segment.dirty_files(true, &mut files));
         }
         self.fail("closing", dirty)?;
-        files.extend(self.pending.files.drain(..).map(|(_, file)| file));
-        let mut synced = files.iter().try_for_each(|file| unless_gone(file.sync_data()));
-        for (_, dir) in std::mem::take(&mut self.pending.dirs) {
-            synced = synced.and_then(|()| unless_gone(self.disk.sync_dir(&dir)));
-        }
+        let mut synced =
+            files.iter().try_for_each(|file| unless_gone(file.sync_data())).and_then(|()| self.sync_pending());
         if names {
             synced = synced.and_then(|()| self.disk.sync_dir(&self.dir));
         }
