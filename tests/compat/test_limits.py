@@ -67,7 +67,7 @@ def test_partitions_beyond_the_rate_are_refused(broker, topics):
     assert topics("--delete", "--topic", "t0") == refused
     assert topics("--alter", "--topic", "t0", "--partitions", "21") == refused
     limit(broker, clients, "--delete-config", "controller_mutation_rate")
-    assert topics("--create", "--topic", "t1", "--partitions", "20") == "Created topic t1."
+    assert becomes("Created topic t1.", lambda: topics("--create", "--topic", "t1", "--partitions", "20"), 10)
 
 
 def let_in(broker, tries):
