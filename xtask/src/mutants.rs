@@ -157,8 +157,8 @@ const MUTANTS: [Mutant; 31] = [
     Mutant {
         name: "a clean end leaves the log unsynced",
         file: "crates/kafka/storage/src/log/maintain.rs",
-        original: "files.iter().try_for_each(|file| unless_gone(file.sync_data()));",
-        mutated: "files.iter().take(0).try_for_each(|file| unless_gone(file.sync_data()));",
+        original: "files.iter().try_for_each(|file| unless_gone(file.sync_data())).and_then",
+        mutated: "Ok(()).and_then",
         found_by: LOG,
     },
     Mutant {
