@@ -388,6 +388,10 @@ impl QuorumStorage for MetadataLog {
     }
 
     fn truncate(&mut self, offset: i64, now: i64) -> Result<i64, StorageError> {
+        if !matches!(self.log.corrupt_offset_at_cut(offset), Ok(None)) {
+            self.is_corrupt = true;
+            return Err(StorageError);
+        }
         tracing::info!(from = self.log.log_end_offset(), to = offset, "metadata log truncated");
         self.forget_synced_end()?;
         self.log.truncate_to(offset, self.timestamp(now)).map_err(|error| self.fail(error))?;
@@ -407,5 +411,40 @@ impl QuorumStorage for MetadataLog {
         self.write_snapshot(id, bytes)?;
         tracing::info!(end_offset = id.end_offset, bytes = bytes.len(), "metadata snapshot fetched");
         self.log.truncate_fully_and_start_at(id.end_offset, self.timestamp(now)).map_err(|error| self.fail(error))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use andiron_protocol::batch::{BatchBuilder, BatchOptions};
+    use andiron_storage::disk::RealDisk;
+
+    use super::*;
+
+    #[test]
+    fn a_corrupt_header_is_repaired_before_a_truncation() {
+        let folder = tempfile::tempdir().unwrap();
+        let voters = ("controller.quorum.bootstrap.servers".to_owned(), "127.0.0.1:1,127.0.0.1:2".to_owned());
+        let config = BrokerConfig::from_properties(None, vec![voters]).unwrap();
+        let dir = LogDir::open(Arc::new(RealDisk::new()), folder.path()).unwrap();
+        let mut log = open(&config, &dir, "cluster", 0).unwrap().log;
+        for base_offset in 0..4 {
+            let options = BatchOptions { base_offset, partition_leader_epoch: 1, ..BatchOptions::default() };
+            let mut batch = BatchBuilder::new(options);
+            batch.append(0, None, Some(b"record"));
+            log.append(&batch.build().unwrap(), 0).unwrap();
+        }
+        log.sync(LogPosition { epoch: 1, offset: 4 }, true);
+
+        let segment = log.path().join(andiron_storage::file_name(0, "log"));
+        let mut bytes = std::fs::read(&segment).unwrap();
+        let size = bytes.len() / 4;
+        // The length of the second batch.
+        bytes[size + 9] ^= 1;
+        std::fs::write(&segment, bytes).unwrap();
+
+        assert!(log.truncate(3, 0).is_err() && log.is_corrupt && log.failure.is_none());
+        assert_eq!(log.repair(&config, "cluster", 0).unwrap().end().offset, 1);
+        assert_eq!(std::fs::metadata(segment).unwrap().len(), size as u64);
     }
 }

@@ -158,14 +158,14 @@ impl Partition {
 
     fn truncate_log(&self, from: FetchPosition, truncation: Truncation, now: i64) -> bool {
         self.update(now, |core, deferred| {
-            // Corrupt headers would misplace the cut, so they are repaired first.
-            if let Truncation::To(offset) = truncation
-                && offset > from.log_start
-                && self.read_verified(core, offset, 0, i64::MAX, true).is_err()
-            {
-                return false;
-            }
             let Some(log) = core.log_at(from) else { return false };
+            if let Truncation::To(offset) = truncation {
+                let Ok(corrupt) = log.corrupt_offset_at_cut(offset) else { return false };
+                if let Some(corrupt) = corrupt {
+                    self.start_repair(core, corrupt);
+                    return false;
+                }
+            }
             if log.check_space_for_segment().is_err_and(|error| error.is_no_space()) {
                 return false;
             }

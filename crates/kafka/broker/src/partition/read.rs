@@ -102,15 +102,20 @@ impl Partition {
         let log = core.log.as_ref().ok_or(PartitionReadError::NotLeader)?;
         let read = log.read_verified(offset, bytes_max, below, at_least_one)?;
         let Some(corrupt) = read.corrupt_offset() else { return Ok(read) };
+        let error = LogError::Inconsistent {
+            path: log.dir().to_path_buf(),
+            message: format!("the batch at offset {corrupt} is corrupt"),
+        };
+        self.start_repair(core, corrupt);
+        if read.range.is_some() { Ok(read) } else { Err(error.into()) }
+    }
+
+    /// Starts the repair of the batch at `offset`, unless that of another one is running.
+    pub(super) fn start_repair(&self, core: &mut State, offset: i64) {
         if core.corrupt_offset.is_none() {
-            core.corrupt_offset = Some(corrupt);
+            core.corrupt_offset = Some(offset);
             self.notify(|node, id| node.corruption_found(id));
         }
-        if read.range.is_some() {
-            return Ok(read);
-        }
-        let message = format!("the batch at offset {corrupt} is corrupt");
-        Err(LogError::Inconsistent { path: log.dir().to_path_buf(), message }.into())
     }
 
     /// Bytes of the batches from `offset` on, for a machine that reads its own log.

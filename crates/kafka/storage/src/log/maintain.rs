@@ -49,7 +49,7 @@ impl Log {
     }
 
     /// Durably removes all records at or above `offset`. This can lower the recovery point, so the caller must write
-    /// `recovery-point-offset-checkpoint` before the next append.
+    /// `recovery-point-offset-checkpoint` before the next append. What [`Log::corrupt_offset_at_cut`] finds must be repaired first.
     pub fn truncate_to(&mut self, offset: i64, now: i64) -> Result<(), LogError> {
         self.online()?;
         if offset >= self.end {
@@ -73,10 +73,13 @@ impl Log {
         let cut = active.truncate(offset, &config).and_then(|_| active.load_first_timestamp());
         self.fail("truncating", cut)?;
         let active = self.active_mut();
-        let next = active.read_next_offset();
+        // Otherwise the next append would follow records that count as removed, and a recovery would bring them back.
+        let next = active.read_next_offset().and_then(|(next, end)| {
+            (end == active.size).then_some(next).ok_or_else(|| std::io::Error::other("a batch header is corrupt"))
+        });
         let synced = active.log().and_then(|f| f.sync_data());
         self.fail("truncating", synced)?;
-        let (next, _) = self.fail("truncating", next)?;
+        let next = self.fail("truncating", next)?;
         self.end = next.max(self.start.min(offset));
         self.synced = self.synced.min(self.end);
         self.start = self.start.min(self.end);
@@ -105,9 +108,9 @@ impl Log {
         self.remove_snapshots(|_| true)?;
         self.producers.map_end_offset = offset;
         // The offset counts as durable, so the directory of a new log and its topic id must be durable too.
+        self.pending.dir(&self.dir);
         let synced = self.sync_pending();
-        self.fail("syncing", synced)?;
-        self.sync_names()
+        self.fail("syncing", synced)
     }
 
     /// A full disk must not take the log offline here. An empty checkpoint needs no space, and is rebuilt from the log at startup.

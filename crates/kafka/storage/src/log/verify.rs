@@ -71,6 +71,22 @@ impl Log {
         Ok(VerifiedRead { next_offset: offset, ..VerifiedRead::default() })
     }
 
+    /// The offset of a corrupt batch that would make [`Log::truncate_to`] cut at a wrong place, or find a wrong log end.
+    pub fn corrupt_offset_at_cut(&mut self, offset: i64) -> Result<Option<i64>, LogError> {
+        if offset <= self.start {
+            return Ok(None);
+        }
+        // The truncation follows the headers, which a read from a known position skips.
+        self.marks.clear();
+        for offset in [offset - 1, offset] {
+            let read = self.read_verified(offset, 0, i64::MAX, true)?;
+            if read.range.is_none() && read.damage.is_some() {
+                return Ok(read.corrupt_offset());
+            }
+        }
+        Ok(None)
+    }
+
     fn read_segment(&self, at: usize, request: ReadRequest) -> io::Result<VerifiedRead> {
         if let Some(cursor) = self.seek(at, request.offset)? {
             let read = self.scan_verified(cursor, request)?;

@@ -283,6 +283,40 @@ fn a_flipped_bit_does_not_get_into_the_producer_state() {
 }
 
 #[test]
+fn no_flipped_bit_of_a_header_misplaces_a_truncation_unnoticed() {
+    let size = batch(10, 10).len();
+    let first = batch(0, 10).len();
+    for (batch, byte, bit) in
+        (0..4).flat_map(|batch| (0..27).flat_map(move |byte| [1, 8].map(|bit| (batch, byte, bit))))
+    {
+        let place = Fixture::new();
+        let mut log = new_log(&place);
+        fill_epochs(&mut log, [1; 5]);
+        let position = byte + if batch == 0 { 0 } else { first + (batch - 1) * size };
+        overwrite(&log, position, &[all_bytes(&log)[position] ^ bit]);
+
+        if log.corrupt_offset_at_cut(30).unwrap().is_none() {
+            log.truncate_to(30, NOW).unwrap();
+            assert_eq!(
+                (log.log_end_offset(), log.segments[0].size as usize),
+                (30, first + 2 * size),
+                "byte {position}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_truncation_that_cannot_pass_a_header_fails() {
+    let place = Fixture::new();
+    let mut log = new_log(&place);
+    fill_epochs(&mut log, [1; 2]);
+    overwrite(&log, 8, &[1]);
+    assert_eq!(log.corrupt_offset_at_cut(10).unwrap(), Some(0));
+    assert!(log.truncate_to(10, NOW).is_err() && log.is_offline());
+}
+
+#[test]
 fn producer_state_that_was_replayed_over_a_corrupt_batch_is_right_after_the_repair() {
     for restarts in [false, true] {
         let place = Fixture::new();
