@@ -73,8 +73,8 @@ def replace_classes() -> None:
         public = importlib.import_module(f"pyspark.sql.{module}")
         for name in names.split():
             if not issubclass(used := getattr(modules[module], name), getattr(public, name)):
-                setattr(public, name, used)
-                setattr(sys.modules[public.__name__.rpartition(".")[0]], name, used)
+                for place in (public.__name__, public.__name__.rpartition(".")[0]):
+                    replace(place, **{name: used})
 
 
 def run_here(foreach_batch: Callable[..., Any]) -> Callable[..., Any]:

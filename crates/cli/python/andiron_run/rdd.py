@@ -106,6 +106,12 @@ class Values(RDD[Any]):
     def take(self, num: int) -> list[Any]:
         return [value for (value,) in super().take(num)]
 
+    def __getattr__(self, name: str) -> Any:
+        # In Spark Connect `toJSON()` is a DataFrame, and programs written for that go on with its methods.
+        if not name.startswith("_") and name not in INSTEAD and hasattr(type(self._source), name):
+            return getattr(self._source, name)
+        return super().__getattr__(name)
+
 
 def to_json(frame: Any, use_unicode: bool = True) -> RDD[Any]:
     """`df.toJSON()`"""
