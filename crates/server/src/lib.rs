@@ -21,6 +21,8 @@ mod threads;
 
 pub use andiron_broker::config::{BrokerConfig, ConfigError};
 pub use andiron_broker::{Level, Loggers, ROOT_LOGGER};
+#[cfg(feature = "spark")]
+pub use andiron_engine::EngineOptions;
 pub use clock::now_ms;
 #[cfg(feature = "spark")]
 pub use engine_process::{ENGINE_COMMAND, EngineLog, EngineProcess, run_engine, set_engine_log};

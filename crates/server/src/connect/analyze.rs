@@ -19,11 +19,28 @@ use super::{
 
 type AnalyzeResult = response::Result;
 
+/// The extension of the user context by which `andiron run` has the relation of a schema request kept. Its value lists the plan
+/// ids of earlier ones that it no longer needs, separated by spaces.
+const KEEP: &str = "andiron/KeepRelation";
+
 /// Handles one AnalyzePlan request.
-pub(super) async fn handle(session: &ConnectSession, request: Analyze) -> Result<AnalyzeResult, SparkError> {
+pub(super) async fn handle(
+    session: &ConnectSession,
+    request: Analyze,
+    user: Option<proto::UserContext>,
+) -> Result<AnalyzeResult, SparkError> {
     Ok(match request {
         Analyze::Schema(m) => {
-            let schema = session.session.analyze_schema(&relation(session, m.plan)?).await?;
+            let relation = relation(session, m.plan)?;
+            let schema =
+                match user.iter().flat_map(|user| &user.extensions).find(|extension| extension.type_url == KEEP) {
+                    Some(keep) => {
+                        let released = String::from_utf8_lossy(&keep.value);
+                        released.split(' ').flat_map(str::parse).for_each(|plan_id| session.session.release(plan_id));
+                        session.session.keep(&relation).await?
+                    }
+                    None => session.session.analyze_schema(&relation).await?,
+                };
             AnalyzeResult::Schema(response::Schema { schema: Some(schema_message(&schema)) })
         }
         Analyze::Explain(m) => {

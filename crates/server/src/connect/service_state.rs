@@ -90,7 +90,7 @@ impl ServiceState {
         let session = self.session(&caller!(request))?;
         let _call = self.begin(&session)?;
         let result = match request.analyze {
-            Some(analyze) => analyze::handle(&session, analyze).await,
+            Some(analyze) => analyze::handle(&session, analyze, request.user_context).await,
             None => Err(invalid_plan("an analyze request without an operation")),
         };
         Ok(proto::AnalyzePlanResponse {

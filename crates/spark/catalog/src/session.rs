@@ -29,24 +29,36 @@ pub struct SharedState {
 pub struct CatalogSession {
     conf: Conf,
     catalog: Arc<Catalog>,
+    /// The global views of a snapshot.
+    global_views: Option<Arc<HashMap<String, TemporaryView>>>,
     shared: Arc<SharedState>,
 }
 
 impl CatalogSession {
     pub fn new(shared: Arc<SharedState>) -> Self {
-        Self { conf: Conf::default(), catalog: Arc::default(), shared }
+        Self { conf: Conf::default(), catalog: Arc::default(), global_views: None, shared }
     }
 
     /// Copies settings and catalog for another session.
     pub fn copied(&self) -> Self {
         let catalog = Arc::new(Catalog::clone(&self.catalog));
-        Self { conf: self.conf.clone(), catalog, shared: Arc::clone(&self.shared) }
+        Self { conf: self.conf.clone(), catalog, global_views: None, shared: Arc::clone(&self.shared) }
+    }
+
+    /// A copy whose global views do not change either.
+    pub fn snapshot(&self) -> Self {
+        Self { global_views: Some(Arc::new(self.shared.global_views.read().clone())), ..self.copied() }
     }
 
     /// The same catalog with fixed settings.
     pub fn with_settings(&self, settings: &Settings) -> Self {
         let conf = self.conf.with_settings(settings);
-        Self { conf, catalog: Arc::clone(&self.catalog), shared: Arc::clone(&self.shared) }
+        Self {
+            conf,
+            catalog: Arc::clone(&self.catalog),
+            global_views: self.global_views.clone(),
+            shared: Arc::clone(&self.shared),
+        }
     }
 
     pub fn conf(&self) -> &Conf {
@@ -55,6 +67,14 @@ impl CatalogSession {
 
     pub fn catalog(&self) -> &Catalog {
         &self.catalog
+    }
+
+    /// `name` is in lower case.
+    pub(crate) fn global_view(&self, name: &str) -> Option<TemporaryView> {
+        match &self.global_views {
+            Some(views) => views.get(name).cloned(),
+            None => self.shared.global_views.read().get(name).cloned(),
+        }
     }
 
     pub fn shared(&self) -> &SharedState {

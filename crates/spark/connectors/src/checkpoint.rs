@@ -111,6 +111,11 @@ impl CheckpointStore {
         self.append(&source_log(source), 0, content).await
     }
 
+    /// The checkpoint's files, and the folder in it of a source that keeps a log of its own.
+    pub(crate) fn source_folder(&self, source: usize) -> (Store, String) {
+        (self.store.clone(), source_log(source))
+    }
+
     /// Deletes a temporary checkpoint, as far as that is possible.
     pub async fn discard(&self) {
         self.store.discard_all().await;
@@ -188,16 +193,17 @@ fn source_log(source: usize) -> String {
 }
 
 /// The key of the checksum that Hadoop's local file system writes beside a file.
-fn checksum(key: &str) -> String {
+pub(crate) fn checksum(key: &str) -> String {
     let (directory, name) = key.split_at(key.rfind('/').map_or(0, |slash| slash + 1));
     format!("{directory}.{name}.crc")
 }
 
-fn unreadable(reason: &dyn std::fmt::Display) -> SparkError {
+/// The error for a file or an offset that cannot be decoded.
+pub fn unreadable(reason: &dyn std::fmt::Display) -> SparkError {
     SparkError::plain(Exception::Spark, format!("java.lang.IllegalStateException: {reason}"))
 }
 
-fn concurrent(batch: i64) -> SparkError {
+pub(crate) fn concurrent(batch: i64) -> SparkError {
     SparkError::new(
         Exception::Spark,
         "CONCURRENT_STREAM_LOG_UPDATE",

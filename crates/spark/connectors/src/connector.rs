@@ -1,6 +1,6 @@
 //! The interface of a data source, for batch and streaming reads and writes. `format(name)` selects one.
 
-mod origin;
+mod counted;
 mod session;
 mod sink;
 mod source;
@@ -15,14 +15,14 @@ use datafusion::catalog::TableProvider;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
 
-pub use self::origin::FileProperty;
 pub use self::session::ConnectorSession;
 pub use self::sink::{Batch, MicroBatchSink, Replaced, SinkWrite, StreamWrite, TableWrite, path_missing};
-pub use self::source::{BoundedRows, MicroBatchSource};
+pub use self::source::{BoundedRows, MicroBatchSource, refuse_schema};
 pub use self::table_format::{RowCounts, TableDetails, TableFormat, TargetTable};
 pub use self::write::{DataWriter, WriteInput, count_rows};
 use andiron_execution::Resolved;
-pub use andiron_execution::resolved::SourceRead;
+pub use andiron_execution::file_property::FileProperty;
+pub use andiron_execution::resolved::{SourceRead, StreamingSource};
 use andiron_plan::spec::StructType;
 pub use andiron_streaming::OutputMode;
 use andiron_values::SparkError;
@@ -80,9 +80,9 @@ pub trait Connector: Debug + Send + Sync {
     fn micro_batch_source<'a>(
         &'a self,
         _session: &'a dyn ConnectorSession,
-        read: &'a SourceRead,
+        stream: &'a StreamingSource,
     ) -> Pending<'a, Box<dyn MicroBatchSource>> {
-        refused("streaming reads of", &read.format)
+        refused("streaming reads of", &stream.read.format)
     }
 
     /// Runs the relation and writes its rows.
@@ -135,6 +135,32 @@ fn refused<'a, T: Send + 'a>(operation: &str, format: &str) -> Pending<'a, T> {
     ready(Err(SparkError::unsupported(format!("{operation} the data source {format}")))).boxed()
 }
 
+/// Data sources of Spark and of widely used libraries that have no connector here. No package can add them.
+const MISSING: [&str; 22] = [
+    "jdbc",
+    "orc",
+    "xml",
+    "com.databricks.spark.xml",
+    "binaryFile",
+    "image",
+    "libsvm",
+    "hive",
+    "iceberg",
+    "hudi",
+    "org.apache.hudi",
+    "org.apache.spark.sql.cassandra",
+    "mongodb",
+    "mongo",
+    "com.mongodb.spark.sql.DefaultSource",
+    "es",
+    "org.elasticsearch.spark.sql",
+    "opensearch",
+    "bigquery",
+    "snowflake",
+    "kinesis",
+    "org.apache.spark.sql.redis",
+];
+
 /// The connectors of an engine.
 #[derive(Debug, Clone, Copy)]
 pub struct Connectors(&'static [&'static dyn Connector]);
@@ -153,7 +179,10 @@ impl Connectors {
     /// Finds a connector by its name, in any case. One that lacks the capability is reported as unknown.
     pub fn get(self, name: &str, capability: Capability) -> Result<&'static dyn Connector, SparkError> {
         let found = self.named(name).filter(|connector| connector.has(capability));
-        found.ok_or_else(|| SparkError::data_source_not_found(name))
+        found.ok_or_else(|| match MISSING.iter().any(|missing| missing.eq_ignore_ascii_case(name)) {
+            true => SparkError::unsupported(format!("the data source {name}")),
+            false => SparkError::data_source_not_found(name),
+        })
     }
 
     /// The table format of a provider; none for plain files and unknown names.

@@ -11,6 +11,7 @@ use andiron_client::{
     Producer, ReadRange, TopicInfo, TopicPartition, Topics,
 };
 use andiron_values::SparkError;
+use andiron_values::conf::Conf;
 use andiron_values::limits::KAFKA_CLIENTS_MAX;
 use async_trait::async_trait;
 use futures::stream::{BoxStream, StreamExt};
@@ -124,6 +125,49 @@ impl KafkaConnector for Sockets {
 
     fn producer(&self, properties: &IndexMap<String, String>) -> Result<Producer, SparkError> {
         self.client(properties)?.producer().map_err(|e| config_error(&e))
+    }
+}
+
+/// The setting with addresses that stand for others in `bootstrap.servers`: `ALIAS=ADDRESS`, separated by commas.
+const ALIASES: &str = "spark.andiron.kafka.aliases";
+
+/// The connector for a session with these settings.
+pub fn with_aliases(connector: Arc<dyn KafkaConnector>, conf: &Conf) -> Arc<dyn KafkaConnector> {
+    match conf.get(ALIASES) {
+        Some(aliases) => Arc::new(Aliased { connector, aliases }),
+        None => connector,
+    }
+}
+
+struct Aliased {
+    connector: Arc<dyn KafkaConnector>,
+    aliases: String,
+}
+
+impl Aliased {
+    fn address<'a>(&'a self, server: &'a str) -> &'a str {
+        // An address may begin with the name of its listener.
+        let given = server.trim().rsplit("://").next().unwrap_or(server);
+        let mut aliases = self.aliases.split(',').filter_map(|pair| pair.split_once('='));
+        aliases.find(|(alias, _)| alias.eq_ignore_ascii_case(given)).map_or(server, |(_, address)| address)
+    }
+
+    fn replaced(&self, properties: &IndexMap<String, String>) -> IndexMap<String, String> {
+        let mut properties = properties.clone();
+        if let Some(servers) = properties.get_mut("bootstrap.servers") {
+            *servers = servers.split(',').map(|server| self.address(server)).collect::<Vec<_>>().join(",");
+        }
+        properties
+    }
+}
+
+impl KafkaConnector for Aliased {
+    fn access(&self, properties: &IndexMap<String, String>) -> Result<Arc<dyn KafkaAccess>, SparkError> {
+        self.connector.access(&self.replaced(properties))
+    }
+
+    fn producer(&self, properties: &IndexMap<String, String>) -> Result<Producer, SparkError> {
+        self.connector.producer(&self.replaced(properties))
     }
 }
 

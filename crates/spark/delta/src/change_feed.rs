@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use andiron_connectors::connector::ConnectorSession;
-use andiron_plan::spec::StructType;
+use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_values::{Options, SparkError, types};
 use arrow::datatypes::{DataType, Field, Schema};
 use datafusion::catalog::TableProvider;
@@ -23,6 +23,12 @@ use super::{failed, features, mapping, options};
 pub(super) const CHANGE_TYPE: &str = "_change_type";
 const COMMIT_VERSION: &str = "_commit_version";
 const COMMIT_TIMESTAMP: &str = "_commit_timestamp";
+
+/// The columns that the feed has after those of the table.
+pub(super) fn fields() -> [StructField; 3] {
+    [(CHANGE_TYPE, SparkType::String), (COMMIT_VERSION, SparkType::Long), (COMMIT_TIMESTAMP, SparkType::Timestamp)]
+        .map(|(name, data_type)| StructField::new(name, data_type, true))
+}
 
 /// Refuses a table that has a change feed and uses one of the feed's reserved column names.
 pub(super) fn check_columns(
@@ -139,13 +145,7 @@ pub(super) async fn table(
 
     history.check_version(i64::try_from(start).unwrap_or(i64::MAX))?;
     for version in [start, end] {
-        let state = TableState::of(&table.at_version(version).await?)?;
-        if !features::is_on(&state.configuration(), "delta.enableChangeDataFeed") {
-            let message = format!(
-                "Error getting change data for range [{start} , {end}] as change data was not recorded for version [{version}]."
-            );
-            return Err(SparkError::analysis("DELTA_MISSING_CHANGE_DATA", "KD002", message));
-        }
+        check_recorded(&table.at_version(version).await?, start, end)?;
     }
 
     let state = TableState::of(&table)?;
@@ -164,6 +164,36 @@ pub(super) async fn table(
     let commit_timestamp = timestamp_of(commit_version.clone(), commits);
     columns.extend([commit_version.alias(COMMIT_VERSION), commit_timestamp.alias(COMMIT_TIMESTAMP)]);
     let scan = LogicalPlanBuilder::scan("t", provider_as_source(feed), None)?;
+    Ok(Arc::new(ViewTable::new(scan.project(columns)?.build()?, None)))
+}
+
+fn check_recorded(table: &Table, start: u64, end: u64) -> Result<(), SparkError> {
+    if features::is_on(&TableState::of(table)?.configuration(), "delta.enableChangeDataFeed") {
+        return Ok(());
+    }
+    let version = table.version().unwrap_or(0);
+    let message = format!(
+        "Error getting change data for range [{start} , {end}] as change data was not recorded for version [{version}]."
+    );
+    Err(SparkError::analysis("DELTA_MISSING_CHANGE_DATA", "KD002", message))
+}
+
+/// Rows as changes of one kind that the table's version has made.
+pub(super) async fn as_changes(
+    session: &dyn ConnectorSession,
+    table: &Table,
+    rows: Arc<dyn TableProvider>,
+    change: &str,
+) -> Result<Arc<dyn TableProvider>, SparkError> {
+    let version = table.version().unwrap_or(0);
+    check_recorded(table, version, version)?;
+    let history = History::read(session, table, true).await?;
+    let version = lit(i64::try_from(version).unwrap_or(i64::MAX));
+    let timestamp = timestamp_of(version.clone(), history.commits.last().into_iter());
+
+    let scan = LogicalPlanBuilder::scan("t", provider_as_source(rows), None)?;
+    let added = [lit(change).alias(CHANGE_TYPE), version.alias(COMMIT_VERSION), timestamp.alias(COMMIT_TIMESTAMP)];
+    let columns: Vec<Expr> = scan.schema().columns().into_iter().map(Expr::Column).chain(added).collect();
     Ok(Arc::new(ViewTable::new(scan.project(columns)?.build()?, None)))
 }
 

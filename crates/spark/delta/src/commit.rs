@@ -32,6 +32,11 @@ impl TableState {
         })
     }
 
+    /// What tells the table from one that is later created at its path.
+    pub(super) fn id(&self) -> &str {
+        self.metadata["id"].as_str().unwrap_or_default()
+    }
+
     pub(super) fn schema(&self) -> Result<StructType, SparkError> {
         let text = self.metadata["schemaString"].as_str().unwrap_or_default();
         Ok(andiron_plan::types::schema_from_json(text)?)

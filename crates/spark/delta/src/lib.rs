@@ -1,4 +1,4 @@
-//! The connector `delta`: reads, batch and streaming writes, DELETE, UPDATE and MERGE.
+//! The connector `delta`: reads and writes in batches and streams, DELETE, UPDATE and MERGE.
 //!
 //! This crate writes the data files, directly from the plan's partitions, and the log entries, after checking the
 //! protocol's requirements for writers. Reading is left to deltalake.
@@ -28,6 +28,7 @@ mod rules;
 mod scan;
 mod schema;
 mod sink;
+mod source;
 mod stats;
 mod table_format;
 mod target;
@@ -39,12 +40,13 @@ mod write;
 use std::sync::Arc;
 
 use andiron_connectors::connector::{
-    Capability, Connector, ConnectorSession, FileProperty, MicroBatchSink, Pending, Replaced, SinkWrite, SourceRead,
-    StreamWrite, TableFormat, TableWrite, WriteInput, path_missing,
+    Capability, Connector, ConnectorSession, FileProperty, MicroBatchSink, MicroBatchSource, Pending, Replaced,
+    SinkWrite, SourceRead, StreamWrite, StreamingSource, TableFormat, TableWrite, WriteInput, path_missing,
 };
 use andiron_execution::Resolved;
 use andiron_plan::spec::{SaveMode, StructType};
 use andiron_values::{Exception, Options, SparkError};
+use arrow::datatypes::SchemaRef;
 use datafusion::catalog::TableProvider;
 use deltalake::DeltaTableError;
 
@@ -165,7 +167,7 @@ impl Connector for Delta {
                 return Err(if exists { not_a_table(path) } else { SparkError::path_not_found(path) });
             };
 
-            if read.options.bool("readChangeFeed")?.or(read.options.bool("readChangeData")?) == Some(true) {
+            if options::reads_change_feed(&read.options)? {
                 return change_feed::table(session, table, &read.options).await;
             }
             match travel {
@@ -173,6 +175,18 @@ impl Connector for Delta {
                 None => scan::newest(session, &table).await,
             }
         })
+    }
+
+    fn stream_schema<'a>(&'a self, session: &'a dyn ConnectorSession, read: &'a SourceRead) -> Pending<'a, SchemaRef> {
+        Box::pin(source::schema(session, read))
+    }
+
+    fn micro_batch_source<'a>(
+        &'a self,
+        session: &'a dyn ConnectorSession,
+        stream: &'a StreamingSource,
+    ) -> Pending<'a, Box<dyn MicroBatchSource>> {
+        Box::pin(async move { Ok(Box::new(source::DeltaSource::new(session, stream).await?) as _) })
     }
 
     fn write<'a>(

@@ -23,7 +23,7 @@ pub(super) const READ: &OptionTable = &[
     ("endingTimestamp", Honoured),
     // The table's schema already covers all its files.
     ("mergeSchema", Harmless),
-    // These belong to streaming reads, which are refused as such.
+    // These belong to streaming reads, and a batch read ignores them.
     ("maxFilesPerTrigger", Harmless),
     ("maxBytesPerTrigger", Harmless),
     ("ignoreDeletes", Harmless),
@@ -97,6 +97,10 @@ pub(super) fn illegal(name: &str, value: &str, explain: &str) -> SparkError {
     )
     .with("name", name)
     .with("input", value)
+}
+
+pub(super) fn reads_change_feed(options: &Options) -> Result<bool, SparkError> {
+    Ok(options.bool("readChangeFeed")?.or(options.bool("readChangeData")?) == Some(true))
 }
 
 fn number(name: &str, text: &str) -> Result<i64, SparkError> {

@@ -173,6 +173,20 @@ pub(super) async fn with_file_property(
     }
 }
 
+/// [`with_file_property`] for a column of this name.
+pub(super) async fn with_named_property(
+    table: &Arc<dyn TableProvider>,
+    property: FileProperty,
+    name: &str,
+) -> Result<Arc<dyn TableProvider>, SparkError> {
+    let Some(table) = with_file_property(&**table, property).await? else { return Ok(Arc::clone(table)) };
+    let scan = LogicalPlanBuilder::scan("t", provider_as_source(table), None)?;
+    let renamed =
+        |column: Column| if column.name == FILE_COLUMN { Expr::Column(column).alias(name) } else { column.into() };
+    let columns: Vec<Expr> = scan.schema().columns().into_iter().map(renamed).collect();
+    Ok(Arc::new(ViewTable::new(scan.project(columns)?.build()?, None)))
+}
+
 impl TableProvider for Filtered {
     fn schema(&self) -> SchemaRef {
         self.rows.schema()

@@ -7,7 +7,7 @@ mod state;
 
 use andiron_connectors::connector::Connectors;
 use andiron_connectors::formats::files::{self, Files};
-use andiron_connectors::formats::{kafka, noop, rate};
+use andiron_connectors::formats::{kafka, noop, rate, socket};
 use andiron_delta as delta;
 
 pub(crate) const ALL: Connectors = Connectors::new(&[
@@ -22,6 +22,8 @@ pub(crate) const ALL: Connectors = Connectors::new(&[
     &memory::Memory,
     &noop::Noop,
     &rate::Rate,
+    &rate::RateMicroBatch,
+    &socket::Socket,
     &state::StateMetadata,
     &state::StateRows,
 ]);

@@ -4,6 +4,7 @@
 pub mod column_ids;
 pub mod context;
 pub mod decorrelate;
+pub mod file_property;
 pub mod memory;
 pub mod optimizer;
 pub mod physical;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_values::{Options, SparkError, types};
 use arrow::array::RecordBatch;
-use arrow::datatypes::{Field, Schema, SchemaRef};
+use arrow::datatypes::{Field, FieldRef, Schema, SchemaRef};
 use async_trait::async_trait;
 use datafusion::catalog::{Session as DataFusionSession, TableProvider};
 use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
@@ -18,6 +18,8 @@ use datafusion::datasource::{DefaultTableSource, TableType};
 use datafusion::logical_expr::{Expr, ExprSchemable as _, LogicalPlan};
 use datafusion::physical_plan::ExecutionPlan;
 use futures::Stream;
+
+use crate::file_property::FileProperty;
 
 /// Batches of rows, under the names the user sees.
 pub type BatchStream = Pin<Box<dyn Stream<Item = Result<RecordBatch, SparkError>> + Send>>;
@@ -197,6 +199,32 @@ pub struct StreamingSource {
     pub id: u64,
     pub read: SourceRead,
     pub schema: SchemaRef,
+    /// What the last columns of the schema hold.
+    pub file_properties: Vec<FileProperty>,
+}
+
+impl StreamingSource {
+    /// The id is random instead of a per-plan counter, because a plan may join the streams of several views.
+    pub fn new(read: SourceRead, schema: SchemaRef) -> Self {
+        Self { id: uuid::Uuid::new_v4().as_u64_pair().1, read, schema, file_properties: Vec::new() }
+    }
+
+    /// Another source, whose last column is a property of each row's file.
+    pub fn with_property(&self, property: FileProperty, name: &str) -> Self {
+        let file_properties = [&self.file_properties[..], &[property]].concat();
+        Self { file_properties, ..Self::new(self.read.clone(), property.appended_to_schema(&self.schema, name)) }
+    }
+
+    /// The columns without those of the file properties.
+    pub fn stored_fields(&self) -> &[FieldRef] {
+        &self.schema.fields()[..self.schema.fields().len() - self.file_properties.len()]
+    }
+
+    /// The file properties with the names of their columns.
+    pub fn property_columns(&self) -> impl Iterator<Item = (FileProperty, &str)> {
+        let names = self.schema.fields()[self.stored_fields().len()..].iter().map(|field| field.name().as_str());
+        self.file_properties.iter().copied().zip(names)
+    }
 }
 
 /// The leaf that stands for a streaming source until a batch bounds it.

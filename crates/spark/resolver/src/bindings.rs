@@ -11,6 +11,7 @@ use andiron_connectors::connector::{
     Capability, Connector, Connectors, FileProperty, Pending, SourceRead, TableFormat,
 };
 use andiron_execution::Resolved;
+use andiron_execution::resolved::StreamingTable;
 use andiron_execution::table_scan::{Planned, table_scan};
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_plan::types::simple_string;
@@ -218,6 +219,12 @@ pub(crate) async fn with_file_property(
     let bound = (table as &dyn Any).downcast_ref::<BoundTable>();
     if let Some(bound) = bound {
         return bound.with_property(property, name).await;
+    }
+    if let Some(StreamingTable { source }) = (table as &dyn Any).downcast_ref() {
+        let has_files = connectors.get(&source.read.format, Capability::Directory).is_ok();
+        return Ok(
+            has_files.then(|| Arc::new(StreamingTable { source: source.with_property(property, name).into() }) as _)
+        );
     }
     for connector in connectors.iter() {
         if let Some(table) = connector.with_file_property(table, property, name).await? {

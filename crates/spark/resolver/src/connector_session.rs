@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use andiron_catalog::CatalogSession;
 use andiron_connectors::connector::{ConnectorSession, Pending};
-use andiron_connectors::kafka_access::KafkaConnector;
+use andiron_connectors::kafka_access::{KafkaConnector, with_aliases};
 use andiron_execution::resolved::{BatchStream, Resolved};
-use andiron_plan::spec::{Expr, Relation, StructType};
+use andiron_plan::spec::{Expr, GroupKind, Relation, RelationNode, StructType};
 use andiron_python::UserCode;
 use andiron_values::SparkError;
 use andiron_values::conf::Conf;
@@ -14,6 +14,7 @@ use datafusion::catalog::TableProvider;
 use datafusion::execution::context::SessionContext;
 use datafusion::physical_plan::ExecutionPlan;
 
+use crate::kept::Kept;
 use crate::resolve;
 use crate::session::ResolverSession;
 
@@ -35,6 +36,28 @@ impl ResolverSession {
     pub async fn analyze_schema(&self, relation: &Relation) -> Result<StructType, SparkError> {
         self.resolve(relation).await?.schema()
     }
+
+    /// Returns the schema of a relation, and keeps what its names mean for all later plans that have its plan id.
+    pub async fn keep(&self, relation: &Relation) -> Result<StructType, SparkError> {
+        let finds_columns = match &relation.node {
+            RelationNode::ReadSource(_) => true,
+            RelationNode::Aggregate(aggregate) => matches!(aggregate.kind, GroupKind::Pivot { .. }),
+            _ => false,
+        };
+        let rows = if finds_columns { resolve::stored(self, relation).await? } else { self.resolve(relation).await? };
+        let schema = rows.schema()?;
+
+        if let Some(plan_id) = relation.plan_id {
+            let is_stored = finds_columns && !rows.is_streaming();
+            self.kept().insert(plan_id, if is_stored { Kept::Rows(rows) } else { Kept::Names(self.snapshot()) });
+        }
+        Ok(schema)
+    }
+
+    /// Forgets a relation that [`Self::keep`] has kept.
+    pub fn release(&self, plan_id: i64) {
+        self.kept().remove(plan_id);
+    }
 }
 
 impl ConnectorSession for ResolverSession {
@@ -51,7 +74,7 @@ impl ConnectorSession for ResolverSession {
     }
 
     fn kafka(&self) -> Arc<dyn KafkaConnector> {
-        Arc::clone(&self.shared().kafka.read())
+        with_aliases(Arc::clone(&self.shared().kafka.read()), CatalogSession::conf(self))
     }
 
     fn user_code(&self) -> &UserCode {

@@ -3,6 +3,7 @@
 pub mod bindings;
 mod connector_session;
 pub mod create_view;
+mod kept;
 pub mod resolve;
 mod session;
 pub mod show;

@@ -56,6 +56,8 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
+use crate::bindings;
+use crate::kept::Kept;
 use crate::session::ResolverSession;
 use hidden::Hidden;
 pub(crate) use names::pretty;
@@ -174,6 +176,45 @@ impl<'a> Resolver<'a> {
 
     /// Resolves a relation, tags its columns with its plan id, and returns its hidden columns too.
     fn with_hidden<'b>(
+        &'b self,
+        relation: &'b Relation,
+        names: &'b Names,
+        depth: usize,
+    ) -> BoxFuture<'b, Result<(Resolved, Hidden), SparkError>> {
+        match self.session.kept().get(relation.plan_id) {
+            Some(kept) => self.kept(kept, relation, names, depth),
+            None => self.node(relation, names, depth),
+        }
+    }
+
+    fn kept<'b>(
+        &'b self,
+        kept: Arc<Kept>,
+        relation: &'b Relation,
+        names: &'b Names,
+        depth: usize,
+    ) -> BoxFuture<'b, Result<(Resolved, Hidden), SparkError>> {
+        async move {
+            let size_before = self.size.get();
+            let (rows, hidden) = match &*kept {
+                Kept::Rows(rows) => {
+                    let rows = self.ids.import(bindings::current(self.session, rows, names.is_stored).await?)?;
+                    (self.distinct_from_outer(rows)?, Hidden::default())
+                }
+                Kept::Names(snapshot) => {
+                    let session = self.session.with_names(snapshot.with_settings(&snapshot.conf().settings()));
+                    let resolver =
+                        Resolver { ids: self.ids.clone(), outer: self.outer.clone(), ..Resolver::new(&session)? };
+                    resolver.node(relation, names, depth).await?
+                }
+            };
+            self.size.recount(size_before, &rows.plan)?;
+            Ok((rows, hidden))
+        }
+        .boxed()
+    }
+
+    fn node<'b>(
         &'b self,
         relation: &'b Relation,
         names: &'b Names,

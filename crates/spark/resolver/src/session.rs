@@ -15,6 +15,8 @@ use andiron_values::conf::Settings;
 use datafusion::execution::context::SessionContext;
 use datafusion::physical_plan::ExecutionPlan;
 
+use crate::kept::KeptRelations;
+
 /// Runs plans. Some relations need that while they are resolved: a pivot without values, `show`, a recursive query.
 pub trait PlanRunner: Send + Sync {
     fn context(&self) -> &SessionContext;
@@ -40,6 +42,7 @@ pub struct ResolverSession {
     user: String,
     id: String,
     names: CatalogSession,
+    kept: Arc<KeptRelations>,
     user_code: UserCode,
     registry_clients: Arc<RegistryClients>,
     runner: Arc<dyn PlanRunner>,
@@ -48,7 +51,15 @@ pub struct ResolverSession {
 impl ResolverSession {
     pub fn new(user: &str, id: &str, shared: Arc<SharedState>, runner: Arc<dyn PlanRunner>) -> Self {
         let (names, user_code, registry_clients) = (CatalogSession::new(shared), Default::default(), Arc::default());
-        Self { user: user.to_owned(), id: id.to_owned(), names, user_code, registry_clients, runner }
+        Self {
+            user: user.to_owned(),
+            id: id.to_owned(),
+            names,
+            kept: Arc::default(),
+            user_code,
+            registry_clients,
+            runner,
+        }
     }
 
     /// Copies settings and catalog for another session of the same user.
@@ -61,11 +72,12 @@ impl ResolverSession {
         self.with_names(self.names.with_settings(settings))
     }
 
-    fn with_names(&self, names: CatalogSession) -> Self {
+    pub(crate) fn with_names(&self, names: CatalogSession) -> Self {
         Self {
             user: self.user.clone(),
             id: self.id.clone(),
             names,
+            kept: Arc::clone(&self.kept),
             user_code: self.user_code.clone(),
             registry_clients: Arc::clone(&self.registry_clients),
             runner: Arc::clone(&self.runner),
@@ -89,6 +101,10 @@ impl ResolverSession {
     /// The functions and files that the client's programs registered.
     pub fn user_code(&self) -> &UserCode {
         &self.user_code
+    }
+
+    pub(crate) fn kept(&self) -> &KeptRelations {
+        &self.kept
     }
 
     pub(crate) fn registry_clients(&self) -> &RegistryClients {

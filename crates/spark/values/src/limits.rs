@@ -82,7 +82,13 @@ pub const CONCURRENT_SYNCS_MAX: usize = 32;
 /// Rows of a range or local relation that one batch carries.
 pub const LOCAL_BATCH_ROWS: usize = 8192;
 
-/// Temporary views and cached batches of one session.
+/// A line of the `socket` source.
+pub const SOCKET_LINE_BYTES_MAX: usize = 16 << 20;
+
+/// The lines of a `socket` source that wait for a batch. Beyond them, the sender waits.
+pub const SOCKET_LINES_BUFFERED_MAX: usize = 100_000;
+
+/// Temporary views, cached batches or kept relations of one session.
 pub const SESSION_RELATIONS_MAX: usize = 10_000;
 
 /// Kafka clients kept for other queries and batches; one for each set of `kafka.*` options.
@@ -135,6 +141,9 @@ pub const WORKERS_IDLE_SECONDS: u64 = 60;
 
 /// The size up to which a foreachBatch DataFrame is cached for its second action. A larger one is recomputed.
 pub const FOREACH_BATCH_KEPT_BYTES_MAX: usize = 96 << 20;
+
+/// How often a stream from a Delta table loads that table, to find out whether it was replaced.
+pub const DELTA_STREAM_RELOAD_MS: i64 = 10_000;
 
 /// The encoded size at which a Delta file is closed and the next one started. Files are built in memory.
 pub const DELTA_FILE_BYTES_TARGET: usize = 128 * 1024 * 1024;

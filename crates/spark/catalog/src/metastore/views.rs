@@ -33,9 +33,7 @@ struct StoredView {
 pub fn temporary(session: &CatalogSession, name: &[String]) -> Option<TemporaryView> {
     match name {
         [view] => session.catalog().temporary_view(view),
-        [database, view] if database.eq_ignore_ascii_case(GLOBAL_DATABASE) => {
-            session.shared().global_views.read().get(&view.to_lowercase()).cloned()
-        }
+        [database, view] if database.eq_ignore_ascii_case(GLOBAL_DATABASE) => session.global_view(&view.to_lowercase()),
         _ => None,
     }
 }

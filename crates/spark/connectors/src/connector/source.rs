@@ -2,13 +2,21 @@
 //! chooses a range, and the source provides that range as a table.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use andiron_streaming::machine::OffsetText;
-use andiron_values::SparkError;
+use andiron_values::{Exception, SparkError};
+use arrow::datatypes::{FieldRef, SchemaRef};
 use async_trait::async_trait;
 use datafusion::catalog::TableProvider;
+use datafusion::common::{Column, ScalarValue};
+use datafusion::datasource::empty::EmptyTable;
+use datafusion::datasource::{ViewTable, provider_as_source};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Union, cast, lit};
 use indexmap::IndexMap;
 
+use super::counted::CountedTable;
+use super::{ConnectorSession, SourceRead};
 use crate::checkpoint::CheckpointStore;
 
 /// The rows of one micro-batch of one source, and how many of them have been read.
@@ -18,6 +26,50 @@ pub struct BoundedRows {
     pub table: Arc<dyn TableProvider>,
     /// Returns the number of rows that scans have read.
     pub counted: Arc<dyn Fn() -> i64 + Send + Sync>,
+}
+
+impl BoundedRows {
+    /// The rows of some tables, one after the other, with the columns of `schema`.
+    pub fn of_tables(tables: Vec<Arc<dyn TableProvider>>, schema: &SchemaRef) -> Result<Self, SparkError> {
+        let table: Arc<dyn TableProvider> = match &tables[..] {
+            [] => Arc::new(EmptyTable::new(Arc::clone(schema))),
+            [table] if table.schema().fields() == schema.fields() => Arc::clone(table),
+            [table] => Arc::new(ViewTable::new(by_name(table, schema)?, None)),
+            _ => {
+                let plans = tables.iter().map(|table| by_name(table, schema).map(Arc::new));
+                let union = Union::try_new_with_loose_types(plans.collect::<Result<_, _>>()?)?;
+                Arc::new(ViewTable::new(LogicalPlan::Union(union), None))
+            }
+        };
+        let count = Arc::new(AtomicI64::new(0));
+        let table = Arc::new(CountedTable { table, count: Arc::clone(&count) });
+        Ok(Self { table, counted: Arc::new(move || count.load(Ordering::Relaxed)) })
+    }
+}
+
+/// Selects columns by name. One that the table lacks is null.
+fn by_name(table: &Arc<dyn TableProvider>, schema: &SchemaRef) -> Result<LogicalPlan, SparkError> {
+    let stored = table.schema();
+    let value = |field: &FieldRef| {
+        let same = |other: &&FieldRef| other.name().eq_ignore_ascii_case(field.name());
+        let found =
+            stored.field_with_name(field.name()).ok().or_else(|| stored.fields().iter().find(same).map(AsRef::as_ref));
+        let value = match found {
+            Some(found) => cast(Expr::Column(Column::new(Some("t"), found.name())), field.data_type().clone()),
+            None => lit(ScalarValue::try_new_null(field.data_type())?),
+        };
+        Ok::<_, SparkError>(value.alias(field.name()))
+    };
+    let columns = schema.fields().iter().map(value).collect::<Result<Vec<_>, _>>()?;
+    Ok(LogicalPlanBuilder::scan("t", provider_as_source(Arc::clone(table)), None)?.project(columns)?.build()?)
+}
+
+/// Fails if the user has given a schema to a source whose columns are fixed.
+pub fn refuse_schema(read: &SourceRead) -> Result<(), SparkError> {
+    let format = &read.format;
+    let message =
+        format!("The user-specified schema doesn't match the actual schema: {format} source has a fixed schema");
+    read.schema.as_ref().map_or(Ok(()), |_| Err(SparkError::plain(Exception::Analysis, message)))
 }
 
 /// A streaming source of one query.
@@ -42,7 +94,12 @@ pub trait MicroBatchSource: Send {
     fn reported_latest(&self) -> Option<String>;
 
     /// The rows between two offsets.
-    async fn rows(&mut self, start: Option<&str>, end: &str) -> Result<BoundedRows, SparkError>;
+    async fn rows(
+        &mut self,
+        session: &dyn ConnectorSession,
+        start: Option<&str>,
+        end: &str,
+    ) -> Result<BoundedRows, SparkError>;
 
     /// Converts a checkpointed offset to canonical form, so that offsets can be compared as strings.
     fn normalize(&self, offset: &str) -> Result<String, SparkError> {

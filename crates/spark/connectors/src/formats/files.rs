@@ -3,6 +3,7 @@
 
 mod avro;
 pub mod charset;
+mod compact_log;
 mod csv;
 mod format;
 pub mod input;
@@ -17,6 +18,7 @@ pub mod partitions;
 pub mod paths;
 pub mod scan;
 mod sink;
+mod source;
 mod text;
 pub mod upload;
 pub mod write;
@@ -24,6 +26,7 @@ pub mod write;
 use std::any::Any;
 use std::sync::Arc;
 
+use arrow::datatypes::SchemaRef;
 use datafusion::catalog::TableProvider;
 
 pub use self::avro::Avro;
@@ -37,11 +40,11 @@ pub use self::sink::committed_files;
 pub use self::text::Text;
 use andiron_execution::Resolved;
 use andiron_plan::spec::StructType;
-use andiron_values::SparkError;
+use andiron_values::{Options, SparkError};
 
 use crate::connector::{
-    Capability, Connector, ConnectorSession, FileProperty, MicroBatchSink, OutputMode, Pending, SinkWrite, SourceRead,
-    StreamWrite,
+    Capability, Connector, ConnectorSession, FileProperty, MicroBatchSink, MicroBatchSource, OutputMode, Pending,
+    SinkWrite, SourceRead, StreamWrite, StreamingSource,
 };
 
 /// The connector of one file format.
@@ -56,6 +59,18 @@ impl Connector for Files {
     fn capabilities(&self) -> &'static [Capability] {
         use Capability::{Directory, ListsFiles, Read, StreamWrite, Write};
         &[Read, Write, StreamWrite, Directory, ListsFiles]
+    }
+
+    fn stream_schema<'a>(&'a self, session: &'a dyn ConnectorSession, read: &'a SourceRead) -> Pending<'a, SchemaRef> {
+        Box::pin(source::schema(self, session, read))
+    }
+
+    fn micro_batch_source<'a>(
+        &'a self,
+        session: &'a dyn ConnectorSession,
+        stream: &'a StreamingSource,
+    ) -> Pending<'a, Box<dyn MicroBatchSource>> {
+        Box::pin(async move { Ok(Box::new(source::FileSource::new(Files(self.0), session.conf(), stream)?) as _) })
     }
 
     fn write<'a>(
@@ -120,13 +135,21 @@ impl Connector for Files {
         session: &'a dyn ConnectorSession,
         read: &'a SourceRead,
     ) -> Pending<'a, Arc<dyn TableProvider>> {
-        Box::pin(async move {
-            let listing = Listing::new(session, read).await?;
-            if listing.files.is_empty() && listing.schema.is_none() && !self.0.has_fixed_schema() {
-                let message = format!("Unable to infer schema for {}. It must be specified manually.", self.0.title());
-                return Err(SparkError::analysis("UNABLE_TO_INFER_SCHEMA", "42KD9", message));
-            }
-            self.0.table(session, &read.options, listing).await
-        })
+        Box::pin(async move { self.open(session, &read.options, Listing::new(session, read).await?).await })
+    }
+}
+
+impl Files {
+    async fn open(
+        &self,
+        session: &dyn ConnectorSession,
+        options: &Options,
+        listing: Listing,
+    ) -> Result<Arc<dyn TableProvider>, SparkError> {
+        if listing.files.is_empty() && listing.schema.is_none() && !self.0.has_fixed_schema() {
+            let message = format!("Unable to infer schema for {}. It must be specified manually.", self.0.title());
+            return Err(SparkError::analysis("UNABLE_TO_INFER_SCHEMA", "42KD9", message));
+        }
+        self.0.table(session, options, listing).await
     }
 }

@@ -13,7 +13,7 @@ use datafusion::catalog::TableProvider;
 
 use crate::connector::{
     Capability, Connector, ConnectorSession, MicroBatchSink, MicroBatchSource, Pending, SinkWrite, SourceRead,
-    StreamWrite,
+    StreamWrite, StreamingSource,
 };
 
 /// Reads and writes topics, in batches and as streams.
@@ -44,7 +44,7 @@ impl Connector for Kafka {
     fn micro_batch_source<'a>(
         &'a self,
         session: &'a dyn ConnectorSession,
-        read: &'a SourceRead,
+        StreamingSource { read, .. }: &'a StreamingSource,
     ) -> Pending<'a, Box<dyn MicroBatchSource>> {
         Box::pin(async move { source::stream(session, read) })
     }

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 use crate::connector::{
     Capability, Connector, ConnectorSession, MicroBatchSink, MicroBatchSource, Pending, SinkWrite, SourceRead,
-    StreamWrite,
+    StreamWrite, StreamingSource,
 };
 
 const PUSH_FILTERS: &str = "spark.sql.python.filterPushdown.enabled";
@@ -52,7 +52,7 @@ impl Connector for Python {
     fn micro_batch_source<'a>(
         &'a self,
         session: &'a dyn ConnectorSession,
-        read: &'a SourceRead,
+        StreamingSource { read, .. }: &'a StreamingSource,
     ) -> Pending<'a, Box<dyn MicroBatchSource>> {
         Box::pin(async move { Ok(Box::new(stream::Source::new(Instance::create(session, read).await?)) as _) })
     }

@@ -1,6 +1,8 @@
 //! The `rate` source: generates increasing values at a given number of rows per second. The checkpoint format is
 //! Spark's: the time of the query's first start, with elapsed seconds as offsets.
 
+mod micro_batch;
+
 use std::sync::Arc;
 
 use andiron_streaming::machine::OffsetText;
@@ -17,8 +19,12 @@ use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::PartitionStream;
 
+pub use self::micro_batch::RateMicroBatch;
 use crate::checkpoint::CheckpointStore;
-use crate::connector::{BoundedRows, Capability, Connector, ConnectorSession, MicroBatchSource, Pending, SourceRead};
+use crate::connector::{
+    BoundedRows, Capability, Connector, ConnectorSession, MicroBatchSource, Pending, SourceRead, StreamingSource,
+    refuse_schema,
+};
 
 /// The connector `rate`, for streaming reads only.
 #[derive(Debug)]
@@ -40,7 +46,7 @@ impl Connector for Rate {
     fn micro_batch_source<'a>(
         &'a self,
         session: &'a dyn ConnectorSession,
-        read: &'a SourceRead,
+        StreamingSource { read, .. }: &'a StreamingSource,
     ) -> Pending<'a, Box<dyn MicroBatchSource>> {
         Box::pin(async move {
             let rate = RateOptions::of(session, read)?;
@@ -63,6 +69,19 @@ fn schema() -> SchemaRef {
     Arc::new(Schema::new(vec![Field::new("timestamp", timestamp, true), Field::new("value", DataType::Int64, true)]))
 }
 
+fn invalid(value: i64, option: &str, rule: &str) -> SparkError {
+    SparkError::illegal_argument(format!("Invalid value '{value}'. The option '{option}' must {rule}"))
+}
+
+fn positive(read: &SourceRead, option: &str, default: i64) -> Result<i64, SparkError> {
+    let value = read.options.integer(option)?.unwrap_or(default);
+    if value > 0 { Ok(value) } else { Err(invalid(value, option, "be positive")) }
+}
+
+fn partitions(session: &dyn ConnectorSession, read: &SourceRead) -> Result<i64, SparkError> {
+    Ok(positive(read, "numPartitions", i64::try_from(session.partitions()).unwrap_or(1))?.min(i64::from(i32::MAX)))
+}
+
 /// The rate source's options.
 #[derive(Debug, Clone, Copy)]
 struct RateOptions {
@@ -73,27 +92,14 @@ struct RateOptions {
 
 impl RateOptions {
     fn of(session: &dyn ConnectorSession, read: &SourceRead) -> Result<Self, SparkError> {
-        let invalid = |value: &str, option: &str, rule: &str| {
-            SparkError::illegal_argument(format!("Invalid value '{value}'. The option '{option}' must {rule}"))
-        };
-        if read.schema.is_some() {
-            return Err(SparkError::plain(
-                Exception::Analysis,
-                "The user-specified schema doesn't match the actual schema: rate source has a fixed schema",
-            ));
-        }
-
-        let positive = |option: &str, default: i64| match read.options.integer(option)? {
-            Some(value) if value <= 0 => Err(invalid(&value.to_string(), option, "be positive")),
-            value => Ok(value.unwrap_or(default)),
-        };
+        refuse_schema(read)?;
 
         let ramp_up_seconds = match read.options.get("rampUpTime") {
             None => 0,
             // The default unit is seconds.
             Some(text) => match text.trim().parse().ok().or_else(|| duration_ms(text).map(|ms| ms / 1000)) {
                 Some(seconds) if seconds >= 0 => seconds,
-                Some(seconds) => return Err(invalid(&seconds.to_string(), "rampUpTime", "not be negative")),
+                Some(seconds) => return Err(invalid(seconds, "rampUpTime", "not be negative")),
                 None => {
                     return Err(SparkError::illegal_argument(format!(
                         "Time must be specified as seconds (s), milliseconds (ms), microseconds (us), minutes (m or min), hour (h), or day (d). E.g. 50s, 100ms, or 250us.\nFailed to parse time string: {text}"
@@ -102,11 +108,10 @@ impl RateOptions {
             },
         };
 
-        let partitions = i64::try_from(session.partitions()).unwrap_or(1);
         let rate = Self {
-            rows_per_second: positive("rowsPerSecond", 1)?,
+            rows_per_second: positive(read, "rowsPerSecond", 1)?,
             ramp_up_seconds,
-            partitions: positive("numPartitions", partitions)?.min(i64::from(i32::MAX)),
+            partitions: partitions(session, read)?,
         };
 
         if ramp_up_seconds > rate.seconds_max() {
@@ -196,7 +201,12 @@ impl MicroBatchSource for RateSource {
         self.latest.map(|latest| latest.to_string())
     }
 
-    async fn rows(&mut self, start: Option<&str>, end: &str) -> Result<BoundedRows, SparkError> {
+    async fn rows(
+        &mut self,
+        _session: &dyn ConnectorSession,
+        start: Option<&str>,
+        end: &str,
+    ) -> Result<BoundedRows, SparkError> {
         let (start, end) = (start.map(seconds).transpose()?.unwrap_or(0), seconds(end)?);
         if end > self.rate.seconds_max() {
             return Err(SparkError::plain(
@@ -218,13 +228,7 @@ impl MicroBatchSource for RateSource {
             ms_per_value: if rows == 0 { 0.0 } else { ((end - start) * 1000) as f64 / rows as f64 },
             partitions: self.rate.partitions,
         };
-
-        let schema = schema();
-        let partitions = if rows == 0 { 0..1 } else { 0..self.rate.partitions.min(rows) };
-        let partition =
-            |number| Arc::new(Partition { range, number, schema: Arc::clone(&schema) }) as Arc<dyn PartitionStream>;
-        let table = StreamingTable::try_new(Arc::clone(&schema), partitions.map(partition).collect())?;
-        Ok(BoundedRows { table: Arc::new(table), counted: Arc::new(move || rows) })
+        range.rows()
     }
 }
 
@@ -236,6 +240,18 @@ struct Range {
     start_ms: i64,
     ms_per_value: f64,
     partitions: i64,
+}
+
+impl Range {
+    fn rows(self) -> Result<BoundedRows, SparkError> {
+        let (schema, rows) = (schema(), self.until - self.first);
+        let partition = |number| {
+            Arc::new(Partition { range: self, number, schema: Arc::clone(&schema) }) as Arc<dyn PartitionStream>
+        };
+        let partitions = (0..self.partitions.min(rows).max(1)).map(partition).collect();
+        let table = StreamingTable::try_new(Arc::clone(&schema), partitions)?;
+        Ok(BoundedRows { table: Arc::new(table), counted: Arc::new(move || rows) })
+    }
 }
 
 /// One partition of a batch: every nth value, for n partitions.

@@ -1,8 +1,9 @@
-//! The connector `console`, which prints each batch as a table on the server's standard output.
+//! The connector `console`, which prints a DataFrame or each batch of a stream as a table on the server's standard output.
 
 use andiron_connectors::connector::{
-    Batch, Capability, Connector, ConnectorSession, MicroBatchSink, Pending, StreamWrite,
+    Batch, Capability, Connector, ConnectorSession, MicroBatchSink, Pending, SinkWrite, StreamWrite,
 };
+use andiron_execution::Resolved;
 use andiron_values::limits::CONSOLE_BYTES_MAX;
 use andiron_values::{Options, SparkError};
 use arrow::array::RecordBatch;
@@ -17,7 +18,19 @@ impl Connector for Console {
     }
 
     fn capabilities(&self) -> &'static [Capability] {
-        &[Capability::StreamWrite, Capability::TemporaryCheckpoint]
+        &[Capability::Write, Capability::StreamWrite, Capability::TemporaryCheckpoint]
+    }
+
+    fn write<'a>(
+        &'a self,
+        session: &'a dyn ConnectorSession,
+        rows: &'a Resolved,
+        request: &'a SinkWrite,
+    ) -> Pending<'a, ()> {
+        Box::pin(async move {
+            println!("{}", ConsoleSink::new(&request.options)?.table(session, rows).await?.0);
+            Ok(())
+        })
     }
 
     fn micro_batch_sink<'a>(
@@ -41,6 +54,27 @@ impl ConsoleSink {
         let truncate = if options.bool("truncate")?.unwrap_or(true) { 20 } else { 0 };
         Ok(Self { rows, truncate })
     }
+
+    /// The first rows as text, and the number of all.
+    async fn table(&self, session: &dyn ConnectorSession, rows: &Resolved) -> Result<(String, usize), SparkError> {
+        let mut stream = session.run(rows).await?;
+        let (mut shown, mut total, mut bytes) = (Vec::<RecordBatch>::new(), 0usize, 0usize);
+        // Keep one extra row to detect that the output is cut off. The remaining rows are only counted.
+        while let Some(batch) = stream.next().await {
+            let batch = batch?;
+            let previous_total = total;
+            total += batch.num_rows();
+            if previous_total <= self.rows && bytes < CONSOLE_BYTES_MAX {
+                let part = batch.slice(0, batch.num_rows().min(self.rows + 1 - previous_total));
+                bytes += part.get_array_memory_size();
+                shown.push(part);
+            }
+        }
+
+        let zone = session.conf().time_zone_name();
+        let table = andiron_resolver::show::show_batches(&shown, &rows.columns, self.rows, self.truncate, &zone)?;
+        Ok((table, total))
+    }
 }
 
 impl MicroBatchSink for ConsoleSink {
@@ -54,23 +88,7 @@ impl MicroBatchSink for ConsoleSink {
 
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
         Box::pin(async move {
-            let mut stream = batch.session.run(batch.rows).await?;
-            let (mut shown, mut total, mut bytes) = (Vec::<RecordBatch>::new(), 0usize, 0usize);
-            // Keep one extra row to detect that the output is cut off. The remaining rows are only counted.
-            while let Some(batch) = stream.next().await {
-                let batch = batch?;
-                let previous_total = total;
-                total += batch.num_rows();
-                if previous_total <= self.rows && bytes < CONSOLE_BYTES_MAX {
-                    let part = batch.slice(0, batch.num_rows().min(self.rows + 1 - previous_total));
-                    bytes += part.get_array_memory_size();
-                    shown.push(part);
-                }
-            }
-
-            let zone = batch.session.conf().time_zone_name();
-            let table =
-                andiron_resolver::show::show_batches(&shown, &batch.rows.columns, self.rows, self.truncate, &zone)?;
+            let (table, total) = self.table(batch.session, batch.rows).await?;
             let line = "-------------------------------------------";
             println!("{line}\nBatch: {}\n{line}\n{table}", batch.id);
             Ok(Some(total as i64))

@@ -285,7 +285,7 @@ impl Driver {
         for ((planned, start), end) in self.sources.iter_mut().zip(&start).zip(&end) {
             let counted = match end {
                 Some(end) => {
-                    let rows = planned.source.rows(start.as_deref(), end);
+                    let rows = planned.source.rows(&self.start_session, start.as_deref(), end);
                     let BoundedRows { table, counted } = self.progress.time("getBatch", rows).await?;
                     bounded.insert(planned.leaf.id, table);
                     Some(counted)

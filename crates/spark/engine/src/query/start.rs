@@ -96,7 +96,7 @@ pub(super) async fn prepare(
     let mut sources = Vec::new();
     for leaf in rows.streaming_sources() {
         let reader = session.connector(&leaf.read.format, Capability::Read)?;
-        let source = reader.micro_batch_source(session.for_connectors(), &leaf.read).await?;
+        let source = reader.micro_batch_source(session.for_connectors(), &leaf).await?;
         sources.push(PlannedSource { leaf, source });
     }
 

@@ -115,9 +115,7 @@ impl Resolver<'_> {
 
         let table: Arc<dyn TableProvider> = if is_streaming {
             let schema = connector.stream_schema(self.session, &read).await?;
-            // A random id instead of a per-plan counter, because a plan may join the streams of several views.
-            let (_, id) = uuid::Uuid::new_v4().as_u64_pair();
-            Arc::new(StreamingTable { source: Arc::new(StreamingSource { id, read, schema }) })
+            Arc::new(StreamingTable { source: Arc::new(StreamingSource::new(read, schema)) })
         } else if names.is_stored {
             BoundTable::open(self.session, connector, read, entry).await?
         } else {

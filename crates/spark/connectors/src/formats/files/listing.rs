@@ -26,20 +26,30 @@ pub struct Listing {
 impl Listing {
     pub async fn new(session: &dyn ConnectorSession, read: &SourceRead) -> Result<Self, SparkError> {
         let zone = Zone::of_session(&session.conf().time_zone_name())?;
-        let case_sensitive = session.conf().case_sensitive();
         let files = paths::files_of(&read.all_paths(), &read.options, session.conf(), zone).await?;
+        Self::of_files(session, files, read.schema.as_ref())
+    }
+
+    /// `schema` is that of the user, which may have partition columns.
+    pub(super) fn of_files(
+        session: &dyn ConnectorSession,
+        files: Vec<FoundFile>,
+        schema: Option<&StructType>,
+    ) -> Result<Self, SparkError> {
+        let zone = Zone::of_session(&session.conf().time_zone_name())?;
+        let case_sensitive = session.conf().case_sensitive();
 
         // The user's type of a partition column overrides the inferred one.
         let mut partitions = partitions::columns(&files, session)?;
         for partition in &mut partitions.fields {
-            let mut given = read.schema.iter().flat_map(|schema| &schema.fields);
+            let mut given = schema.iter().flat_map(|schema| &schema.fields);
             if let Some(given) = given.find(|field| field.name.eq_ignore_ascii_case(&partition.name)) {
                 *partition = given.clone();
                 partition.nullable = true;
             }
         }
 
-        let schema = read.schema.as_ref().map(|schema| without_partitions(schema, &partitions, case_sensitive));
+        let schema = schema.map(|schema| without_partitions(schema, &partitions, case_sensitive));
         Ok(Self { files, schema, partitions, case_sensitive, zone })
     }
 

@@ -262,7 +262,7 @@ async fn objects_below(
     Ok(Some(files.map(|(folders, file)| FoundFile { folders, ..file }).collect()))
 }
 
-fn is_pattern(path: &str) -> bool {
+pub(super) fn is_pattern(path: &str) -> bool {
     path.contains(['*', '?', '[', '{'])
 }
 

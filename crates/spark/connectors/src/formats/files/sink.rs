@@ -7,18 +7,14 @@ use std::time::{Duration, UNIX_EPOCH};
 use andiron_store::{Location, Remote, Store, blocking, catalog, durable, local};
 use andiron_values::conf::Conf;
 use andiron_values::{Exception, SparkError};
-use futures::{StreamExt, TryStreamExt};
 use serde::{Deserialize, Serialize};
 
 use super::FileFormat;
-use super::objects::REQUESTS_AT_ONCE;
+use super::compact_log::{self, decode, encode, entries_to_read, entry, is_compacted};
 use super::partitions::unescaped;
 use super::paths::FoundFile;
 use super::write::{FolderWriter, WrittenFile};
 use crate::connector::{Batch, ConnectorSession, MicroBatchSink, Pending, StreamWrite, path_missing};
-
-/// Spark's `spark.sql.streaming.fileSink.log.compactInterval`: every tenth entry holds all the files before it too.
-const COMPACT_INTERVAL: i64 = 10;
 
 /// The folder of the log, in the output folder.
 pub const METADATA_FOLDER: &str = "_spark_metadata";
@@ -41,15 +37,6 @@ pub(super) struct FileSink {
     writer: FolderWriter,
     /// Whether this run has synced the log, which a killed run may have left unsynced.
     is_log_synced: bool,
-}
-
-fn is_compacted(batch: i64) -> bool {
-    (batch + 1) % COMPACT_INTERVAL == 0
-}
-
-/// The key of a batch's entry in the log.
-fn entry(batch: i64, is_compact: bool) -> String {
-    format!("{METADATA_FOLDER}/{batch}{}", if is_compact { ".compact" } else { "" })
 }
 
 impl FileSink {
@@ -84,13 +71,13 @@ impl FileSink {
             Location::Local(folder) => {
                 blocking(move || logged_files(&folder, Some(batch - 1))).await?.unwrap_or_default()
             }
-            Location::Remote(_) => logged_objects(&self.store, Some(batch - 1)).await?,
+            Location::Remote(_) => compact_log::read(&self.store, METADATA_FOLDER, Some(batch - 1)).await?,
         };
         listed.extend(written.iter().map(|file| sink_file(&self.store.root().join(&file.name), file.size)));
         let content = blocking(move || Ok(encode(&listed).into_bytes())).await?;
 
         let files: Vec<String> = written.into_iter().map(|file| file.name).collect();
-        if self.store.put_if_absent(&entry(batch, is_compacted(batch)), content, &files).await? {
+        if self.store.put_if_absent(&entry(METADATA_FOLDER, batch), content, &files).await? {
             return Ok(());
         }
 
@@ -125,63 +112,16 @@ fn sink_file(file: &Location, size: u64) -> SinkFile {
     }
 }
 
-fn encode(files: &[SinkFile]) -> String {
-    let mut out = String::from("v1");
-    for file in files {
-        out.push('\n');
-        // Serializing strings and numbers cannot fail.
-        out.push_str(&serde_json::to_string(file).unwrap_or_default());
-    }
-    out
-}
-
-fn decode(text: &str) -> Result<Vec<SinkFile>, SparkError> {
-    let malformed =
-        |reason: String| SparkError::plain(Exception::Spark, format!("java.lang.IllegalStateException: {reason}"));
-    let mut lines = text.lines();
-    if lines.next() != Some("v1") {
-        return Err(malformed(format!("Log file was malformed: failed to read correct log version from {text}.")));
-    }
-    lines
-        .map(|line| serde_json::from_str(line).map_err(|e| malformed(format!("Log file was malformed: {e}"))))
-        .collect()
-}
-
-/// Selects from the names in the log the keys of the entries that list all files up to and including the batch `last`.
-fn entries_to_read(names: impl Iterator<Item = String>, last: Option<i64>) -> Vec<String> {
-    let parse = |name: String| match name.strip_suffix(".compact") {
-        Some(batch) => Some((batch.parse().ok()?, true)),
-        None => Some((name.parse().ok()?, false)),
-    };
-    let mut found: Vec<(i64, bool)> =
-        names.filter_map(parse).filter(|(batch, _)| last.is_none_or(|last| *batch <= last)).collect();
-    found.sort_unstable();
-
-    let from = found.iter().rposition(|(_, compact)| *compact).unwrap_or(0);
-    found.into_iter().skip(from).map(|(batch, compact)| entry(batch, compact)).collect()
-}
-
 /// The files of the log below a folder, up to and including `last`; `None` if there is no log.
 fn logged_files(folder: &Path, last: Option<i64>) -> Result<Option<Vec<SinkFile>>, SparkError> {
     let Ok(names) = local::names(&folder.join(METADATA_FOLDER)) else { return Ok(None) };
     let names = names.filter_map(|name| name.ok()?.into_string().ok());
 
     let mut files = Vec::new();
-    for key in entries_to_read(names, last) {
+    for key in entries_to_read(METADATA_FOLDER, names, last) {
         files.extend(decode(&std::io::read_to_string(local::open(&folder.join(key))?)?)?);
     }
     Ok(Some(files))
-}
-
-/// Like [`logged_files`], for an object store.
-async fn logged_objects(store: &Store, last: Option<i64>) -> Result<Vec<SinkFile>, SparkError> {
-    let read = |key: String| async move {
-        let missing = || format!("java.io.FileNotFoundException: {} does not exist", store.root().join(&key));
-        let content = store.get(&key).await?.ok_or_else(|| SparkError::plain(Exception::Spark, missing()))?;
-        decode(&String::from_utf8_lossy(&content))
-    };
-    let keys = entries_to_read(store.list(METADATA_FOLDER).await?.into_iter(), last);
-    futures::stream::iter(keys).map(read).buffered(REQUESTS_AT_ONCE).try_concat().await
 }
 
 /// Like [`committed_files`], for a folder in an object store that has a log. Sizes and times are those of the log.
@@ -202,7 +142,7 @@ pub(super) async fn committed_objects(folder: &Remote, conf: &Conf) -> Result<Ve
         Ok(FoundFile { location, size: file.size, modified, e_tag: None, folders: Vec::new() })
     };
 
-    let files = logged_objects(&Store::new(folder.clone().into()), None).await?;
+    let files: Vec<SinkFile> = compact_log::read(&Store::new(folder.clone().into()), METADATA_FOLDER, None).await?;
     files.iter().filter(|file| file.action == "add").map(found).collect()
 }
 
@@ -219,7 +159,7 @@ impl MicroBatchSink for FileSink {
 
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
         Box::pin(async move {
-            let is_written = self.store.try_exists(&entry(batch.id, is_compacted(batch.id))).await?;
+            let is_written = self.store.try_exists(&entry(METADATA_FOLDER, batch.id)).await?;
             if is_written || !self.is_log_synced {
                 // Without the folder of the log, readers would see the files of the first batch before its commit.
                 match self.store.root().join(METADATA_FOLDER) {

@@ -327,17 +327,29 @@ pub(crate) fn data_loss(loss: &DataLoss) -> SparkError {
     SparkError::new(Exception::Spark, loss.class(), andiron_streaming::kafka::loss::DATA_LOSS_SQL_STATE, loss.failure())
 }
 
+/// The query error for an error of the client, under the name of Kafka's exception.
+pub(super) fn client_failed(class: &str, error: &dyn std::fmt::Display) -> SparkError {
+    let mut message = format!("{class}: {error}");
+    if let Some((_, rest)) = message.split_once("Couldn't resolve server ") {
+        let address = rest.split(' ').next().unwrap_or_default();
+        message += &format!(
+            "\nIf {address} stands for the local broker, run the program with `andiron run --alias {address}`."
+        );
+    }
+    SparkError::plain(Exception::Spark, message)
+}
+
 fn fetch_failed(error: &FetchError) -> SparkError {
     let class = match error {
         FetchError::TimedOut { .. } => "org.apache.kafka.common.errors.TimeoutException",
         _ => "org.apache.kafka.common.KafkaException",
     };
-    SparkError::plain(Exception::Spark, format!("{class}: {error}"))
+    client_failed(class, error)
 }
 
 /// Converts an offset lookup error to a query error.
 pub(crate) fn offsets_failed(error: &andiron_client::ListOffsetsError) -> SparkError {
-    SparkError::plain(Exception::Spark, format!("org.apache.kafka.common.KafkaException: {error}"))
+    client_failed("org.apache.kafka.common.KafkaException", error)
 }
 
 /// The query error for an unknown topic.
@@ -356,5 +368,5 @@ pub(crate) fn topics_failed(error: &andiron_client::MetadataError) -> SparkError
         andiron_client::MetadataError::Authentication(error) => error.class(),
         _ => "org.apache.kafka.common.KafkaException",
     };
-    SparkError::plain(Exception::Spark, format!("{class}: {error}"))
+    client_failed(class, error)
 }

@@ -16,6 +16,7 @@ use arrow::compute::cast;
 use arrow::datatypes::{DataType, Int32Type, SchemaRef};
 use futures::StreamExt;
 
+use super::scan::client_failed;
 use crate::connector::{Batch, ConnectorSession, DataWriter, MicroBatchSink, Pending, SinkWrite, WriteInput};
 
 /// The indices of the columns that form a record.
@@ -199,11 +200,11 @@ fn send_failed(error: &SendError) -> SparkError {
         }
         _ => "KafkaException",
     };
-    SparkError::plain(Exception::Spark, format!("org.apache.kafka.common.errors.{class}: {error}"))
+    client_failed(&format!("org.apache.kafka.common.errors.{class}"), error)
 }
 
 fn produce_failed(error: &ProduceError) -> SparkError {
-    SparkError::plain(Exception::Spark, format!("org.apache.kafka.common.KafkaException: {error}"))
+    client_failed("org.apache.kafka.common.KafkaException", error)
 }
 
 struct KafkaWriter {

@@ -181,7 +181,10 @@ impl Cluster {
         let names = known.iter().filter(|known| !known.internal).map(|known| &*known.name);
         match nearest(topic, names) {
             Some(near) => unknown_topic(&format!("{error}; did you mean {near}?")),
-            None => topics_failed(error),
+            None => unknown_topic(&format!(
+                "{error}; a read creates no topic. Start its producer first, or run `andiron kafka-topics --bootstrap-server \
+                 ADDRESS --create --topic {topic}`"
+            )),
         }
     }
 
@@ -421,7 +424,12 @@ impl MicroBatchSource for KafkaSource {
         (!self.latest.is_empty()).then(|| offsets_to_json(&self.latest))
     }
 
-    async fn rows(&mut self, start: Option<&str>, end: &str) -> Result<BoundedRows, SparkError> {
+    async fn rows(
+        &mut self,
+        _session: &dyn ConnectorSession,
+        start: Option<&str>,
+        end: &str,
+    ) -> Result<BoundedRows, SparkError> {
         let (from, until) = (self.position(start)?, offsets(end)?);
         let new_partitions = planning::new_partitions(&from, &until);
         let earliest = self.cluster.earliest(&new_partitions).await?;

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::{Instance, read};
 use crate::checkpoint::CheckpointStore;
-use crate::connector::{BoundedRows, MicroBatchSource};
+use crate::connector::{BoundedRows, ConnectorSession, MicroBatchSource};
 
 pub(super) struct Source {
     instance: Instance,
@@ -61,7 +61,12 @@ impl MicroBatchSource for Source {
         self.reported.clone()
     }
 
-    async fn rows(&mut self, start: Option<&str>, end: &str) -> Result<BoundedRows, SparkError> {
+    async fn rows(
+        &mut self,
+        _session: &dyn ConnectorSession,
+        start: Option<&str>,
+        end: &str,
+    ) -> Result<BoundedRows, SparkError> {
         let (request, schema) = (json!({"action": "plan_batch", "start": start, "end": end}), &self.instance.schema);
         let (plan, prefetched) = self.planner.ask(request, vec![Arc::clone(schema)]).await?;
 

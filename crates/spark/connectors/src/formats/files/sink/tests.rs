@@ -15,8 +15,8 @@ fn an_entry_is_a_version_and_a_line_per_file() {
     };
     let text = "v1\n{\"path\":\"file:///out/part-0.parquet\",\"size\":7,\"isDir\":false,\"modificationTime\":5,\"blockReplication\":1,\"blockSize\":33554432,\"action\":\"add\"}";
     assert_eq!(encode(std::slice::from_ref(&file)), text);
-    assert_eq!(decode(text).unwrap(), [file]);
-    assert!(decode("v2\n").is_err());
+    assert_eq!(decode::<SinkFile>(text).unwrap(), [file]);
+    assert!(decode::<SinkFile>("v2\n").is_err());
 }
 
 #[test]

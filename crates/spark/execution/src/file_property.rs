@@ -33,7 +33,7 @@ impl FileProperty {
     }
 
     /// The schema with the property as its last column.
-    pub(crate) fn appended_to_schema(self, schema: &Schema, name: &str) -> SchemaRef {
+    pub fn appended_to_schema(self, schema: &Schema, name: &str) -> SchemaRef {
         let field = Arc::new(Field::new(name, self.absent().data_type(), false));
         Arc::new(Schema::new(schema.fields().iter().cloned().chain([field]).collect::<Vec<_>>()))
     }

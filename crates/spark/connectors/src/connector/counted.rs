@@ -1,0 +1,96 @@
+//! A table that counts the rows which its scans have read, for `numInputRows`.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use andiron_execution::table_scan::{Planned, table_scan};
+use arrow::datatypes::SchemaRef;
+use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::Result;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::datasource::TableType;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::Expr;
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
+use futures::TryStreamExt as _;
+
+#[derive(Debug)]
+pub(super) struct CountedTable {
+    pub(super) table: Arc<dyn TableProvider>,
+    pub(super) count: Arc<AtomicI64>,
+}
+
+impl TableProvider for CountedTable {
+    fn schema(&self) -> SchemaRef {
+        self.table.schema()
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    table_scan!(planned);
+}
+
+impl CountedTable {
+    fn planned<'a>(
+        &'a self,
+        state: &'a dyn Session,
+        projection: Option<&'a Vec<usize>>,
+        _filters: &'a [Expr],
+        _limit: Option<usize>,
+    ) -> Planned<'a> {
+        Box::pin(async move {
+            let scan = self.table.scan(state, projection, &[], None).await?;
+            Ok(Arc::new(CountedScan { scan, count: Arc::clone(&self.count) }) as _)
+        })
+    }
+}
+
+/// A leaf, so that no filter is pushed below it and no count is answered from statistics.
+#[derive(Debug)]
+struct CountedScan {
+    scan: Arc<dyn ExecutionPlan>,
+    count: Arc<AtomicI64>,
+}
+
+impl DisplayAs for CountedScan {
+    fn fmt_as(&self, format: DisplayFormatType, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.scan.fmt_as(format, formatter)
+    }
+}
+
+impl ExecutionPlan for CountedScan {
+    fn name(&self) -> &str {
+        "CountedScan"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.scan.properties()
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        Vec::new()
+    }
+
+    fn apply_expressions(
+        &self,
+        _f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Result<TreeNodeRecursion>,
+    ) -> Result<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn with_new_children(self: Arc<Self>, _children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
+        Ok(self)
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
+        let count = Arc::clone(&self.count);
+        let batches = self.scan.execute(partition, context)?;
+        let batches = batches.inspect_ok(move |batch| _ = count.fetch_add(batch.num_rows() as i64, Ordering::Relaxed));
+        Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches)))
+    }
+}
