@@ -282,6 +282,85 @@ float float float
 7 1
 ['{"n":1,"items":[5,6]}', '{"n":0,"items":[7],"day":"2024-01-02"}'] {"n":1,"items":[5,6]} [b'{"n":1,"items":[5,6]}'] ['day', 'items', 'n']
 '''),
+    "early_binding": ('''
+from pyspark.errors import AnalysisException
+from pyspark.sql import SparkSession, functions as F
+
+spark = SparkSession.builder.master("local[1]").getOrCreate()
+
+def view(rows, name="v"):
+    spark.range(rows).withColumn("k", F.col("id") % 2).createOrReplaceTempView(name)
+
+view(1)
+spark.sql("CREATE TEMP VIEW over AS SELECT * FROM v")
+spark.range(1).createOrReplaceGlobalTempView("g")
+frames = [spark.sql("SELECT id FROM v"), spark.table("v"), spark.read.table("over"), spark.table("global_temp.g"),
+          spark.sql("SELECT (SELECT count(*) FROM v) n FROM v").where("n = 1")]
+view(5)
+spark.range(5).createOrReplaceGlobalTempView("g")
+print([frame.count() for frame in frames], spark.table("over").count())
+
+# Columns that a query has dropped, and aggregates that it does not select.
+ids, groups = spark.sql("SELECT id FROM v"), spark.sql("SELECT k FROM v GROUP BY k")
+pivoted = spark.table("v").groupBy().pivot("k").count()
+spark.catalog.dropTempView("v")
+print(ids.where("k = 1").count(), [row.k for row in groups.orderBy(F.count("*")).collect()], pivoted.collect())
+print(ids.alias("a").join(ids.alias("b"), F.col("a.id") == F.col("b.id") + 1).count(), ids.join(frames[1], ids.id == frames[1].id).count())
+
+spark.range(2).write.json("rows")
+listed = spark.read.json("rows")
+spark.range(3).withColumn("more", F.lit(1)).write.mode("append").json("rows")
+print(listed.count(), listed.columns, spark.read.json("rows").count(), listed.select(F.input_file_name()).first()[0].endswith(".json"))
+
+for database, rows in [("one", 1), ("two", 2)]:
+    spark.sql(f"CREATE DATABASE {database}")
+    spark.range(rows).write.format("parquet").saveAsTable(f"{database}.t")
+spark.sql("USE one")
+table = spark.table("t")
+spark.sql("USE two")
+print(table.count(), spark.table("t").count())
+
+def fails(make):
+    try:
+        make()
+    except AnalysisException as error:
+        return str(error).lstrip().partition("]")[0][1:]
+
+for make in [lambda: spark.read.parquet("none"), lambda: spark.table("none"), lambda: spark.sql("SELECT * FROM none"), lambda: table.select("none"),
+             lambda: table.groupBy("none").count(), lambda: table.union(listed.withColumn("x", F.lit(1))), lambda: table[F.col("none") > 1],
+             lambda: table.transform(lambda frame: frame.where("none")), lambda: spark.readStream.text("none"), lambda: table.drop("none")]:
+    print(fails(make))
+''', '''
+[1, 1, 1, 1, 1] 5
+2 [1, 0] [Row(0=3, 1=2)]
+4 1
+2 ['id'] 5 True
+1 2
+PATH_NOT_FOUND
+TABLE_OR_VIEW_NOT_FOUND
+TABLE_OR_VIEW_NOT_FOUND
+UNRESOLVED_COLUMN.WITH_SUGGESTION
+UNRESOLVED_COLUMN.WITH_SUGGESTION
+NUM_COLUMNS_MISMATCH
+UNRESOLVED_COLUMN.WITH_SUGGESTION
+UNRESOLVED_COLUMN.WITH_SUGGESTION
+PATH_NOT_FOUND
+None
+'''),
+    "console": ('''
+from pyspark.sql import SparkSession
+
+SparkSession.builder.getOrCreate().range(3).write.format("console").option("numRows", 3).save()
+''', '''
++---+
+| id|
++---+
+|  0|
+|  1|
+|  2|
++---+
+
+'''),
     "main_guard": ('''
 import argparse
 from pyspark.sql import SparkSession
@@ -349,6 +428,20 @@ for attempt in (lambda: sc.parallelize([1]).map(str), lambda: sc.textFile("x"), 
 ''')
     lines = run(binary, tmp_path, "words.py").stdout.splitlines()
     assert [("df.select" in lines[0]), ("spark.read.text(path)" in lines[1]), ("no JVM" in lines[2])] == [True] * 3, lines
+
+
+def test_the_server_forgets_the_frames_that_a_program_has_dropped(binary, tmp_path):
+    # More than a session keeps at a time.
+    (tmp_path / "loop.py").write_text('''
+from pyspark.sql import SparkSession
+spark = SparkSession.builder.getOrCreate()
+spark.range(1).createTempView("v")
+for _ in range(10_001):
+    frame = spark.table("v")
+spark.range(2).createOrReplaceTempView("v")
+print(frame.count())
+''')
+    assert run(binary, tmp_path, "loop.py").stdout == "1\n"
 
 
 def test_options_of_spark_submit_go_before_the_script(binary, tmp_path):

@@ -9,7 +9,7 @@ def start() -> None:
     here = os.path.dirname(os.path.abspath(__file__))
     import andiron_run
 
-    andiron_run.install(here)
+    andiron_run.install()
     # The script sees the same sys.path as under plain Python.
     sys.path[:] = [entry for entry in sys.path if os.path.abspath(entry or ".") != here]
     own = importlib.machinery.PathFinder.find_spec("sitecustomize", sys.path)

@@ -5,74 +5,135 @@ mod kafka;
 mod options;
 mod python;
 
+use std::collections::BTreeMap;
 use std::net::TcpListener;
+use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, bail};
+use tempfile::TempDir;
+use tokio::signal::unix::{SignalKind, signal};
 
 use kafka::Kafka;
 pub(crate) use options::Run;
 
+/// The setting of Spark that `andiron_connectors::kafka_access` reads.
+const ALIASES: &str = "spark.andiron.kafka.aliases";
+
+/// The environment variables that tell a script where everything is.
+type Variables = BTreeMap<&'static str, String>;
+
+/// The script's Python, and the folder of our package on its path.
+struct Script {
+    command: tokio::process::Command,
+    _bridge: TempDir,
+}
+
 impl Run {
     /// Runs the script to its end and takes over its exit code.
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
-        if !self.script().is_file() {
+        if !self.attached && !self.module && !self.script().is_file() {
             bail!("{}: no such script", self.script().display());
         }
-        let settings = self.settings()?;
+        let mut settings = self.settings()?;
+        let script = (!self.attached).then(|| self.python()).transpose()?;
+        let folder = self.fresh.then(|| tempfile::Builder::new().prefix("andiron-fresh-").tempdir());
+        let folder = folder.transpose().context("cannot make a temporary folder")?;
+        let folder = folder.as_ref().map(TempDir::path);
+
+        let runtime = andiron_server::runtime()?;
+        runtime.block_on(async {
+            let listener = self.remote.is_none().then(|| TcpListener::bind(("127.0.0.1", 0)));
+            let listener = listener.transpose().context("cannot listen for Spark Connect")?;
+            let port = listener.as_ref().map(TcpListener::local_addr).transpose()?.map(|address| address.port());
+            let kafka = match folder {
+                Some(folder) => Kafka::fresh(&folder.join("log"), port)?,
+                None => Kafka::start(port).await,
+            };
+
+            settings.extend(self.aliases_of(&kafka.bootstrap).map(|aliases| (ALIASES.to_owned(), aliases)));
+            let remote = self.remote.clone().unwrap_or_else(|| format!("sc://localhost:{}", port.unwrap_or(0)));
+            let mut variables = Variables::from([
+                ("ANDIRON_BOOTSTRAP_SERVERS", kafka.bootstrap.clone()),
+                ("ANDIRON_SCHEMA_REGISTRY_URL", kafka.registry.clone()),
+                ("ANDIRON_RUN_CONF", serde_json::to_string(&settings)?),
+                ("SPARK_REMOTE", remote.clone()),
+            ]);
+            variables.extend(self.remote.is_some().then(|| ("ANDIRON_RUN_REMOTE", "1".to_owned())));
+
+            let program = async {
+                let Some(mut script) = script else { return wait_for_caller(&variables).await };
+                let ended = finish(script.command.envs(&variables)).await;
+                ended.with_context(|| format!("cannot run {}", script.command.as_std().get_program().display()))
+            };
+            let ended = match listener {
+                Some(listener) => beside_spark(listener, remote, folder, program).await,
+                None => program.await,
+            };
+            kafka.stop().await;
+            ended
+        })
+    }
+
+    fn python(&self) -> anyhow::Result<Script> {
         let more_paths = self.python_path()?;
         let python = python::interpreter()?;
         let bridge = python::write_bridge()?;
         let mut command = tokio::process::Command::new(&python);
         command
+            .args(self.module.then_some("-m"))
             .arg(self.script())
             .args(self.arguments())
             .env("PYTHONPATH", python::path(bridge.path(), more_paths)?)
-            .env("ANDIRON_RUN_CONF", serde_json::to_string(&settings)?)
             .env("PYSPARK_PYTHON", &python)
             .env("PYTHONUNBUFFERED", "1")
             .kill_on_drop(true);
-        let runtime = andiron_server::runtime()?;
-        runtime.block_on(async {
-            let spark = match &self.remote {
-                Some(remote) => {
-                    command.env("SPARK_REMOTE", remote).env("ANDIRON_RUN_REMOTE", "1");
-                    None
-                }
-                None => Some(TcpListener::bind(("127.0.0.1", 0)).context("cannot listen for Spark Connect")?),
-            };
-            let port = spark.as_ref().map(TcpListener::local_addr).transpose()?.map(|address| address.port());
-            let kafka = Kafka::start(port).await;
-            let ended = match spark {
-                Some(listener) => beside_spark(listener, &mut command).await,
-                None => finish(&mut command).await,
-            };
-            kafka.stop().await;
-            ended.with_context(|| format!("cannot run {python}"))
-        })
+        Ok(Script { command, _bridge: bridge })
     }
 }
 
-/// Runs the script with a Spark Connect server that only this machine can reach.
+/// Runs the program with a Spark Connect server that only this machine can reach. The warehouse is in `folder`, if there is one.
 #[cfg(feature = "spark")]
-async fn beside_spark(listener: TcpListener, command: &mut tokio::process::Command) -> anyhow::Result<ExitCode> {
-    let remote = format!("sc://localhost:{}", listener.local_addr()?.port());
-    let spark = andiron_server::EngineProcess::listen(vec![listener], &Default::default(), remote.clone())
+async fn beside_spark(
+    listener: TcpListener,
+    remote: String,
+    folder: Option<&Path>,
+    program: impl Future<Output = anyhow::Result<ExitCode>>,
+) -> anyhow::Result<ExitCode> {
+    let mut options = andiron_server::EngineOptions::default();
+    if let Some(folder) = folder {
+        options.warehouse_dir = folder.join("warehouse");
+    }
+    let spark = andiron_server::EngineProcess::listen(vec![listener], &options, remote)
         .context("cannot start Spark Connect")?;
-    let ended = finish(command.env("SPARK_REMOTE", remote)).await;
+    let ended = program.await;
     spark.shutdown().await;
     ended
 }
 
 #[cfg(not(feature = "spark"))]
-async fn beside_spark(_: TcpListener, _: &mut tokio::process::Command) -> anyhow::Result<ExitCode> {
+async fn beside_spark(_: TcpListener, _: String, _: Option<&Path>, _: impl Future) -> anyhow::Result<ExitCode> {
     bail!("this binary was built without Spark Connect (feature `spark`)")
+}
+
+/// Tells the process that started us the variables, and waits for SIGTERM or for its end, which closes our standard input.
+async fn wait_for_caller(variables: &Variables) -> anyhow::Result<ExitCode> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    crate::tools::print::say(format_args!("{}", serde_json::to_string(variables)?));
+    let (closed, wait) = tokio::sync::oneshot::channel();
+    // A thread of its own: the runtime would wait for one of its threads at the end.
+    std::thread::Builder::new()
+        .spawn(move || closed.send(std::io::copy(&mut std::io::stdin(), &mut std::io::sink())))?;
+    tokio::select! {
+        _ = wait => {}
+        _ = terminate.recv() => {}
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Waits for the script. Ctrl-C reaches it from the terminal as it reaches us, and it decides when to end.
 async fn finish(command: &mut tokio::process::Command) -> anyhow::Result<ExitCode> {
     use std::os::unix::process::ExitStatusExt as _;
-    use tokio::signal::unix::{SignalKind, signal};
 
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;

@@ -19,13 +19,10 @@ INHERITED = dict(os.environ)
 class Finder(importlib.abc.MetaPathFinder):
     """Finds our `findspark`, and has PySpark adapted once its own code has run."""
 
-    def __init__(self, folder: str) -> None:
-        self.folder = folder
-
     def find_spec(self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
                   ) -> importlib.machinery.ModuleSpec | None:
         if fullname == "findspark":
-            return importlib.util.spec_from_file_location(fullname, os.path.join(self.folder, "findspark.py"))
+            return importlib.util.spec_from_file_location(fullname, os.path.join(os.path.dirname(__file__), "findspark.py"))
         if fullname != "pyspark":
             return None
         others = (finder for finder in list(sys.meta_path) if finder is not self)
@@ -48,6 +45,12 @@ def adapt_after(loader: Any) -> None:
     loader.exec_module = exec_module
 
 
-def install(folder: str) -> None:
-    """Takes part in imports from now on."""
-    sys.meta_path.insert(0, Finder(folder))
+def install() -> None:
+    """Takes part in imports from now on, and adapts a PySpark that has been imported already."""
+    if any(isinstance(finder, Finder) for finder in sys.meta_path):
+        return
+    sys.meta_path.insert(0, Finder())
+    if "pyspark" in sys.modules:
+        from andiron_run import adapt
+
+        adapt.adapt(sys.modules["pyspark"])

@@ -23,16 +23,18 @@ CLASSES = {
 
 
 def adapt(pyspark: ModuleType) -> None:
-    """Runs once, right after `import pyspark`."""
+    """Runs once: right after `import pyspark`, or in `andiron.start()` if that comes later."""
     # From the first line of the program on: functions and UDFs are made for the session that will be.
     os.environ["SPARK_CONNECT_MODE_ENABLED"] = "1"
+    import_connect()
     from pyspark import cloudpickle
     from pyspark.sql.connect import dataframe, readwriter
     from pyspark.sql.connect.streaming import readwriter as streaming
 
-    from andiron_run import arguments, context, rdd, session
+    from andiron_run import analysis, arguments, context, rdd, session
 
     session.adapt()
+    adapt_earlier_imports()
     arguments.adapt()
     # Functions use `Broadcast` and `SparkFiles` in workers, which do not have this package.
     cloudpickle.register_pickle_by_value(context)
@@ -63,6 +65,32 @@ def adapt(pyspark: ModuleType) -> None:
         from andiron_run import v3_5
 
         v3_5.adapt()
+    analysis.adapt()
+
+
+def import_connect() -> None:
+    """PySpark 4 takes a main module without a file, as that of `python -c` or of a worker of pytest, for a run of its own doctests."""
+    main = vars(sys.modules["__main__"])
+    has_file = "__file__" in main
+    main.setdefault("__file__", __file__)
+    try:
+        importlib.import_module("pyspark.sql.connect")
+    finally:
+        if not has_file:
+            del main["__file__"]
+
+
+def adapt_earlier_imports() -> None:
+    """A module that was imported before `andiron.start()` has the class of local sessions, and may have made UDFs for one."""
+    from pyspark.sql.connect.udf import UserDefinedFunction
+
+    from andiron_run.session import Builder
+
+    def call(self: Any, *arguments: Any, **keywords: Any) -> Any:
+        return UserDefinedFunction(self.func, self._returnType, self._name, self.evalType, self.deterministic)(*arguments, **keywords)
+
+    importlib.import_module("pyspark.sql.session").SparkSession.Builder = Builder
+    importlib.import_module("pyspark.sql.udf").UserDefinedFunction.__call__ = call
 
 
 def replace_classes() -> None:

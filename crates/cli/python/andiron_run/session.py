@@ -14,6 +14,7 @@ from andiron_run.context import SparkContext
 
 # The settings of the command line.
 SUBMITTED: dict[str, str] = json.loads(os.environ.get("ANDIRON_RUN_CONF", "{}"))
+ALIASES = "spark.andiron.kafka.aliases"
 # Settings of a JVM, its cluster or its jars; the server has no use for them.
 LOCAL = ("spark.remote", "spark.master", "spark.jars", "spark.submit.", "spark.driver.", "spark.executor.", "spark.cores.",
          "spark.sql.catalogImplementation")
@@ -102,6 +103,8 @@ def adapt() -> None:
         session = cls(connection=os.environ["SPARK_REMOTE"])
         self.sparkContext._jsc.hadoopConfiguration().attach(session)
         share_environment(session)
+        if ALIASES in SUBMITTED:
+            session.conf.set(ALIASES, SUBMITTED[ALIASES])
         return session
 
     cls.__new__ = new

@@ -9,16 +9,17 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use andiron_client::{Client, ClientConfig};
-use andiron_server::{BrokerConfig, ConfigError, Instance, Running, StartError, Starter};
+use andiron_server::{BrokerConfig, ConfigError, Instance, Running, SCHEMA_REGISTRY, StartError, Starter};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use crate::takeover;
+use crate::{data_folder, takeover};
 
 /// Where Kafka is expected, as in every example.
 const PORT: u16 = 9092;
+const REGISTRY_URL: &str = "http://localhost:8081";
 /// How long a program that listens there may take to answer: a broker may be opening a large folder.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// How often a broker is looked for or started while others start or end.
@@ -27,6 +28,9 @@ const RETRY_AFTER: Duration = Duration::from_millis(250);
 
 /// Keeps Kafka there until it is told to stop.
 pub(super) struct Kafka {
+    pub(super) bootstrap: String,
+    /// The URL of the schema registry.
+    pub(super) registry: String,
     stop: oneshot::Sender<()>,
     keeping: JoinHandle<()>,
 }
@@ -64,14 +68,57 @@ impl Kafka {
     /// own tells others of the script's Spark Connect server.
     pub(super) async fn start(spark_connect: Option<u16>) -> Kafka {
         let broker = found(find_or_start(None, spark_connect).await);
+        if matches!(broker, Some(Broker::Other)) {
+            tell_of_other_folder().await;
+        }
         let (stop, stopped) = oneshot::channel();
-        Kafka { stop, keeping: tokio::spawn(keep(broker, spark_connect, stopped)) }
+        let (bootstrap, registry) = (format!("localhost:{PORT}"), REGISTRY_URL.to_owned());
+        Kafka { bootstrap, registry, stop, keeping: tokio::spawn(keep(broker, spark_connect, stopped)) }
+    }
+
+    /// Starts a broker on free ports, which no other run joins.
+    pub(super) fn fresh(log_dir: &Path, spark_connect: Option<u16>) -> anyhow::Result<Kafka> {
+        let settings = [
+            ("listeners", "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"),
+            ("schema.registry.listeners", "http://127.0.0.1:0"),
+            ("log.dirs", &log_dir.to_string_lossy()),
+        ];
+        let config = BrokerConfig::from_properties(
+            None,
+            settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
+        )?;
+        let running = andiron_server::start_for_script(config, spark_connect)?;
+        let address = |listener: &str| {
+            let found = running.addresses.iter().find(|address| address.listener == listener);
+            format!("127.0.0.1:{}", found.map_or(0, |address| address.port))
+        };
+        let (bootstrap, registry) = (address("PLAINTEXT"), format!("http://{}", address(SCHEMA_REGISTRY)));
+
+        let (stop, stopped) = oneshot::channel();
+        let keeping = tokio::spawn(async move {
+            let _ = stopped.await;
+            running.shutdown().await;
+        });
+        Ok(Kafka { bootstrap, registry, stop, keeping })
     }
 
     /// Stops the broker if it is ours.
     pub(super) async fn stop(self) {
         let _ = self.stop.send(());
         let _ = self.keeping.await;
+    }
+}
+
+/// The script would otherwise seem to have lost its topics, or leave new ones where its user does not look.
+async fn tell_of_other_folder() {
+    let Ok(Some((log_dir, instance))) = tokio::time::timeout(ANSWER_MAX, other_instance()).await else { return };
+    if log_dir.canonicalize().ok() != Path::new(data_folder::DEFAULT).canonicalize().ok() {
+        eprintln!(
+            "andiron: localhost:{PORT} is the broker of `{}` (process {}), with its topics in {}; --fresh starts a new one",
+            instance.starter.command(),
+            instance.pid,
+            log_dir.display()
+        );
     }
 }
 

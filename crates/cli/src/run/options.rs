@@ -14,7 +14,9 @@ use crate::tools::parse_properties;
 /// Kafka is on localhost:9092: the broker that already answers there, or one that ends with the script and keeps its data
 /// in ./andiron-data. Options go before the script; what follows the script is its own.
 #[derive(Debug, Args)]
-#[command(override_usage = "andiron run [OPTIONS] <SCRIPT> [ARGUMENTS]...")]
+#[command(
+    override_usage = "andiron run [OPTIONS] <SCRIPT> [ARGUMENTS]...\n       andiron run [OPTIONS] -m <MODULE> [ARGUMENTS]..."
+)]
 pub(crate) struct Run {
     /// Setting of Spark, as `SparkSession.builder.config` sets it
     #[arg(short, long, value_name = "KEY=VALUE")]
@@ -34,6 +36,19 @@ pub(crate) struct Run {
     /// Spark Connect server to use instead of one that ends with the script
     #[arg(long, value_name = "URL")]
     pub(super) remote: Option<String>,
+    /// Run a module, as `python -m` does
+    #[arg(short, long)]
+    pub(super) module: bool,
+    /// Use a new broker and warehouse that are deleted at the end, on free ports that the variables ANDIRON_BOOTSTRAP_SERVERS and
+    /// ANDIRON_SCHEMA_REGISTRY_URL name. For Spark, localhost:9092 is an alias of that broker
+    #[arg(long, conflicts_with = "remote")]
+    pub(super) fresh: bool,
+    /// Address in `kafka.bootstrap.servers` that stands for the local broker, such as kafka:29092 of a compose file
+    #[arg(long = "alias", value_name = "HOST:PORT", value_delimiter = ',', value_parser = address, conflicts_with = "remote")]
+    aliases: Vec<String>,
+    /// For the Python package: run no script, print its variables as a line of JSON, and end when standard input ends
+    #[arg(long, hide = true, conflicts_with = "words")]
+    pub(super) attached: bool,
     /// Show what Kafka and Spark log, not only warnings
     #[arg(short, long)]
     pub(crate) verbose: bool,
@@ -91,7 +106,7 @@ pub(crate) struct Run {
     queue: Option<String>,
 
     /// The script and its own arguments
-    #[arg(required = true, trailing_var_arg = true, value_name = "SCRIPT")]
+    #[arg(required_unless_present = "attached", trailing_var_arg = true, value_name = "SCRIPT")]
     words: Vec<OsString>,
 }
 
@@ -103,7 +118,23 @@ enum DeployMode {
     Cluster,
 }
 
+fn address(text: &str) -> Result<String, &'static str> {
+    let is_valid =
+        |(host, port): (&str, &str)| !host.is_empty() && !host.contains(['=', '/']) && port.parse::<u16>().is_ok();
+    text.rsplit_once(':')
+        .is_some_and(is_valid)
+        .then(|| text.to_owned())
+        .ok_or("expected HOST:PORT, such as kafka:29092")
+}
+
 impl Run {
+    /// The value of the setting that makes the aliases stand for the broker at `bootstrap`; none without aliases.
+    pub(super) fn aliases_of(&self, bootstrap: &str) -> Option<String> {
+        let usual = ["localhost:9092", "127.0.0.1:9092"].into_iter().filter(|_| self.fresh);
+        let aliases = self.aliases.iter().map(String::as_str).chain(usual).map(|alias| format!("{alias}={bootstrap}"));
+        aliases.reduce(|all, alias| format!("{all},{alias}"))
+    }
+
     /// The script.
     pub(super) fn script(&self) -> &Path {
         self.words.first().map_or(Path::new(""), Path::new)
@@ -130,8 +161,9 @@ impl Run {
     /// The settings of Spark; an option of its own goes before `--conf`, and that before the file.
     pub(super) fn settings(&self) -> anyhow::Result<BTreeMap<String, String>> {
         let mut settings = BTreeMap::new();
-        let script = self.script().file_name().unwrap_or_default().to_string_lossy();
-        settings.insert("spark.app.name".to_owned(), script.into_owned());
+        if let Some(script) = self.script().file_name() {
+            settings.insert("spark.app.name".to_owned(), script.to_string_lossy().into_owned());
+        }
         if let Some(file) = &self.properties_file {
             let bytes = std::fs::read(file).with_context(|| format!("--properties-file {}", file.display()))?;
             let given = parse_properties(&bytes);

@@ -15,12 +15,13 @@ const PROBE: &str = "import importlib.util as u, sys; \
 /// The package, file by file.
 const BRIDGE: &[(&str, &str)] = &[
     ("sitecustomize.py", include_str!("../../python/sitecustomize.py")),
-    ("findspark.py", include_str!("../../python/findspark.py")),
     ("andiron_run/__init__.py", include_str!("../../python/andiron_run/__init__.py")),
     ("andiron_run/adapt.py", include_str!("../../python/andiron_run/adapt.py")),
+    ("andiron_run/analysis.py", include_str!("../../python/andiron_run/analysis.py")),
     ("andiron_run/arguments.py", include_str!("../../python/andiron_run/arguments.py")),
     ("andiron_run/context.py", include_str!("../../python/andiron_run/context.py")),
     ("andiron_run/errors.py", include_str!("../../python/andiron_run/errors.py")),
+    ("andiron_run/findspark.py", include_str!("../../python/andiron_run/findspark.py")),
     ("andiron_run/foreach_batch.py", include_str!("../../python/andiron_run/foreach_batch.py")),
     ("andiron_run/jvm.py", include_str!("../../python/andiron_run/jvm.py")),
     ("andiron_run/listeners.py", include_str!("../../python/andiron_run/listeners.py")),
