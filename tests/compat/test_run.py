@@ -151,7 +151,7 @@ def test_a_second_server_is_told_of_the_one_that_has_its_folder(start, serve, tm
 
 
 def test_ctrl_c_ends_the_script_and_says_nothing_of_its_own(binary, tmp_path):
-    (tmp_path / "wait.py").write_text("import time\ntry:\n    print('ready', flush=True)\n    time.sleep(60)\n"
+    (tmp_path / "wait.py").write_text("import time\ntry:\n    print('ready', flush=True)\n    while True: time.sleep(0.1)\n"
                                       "except KeyboardInterrupt:\n    print('bye')\n")
     process = subprocess.Popen([binary, "run", "wait.py"], cwd=tmp_path, env=environment(), text=True, start_new_session=True,
                                stdout=subprocess.PIPE, stderr=subprocess.PIPE)
