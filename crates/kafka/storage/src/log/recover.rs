@@ -14,6 +14,15 @@ use crate::scan::{Scan, ScanError, find_header};
 use crate::txn_index;
 use crate::types::{LogError, RecoveryInfo};
 
+/// A batch whose header was read, but not verified.
+#[derive(Clone, Copy)]
+struct Visited {
+    header: BatchHeader,
+    position: u64,
+    /// The end offset of the batch before it.
+    start: i64,
+}
+
 impl Log {
     /// Recovers the segments and determines the log end offset. With `epochs`, also rebuilds the leader epochs from the whole
     /// log.
@@ -123,36 +132,55 @@ impl Log {
     /// Reads the leader epochs of a segment that needs no recovery. Its indexes are deliberately not rebuilt: if a crash lost
     /// the new ones, the next startup would find a valid epoch checkpoint and not rescan the segment.
     fn gather_epochs(&mut self, at: usize, last_end: &mut Option<i64>) -> Result<(), LogError> {
-        let mut starts: Vec<(i32, i64)> = Vec::new();
-        let walked = self.visit_headers(at, |header| {
-            let start = last_end.replace(header.next_offset()).unwrap_or(self.segments[at].base);
-            // The first two batches of each epoch, so that the second can confirm it.
-            if starts.last_chunk().is_none_or(|[(a, _), (b, _)]| a != b || *b != header.partition_leader_epoch) {
-                starts.push((header.partition_leader_epoch, start));
+        let first_start = last_end.unwrap_or(self.segments[at].base);
+        // The first two batches of each epoch, so that the second can confirm it; each with the batch before it.
+        let mut starts: Vec<(BatchHeader, Option<Visited>)> = Vec::new();
+        let mut last: Option<Visited> = None;
+        let walked = self.visit_headers(at, |header, position| {
+            let is_same_epoch =
+                |(other, _): &(BatchHeader, _)| other.partition_leader_epoch == header.partition_leader_epoch;
+            if starts.last_chunk::<2>().is_none_or(|two| !two.iter().all(is_same_epoch)) {
+                starts.push((*header, last));
             }
+            let start = last.map_or(first_start, |last| last.header.next_offset());
+            last = Some(Visited { header: *header, position, start });
         });
         self.io("reading", walked)?;
         let next_segment =
             if at + 1 < self.segments.len() { self.io("reading", self.header_at(at + 1, 0))? } else { None };
-        for (index, &(epoch, start)) in starts.iter().enumerate() {
-            let following = starts
-                .get(index + 1)
-                .map(|(epoch, _)| *epoch)
-                .or(next_segment.map(|header| header.partition_leader_epoch));
-            self.epochs.assign(self.confirmed_epoch(epoch, following), start);
+        for (index, (header, before)) in starts.iter().enumerate() {
+            let start = before.map_or(Ok(first_start), |before| self.confirmed_end(at, before, header.base_offset));
+            let start = self.io("reading", start)?;
+            let following = starts.get(index + 1).map(|(header, _)| *header).or(next_segment);
+            let following = following.map(|header| header.partition_leader_epoch);
+            self.epochs.assign(self.confirmed_epoch(header.partition_leader_epoch, following), start);
+        }
+        if let (Some(last), Some(next)) = (last, self.segments.get(at + 1)) {
+            *last_end = Some(self.io("reading", self.confirmed_end(at, last, next.base))?);
         }
         Ok(())
     }
 
-    /// Visits the headers of a segment. After one with a corrupt length it goes on with the next intact batch.
-    fn visit_headers(&self, at: usize, mut visit: impl FnMut(&BatchHeader)) -> io::Result<()> {
+    /// The end offset of a batch. If a corrupt header has moved it, that is the `following` batch's base offset.
+    fn confirmed_end(&self, at: usize, batch: Visited, following: i64) -> io::Result<i64> {
+        let Visited { header, position, start } = batch;
+        if following == header.next_offset() || following == start + i64::from(header.last_offset_delta) + 1 {
+            return Ok(following);
+        }
+        let bytes = self.bytes_at(at, position, header.size())?;
+        let is_intact = bytes.is_some_and(|bytes| Batch { header, bytes: &bytes }.check_crc().is_ok());
+        Ok(if is_intact { header.next_offset() } else { following })
+    }
+
+    /// Visits the headers of a segment, with their positions. After one with a corrupt length it goes on with the next intact batch.
+    fn visit_headers(&self, at: usize, mut visit: impl FnMut(&BatchHeader, u64)) -> io::Result<()> {
         let (base, size) = (self.segments[at].base, u64::from(self.segments[at].size));
         let is_here = |header: &BatchHeader| u32::try_from(header.base_offset.wrapping_sub(base)).is_ok();
         let mut last = 0..0;
         loop {
             find_header(&**self.segments[at].log()?, last.end, size, |header, position| {
                 if is_here(header) {
-                    visit(header);
+                    visit(header, position);
                     last = position..position + header.size() as u64;
                 }
                 !is_here(header)

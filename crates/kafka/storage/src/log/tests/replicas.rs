@@ -380,6 +380,32 @@ fn a_torn_epoch_checkpoint_is_rebuilt_beyond_a_corrupt_header() {
 }
 
 #[test]
+fn a_corrupt_offset_does_not_move_the_start_of_the_next_epoch() {
+    let place = Fixture::new();
+    let mut log = new_log(&place);
+    // Each batch has its own epoch, also the last of the first segment.
+    fill_epochs(&mut log, 0..30);
+    let whole = all_bytes(&log);
+    for offset in [30, log.segments[1].base - 10] {
+        let position = log.segments[0].find(offset).unwrap().unwrap().0 as usize;
+        let copy = log.read_batches(offset, usize::MAX).unwrap();
+        // The bits of the base offset and of the last offset delta.
+        for bit in (0..8 * 8).chain(23 * 8..27 * 8) {
+            let byte = position + bit / 8;
+            overwrite(&log, byte, &[whole[byte] ^ (1 << (bit % 8))]);
+            std::fs::write(place.file("leader-epoch-checkpoint"), "").unwrap();
+
+            let mut log = recover_replica(&log, 300);
+            let next = log.read_verified(offset + 10, 0, 300, true).unwrap();
+            assert!(next.range.is_some() || next.corrupt_offset() == Some(offset), "offset {offset}, bit {bit}");
+            assert!(log.repair(offset, Some(&copy)).unwrap() && all_bytes(&log) == whole, "offset {offset}, bit {bit}");
+            let is_listed = |epoch| log.epoch_end(epoch) == (epoch, i64::from(epoch) * 10 + 10);
+            assert!((0..30).all(is_listed), "offset {offset}, bit {bit}");
+        }
+    }
+}
+
+#[test]
 fn the_loss_of_a_first_batch_that_contains_the_recovery_point_leaves_no_gap() {
     let place = Fixture::new();
     let mut log = new_log(&place);
