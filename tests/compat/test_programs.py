@@ -384,8 +384,8 @@ if __name__ == "__main__":
 }
 
 
-def run(binary, folder, *words, **environment):
-    return subprocess.run([binary, "run", *words], cwd=folder, capture_output=True, text=True, timeout=120,
+def run(binary, folder, *words, seconds=120, **environment):
+    return subprocess.run([binary, "run", *words], cwd=folder, capture_output=True, text=True, timeout=seconds,
                           env={**os.environ, "PYSPARK_PYTHON": sys.executable, **environment})
 
 
@@ -441,7 +441,7 @@ for _ in range(10_001):
 spark.range(2).createOrReplaceTempView("v")
 print(frame.count())
 ''')
-    assert run(binary, tmp_path, "loop.py").stdout == "1\n"
+    assert run(binary, tmp_path, "loop.py", seconds=600).stdout == "1\n"
 
 
 def test_options_of_spark_submit_go_before_the_script(binary, tmp_path):

@@ -7,6 +7,7 @@ import threading
 import pytest
 from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
+from server import free_port
 
 pytestmark = pytest.mark.spark
 
@@ -41,9 +42,11 @@ def test_a_batch_that_runs_again_has_its_own_rows_although_more_have_come(spark,
 
 @pytest.mark.parametrize("form", ["json", "delta"])
 def test_kill_9_between_batches_of_one_file_loses_and_repeats_no_row(start, tmp_path, form):
+    # The port stays the same: PySpark retries the release of its last call for ten minutes, and waits for that when it closes.
+    andiron, sessions = start(connect_port=free_port()), []
     for kill in range(4):
-        andiron = start()
         spark = SparkSession.builder.remote(andiron.remote).create()
+        sessions.append(spark)
         for n in range(kill * 6, kill * 6 + 6):
             append(spark, form, tmp_path / "in", n)
         rows = stream(spark, form, tmp_path / "in", maxFilesPerTrigger=1)
@@ -52,10 +55,11 @@ def test_kill_9_between_batches_of_one_file_loses_and_repeats_no_row(start, tmp_
             while not query.lastProgress:
                 assert query.isActive
             andiron.kill()
-            spark.client.close()
+            andiron.start()
     drain(rows, tmp_path / "checkpoint", tmp_path / "out")
     assert numbers(spark, tmp_path / "out") == list(range(24))
-    spark.stop()
+    for spark in sessions:
+        spark.client.close()
 
 
 def test_a_stream_follows_the_output_of_another_through_files_and_a_table(spark, tmp_path):
