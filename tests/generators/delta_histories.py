@@ -12,7 +12,7 @@ import os
 import pathlib
 import re
 import urllib.parse
-from typing import Any
+from typing import Any, Callable
 
 import pyarrow.parquet
 from delta_statements import DELTA, History, Step
@@ -59,8 +59,12 @@ def is_apache_spark(spark: Any) -> bool:
     return "connect" not in type(spark).__module__
 
 
-def drop_hadoop_defaults(spark: Any) -> None:
+def prepare(spark: Any, case: dict[str, Any]) -> None:
     """Spark serializes Hadoop's thousand default settings for every job, which takes half of its time here."""
+    if not is_apache_spark(spark):
+        return
+    # Delta cannot read deletion vectors without data skipping.
+    spark.conf.set(DELTA + "stats.skipping", "enableDeletionVectors" in json.dumps(case))
     settings = spark._jsc.hadoopConfiguration()
     settings.clear()
     settings.set("fs.file.impl", "org.apache.hadoop.fs.RawLocalFileSystem")
@@ -152,24 +156,27 @@ def failure(error: Exception) -> dict[str, Any]:
     return {"error": classes[0] if classes else None, "message": message[start : start + 400]}
 
 
+def attempt(spark: Any, step: Step, action: Callable[[Step], Answer]) -> Answer:
+    """The answer or the error of a step under its settings."""
+    for key, value in step.get("conf", {}).items():
+        spark.conf.set(key, value)
+    try:
+        return action(step)
+    except Exception as error:
+        return failure(error)
+    finally:
+        for key in step.get("conf", {}):
+            spark.conf.unset(key)
+
+
 def run(spark: Any, case: dict[str, Any], folder: pathlib.Path) -> list[Answer]:
     path = folder / "table"
     table = case["name"] or f"delta.`{path}`"
     answers: list[Answer] = []
-    if is_apache_spark(spark):
-        drop_hadoop_defaults(spark)
-        # Delta cannot read deletion vectors without data skipping.
-        spark.conf.set(DELTA + "stats.skipping", "enableDeletionVectors" in json.dumps(case))
+    prepare(spark, case)
 
     for step in case["steps"]:
-        for key, value in step.get("conf", {}).items():
-            spark.conf.set(key, value)
-        try:
-            answer = execute(spark, step, table, path)
-        except Exception as error:
-            answer = failure(error)
-        for key in step.get("conf", {}):
-            spark.conf.unset(key)
+        answer = attempt(spark, step, lambda step: execute(spark, step, table, path))
 
         if "sql" in step or "query" in step:
             try:

@@ -20,6 +20,10 @@ pub struct Compare {
 enum Generator {
     /// Histories of a Delta table: every kind of write, changing schemas, replays, time travel
     DeltaHistories,
+    /// Histories with ALTER TABLE, OPTIMIZE, VACUUM, RESTORE and a change data feed
+    DeltaMaintenance,
+    /// Streams from files, Delta tables and rate-micro-batch
+    StreamSources,
     /// Pairs of writer and reader schemas for Avro, Protobuf, JSON and parquet
     SchemaPairs,
     /// Date patterns with texts
@@ -34,7 +38,9 @@ enum Generator {
 pub fn run(compare: &Compare) -> anyhow::Result<()> {
     let name = compare.generator.to_possible_value().context("every generator has a name")?;
     match compare.generator {
-        Generator::DeltaHistories | Generator::SchemaPairs => with_pyspark(name.get_name(), &compare.options),
+        Generator::DeltaHistories | Generator::DeltaMaintenance | Generator::StreamSources | Generator::SchemaPairs => {
+            with_pyspark(name.get_name(), &compare.options)
+        }
         Generator::Patterns | Generator::Chains | Generator::Queries => with_sql(name.get_name(), &compare.options),
     }
 }

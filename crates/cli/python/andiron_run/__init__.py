@@ -17,19 +17,41 @@ INHERITED = dict(os.environ)
 
 
 class Finder(importlib.abc.MetaPathFinder):
-    """Finds our `findspark`, and has PySpark adapted once its own code has run."""
+    """Finds our `findspark` and `delta`, and has PySpark adapted once its own code has run."""
 
     def find_spec(self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
                   ) -> importlib.machinery.ModuleSpec | None:
         if fullname == "findspark":
             return importlib.util.spec_from_file_location(fullname, os.path.join(os.path.dirname(__file__), "findspark.py"))
-        if fullname != "pyspark":
+        if fullname not in ("delta", "pyspark"):
             return None
         others = (finder for finder in list(sys.meta_path) if finder is not self)
         spec = next(filter(None, (finder.find_spec(fullname, path, target) for finder in others)), None)
+        if fullname == "delta":
+            return delta_in_place_of(spec)
         if spec is not None and spec.loader is not None:
             adapt_after(spec.loader)
         return spec
+
+
+def delta_in_place_of(found: importlib.machinery.ModuleSpec | None) -> importlib.machinery.ModuleSpec | None:
+    """Our package replaces delta-spark, whose other modules stay. A folder without code, such as a table, does not hide it."""
+    folders = list(found.submodule_search_locations or []) if found else []
+    if found and found.origin and not any(os.path.exists(os.path.join(folder, "pip_utils.py")) for folder in folders):
+        return found
+    ours = os.path.join(os.path.dirname(__file__), "delta")
+    return importlib.util.spec_from_file_location("delta", os.path.join(ours, "__init__.py"), submodule_search_locations=[ours, *folders])
+
+
+def replace_imported_delta() -> None:
+    """Makes the `DeltaTable` that a notebook has imported before `andiron.start()` give ours."""
+    earlier = sys.modules["delta.tables"].DeltaTable
+    for name in [name for name in sys.modules if name.partition(".")[0] == "delta"]:
+        del sys.modules[name]
+    ours = importlib.import_module("delta.tables").DeltaTable
+    for name, method in vars(ours).items():
+        if isinstance(method, classmethod):
+            setattr(earlier, name, getattr(ours, name))
 
 
 def adapt_after(loader: Any) -> None:
@@ -54,3 +76,5 @@ def install() -> None:
         from andiron_run import adapt
 
         adapt.adapt(sys.modules["pyspark"])
+    if "delta.tables" in sys.modules:
+        replace_imported_delta()

@@ -17,10 +17,11 @@ use super::history::{Commit, History, parse_timestamp_ms};
 use super::log::{self, Table};
 use super::rules::Rules;
 use super::target::Target;
-use super::{failed, features, mapping, options};
+use super::{failed, mapping, options};
 
 /// The column with the kind of change: `insert`, `delete`, `update_preimage` or `update_postimage`.
 pub(super) const CHANGE_TYPE: &str = "_change_type";
+pub(super) const INSERT: &str = "insert";
 const COMMIT_VERSION: &str = "_commit_version";
 const COMMIT_TIMESTAMP: &str = "_commit_timestamp";
 
@@ -36,15 +37,14 @@ pub(super) fn check_columns(
     before: Option<&TableState>,
     after: &TableState,
 ) -> Result<(), SparkError> {
-    let has_feed = |state: &TableState| features::is_on(&state.configuration(), "delta.enableChangeDataFeed");
     let is_used = |name: &&str| schema.fields.iter().any(|field| field.name == *name);
     let used =
         [CHANGE_TYPE, COMMIT_VERSION, COMMIT_TIMESTAMP].into_iter().filter(is_used).collect::<Vec<_>>().join(",");
-    if used.is_empty() || !has_feed(after) {
+    if used.is_empty() || !after.has_feed() {
         return Ok(());
     }
 
-    let (class, state, message) = if before.is_some_and(has_feed) {
+    let (class, state, message) = if before.is_some_and(TableState::has_feed) {
         let message = format!(
             "The write contains reserved columns [{used}] that are used internally as metadata for Change Data Feed. To \
              write to the table either rename/drop these columns or disable Change Data Feed on the table by setting \
@@ -168,7 +168,7 @@ pub(super) async fn table(
 }
 
 fn check_recorded(table: &Table, start: u64, end: u64) -> Result<(), SparkError> {
-    if features::is_on(&TableState::of(table)?.configuration(), "delta.enableChangeDataFeed") {
+    if TableState::of(table)?.has_feed() {
         return Ok(());
     }
     let version = table.version().unwrap_or(0);

@@ -235,16 +235,23 @@ fn overflow(error: SparkError, column: &str) -> SparkError {
 pub(super) struct Clauses {
     schema: SchemaRef,
     clauses: Vec<Clause>,
+    /// The first clause may see a row several times, so its changes are left to the caller.
+    pub(super) repeats_first: bool,
 }
 
 impl Clauses {
     pub(super) fn new(plan: &WritePlan, clauses: Vec<Clause>) -> Result<Self, SparkError> {
-        Ok(Self { schema: plan.arrow_schema()?, clauses })
+        Ok(Self { schema: plan.arrow_schema()?, clauses, repeats_first: false })
     }
 
     /// Builds the rows to write and counts them. The input has the number of each row's clause, then the values of all
-    /// clauses, then the columns of the old row, if any.
-    pub(super) fn apply(&self, batch: &RecordBatch, counts: &mut RowCounts) -> Result<RecordBatch, SparkError> {
+    /// clauses, then the columns of the old row, if any. `changes` gets the rows of the change data feed.
+    pub(super) fn apply(
+        &self,
+        batch: &RecordBatch,
+        counts: &mut RowCounts,
+        mut changes: Option<&mut Vec<(&'static str, RecordBatch)>>,
+    ) -> Result<RecordBatch, SparkError> {
         let first_old = 1 + self.clauses.iter().map(|clause| clause.values).sum::<usize>();
         let old = batch.project(&(first_old..batch.num_columns()).collect::<Vec<_>>())?;
         let casts = self.clauses.first().ok_or_else(|| SparkError::internal("no clause"))?.rules.casts();
@@ -277,7 +284,17 @@ impl Clauses {
                 Action::Insert => &mut counts.inserted,
             };
             *count += rows.len() as u64;
-            parts.push(self.new_rows(clause, &old, clause_values, &UInt32Array::from(rows))?);
+            let rows = UInt32Array::from(rows);
+            let new = self.new_rows(clause, &old, clause_values, &rows)?;
+            if let Some(changes) = changes.as_mut().filter(|_| parts.len() > 1 || !self.repeats_first) {
+                let before = arrow::compute::take_record_batch(&old, &rows)?;
+                match clause.action {
+                    Action::Update => changes.extend([("update_preimage", before), ("update_postimage", new.clone())]),
+                    Action::Delete => changes.push(("delete", before)),
+                    Action::Insert => changes.push((super::change_feed::INSERT, new.clone())),
+                }
+            }
+            parts.push(new);
         }
 
         if order.is_empty() {

@@ -46,6 +46,11 @@ impl TableState {
         self.metadata["configuration"].as_object().cloned().unwrap_or_default()
     }
 
+    /// Whether changes are recorded row by row.
+    pub(super) fn has_feed(&self) -> bool {
+        super::features::is_on(&self.configuration(), "delta.enableChangeDataFeed")
+    }
+
     pub(super) fn partition_by(&self) -> Vec<String> {
         let names = self.metadata["partitionColumns"].as_array().map(Vec::as_slice).unwrap_or_default();
         names.iter().filter_map(Value::as_str).map(str::to_owned).collect()
@@ -65,15 +70,36 @@ pub(super) struct Operation {
     pub(super) name: &'static str,
     pub(super) parameters: Vec<(&'static str, String)>,
     pub(super) metrics: Vec<(&'static str, String)>,
-    /// CREATE or REPLACE TABLE, which is committed even if it changes nothing.
-    pub(super) is_definition: bool,
+    /// It is committed even if it changes nothing.
+    pub(super) is_always_committed: bool,
     /// The commit fails if another writer creates the table first.
     pub(super) must_create: bool,
-    /// The option `userMetadata`.
+    /// The option `userMetadata`, which overrides the session's setting.
     pub(super) user_metadata: Option<String>,
 }
 
 impl Operation {
+    /// A statement on an existing table.
+    pub(super) fn new(
+        name: &'static str,
+        parameters: impl IntoIterator<Item = (&'static str, String)>,
+        metrics: impl IntoIterator<Item = (&'static str, u64)>,
+    ) -> Self {
+        Self {
+            name,
+            parameters: parameters.into_iter().collect(),
+            metrics: metrics.into_iter().map(|(name, value)| (name, value.to_string())).collect(),
+            is_always_committed: true,
+            must_create: false,
+            user_metadata: None,
+        }
+    }
+
+    /// Whether it changes neither rows nor metadata, so that new rows cannot invalidate it.
+    pub(super) fn is_maintenance(&self) -> bool {
+        self.name == "OPTIMIZE" || self.name.starts_with("VACUUM")
+    }
+
     /// The action `commitInfo`, without the fields that the transaction adds.
     pub(super) fn info(&self, read_version: Option<u64>, timestamp: i64) -> Value {
         let object = |pairs: &[(&'static str, String)]| -> Value {
@@ -94,9 +120,6 @@ impl Operation {
 
         if let Some(version) = read_version {
             info["readVersion"] = version.into();
-        }
-        if let Some(text) = &self.user_metadata {
-            info["userMetadata"] = text.as_str().into();
         }
         info
     }

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use andiron_connectors::connector::{ConnectorSession, RowCounts, TargetTable};
-use andiron_plan::spec::{Expr, Literal, MergeIntoTable};
+use andiron_connectors::connector::{ConnectorSession, RowCounts, TargetTable, WriteInput};
+use andiron_execution::Resolved;
+use andiron_plan::spec::{Expr, Literal};
 use andiron_values::{Options, SparkError};
-use deltalake::kernel::LogicalFileView;
+use deltalake::kernel::{Add, LogicalFileView};
 use serde_json::json;
 
 use super::clause::extended;
@@ -15,16 +16,15 @@ use super::log::{self, Table};
 use super::plan::WritePlan;
 use super::properties::Properties;
 use super::reads::{Predicate, ReadFiles};
-use super::rules::Rules;
 use super::target::Target;
 use super::transaction::{FileChanges, Transaction};
-use super::{features, not_a_table, options, replace};
+use super::{change_feed, features, not_a_table, options, replace};
 
 /// A table version and the transaction that rewrites its rows.
 pub(super) struct DmlTransaction<'a> {
     pub(super) session: &'a dyn ConnectorSession,
     pub(super) table: Table,
-    pub(super) alias: String,
+    pub(super) target: &'a TargetTable,
     pub(super) plan: WritePlan,
     transaction: Transaction<'a>,
 }
@@ -34,9 +34,6 @@ pub(super) struct DmlTransaction<'a> {
 pub(super) struct Rewritten {
     pub(super) removed: Vec<LogicalFileView>,
     pub(super) written: Written,
-    /// Change data files, if the table has a change feed.
-    pub(super) changes: Written,
-    pub(super) counts: RowCounts,
 }
 
 /// Opens the newest version, with a plan that leaves its metadata as it is.
@@ -46,17 +43,32 @@ pub(super) async fn open(
 ) -> Result<(Table, WritePlan), SparkError> {
     super::test_hook::pause().await;
     let table = log::open(&target.path, session.conf()).await?.ok_or_else(|| not_a_table(&target.path))?;
-    let state = TableState::of(&table)?;
-    let (schema, partition_by) = (state.schema()?, state.partition_by());
-    features::check_writable(&target.path, &state.protocol, &schema)?;
-    Ok((table, WritePlan { before: Some(state.clone()), after: state, schema, partition_by }))
+    let plan = WritePlan::unchanged(TableState::of(&table)?)?;
+    features::check_writable(&target.path, &plan.after.protocol, &plan.schema)?;
+    Ok((table, plan))
+}
+
+/// The size of these files.
+pub(super) fn bytes(files: &[LogicalFileView]) -> u64 {
+    files.iter().map(|file| file.size().unsigned_abs()).sum()
+}
+
+/// Writes the rows as deleted ones to change data files.
+pub(super) async fn write_deletions(
+    session: &dyn ConnectorSession,
+    rows: Resolved,
+    data: &Target,
+) -> Result<Vec<Add>, SparkError> {
+    let change = Expr::Literal(Literal::String("delete".to_owned())).alias(change_feed::CHANGE_TYPE);
+    let rows = session.resolved_over(rows, |rows| extended(rows, [change])).await?;
+    Ok(write_files(WriteInput::new(session, &rows).await?, Arc::new(change_feed::target(data)?)).await?.adds)
 }
 
 impl<'a> DmlTransaction<'a> {
     /// Begins a transaction; none if the session's `txnAppId` and `txnVersion` are committed already.
     pub(super) async fn begin(
         session: &'a dyn ConnectorSession,
-        target: &TargetTable,
+        target: &'a TargetTable,
         table: Table,
         plan: WritePlan,
     ) -> Result<Option<Self>, SparkError> {
@@ -65,123 +77,101 @@ impl<'a> DmlTransaction<'a> {
             options::reset_txn_version(session, &Options::default());
             return Ok(None);
         };
-        Ok(Some(Self { session, table, alias: target.alias.clone(), plan, transaction }))
+        Ok(Some(Self { session, table, target, plan, transaction }))
     }
 
-    /// Whether changes are recorded row by row.
-    pub(super) fn has_feed(&self) -> bool {
-        features::is_on(&self.plan.after.configuration(), "delta.enableChangeDataFeed")
-    }
-
-    /// The target for rows that already satisfy the table's constraints.
     pub(super) fn unchecked_target(&self) -> Result<Arc<Target>, SparkError> {
-        let rules = Rules::none(&self.plan.arrow_schema()?);
-        Ok(Arc::new(self.plan.target(self.transaction.files(), rules, &Options::default())?))
-    }
-
-    /// Writes the deleted rows to change data files.
-    async fn deletions(&self, files: &[LogicalFileView], condition: &Expr) -> Result<Written, SparkError> {
-        let change = Expr::Literal(Literal::String("delete".to_owned())).alias(super::change_feed::CHANGE_TYPE);
-        let make = |all| extended(replace::filtered(all, replace::holds(condition)), [change]);
-        let rows = replace::transform_rows(self.session, &self.table, Some(&self.alias), files, make).await?;
-        let target = super::change_feed::target(&*self.unchecked_target()?)?;
-        write_files(rows, None, Arc::new(target)).await
+        self.plan.unchecked_target(self.transaction.files(), &Options::default())
     }
 
     /// Records that the statement has read the rows for which a condition is true, or all.
     pub(super) fn record_read(&mut self, condition: Option<&Expr>, files: ReadFiles) {
+        let alias = Some(self.target.alias.clone());
         let predicate =
-            |condition: &Expr| Predicate::Condition { alias: Some(self.alias.clone()), condition: condition.clone() };
-        self.transaction.record_read(condition.map_or(Predicate::All, predicate), files);
+            condition.cloned().map_or(Predicate::All, |condition| Predicate::Condition { alias, condition });
+        self.transaction.record_read(predicate, files);
     }
 
-    /// Commits a MERGE even if it changes nothing, so that its `txnVersion` is recorded.
-    pub(super) async fn commit_merge(mut self, merge: &MergeIntoTable, rewritten: Rewritten) -> Result<(), SparkError> {
-        self.record_read(
-            Some(&merge.condition).filter(|_| merge.not_matched_by_source.is_empty()),
-            ReadFiles::Selected,
-        );
-        self.commit("MERGE", Some(&merge.condition), rewritten).await
-    }
-
+    /// Commits, with `metrics` beside those that follow from the files. An UPDATE or MERGE that changes nothing still
+    /// records its `txnVersion`.
     pub(super) async fn commit(
         self,
         name: &'static str,
         condition: Option<&Expr>,
-        rewritten: Rewritten,
-    ) -> Result<(), SparkError> {
-        let predicate =
-            json!(condition.map(|condition| self.session.expression_text(condition)).into_iter().collect::<Vec<_>>());
-        let RowCounts { updated, deleted, inserted } = rewritten.counts;
-        let counts = match name {
-            "MERGE" => vec![
-                ("numTargetRowsUpdated", updated),
-                ("numTargetRowsDeleted", deleted),
-                ("numTargetRowsInserted", inserted),
+        Rewritten { removed, written }: Rewritten,
+        mut metrics: Vec<(&'static str, u64)>,
+    ) -> Result<RowCounts, SparkError> {
+        let counts @ RowCounts { updated, deleted, inserted } = written.counts;
+        let copied = written.rows - updated - inserted;
+        let values = [removed.len() as u64, written.adds.len() as u64, bytes(&removed), written.bytes(), copied];
+        let names = match name {
+            "MERGE" => [
+                "numTargetFilesRemoved",
+                "numTargetFilesAdded",
+                "numTargetBytesRemoved",
+                "numTargetBytesAdded",
+                "numTargetRowsCopied",
             ],
-            "UPDATE" => vec![("numUpdatedRows", updated)],
-            _ => Vec::new(),
+            _ => ["numRemovedFiles", "numAddedFiles", "numRemovedBytes", "numAddedBytes", "numCopiedRows"],
         };
+        metrics.extend(names.into_iter().zip(values));
+        metrics.push(("numOutputRows", written.rows));
 
-        let mut operation = Operation {
-            name,
-            parameters: vec![("predicate", predicate.to_string())],
-            metrics: vec![
-                ("numRemovedFiles", rewritten.removed.len().to_string()),
-                ("numAddedFiles", rewritten.written.adds.len().to_string()),
-                ("numOutputRows", rewritten.written.rows.to_string()),
-            ],
-            is_definition: false,
-            must_create: false,
-            user_metadata: options::user_metadata(self.session, &Options::default()),
+        let predicate = json!(Vec::from_iter(condition.map(|condition| self.session.expression_text(condition))));
+        let operation = Operation::new(name, [("predicate", predicate.to_string())], metrics);
+        let mut changes = FileChanges {
+            removed: removed.iter().map(|file| file.remove_action(true)).collect(),
+            added: written.adds,
+            change_data: written.change_data,
         };
-        operation.metrics.extend(counts.into_iter().map(|(name, count)| (name, count.to_string())));
-
-        let changes = FileChanges {
-            removed: rewritten.removed.iter().map(|file| file.remove_action(true)).collect(),
-            added: rewritten.written.adds,
-            change_data: rewritten.changes.adds,
-        };
-        self.transaction.commit(&self.plan, &operation, &changes).await?;
+        // Without change data, readers of the feed would report every copied row as deleted and inserted.
+        if self.plan.after.has_feed() && updated + deleted + inserted == 0 {
+            changes = changes.with_same_rows();
+        }
+        self.transaction.commit(&self.plan, &Operation { is_always_committed: false, ..operation }, &changes).await?;
         options::reset_txn_version(self.session, &Options::default());
-        Ok(())
+        Ok(counts)
     }
 }
 
-/// Deletes the rows for which a condition is true, or all.
+/// Deletes the rows for which a condition is true, or all. None if the session's `txnVersion` is committed already.
 pub(super) async fn delete(
     session: &dyn ConnectorSession,
     target: &TargetTable,
     condition: Option<&Expr>,
-) -> Result<(), SparkError> {
+) -> Result<Option<RowCounts>, SparkError> {
     let (table, plan) = open(session, target).await?;
     if let Some(condition) = condition {
         // Delta reports an invalid condition before any error about the table.
-        let columns = replace::no_rows(session, &table, &target.alias).await?;
+        let columns = replace::no_rows(session, &table, target).await?;
         session.resolved_over(columns, |rows| replace::filtered(rows, condition.clone())).await?;
     }
 
-    let Some(mut dml) = DmlTransaction::begin(session, target, table, plan).await? else { return Ok(()) };
+    let Some(mut dml) = DmlTransaction::begin(session, target, table, plan).await? else { return Ok(None) };
     Properties::of(&dml.plan.after).check_removable()?;
     dml.record_read(condition, ReadFiles::Removed);
 
-    let alias = Some(target.alias.as_str());
+    let (table, target) = (&dml.table, Some(target));
     let removed = match condition {
-        None => replace::all_files(&dml.table)?,
-        Some(condition) => replace::files_with(session, &dml.table, alias, condition).await?,
+        None => replace::all_files(table)?,
+        Some(condition) => replace::files_with(session, table, target, condition).await?,
     };
     // Unlike UPDATE and MERGE, Delta's DELETE records no `txnVersion` if it changes nothing.
     if removed.is_empty() {
-        return Ok(());
+        return Ok(Some(RowCounts::default()));
     }
 
-    let mut rewritten = Rewritten { removed, ..Rewritten::default() };
+    let mut written = Written::default();
     if let Some(condition) = condition {
-        let rest = replace::remaining_rows(session, &dml.table, alias, &rewritten.removed, condition).await?;
-        rewritten.written = write_files(rest, None, dml.unchecked_target()?).await?;
-        if !rewritten.written.adds.is_empty() && dml.has_feed() {
-            rewritten.changes = dml.deletions(&rewritten.removed, condition).await?;
+        let (rest, data) =
+            (replace::remaining_rows(session, table, target, &removed, condition), dml.unchecked_target()?);
+        written = write_files(rest.await?, Arc::clone(&data)).await?;
+        if !written.adds.is_empty() && dml.plan.after.has_feed() {
+            let rows = replace::matching_rows(session, table, target, &removed, condition).await?;
+            written.change_data = write_deletions(session, rows, &data).await?;
         }
     }
-    dml.commit("DELETE", condition, rewritten).await
+    written.counts.deleted = replace::count(session, table, &removed).await?.saturating_sub(written.rows);
+    let metrics = vec![("numDeletedRows", written.counts.deleted)];
+    dml.commit("DELETE", condition, Rewritten { removed, written }, metrics).await.map(Some)
 }

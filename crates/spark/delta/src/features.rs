@@ -163,11 +163,30 @@ pub(super) fn required_protocol(current: &Value, schema: &StructType, configurat
     let of_properties = PROPERTIES.iter().filter(|(property, ..)| is_on(configuration, property));
     required.extend(of_properties.map(|(_, name, legacy)| (*name, *legacy)));
     for key in configuration.keys() {
-        if let Some(name) = key.strip_prefix("delta.feature.") {
+        let is_new = |name: &&str| current["minWriterVersion"].is_null() || !supported(current).contains(name);
+        if let Some(name) = key.strip_prefix("delta.feature.").filter(is_new) {
             required.push((name, None));
         }
     }
     with_features(current, &required, configuration)
+}
+
+/// The features that a protocol lists, or that its legacy version implies.
+pub(super) fn supported(protocol: &Value) -> Vec<&str> {
+    const LEGACY: [(&str, u64); 7] = [
+        ("appendOnly", 2),
+        ("invariants", 2),
+        ("checkConstraints", 3),
+        ("changeDataFeed", 4),
+        ("generatedColumns", 4),
+        ("columnMapping", 5),
+        ("identityColumns", 6),
+    ];
+    if let Some(names) = protocol["writerFeatures"].as_array() {
+        return names.iter().filter_map(Value::as_str).collect();
+    }
+    let version = protocol["minWriterVersion"].as_u64().unwrap_or(2);
+    LEGACY.into_iter().filter(|(_, since)| version >= *since).map(|(name, _)| name).collect()
 }
 
 fn has_ntz(data_type: &SparkType) -> bool {
@@ -210,19 +229,10 @@ fn with_features(current: &Value, required: &[(&str, LegacyVersions)], configura
     };
     if current["writerFeatures"].is_null() {
         // A table that starts to list its features must list all that its legacy version implied.
-        for (feature, since) in [
-            ("appendOnly", 2),
-            ("invariants", 2),
-            ("checkConstraints", 3),
-            ("changeDataFeed", 4),
-            ("generatedColumns", 4),
-            ("columnMapping", 5),
-            ("identityColumns", 6),
-        ] {
-            if current["minWriterVersion"].as_u64().unwrap_or(2).min(6) >= since {
-                add(feature);
-            }
-        }
+        supported(current).into_iter().for_each(&mut add);
+    }
+    if let Some(version) = requested("delta.minWriterVersion").filter(|version| *version < 7) {
+        supported(&json!({ "minWriterVersion": version })).into_iter().for_each(&mut add);
     }
     required.iter().for_each(|(name, _)| add(name));
 

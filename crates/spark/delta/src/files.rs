@@ -10,7 +10,7 @@ use andiron_connectors::formats::files::partitions::{NULL_PARTITION, escaped};
 use andiron_execution::resolved::BatchStream;
 use andiron_values::limits::{DELTA_FILE_BYTES_TARGET, DELTA_PARTITIONS_OPEN_MAX};
 use andiron_values::{Exception, SparkError};
-use arrow::array::{RecordBatch, UInt32Array};
+use arrow::array::{RecordBatch, StringViewArray, UInt32Array};
 use arrow::datatypes::SchemaRef;
 use deltalake::kernel::Add;
 use futures::{StreamExt, TryStreamExt};
@@ -19,6 +19,7 @@ use parquet::arrow::arrow_writer::ArrowWriterOptions;
 use serde::{Deserialize, Serialize};
 
 use super::assign::cast_to_schema;
+use super::change_feed;
 use super::clause::Clauses;
 use super::partition_values::{PartitionText, partition_texts};
 use super::stats::{self, FloatStats};
@@ -29,25 +30,36 @@ use super::target::Target;
 pub(super) struct Written {
     pub(super) adds: Vec<Add>,
     pub(super) rows: u64,
+    /// Files of the change data feed.
+    pub(super) change_data: Vec<Add>,
     /// The rows that an UPDATE or MERGE has changed.
     pub(super) counts: RowCounts,
 }
 
 impl Written {
-    pub(super) fn bytes(&self) -> i64 {
-        self.adds.iter().map(|add| add.size).sum()
+    pub(super) fn bytes(&self) -> u64 {
+        self.adds.iter().map(|add| add.size.unsigned_abs()).sum()
     }
 }
 
-/// Writes all rows, after applying the clauses of an UPDATE or MERGE to them. The commit syncs the files.
-pub(super) async fn write_files(
+/// Writes all rows. The commit syncs the files.
+pub(super) async fn write_files(rows: WriteInput, target: Arc<Target>) -> Result<Written, SparkError> {
+    write_changed(rows, None, target, false).await
+}
+
+/// Writes the rows that the clauses of an UPDATE or MERGE make of the input; without clauses the input is inserted.
+/// `with_feed` also writes the changes for the change data feed.
+pub(super) async fn write_changed(
     rows: WriteInput,
     clauses: Option<Clauses>,
     target: Arc<Target>,
+    with_feed: bool,
 ) -> Result<Written, SparkError> {
+    let feed = with_feed.then(|| change_feed::target(&target)).transpose()?;
     let mut all = Written::default();
-    for written in rows.write(Arc::new(DeltaWriter { clauses, target })).await? {
+    for written in rows.write(Arc::new(DeltaWriter { clauses, target, feed })).await? {
         all.rows += written.rows;
+        all.change_data.extend(written.change_data);
         all.adds.extend(written.adds);
         all.counts.updated += written.counts.updated;
         all.counts.deleted += written.counts.deleted;
@@ -59,6 +71,7 @@ pub(super) async fn write_files(
 struct DeltaWriter {
     clauses: Option<Clauses>,
     target: Arc<Target>,
+    feed: Option<Target>,
 }
 
 impl DataWriter for DeltaWriter {
@@ -68,7 +81,7 @@ impl DataWriter for DeltaWriter {
     const FAILS_IN_ORDER: bool = true;
 
     fn write(&self, _partition: usize, rows: BatchStream) -> Pending<'_, Written> {
-        Box::pin(write_partition(rows, self.clauses.as_ref(), &self.target))
+        Box::pin(self.write_partition(rows))
     }
 }
 
@@ -81,53 +94,88 @@ struct OpenFile {
     floats: Vec<FloatStats>,
 }
 
-async fn write_partition(
-    mut rows: BatchStream,
-    clauses: Option<&Clauses>,
-    target: &Target,
-) -> Result<Written, SparkError> {
-    let mut written = Written::default();
-    let mut open: HashMap<PartitionText, OpenFile> = HashMap::new();
-    let data_columns: Vec<usize> =
-        (0..target.schema.fields().len()).filter(|i| !target.partition_by.contains(i)).collect();
-    let file_schema: SchemaRef = Arc::new(target.stored.project(&data_columns)?);
+impl DeltaWriter {
+    async fn write_partition(&self, mut rows: BatchStream) -> Result<Written, SparkError> {
+        let (target, mut written) = (&*self.target, Written::default());
+        let (mut data, mut feed) = (FileWriter::new(target)?, self.feed.as_ref().map(FileWriter::new).transpose()?);
 
-    while let Some(batch) = rows.next().await {
-        let batch = match clauses {
-            Some(clauses) => clauses.apply(&batch?, &mut written.counts)?,
-            None => batch?,
-        };
-        let batch = target.rules.apply(cast_to_schema(&batch, &target.schema, target.rules.casts())?)?;
-        if batch.num_rows() == 0 {
-            continue;
+        while let Some(batch) = rows.next().await {
+            let mut changes = Vec::new();
+            let batch = match &self.clauses {
+                Some(clauses) => clauses.apply(&batch?, &mut written.counts, feed.is_some().then_some(&mut changes))?,
+                None => batch?,
+            };
+            let batch = target.rules.apply(cast_to_schema(&batch, &target.schema, target.rules.casts())?)?;
+            written.rows += batch.num_rows() as u64;
+            data.write(&batch).await?;
+
+            let Some(feed) = &mut feed else { continue };
+            changes.extend(self.clauses.is_none().then_some((change_feed::INSERT, batch)));
+            for (change, rows) in changes {
+                let change = Arc::new(StringViewArray::from(vec![change; rows.num_rows()])) as _;
+                let columns = rows.columns().iter().cloned().chain([change]).collect();
+                feed.write(&RecordBatch::try_new(Arc::clone(&feed.target.schema), columns)?).await?;
+            }
         }
-        written.rows += batch.num_rows() as u64;
 
-        for (key, part) in split(&batch, &target.partition_by)? {
+        written.adds = data.finish().await?;
+        if let Some(feed) = feed {
+            written.change_data = feed.finish().await?;
+        }
+        Ok(written)
+    }
+}
+
+/// The files that one task writes to a target.
+struct FileWriter<'a> {
+    target: &'a Target,
+    data_columns: Vec<usize>,
+    file_schema: SchemaRef,
+    open: HashMap<PartitionText, OpenFile>,
+    finished: Vec<Add>,
+}
+
+impl<'a> FileWriter<'a> {
+    fn new(target: &'a Target) -> Result<Self, SparkError> {
+        let data_columns: Vec<usize> =
+            (0..target.schema.fields().len()).filter(|i| !target.partition_by.contains(i)).collect();
+        let file_schema = Arc::new(target.stored.project(&data_columns)?);
+        Ok(Self { target, data_columns, file_schema, open: HashMap::new(), finished: Vec::new() })
+    }
+
+    async fn write(&mut self, batch: &RecordBatch) -> Result<(), SparkError> {
+        let Self { target, data_columns, file_schema, open, finished } = self;
+        if batch.num_rows() == 0 {
+            return Ok(());
+        }
+        for (key, part) in split(batch, &target.partition_by)? {
             if !open.contains_key(&key) && open.len() >= DELTA_PARTITIONS_OPEN_MAX {
-                written.adds.extend(finish_all(std::mem::take(&mut open), &file_schema, target).await?);
+                finished.extend(finish_all(std::mem::take(open), file_schema, target).await?);
             }
             let file = match open.entry(key.clone()) {
                 Entry::Occupied(entry) => entry.into_mut(),
-                Entry::Vacant(entry) => entry.insert(open_file(&key, &file_schema, target)?),
+                Entry::Vacant(entry) => entry.insert(open_file(&key, file_schema, target)?),
             };
 
-            let part = part.project(&data_columns)?;
+            let part = part.project(data_columns)?;
             for (stats, column) in file.floats.iter_mut().zip(part.columns()) {
                 stats.add(column);
             }
             // Nested fields keep their names, because the writer matches them by position.
-            file.writer.write(&andiron_values::types::under_names(&part, &file_schema)?).map_err(encoding_error)?;
+            file.writer.write(&andiron_values::types::under_names(&part, file_schema)?).map_err(encoding_error)?;
             if file.writer.bytes_written() + file.writer.in_progress_size() >= DELTA_FILE_BYTES_TARGET
                 && let Some(file) = open.remove(&key)
             {
-                written.adds.push(finish(file, &file_schema, target).await?);
+                finished.push(finish(file, file_schema, target).await?);
             }
         }
+        Ok(())
     }
 
-    written.adds.extend(finish_all(open, &file_schema, target).await?);
-    Ok(written)
+    async fn finish(mut self) -> Result<Vec<Add>, SparkError> {
+        self.finished.extend(finish_all(self.open, &self.file_schema, self.target).await?);
+        Ok(self.finished)
+    }
 }
 
 type Parts = Vec<(PartitionText, RecordBatch)>;

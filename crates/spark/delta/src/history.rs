@@ -212,7 +212,7 @@ impl History {
     }
 
     /// Formats a time as `java.sql.Timestamp` does.
-    fn java_text(&self, time_ms: i64) -> String {
+    pub(super) fn java_text(&self, time_ms: i64) -> String {
         self.text(time_ms) + if time_ms % 1000 == 0 { ".0" } else { "" }
     }
 }

@@ -1,4 +1,4 @@
-//! The connector `delta`: reads and writes in batches and streams, DELETE, UPDATE and MERGE.
+//! The connector `delta`: reads and writes in batches and streams, DELETE, UPDATE, MERGE and Delta's own statements.
 //!
 //! This crate writes the data files, directly from the plan's partitions, and the log entries, after checking the
 //! protocol's requirements for writers. Reading is left to deltalake.
@@ -18,6 +18,7 @@ mod insert;
 mod log;
 mod mapping;
 mod merge;
+mod operations;
 mod options;
 mod partition_values;
 mod plan;

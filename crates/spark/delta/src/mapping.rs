@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_plan::types::catalog_string;
-use andiron_values::{SparkError, types};
+use andiron_values::{Exception, SparkError, types};
 use arrow::datatypes::{DataType, Field, Fields, Schema, SchemaRef};
 use parquet::arrow::PARQUET_FIELD_ID_META_KEY;
 use serde_json::{Map, Value};
@@ -22,6 +22,27 @@ pub(super) fn is_mapped(configuration: &Map<String, Value>) -> Result<bool, Spar
         "name" | "id" => Ok(true),
         other => Err(SparkError::unsupported(format!("the value {other} of {MODE}"))),
     }
+}
+
+/// Checks a change of the mode. A table that begins to map its columns keeps their names as the physical ones.
+pub(super) fn change_mode(
+    schema: &mut StructType,
+    before: &Map<String, Value>,
+    after: &Map<String, Value>,
+) -> Result<(), SparkError> {
+    let mode = |all: &Map<String, Value>| all.get(MODE).and_then(Value::as_str).unwrap_or("none").to_ascii_lowercase();
+    match (mode(before).as_str(), mode(after).as_str()) {
+        (old, new) if old == new => {}
+        ("none", "name") => for_each_field(schema, &mut |field| {
+            field.metadata.entry(PHYSICAL_NAME.to_owned()).or_insert_with(|| field.name.clone().into());
+        }),
+        (old, new) => {
+            let message = format!("Changing column mapping mode from '{old}' to '{new}' is not supported.");
+            let class = "DELTA_UNSUPPORTED_COLUMN_MAPPING_MODE_CHANGE";
+            return Err(SparkError::new(Exception::Unsupported, class, "0AKDC", message));
+        }
+    }
+    Ok(())
 }
 
 /// Refuses a mode that is not in lower case: deltalake would ignore it and read every column as null.

@@ -12,8 +12,9 @@ use andiron_values::{Options, SparkError};
 use self::analysis::{Analyzer, When, WhenClause, check_clauses};
 use self::queries::Queries;
 use super::clause::{Action, Clause, Clauses, projected};
-use super::dml::{DmlTransaction, Rewritten};
-use super::files::{Written, write_files};
+use super::dml::{DmlTransaction, Rewritten, write_deletions};
+use super::files::{Written, write_changed};
+use super::reads::ReadFiles;
 use super::schema::same_name;
 use super::{options, replace, schema};
 
@@ -30,7 +31,7 @@ pub(super) async fn merge(
     let (table, mut plan) = super::dml::open(session, target_table).await?;
 
     let evolves = options::merge_schema(session, &Options::default())? || merge.with_schema_evolution;
-    let target = replace::no_rows(session, &table, &target_table.alias).await?;
+    let target = replace::no_rows(session, &table, target_table).await?;
     let columns = source::without_rows(session, &source)?;
     let analyzer = Analyzer { session, table: &plan.schema, target: &target, source: &columns, evolves };
     let mut clauses = analyzer.clauses(merge).await?;
@@ -47,10 +48,10 @@ pub(super) async fn merge(
         writers.push(Clause::new(session, &plan, clause.action, &clause.items, evolves).await?);
     }
 
-    let Some(dml) = DmlTransaction::begin(session, target_table, table, plan).await? else { return Ok(None) };
+    let Some(mut dml) = DmlTransaction::begin(session, target_table, table, plan).await? else { return Ok(None) };
     let condition = join_condition(&dml, &target, &merge.condition, &clauses).await;
     let source = source::store(session, &source).await?;
-    let queries = Queries { session, table: &dml.table, alias: &dml.alias, source: &source.rows, condition, now_ms };
+    let queries = Queries { session, table: &dml.table, target: target_table, source: &source.rows, condition, now_ms };
     let touched = queries.touched(&clauses).await?;
 
     let rows = if touched.files.is_empty() {
@@ -62,23 +63,31 @@ pub(super) async fn merge(
             false => Some(queries.inserted(&clauses, is_insert_only).await?),
         }
     } else {
-        if dml.has_feed() {
-            return Err(SparkError::unsupported("MERGE that changes rows of a table with delta.enableChangeDataFeed"));
-        }
         Some(queries.merged(&clauses, &touched.files).await?)
     };
 
-    let writers = Clauses::new(&dml.plan, writers)?;
-    let target = dml.unchecked_target()?;
-    let written = match rows {
-        Some(rows) => write_files(WriteInput::new(session, &rows).await?, Some(writers), target).await?,
-        None => Written::default(),
-    };
+    // Readers of the feed take the new files for inserts, unless there is change data.
+    let with_feed = dml.plan.after.has_feed() && !touched.files.is_empty();
+    let (mut writers, target) = (Clauses::new(&dml.plan, writers)?, dml.unchecked_target()?);
+    writers.repeats_first = touched.repeated_matches > 0;
+    let mut written = Written::default();
+    if let Some(rows) = rows {
+        written =
+            write_changed(WriteInput::new(session, &rows).await?, Some(writers), target.clone(), with_feed).await?;
+    }
+    if with_feed && touched.repeated_matches > 0 {
+        written.change_data.extend(write_deletions(session, queries.matched(&touched.files).await?, &target).await?);
+    }
 
-    let counts =
-        RowCounts { deleted: written.counts.deleted.saturating_sub(touched.repeated_matches), ..written.counts };
-    dml.commit_merge(merge, Rewritten { removed: touched.files, written, counts, ..Rewritten::default() }).await?;
-    Ok(Some(counts))
+    written.counts.deleted = written.counts.deleted.saturating_sub(touched.repeated_matches);
+    let metrics = vec![
+        ("numSourceRows", source.count),
+        ("numTargetRowsUpdated", written.counts.updated),
+        ("numTargetRowsDeleted", written.counts.deleted),
+        ("numTargetRowsInserted", written.counts.inserted),
+    ];
+    dml.record_read(Some(&merge.condition).filter(|_| merge.not_matched_by_source.is_empty()), ReadFiles::Selected);
+    dml.commit("MERGE", Some(&merge.condition), Rewritten { removed: touched.files, written }, metrics).await.map(Some)
 }
 
 /// The ON condition. A MERGE with MATCHED clauses alone skips the partitions that their conditions exclude, so several

@@ -53,6 +53,16 @@ impl WritePlan {
         Ok(plan)
     }
 
+    /// A plan that leaves the metadata as it is.
+    pub(super) fn unchanged(state: TableState) -> Result<Self, SparkError> {
+        Ok(Self {
+            schema: state.schema()?,
+            partition_by: state.partition_by(),
+            before: Some(state.clone()),
+            after: state,
+        })
+    }
+
     /// Changes the schema of the table, and with it the protocol and the column mapping as needed.
     pub(super) fn set_schema(&mut self, mut schema: StructType) -> Result<(), SparkError> {
         let mut configuration = self.after.configuration();
@@ -108,6 +118,11 @@ impl WritePlan {
             folder: "",
             files: Arc::clone(files),
         })
+    }
+
+    /// The target for rows that already satisfy the table's constraints.
+    pub(super) fn unchecked_target(&self, files: &Arc<NewFiles>, options: &Options) -> Result<Arc<Target>, SparkError> {
+        Ok(Arc::new(self.target(files, Rules::none(&self.arrow_schema()?), options)?))
     }
 
     /// Whether files written for this plan are still valid after another writer's change of the metadata. That writer

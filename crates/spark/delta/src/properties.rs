@@ -20,7 +20,7 @@ const CHECKPOINT_PROTECTION: &str = "delta.requireCheckpointProtectionBeforeVers
 const ISOLATION_LEVEL: &str = "delta.isolationLevel";
 const LOG_CLEANUP: &str = "delta.enableExpiredLogCleanup";
 const LOG_RETENTION: &str = "delta.logRetentionDuration";
-const STATS_COLUMNS: &str = "delta.dataSkippingStatsColumns";
+pub(super) const STATS_COLUMNS: &str = "delta.dataSkippingStatsColumns";
 const FEATURE_PREFIX: &str = "delta.feature.";
 
 /// The prefix of the session settings that new tables take as their properties.
@@ -258,6 +258,11 @@ pub(super) fn validate(session: &dyn ConnectorSession, key: &str, value: &str) -
     Ok((key.to_owned(), value.to_owned()))
 }
 
+/// The key under which a property is stored.
+pub(super) fn stored_key(key: &str) -> &str {
+    KNOWN.iter().map(|(known, _)| *known).find(|known| known.eq_ignore_ascii_case(key)).unwrap_or(key)
+}
+
 /// Whether a property chooses the protocol of a new table; it is not stored.
 pub(super) fn is_protocol_property(key: &str) -> bool {
     key.starts_with(FEATURE_PREFIX)
@@ -314,7 +319,7 @@ pub(super) fn check_specified(
     Err(SparkError::analysis("DELTA_CREATE_TABLE_WITH_DIFFERENT_PROPERTY", "42KD7", message))
 }
 
-fn has_field(columns: &StructType, path: &[String]) -> bool {
+pub(super) fn has_field(columns: &StructType, path: &[String]) -> bool {
     let Some((first, rest)) = path.split_first() else { return true };
     match schema::field(columns, first).map(|field| &field.data_type) {
         Some(SparkType::Struct(fields)) => has_field(fields, rest),
@@ -385,6 +390,11 @@ impl Properties {
     pub(super) fn checkpoint_interval(&self) -> u64 {
         let stored = self.get(CHECKPOINT_INTERVAL).and_then(|value| value.parse().ok());
         stored.filter(|&commits| commits > 0).unwrap_or(DELTA_CHECKPOINT_INTERVAL_DEFAULT)
+    }
+
+    /// How long removed files are kept.
+    pub(super) fn file_retention_ms(&self) -> Result<i64, SparkError> {
+        Ok(self.interval_ms(DELETED_FILE_RETENTION)?.unwrap_or(7 * DAY_MS))
     }
 
     /// The retention period of log files; none if they must not be removed.

@@ -9,7 +9,7 @@ use andiron_functions::scalar::cast::{CastRules, cast_array};
 use andiron_plan::spec;
 use andiron_values::SparkError;
 use andiron_values::datetime::Zone;
-use arrow::array::{ArrayRef, AsArray, RecordBatch, StringViewArray};
+use arrow::array::{ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StringViewArray};
 use arrow::datatypes::{DataType, Schema, SchemaRef};
 use datafusion::common::DFSchema;
 use datafusion::datasource::MemTable;
@@ -174,6 +174,11 @@ impl<'a> PartitionMatcher<'a> {
         (0..files.len()).find(|&index| results.iter().all(|holds| holds[index])).map(|index| &files[index])
     }
 
+    /// Whether a condition on partition columns alone is true for each of the partitions.
+    pub(super) async fn holds(&self, condition: &spec::Expr, keys: &[PartitionText]) -> Result<Vec<bool>, SparkError> {
+        self.evaluate(&self.resolve(None, condition).await?, keys)
+    }
+
     fn has_all_columns(&self, values: &HashMap<String, Option<String>>) -> bool {
         let fields = self.plan.partition_by.iter().filter_map(|name| schema::field(&self.plan.schema, name));
         fields.map(physical_name).all(|name| values.contains_key(name))
@@ -193,47 +198,48 @@ impl<'a> PartitionMatcher<'a> {
         while let Some(next) = pending.pop() {
             match next {
                 spec::Expr::Function(call) if call.name == "and" => pending.extend(&call.arguments),
-                conjunct => filters.extend(self.resolve(alias, conjunct).await),
+                conjunct => filters.extend(self.resolve(alias, conjunct).await.ok()),
             }
         }
         filters
     }
 
-    /// None if the conjunct needs more than the partition columns.
-    async fn resolve(&self, alias: Option<&str>, conjunct: &spec::Expr) -> Option<PartitionFilter> {
-        let empty = Arc::new(MemTable::try_new(Arc::clone(&self.schema), vec![Vec::new()]).ok()?);
-        let mut input = self.session.table(empty, &[]).ok()?;
+    /// Fails if the conjunct needs more than the partition columns.
+    async fn resolve(&self, alias: Option<&str>, conjunct: &spec::Expr) -> Result<PartitionFilter, SparkError> {
+        let empty = Arc::new(MemTable::try_new(Arc::clone(&self.schema), vec![Vec::new()])?);
+        let mut input = self.session.table(empty, &[])?;
         input.columns.iter_mut().for_each(|column| column.qualifiers = alias.map(str::to_owned).into_iter().collect());
         let project = |input| projected(input, vec![conjunct.clone()]);
-        let resolved = self.session.resolved_over(input, project).await.ok()?;
+        let resolved = self.session.resolved_over(input, project).await?;
 
         let mut filter = PartitionFilter { schema: DFSchema::empty(), variants: Vec::new() };
         // The statement has evaluated `current_date()` at some time between these two.
         for now_ms in [self.start_ms, andiron_values::datetime::now_ms()] {
-            let LogicalPlan::Projection(projection) = resolved.clone().in_micro_batch(now_ms).ok()?.plan else {
-                return None;
+            let LogicalPlan::Projection(projection) = resolved.clone().in_micro_batch(now_ms)?.plan else {
+                return Err(not_a_filter());
             };
             filter.schema = projection.input.schema().as_ref().clone();
-            filter.variants.push(projection.expr.first()?.clone().unalias());
+            filter.variants.push(projection.expr.first().ok_or_else(not_a_filter)?.clone().unalias());
         }
-        Some(filter)
+        Ok(filter)
     }
 
     /// Whether the filter is true for each partition.
     fn evaluate(&self, filter: &PartitionFilter, keys: &[PartitionText]) -> Result<Vec<bool>, SparkError> {
         let fields = filter.schema.fields();
         if fields.len() != self.plan.partition_by.len() || filter.variants.iter().any(Expr::is_volatile) {
-            return Err(SparkError::internal("not a partition filter"));
+            return Err(not_a_filter());
         }
         let columns = fields.iter().enumerate().map(|(index, field)| self.values(keys, index, field.data_type()));
         let columns: Vec<ArrayRef> = columns.collect::<Result<_, _>>()?;
-        let batch = RecordBatch::try_new(Arc::new(filter.schema.as_arrow().clone()), columns)?;
+        let rows = RecordBatchOptions::new().with_row_count(Some(keys.len()));
+        let batch = RecordBatch::try_new_with_options(Arc::new(filter.schema.as_arrow().clone()), columns, &rows)?;
 
         let mut holds = vec![false; keys.len()];
         for variant in &filter.variants {
             let physical = andiron_functions::scalar::compiled::physical_expr(variant.clone(), &filter.schema)?;
             let result = physical.evaluate(&batch)?.into_array(keys.len())?;
-            let result = result.as_boolean_opt().ok_or_else(|| SparkError::internal("not a condition"))?;
+            let result = result.as_boolean_opt().ok_or_else(not_a_filter)?;
             holds.iter_mut().zip(result).for_each(|(holds, value)| *holds |= value == Some(true));
         }
         Ok(holds)
@@ -249,6 +255,10 @@ impl<'a> PartitionMatcher<'a> {
         let strict = arrow::compute::CastOptions { safe: false, ..Default::default() };
         Ok(arrow::compute::cast_with_options(&arrow::compute::cast(&values, column_type)?, to, &strict)?)
     }
+}
+
+fn not_a_filter() -> SparkError {
+    SparkError::unsupported("a partition filter that is not a deterministic condition on partition columns")
 }
 
 fn partition_columns(schema: &Schema, partition_by: &[String]) -> Schema {

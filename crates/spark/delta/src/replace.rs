@@ -1,20 +1,24 @@
 //! Finds the files that have rows to remove, and reads the rows of these files that must be rewritten.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
-use andiron_connectors::connector::{ConnectorSession, WriteInput};
+use andiron_connectors::connector::{ConnectorSession, TargetTable, WriteInput, count_rows};
 use andiron_connectors::formats::files::partitions::unescaped;
 use andiron_execution::Resolved;
 use andiron_plan::spec::{Expr, Literal, Relation, RelationNode};
 use andiron_values::SparkError;
+use andiron_values::datetime::Zone;
 use arrow::array::AsArray;
 use arrow::datatypes::DataType;
+use delta_kernel::actions::deletion_vector::DeletionVectorDescriptor;
 use deltalake::kernel::LogicalFileView;
 use futures::TryStreamExt;
 
 use super::failed;
 use super::log::Table;
-use super::scan::{self, FILE_COLUMN, Scan, selected};
+use super::partition_values::{PartitionText, partition_key};
+use super::plan::WritePlan;
+use super::scan::{self, FILE_COLUMN, Scan};
 
 /// The condition with null turned into false.
 pub(super) fn holds(condition: &Expr) -> Expr {
@@ -30,16 +34,17 @@ pub(super) fn filtered(input: Relation, condition: Expr) -> Relation {
     Relation::new(RelationNode::Filter { input: Box::new(input), condition })
 }
 
-/// Scans a table, with its columns qualified by the alias.
+/// Scans a table, whose columns are those of a statement's target.
 pub(super) async fn rows(
     session: &dyn ConnectorSession,
     table: &Table,
-    alias: Option<&str>,
+    target: Option<&TargetTable>,
     scan: Scan,
 ) -> Result<Resolved, SparkError> {
     let mut rows = session.table(scan::table(session, table, scan).await?, &[])?;
     for column in &mut rows.columns {
-        column.qualifiers = alias.iter().map(|alias| (*alias).to_owned()).collect();
+        column.qualifiers = target.iter().map(|target| target.alias.clone()).collect();
+        column.plan_ids = target.map(|target| target.plan_ids.clone()).unwrap_or_default();
     }
     Ok(rows)
 }
@@ -48,19 +53,19 @@ pub(super) async fn rows(
 pub(super) async fn no_rows(
     session: &dyn ConnectorSession,
     table: &Table,
-    alias: &str,
+    target: &TargetTable,
 ) -> Result<Resolved, SparkError> {
-    rows(session, table, Some(alias), Scan { only: Some(Vec::new()), with_file: false }).await
+    rows(session, table, Some(target), Scan { only: Some(Vec::new()), with_file: false }).await
 }
 
 /// The files of a version that have a row for which the condition is true.
 pub(super) async fn files_with(
     session: &dyn ConnectorSession,
     table: &Table,
-    alias: Option<&str>,
+    target: Option<&TargetTable>,
     condition: &Expr,
 ) -> Result<Vec<LogicalFileView>, SparkError> {
-    let all = rows(session, table, alias, Scan { only: None, with_file: true }).await?;
+    let all = rows(session, table, target, Scan { only: None, with_file: true }).await?;
     let found = session.resolved_over(all, |all| {
         let input = Box::new(filtered(all, condition.clone()));
         let project = RelationNode::Project { input, expressions: vec![Expr::attribute([FILE_COLUMN])] };
@@ -98,25 +103,53 @@ pub(super) fn files_at(table: &Table, urls: &HashSet<String>) -> Result<Vec<Logi
 pub(super) async fn remaining_rows(
     session: &dyn ConnectorSession,
     table: &Table,
-    alias: Option<&str>,
+    target: Option<&TargetTable>,
     files: &[LogicalFileView],
     condition: &Expr,
 ) -> Result<WriteInput, SparkError> {
-    transform_rows(session, table, alias, files, |all| filtered(all, fails(condition))).await
+    transform_rows(session, table, target, files, |all| filtered(all, fails(condition))).await
+}
+
+/// The rows of the given files for which the condition is true.
+pub(super) async fn matching_rows(
+    session: &dyn ConnectorSession,
+    table: &Table,
+    target: Option<&TargetTable>,
+    files: &[LogicalFileView],
+    condition: &Expr,
+) -> Result<Resolved, SparkError> {
+    let all = rows(session, table, target, Scan::of(files)).await?;
+    session.resolved_over(all, |all| filtered(all, holds(condition))).await
 }
 
 /// Applies a transformation to the rows of the given files.
 pub(super) async fn transform_rows(
     session: &dyn ConnectorSession,
     table: &Table,
-    alias: Option<&str>,
+    target: Option<&TargetTable>,
     files: &[LogicalFileView],
     transform: impl FnOnce(Relation) -> Relation,
 ) -> Result<WriteInput, SparkError> {
-    let only = Some(files.iter().map(selected).collect());
-    let all = rows(session, table, alias, Scan { only, with_file: false }).await?;
+    let all = rows(session, table, target, Scan::of(files)).await?;
     let transformed = session.resolved_over(all, transform).await?;
     WriteInput::new(session, &transformed).await
+}
+
+/// The number of rows in these files.
+pub(super) async fn count(
+    session: &dyn ConnectorSession,
+    table: &Table,
+    files: &[LogicalFileView],
+) -> Result<u64, SparkError> {
+    let of_file = |file: &LogicalFileView| {
+        let deleted = file.deletion_vector_descriptor().map_or(0, |vector| vector.cardinality);
+        Some(i64::try_from(file.num_records()?).ok()? - deleted)
+    };
+    let count = match files.iter().map(of_file).sum() {
+        Some(count) => count,
+        None => count_rows(session, &rows(session, table, None, Scan::of(files)).await?).await?,
+    };
+    Ok(u64::try_from(count).unwrap_or(0))
 }
 
 /// Maps decoded paths to their spelling in the log, if any path needs encoding. A `remove` action must spell a path as
@@ -135,6 +168,29 @@ pub(super) fn raw_paths(table: &Table) -> Result<HashMap<String, String>, SparkE
         raw.extend(paths.as_string_view().iter().flatten().map(|path| (unescaped(path), path.to_owned())));
     }
     Ok(raw)
+}
+
+/// The unescaped URL of a file's deletion vector, unless it has none or one in the log.
+pub(super) fn vector_url(table: &Table, file: &LogicalFileView) -> Result<Option<String>, SparkError> {
+    let Some(vector) = file.deletion_vector_descriptor() else { return Ok(None) };
+    let vector = DeletionVectorDescriptor::try_from(vector).map_err(|error| failed(error.into()))?;
+    let url = vector.absolute_path(table.table_url()).map_err(|error| failed(error.into()))?;
+    Ok(url.map(|url| unescaped(url.as_str())))
+}
+
+/// The files of a version by their partition.
+pub(super) fn partitions(
+    session: &dyn ConnectorSession,
+    table: &Table,
+    plan: &WritePlan,
+) -> Result<BTreeMap<PartitionText, Vec<LogicalFileView>>, SparkError> {
+    let zone = Zone::of_session(&session.conf().time_zone_name())?;
+    let mut partitions = BTreeMap::<_, Vec<_>>::new();
+    for file in all_files(table)? {
+        let key = partition_key(&file.path(), &file.partition_values_map(), &plan.schema, &plan.partition_by, zone);
+        partitions.entry(key).or_default().push(file);
+    }
+    Ok(partitions)
 }
 
 /// Every file of a version.

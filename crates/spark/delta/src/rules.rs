@@ -22,7 +22,7 @@ use super::schema::{declared, same_name};
 const GENERATED: &str = "delta.generationExpression";
 const INVARIANT: &str = "delta.invariants";
 const DEFAULT: &str = "CURRENT_DEFAULT";
-const CONSTRAINTS: &str = "delta.constraints.";
+pub(super) const CONSTRAINTS: &str = "delta.constraints.";
 
 /// A condition that must be true for every row.
 struct Check {
@@ -86,7 +86,7 @@ pub(super) fn is_computed(field: &StructField) -> bool {
     generated(field).is_some() || default(field).is_some()
 }
 
-fn forbids_null(field: &StructField) -> bool {
+pub(super) fn forbids_null(field: &StructField) -> bool {
     fn within(data_type: &SparkType) -> bool {
         match data_type {
             SparkType::Struct(fields) => fields.fields.iter().any(forbids_null),

@@ -46,6 +46,12 @@ pub(super) struct Scan {
     pub(super) with_file: bool,
 }
 
+impl Scan {
+    pub(super) fn of(files: &[LogicalFileView]) -> Self {
+        Self { only: Some(files.iter().map(selected).collect()), with_file: false }
+    }
+}
+
 /// A file for deltalake's file selection, which uses only the path.
 pub(super) fn selected(file: &LogicalFileView) -> Add {
     Add { path: file.path().into_owned(), ..Add::default() }

@@ -13,7 +13,7 @@ use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 use serde_json::{Map, Value, json};
 
 /// The number of columns with statistics; the default of Delta's `dataSkippingNumIndexedCols`.
-const COLUMNS_MAX: usize = 32;
+pub(super) const COLUMNS_MAX: usize = 32;
 /// The longest string prefix that is stored.
 const TEXT_CHARS_MAX: usize = 32;
 /// The most digits of a decimal that a JSON number preserves.

@@ -8,7 +8,8 @@ use andiron_connectors::connector::{
 };
 use andiron_execution::Resolved;
 use andiron_plan::spec::{
-    CreateTable, DataType, Expr, LocalRelation, MergeIntoTable, RelationNode, SaveMode, StructField, StructType,
+    CreateTable, DataType, Expr, LocalRelation, MergeIntoTable, Relation, RelationNode, SaveMode, StructField,
+    StructType, TableOperation,
 };
 use andiron_plan::types::{simple_string, tree_string};
 use andiron_store::{Location, local};
@@ -18,7 +19,7 @@ use datafusion::catalog::TableProvider;
 
 use super::commit::TableState;
 use super::log::{DIRECTORY, open};
-use super::{Delta, dml, insert, merge, not_a_table, properties, scan, schema, update};
+use super::{Delta, dml, insert, merge, not_a_table, operations, properties, scan, schema, update};
 
 impl TableFormat for Delta {
     fn is_table<'a>(&'a self, directory: &'a Location) -> Pending<'a, bool> {
@@ -58,7 +59,7 @@ impl TableFormat for Delta {
         session: &'a dyn ConnectorSession,
         table: &'a TargetTable,
         condition: Option<&'a Expr>,
-    ) -> Pending<'a, ()> {
+    ) -> Pending<'a, Option<RowCounts>> {
         Box::pin(dml::delete(session, table, condition))
     }
 
@@ -79,6 +80,15 @@ impl TableFormat for Delta {
         merge: &'a MergeIntoTable,
     ) -> Pending<'a, Option<RowCounts>> {
         Box::pin(merge::merge(session, table, merge))
+    }
+
+    fn run<'a>(
+        &'a self,
+        session: &'a dyn ConnectorSession,
+        table: &'a TargetTable,
+        operation: &'a TableOperation,
+    ) -> Pending<'a, Option<Relation>> {
+        Box::pin(operations::run(session, table, operation))
     }
 
     fn reads_latest(&self, read: &SourceRead) -> bool {
@@ -121,12 +131,13 @@ async fn create_table(
     is_named: bool,
 ) -> Result<(), SparkError> {
     let replaces = create.mode == SaveMode::Overwrite;
+    let name = |names: [&'static str; 3]| names[usize::from(replaces) + usize::from(create.must_exist)];
     if replaces {
         request.options.set("overwriteSchema", "true");
     }
     if let Some(query) = &create.query {
         request.table.operation =
-            Some(if replaces { "CREATE OR REPLACE TABLE AS SELECT" } else { "CREATE TABLE AS SELECT" });
+            Some(name(["CREATE TABLE AS SELECT", "CREATE OR REPLACE TABLE AS SELECT", "REPLACE TABLE AS SELECT"]));
         return Delta.write(session, &session.resolve(query).await?, &request).await;
     }
 
@@ -147,7 +158,7 @@ async fn create_table(
             "Table schema is not provided. Please provide the schema (column definition) of the table.",
         ));
     };
-    request.table.operation = Some(if replaces { "CREATE OR REPLACE TABLE" } else { "CREATE TABLE" });
+    request.table.operation = Some(name(["CREATE TABLE", "CREATE OR REPLACE TABLE", "REPLACE TABLE"]));
     request.table.declared = Some(schema.clone());
     let no_rows = RelationNode::LocalRelation(LocalRelation { data: None, schema: Some(schema.clone()) }).into();
     Delta.write(session, &session.resolve(&no_rows).await?, &request).await

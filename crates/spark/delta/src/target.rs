@@ -31,18 +31,34 @@ pub(super) struct Target {
     pub(super) files: Arc<NewFiles>,
 }
 
+static UNCOMMITTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+
+/// The files of all running transactions of this process. Their names are unique among all tables.
+pub(super) fn uncommitted() -> BTreeSet<String> {
+    UNCOMMITTED.lock().clone()
+}
+
 /// The data files of a transaction that has not committed yet.
 pub(super) struct NewFiles {
     root: Location,
     /// Relative to the root. None once the transaction has ended.
     names: Mutex<Option<Vec<String>>>,
+    /// Its part of [`uncommitted`], which also has the files that are still being written.
+    begun: Mutex<Vec<String>>,
     /// A commit was sent to an object store and is not known to have failed.
     is_in_doubt: AtomicBool,
 }
 
+impl Drop for NewFiles {
+    fn drop(&mut self) {
+        let mut all = UNCOMMITTED.lock();
+        self.begun.get_mut().iter().for_each(|name| _ = all.remove(name));
+    }
+}
+
 impl NewFiles {
     pub(super) fn new(root: Location) -> Self {
-        Self { root, names: Mutex::new(Some(Vec::new())), is_in_doubt: AtomicBool::new(false) }
+        Self { root, names: Mutex::new(Some(Vec::new())), begun: Mutex::default(), is_in_doubt: AtomicBool::new(false) }
     }
 
     /// The number of files that a task writes concurrently.
@@ -52,6 +68,8 @@ impl NewFiles {
 
     /// Writes a file below the table's directory.
     pub(super) async fn write(self: &Arc<Self>, name: String, content: Vec<u8>) -> Result<(), SparkError> {
+        self.begun.lock().push(name.clone());
+        UNCOMMITTED.lock().insert(name.clone());
         let files = Arc::clone(self);
         match self.root.join(&name) {
             Location::Local(path) => {

@@ -13,7 +13,7 @@ use andiron_connectors::connector::ConnectorSession;
 use andiron_store::durable::{self, StagedFile};
 use andiron_values::datetime::now_ms;
 use andiron_values::limits::DELTA_COMMIT_BACKOFF_MS_MAX;
-use andiron_values::{Exception, SparkError};
+use andiron_values::{Exception, Options, SparkError};
 use deltalake::kernel::{Add, Remove};
 use serde_json::{Value, json};
 
@@ -22,7 +22,7 @@ use super::conflicts::{ConflictChecker, WinningCommit, concurrent_write};
 use super::log::{self, Log, LogIdentity, Table};
 use super::plan::WritePlan;
 use super::properties::{
-    IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION, Properties,
+    IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION, IsolationLevel, Properties,
 };
 use super::reads::{self, Predicate, Read, ReadFiles};
 use super::target::NewFiles;
@@ -35,6 +35,15 @@ pub(super) struct FileChanges {
     pub(super) added: Vec<Add>,
     /// Files of the change data feed.
     pub(super) change_data: Vec<Add>,
+}
+
+impl FileChanges {
+    /// Marks the files as holding the same rows before and after, so that streams and the change feed skip them.
+    pub(super) fn with_same_rows(mut self) -> Self {
+        self.removed.iter_mut().for_each(|file| file.data_change = false);
+        self.added.iter_mut().for_each(|file| file.data_change = false);
+        self
+    }
 }
 
 /// A log entry that is ready to be committed.
@@ -111,6 +120,11 @@ impl<'a> Transaction<'a> {
         }))
     }
 
+    /// Begins without a transaction identifier.
+    pub(super) async fn begin_plain(session: &'a dyn ConnectorSession, table: &Table) -> Result<Self, SparkError> {
+        Self::begin(session, table, None).await?.ok_or_else(|| SparkError::internal("a transaction was skipped"))
+    }
+
     /// The data files that the transaction has written.
     pub(super) fn files(&self) -> &Arc<NewFiles> {
         &self.files
@@ -136,17 +150,21 @@ impl<'a> Transaction<'a> {
         }
 
         let actions = self.actions(changes)?;
-        let may_skip = !operation.is_definition && options::skips_empty_commits(self.session);
+        let may_skip = !operation.is_always_committed && options::skips_empty_commits(self.session);
         if may_skip && actions.is_empty() && plan.actions().is_empty() {
             return Ok(None);
         }
 
+        let isolation = match operation.is_maintenance() {
+            true => IsolationLevel::SnapshotIsolation,
+            false => Properties::of(&plan.after).isolation_level()?,
+        };
         let mut checker = ConflictChecker {
             session: self.session,
             path: self.table.log.root().plain(),
             start_ms: self.start_ms,
             plan: plan.clone(),
-            isolation: Properties::of(&plan.after).isolation_level()?,
+            isolation,
             reads: self.reads.iter().cloned().chain(reads::scans_of(&self.table)).collect(),
             removed: changes.removed.iter().map(|file| file.path.clone()).collect(),
             app_id: self.txn.as_ref().map(|txn| txn.app_id.as_str()),
@@ -276,6 +294,11 @@ impl<'a> Transaction<'a> {
         info["isolationLevel"] = checker.isolation.name().into();
         info["isBlindAppend"] = checker.is_blind_append().into();
         info["txnId"] = self.id.as_str().into();
+        if let Some(text) =
+            operation.user_metadata.clone().or_else(|| options::user_metadata(self.session, &Options::default()))
+        {
+            info["userMetadata"] = text.into();
+        }
 
         if has_in_commit_timestamps(&plan) {
             let timestamp = now_ms().max(self.previous_timestamp(version).await?.saturating_add(1));

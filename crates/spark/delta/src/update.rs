@@ -6,7 +6,7 @@ use andiron_values::SparkError;
 
 use super::clause::{Action, COPY, Clause, Clauses, assigned_path, extended, number, only_if, projected, set_items};
 use super::dml::{DmlTransaction, Rewritten};
-use super::files::write_files;
+use super::files::write_changed;
 use super::properties::Properties;
 use super::reads::ReadFiles;
 use super::replace;
@@ -23,7 +23,7 @@ pub(super) async fn update(
     condition: Option<&Expr>,
 ) -> Result<Option<RowCounts>, SparkError> {
     let (table, plan) = super::dml::open(session, target_table).await?;
-    let columns = replace::no_rows(session, &table, &target_table.alias).await?;
+    let columns = replace::no_rows(session, &table, target_table).await?;
     let mut paths = Vec::with_capacity(assignments.len());
     for (target, value) in assignments {
         paths.push((assigned_path(session, &columns, target).await?, value.clone()));
@@ -36,13 +36,8 @@ pub(super) async fn update(
 
     let Some(mut dml) = DmlTransaction::begin(session, target_table, table, plan).await? else { return Ok(None) };
     Properties::of(&dml.plan.after).check_removable()?;
-    if dml.has_feed() {
-        return Err(SparkError::unsupported("UPDATE of a table with delta.enableChangeDataFeed"));
-    }
-
     dml.record_read(condition, ReadFiles::Removed);
-    let alias = Some(target_table.alias.as_str());
-    let removed = replace::files_with(session, &dml.table, alias, &chosen).await?;
+    let removed = replace::files_with(session, &dml.table, Some(target_table), &chosen).await?;
     let mut rewritten = Rewritten { removed, ..Rewritten::default() };
 
     if !rewritten.removed.is_empty() {
@@ -52,14 +47,13 @@ pub(super) async fn update(
         let old = columns.columns.iter().map(|column| Expr::attribute([&target_table.alias, &column.name]));
         let all = [Expr::attribute([CLAUSE])].into_iter().chain(values).chain(old).collect();
         let make = |rows| projected(extended(rows, [numbered]), all);
-        let rows = replace::transform_rows(session, &dml.table, alias, &rewritten.removed, make).await?;
+        let rows = replace::transform_rows(session, &dml.table, Some(target_table), &rewritten.removed, make).await?;
 
         let clauses = Clauses::new(&dml.plan, vec![clause])?;
-        rewritten.written = write_files(rows, Some(clauses), dml.unchecked_target()?).await?;
-        rewritten.counts = rewritten.written.counts;
+        rewritten.written =
+            write_changed(rows, Some(clauses), dml.unchecked_target()?, dml.plan.after.has_feed()).await?;
     }
 
-    let counts = rewritten.counts;
-    dml.commit("UPDATE", condition, rewritten).await?;
-    Ok(Some(counts))
+    let metrics = vec![("numUpdatedRows", rewritten.written.counts.updated)];
+    dml.commit("UPDATE", condition, rewritten, metrics).await.map(Some)
 }

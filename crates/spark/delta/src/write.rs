@@ -7,12 +7,13 @@ use andiron_connectors::connector::{ConnectorSession, WriteInput};
 use andiron_plan::spec::{Expr, SaveMode, StructType};
 use andiron_values::SparkError;
 use andiron_values::datetime::Zone;
-use deltalake::kernel::{Add, LogicalFileView};
+use deltalake::kernel::LogicalFileView;
 use serde_json::json;
 
 use super::commit::{Operation, TableState};
 use super::conflicts::PROTOCOL_CHANGED;
-use super::files::{Written, write_files};
+use super::dml::write_deletions;
+use super::files::{Written, write_changed, write_files};
 use super::log::{Log, Table};
 use super::partition_values::partition_key;
 use super::plan::WritePlan;
@@ -21,7 +22,7 @@ use super::reads::{Predicate, ReadFiles};
 use super::rules::Rules;
 use super::target::Target;
 use super::transaction::{FileChanges, Transaction};
-use super::{DeltaOutcome, DeltaWrite, features, replace};
+use super::{DeltaOutcome, DeltaWrite, replace};
 
 /// A write that has passed its checks and whose rows can now be computed.
 pub struct Prepared<'a> {
@@ -92,10 +93,11 @@ fn removals(files: &[LogicalFileView]) -> FileChanges {
 impl Prepared<'_> {
     /// Writes the rows and commits them.
     pub async fn run(mut self, rows: WriteInput) -> Result<DeltaOutcome, SparkError> {
-        let written = write_files(rows, None, Arc::clone(&self.target)).await?;
+        let written = write_changed(rows, None, Arc::clone(&self.target), self.has_change_data()).await?;
         let operation = self.operation(&written);
         let mut changes = self.replaced_rows(&written).await?;
         changes.added.extend(written.adds);
+        changes.change_data.extend(written.change_data);
 
         match self.transaction.commit(&self.plan, &operation, &changes).await {
             Ok(Some(version)) => {
@@ -136,11 +138,9 @@ impl Prepared<'_> {
         replace::all_files(&self.table)
     }
 
-    /// Rewrites rows that are already in the table.
-    async fn copy(&self, rows: WriteInput) -> Result<Vec<Add>, SparkError> {
-        let rules = Rules::none(&self.target.schema);
-        let target = self.plan.target(self.transaction.files(), rules, &self.write.options)?;
-        Ok(write_files(rows, None, Arc::new(target)).await?.adds)
+    /// Whether the change data feed needs its own files, because only some rows of a file may be replaced.
+    fn has_change_data(&self) -> bool {
+        self.write.replaced.is_some() && self.plan.before.is_some() && self.plan.after.has_feed()
     }
 
     /// Removes the rows for which a condition is true.
@@ -152,14 +152,16 @@ impl Prepared<'_> {
             return Ok(FileChanges::default());
         }
 
-        let added =
-            self.copy(replace::remaining_rows(self.session, &self.table, None, &files, condition).await?).await?;
-        if !added.is_empty() && features::is_on(&self.plan.after.configuration(), "delta.enableChangeDataFeed") {
-            return Err(SparkError::unsupported(
-                "replaceWhere on a part of a file of a table with delta.enableChangeDataFeed",
-            ));
+        let (session, table) = (self.session, &self.table);
+        let target = self.plan.unchecked_target(self.transaction.files(), &self.write.options)?;
+        let mut changes = removals(&files);
+        if self.has_change_data() {
+            let rows = replace::matching_rows(session, table, None, &files, condition).await?;
+            changes.change_data = write_deletions(session, rows, &target).await?;
         }
-        Ok(FileChanges { added, ..removals(&files) })
+        let rest = replace::remaining_rows(session, table, None, &files, condition).await?;
+        changes.added = write_files(rest, target).await?.adds;
+        Ok(changes)
     }
 
     /// Removes the table's files in partitions that were written.
@@ -210,7 +212,7 @@ impl Prepared<'_> {
             name,
             parameters,
             metrics,
-            is_definition: write.table.operation.is_some() || write.table.replaces,
+            is_always_committed: write.table.operation.is_some() || write.table.replaces,
             must_create: matches!(write.mode, SaveMode::ErrorIfExists | SaveMode::Ignore),
             user_metadata: write.user_metadata.clone(),
         }

@@ -8,7 +8,7 @@ use andiron_connectors::connector::{Capability, Replaced, RowCounts, SinkWrite, 
 use andiron_execution::resolved::refuse_streaming;
 use andiron_plan::spec::{
     Command, DropKind, Expr, Literal, MergeIntoTable, Relation, RelationNode, SaveMode, Statement, Write, WriteTarget,
-    WriteV2, WriteV2Mode,
+    WriteV2, WriteV2Mode, delta_path,
 };
 use andiron_resolver::ResolverSession;
 use andiron_resolver::show::ExplainMode;
@@ -170,8 +170,7 @@ async fn save_v2(session: &ResolverSession, write: &WriteV2) -> Result<CommandOu
 }
 
 async fn merge_into(session: &ResolverSession, merge: &MergeIntoTable) -> Result<CommandOutcome, SparkError> {
-    let (format, target) =
-        table_command::dml_target(session, &merge.target, merge.target_alias.as_deref(), "MERGE").await?;
+    let (format, target) = table_command::dml_target(session, &merge.target, "MERGE").await?;
     let counts = format.merge(session, &target, merge).await?;
     let schema = "num_affected_rows long, num_updated_rows long, num_deleted_rows long, num_inserted_rows long";
     counted(
@@ -194,6 +193,19 @@ pub(crate) fn boxed_statement<'a>(
     statement: &'a Statement,
 ) -> futures::future::BoxFuture<'a, Result<CommandOutcome, SparkError>> {
     Box::pin(run_statement(session, statement))
+}
+
+/// Runs a statement for its rows. After CONVERT TO DELTA, `DeltaTable` takes the table's name from them.
+pub(crate) async fn rows_of(session: &ResolverSession, statement: &Statement) -> Result<Relation, SparkError> {
+    let name = match (boxed_statement(session, statement).await?, statement) {
+        (CommandOutcome::Rows(rows), _) => return Ok(*rows),
+        (_, Statement::OnTable { table, .. }) => {
+            table_command::as_path(session, table).map_or_else(|| table.clone(), |(_, path)| delta_path(&path))
+        }
+        _ => return Ok(RelationNode::OneRow.into()),
+    };
+    let parts: Vec<String> = name.iter().map(|part| format!("`{}`", part.replace('`', "``"))).collect();
+    catalog_command::rows("value string", [vec![catalog_command::text(parts.join("."))]])
 }
 
 fn done<T>(_: T) -> CommandOutcome {
@@ -241,17 +253,18 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
             catalog_command::rows("plan string", [vec![catalog_command::text(text)]]).map(rows)
         }
         Statement::Truncate { table } => table_command::truncate(session, table).await.map(done),
-        Statement::Delete { table, alias, condition } => {
-            let (format, target) = table_command::dml_target(session, table, alias.as_deref(), "DELETE").await?;
-            format.delete(session, &target, condition.as_ref()).await?;
-            Ok(CommandOutcome::Done)
+        Statement::Delete { target, condition } => {
+            let (format, target) = table_command::dml_target(session, target, "DELETE").await?;
+            let counts = format.delete(session, &target, condition.as_ref()).await?;
+            counted("num_affected_rows long", counts.map(|counts| vec![counts.deleted]))
         }
-        Statement::Update { table, alias, assignments, condition } => {
-            let (format, target) = table_command::dml_target(session, table, alias.as_deref(), "UPDATE").await?;
+        Statement::Update { target, assignments, condition } => {
+            let (format, target) = table_command::dml_target(session, target, "UPDATE").await?;
             let counts = format.update(session, &target, assignments, condition.as_ref()).await?;
             counted("num_affected_rows long", counts.map(|counts| vec![counts.updated]))
         }
         Statement::Merge(merge) => merge_into(session, merge).await,
+        Statement::OnTable { table, operation } => table_command::on_table(session, table, operation).await,
         Statement::Drop { kind: DropKind::Database, name, if_exists, cascade } => {
             databases::remove(session, name, *if_exists, *cascade).await.map(done)
         }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use andiron_connectors::connector::ConnectorSession;
 use andiron_execution::resolved::BatchStream;
-use andiron_plan::spec::{Command, Relation, StructType};
+use andiron_plan::spec::{Command, Relation, RelationNode, StructType};
 use andiron_python::WorkerSetup;
 use andiron_resolver::ResolverSession;
 use andiron_resolver::show::{self, ExplainMode};
@@ -111,7 +111,12 @@ impl Session {
 
     /// Runs a relation for a client.
     pub async fn execute(&self, relation: &Relation) -> Result<Execution, SparkError> {
-        let resolved = self.resolve(relation).await?;
+        let resolved = match &relation.node {
+            RelationNode::Change(statement) => {
+                self.resolve(&andiron_delta::track_reads(crate::command::rows_of(self, statement)).await?).await?
+            }
+            _ => self.resolve(relation).await?,
+        };
         let schema = resolved.schema()?;
         let arrow_schema = types::client_schema(&resolved.arrow_schema(), &self.conf().time_zone_name());
         let target = Arc::clone(&arrow_schema);

@@ -5,6 +5,7 @@
 
 mod catalog;
 mod command;
+mod delta;
 mod expression;
 mod literal;
 mod relation;

@@ -8,6 +8,7 @@ mod literal;
 mod node;
 mod relation;
 mod statement;
+mod table_operation;
 
 pub use catalog::CatalogOperation;
 pub use command::*;
@@ -16,6 +17,7 @@ pub use literal::Literal;
 pub(crate) use literal::parse_decimal;
 pub use relation::*;
 pub use statement::*;
+pub use table_operation::*;
 
 pub use crate::types::{DataType, StructField, StructType};
 

@@ -1,5 +1,7 @@
 //! Parses SQL text with sqlparser's Spark dialect and lowers it to the unresolved plan.
 
+mod alter_table;
+mod clauses;
 mod create_table;
 mod dml;
 mod expression;
@@ -15,6 +17,7 @@ mod query_tokens;
 mod rows;
 mod statement;
 mod table_arguments;
+mod table_operations;
 mod time_travel;
 mod tokens;
 
@@ -24,6 +27,7 @@ use crate::{
     spec::{Expr, Statement},
 };
 
+pub(crate) use clauses::GENERATED;
 pub use interval::{day_time_text, delay_ms, interval_of_type};
 pub use names::name_parts;
 
@@ -45,6 +49,9 @@ pub fn expression(text: &str) -> Result<Expr, PlanError> {
 /// Parses the argument of `spark.sql`.
 pub fn statement(text: &str, parameters: &Parameters) -> Result<Statement, PlanError> {
     parse::on_deep_stack(text, |tokens| {
+        if let Some(statement) = table_operations::parse(text, &tokens) {
+            return statement;
+        }
         let tokens = time_travel::as_arguments(query_tokens::with_numbered_markers(tokens));
         if let Some(statement) = statement::without_parser(text, &tokens) {
             return statement;

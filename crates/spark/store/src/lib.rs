@@ -102,6 +102,22 @@ impl Store {
         }
     }
 
+    /// The files at any depth, in no order. Symbolic links to directories are left out.
+    pub async fn all_files(&self) -> Result<Vec<StoredFile>, SparkError> {
+        let root = match self.root.clone() {
+            Location::Local(root) => return blocking(move || local_files(&root)).await,
+            Location::Remote(root) => root,
+        };
+        let objects: Vec<_> = root.client().list(Some(root.key())).try_collect().await.map_err(remote_error)?;
+        let file = |object: &object_store::ObjectMeta| {
+            let parts: Vec<_> =
+                object.location.prefix_match(root.key())?.map(|part| part.as_ref().to_owned()).collect();
+            let modified_ms = object.last_modified.timestamp_millis();
+            (!parts.is_empty()).then(|| StoredFile { key: parts.join("/"), size: object.size, modified_ms })
+        };
+        Ok(objects.iter().filter_map(file).collect())
+    }
+
     /// Creates a file atomically and durably; false if it exists. The files that the content refers to are made durable
     /// first. After an error the file may exist.
     pub async fn put_if_absent(&self, key: &str, content: Vec<u8>, referred: &[String]) -> Result<bool, SparkError> {
@@ -129,17 +145,19 @@ impl Store {
         }
     }
 
-    /// Deletes files like [`Store::discard`], on an object store many with one request.
-    pub async fn discard_many(&self, keys: &[String]) {
+    /// Deletes files like [`Store::discard`], on an object store many with one request. Returns how many are gone.
+    pub async fn discard_many(&self, keys: &[String]) -> usize {
         let Some(root) = self.root.remote() else {
+            let mut deleted = 0;
             for key in keys {
-                self.discard(key).await;
+                deleted += usize::from(self.discard(key).await);
             }
-            return;
+            return deleted;
         };
 
         let keys: Vec<_> = keys.iter().map(|key| Ok(root.join(key).key().clone())).collect();
-        root.client().delete_stream(Box::pin(futures::stream::iter(keys))).for_each(|_| async {}).await;
+        let results = root.client().delete_stream(Box::pin(futures::stream::iter(keys)));
+        results.filter(|result| std::future::ready(result.is_ok())).count().await
     }
 
     /// Deletes files like [`Store::discard`], for callers that cannot wait. Local files are deleted at once, objects by
@@ -166,6 +184,23 @@ impl Store {
         let existing = blocking(move || Ok(paths.into_iter().filter(|path| path.is_dir()).collect()));
         durable::sync_all(existing.await?).await
     }
+}
+
+#[derive(Debug, Clone)]
+pub struct StoredFile {
+    pub key: String,
+    pub size: u64,
+    pub modified_ms: i64,
+}
+
+fn local_files(root: &Path) -> Result<Vec<StoredFile>, SparkError> {
+    let file = |path: &PathBuf| {
+        let metadata = local::metadata(path).ok().filter(std::fs::Metadata::is_file)?;
+        let modified = metadata.modified().ok()?.duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+        let key = path.strip_prefix(root).ok()?.to_str()?.to_owned();
+        Some(StoredFile { key, size: metadata.len(), modified_ms: modified.as_millis().try_into().ok()? })
+    };
+    Ok(local::all_files(root).map_err(|error| io_error("list", root, &error))?.iter().filter_map(file).collect())
 }
 
 /// [`Store::try_exists`] for a location, which may be a file. A local one is checked on the caller's thread.

@@ -199,7 +199,27 @@ impl SparkError {
 
     /// Java's class names, the most specific one first.
     pub fn java_classes(&self) -> &'static [&'static str] {
-        self.exception.java_classes()
+        macro_rules! conflict {
+            ($name:literal) => {
+                &[
+                    concat!("io.delta.exceptions.", $name, "Exception"),
+                    "io.delta.exceptions.DeltaConcurrentModificationException",
+                    "org.apache.spark.SparkException",
+                    "java.lang.Exception",
+                ]
+            };
+        }
+
+        match self.class().filter(|_| self.exception == Exception::Spark) {
+            Some("DELTA_CONCURRENT_APPEND") => conflict!("ConcurrentAppend"),
+            Some("DELTA_CONCURRENT_DELETE_DELETE") => conflict!("ConcurrentDeleteDelete"),
+            Some("DELTA_CONCURRENT_DELETE_READ") => conflict!("ConcurrentDeleteRead"),
+            Some("DELTA_CONCURRENT_TRANSACTION") => conflict!("ConcurrentTransaction"),
+            Some("DELTA_CONCURRENT_WRITE") => conflict!("ConcurrentWrite"),
+            Some("DELTA_METADATA_CHANGED") => conflict!("MetadataChanged"),
+            Some("DELTA_PROTOCOL_CHANGED") => conflict!("ProtocolChanged"),
+            _ => self.exception.java_classes(),
+        }
     }
 
     /// Wraps the error so that it passes through DataFusion and [`SparkError::from`] recovers it.

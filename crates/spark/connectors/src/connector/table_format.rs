@@ -2,7 +2,7 @@
 //! properties in a transaction log, has versions, and supports DELETE, UPDATE and MERGE.
 
 use andiron_execution::Resolved;
-use andiron_plan::spec::{CreateTable, Expr, MergeIntoTable, StructType};
+use andiron_plan::spec::{CreateTable, Expr, MergeIntoTable, Relation, StructType, TableOperation};
 use andiron_store::Location;
 use andiron_values::SparkError;
 use andiron_values::conf::Conf;
@@ -12,16 +12,20 @@ use serde::{Deserialize, Serialize};
 use super::{Pending, SinkWrite, SourceRead};
 use crate::connector::ConnectorSession;
 
-/// The table of a DELETE, UPDATE or MERGE.
-#[derive(Debug, Clone)]
+/// The table of a statement.
+#[derive(Debug, Clone, Default)]
 pub struct TargetTable {
     /// The table's directory.
     pub path: String,
     /// The name or alias by which expressions refer to it.
     pub alias: String,
+    /// The DataFrames of the table, whose columns expressions may use.
+    pub plan_ids: Vec<i64>,
+    /// Its full name, if it was found in the catalog.
+    pub name: Option<String>,
 }
 
-/// How many rows an UPDATE or a MERGE has changed.
+/// How many rows a statement has changed.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub struct RowCounts {
     pub updated: u64,
@@ -68,13 +72,13 @@ pub trait TableFormat: Send + Sync {
         names: &[String],
     ) -> Result<Resolved, SparkError>;
 
-    /// DELETE; of all rows if there is no condition.
+    /// DELETE; of all rows if there is no condition. Returns none like [`TableFormat::update`].
     fn delete<'a>(
         &'a self,
         session: &'a dyn ConnectorSession,
         table: &'a TargetTable,
         condition: Option<&'a Expr>,
-    ) -> Pending<'a, ()>;
+    ) -> Pending<'a, Option<RowCounts>>;
 
     /// UPDATE. Returns none if the statement was skipped because its transaction version is committed already.
     fn update<'a>(
@@ -92,6 +96,14 @@ pub trait TableFormat: Send + Sync {
         table: &'a TargetTable,
         merge: &'a MergeIntoTable,
     ) -> Pending<'a, Option<RowCounts>>;
+
+    /// Inspects, maintains or alters a table. Returns the statement's rows, if it has any.
+    fn run<'a>(
+        &'a self,
+        session: &'a dyn ConnectorSession,
+        table: &'a TargetTable,
+        operation: &'a TableOperation,
+    ) -> Pending<'a, Option<Relation>>;
 
     /// Whether a read is of the latest version, not of an older one or of the change feed.
     fn reads_latest(&self, read: &SourceRead) -> bool;

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use andiron_connectors::connector::{ConnectorSession, count_rows};
+use andiron_connectors::connector::{ConnectorSession, TargetTable, count_rows};
 use andiron_connectors::formats::files::partitions::unescaped;
 use andiron_execution::Resolved;
 use andiron_plan::spec::{Aggregate, Expr, GroupKind, Join, JoinCriteria, JoinKind, Literal, Relation, RelationNode};
@@ -61,7 +61,7 @@ pub(super) struct Touched {
 pub(super) struct Queries<'a> {
     pub(super) session: &'a dyn ConnectorSession,
     pub(super) table: &'a Table,
-    pub(super) alias: &'a str,
+    pub(super) target: &'a TargetTable,
     pub(super) source: &'a Resolved,
     pub(super) condition: Expr,
     /// The value of `current_timestamp()` in all queries.
@@ -71,7 +71,7 @@ pub(super) struct Queries<'a> {
 impl Queries<'_> {
     async fn target(&self, files: Option<&[LogicalFileView]>, with_file: bool) -> Result<Resolved, SparkError> {
         let only = files.map(|files| files.iter().map(selected).collect());
-        let rows = replace::rows(self.session, self.table, Some(self.alias), Scan { only, with_file }).await?;
+        let rows = replace::rows(self.session, self.table, Some(self.target), Scan { only, with_file }).await?;
         Ok(qualified(rows, TARGET))
     }
 
@@ -98,11 +98,9 @@ impl Queries<'_> {
 
         let mut repeated_matches = 0;
         if pairs > 1 {
-            let sides = [self.target(Some(&matched), false).await?, self.source()];
-            let rows = self
-                .session
-                .resolved_over_all(sides, |sides| projected(self.join(sides, JoinKind::LeftSemi), vec![number(1)]));
-            let rows = count_rows(self.session, &rows.await?.at_time(self.now_ms)?).await?;
+            let rows =
+                self.session.resolved_over(self.matched(&matched).await?, |rows| projected(rows, vec![number(1)]));
+            let rows = count_rows(self.session, &rows.await?).await?;
             repeated_matches = u64::try_from(pairs - rows).unwrap_or(0);
         }
         let deletes_all = clauses.first().is_some_and(|first| {
@@ -114,6 +112,12 @@ impl Queries<'_> {
 
         let files = if has(When::NotMatchedBySource) { replace::all_files(self.table)? } else { changed };
         Ok(Touched { files, repeated_matches })
+    }
+
+    /// The rows of these files that have a match, each once.
+    pub(super) async fn matched(&self, files: &[LogicalFileView]) -> Result<Resolved, SparkError> {
+        let sides = [self.target(Some(files), false).await?, self.source()];
+        self.session.resolved_over_all(sides, |sides| self.join(sides, JoinKind::LeftSemi)).await?.at_time(self.now_ms)
     }
 
     /// The files with a matched row, those in which `changes` is not null for one, and the number of matching pairs.

@@ -3,6 +3,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use andiron_connectors::connector::ConnectorSession;
 use andiron_execution::Resolved;
@@ -26,6 +27,7 @@ use futures::{StreamExt, TryStreamExt};
 /// The computed source.
 pub(super) struct StoredSource {
     pub(super) rows: Resolved,
+    pub(super) count: u64,
     _memory: MemoryReservation,
 }
 
@@ -46,7 +48,13 @@ pub(super) async fn store(session: &dyn ConnectorSession, source: &Resolved) -> 
     };
 
     let renamed = Arc::clone(&schema);
-    let mut rows = session.run(source).await?.map(move |batch| types::to_client(&batch?, &renamed)).boxed();
+    let count = Arc::new(AtomicU64::new(0));
+    let counted = Arc::clone(&count);
+    let rows = session
+        .run(source)
+        .await?
+        .inspect_ok(move |batch| _ = counted.fetch_add(batch.num_rows() as u64, Ordering::Relaxed));
+    let mut rows = rows.map(move |batch| types::to_client(&batch?, &renamed)).boxed();
     let (mut batches, mut counter) = (Vec::new(), RecordBatchMemoryCounter::new());
     while let Some(batch) = rows.try_next().await? {
         let bytes = counter.count_batch(&batch);
@@ -55,12 +63,20 @@ pub(super) async fn store(session: &dyn ConnectorSession, source: &Resolved) -> 
             let all = futures::stream::iter(batches.into_iter().map(Ok)).chain(rows).boxed();
             memory.free();
             let table = spilled(session, schema, all).await?;
-            return Ok(StoredSource { rows: with_columns_of(session, table, source)?, _memory: memory });
+            return Ok(StoredSource {
+                rows: with_columns_of(session, table, source)?,
+                count: count.load(Ordering::Relaxed),
+                _memory: memory,
+            });
         }
     }
 
     let table = Arc::new(MemTable::try_new(schema, vec![batches])?);
-    Ok(StoredSource { rows: with_columns_of(session, table, source)?, _memory: memory })
+    Ok(StoredSource {
+        rows: with_columns_of(session, table, source)?,
+        count: count.load(Ordering::Relaxed),
+        _memory: memory,
+    })
 }
 
 /// The source's schema with unique column names.

@@ -103,6 +103,8 @@ pub(crate) async fn run(session: &ResolverSession, operation: &Op) -> Rows {
             flag(session.resolve(&read(table)).await.is_ok())
         }
         Op::TableExists { table, database } => flag(exists(session, &qualified(database, table)).await?),
+        Op::IsDeltaTable { path } => flag(table_command::delta().schema(path, session.conf()).await?.is_some()),
+        Op::Report(statement) => crate::command::rows_of(session, statement).await,
         Op::ListColumns { table, database } => columns(session, &qualified(database, table)).await,
         Op::TableProperties { table } => {
             let properties = described(session, table).await?.into_iter().flat_map(|entry| entry.properties);
@@ -123,6 +125,7 @@ pub(crate) async fn run(session: &ResolverSession, operation: &Op) -> Rows {
             let provider = source.clone().unwrap_or_else(|| session.conf().default_format());
             let has_log = session.connectors().table_format(&provider).is_some();
             let create = CreateTable {
+                must_exist: false,
                 name: table.clone(),
                 schema: schema.as_ref().map(|schema| if has_log { schema.clone() } else { nullable_columns(schema) }),
                 provider: Some(provider),

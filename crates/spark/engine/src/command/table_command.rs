@@ -7,8 +7,8 @@ use andiron_connectors::connector::{
 };
 use andiron_execution::resolved::{Resolved, refuse_streaming};
 use andiron_plan::spec::{
-    CastMode, CreateTable, DataType, Expr, Literal, NameParts, Relation, RelationNode, SaveMode, StructField,
-    StructType, Write,
+    CastMode, ChangedTable, CreateTable, DataType, Expr, Literal, NameParts, Relation, RelationNode, SaveMode,
+    StructField, StructType, TableOperation, Write,
 };
 use andiron_plan::types::{schema_from_json, simple_string, to_json};
 use andiron_resolver::{ResolverSession, bindings};
@@ -62,16 +62,64 @@ pub(crate) async fn target(
 /// The table of a DELETE, UPDATE or MERGE, with its format. Tables of plain files are refused.
 pub(crate) async fn dml_target(
     session: &ResolverSession,
-    name: &NameParts,
-    alias: Option<&str>,
+    ChangedTable { name, alias, plan_ids }: &ChangedTable,
     operation: &str,
 ) -> Result<(&'static dyn TableFormat, TargetTable), SparkError> {
     let entry = target(session, name, operation).await?;
     let Some(format) = entry.format(session) else {
         return Err(SparkError::unsupported(format!("changing rows of a {} table", entry.provider)));
     };
-    let alias = alias.or(name.last().map(String::as_str)).unwrap_or_default().to_owned();
-    Ok((format, TargetTable { path: entry.location, alias }))
+    let alias = alias.as_ref().or(name.last()).cloned().unwrap_or_default();
+    Ok((format, TargetTable { path: entry.location, alias, plan_ids: plan_ids.clone(), name: None }))
+}
+
+/// The table format of CONVERT TO DELTA and `isDeltaTable`.
+pub(crate) fn delta() -> &'static dyn TableFormat {
+    &andiron_delta::Delta
+}
+
+/// Runs a statement that only tables with a transaction log have.
+pub(crate) async fn on_table(
+    session: &ResolverSession,
+    name: &NameParts,
+    operation: &TableOperation,
+) -> Result<CommandOutcome, SparkError> {
+    let entry = target(session, name, operation.name()).await?;
+    let is_named = as_path(session, name).is_none();
+    let full_name = is_named.then(|| tables::parts(session, name)).transpose()?;
+    let full_name = full_name.map(|(database, table)| format!("{}.{database}.{table}", tables::CATALOG));
+    let table = TargetTable { path: entry.location.clone(), name: full_name, ..TargetTable::default() };
+    if let Some(format) = entry.format(session) {
+        return Ok(format.run(session, &table, operation).await?.map_or(CommandOutcome::Done, super::rows));
+    }
+
+    let (provider, shown) = (&entry.provider, name.join("."));
+    match operation {
+        TableOperation::Convert { partition_columns } if provider.eq_ignore_ascii_case("parquet") => {
+            let mut partition_columns = partition_columns.clone();
+            if partition_columns.fields.is_empty() && is_named {
+                partition_columns = columns(session, &entry).await?;
+                partition_columns.fields.drain(..partition_columns.fields.len() - entry.partition_by.len());
+            }
+            delta().run(session, &table, &TableOperation::Convert { partition_columns }).await?;
+            if is_named {
+                let converted = TableEntry::new(andiron_delta::NAME.to_owned(), entry.location, entry.external);
+                tables::remember(session, name, converted).await?;
+            }
+            Ok(CommandOutcome::Done)
+        }
+        TableOperation::Convert { .. } => {
+            let message = format!("CONVERT TO DELTA only supports parquet tables, but {shown} is a {provider} table.");
+            Err(SparkError::analysis("DELTA_CONVERT_NON_PARQUET_TABLE", "0AKDC", message))
+        }
+        TableOperation::Alter(_) | TableOperation::Detail => {
+            Err(SparkError::unsupported(format!("{} of a {provider} table", operation.name())))
+        }
+        _ => {
+            let message = format!("{} is only supported for Delta tables, and {shown} is none.", operation.name());
+            Err(SparkError::analysis("DELTA_ONLY_OPERATION", "0AKDD", message))
+        }
+    }
 }
 
 pub(crate) fn read(name: &NameParts) -> Relation {
@@ -105,6 +153,9 @@ pub(crate) async fn create_table(
     let existing = if path.is_some() { None } else { tables::find(session, &create.name).await? };
     if path.is_none() && existing.is_none() {
         tables::check_database(session, &create.name).await?;
+    }
+    if create.must_exist {
+        columns(session, &get(session, &create.name).await?).await?;
     }
     match (&existing, create.mode) {
         (Some(_), SaveMode::Ignore) => return Ok(CommandOutcome::Done),
@@ -486,8 +537,8 @@ pub(crate) async fn truncate(session: &ResolverSession, name: &NameParts) -> Res
         return Err(views::not_a_table(name, "TRUNCATE TABLE"));
     };
     if entry.format(session).is_some() || entry.external {
-        let (format, table) = dml_target(session, name, None, "TRUNCATE TABLE").await?;
-        return format.delete(session, &table, None).await;
+        let (format, table) = dml_target(session, &name.clone().into(), "TRUNCATE TABLE").await?;
+        return format.delete(session, &table, None).await.map(drop);
     }
     catalog::clear_directory(&entry.folder(session)?).await
 }

@@ -2,6 +2,7 @@
 
 mod concurrent;
 mod history;
+mod maintenance;
 mod merge;
 mod object_store;
 mod rules;

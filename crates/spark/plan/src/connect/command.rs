@@ -49,6 +49,7 @@ impl Lower<'_> {
                 Some(proto::ml_command::Command::CleanCache(_)) => Ok(Command::MlCleanCache),
                 _ => other("MlCommand"),
             },
+            CommandType::Extension(any) if super::delta::is_command(any) => super::delta::command(any),
             CommandType::Extension(any) => {
                 Ok(Command::Extension(Extension { type_url: any.type_url.clone(), value: any.value.clone().into() }))
             }
@@ -128,8 +129,7 @@ impl Lower<'_> {
             with_schema_evolution,
         } = message;
         Ok(Command::MergeIntoTable(Box::new(MergeIntoTable {
-            target: sql::name_parts(target_table_name)?,
-            target_alias: None,
+            target: sql::name_parts(target_table_name)?.into(),
             source: self.relation(required(source_table_plan.as_ref(), "a merge's source")?)?,
             condition: self.expression(required(merge_condition.as_ref(), "a merge's condition")?)?,
             matched: self.merge_actions(match_actions)?,

@@ -96,6 +96,7 @@ impl Lower<'_> {
             RelType::SampleBy(m) => self.sample_by(m)?,
             RelType::CommonInlineUserDefinedTableFunction(m) => self.python_table_function(m)?,
             RelType::Catalog(m) => RelationNode::Catalog(catalog(m)?),
+            RelType::Extension(any) if super::delta::is_relation(any) => self.delta_relation(any)?,
             RelType::Extension(any) => {
                 RelationNode::Extension(Extension { type_url: any.type_url.clone(), value: any.value.clone().into() })
             }

@@ -95,6 +95,12 @@ pub enum CatalogOperation {
     },
     /// An operation that is equivalent to a SQL statement.
     Statement(Box<super::Statement>),
+    /// A statement that changes nothing, and whose rows are the result.
+    Report(Box<super::Statement>),
+    /// Whether a Delta table is at a path.
+    IsDeltaTable {
+        path: String,
+    },
     Other {
         name: &'static str,
     },

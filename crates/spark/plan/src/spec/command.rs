@@ -238,8 +238,7 @@ pub enum StreamingQueryManagerCommand {
 /// MERGE INTO, from SQL or the DataFrame API.
 #[derive(Debug, Clone, PartialEq)]
 pub struct MergeIntoTable {
-    pub target: NameParts,
-    pub target_alias: Option<String>,
+    pub target: super::ChangedTable,
     pub source: Relation,
     pub condition: Expr,
     pub matched: Vec<MergeAction>,

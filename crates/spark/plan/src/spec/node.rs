@@ -112,6 +112,7 @@ impl RelationNode {
             Self::ReplaceNa { .. } => "NAReplace",
             Self::Statistic { kind, .. } => kind.name(),
             Self::Catalog(_) => "Catalog",
+            Self::Change(_) => "that changes a table, within a query",
             Self::Extension(_) => "Extension",
             Self::Other { name } => name,
         }

@@ -314,6 +314,8 @@ pub enum RelationNode {
         kind: Statistic,
     },
     Catalog(CatalogOperation),
+    /// A statement that changes a table and returns rows. It runs only as the root of an executed plan.
+    Change(Box<super::Statement>),
     /// A relation of an extension, such as Delta.
     Extension(Extension),
     /// An unsupported relation of Spark Connect.

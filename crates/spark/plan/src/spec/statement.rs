@@ -1,6 +1,6 @@
 //! SQL statements that are not queries.
 
-use super::{Expr, MergeIntoTable, NameParts, Options, Relation, SaveMode, StructType};
+use super::{Expr, MergeIntoTable, NameParts, Options, Relation, SaveMode, StructType, TableOperation};
 
 /// A parsed SQL statement.
 #[derive(Debug, Clone, PartialEq)]
@@ -44,19 +44,22 @@ pub enum Statement {
         overwrite: bool,
     },
     Delete {
-        table: NameParts,
-        alias: Option<String>,
+        target: ChangedTable,
         condition: Option<Expr>,
     },
     Update {
-        table: NameParts,
-        alias: Option<String>,
+        target: ChangedTable,
         assignments: Vec<(Expr, Expr)>,
         condition: Option<Expr>,
     },
     Merge(Box<MergeIntoTable>),
     Truncate {
         table: NameParts,
+    },
+    /// A statement that only tables with a transaction log have.
+    OnTable {
+        table: NameParts,
+        operation: TableOperation,
     },
     ShowTables {
         database: Option<NameParts>,
@@ -108,6 +111,26 @@ pub enum Statement {
     },
 }
 
+/// The table of a DELETE, UPDATE or MERGE.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ChangedTable {
+    pub name: NameParts,
+    pub alias: Option<String>,
+    /// The DataFrames of the table, whose columns the statement may use.
+    pub plan_ids: Vec<i64>,
+}
+
+impl From<NameParts> for ChangedTable {
+    fn from(name: NameParts) -> Self {
+        Self { name, ..Self::default() }
+    }
+}
+
+/// The name ``delta.`path` ``, which is told from a table of a database by its slash.
+pub fn delta_path(path: &str) -> NameParts {
+    vec!["delta".to_owned(), if path.contains('/') { path.to_owned() } else { format!("./{path}") }]
+}
+
 /// The visibility of a view.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ViewScope {
@@ -144,4 +167,6 @@ pub struct CreateTable {
     pub query: Option<Box<Relation>>,
     /// IF NOT EXISTS is `Ignore`, OR REPLACE is `Overwrite`.
     pub mode: SaveMode,
+    /// REPLACE TABLE without CREATE OR.
+    pub must_exist: bool,
 }

@@ -9,7 +9,7 @@ use sqlparser::{
 use super::{Lower, expression::object_name};
 use crate::{
     PlanError,
-    spec::{Expr, MergeAction, MergeActionKind, MergeIntoTable, NameParts, Statement},
+    spec::{ChangedTable, Expr, MergeAction, MergeActionKind, MergeIntoTable, Statement},
 };
 
 /// A column name that replaces the star of `UPDATE SET *` and `INSERT *`, which sqlparser does not support.
@@ -71,12 +71,12 @@ pub(super) fn without_schema_evolution(mut tokens: Vec<TokenWithSpan>) -> (Vec<T
     (tokens, true)
 }
 
-/// Returns the name and the alias of the target table.
-fn table(factor: &TableFactor) -> Result<(NameParts, Option<String>), PlanError> {
+fn table(factor: &TableFactor) -> Result<ChangedTable, PlanError> {
     match factor {
-        TableFactor::Table { name, alias, args: None, version: None, .. } => {
-            Ok((object_name(name)?, alias.as_ref().map(|alias| alias.name.value.clone())))
-        }
+        TableFactor::Table { name, alias, args: None, version: None, .. } => Ok(ChangedTable {
+            alias: alias.as_ref().map(|alias| alias.name.value.clone()),
+            ..object_name(name)?.into()
+        }),
         _ => Err(PlanError::unsupported("changing anything but a table")),
     }
 }
@@ -125,9 +125,9 @@ impl Lower<'_> {
             return Err(PlanError::unsupported("DELETE with USING, ORDER BY or LIMIT"));
         }
 
-        let (table, alias) = table(relation)?;
+        let target = table(relation)?;
         let condition = delete.selection.as_ref().map(|condition| self.expr(condition)).transpose()?;
-        Ok(Statement::Delete { table, alias, condition })
+        Ok(Statement::Delete { target, condition })
     }
 
     pub(super) fn update(&mut self, update: &ast::Update) -> Result<Statement, PlanError> {
@@ -138,9 +138,9 @@ impl Lower<'_> {
             return Err(PlanError::unsupported("UPDATE with LIMIT"));
         }
 
-        let (table, alias) = table(&update.table.relation)?;
+        let target = table(&update.table.relation)?;
         let condition = update.selection.as_ref().map(|condition| self.expr(condition)).transpose()?;
-        Ok(Statement::Update { table, alias, assignments: self.assignments(&update.assignments)?, condition })
+        Ok(Statement::Update { target, assignments: self.assignments(&update.assignments)?, condition })
     }
 
     fn assignments(&mut self, assignments: &[ast::Assignment]) -> Result<Vec<(Expr, Expr)>, PlanError> {
@@ -154,12 +154,11 @@ impl Lower<'_> {
     }
 
     pub(super) fn merge(&mut self, merge: &ast::Merge, text: &str) -> Result<Statement, PlanError> {
-        let (target, target_alias) = table(&merge.table)?;
+        let target = table(&merge.table)?;
         let source = self.factor(&merge.source)?;
         let condition = self.expr(&merge.on)?;
         let mut lowered = MergeIntoTable {
             target,
-            target_alias,
             source,
             condition,
             matched: Vec::new(),

@@ -59,19 +59,12 @@ pub(super) fn without_parser(text: &str, tokens: &[TokenWithSpan]) -> Option<Res
             if words.peek_is("SELECT") || words.peek_is("QUERY") || words.peek_is("WITH") {
                 return None;
             }
-            if let Some(what) = ["HISTORY", "DETAIL"].iter().find(|what| words.peek_is(what))
-                && tokens.get(2).is_some_and(|token| **token != Token::Period)
-            {
-                return Some(Ok(Statement::Other { name: format!("DESCRIBE {what}") }));
-            }
             words.skip(&["TABLE"]);
             let extended = words.skip(&["EXTENDED", "FORMATTED"]);
             let table = words.name()?;
             words.done().then_some(Ok(Statement::DescribeTable { table, extended }))
         }
-        verb @ ("OPTIMIZE" | "VACUUM" | "RESTORE" | "REORG" | "CONVERT" | "GENERATE") => {
-            Some(Ok(Statement::Other { name: verb.to_owned() }))
-        }
+        "REORG" => Some(Ok(Statement::Other { name: "REORG".to_owned() })),
         "DROP" => words.drop(),
         "TRUNCATE" => {
             words.skip(&["TABLE"]);

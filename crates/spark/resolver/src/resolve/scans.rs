@@ -392,6 +392,9 @@ fn propagate_struct_nulls(column: &ArrayRef) -> Result<ArrayRef, SparkError> {
 }
 
 fn field_metadata(field: &Field) -> andiron_plan::types::Metadata {
-    let pairs = field.metadata().iter().filter(|(key, _)| !key.starts_with("PARQUET:") && !key.starts_with("ARROW:"));
+    let pairs = field
+        .metadata()
+        .iter()
+        .filter(|(key, _)| !["PARQUET:", "ARROW:", "delta."].iter().any(|own| key.starts_with(own)));
     pairs.map(|(key, value)| (key.clone(), serde_json::Value::String(value.clone()))).collect()
 }

@@ -48,6 +48,7 @@ pub(super) async fn resolve(session: &ResolverSession, request: &mut StreamWrite
 
     if table_command::find(session, name).await?.is_none() {
         let create = CreateTable {
+            must_exist: false,
             name: name.clone(),
             mode: SaveMode::Ignore,
             provider: Some(format(session, request.start).await?),

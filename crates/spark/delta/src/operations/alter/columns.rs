@@ -1,0 +1,212 @@
+//! The actions of ALTER TABLE on columns and nested fields.
+
+use std::sync::Arc;
+
+use andiron_plan::spec::{ColumnChange, ColumnPosition, DataType, NameParts, NewColumn, StructField, StructType};
+use andiron_plan::sql;
+use andiron_plan::types::{catalog_string, to_json};
+use andiron_values::{SparkError, types};
+use datafusion::datasource::empty::EmptyTable;
+use serde_json::{Value, json};
+
+use super::{Altered, Described};
+use crate::clause::projected;
+use crate::mapping;
+use crate::properties::STATS_COLUMNS;
+use crate::rules::{self, CONSTRAINTS};
+use crate::schema::{self, same_name};
+
+/// The fields of the struct at a path. It names the parts of arrays and maps `element`, `key` and `value`.
+fn fields_at<'a>(columns: &'a mut StructType, path: &[String]) -> Option<&'a mut Vec<StructField>> {
+    let Some((name, mut rest)) = path.split_first() else { return Some(&mut columns.fields) };
+    let mut data_type = &mut columns.fields.iter_mut().find(|field| same_name(&field.name, name))?.data_type;
+    loop {
+        data_type = match (data_type, rest.first().map(|part| part.to_ascii_lowercase()).as_deref()) {
+            (DataType::Struct(fields), _) => return fields_at(fields, rest),
+            (DataType::Array { element, .. }, Some("element")) => element,
+            (DataType::Map { key, .. }, Some("key")) => key,
+            (DataType::Map { value, .. }, Some("value")) => value,
+            _ => return None,
+        };
+        rest = &rest[1..];
+    }
+}
+
+/// The fields among which a field is, and its index.
+fn find<'a>(columns: &'a mut StructType, name: &[String]) -> Result<(&'a mut Vec<StructField>, usize), SparkError> {
+    let missing = not_found(columns, name);
+    let found = name.split_last().and_then(|(last, parent)| {
+        let fields = fields_at(columns, parent)?;
+        let index = fields.iter().position(|field| same_name(&field.name, last))?;
+        Some((fields, index))
+    });
+    found.ok_or(missing)
+}
+
+fn not_found(columns: &StructType, name: &[String]) -> SparkError {
+    let names: Vec<_> = columns.fields.iter().map(|field| field.name.clone()).collect();
+    SparkError::unresolved_column(&name.join("."), &names)
+}
+
+fn index_at(fields: &[StructField], position: &ColumnPosition) -> Result<usize, SparkError> {
+    let ColumnPosition::After(name) = position else { return Ok(0) };
+    let index = fields.iter().position(|field| same_name(&field.name, name));
+    index.map(|index| index + 1).ok_or_else(|| {
+        let names: Vec<_> = fields.iter().map(|field| format!("`{}`", field.name)).collect();
+        SparkError::analysis(
+            "FIELD_NOT_FOUND",
+            "42704",
+            format!("No such struct field `{name}` in {}.", names.join(", ")),
+        )
+    })
+}
+
+fn check_free(fields: &[StructField], name: &str) -> Result<(), SparkError> {
+    match fields.iter().any(|field| same_name(&field.name, name)) {
+        true => {
+            Err(SparkError::analysis("FIELDS_ALREADY_EXISTS", "42710", format!("The column `{name}` already exists.")))
+        }
+        false => Ok(()),
+    }
+}
+
+/// A column as the table's history shows it.
+fn described(parent: &[String], field: &StructField) -> Value {
+    let name = [parent, std::slice::from_ref(&field.name)].concat().join(".");
+    let data_type: Value = serde_json::from_str(&to_json(&field.data_type)).unwrap_or_default();
+    json!({"name": name, "type": data_type.get("type").unwrap_or(&data_type), "nullable": field.nullable, "metadata": field.metadata})
+}
+
+impl Altered<'_> {
+    pub(super) fn add_columns(&mut self, columns: &[NewColumn]) -> Result<Described, SparkError> {
+        for NewColumn { parent, field, position } in columns {
+            if rules::forbids_null(field) {
+                let message =
+                    "Operation not allowed: `NOT NULL in ALTER TABLE ADD COLUMNS` is not supported for Delta tables";
+                return Err(SparkError::analysis("DELTA_OPERATION_NOT_ALLOWED", "0AKDC", message));
+            }
+            if rules::is_computed(field) {
+                return Err(SparkError::unsupported("ADD COLUMNS with DEFAULT or GENERATED"));
+            }
+            let missing = not_found(&self.schema, parent);
+            let fields = fields_at(&mut self.schema, parent).ok_or(missing)?;
+            check_free(fields, &field.name)?;
+            let index = position.as_ref().map_or(Ok(fields.len()), |position| index_at(fields, position))?;
+            fields.splice(index..index, schema::stored(&StructType::new([field.clone()])).fields);
+        }
+        schema::check_names(&self.schema)?;
+        let columns: Vec<_> = columns.iter().map(|new| json!({"column": described(&new.parent, &new.field)})).collect();
+        Ok(("ADD COLUMNS", vec![("columns", json!(columns).to_string())]))
+    }
+
+    /// None if there is nothing to drop.
+    pub(super) async fn drop_columns(
+        &mut self,
+        names: &[NameParts],
+        if_exists: bool,
+    ) -> Result<Option<Described>, SparkError> {
+        let mut dropped = Vec::new();
+        for name in names {
+            let (fields, index) = match find(&mut self.schema, name) {
+                Err(_) if if_exists => continue,
+                found => found?,
+            };
+            let (field, is_last) = (fields.remove(index), fields.is_empty());
+            self.check_mapped("DROP")?;
+            if is_last {
+                return Err(SparkError::analysis(
+                    "DELTA_CANNOT_DROP_ALL_COLUMNS",
+                    "0AKDC",
+                    format!("Cannot drop {}, the only field of its struct or table.", name.join(".")),
+                ));
+            }
+            if name.len() == 1 && self.partition_by.contains(&field.name) {
+                let message = format!("Dropping partition columns ({}) is not allowed.", field.name);
+                return Err(SparkError::analysis("DELTA_UNSUPPORTED_DROP_PARTITION_COLUMN", "0AKDC", message));
+            }
+            dropped.push(name.join("."));
+        }
+        schema::partition_columns(&self.schema, &self.partition_by)?;
+        self.check_expressions(&dropped.join(", ")).await?;
+        Ok((!dropped.is_empty()).then(|| ("DROP COLUMNS", vec![("columns", json!(dropped).to_string())])))
+    }
+
+    pub(super) async fn rename_column(&mut self, name: &[String], to: &str) -> Result<Described, SparkError> {
+        let (fields, index) = find(&mut self.schema, name)?;
+        check_free(fields, to)?;
+        let old = std::mem::replace(&mut fields[index].name, to.to_owned());
+        self.check_mapped("RENAME")?;
+        self.check_expressions(&name.join(".")).await?;
+
+        let parent = &name[..name.len() - 1];
+        if let Some(column) = self.partition_by.iter_mut().find(|column| parent.is_empty() && **column == old) {
+            to.clone_into(column);
+        }
+        let path = |last: &str| [parent, &[last.to_owned()]].concat().join(".");
+        Ok(("RENAME COLUMN", vec![("oldColumnPath", path(&old)), ("newColumnPath", path(to))]))
+    }
+
+    pub(super) fn change_column(&mut self, name: &[String], change: &ColumnChange) -> Result<Described, SparkError> {
+        let (fields, index) = find(&mut self.schema, name)?;
+        let (mut field, shown) = (fields[index].clone(), name.join("."));
+        let old_type = catalog_string(&schema::declared(&field).unwrap_or_else(|| field.data_type.clone()));
+        if let Some(new_type) = change.data_type.as_ref().map(catalog_string).filter(|new| *new != old_type) {
+            let message = format!(
+                "ALTER TABLE CHANGE COLUMN is not supported for changing column {shown} from {old_type} to {new_type}"
+            );
+            return Err(SparkError::analysis("DELTA_UNSUPPORTED_ALTER_TABLE_CHANGE_COL_OP", "0AKDC", message));
+        }
+        if field.nullable && change.nullable == Some(false) {
+            return Err(SparkError::plain(
+                andiron_values::Exception::Analysis,
+                format!("Cannot change nullable column to non-nullable: {shown}."),
+            ));
+        }
+
+        field.nullable = change.nullable.unwrap_or(field.nullable);
+        field.metadata.extend(change.comment.clone().map(|comment| ("comment".to_owned(), comment.into())));
+        let parameters = vec![("column", described(&name[..name.len() - 1], &field).to_string())];
+        let to = change.position.as_ref().map_or(Ok(index), |position| index_at(fields, position))?;
+        fields.remove(index);
+        fields.insert(to - usize::from(to > index), field);
+        Ok(("CHANGE COLUMN", parameters))
+    }
+
+    /// Without column mapping, the files know a column by its name.
+    fn check_mapped(&self, verb: &str) -> Result<(), SparkError> {
+        if mapping::is_mapped(&self.configuration)? {
+            return Ok(());
+        }
+        let message = format!(
+            "{verb} COLUMN is not supported for your Delta table. It needs column mapping: ALTER TABLE .. SET TBLPROPERTIES \
+             ('delta.columnMapping.mode' = 'name')"
+        );
+        Err(SparkError::analysis(&format!("DELTA_UNSUPPORTED_{verb}_COLUMN"), "0AKDC", message))
+    }
+
+    /// Fails if a constraint or a generated column needs a column that the schema no longer has.
+    async fn check_expressions(&self, changed: &str) -> Result<(), SparkError> {
+        if self.configuration.contains_key(STATS_COLUMNS) {
+            return Err(SparkError::unsupported(format!(
+                "dropping or renaming a column of a table with {STATS_COLUMNS}"
+            )));
+        }
+        let constraints = self.configuration.iter().filter(|(key, _)| key.starts_with(CONSTRAINTS));
+        let constraints = constraints.filter_map(|(key, text)| Some(("CONSTRAINT", key, text.as_str()?)));
+        let generated = self
+            .schema
+            .fields
+            .iter()
+            .filter_map(|field| Some(("GENERATED_COLUMNS", &field.name, rules::generated(field)?)));
+
+        let rows = self.session.table(Arc::new(EmptyTable::new(types::arrow_schema(&self.schema)?)), &[])?;
+        for (kind, name, text) in constraints.chain(generated).collect::<Vec<_>>() {
+            let value = sql::expression(text)?;
+            if self.session.resolved_over(rows.clone(), |rows| projected(rows, vec![value])).await.is_err() {
+                let message = format!("Cannot alter column {changed} because it is referenced by {name} -> {text}");
+                return Err(SparkError::analysis(&format!("DELTA_{kind}_DEPENDENT_COLUMN_CHANGE"), "42K09", message));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,142 @@
+//! RESTORE: a new version with the files and the metadata of an earlier one.
+
+use std::collections::HashSet;
+
+use andiron_connectors::connector::{ConnectorSession, TargetTable};
+use andiron_plan::spec::RestorePoint;
+use andiron_store::{Location, catalog};
+use andiron_values::SparkError;
+use deltalake::kernel::LogicalFileView;
+use serde_json::{Map, Value};
+
+use crate::commit::{Operation, TableState};
+use crate::history::{History, parse_timestamp_ms};
+use crate::log::Table;
+use crate::properties::{IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION};
+use crate::reads::{Predicate, ReadFiles};
+use crate::transaction::{FileChanges, Transaction};
+use crate::{dml, mapping, replace};
+
+const IGNORE_MISSING: &str = "spark.sql.files.ignoreMissingFiles";
+
+/// The columns of the result, each with its name in the table's history.
+const METRICS: [(&str, &str); 6] = [
+    ("table_size_after_restore", "tableSizeAfterRestore"),
+    ("num_of_files_after_restore", "numOfFilesAfterRestore"),
+    ("num_removed_files", "numRemovedFiles"),
+    ("num_restored_files", "numRestoredFiles"),
+    ("removed_files_size", "removedFilesSize"),
+    ("restored_files_size", "restoredFilesSize"),
+];
+
+pub(super) async fn restore(
+    session: &dyn ConnectorSession,
+    target: &TargetTable,
+    point: &RestorePoint,
+) -> Result<(String, Vec<Value>), SparkError> {
+    let (table, mut plan) = dml::open(session, target).await?;
+    let mut transaction = Transaction::begin_plain(session, &table).await?;
+    transaction.record_read(Predicate::All, ReadFiles::Selected);
+    let (version, parameter) = version_of(session, &table, point).await?;
+    let columns = METRICS.map(|(name, _)| format!("{name} long")).join(", ");
+    if table.version() == Some(version) {
+        return Ok((columns, Vec::new()));
+    }
+    let earlier = table.at_version(version).await?;
+
+    // These describe the log, whose later commits stay.
+    let (mut state, current) = (TableState::of(&earlier)?, plan.after.configuration());
+    let mut configuration = state.configuration();
+    for key in [IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_VERSION, IN_COMMIT_TIMESTAMPS_TIMESTAMP, mapping::MAX_ID] {
+        configuration.remove(key);
+        configuration.extend(current.get(key).map(|value| (key.to_owned(), value.clone())));
+    }
+    let mut schema = state.schema()?;
+    mapping::change_mode(&mut schema, &current, &configuration)?;
+    state.metadata["configuration"] = configuration.into();
+    (plan.partition_by, plan.after.metadata, plan.schema) = (state.partition_by(), state.metadata, schema);
+
+    let (files, current_files) = (replace::all_files(&earlier)?, replace::all_files(&table)?);
+    let (restored, removed) = (without(&files, &current_files), without(&current_files, &files));
+    if !session.conf().bool(IGNORE_MISSING, false) {
+        check_present(session, &table, &restored, version).await?;
+    }
+
+    let [kept, gone, back] = [&files, &removed, &restored].map(|files| (files.len() as u64, dml::bytes(files)));
+    let metrics = METRICS.into_iter().zip([kept.1, kept.0, gone.0, back.0, gone.1, back.1]);
+    let logged = metrics.clone().map(|((_, name), value)| (name, value));
+    #[allow(deprecated, reason = "deltalake has no other way to the whole action")]
+    let added = restored.iter().map(LogicalFileView::add_action).collect();
+    let removed = removed.iter().map(|file| file.remove_action(true)).collect();
+    let operation = Operation::new("RESTORE", [parameter], logged);
+    transaction.commit(&plan, &operation, &FileChanges { removed, added, change_data: Vec::new() }).await?;
+
+    let row: Map<_, _> = metrics.map(|((name, _), value)| (name.to_owned(), value.into())).collect();
+    Ok((columns, vec![row.into()]))
+}
+
+/// The version to restore, and the parameter by which the history names it.
+async fn version_of(
+    session: &dyn ConnectorSession,
+    table: &Table,
+    point: &RestorePoint,
+) -> Result<(u64, (&'static str, String)), SparkError> {
+    let history = History::read(session, table, true).await?;
+    let refused = |kind: &str, what: String, error: SparkError| {
+        let message = format!("Cannot restore table to {what}. {}", error.message());
+        SparkError::analysis(&format!("DELTA_CANNOT_RESTORE_{kind}"), "22003", message)
+    };
+    Ok(match point {
+        RestorePoint::Version(version) => {
+            let found = history.check_version(*version);
+            (
+                found.map_err(|error| refused("TABLE_VERSION", format!("version {version}"), error))?,
+                ("version", version.to_string()),
+            )
+        }
+        RestorePoint::Timestamp(text) => {
+            let time_ms = parse_timestamp_ms(session, text)?;
+            let is_late = history.commits.last().is_some_and(|last| last.timestamp_ms < time_ms);
+            let kind = if is_late { "TIMESTAMP_GREATER" } else { "TIMESTAMP_EARLIER" };
+            let found =
+                history.version_at(time_ms).map_err(|error| refused(kind, format!("timestamp ({text})"), error));
+            (found?, ("timestamp", history.java_text(time_ms)))
+        }
+    })
+}
+
+/// The files that are not among the others. A file with another deletion vector is another file.
+fn without(files: &[LogicalFileView], others: &[LogicalFileView]) -> Vec<LogicalFileView> {
+    let key = |file: &LogicalFileView| {
+        (
+            file.path().into_owned(),
+            file.deletion_vector_descriptor().map(|vector| (vector.path_or_inline_dv, vector.offset)),
+        )
+    };
+    let others: HashSet<_> = others.iter().map(key).collect();
+    files.iter().filter(|file| !others.contains(&key(file))).cloned().collect()
+}
+
+async fn check_present(
+    session: &dyn ConnectorSession,
+    table: &Table,
+    files: &[LogicalFileView],
+    version: u64,
+) -> Result<(), SparkError> {
+    for file in files {
+        for path in [Some(file.path().into_owned()), replace::vector_url(table, file)?].into_iter().flatten() {
+            let location = if path.contains(":/") {
+                Location::parse(&path, session.conf())?
+            } else {
+                table.log.root().join(&path)
+            };
+            if !catalog::is_file(&location).await? {
+                return Err(SparkError::illegal_argument(format!(
+                    "Not all files from version {version} are available in file system, for example {path}. Restore a \
+                     later version, or set {IGNORE_MISSING} to true."
+                )));
+            }
+        }
+    }
+    Ok(())
+}

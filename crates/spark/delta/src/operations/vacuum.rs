@@ -1,0 +1,164 @@
+//! VACUUM: deletes the files that no version within the retention period needs.
+
+use std::collections::HashSet;
+use std::path::Path;
+
+use andiron_connectors::connector::{ConnectorSession, TargetTable};
+use andiron_connectors::formats::files::partitions::escaped;
+use andiron_store::{Store, StoredFile, local};
+use andiron_values::SparkError;
+use andiron_values::datetime::now_ms;
+use futures::TryStreamExt;
+use serde_json::{Value, json};
+
+use crate::commit::Operation;
+use crate::log::Table;
+use crate::mapping::physical_name;
+use crate::plan::WritePlan;
+use crate::properties::Properties;
+use crate::transaction::{FileChanges, Transaction};
+use crate::{dml, failed, replace, schema, target};
+
+const RETENTION_CHECK: &str = "spark.databricks.delta.retentionDurationCheck.enabled";
+const LOGGING: &str = "spark.databricks.delta.vacuum.logging.enabled";
+const HOUR_MS: i64 = 3_600_000;
+
+pub(super) async fn vacuum(
+    session: &dyn ConnectorSession,
+    target: &TargetTable,
+    retain_hours: Option<f64>,
+    is_dry_run: bool,
+) -> Result<(String, Vec<Value>), SparkError> {
+    let start_ms = now_ms();
+    let (table, plan) = dml::open(session, target).await?;
+    let (is_checked, default_ms) =
+        (session.conf().bool(RETENTION_CHECK, true), Properties::of(&plan.after).file_retention_ms()?);
+    let specified_ms =
+        retain_hours.map(|hours| retention_ms(hours, if is_checked { default_ms } else { 0 })).transpose()?;
+    let cutoff_ms = start_ms.saturating_sub(specified_ms.unwrap_or(default_ms));
+
+    // In this order, a listed file of a writer in this process is either uncommitted or in the version that is read.
+    let store = Store::new(table.log.root());
+    let mut files = store.all_files().await?;
+    let uncommitted = target::uncommitted();
+    let (table, plan) = dml::open(session, target).await?;
+    let needed = Needed::read(&table, cutoff_ms).await?;
+
+    files.retain(|file| !is_hidden(&file.key, &plan));
+    let directories =
+        files.iter().flat_map(|file| Path::new(&file.key).ancestors().skip(1)).collect::<HashSet<_>>().len();
+    files
+        .retain(|file| file.modified_ms < cutoff_ms && !uncommitted.contains(&file.key) && !needed.contains(&file.key));
+    let paths = |paths: Vec<_>| ("path string".to_owned(), paths.iter().map(|path| json!({ "path": path })).collect());
+    if is_dry_run {
+        return Ok(paths(files.iter().map(|file| store.root().join(&file.key).to_string()).collect()));
+    }
+
+    let parameters =
+        [("retentionCheckEnabled", is_checked.to_string()), ("defaultRetentionMillis", default_ms.to_string())];
+    let parameters = parameters.into_iter().chain(specified_ms.map(|ms| ("specifiedRetentionMillis", ms.to_string())));
+    let metrics =
+        [("numFilesToDelete", files.len() as u64), ("sizeOfDataToDelete", files.iter().map(|file| file.size).sum())];
+    record(session, target, Operation::new("VACUUM START", parameters, metrics)).await?;
+
+    let deleted = delete(&store, &files).await;
+    let metrics = [("numDeletedFiles", deleted), ("numVacuumedDirectories", directories.max(1) as u64)];
+    record(session, target, Operation::new("VACUUM END", [("status", "COMPLETED".to_owned())], metrics)).await?;
+    Ok(paths(vec![store.root().to_string()]))
+}
+
+/// The period of RETAIN, which Delta rounds to hours.
+fn retention_ms(hours: f64, safe_ms: i64) -> Result<i64, SparkError> {
+    let period_ms = ((hours + 0.5).floor() as i64).saturating_mul(HOUR_MS);
+    let problem = if period_ms < 0 || hours.is_nan() {
+        "Retention for Vacuum can't be less than 0.".to_owned()
+    } else if period_ms < safe_ms {
+        let safe_hours = safe_ms.unsigned_abs().div_ceil(HOUR_MS.unsigned_abs());
+        format!(
+            "Are you sure you would like to vacuum files with such a low retention period? It can delete files that \
+             running writers and readers need. Retain at least {safe_hours} hours, or set {RETENTION_CHECK} = false."
+        )
+    } else {
+        return Ok(period_ms);
+    };
+    Err(SparkError::illegal_argument(format!("requirement failed: {problem}")))
+}
+
+/// Whether a file is or lies in one whose name begins with `_` or `.`, apart from those that hold data.
+fn is_hidden(key: &str, plan: &WritePlan) -> bool {
+    let is_partition = |name: &str| {
+        let mut columns = plan.partition_by.iter().filter_map(|column| schema::field(&plan.schema, column));
+        name.split_once('=').is_some_and(|(name, _)| columns.any(|column| escaped(physical_name(column)) == name))
+    };
+    key.split('/').any(|name| name.starts_with(['_', '.']) && name != "_change_data" && !is_partition(name))
+}
+
+/// The files of the current version, and those that were removed since the cutoff.
+#[derive(Default)]
+struct Needed {
+    /// Relative to the table's directory.
+    keys: HashSet<String>,
+    /// The last parts of absolute paths, which may spell the table's directory in any way.
+    names: HashSet<String>,
+    /// deltalake does not tell the deletion vectors of removed files, so all are kept while one such file is.
+    has_removed: bool,
+}
+
+fn file_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}
+
+impl Needed {
+    async fn read(table: &Table, cutoff_ms: i64) -> Result<Self, SparkError> {
+        let mut needed = Self::default();
+        for file in replace::all_files(table)? {
+            needed.insert(&file.path());
+            replace::vector_url(table, &file)?.iter().for_each(|url| needed.insert(url));
+        }
+
+        let log = table.log_store();
+        let mut removed = table.snapshot().map_err(failed)?.all_tombstones(log.as_ref());
+        while let Some(file) = removed.try_next().await.map_err(failed)? {
+            if file.deletion_timestamp().unwrap_or(0) >= cutoff_ms {
+                needed.insert(&file.path());
+                needed.has_removed = true;
+            }
+        }
+        Ok(needed)
+    }
+
+    fn insert(&mut self, path: &str) {
+        if path.contains(":/") || path.split('/').any(|part| ["", ".", ".."].contains(&part)) {
+            self.names.insert(file_name(path).to_owned());
+        } else {
+            self.keys.insert(path.to_owned());
+        }
+    }
+
+    fn contains(&self, key: &str) -> bool {
+        let name = file_name(key);
+        self.keys.contains(key)
+            || self.names.contains(name)
+            || (self.has_removed && name.starts_with("deletion_vector_"))
+    }
+}
+
+/// Deletes files and the directories that they leave empty. Returns how many files are gone.
+async fn delete(store: &Store, files: &[StoredFile]) -> u64 {
+    let keys: Vec<String> = files.iter().map(|file| file.key.clone()).collect();
+    let deleted = store.discard_many(&keys).await;
+    // A running writer may be about to create a file in an empty directory.
+    if let Some(root) = store.root().local().filter(|_| target::uncommitted().is_empty()) {
+        keys.iter().for_each(|key| local::remove_empty_parents(&root.join(key), root));
+    }
+    deleted as u64
+}
+
+/// Adds a commit without files to the table's history.
+async fn record(session: &dyn ConnectorSession, target: &TargetTable, operation: Operation) -> Result<(), SparkError> {
+    if session.conf().bool(LOGGING, true) {
+        let (table, plan) = dml::open(session, target).await?;
+        Transaction::begin_plain(session, &table).await?.commit(&plan, &operation, &FileChanges::default()).await?;
+    }
+    Ok(())
+}
