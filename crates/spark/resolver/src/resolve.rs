@@ -17,6 +17,7 @@ mod named;
 mod names;
 mod observe;
 mod operands;
+mod partitions;
 mod pivot;
 mod project;
 mod python;
@@ -42,7 +43,6 @@ use std::sync::Arc;
 
 use andiron_execution::Resolved;
 use andiron_execution::column_ids::ColumnIds;
-use andiron_execution::physical::layout;
 use andiron_execution::resolved::OutputColumn;
 use andiron_functions::scalar::cast::CastRules;
 use andiron_plan::spec::{self, GroupKind, Relation, RelationNode as Node};
@@ -51,7 +51,7 @@ use andiron_values::limits::PLAN_DEPTH_MAX;
 use andiron_values::{Exception, SparkError};
 use datafusion::common::DFSchema;
 use datafusion::execution::context::SessionState;
-use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder, Partitioning, Repartition};
+use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -418,18 +418,14 @@ impl<'a> Resolver<'a> {
             Node::Drop { columns, column_names, .. } => self.drop_columns(input, columns, column_names),
             Node::ToDf { columns, .. } => project::renamed(input, columns),
             Node::ToSchema { schema, .. } => self.to_schema(input, schema),
-            Node::Repartition { num_partitions, shuffle, .. } => {
-                let partitions = usize::try_from(*num_partitions).unwrap_or(1).max(1);
-                input.plan = if !*shuffle || partitions == 1 {
-                    layout::coalesced(input.plan, partitions)
-                } else {
-                    let partitioning_scheme = Partitioning::RoundRobinBatch(partitions);
-                    LogicalPlan::Repartition(Repartition { input: Arc::new(input.plan), partitioning_scheme })
-                };
-                Ok(input)
+            Node::Repartition { num_partitions, shuffle: false, .. } => {
+                Ok(partitions::coalesced(input, *num_partitions))
             }
-            // Partitioning affects only performance.
-            Node::RepartitionByExpression { .. } | Node::Hint { .. } => Ok(input),
+            Node::Repartition { num_partitions, .. } => self.repartition(input, &[], Some(*num_partitions)),
+            Node::RepartitionByExpression { expressions, num_partitions, .. } => {
+                self.repartition(input, expressions, *num_partitions)
+            }
+            Node::Hint { .. } => Ok(input),
             Node::WithWatermark { event_time, delay_threshold, .. } => {
                 self.with_watermark(input, event_time, delay_threshold)
             }

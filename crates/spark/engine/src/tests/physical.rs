@@ -107,6 +107,20 @@ async fn coalesce_merges_adjacent_partitions_and_a_local_sort_keeps_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn repartition_keeps_the_order_of_each_partition_also_on_disk() {
+    for memory_bytes_max in [None, Some(4 << 20)] {
+        let session = session(memory_bytes_max);
+        view(&session, "t", 3, 120_000, 100);
+        let input = Box::new(query("SELECT n, v FROM t"));
+        let dealt = RelationNode::Repartition { input, num_partitions: 5, shuffle: true }.into();
+        assert!(numbers(&session, &dealt).await.into_iter().eq((0..5).flat_map(|first| (first..120_000).step_by(5))));
+
+        let by_key = numbers(&session, &query("SELECT n, v, k FROM t DISTRIBUTE BY k")).await;
+        assert_eq!(by_key, numbers(&session, &query("SELECT n FROM t ORDER BY pmod(hash(k), 200), n")).await);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn spilling_joins_return_the_same_rows() {
     let (small, large) = (session(Some(8 << 20)), session(Some(1 << 30)));
     for session in [&small, &large] {

@@ -1,4 +1,4 @@
-//! Plan nodes for explicit partition operations that DataFusion lacks: `coalesce`, `repartition(1)` and
+//! Plan nodes for explicit partition operations that DataFusion lacks: `coalesce`, `repartition` and
 //! `sortWithinPartitions`.
 
 use std::cmp::Ordering;
@@ -15,13 +15,14 @@ use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::expr::Sort;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::logical_expr::{Expr, Extension, LogicalPlan, UserDefinedLogicalNode, UserDefinedLogicalNodeCore};
-use datafusion::physical_expr::{LexOrdering, PhysicalExpr, create_physical_sort_exprs};
+use datafusion::physical_expr::{LexOrdering, PhysicalExpr, create_physical_expr, create_physical_sort_exprs};
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 use datafusion::physical_planner::{DefaultPhysicalPlanner, ExtensionPlanner, PhysicalPlanner};
 
 use super::concatenate::ConcatenateExec;
 use super::observe::MetricsPlanner;
 use super::python::PythonMapPlanner;
+use super::shuffle::ShuffleExec;
 use super::sort::sorted;
 use crate::streaming::WatermarkPlanner;
 
@@ -30,6 +31,8 @@ use crate::streaming::WatermarkPlanner;
 enum Change {
     /// Merges adjacent partitions down to at most this count.
     Coalesce(usize),
+    /// Moves each row to the partition that the expression numbers, or else to the next of so many.
+    Shuffle(usize, Option<Expr>),
     /// Sorts each partition independently.
     Sort(Vec<Sort>),
 }
@@ -52,6 +55,11 @@ pub fn coalesced(input: LogicalPlan, partitions: usize) -> LogicalPlan {
     LogicalPlan::Extension(Extension { node: Arc::new(Layout { input, change: Change::Coalesce(partitions.max(1)) }) })
 }
 
+/// Makes so many partitions. `target` is a column with the number of each row's partition.
+pub fn shuffled(input: LogicalPlan, partitions: usize, target: Option<Expr>) -> LogicalPlan {
+    LogicalPlan::Extension(Extension { node: Arc::new(Layout { input, change: Change::Shuffle(partitions, target) }) })
+}
+
 /// Sorts each partition independently.
 pub fn sorted_within_partitions(input: LogicalPlan, order: Vec<Sort>) -> LogicalPlan {
     LogicalPlan::Extension(Extension { node: Arc::new(Layout { input, change: Change::Sort(order) }) })
@@ -66,6 +74,7 @@ impl UserDefinedLogicalNodeCore for Layout {
     fn name(&self) -> &str {
         match self.change {
             Change::Coalesce(_) => "Coalesce",
+            Change::Shuffle(..) => "Repartition",
             Change::Sort(_) => "SortWithinPartitions",
         }
     }
@@ -81,18 +90,20 @@ impl UserDefinedLogicalNodeCore for Layout {
     fn expressions(&self) -> Vec<Expr> {
         match &self.change {
             Change::Coalesce(_) => Vec::new(),
+            Change::Shuffle(_, target) => target.iter().cloned().collect(),
             Change::Sort(order) => order.iter().map(|sort| sort.expr.clone()).collect(),
         }
     }
 
     fn prevent_predicate_push_down_columns(&self) -> HashSet<String> {
-        // Filters can be pushed down: neither operation depends on the row count.
+        // Filters can be pushed down: no operation depends on the row count.
         HashSet::new()
     }
 
     fn fmt_for_explain(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.change {
             Change::Coalesce(partitions) => write!(f, "Coalesce: {partitions}"),
+            Change::Shuffle(partitions, _) => write!(f, "Repartition: {partitions}"),
             Change::Sort(order) => {
                 let order: Vec<String> = order.iter().map(ToString::to_string).collect();
                 write!(f, "SortWithinPartitions: {}", order.join(", "))
@@ -103,6 +114,7 @@ impl UserDefinedLogicalNodeCore for Layout {
     fn with_exprs_and_inputs(&self, exprs: Vec<Expr>, mut inputs: Vec<LogicalPlan>) -> DataFusionResult<Self> {
         let change = match &self.change {
             Change::Coalesce(partitions) => Change::Coalesce(*partitions),
+            Change::Shuffle(partitions, _) => Change::Shuffle(*partitions, exprs.into_iter().next()),
             Change::Sort(order) => {
                 let sorts = order.iter().zip(exprs);
                 Change::Sort(sorts.map(|(sort, expr)| Sort::new(expr, sort.asc, sort.nulls_first)).collect())
@@ -160,6 +172,11 @@ impl ExtensionPlanner for LayoutPlanner {
         let input = Arc::clone(input);
         Ok(Some(match &layout.change {
             Change::Coalesce(partitions) => Arc::new(ConcatenateExec::new(input, *partitions)),
+            Change::Shuffle(partitions, target) => {
+                let (schema, properties) = (layout.input.schema(), session.execution_props());
+                let target = target.as_ref().map(|target| create_physical_expr(target, schema, properties, context));
+                Arc::new(ShuffleExec::new(input, *partitions, target.transpose()?))
+            }
             Change::Sort(order) => {
                 let schema = layout.input.schema();
                 let order = create_physical_sort_exprs(order, schema, session.execution_props(), context)?;

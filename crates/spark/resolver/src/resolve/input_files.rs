@@ -1,5 +1,7 @@
-//! `input_file_name` and the file block functions. The scan produces their value, which reaches the call as a hidden
+//! `input_file_name`, the file block functions and the column `_metadata`. The scan produces their value, which reaches the call as a hidden
 //! column.
+
+use std::collections::BTreeSet;
 
 use andiron_connectors::connector::{Connectors, FileProperty};
 use andiron_execution::Resolved;
@@ -25,6 +27,35 @@ fn calls(expr: &spec::Expr, function: &str) -> bool {
         || parts(expr).into_iter().any(|part| calls(part, function))
 }
 
+const METADATA: &str = "_metadata";
+
+/// The fields of `_metadata` that are supported, in SQL.
+const METADATA_FIELDS: [(&str, &str); 5] = [
+    ("file_path", "regexp_replace(input_file_name(), '^file:///', 'file:/')"),
+    ("file_name", "substring_index(input_file_name(), '/', -1)"),
+    ("file_size", "input_file_block_length()"),
+    ("file_block_start", "input_file_block_start()"),
+    ("file_block_length", "input_file_block_length()"),
+];
+
+/// A struct of the fields of `_metadata` that the expressions use; none if they use none.
+fn used_metadata(expressions: &[&spec::Expr]) -> Result<Option<spec::Expr>, SparkError> {
+    let (mut pending, mut fields) = (expressions.to_vec(), BTreeSet::new());
+    while let Some(expr) = pending.pop() {
+        pending.extend(parts(expr));
+        if let spec::Expr::Attribute { name, .. } = expr
+            && name.first().is_some_and(|first| first == METADATA)
+        {
+            let field = METADATA_FIELDS.iter().find(|(field, _)| name.get(1).is_some_and(|name| name == field));
+            let (name, value) =
+                field.ok_or_else(|| SparkError::unsupported(format!("the column {}", name.join("."))))?;
+            fields.insert(format!("'{name}', {value}"));
+        }
+    }
+    let text = (!fields.is_empty()).then(|| format!("named_struct({})", Vec::from_iter(fields).join(", ")));
+    Ok(text.map(|text| andiron_plan::sql::expression(&text)).transpose()?)
+}
+
 fn column_name(property: FileProperty) -> String {
     format!("{HIDDEN}{}", property.function())
 }
@@ -36,8 +67,10 @@ impl Resolver<'_> {
         mut input: Resolved,
         expressions: &[&spec::Expr],
     ) -> Result<Resolved, SparkError> {
+        let has_own = input.columns.iter().any(|column| self.same_name(&column.name, METADATA));
+        let (metadata, columns) = (if has_own { None } else { used_metadata(expressions)? }, input.columns.len());
         for property in FileProperty::ALL {
-            if !expressions.iter().any(|expr| calls(expr, property.function())) {
+            if !expressions.iter().copied().chain(&metadata).any(|expr| calls(expr, property.function())) {
                 continue;
             }
             let (name, connectors) = (self.ids.column(), self.session.connectors());
@@ -53,7 +86,10 @@ impl Resolver<'_> {
             items.push(Item { qualifiers: vec![HIDDEN.to_owned()], ..Item::new(column_name(property), value) });
             input = self.projection(plan, items)?;
         }
-        Ok(input)
+        match metadata.filter(|_| input.columns.len() > columns) {
+            Some(metadata) => Ok(self.with_hidden_column(input, METADATA, &metadata)?.0),
+            None => Ok(input),
+        }
     }
 }
 
