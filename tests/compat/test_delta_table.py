@@ -32,6 +32,7 @@ def check(binary, tmp_path):
 def test_a_stream_upserts_in_foreach_batch(check):
     check("""
         def upsert(batch, _):
+            assert spark.range(2).toDF("k").join(batch, "k").count() == 3
             sums = batch.groupBy("k").agg(F.count("*").alias("n"))
             merge = table.alias("t").merge(sums.alias("s"), "t.k = s.k")
             merge.whenMatchedUpdate(set={"n": F.col("t.n") + F.col("s.n")}).whenNotMatchedInsertAll().execute()

@@ -74,9 +74,14 @@ impl MicroBatchSink for ForeachBatchSink {
             } else {
                 KeptRows::relation(session, batch.rows, FOREACH_BATCH_KEPT_BYTES_MAX, Arc::clone(&self.too_large))?
             };
-            session.catalog().remember(&relation_id, rows)?;
+            // Under `andiron run` the function may also use the batch with the frames and tables of the program's session.
+            let sessions = [Some(&self.start_session), self.copy.is_some().then_some(session)];
             // Removes the relation when the batch ends, even if the query is stopped during the batch.
-            let _guard = RelationGuard { session, relation_id: &relation_id };
+            let _guards =
+                sessions.map(|session| session.map(|session| RelationGuard { session, relation_id: &relation_id }));
+            for session in sessions.into_iter().flatten() {
+                session.catalog().remember(&relation_id, rows.clone())?;
+            }
             self.worker.call(&relation_id, batch.id, self.copy.as_ref().map(|s| s.id())).await?;
             Ok(None)
         })
