@@ -430,6 +430,15 @@ for attempt in (lambda: sc.parallelize([1]).map(str), lambda: sc.textFile("x"), 
     assert [("df.select" in lines[0]), ("spark.read.text(path)" in lines[1]), ("no JVM" in lines[2])] == [True] * 3, lines
 
 
+def test_machine_learning_is_refused_by_name(binary, tmp_path):
+    (tmp_path / "features.py").write_text('''
+from pyspark.ml.feature import VectorAssembler
+from pyspark.sql import SparkSession
+VectorAssembler(inputCols=["id"]).transform(SparkSession.builder.getOrCreate().range(1)).collect()
+''')
+    assert "VectorAssembler of pyspark.ml is not available" in run(binary, tmp_path, "features.py").stderr
+
+
 def test_the_server_forgets_the_frames_that_a_program_has_dropped(binary, tmp_path):
     # More than a session keeps at a time.
     (tmp_path / "loop.py").write_text('''

@@ -14,6 +14,8 @@ from typing import Any
 
 # The environment before the program has run.
 INHERITED = dict(os.environ)
+# The function of `adapt` for each module of PySpark.
+ADAPTERS = {"pyspark": "adapt", "pyspark.ml.wrapper": "refuse_ml"}
 
 
 class Finder(importlib.abc.MetaPathFinder):
@@ -23,14 +25,14 @@ class Finder(importlib.abc.MetaPathFinder):
                   ) -> importlib.machinery.ModuleSpec | None:
         if fullname == "findspark":
             return importlib.util.spec_from_file_location(fullname, os.path.join(os.path.dirname(__file__), "findspark.py"))
-        if fullname not in ("delta", "pyspark"):
+        if fullname not in ("delta", *ADAPTERS):
             return None
         others = (finder for finder in list(sys.meta_path) if finder is not self)
         spec = next(filter(None, (finder.find_spec(fullname, path, target) for finder in others)), None)
         if fullname == "delta":
             return delta_in_place_of(spec)
         if spec is not None and spec.loader is not None:
-            adapt_after(spec.loader)
+            adapt_after(spec.loader, ADAPTERS[fullname])
         return spec
 
 
@@ -54,15 +56,15 @@ def replace_imported_delta() -> None:
             setattr(earlier, name, getattr(ours, name))
 
 
-def adapt_after(loader: Any) -> None:
-    """Has PySpark adapted after this loader has run it. The loader stays itself: tracebacks and resources ask it."""
+def adapt_after(loader: Any, function: str) -> None:
+    """Has a module adapted after this loader has run it. The loader stays itself: tracebacks and resources ask it."""
     execute = loader.exec_module
 
     def exec_module(module: ModuleType) -> None:
         execute(module)
         from andiron_run import adapt
 
-        adapt.adapt(module)
+        getattr(adapt, function)(module)
 
     loader.exec_module = exec_module
 

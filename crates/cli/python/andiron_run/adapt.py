@@ -68,6 +68,16 @@ def adapt(pyspark: ModuleType) -> None:
     analysis.adapt()
 
 
+def refuse_ml(wrapper: ModuleType) -> None:
+    """Each estimator and transformer begins with an object in the JVM."""
+    from andiron_run.errors import refused
+
+    def new_object(name: str, *_: Any) -> None:
+        raise refused(f"{name.rpartition('.')[2]} of pyspark.ml", "use a Python library, with `toPandas()` or a pandas UDF")
+
+    wrapper.JavaWrapper._new_java_obj = staticmethod(new_object)
+
+
 def import_connect() -> None:
     """PySpark 4 takes a main module without a file, as that of `python -c` or of a worker of pytest, for a run of its own doctests."""
     main = vars(sys.modules["__main__"])

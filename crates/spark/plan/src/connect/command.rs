@@ -47,7 +47,7 @@ impl Lower<'_> {
             CommandType::MergeIntoTableCommand(m) => self.merge_into_table_command(m),
             CommandType::MlCommand(ml) => match ml.command {
                 Some(proto::ml_command::Command::CleanCache(_)) => Ok(Command::MlCleanCache),
-                _ => other("MlCommand"),
+                _ => other("of pyspark.ml"),
             },
             CommandType::Extension(any) if super::delta::is_command(any) => super::delta::command(any),
             CommandType::Extension(any) => {

@@ -106,7 +106,7 @@ impl Lower<'_> {
             RelType::RelationChanges(_) => return other("RelationChanges"),
             RelType::NearestByJoin(_) => return other("NearestByJoin"),
             RelType::Zip(_) => return other("Zip"),
-            RelType::MlRelation(_) => return other("MlRelation"),
+            RelType::MlRelation(_) => return other("of pyspark.ml"),
             RelType::Unknown(proto::Unknown {}) => return Err(PlanError::invalid("a relation of an unknown kind")),
         })
     }
