@@ -16,7 +16,7 @@ from delta_statements import DELTA, PROPERTIES, History, Step, ddl, paths
 from harness import Difference
 
 CASES = 300
-SAMPLE = range(40)
+SAMPLE = range(55)
 # VACUUM lists the files with so many tasks.
 SPARK_SETTINGS = {**delta_histories.SPARK_SETTINGS, "spark.sql.sources.parallelPartitionDiscovery.parallelism": "1"}
 
@@ -166,7 +166,9 @@ def run(spark: Any, case: dict[str, Any], folder: pathlib.Path) -> list[Answer]:
 
 
 def comparable(answer: Answer) -> Answer:
-    """Since Delta 3.3 a new table lists two more features, as in Andiron, which does not count the rows that `replaceWhere` deletes."""
+    """Delta puts spaces between the tokens of a constraint and counts the rows that `replaceWhere` deletes. Andiron does neither, and
+    lists two more features for a new table, as later versions of Delta do."""
+    answer = {**answer, "properties": {key: value.replace(" ", "") for key, value in answer.get("properties", {}).items()}}
     if "details" not in answer:
         return answer
     *details, features = answer["details"]

@@ -34,7 +34,8 @@ pub(super) async fn run(
         }
         TableOperation::Restore(point) => {
             let _exclusive = REMOVED_FILES.write().await;
-            restore::restore(session, target, point).await?
+            let Some(result) = restore::restore(session, target, point).await? else { return Ok(None) };
+            result
         }
         TableOperation::Convert { partition_columns } => {
             return convert::convert(session, target, partition_columns).await.map(|()| None);

@@ -7,8 +7,8 @@ use andiron_catalog::{databases, views};
 use andiron_connectors::connector::{Capability, Replaced, RowCounts, SinkWrite, TableWrite};
 use andiron_execution::resolved::refuse_streaming;
 use andiron_plan::spec::{
-    Command, DropKind, Expr, Literal, MergeIntoTable, Relation, RelationNode, SaveMode, Statement, Write, WriteTarget,
-    WriteV2, WriteV2Mode, delta_path,
+    Command, DropKind, Expr, Literal, MergeIntoTable, Relation, RelationNode, SaveMode, Statement, TableOperation,
+    Write, WriteTarget, WriteV2, WriteV2Mode, delta_path,
 };
 use andiron_resolver::ResolverSession;
 use andiron_resolver::show::ExplainMode;
@@ -199,7 +199,7 @@ pub(crate) fn boxed_statement<'a>(
 pub(crate) async fn rows_of(session: &ResolverSession, statement: &Statement) -> Result<Relation, SparkError> {
     let name = match (boxed_statement(session, statement).await?, statement) {
         (CommandOutcome::Rows(rows), _) => return Ok(*rows),
-        (_, Statement::OnTable { table, .. }) => {
+        (_, Statement::OnTable { table, operation: TableOperation::Convert { .. } }) => {
             table_command::as_path(session, table).map_or_else(|| table.clone(), |(_, path)| delta_path(&path))
         }
         _ => return Ok(RelationNode::OneRow.into()),

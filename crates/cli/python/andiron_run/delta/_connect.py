@@ -3,10 +3,13 @@ from __future__ import annotations
 
 from typing import Any
 
+import pyspark
 from pyspark.sql import functions
 from pyspark.sql.connect import plan, proto
 from pyspark.sql.connect.column import Column
 from pyspark.sql.connect.dataframe import DataFrame
+
+IS_3 = pyspark.__version__.startswith("3.")
 
 
 def varint(number: int) -> bytes:
@@ -36,9 +39,9 @@ def run_relation(spark: Any, fields: dict[int, Any]) -> Any:
     """Runs a statement once, and returns its rows as a DataFrame."""
     request = proto.Plan()
     request.root.extension.type_url, request.root.extension.value = "type.googleapis.com/delta.connect.DeltaRelation", message(fields)
-    table, schema = spark.client.to_table(request)[:2]
+    table, schema = spark.client.to_table(request, *([] if IS_3 else [{}]))[:2]
     rows = plan.LocalRelation(table, schema=schema.json())
-    return DataFrame.withPlan(rows, spark) if hasattr(DataFrame, "withPlan") else DataFrame(rows, spark)
+    return DataFrame.withPlan(rows, spark) if IS_3 else DataFrame(rows, spark)
 
 
 def condition_of(spark: Any, condition: Any) -> Any:

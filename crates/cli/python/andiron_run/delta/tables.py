@@ -4,7 +4,6 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Any
 
-import pyspark
 from pyspark.errors import AnalysisException, PySparkException
 from pyspark.sql import SparkSession
 from pyspark.sql.connect.dataframe import DataFrame
@@ -14,7 +13,7 @@ from pyspark.sql.types import DataType, StructField, StructType
 from andiron_run.errors import refused
 
 from . import exceptions  # noqa: F401
-from ._connect import assignments, condition_of, run_command, run_relation
+from ._connect import IS_3, assignments, condition_of, run_command, run_relation
 
 
 def quoted(name: str) -> str:
@@ -205,7 +204,7 @@ class DeltaMergeBuilder:
         for when, clause in self._clauses:
             merge.setdefault(when, []).append(clause)
         counts = run_relation(spark, {9: merge})
-        return None if pyspark.__version__.startswith("3.") else counts
+        return None if IS_3 else counts
 
 
 class DeltaOptimizeBuilder:

@@ -29,18 +29,18 @@ const METRICS: [(&str, &str); 6] = [
     ("restored_files_size", "restoredFilesSize"),
 ];
 
+/// Does nothing if the version is the current one.
 pub(super) async fn restore(
     session: &dyn ConnectorSession,
     target: &TargetTable,
     point: &RestorePoint,
-) -> Result<(String, Vec<Value>), SparkError> {
+) -> Result<Option<(String, Vec<Value>)>, SparkError> {
     let (table, mut plan) = dml::open(session, target).await?;
     let mut transaction = Transaction::begin_plain(session, &table).await?;
     transaction.record_read(Predicate::All, ReadFiles::Selected);
     let (version, parameter) = version_of(session, &table, point).await?;
-    let columns = METRICS.map(|(name, _)| format!("{name} long")).join(", ");
     if table.version() == Some(version) {
-        return Ok((columns, Vec::new()));
+        return Ok(None);
     }
     let earlier = table.at_version(version).await?;
 
@@ -72,7 +72,7 @@ pub(super) async fn restore(
     transaction.commit(&plan, &operation, &FileChanges { removed, added, change_data: Vec::new() }).await?;
 
     let row: Map<_, _> = metrics.map(|((name, _), value)| (name.to_owned(), value.into())).collect();
-    Ok((columns, vec![row.into()]))
+    Ok(Some((METRICS.map(|(name, _)| format!("{name} long")).join(", "), vec![row.into()])))
 }
 
 /// The version to restore, and the parameter by which the history names it.

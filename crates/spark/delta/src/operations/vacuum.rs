@@ -96,7 +96,7 @@ fn is_hidden(key: &str, plan: &WritePlan) -> bool {
 /// The files of the current version, and those that were removed since the cutoff.
 #[derive(Default)]
 struct Needed {
-    /// Relative to the table's directory.
+    /// Relative to the table's directory. In lower case, because a file system may have spelled a directory differently.
     keys: HashSet<String>,
     /// The last parts of absolute paths, which may spell the table's directory in any way.
     names: HashSet<String>,
@@ -131,13 +131,13 @@ impl Needed {
         if path.contains(":/") || path.split('/').any(|part| ["", ".", ".."].contains(&part)) {
             self.names.insert(file_name(path).to_owned());
         } else {
-            self.keys.insert(path.to_owned());
+            self.keys.insert(path.to_lowercase());
         }
     }
 
     fn contains(&self, key: &str) -> bool {
         let name = file_name(key);
-        self.keys.contains(key)
+        self.keys.contains(&key.to_lowercase())
             || self.names.contains(name)
             || (self.has_removed && name.starts_with("deletion_vector_"))
     }

@@ -84,6 +84,9 @@ pub(crate) async fn on_table(
     name: &NameParts,
     operation: &TableOperation,
 ) -> Result<CommandOutcome, SparkError> {
+    if views::temporary(session, name).is_some() {
+        return Err(views::not_a_table(name, operation.name()));
+    }
     let entry = target(session, name, operation.name()).await?;
     let is_named = as_path(session, name).is_none();
     let full_name = is_named.then(|| tables::parts(session, name)).transpose()?;

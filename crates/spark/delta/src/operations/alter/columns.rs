@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use andiron_functions::scalar::cast_rules::is_up_cast;
 use andiron_plan::spec::{ColumnChange, ColumnPosition, DataType, NameParts, NewColumn, StructField, StructType};
 use andiron_plan::sql;
 use andiron_plan::types::{catalog_string, to_json};
@@ -150,11 +151,16 @@ impl Altered<'_> {
         let (fields, index) = find(&mut self.schema, name)?;
         let (mut field, shown) = (fields[index].clone(), name.join("."));
         let old_type = catalog_string(&schema::declared(&field).unwrap_or_else(|| field.data_type.clone()));
-        if let Some(new_type) = change.data_type.as_ref().map(catalog_string).filter(|new| *new != old_type) {
+        if let Some(new) = change.data_type.as_ref().filter(|new| catalog_string(new) != old_type) {
             let message = format!(
-                "ALTER TABLE CHANGE COLUMN is not supported for changing column {shown} from {old_type} to {new_type}"
+                "ALTER TABLE CHANGE COLUMN is not supported for changing column {shown} from {old_type} to {}",
+                catalog_string(new)
             );
-            return Err(SparkError::analysis("DELTA_UNSUPPORTED_ALTER_TABLE_CHANGE_COL_OP", "0AKDC", message));
+            // Spark refuses all but upcasts before Delta sees them.
+            return Err(match is_up_cast(&types::to_arrow(&field.data_type)?, &types::to_arrow(new)?) {
+                true => SparkError::analysis("DELTA_UNSUPPORTED_ALTER_TABLE_CHANGE_COL_OP", "0AKDC", message),
+                false => SparkError::analysis("NOT_SUPPORTED_CHANGE_COLUMN", "0A000", message),
+            });
         }
         if field.nullable && change.nullable == Some(false) {
             return Err(SparkError::plain(
