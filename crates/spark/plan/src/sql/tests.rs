@@ -350,7 +350,7 @@ fn ddl_and_dml_statements_are_lowered() {
     ) else {
         panic!()
     };
-    assert_eq!((merge.target_alias.as_deref(), merge.matched.len()), (Some("a"), 1));
+    assert_eq!((merge.target.alias.as_deref(), merge.matched.len()), (Some("a"), 1));
     assert_eq!(merge.matched[0].kind, MergeActionKind::UpdateStar);
     assert_eq!(merge.not_matched[0].kind, MergeActionKind::InsertStar);
     assert_eq!(merge.not_matched_by_source[0].kind, MergeActionKind::Delete);
