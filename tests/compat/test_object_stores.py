@@ -250,6 +250,7 @@ def test_spellings_of_hadoop_keys(session, minio, root, prefix):
     assert rows(spark.read.parquet(root)) == ROWS
 
 
+@pytest.mark.usefixtures("kafka_port")
 def test_a_program_sets_its_hadoop_configuration(binary, andiron, minio, root, folder, tmp_path):
     (tmp_path / "job.py").write_text(f"""
 from pyspark.sql import SparkSession

@@ -53,7 +53,8 @@ print(send_and_count("localhost:9092", os.environ["ANDIRON_BOOTSTRAP_SERVERS"]),
     assert os.listdir(tmp_path / "work") == ["job.py"]
 
 
-def test_a_run_says_when_it_joins_the_broker_of_another_folder(run, binary, start, kafka_port):
+@pytest.mark.usefixtures("kafka_port")
+def test_a_run_says_when_it_joins_the_broker_of_another_folder(run, binary, start):
     other = start(kafka_port=9092)
     assert f"with its topics in {other.log_dir}" in run(binary, "run", "job.py", job="").stderr
 
