@@ -1,0 +1,1 @@
+//! The connector `jdbc`: PostgreSQL, MySQL and MariaDB.

@@ -1,0 +1,1 @@
+//! The connectors for Cassandra, MongoDB and Elasticsearch.
