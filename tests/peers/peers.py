@@ -178,9 +178,10 @@ def spark_home(python):
 class ApacheSpark(Server):
     """Spark Connect with the Kafka connector and Delta: 3.5 or 4.3, whichever the PySpark of `python` is."""
 
-    def __init__(self, folder, python=sys.executable):
+    def __init__(self, folder, python=sys.executable, extra_jars=(), overrides=None):
         self.folder, self.port, self.python = pathlib.Path(folder), free_port(), python
         self.remote = f"sc://127.0.0.1:{self.port}"
+        self.extra_jars, self.overrides = [str(jar) for jar in extra_jars], overrides or {}
 
     def start(self):
         home = spark_home(self.python)
@@ -193,10 +194,10 @@ class ApacheSpark(Server):
             "spark.sql.extensions": "io.delta.sql.DeltaSparkSessionExtension",
             "spark.sql.catalog.spark_catalog": "org.apache.spark.sql.delta.catalog.DeltaCatalog",
             "spark.connect.grpc.binding.port": self.port, "spark.connect.grpc.binding.address": "127.0.0.1", "spark.ui.enabled": "false",
-            "spark.sql.warehouse.dir": self.folder / "warehouse"}
+            "spark.sql.warehouse.dir": self.folder / "warehouse", **self.overrides}
         self.process = subprocess.Popen(
             [f"{home}/bin/spark-submit", "--class", "org.apache.spark.sql.connect.service.SparkConnectServer",
-             "--master", "local[2]", "--driver-memory", "4g", "--jars", ",".join(extra),
+             "--master", "local[2]", "--driver-memory", "4g", "--jars", ",".join(extra + self.extra_jars),
              *(word for k, v in settings.items() for word in ("--conf", f"{k}={v}")), "spark-internal"],
             stdout=open(self.folder / "spark.log", "w"), stderr=subprocess.STDOUT, cwd=self.folder,
             env={**os.environ, "SPARK_HOME": home, "SPARK_LOCAL_IP": "127.0.0.1", "PYSPARK_PYTHON": self.python, "PYTHONPATH": f"{home}/python"})

@@ -57,12 +57,17 @@ def fetched(name, commands):
     return folder
 
 
-def install_minio(folder):
-    package, prefix = f"minio-server={MINIO_VERSION}", folder / "prefix"
-    if shutil.which("micromamba"):
-        return [["micromamba", "create", "--yes", "--quiet", "--prefix", prefix, "--override-channels", "--channel", "conda-forge", package]]
-    return [[sys.executable, "-m", "pip", "install", "--quiet", "--target", folder, RATTLER],
-            [sys.executable, "-c", RATTLER_INSTALL, package, prefix, folder / "downloads"]]
+def conda_package(name, version):
+    """The prefix in which a package of conda-forge is installed; its programs are in `bin`."""
+
+    def commands(folder):
+        package, prefix = f"{name}={version}", folder / "prefix"
+        if shutil.which("micromamba"):
+            return [["micromamba", "create", "--yes", "--quiet", "--prefix", prefix, "--override-channels", "--channel", "conda-forge", package]]
+        return [[sys.executable, "-m", "pip", "install", "--quiet", "--target", folder, RATTLER],
+                [sys.executable, "-c", RATTLER_INSTALL, package, prefix, folder / "downloads"]]
+
+    return fetched(f"{name}-{version}", commands) / "prefix"
 
 
 def install_azurite(folder):
@@ -90,7 +95,7 @@ class Minio(Server):
         self.endpoint = f"http://127.0.0.1:{self.port}"
 
     def start(self):
-        program = fetched(f"minio-{MINIO_VERSION}", install_minio) / "prefix/bin/minio"
+        program = conda_package("minio-server", MINIO_VERSION) / "bin/minio"
         (self.folder / "data").mkdir(parents=True, exist_ok=True)
         self.process = subprocess.Popen(
             [program, "server", "--quiet", "--address", f"127.0.0.1:{self.port}", self.folder / "data"],
