@@ -24,6 +24,8 @@ enum Generator {
     DeltaMaintenance,
     /// Streams from files, Delta tables and rate-micro-batch
     StreamSources,
+    /// Cached DataFrames, views and tables between writes
+    Caches,
     /// Pairs of writer and reader schemas for Avro, Protobuf, JSON and parquet
     SchemaPairs,
     /// Date patterns with texts
@@ -38,7 +40,7 @@ enum Generator {
 pub fn run(compare: &Compare) -> anyhow::Result<()> {
     let name = compare.generator.to_possible_value().context("every generator has a name")?;
     match compare.generator {
-        Generator::DeltaHistories | Generator::DeltaMaintenance | Generator::StreamSources | Generator::SchemaPairs => {
+        Generator::DeltaHistories | Generator::DeltaMaintenance | Generator::StreamSources | Generator::Caches | Generator::SchemaPairs => {
             with_pyspark(name.get_name(), &compare.options)
         }
         Generator::Patterns | Generator::Chains | Generator::Queries => with_sql(name.get_name(), &compare.options),

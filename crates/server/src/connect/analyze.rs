@@ -1,7 +1,5 @@
 //! AnalyzePlan: inspects a plan without running it.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
-
 use andiron_engine::{ExplainMode, SparkError};
 use andiron_plan::proto::{
     self as proto,
@@ -14,7 +12,7 @@ use andiron_plan::{
 };
 
 use super::{
-    errors::invalid_plan, errors::schema_message, execute::lower, limits::PERSISTED_MAX, session::ConnectSession,
+    errors::invalid_plan, errors::schema_message, execute::lower, session::ConnectSession,
 };
 
 type AnalyzeResult = response::Result;
@@ -88,38 +86,25 @@ pub(super) async fn handle(
         }
         Analyze::SameSemantics(m) => {
             let (one, other) = (relation(session, m.target_plan)?, relation(session, m.other_plan)?);
-            AnalyzeResult::SameSemantics(response::SameSemantics { result: semantics(&one) == semantics(&other) })
+            AnalyzeResult::SameSemantics(response::SameSemantics { result: one.semantic_hash() == other.semantic_hash() })
         }
         Analyze::SemanticHash(m) => {
-            let hash = hash(&relation(session, m.plan)?);
+            let hash = relation(session, m.plan)?.semantic_hash();
             // Truncate the hash; any 32 bits of it are equally good.
             AnalyzeResult::SemanticHash(response::SemanticHash { result: hash as u32 as i32 })
         }
         Analyze::Persist(m) => {
-            let relation = lowered(session, m.relation)?;
-            session.session.analyze_schema(&relation).await?;
-            let level = m.storage_level.unwrap_or(proto::StorageLevel {
-                use_disk: true,
-                use_memory: true,
-                use_off_heap: false,
-                deserialized: true,
-                replication: 1,
-            });
-            let mut persisted = session.persisted.lock();
-            if persisted.len() < PERSISTED_MAX {
-                persisted.insert(hash(&relation), level);
-            }
+            session.session.persist(&lowered(session, m.relation)?, m.storage_level).await?;
             AnalyzeResult::Persist(response::Persist {})
         }
         Analyze::Unpersist(m) => {
-            let relation = lowered(session, m.relation)?;
-            session.persisted.lock().remove(&hash(&relation));
+            session.session.unpersist(&lowered(session, m.relation)?).await;
             AnalyzeResult::Unpersist(response::Unpersist {})
         }
         Analyze::GetStorageLevel(m) => {
             let relation = lowered(session, m.relation)?;
             let none = proto::StorageLevel { replication: 1, ..Default::default() };
-            let storage_level = Some(session.persisted.lock().get(&hash(&relation)).cloned().unwrap_or(none));
+            let storage_level = Some(session.session.storage_level(&relation).await.unwrap_or(none));
             AnalyzeResult::GetStorageLevel(response::GetStorageLevel { storage_level })
         }
     })
@@ -135,23 +120,4 @@ fn relation(session: &ConnectSession, plan: Option<proto::Plan>) -> Result<Relat
 
 fn lowered(session: &ConnectSession, relation: Option<proto::Relation>) -> Result<Relation, SparkError> {
     lower(session, &relation.ok_or_else(|| invalid_plan("a relation is missing"))?)
-}
-
-/// Formats a plan without the client's plan ids, so that equivalent plans have equal text.
-fn semantics(relation: &Relation) -> String {
-    let text = andiron_plan::with_stack(|| format!("{relation:?}"));
-    let mut out = String::with_capacity(text.len());
-    let mut rest = text.as_str();
-    while let Some((before, after)) = rest.split_once("plan_id: Some(") {
-        out.push_str(before);
-        rest = after.split_once(')').map_or("", |(_, rest)| rest);
-    }
-    out.push_str(rest);
-    out.replace("plan_id: None", "")
-}
-
-fn hash(relation: &Relation) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    semantics(relation).hash(&mut hasher);
-    hasher.finish()
 }

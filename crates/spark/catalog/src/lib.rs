@@ -1,5 +1,6 @@
 //! The databases, tables and views of a session.
 
+pub mod cache;
 mod metastore;
 mod session;
 mod temporary;

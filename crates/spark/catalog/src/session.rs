@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use andiron_connectors::connector::Connectors;
 use andiron_connectors::kafka_access::KafkaConnector;
@@ -11,7 +11,8 @@ use andiron_values::SparkError;
 use andiron_values::conf::{Conf, Settings};
 use parking_lot::RwLock;
 
-use crate::temporary::{Catalog, TemporaryView};
+use crate::cache::Cache;
+use crate::temporary::{Catalog, TemporaryView, Views};
 
 /// State that all sessions of an engine share.
 pub struct SharedState {
@@ -22,7 +23,9 @@ pub struct SharedState {
     pub default_provider: &'static str,
     pub kafka: RwLock<Arc<dyn KafkaConnector>>,
     /// The views of [`crate::GLOBAL_DATABASE`].
-    pub global_views: RwLock<HashMap<String, TemporaryView>>,
+    pub global_views: Views,
+    /// The caches of all sessions, which a write of any of them invalidates.
+    pub caches: RwLock<Vec<Weak<Cache>>>,
 }
 
 /// The settings and the catalog of a session.
@@ -36,7 +39,15 @@ pub struct CatalogSession {
 
 impl CatalogSession {
     pub fn new(shared: Arc<SharedState>) -> Self {
-        Self { conf: Conf::default(), catalog: Arc::default(), global_views: None, shared }
+        let catalog = Arc::<Catalog>::default();
+        shared.caches.write().retain(|cache| cache.strong_count() > 0);
+        shared.caches.write().push(Arc::downgrade(&catalog.cache));
+        Self { conf: Conf::default(), catalog, global_views: None, shared }
+    }
+
+    /// The caches of all sessions.
+    pub fn all_caches(&self) -> Vec<Arc<Cache>> {
+        self.shared.caches.read().iter().filter_map(Weak::upgrade).collect()
     }
 
     /// Copies settings and catalog for another session.

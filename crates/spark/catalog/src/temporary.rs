@@ -1,6 +1,6 @@
 //! The catalog of a session: temporary views, the current database, and relations that a client refers to by id.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use andiron_execution::Resolved;
@@ -9,6 +9,8 @@ use andiron_values::SparkError;
 use andiron_values::conf::Settings;
 use andiron_values::limits::SESSION_RELATIONS_MAX;
 use parking_lot::RwLock;
+
+use crate::cache::{Cache, Source, ViewId};
 
 /// The database of the temporary views that all sessions see.
 pub const GLOBAL_DATABASE: &str = "global_temp";
@@ -23,7 +25,11 @@ pub struct TemporaryView {
     pub rows: Resolved,
     /// None for the view of a DataFrame.
     pub definition: Option<Arc<Definition>>,
+    pub id: ViewId,
 }
+
+/// Temporary views by their names in lower case.
+pub(crate) type Views = RwLock<HashMap<String, TemporaryView>>;
 
 /// A view in SQL, with the context of its creation.
 #[derive(Debug)]
@@ -45,11 +51,11 @@ pub struct Definition {
 /// Views and remembered relations of one session.
 #[derive(Debug, Default)]
 pub struct Catalog {
-    views: RwLock<HashMap<String, TemporaryView>>,
+    views: Views,
     remembered: RwLock<HashMap<String, Resolved>>,
     database: RwLock<Option<String>>,
-    /// Databases and names for which `isCached` is true. No rows are kept for them.
-    pub cached: RwLock<HashSet<(String, String)>>,
+    /// Shared with the copies of the session.
+    pub cache: Arc<Cache>,
 }
 
 impl Clone for Catalog {
@@ -58,7 +64,7 @@ impl Clone for Catalog {
             views: RwLock::new(self.views.read().clone()),
             remembered: RwLock::new(self.remembered.read().clone()),
             database: RwLock::new(self.database.read().clone()),
-            cached: RwLock::new(self.cached.read().clone()),
+            cache: Arc::clone(&self.cache),
         }
     }
 }
@@ -80,22 +86,34 @@ impl Catalog {
 
     /// Creates a temporary view. An existing view of that name is an error unless `replace` is set.
     pub fn create_view(&self, name: &str, rows: Resolved, replace: bool) -> Result<(), SparkError> {
-        self.add_view(name, TemporaryView { rows, definition: None }, replace)
+        self.add_view(name, TemporaryView { rows, definition: None, id: ViewId::default() }, replace)
     }
 
     pub(crate) fn add_view(&self, name: &str, view: TemporaryView, replace: bool) -> Result<(), SparkError> {
-        let mut views = self.views.write();
+        self.add_to(&self.views, name, view, replace)
+    }
+
+    /// Adds a view to those of the session or to the global ones.
+    pub(crate) fn add_to(&self, views: &Views, name: &str, view: TemporaryView, replace: bool) -> Result<(), SparkError> {
+        let (mut views, id) = (views.write(), view.id.clone());
         if !replace && views.contains_key(&name.to_lowercase()) {
             return Err(view_exists(name));
         }
         check_capacity(&views, &name.to_lowercase())?;
-        views.insert(name.to_lowercase(), view);
+        if let Some(old) = views.insert(name.to_lowercase(), view) {
+            self.cache.replace_view(old.id, Some(&id));
+        }
         Ok(())
     }
 
     /// Drops a temporary view; false if there was none.
     pub fn drop_view(&self, name: &str) -> bool {
-        self.views.write().remove(&name.to_lowercase()).is_some()
+        self.drop_from(&self.views, name)
+    }
+
+    pub(crate) fn drop_from(&self, views: &Views, name: &str) -> bool {
+        let old = views.write().remove(&name.to_lowercase());
+        old.map(|old| self.cache.replace_view(old.id, None)).is_some()
     }
 
     /// The plan that a view was created with. The name is case-insensitive.
@@ -124,6 +142,7 @@ impl Catalog {
 
     /// Forgets a relation; false if there was none.
     pub fn forget(&self, relation_id: &str) -> bool {
+        self.cache.uncache(&Source::Remembered(relation_id.to_owned()));
         self.remembered.write().remove(relation_id).is_some()
     }
 
@@ -141,7 +160,7 @@ fn check_capacity<T>(map: &HashMap<String, T>, name: &str) -> Result<(), SparkEr
     Ok(())
 }
 
-pub(crate) fn view_exists(name: &str) -> SparkError {
+fn view_exists(name: &str) -> SparkError {
     SparkError::analysis(
         "TEMP_TABLE_OR_VIEW_ALREADY_EXISTS",
         "42P07",

@@ -1,14 +1,16 @@
 //! Runs commands: views, writes and SQL statements. The commands of streaming queries are handled by [`crate::query`].
 
+pub(crate) mod cache_command;
 pub(crate) mod catalog_command;
 pub(crate) mod table_command;
 
-use andiron_catalog::{databases, views};
-use andiron_connectors::connector::{Capability, Replaced, RowCounts, SinkWrite, TableWrite};
-use andiron_execution::resolved::refuse_streaming;
+use andiron_catalog::cache::Source;
+use andiron_catalog::{databases, tables, views};
+use andiron_connectors::connector::{Capability, Connector, Replaced, RowCounts, SinkWrite, TableWrite};
+use andiron_execution::resolved::{Resolved, refuse_streaming};
 use andiron_plan::spec::{
     Command, DropKind, Expr, Literal, MergeIntoTable, Relation, RelationNode, SaveMode, Statement, TableOperation,
-    Write, WriteTarget, WriteV2, WriteV2Mode, delta_path,
+    ViewScope, Write, WriteTarget, WriteV2, WriteV2Mode, delta_path,
 };
 use andiron_resolver::ResolverSession;
 use andiron_resolver::show::ExplainMode;
@@ -45,13 +47,7 @@ pub(crate) async fn run(session: &ResolverSession, command: &Command) -> Result<
             Ok(CommandOutcome::Done)
         }
         Command::MlCleanCache | Command::GetResources => Ok(CommandOutcome::Done),
-        Command::Checkpoint { input, .. } => {
-            // A plan over fixed inputs can be run again, as a checkpoint can be read again.
-            let rows = session.resolve(input).await?;
-            let relation_id = uuid::Uuid::new_v4().to_string();
-            session.catalog().remember(&relation_id, rows)?;
-            Ok(CommandOutcome::Remembered { relation_id })
-        }
+        Command::Checkpoint { input, .. } => cache_command::checkpoint(session, input).await,
         Command::WriteStreamStart(_)
         | Command::StreamingQuery(_)
         | Command::StreamingQueryManager(_)
@@ -109,9 +105,19 @@ async fn save(session: &ResolverSession, write: &Write) -> Result<CommandOutcome
     let rows = session.resolve(&write.input).await?;
     refuse_streaming(&rows)?;
     let (mode, partition_by) = (write.mode, write.partitioning_columns.clone());
-    sink.write(session, &rows, &SinkWrite { format, options, mode, partition_by, table: TableWrite::default() })
-        .await?;
-    Ok(CommandOutcome::Done)
+    let request = SinkWrite { format, options, mode, partition_by, table: TableWrite::default() };
+    write_to(session, sink, &rows, &request).await.map(done)
+}
+
+/// Writes rows, and invalidates what was cached of the target.
+async fn write_to(
+    session: &ResolverSession,
+    sink: &dyn Connector,
+    rows: &Resolved,
+    request: &SinkWrite,
+) -> Result<(), SparkError> {
+    sink.write(session, rows, request).await?;
+    request.options.get("path").map_or(Ok(()), |path| cache_command::refresh_path(session, path))
 }
 
 async fn save_v2(session: &ResolverSession, write: &WriteV2) -> Result<CommandOutcome, SparkError> {
@@ -172,6 +178,7 @@ async fn save_v2(session: &ResolverSession, write: &WriteV2) -> Result<CommandOu
 async fn merge_into(session: &ResolverSession, merge: &MergeIntoTable) -> Result<CommandOutcome, SparkError> {
     let (format, target) = table_command::dml_target(session, &merge.target, "MERGE").await?;
     let counts = format.merge(session, &target, merge).await?;
+ cache_command::refresh_path(session, &target.path)?;
     let schema = "num_affected_rows long, num_updated_rows long, num_deleted_rows long, num_inserted_rows long";
     counted(
         schema,
@@ -219,11 +226,15 @@ fn rows(relation: Relation) -> CommandOutcome {
 async fn run_statement(session: &ResolverSession, statement: &Statement) -> Result<CommandOutcome, SparkError> {
     match statement {
         Statement::Query(relation) => Ok(CommandOutcome::Query(relation.clone())),
-        Statement::CreateView { .. } => {
+        Statement::CreateView { name, temporary, replace, .. } => {
+            if *temporary == ViewScope::Permanent && *replace {
+                cache_command::uncache_source(session, &Source::Table(tables::parts(session, name)?));
+            }
             andiron_resolver::create_view::from_statement(session, statement).await.map(done)
         }
         Statement::CreateTable(create) => table_command::create_table(session, create).await,
         Statement::Drop { kind: DropKind::View, name, if_exists, .. } => {
+            cache_command::uncache(session, name)?;
             views::drop(session, name, *if_exists).await.map(done)
         }
         Statement::Drop { kind: DropKind::Table, name, if_exists, .. } => {
@@ -252,15 +263,17 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
             let text = andiron_resolver::show::explain(session, query, mode).await?;
             catalog_command::rows("plan string", [vec![catalog_command::text(text)]]).map(rows)
         }
-        Statement::Truncate { table } => table_command::truncate(session, table).await.map(done),
+        Statement::Truncate { table } => { table_command::truncate(session, table).await?; cache_command::refresh_table(session, table).await.map(done) }
         Statement::Delete { target, condition } => {
             let (format, target) = table_command::dml_target(session, target, "DELETE").await?;
             let counts = format.delete(session, &target, condition.as_ref()).await?;
+ cache_command::refresh_path(session, &target.path)?;
             counted("num_affected_rows long", counts.map(|counts| vec![counts.deleted]))
         }
         Statement::Update { target, assignments, condition } => {
             let (format, target) = table_command::dml_target(session, target, "UPDATE").await?;
             let counts = format.update(session, &target, assignments, condition.as_ref()).await?;
+ cache_command::refresh_path(session, &target.path)?;
             counted("num_affected_rows long", counts.map(|counts| vec![counts.updated]))
         }
         Statement::Merge(merge) => merge_into(session, merge).await,

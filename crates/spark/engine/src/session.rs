@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use andiron_connectors::connector::ConnectorSession;
 use andiron_execution::resolved::BatchStream;
+use andiron_plan::proto::StorageLevel;
 use andiron_plan::spec::{Command, Relation, RelationNode, StructType};
 use andiron_python::WorkerSetup;
 use andiron_resolver::ResolverSession;
@@ -19,7 +20,7 @@ use futures::StreamExt;
 
 pub use self::engine::{Engine, EngineOptions};
 use self::runner::LocalRunner;
-use crate::command::CommandOutcome;
+use crate::command::{CommandOutcome, cache_command};
 use crate::query_manager::QueryManager;
 
 /// A client's session. It dereferences to its settings and catalog, which are all that the layers below get of it.
@@ -107,6 +108,20 @@ impl Session {
     /// The output of `explain`.
     pub async fn explain(&self, relation: &Relation, mode: ExplainMode) -> Result<String, SparkError> {
         show::explain(self, relation, mode).await
+    }
+
+    /// Caches the rows of a relation when they are first computed.
+    pub async fn persist(&self, relation: &Relation, level: Option<StorageLevel>) -> Result<(), SparkError> {
+        cache_command::persist(self, relation, level, false).await
+    }
+
+    pub async fn unpersist(&self, relation: &Relation) {
+        cache_command::entries(self, relation).await.iter().for_each(|entry| self.catalog().cache.remove(entry));
+    }
+
+    /// None if the relation is not cached.
+    pub async fn storage_level(&self, relation: &Relation) -> Option<StorageLevel> {
+        cache_command::entries(self, relation).await.last().map(|entry| entry.level)
     }
 
     /// Runs a relation for a client.

@@ -11,7 +11,7 @@ use datafusion::execution::context::SessionContext;
 use datafusion::prelude::SessionConfig;
 
 use crate::memory::QueryMemory;
-use crate::{optimizer, physical, workarounds};
+use crate::{cached, optimizer, physical, workarounds};
 
 /// Creates a DataFusion context with our rules and planner.
 pub fn context(partitions: usize, memory: &QueryMemory) -> SessionContext {
@@ -50,6 +50,7 @@ pub fn context(partitions: usize, memory: &QueryMemory) -> SessionContext {
         .with_config(config)
         .with_runtime_env(runtime)
         .with_default_features()
+        .with_analyzer_rule(Arc::new(cached::UseCachedRows))
         .with_optimizer_rules(optimizer::rules());
     SessionContext::new_with_state(physical::planned(state).build())
 }

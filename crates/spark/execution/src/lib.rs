@@ -1,6 +1,7 @@
 //! Runs logical plans on DataFusion with Spark's semantics: optimizer rules, physical operators and the memory pool.
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests prepare and inspect files"))]
 
+pub mod cached;
 pub mod column_ids;
 pub mod context;
 pub mod decorrelate;
@@ -10,6 +11,7 @@ pub mod optimizer;
 pub mod physical;
 pub mod plans;
 pub mod resolved;
+pub mod show;
 pub mod streaming;
 pub mod table_scan;
 pub mod workarounds;

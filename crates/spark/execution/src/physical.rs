@@ -15,6 +15,7 @@ pub mod python;
 mod shuffle;
 mod sort;
 mod steps;
+pub(crate) mod stored;
 mod stream_input;
 
 use std::sync::Arc;

@@ -11,6 +11,7 @@ use andiron_connectors::connector::{
     Capability, Connector, Connectors, FileProperty, Pending, SourceRead, TableFormat,
 };
 use andiron_execution::Resolved;
+use andiron_execution::cached::unmarked;
 use andiron_execution::resolved::StreamingTable;
 use andiron_execution::table_scan::{Planned, table_scan};
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
@@ -351,7 +352,7 @@ pub fn refresh(rows: &Resolved) -> Result<(), SparkError> {
 
 /// Returns the table if a stored plan only reads all of its latest version. Writes to such a view go to the table.
 pub fn sole_table(rows: &Resolved) -> Option<TableEntry> {
-    let mut plan = &rows.plan;
+    let mut plan = unmarked(&rows.plan);
     while let LogicalPlan::Projection(projection) = plan {
         let inputs = projection.input.schema().columns().into_iter().map(Expr::Column);
         let keeps_columns = projection.expr.iter().map(|expr| expr.clone().unalias_nested().data).eq(inputs);
@@ -359,7 +360,7 @@ pub fn sole_table(rows: &Resolved) -> Option<TableEntry> {
         if !keeps_columns && !matches!(*projection.input, LogicalPlan::TableScan(_)) {
             return None;
         }
-        plan = &projection.input;
+        plan = unmarked(&projection.input);
     }
 
     let leaf = BoundTable::of(plan)?;

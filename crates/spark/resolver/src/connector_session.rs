@@ -44,12 +44,15 @@ impl ResolverSession {
             RelationNode::Aggregate(aggregate) => matches!(aggregate.kind, GroupKind::Pivot { .. }),
             _ => false,
         };
-        let rows = if finds_columns { resolve::stored(self, relation).await? } else { self.resolve(relation).await? };
+        let (rows, sources) = match finds_columns {
+            true => resolve::keyed(self, relation).await.map(|(rows, key)| (rows, key.sources))?,
+            false => (self.resolve(relation).await?, Vec::new()),
+        };
         let schema = rows.schema()?;
 
         if let Some(plan_id) = relation.plan_id {
             let is_stored = finds_columns && !rows.is_streaming();
-            self.kept().insert(plan_id, if is_stored { Kept::Rows(rows) } else { Kept::Names(self.snapshot()) });
+            self.kept().insert(plan_id, if is_stored { Kept::Rows(rows, sources) } else { Kept::Names(self.snapshot()) });
         }
         Ok(schema)
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use andiron_catalog::cache::ViewId;
 use andiron_catalog::{Definition, GLOBAL_DATABASE, TemporaryView};
 use andiron_catalog::{databases, tables, views};
 use andiron_plan::spec::{Relation, RelationNode, Statement, ViewScope};
@@ -19,7 +20,8 @@ pub async fn from_dataframe(
     is_global: bool,
     replace: bool,
 ) -> Result<(), SparkError> {
-    let view = TemporaryView { rows: resolve::stored(session, input).await?, definition: None };
+    let (rows, key) = resolve::keyed(session, input).await?;
+    let view = TemporaryView { rows, definition: None, id: ViewId(Arc::new(Some(key))) };
     views::add_temporary(session, name, view, is_global, replace)
 }
 
@@ -76,6 +78,6 @@ pub async fn from_statement(session: &ResolverSession, statement: &Statement) ->
     if is_permanent {
         return views::store(session, name, definition, text).await;
     }
-    let view = TemporaryView { rows, definition: Some(Arc::new(definition)) };
+    let view = TemporaryView { rows, definition: Some(Arc::new(definition)), id: ViewId::default() };
     views::add_temporary(session, &name.concat(), view, *scope == ViewScope::Global, *replace)
 }

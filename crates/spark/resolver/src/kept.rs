@@ -5,13 +5,14 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use andiron_catalog::CatalogSession;
+use andiron_catalog::cache::Source;
 use andiron_execution::Resolved;
 use andiron_values::limits::SESSION_RELATIONS_MAX;
 use parking_lot::RwLock;
 
 pub(crate) enum Kept {
     /// A stored plan, for a relation that lists files or runs a query to find its columns.
-    Rows(Resolved),
+    Rows(Resolved, Vec<Source>),
     /// The views, database and settings with which the relation is resolved again. Unlike a stored plan, this leaves it the
     /// hidden columns that a later filter or sort may use.
     Names(CatalogSession),

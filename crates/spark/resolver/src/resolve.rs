@@ -2,6 +2,7 @@
 //! user-visible names may be arbitrary, duplicated or differ only in case.
 
 mod aggregates;
+mod cached;
 mod calls;
 mod coerce;
 mod expression;
@@ -41,6 +42,7 @@ mod windows;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use andiron_catalog::cache::Source;
 use andiron_execution::Resolved;
 use andiron_execution::column_ids::ColumnIds;
 use andiron_execution::resolved::OutputColumn;
@@ -59,6 +61,7 @@ use parking_lot::Mutex;
 use crate::bindings;
 use crate::kept::Kept;
 use crate::session::ResolverSession;
+pub use cached::keyed;
 use hidden::Hidden;
 pub(crate) use names::pretty;
 pub use python::foreach;
@@ -121,6 +124,7 @@ pub(crate) struct Names {
     view: Option<named::ViewContext>,
     /// Whether the plan outlives the statement.
     is_stored: bool,
+    sources: cached::Sources,
 }
 
 /// The state of the resolution of one plan.
@@ -181,6 +185,18 @@ impl<'a> Resolver<'a> {
         names: &'b Names,
         depth: usize,
     ) -> BoxFuture<'b, Result<(Resolved, Hidden), SparkError>> {
+        match self.session.catalog().cache.may_have(relation) {
+            true => self.cached(relation, names, depth),
+            false => self.uncached(relation, names, depth),
+        }
+    }
+
+    fn uncached<'b>(
+        &'b self,
+        relation: &'b Relation,
+        names: &'b Names,
+        depth: usize,
+    ) -> BoxFuture<'b, Result<(Resolved, Hidden), SparkError>> {
         match self.session.kept().get(relation.plan_id) {
             Some(kept) => self.kept(kept, relation, names, depth),
             None => self.node(relation, names, depth),
@@ -197,7 +213,8 @@ impl<'a> Resolver<'a> {
         async move {
             let size_before = self.size.get();
             let (rows, hidden) = match &*kept {
-                Kept::Rows(rows) => {
+                Kept::Rows(rows, sources) => {
+ names.sources.add(sources.clone());
                     let rows = self.ids.import(bindings::current(self.session, rows, names.is_stored).await?)?;
                     (self.distinct_from_outer(rows)?, Hidden::default())
                 }
@@ -320,6 +337,7 @@ impl<'a> Resolver<'a> {
             }
             Node::LocalRelation(local) => self.local(local),
             Node::CachedRemoteRelation { relation_id } => {
+ names.sources.add([Source::Remembered(relation_id.clone())]);
                 let rows = self.session.catalog().remembered(relation_id).ok_or_else(|| {
                     let message =
                         format!("No DataFrame with id {relation_id} is found in the session {}", self.session.id());

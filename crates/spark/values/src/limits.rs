@@ -94,6 +94,12 @@ pub const SOCKET_LINES_BUFFERED_MAX: usize = 100_000;
 /// Temporary views, cached batches or kept relations of one session.
 pub const SESSION_RELATIONS_MAX: usize = 10_000;
 
+/// The cached relations of a session. Beyond it the oldest is no longer cached.
+pub const CACHED_RELATIONS_MAX: usize = 1_000;
+
+/// The cached DataFrames that are made in the same way, for example one for each micro-batch. Spark keeps one for all.
+pub const CACHED_EQUAL_RELATIONS_MAX: usize = 16;
+
 /// Kafka clients kept for other queries and batches; one for each set of `kafka.*` options.
 pub const KAFKA_CLIENTS_MAX: usize = 64;
 

@@ -253,6 +253,17 @@ pub fn conform(column: &ArrayRef, field: &Field) -> Result<ArrayRef, SparkError>
     Ok(arrow::compute::cast(column, field.data_type())?)
 }
 
+/// Casts a batch to exactly this schema: a plan may declare `Utf8View` and produce `Utf8`.
+pub fn conformed(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch, SparkError> {
+    let columns = batch
+        .columns()
+        .iter()
+        .zip(schema.fields())
+        .map(|(column, field)| conform(column, field));
+    let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
+    Ok(RecordBatch::try_new_with_options(Arc::clone(schema), columns.collect::<Result<_, _>>()?, &options)?)
+}
+
 pub fn is_text(data_type: &DataType) -> bool {
     matches!(data_type, DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View)
 }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::tables::{self, CATALOG};
 use crate::session::CatalogSession;
-use crate::temporary::{Definition, GLOBAL_DATABASE, TemporaryView, view_exists};
+use crate::temporary::{Definition, GLOBAL_DATABASE, TemporaryView};
 
 /// The file name suffix of a view's entry.
 const SUFFIX: &str = ".view";
@@ -48,13 +48,7 @@ pub fn add_temporary(
     if !is_global {
         return session.catalog().add_view(name, view, replace);
     }
-
-    let mut views = session.shared().global_views.write();
-    if !replace && views.contains_key(&name.to_lowercase()) {
-        return Err(view_exists(name));
-    }
-    views.insert(name.to_lowercase(), view);
-    Ok(())
+    session.catalog().add_to(&session.shared().global_views, name, view, replace)
 }
 
 pub fn not_a_definition() -> SparkError {
@@ -118,7 +112,7 @@ pub fn drop_temporary(session: &CatalogSession, name: &[String]) -> bool {
     match name {
         [view] => session.catalog().drop_view(view),
         [database, view] if database.eq_ignore_ascii_case(GLOBAL_DATABASE) => {
-            session.shared().global_views.write().remove(&view.to_lowercase()).is_some()
+            session.catalog().drop_from(&session.shared().global_views, view)
         }
         _ => false,
     }

@@ -9,10 +9,11 @@ use andiron_plan::spec::{
 };
 use andiron_plan::sql::name_parts;
 use andiron_plan::types::{schema_from_text, simple_string};
-use andiron_resolver::{ResolverSession, bindings};
+use andiron_resolver::ResolverSession;
 use andiron_values::SparkError;
 use andiron_values::options::redacted;
 
+use crate::command::cache_command;
 use crate::command::table_command::{self, read};
 
 type Rows = Result<Relation, SparkError>;
@@ -119,7 +120,7 @@ pub(crate) async fn run(session: &ResolverSession, operation: &Op) -> Rows {
         }
         Op::IsCached { table } => {
             entry(session, table).await?;
-            flag(catalog.cached.read().contains(&tables::parts(session, table)?))
+            flag(!cache_command::entries(session, &read(table)).await.is_empty())
         }
         Op::CreateTable { table, path, source, description, schema, options } => {
             let provider = source.clone().unwrap_or_else(|| session.conf().default_format());
@@ -152,25 +153,21 @@ fn nullable_columns(schema: &StructType) -> StructType {
 
 /// Runs an operation that has no result.
 async fn run_without_result(session: &ResolverSession, operation: &Op) -> Result<(), SparkError> {
-    let cached = &session.catalog().cached;
     match operation {
         Op::SetCurrentDatabase { database } => databases::set_current(session, &name_parts(database)?).await?,
-        Op::CacheTable { table } | Op::UncacheTable { table } => {
-            entry(session, table).await?;
-            let name = tables::parts(session, table)?;
-            if let Op::CacheTable { .. } = operation {
-                cached.write().insert(name)
-            } else {
-                cached.write().remove(&name)
-            };
+        Op::CacheTable { table, level, is_eager } => {
+            cache_command::persist(session, &read(table), *level, *is_eager).await?;
         }
-        Op::ClearCache => cached.write().clear(),
-        // Only the view of a DataFrame keeps a list of files.
-        Op::RefreshTable { table } | Op::RecoverPartitions { table } => match views::temporary(session, table) {
-            Some(view) => bindings::refresh(&view.rows)?,
-            None => drop(entry(session, table).await?),
-        },
-        Op::RefreshByPath { .. } | Op::SetCurrentCatalog { .. } => {}
+        Op::UncacheTable { table, if_exists } => {
+            if !if_exists {
+                entry(session, table).await?;
+            }
+            cache_command::uncache(session, table)?;
+        }
+        Op::ClearCache => session.catalog().cache.clear(),
+        Op::RefreshTable { table } | Op::RecoverPartitions { table } => cache_command::refresh_table(session, table).await?,
+        Op::RefreshByPath { path } => cache_command::refresh_path(session, path)?,
+        Op::SetCurrentCatalog { .. } => {}
         Op::Statement(statement) => drop(crate::command::boxed_statement(session, statement).await?),
         other => return Err(SparkError::unsupported(format!("the catalog operation {other:?}"))),
     }

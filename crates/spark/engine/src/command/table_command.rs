@@ -16,6 +16,7 @@ use andiron_store::{Location, catalog};
 use andiron_values::{Options, SparkError};
 
 use super::catalog_command::{self, text};
+use super::{cache_command, write_to};
 use crate::CommandOutcome;
 
 /// The format and path of a name such as ``delta.`/path` ``.
@@ -93,7 +94,11 @@ pub(crate) async fn on_table(
     let full_name = full_name.map(|(database, table)| format!("{}.{database}.{table}", tables::CATALOG));
     let table = TargetTable { path: entry.location.clone(), name: full_name, ..TargetTable::default() };
     if let Some(format) = entry.format(session) {
-        return Ok(format.run(session, &table, operation).await?.map_or(CommandOutcome::Done, super::rows));
+        let result = format.run(session, &table, operation).await?;
+        if matches!(operation, TableOperation::Restore { .. } | TableOperation::Alter(_)) {
+            cache_command::refresh_path(session, &table.path)?;
+        }
+        return Ok(result.map_or(CommandOutcome::Done, super::rows));
     }
 
     let (provider, shown) = (&entry.provider, name.join("."));
@@ -207,6 +212,7 @@ pub(crate) async fn create_table(
     } else {
         entry.schema = Some(create_files(session, create, &entry, &request, sink).await?);
     }
+    cache_command::refresh_path(session, &entry.location)?;
     if path.is_none() {
         tables::remember(session, &create.name, entry).await?;
     }
@@ -322,7 +328,7 @@ pub(crate) async fn save_as_table(
         partition_by: write.partitioning_columns.clone(),
         table: TableWrite { by_name: true, replaces, properties: properties.to_vec(), ..TableWrite::default() },
     };
-    session.connectors().get(&provider, Capability::Write)?.write(session, &rows, &request).await?;
+    write_to(session, session.connectors().get(&provider, Capability::Write)?, &rows, &request).await?;
     if as_path(session, name).is_some() {
         return Ok(CommandOutcome::Done);
     }
@@ -411,7 +417,7 @@ async fn write_rows(
     let partition_by = if has_log { write.partitioning_columns.clone() } else { entry.partition_by.clone() };
     let table = TableWrite { by_name: true, replaced, ..TableWrite::default() };
     let request = SinkWrite { format: entry.provider.clone(), options, mode, partition_by, table };
-    session.connectors().get(&entry.provider, Capability::Write)?.write(session, &rows, &request).await?;
+    write_to(session, session.connectors().get(&entry.provider, Capability::Write)?, &rows, &request).await?;
     Ok(CommandOutcome::Done)
 }
 
@@ -552,7 +558,7 @@ pub(crate) async fn drop_table(
     name: &NameParts,
     if_exists: bool,
 ) -> Result<CommandOutcome, SparkError> {
-    session.catalog().cached.write().remove(&tables::parts(session, name)?);
+    cache_command::uncache(session, name)?;
     if views::drop_temporary(session, name) {
         return Ok(CommandOutcome::Done);
     }

@@ -4,6 +4,7 @@ use andiron_connectors::connector::{
     Batch, Capability, Connector, ConnectorSession, MicroBatchSink, Pending, SinkWrite, StreamWrite,
 };
 use andiron_execution::Resolved;
+use andiron_execution::show::{cells_of, table_text};
 use andiron_values::limits::CONSOLE_BYTES_MAX;
 use andiron_values::{Options, SparkError};
 use arrow::array::RecordBatch;
@@ -71,9 +72,9 @@ impl ConsoleSink {
             }
         }
 
-        let zone = session.conf().time_zone_name();
-        let table = andiron_resolver::show::show_batches(&shown, &rows.columns, self.rows, self.truncate, &zone)?;
-        Ok((table, total))
+        let zone = session.conf().time_settings()?.zone;
+        let cells = cells_of(&shown, &rows.columns, self.rows, self.truncate, zone)?;
+        Ok((table_text(&cells, self.truncate), total))
     }
 }
 

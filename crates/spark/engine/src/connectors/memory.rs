@@ -8,9 +8,10 @@ use andiron_connectors::connector::{
 };
 use andiron_execution::physical::{MemoryTable, compact};
 use andiron_execution::table_scan::{Planned, table_scan};
+use andiron_values::types::conformed;
 use andiron_values::limits::MEMORY_SINK_BYTES_MAX;
 use andiron_values::{Exception, SparkError};
-use arrow::array::{RecordBatch, RecordBatchOptions};
+use arrow::array::{RecordBatch};
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::{Session as DataFusionSession, TableProvider};
 use datafusion::datasource::TableType;
@@ -158,15 +159,4 @@ impl MicroBatchSink for MemorySink {
             Ok(Some(rows))
         })
     }
-}
-
-/// Casts a batch to exactly this schema: a plan may declare `Utf8View` and produce `Utf8`.
-pub(crate) fn conformed(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch, SparkError> {
-    let columns = batch
-        .columns()
-        .iter()
-        .zip(schema.fields())
-        .map(|(column, field)| andiron_values::types::conform(column, field));
-    let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
-    Ok(RecordBatch::try_new_with_options(Arc::clone(schema), columns.collect::<Result<_, _>>()?, &options)?)
 }

@@ -54,6 +54,7 @@ impl Engine {
             default_provider: connectors::DEFAULT_PROVIDER,
             kafka: RwLock::new(Arc::new(Sockets::default())),
             global_views: RwLock::default(),
+            caches: RwLock::default(),
         };
         Arc::new(Self {
             options,

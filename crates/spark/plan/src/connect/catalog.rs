@@ -71,11 +71,11 @@ pub(super) fn catalog(message: &proto::Catalog) -> Result<Op, PlanError> {
             Op::RecoverPartitions { table: name_parts(table_name)? }
         }
         CatType::IsCached(proto::IsCached { table_name }) => Op::IsCached { table: name_parts(table_name)? },
-        CatType::CacheTable(proto::CacheTable { table_name, storage_level: _ }) => {
-            Op::CacheTable { table: name_parts(table_name)? }
+        CatType::CacheTable(proto::CacheTable { table_name, storage_level }) => {
+            Op::CacheTable { table: name_parts(table_name)?, level: *storage_level, is_eager: false }
         }
         CatType::UncacheTable(proto::UncacheTable { table_name }) => {
-            Op::UncacheTable { table: name_parts(table_name)? }
+            Op::UncacheTable { table: name_parts(table_name)?, if_exists: false }
         }
         CatType::ClearCache(proto::ClearCache {}) => Op::ClearCache,
         CatType::RefreshTable(proto::RefreshTable { table_name }) => {

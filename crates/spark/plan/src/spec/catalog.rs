@@ -1,6 +1,7 @@
 //! The operations of the catalog API.
 
 use super::{NameParts, Options, StructType};
+use crate::proto::StorageLevel;
 
 /// A catalog lookup or change. Names are as the user wrote them, split into parts.
 #[derive(Debug, Clone, PartialEq)]
@@ -68,9 +69,13 @@ pub enum CatalogOperation {
     },
     CacheTable {
         table: NameParts,
+        level: Option<StorageLevel>,
+        /// Whether the rows are computed at once.
+        is_eager: bool,
     },
     UncacheTable {
         table: NameParts,
+        if_exists: bool,
     },
     ClearCache,
     RefreshTable {

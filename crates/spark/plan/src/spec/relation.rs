@@ -1,5 +1,7 @@
 //! Unresolved relations.
 
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+
 use bytes::Bytes;
 
 use super::{CatalogOperation, DataType, Expr, Literal, NameParts, Options, PythonUdf, SortOrder, StructType};
@@ -17,6 +19,17 @@ impl Relation {
     #[must_use]
     pub fn new(node: RelationNode) -> Self {
         Self { plan_id: None, node }
+    }
+
+    /// A hash that ignores the client's plan ids, so that DataFrames which are made in the same way have the same.
+    #[must_use]
+    pub fn semantic_hash(&self) -> u64 {
+        let text = crate::with_stack(|| format!("{self:?}")).replace("plan_id: None", "plan_id: Some()");
+        let mut hasher = DefaultHasher::new();
+        for part in text.split("plan_id: Some(") {
+            part.trim_start_matches(|c: char| c.is_ascii_digit()).hash(&mut hasher);
+        }
+        hasher.finish()
     }
 }
 

@@ -31,12 +31,13 @@ pub(super) fn without_parser(text: &str, tokens: &[TokenWithSpan]) -> Option<Res
                 .then(|| Ok(Statement::Set { key: Some("spark.sql.session.timeZone".to_owned()), value: Some(zone) }))
         }
         verb @ ("CACHE" | "UNCACHE" | "REFRESH" | "MSCK" | "REPAIR") => {
-            words.skip(&["LAZY", "REPAIR"]);
+            let is_eager = !words.skip(&["LAZY", "REPAIR"]);
             words.skip(&["TABLE"]);
+            let if_exists = verb == "UNCACHE" && words.skip(&["IF"]) && words.skip(&["EXISTS"]);
             let table = words.name()?;
             words.done().then_some(Ok(Statement::Catalog(match verb {
-                "CACHE" => CatalogOperation::CacheTable { table },
-                "UNCACHE" => CatalogOperation::UncacheTable { table },
+                "CACHE" => CatalogOperation::CacheTable { table, level: None, is_eager },
+                "UNCACHE" => CatalogOperation::UncacheTable { table, if_exists },
                 _ => CatalogOperation::RefreshTable { table },
             })))
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use andiron_catalog::Definition;
+use andiron_catalog::cache::Source;
 use andiron_catalog::{tables, views};
 use andiron_connectors::connector::{Capability, SourceRead};
 use andiron_execution::Resolved;
@@ -68,6 +69,7 @@ impl Resolver<'_> {
             ([table], Some(view)) => vec![view.database.clone(), table.clone()],
             _ => name.to_vec(),
         };
+        names.sources.add(tables::parts(self.session, &qualified).ok().map(Source::Table));
         if let Some(view) = views::stored(self.session, &qualified).await? {
             check_no_time_travel(name, options)?;
             if is_streaming {
@@ -129,6 +131,8 @@ impl Resolver<'_> {
             _ => {}
         }
 
+        names.sources.add([Source::View(view.id.clone())]);
+        names.sources.add(view.id.0.iter().flat_map(|frame| frame.sources.clone()));
         match &view.definition {
             Some(definition) => self.view(definition, names, depth).await.map(Some),
             None => {
@@ -170,7 +174,7 @@ impl Resolver<'_> {
             temporary_views: view.temporary_views.clone(),
             is_new,
         };
-        let inner = Names { view: Some(context), is_stored: names.is_stored, ..Names::default() };
+        let inner = Names { view: Some(context), is_stored: names.is_stored, sources: names.sources.clone(), ..Names::default() };
         let settings = view.settings.clone().unwrap_or_else(|| self.session.conf().settings());
         let rows =
             resolve_owned(self.session.with_settings(&settings), self.ids.clone(), view.query.clone(), inner, depth);

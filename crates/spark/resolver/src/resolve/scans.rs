@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use andiron_catalog::cache::Source;
 use andiron_catalog::tables::TableEntry;
 use andiron_connectors::connector::{Capability, SourceRead};
 use andiron_execution::Resolved;
@@ -110,6 +111,7 @@ impl Resolver<'_> {
         names: &Names,
     ) -> Result<Resolved, SparkError> {
         let connector = self.session.connector(&read.format, Capability::Read)?;
+        names.sources.add(read.all_paths().iter().map(|path| Source::path(path, self.session.conf())));
         let declared = read.schema.take();
         read.schema = declared.as_ref().map(spec::StructType::without_udts);
 

@@ -9,6 +9,7 @@ use andiron_execution::resolved::Resolved;
 use andiron_execution::table_scan::{Planned, table_scan};
 use andiron_resolver::ResolverSession;
 use andiron_values::SparkError;
+use andiron_values::types::conformed;
 use arrow::array::RecordBatch;
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::{Session as DataFusionSession, TableProvider};
@@ -22,8 +23,6 @@ use datafusion::physical_plan::{ExecutionPlan, PhysicalExpr, execute_stream_part
 use futures::StreamExt;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
-
-use crate::connectors::memory::conformed;
 
 enum State {
     /// Not computed in full yet.

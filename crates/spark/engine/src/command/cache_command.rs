@@ -1,0 +1,95 @@
+//! `persist`, CACHE TABLE and `checkpoint`, and what writes do to cached rows.
+
+use std::sync::Arc;
+
+use andiron_catalog::cache::{CacheEntry, Source, is_named};
+use andiron_catalog::{tables, views};
+use andiron_plan::proto::StorageLevel;
+use andiron_plan::spec::{NameParts, Relation};
+use andiron_resolver::{ResolverSession, bindings, resolve};
+use andiron_values::SparkError;
+use futures::TryStreamExt as _;
+
+use super::{CommandOutcome, catalog_command};
+
+const MEMORY_AND_DISK: StorageLevel =
+    StorageLevel { use_disk: true, use_memory: true, use_off_heap: false, deserialized: true, replication: 1 };
+
+pub(crate) async fn persist(
+    session: &ResolverSession,
+    relation: &Relation,
+    level: Option<StorageLevel>,
+    is_eager: bool,
+) -> Result<(), SparkError> {
+    let ((rows, key), level) = (resolve::keyed(session, relation).await?, level.unwrap_or(MEMORY_AND_DISK));
+    let is_eager = is_eager && !rows.is_streaming();
+    if level.use_memory || level.use_disk {
+        session.catalog().cache.insert(key, rows, level);
+    }
+    if is_eager {
+        // All rows are stored before the first is returned.
+        session.runner().run(&session.resolve(relation).await?).await?.try_next().await?;
+    }
+    Ok(())
+}
+
+/// The entries of a DataFrame or table. A DataFrame is not resolved, since its files may be gone.
+pub(crate) async fn entries(session: &ResolverSession, relation: &Relation) -> Vec<Arc<CacheEntry>> {
+    let cache = &session.catalog().cache;
+    match is_named(relation) {
+        true => Vec::from_iter(resolve::keyed(session, relation).await.ok().and_then(|(_, key)| cache.get(&key))),
+        false => cache.of_frame(relation),
+    }
+}
+
+fn source(session: &ResolverSession, name: &[String]) -> Result<Source, SparkError> {
+    match views::temporary(session, name) {
+        Some(view) => Ok(Source::View(view.id)),
+        None => tables::parts(session, name).map(Source::Table),
+    }
+}
+
+/// UNCACHE TABLE, and what a DROP does first.
+pub(super) fn uncache(session: &ResolverSession, name: &[String]) -> Result<(), SparkError> {
+    source(session, name).map(|source| uncache_source(session, &source))
+}
+
+pub(super) fn uncache_source(session: &ResolverSession, source: &Source) {
+    session.all_caches().iter().for_each(|cache| cache.uncache(source));
+}
+
+/// REFRESH TABLE.
+pub(super) async fn refresh_table(session: &ResolverSession, name: &NameParts) -> Result<(), SparkError> {
+    if let Some(view) = views::temporary(session, name) {
+        bindings::refresh(&view.rows)?;
+        invalidate(view.id.0.iter().filter_map(|frame| session.catalog().cache.get(frame)))?;
+    } else if let Some(table) = catalog_command::entry(session, name).await? {
+        refresh_path(session, &table.location)?;
+    }
+    refresh(session, &source(session, name)?)
+}
+
+/// After a write: the cached relations that read this location or a part of it are computed again.
+pub(super) fn refresh_path(session: &ResolverSession, path: &str) -> Result<(), SparkError> {
+    refresh(session, &Source::path(path, session.conf()))
+}
+
+fn refresh(session: &ResolverSession, source: &Source) -> Result<(), SparkError> {
+    invalidate(session.all_caches().iter().flat_map(|cache| cache.reading(source)))
+}
+
+fn invalidate(mut entries: impl Iterator<Item = Arc<CacheEntry>>) -> Result<(), SparkError> {
+    entries.try_for_each(|entry| bindings::refresh(&entry.relation).map(|()| entry.rows.invalidate()))
+}
+
+/// `checkpoint` and `localCheckpoint`. The rows are computed at once, and kept until the client releases them.
+pub(super) async fn checkpoint(session: &ResolverSession, input: &Relation) -> Result<CommandOutcome, SparkError> {
+    let (mut rows, runner) = (session.resolve(input).await?, session.runner());
+    if !rows.is_streaming() {
+        let plan = runner.physical_plan(&rows).await?;
+        rows = andiron_execution::cached::checkpoint(rows, plan, runner.context().task_ctx()).await?;
+    }
+    let relation_id = uuid::Uuid::new_v4().to_string();
+    session.catalog().remember(&relation_id, rows)?;
+    Ok(CommandOutcome::Remembered { relation_id })
+}
