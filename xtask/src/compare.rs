@@ -40,9 +40,11 @@ enum Generator {
 pub fn run(compare: &Compare) -> anyhow::Result<()> {
     let name = compare.generator.to_possible_value().context("every generator has a name")?;
     match compare.generator {
-        Generator::DeltaHistories | Generator::DeltaMaintenance | Generator::StreamSources | Generator::Caches | Generator::SchemaPairs => {
-            with_pyspark(name.get_name(), &compare.options)
-        }
+        Generator::DeltaHistories
+        | Generator::DeltaMaintenance
+        | Generator::StreamSources
+        | Generator::Caches
+        | Generator::SchemaPairs => with_pyspark(name.get_name(), &compare.options),
         Generator::Patterns | Generator::Chains | Generator::Queries => with_sql(name.get_name(), &compare.options),
     }
 }

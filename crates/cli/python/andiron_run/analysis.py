@@ -51,7 +51,7 @@ def size(node: Any) -> int:
 def binds_names(node: Any) -> bool:
     """Whether a node names views, tables or files, or takes its columns from the rows of its input."""
     finds_values = isinstance(node, plan.Aggregate) and node._group_type == "pivot" and not node._pivot_values
-    return finds_values or isinstance(node, (plan.DataSource, plan.Read, plan.CachedRelation))
+    return finds_values or type(node).__name__ == "Parse" or isinstance(node, (plan.DataSource, plan.Read, plan.CachedRelation))
 
 
 def analyze(frame: Any) -> None:

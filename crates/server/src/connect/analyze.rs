@@ -11,9 +11,7 @@ use andiron_plan::{
     types,
 };
 
-use super::{
-    errors::invalid_plan, errors::schema_message, execute::lower, session::ConnectSession,
-};
+use super::{errors::invalid_plan, errors::schema_message, execute::lower, session::ConnectSession};
 
 type AnalyzeResult = response::Result;
 
@@ -86,7 +84,9 @@ pub(super) async fn handle(
         }
         Analyze::SameSemantics(m) => {
             let (one, other) = (relation(session, m.target_plan)?, relation(session, m.other_plan)?);
-            AnalyzeResult::SameSemantics(response::SameSemantics { result: one.semantic_hash() == other.semantic_hash() })
+            AnalyzeResult::SameSemantics(response::SameSemantics {
+                result: one.semantic_hash() == other.semantic_hash(),
+            })
         }
         Analyze::SemanticHash(m) => {
             let hash = relation(session, m.plan)?.semantic_hash();

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use andiron_engine::{CommandOutcome, Observations, SparkError, observed::to_message};
+use andiron_engine::{
+    CommandOutcome, Observations, SparkError,
+    observed::{profile_message, to_message},
+};
 use andiron_plan::proto::{
     self as proto, execute_plan_response as response, execute_plan_response::ResponseType, expression, plan,
 };
@@ -49,7 +52,7 @@ pub(super) async fn run(session: Arc<ConnectSession>, operation: Arc<Operation>,
     operation.finish(result).await;
 }
 
-/// Runs a plan, and then sends the results of its calls of `observe`.
+/// Runs a plan, and then sends the results of its calls of `observe` and of profilers.
 async fn observed(
     session: &Arc<ConnectSession>,
     operation: &Operation,
@@ -59,7 +62,9 @@ async fn observed(
     observations.during(Box::pin(execute(session, operation, plan))).await?;
 
     let observed_metrics = observations.finish().await?.into_iter().map(to_message).collect::<Result<Vec<_>, _>>()?;
-    if !observed_metrics.is_empty() {
+    let profiles =
+        session.session.user_code().take_profiles().into_iter().map(|profile| vec![profile_message(profile)]);
+    for observed_metrics in profiles.chain([observed_metrics]).filter(|metrics| !metrics.is_empty()) {
         operation.push(proto::ExecutePlanResponse { observed_metrics, ..Default::default() }).await?;
     }
     Ok(())

@@ -94,7 +94,13 @@ impl Catalog {
     }
 
     /// Adds a view to those of the session or to the global ones.
-    pub(crate) fn add_to(&self, views: &Views, name: &str, view: TemporaryView, replace: bool) -> Result<(), SparkError> {
+    pub(crate) fn add_to(
+        &self,
+        views: &Views,
+        name: &str,
+        view: TemporaryView,
+        replace: bool,
+    ) -> Result<(), SparkError> {
         let (mut views, id) = (views.write(), view.id.clone());
         if !replace && views.contains_key(&name.to_lowercase()) {
             return Err(view_exists(name));

@@ -1,5 +1,6 @@
 //! Runs commands: views, writes and SQL statements. The commands of streaming queries are handled by [`crate::query`].
 
+mod buckets;
 pub(crate) mod cache_command;
 pub(crate) mod catalog_command;
 pub(crate) mod table_command;
@@ -80,9 +81,7 @@ pub(crate) async fn run(session: &ResolverSession, command: &Command) -> Result<
 }
 
 async fn save(session: &ResolverSession, write: &Write) -> Result<CommandOutcome, SparkError> {
-    if write.bucket_by.is_some() || !write.sort_columns.is_empty() {
-        return Err(SparkError::unsupported("bucketBy and sortBy"));
-    }
+    buckets::of(write)?;
     if !write.clustering_columns.is_empty() {
         return Err(SparkError::unsupported("clusterBy"));
     }
@@ -178,7 +177,7 @@ async fn save_v2(session: &ResolverSession, write: &WriteV2) -> Result<CommandOu
 async fn merge_into(session: &ResolverSession, merge: &MergeIntoTable) -> Result<CommandOutcome, SparkError> {
     let (format, target) = table_command::dml_target(session, &merge.target, "MERGE").await?;
     let counts = format.merge(session, &target, merge).await?;
- cache_command::refresh_path(session, &target.path)?;
+    cache_command::refresh_path(session, &target.path)?;
     let schema = "num_affected_rows long, num_updated_rows long, num_deleted_rows long, num_inserted_rows long";
     counted(
         schema,
@@ -263,17 +262,20 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
             let text = andiron_resolver::show::explain(session, query, mode).await?;
             catalog_command::rows("plan string", [vec![catalog_command::text(text)]]).map(rows)
         }
-        Statement::Truncate { table } => { table_command::truncate(session, table).await?; cache_command::refresh_table(session, table).await.map(done) }
+        Statement::Truncate { table } => {
+            table_command::truncate(session, table).await?;
+            cache_command::refresh_table(session, table).await.map(done)
+        }
         Statement::Delete { target, condition } => {
             let (format, target) = table_command::dml_target(session, target, "DELETE").await?;
             let counts = format.delete(session, &target, condition.as_ref()).await?;
- cache_command::refresh_path(session, &target.path)?;
+            cache_command::refresh_path(session, &target.path)?;
             counted("num_affected_rows long", counts.map(|counts| vec![counts.deleted]))
         }
         Statement::Update { target, assignments, condition } => {
             let (format, target) = table_command::dml_target(session, target, "UPDATE").await?;
             let counts = format.update(session, &target, assignments, condition.as_ref()).await?;
- cache_command::refresh_path(session, &target.path)?;
+            cache_command::refresh_path(session, &target.path)?;
             counted("num_affected_rows long", counts.map(|counts| vec![counts.updated]))
         }
         Statement::Merge(merge) => merge_into(session, merge).await,

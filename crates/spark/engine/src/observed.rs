@@ -23,6 +23,12 @@ pub fn to_message(observation: Observation) -> Result<ObservedMetrics, SparkErro
     Ok(ObservedMetrics { name: observation.name, keys, values, plan_id, ..Default::default() })
 }
 
+/// The message for a pickled result of a profiler of Python functions.
+pub fn profile_message(profile: Vec<u8>) -> ObservedMetrics {
+    let values = vec![Literal { literal_type: Some(LiteralType::Binary(profile.into())), data_type: None }];
+    ObservedMetrics { name: "__python_accumulator__".to_owned(), values, ..Default::default() }
+}
+
 /// The name, and a JSON object with the metrics.
 pub(crate) fn to_json(observation: Observation, conf: &Conf) -> Result<(String, String), SparkError> {
     let field = |(name, value): (String, ArrayRef)| (Field::new(name, value.data_type().clone(), true), value);

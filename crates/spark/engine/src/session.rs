@@ -130,7 +130,7 @@ impl Session {
             RelationNode::Change(statement) => {
                 self.resolve(&andiron_delta::track_reads(crate::command::rows_of(self, statement)).await?).await?
             }
-            _ => self.resolve(relation).await?,
+            _ => andiron_resolver::resolve::action(self, relation).await?,
         };
         let schema = resolved.schema()?;
         let arrow_schema = types::client_schema(&resolved.arrow_schema(), &self.conf().time_zone_name());

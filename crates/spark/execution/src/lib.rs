@@ -12,6 +12,7 @@ pub mod physical;
 pub mod plans;
 pub mod resolved;
 pub mod show;
+pub mod small_input;
 pub mod streaming;
 pub mod table_scan;
 pub mod workarounds;

@@ -9,6 +9,10 @@ pub enum PlanError {
     /// A feature of Spark that is not supported. `what` names it in the user's terms.
     #[error("[UNSUPPORTED_FEATURE] The feature is not supported: {what}.")]
     Unsupported { what: String },
+    #[error(
+        "[CANNOT_LOAD_FUNCTION_CLASS] Can not load class {name}: user-defined functions in Java are not supported. SQLSTATE: 46103"
+    )]
+    JavaClass { name: String },
     /// A malformed message: a required field is missing or contradicts another.
     #[error("[CONNECT_INVALID_PLAN] The Spark Connect plan is invalid: {what}.")]
     Invalid { what: String },
@@ -101,6 +105,7 @@ impl PlanError {
     pub fn error_class(&self) -> &'static str {
         match self {
             Self::Unsupported { .. } => "UNSUPPORTED_FEATURE",
+            Self::JavaClass { .. } => "CANNOT_LOAD_FUNCTION_CLASS",
             Self::Invalid { .. } => "CONNECT_INVALID_PLAN",
             Self::Syntax { .. } => "PARSE_SYNTAX_ERROR",
             Self::DataType { .. } => "UNSUPPORTED_DATATYPE",
@@ -118,6 +123,7 @@ impl PlanError {
     #[must_use]
     pub fn sql_state(&self) -> &'static str {
         match self {
+            Self::JavaClass { .. } => "46103",
             Self::Unsupported { .. } => "0A000",
             Self::Invalid { .. } => "56K00",
             Self::Syntax { .. } => "42601",
@@ -171,7 +177,10 @@ impl PlanError {
             | Self::TypedLiteral { .. }
             | Self::NumberRange { .. }
             | Self::DecimalPrecision { .. } => PARSE,
-            Self::JsonDataType { .. } | Self::AttributeName { .. } | Self::UnboundParameter { .. } => ANALYSIS,
+            Self::JavaClass { .. }
+            | Self::JsonDataType { .. }
+            | Self::AttributeName { .. }
+            | Self::UnboundParameter { .. } => ANALYSIS,
         }
     }
 
@@ -180,6 +189,7 @@ impl PlanError {
     pub fn parameters(&self) -> BTreeMap<String, String> {
         let pairs: Vec<(&str, String)> = match self {
             Self::Unsupported { what } => vec![("feature", what.clone())],
+            Self::JavaClass { name } => vec![("className", name.clone())],
             Self::Invalid { what } => vec![("reason", what.clone())],
             Self::Syntax { near, hint, .. } => {
                 vec![("error", near.clone()), ("hint", hint.clone())]

@@ -26,3 +26,6 @@ pub type NameParts = Vec<String>;
 
 /// The options of a reader, writer or function, in order. Keys keep their case but are compared case-insensitively.
 pub type Options = Vec<(String, String)>;
+
+/// The function around the key of `repartitionById`.
+pub const PARTITION_ID: &str = "direct_shuffle_partition_id";

@@ -20,6 +20,7 @@ pub struct PythonFunction {
     pub(crate) description: Vec<u8>,
     files: Option<Arc<TempDir>>,
     pub(crate) key: String,
+    pub(crate) user_code: UserCode,
 }
 
 impl PythonFunction {
@@ -29,7 +30,7 @@ impl PythonFunction {
         let mut hasher = DefaultHasher::new();
         (&description, &spec.command, spec.deterministic, &spec.environment).hash(&mut hasher);
         let key = format!("{:x}-{}", hasher.finish(), spec.command.len());
-        Ok(Self { spec, description, files: user_code.folder(), key })
+        Ok(Self { spec, description, files: user_code.folder(), key, user_code: user_code.clone() })
     }
 
     pub fn returns(&self) -> &DataType {
@@ -52,7 +53,8 @@ impl PythonFunction {
 
 impl fmt::Debug for PythonFunction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.spec.call.name)
+        f.write_str(&self.spec.call.name)?;
+        self.spec.call.profile_id.map_or(Ok(()), |id| write!(f, "#{id}"))
     }
 }
 

@@ -1,6 +1,7 @@
 //! The description of a call of a Python function: plain data, which the worker reads as JSON.
 
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::time::Duration;
 
 use andiron_plan::spec::{DataType as SparkType, PythonUdf, StructField};
@@ -15,7 +16,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The prefixes of the settings that PySpark's worker reads.
-const WORKER_SETTINGS: [&str; 2] = ["spark.sql.execution.", "spark.sql.legacy.execution."];
+const WORKER_SETTINGS: [&str; 3] = ["spark.sql.execution.", "spark.sql.legacy.execution.", PROFILER];
+
+const PROFILER: &str = "spark.sql.pyspark.udf.profiler";
 
 /// What the worker does with the rows that it is sent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -142,6 +145,8 @@ pub(crate) struct Call {
     return_type: String,
     settings: BTreeMap<String, String>,
     pub(crate) zone: String,
+    /// The id under which `spark.profile` shows the call, if the session has a profiler.
+    pub(crate) profile_id: Option<u64>,
 }
 
 impl PythonSpec {
@@ -173,11 +178,22 @@ impl PythonSpec {
             keywords: arguments.iter().map(|argument| argument.keyword.clone()).collect(),
             return_type: to_json(&declared),
             settings,
+            profile_id: None,
             zone: python_zone(Zone::of_session(&conf.time_zone_name())?),
         };
         let (command, returns) = (udf.command.clone(), types::to_arrow(&returns)?);
         let (deterministic, idle_timeout) = (udf.deterministic, idle_timeout(conf)?);
         Ok(Self { call: Box::new(call), command, returns, deterministic, environment, idle_timeout })
+    }
+
+    /// Gives calls of one function with the same arguments one profile, over all actions.
+    pub fn profiled(mut self, arguments: impl Hash) -> Self {
+        self.call.profile_id = self.call.settings.contains_key(PROFILER).then(|| {
+            let mut hasher = DefaultHasher::new();
+            (&self.command, arguments).hash(&mut hasher);
+            hasher.finish() % 1_000_000_000
+        });
+        self
     }
 
     pub fn grouped(mut self, grouping: Option<Grouping>) -> Self {

@@ -28,6 +28,7 @@ const NEEDS_INPUT: u8 = b'N';
 /// The kind of a frame with rows is the digit of their output.
 const FIRST_OUTPUT: u8 = b'0';
 const PARSE_SCHEMA: u8 = b'S';
+const PROFILE: u8 = b'P';
 const DONE: u8 = b'D';
 const FAILED: u8 = b'F';
 
@@ -134,7 +135,7 @@ impl Task {
 
         let is_known = known.contains(&function.key);
         let outcome = self.begin(&mut worker, function, is_known, parameters, schemas);
-        let outcome = outcome.and_then(|()| exchange(&mut worker, &function.spec.call.zone, schemas, input, output));
+        let outcome = outcome.and_then(|()| exchange(&mut worker, function, schemas, input, output));
         self.status.lock().running.retain(|process| !Arc::ptr_eq(process, &worker.process));
 
         // After any other error than the function's own, the worker is in the middle of a run. Dropping it ends it.
@@ -189,11 +190,12 @@ impl Drop for Task {
 /// Answers the worker until the run ends. The inner error is the traceback of an exception in the function.
 fn exchange(
     worker: &mut Worker,
-    zone: &str,
+    function: &PythonFunction,
     schemas: &[SchemaRef],
     mut input: impl FnMut() -> Result<Option<RecordBatch>, SparkError>,
     mut output: impl FnMut(usize, RecordBatch) -> Result<(), SparkError>,
 ) -> Result<Result<Value, String>, SparkError> {
+    let zone = &function.spec.call.zone;
     loop {
         match worker.receive()? {
             (NEEDS_INPUT, _) => {
@@ -205,6 +207,7 @@ fn exchange(
                 let schema = encode_schema(&*types::arrow_schema(&parsed)?, zone)?;
                 worker.send(&[to_json(&SparkType::Struct(parsed)).as_bytes(), &schema])?;
             }
+            (PROFILE, profile) => function.user_code.add_profile(profile),
             (DONE, result) => return serde_json::from_slice(&result).map(Ok).map_err(SparkError::internal),
             (FAILED, traceback) => return Ok(Err(String::from_utf8_lossy(&traceback).into_owned())),
             (kind, content) => {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use andiron_plan::spec::PythonUdf;
 use andiron_values::SparkError;
+use andiron_values::limits::WORKER_PROFILES_MAX;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 
@@ -16,6 +17,8 @@ pub struct UserCode {
     table_functions: Arc<Mutex<HashMap<String, PythonUdf>>>,
     data_sources: Arc<Mutex<HashMap<String, PythonUdf>>>,
     folder: Arc<Mutex<Option<Arc<TempDir>>>>,
+    /// Pickled results of the profiler that no client has got yet.
+    profiles: Arc<Mutex<Vec<Vec<u8>>>>,
 }
 
 impl UserCode {
@@ -73,6 +76,18 @@ impl UserCode {
         let path = root.path().join(name);
         std::fs::create_dir_all(path.parent().unwrap_or(Path::new("/")))?;
         Ok(std::fs::write(path, content)?)
+    }
+
+    pub(crate) fn add_profile(&self, profile: Vec<u8>) {
+        let mut profiles = self.profiles.lock();
+        if profiles.len() < WORKER_PROFILES_MAX {
+            profiles.push(profile);
+        }
+    }
+
+    /// The updates of the client's `spark.profile` since the last call.
+    pub fn take_profiles(&self) -> Vec<Vec<u8>> {
+        std::mem::take(&mut self.profiles.lock())
     }
 
     /// The folder of the uploaded files, if there are any.

@@ -40,7 +40,7 @@ impl ResolverSession {
     /// Returns the schema of a relation, and keeps what its names mean for all later plans that have its plan id.
     pub async fn keep(&self, relation: &Relation) -> Result<StructType, SparkError> {
         let finds_columns = match &relation.node {
-            RelationNode::ReadSource(_) => true,
+            RelationNode::ReadSource(_) | RelationNode::Parse { .. } => true,
             RelationNode::Aggregate(aggregate) => matches!(aggregate.kind, GroupKind::Pivot { .. }),
             _ => false,
         };
@@ -52,7 +52,8 @@ impl ResolverSession {
 
         if let Some(plan_id) = relation.plan_id {
             let is_stored = finds_columns && !rows.is_streaming();
-            self.kept().insert(plan_id, if is_stored { Kept::Rows(rows, sources) } else { Kept::Names(self.snapshot()) });
+            self.kept()
+                .insert(plan_id, if is_stored { Kept::Rows(rows, sources) } else { Kept::Names(self.snapshot()) });
         }
         Ok(schema)
     }

@@ -16,6 +16,7 @@ mod joins;
 mod missing_values;
 mod named;
 mod names;
+mod nearest;
 mod observe;
 mod operands;
 mod partitions;
@@ -38,11 +39,13 @@ mod udts;
 mod walk;
 mod watermarks;
 mod windows;
+mod zip;
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use andiron_catalog::cache::Source;
+use andiron_connectors::formats::files;
 use andiron_execution::Resolved;
 use andiron_execution::column_ids::ColumnIds;
 use andiron_execution::resolved::OutputColumn;
@@ -72,6 +75,12 @@ use subqueries::{Outer, ResolvedSubquery};
 pub async fn relation(session: &ResolverSession, relation: &Relation) -> Result<Resolved, SparkError> {
     let resolver = Resolver::new(session)?;
     resolver.relation(relation, &Names::default(), 0).await
+}
+
+/// Resolves a relation that is about to run, so that no later filter can give a join its condition.
+pub async fn action(session: &ResolverSession, relation: &Relation) -> Result<Resolved, SparkError> {
+    let refuses_products = !session.conf().bool("spark.sql.crossJoin.enabled", true);
+    Resolver::new(session)?.relation(relation, &Names { refuses_products, ..Names::default() }, 0).await
 }
 
 /// Resolves a relation whose plan is kept, and brought up to date by [`crate::bindings::current`] whenever it runs.
@@ -125,6 +134,8 @@ pub(crate) struct Names {
     /// Whether the plan outlives the statement.
     is_stored: bool,
     sources: cached::Sources,
+    /// Whether a join that is a cross join without saying so is an error.
+    refuses_products: bool,
 }
 
 /// The state of the resolution of one plan.
@@ -214,7 +225,7 @@ impl<'a> Resolver<'a> {
             let size_before = self.size.get();
             let (rows, hidden) = match &*kept {
                 Kept::Rows(rows, sources) => {
- names.sources.add(sources.clone());
+                    names.sources.add(sources.clone());
                     let rows = self.ids.import(bindings::current(self.session, rows, names.is_stored).await?)?;
                     (self.distinct_from_outer(rows)?, Hidden::default())
                 }
@@ -243,9 +254,12 @@ impl<'a> Resolver<'a> {
             }
 
             let (node, depth) = (&relation.node, depth + 1);
+            let lenient = (names.refuses_products && joins::may_add_condition(node))
+                .then(|| Box::new(Names { refuses_products: false, ..names.clone() }));
+            let (refuses_product, names) = (names.refuses_products, lenient.as_deref().unwrap_or(names));
             let size_before = self.size.get();
             let (mut resolved, hidden) = match (node, node.input()) {
-                (Node::Join(join), _) => self.join(join, names, depth).boxed().await?,
+                (Node::Join(join), _) => self.join(join, refuses_product, names, depth).boxed().await?,
                 (Node::CollectMetrics { input, name, metrics }, _) => {
                     let (input, hidden) = self.with_hidden(input, names, depth).await?;
                     (self.observe(input, name, metrics, relation.plan_id)?, Hidden { aggregated: None, ..hidden })
@@ -311,6 +325,11 @@ impl<'a> Resolver<'a> {
                 let right = self.relation(right, names, depth).await?;
                 self.set_operation(left, right, *kind, *all, *by_name, *allow_missing_columns)
             }
+            Node::Zip { left, right } => self.zip(left, right, names, depth).boxed().await,
+            Node::NearestByJoin { left, right, ranking, count, is_outer } => {
+                let left = self.relation(left, names, depth).await?;
+                self.nearest_by_join(left, self.relation(right, names, depth).await?, ranking, *count, *is_outer)
+            }
             Node::With { definitions, input } => {
                 let mut inner = names.clone();
                 for (name, definition) in definitions {
@@ -337,7 +356,7 @@ impl<'a> Resolver<'a> {
             }
             Node::LocalRelation(local) => self.local(local),
             Node::CachedRemoteRelation { relation_id } => {
- names.sources.add([Source::Remembered(relation_id.clone())]);
+                names.sources.add([Source::Remembered(relation_id.clone())]);
                 let rows = self.session.catalog().remembered(relation_id).ok_or_else(|| {
                     let message =
                         format!("No DataFrame with id {relation_id} is found in the session {}", self.session.id());
@@ -399,6 +418,10 @@ impl<'a> Resolver<'a> {
             Node::HtmlString { num_rows, truncate, .. } => {
                 let text = crate::show::html_string(self.session, &input, *num_rows, *truncate).await?;
                 self.text_row("html_string", &text)
+            }
+            Node::Parse { format, schema, options, .. } => {
+                let records = files::parse(self.session, input, format, schema.as_ref(), options).boxed().await?;
+                self.distinct_from_outer(self.ids.import(records)?)
             }
             Node::Statistic { kind, .. } => self.statistic(input, kind).await,
             Node::GroupMapWithState(map) => self.group_map_with_state(input, map, names, depth).await,

@@ -475,9 +475,10 @@ impl From<andiron_plan::PlanError> for SparkError {
             | PlanError::TypedLiteral { .. }
             | PlanError::NumberRange { .. }
             | PlanError::DecimalPrecision { .. } => Exception::Parse,
-            PlanError::JsonDataType { .. } | PlanError::AttributeName { .. } | PlanError::UnboundParameter { .. } => {
-                Exception::Analysis
-            }
+            PlanError::JavaClass { .. }
+            | PlanError::JsonDataType { .. }
+            | PlanError::AttributeName { .. }
+            | PlanError::UnboundParameter { .. } => Exception::Analysis,
         };
 
         let class = error.error_class();

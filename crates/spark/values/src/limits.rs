@@ -100,6 +100,9 @@ pub const CACHED_RELATIONS_MAX: usize = 1_000;
 /// The cached DataFrames that are made in the same way, for example one for each micro-batch. Spark keeps one for all.
 pub const CACHED_EQUAL_RELATIONS_MAX: usize = 16;
 
+/// The profiles of Python functions, two for each batch, that a session keeps until its next action ends.
+pub const WORKER_PROFILES_MAX: usize = 10_000;
+
 /// Kafka clients kept for other queries and batches; one for each set of `kafka.*` options.
 pub const KAFKA_CLIENTS_MAX: usize = 64;
 

@@ -255,11 +255,7 @@ pub fn conform(column: &ArrayRef, field: &Field) -> Result<ArrayRef, SparkError>
 
 /// Casts a batch to exactly this schema: a plan may declare `Utf8View` and produce `Utf8`.
 pub fn conformed(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch, SparkError> {
-    let columns = batch
-        .columns()
-        .iter()
-        .zip(schema.fields())
-        .map(|(column, field)| conform(column, field));
+    let columns = batch.columns().iter().zip(schema.fields()).map(|(column, field)| conform(column, field));
     let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
     Ok(RecordBatch::try_new_with_options(Arc::clone(schema), columns.collect::<Result<_, _>>()?, &options)?)
 }

@@ -46,6 +46,16 @@ pub struct TableEntry {
     /// TBLPROPERTIES.
     #[serde(default)]
     pub properties: Vec<(String, String)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub buckets: Option<Buckets>,
+}
+
+/// `bucketBy` and `sortBy`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Buckets {
+    pub count: i32,
+    pub columns: Vec<String>,
+    pub order: Vec<String>,
 }
 
 impl TableEntry {
@@ -60,6 +70,7 @@ impl TableEntry {
             options: Vec::new(),
             comment: None,
             properties: Vec::new(),
+            buckets: None,
         }
     }
 

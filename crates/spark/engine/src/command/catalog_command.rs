@@ -165,7 +165,9 @@ async fn run_without_result(session: &ResolverSession, operation: &Op) -> Result
             cache_command::uncache(session, table)?;
         }
         Op::ClearCache => session.catalog().cache.clear(),
-        Op::RefreshTable { table } | Op::RecoverPartitions { table } => cache_command::refresh_table(session, table).await?,
+        Op::RefreshTable { table } | Op::RecoverPartitions { table } => {
+            cache_command::refresh_table(session, table).await?
+        }
         Op::RefreshByPath { path } => cache_command::refresh_path(session, path)?,
         Op::SetCurrentCatalog { .. } => {}
         Op::Statement(statement) => drop(crate::command::boxed_statement(session, statement).await?),
@@ -275,13 +277,13 @@ async fn table_row(session: &ResolverSession, name: &[String]) -> Result<Vec<Exp
 }
 
 async fn columns(session: &ResolverSession, name: &NameParts) -> Rows {
-    let (schema, partitions) = match described(session, name).await? {
-        Some(table) => (table_command::columns(session, &table).await?, table.partition_by),
-        None => (session.analyze_schema(&read(name)).await?, Vec::new()),
+    let (schema, partitions, buckets) = match described(session, name).await? {
+        Some(table) => (table_command::columns(session, &table).await?, table.partition_by, table.buckets),
+        None => (session.analyze_schema(&read(name)).await?, Vec::new(), None),
     };
     let row = |field: &StructField| {
-        let flags =
-            [field.nullable, partitions.iter().any(|column| column.eq_ignore_ascii_case(&field.name)), false, false];
+        let is_in = |columns: &[String]| columns.iter().any(|column| column.eq_ignore_ascii_case(&field.name));
+        let flags = [field.nullable, is_in(&partitions), buckets.as_ref().is_some_and(|it| is_in(&it.columns)), false];
         [text(&field.name), comment(field), text(simple_string(&field.data_type))]
             .into_iter()
             .chain(flags.map(boolean))

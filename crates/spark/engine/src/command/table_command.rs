@@ -16,7 +16,7 @@ use andiron_store::{Location, catalog};
 use andiron_values::{Options, SparkError};
 
 use super::catalog_command::{self, text};
-use super::{cache_command, write_to};
+use super::{buckets, cache_command, write_to};
 use crate::CommandOutcome;
 
 /// The format and path of a name such as ``delta.`/path` ``.
@@ -174,7 +174,9 @@ pub(crate) async fn create_table(
         _ => {}
     }
 
-    let location = create.location.clone().or_else(|| path.as_ref().map(|(_, path)| path.clone()));
+    let mut options = Options::new(create.options.iter().cloned());
+    let location = create.location.clone().or_else(|| options.get("path").map(str::to_owned));
+    let location = location.or_else(|| path.as_ref().map(|(_, path)| path.clone()));
     let mut entry = TableEntry {
         provider: provider.clone(),
         external: location.is_some(),
@@ -188,9 +190,9 @@ pub(crate) async fn create_table(
         comment: create.comment.clone(),
         properties: create.properties.clone(),
         schema: None,
+        buckets: None,
     };
 
-    let mut options = Options::new(create.options.iter().cloned());
     Location::check_options(&entry.location, &options, "a table")?;
     options.set("path", &entry.location);
     let request = SinkWrite {
@@ -306,7 +308,8 @@ pub(crate) async fn save_as_table(
     }
 
     let default = || {
-        session.conf().get("spark.sql.sources.default").unwrap_or_else(|| session.shared().default_provider.to_owned())
+        let provider = if write.bucket_by.is_some() { "parquet" } else { session.shared().default_provider };
+        session.conf().get("spark.sql.sources.default").unwrap_or_else(|| provider.to_owned())
     };
     let provider =
         requested.or_else(|| existing.as_ref().map(|existing| existing.provider.clone())).unwrap_or_else(default);
@@ -321,6 +324,8 @@ pub(crate) async fn save_as_table(
 
     let rows = session.resolve(&write.input).await?;
     refuse_streaming(&rows)?;
+    let buckets = buckets::of(write)?;
+    let rows = buckets::divided(session, rows, buckets.as_ref(), &provider).await?;
     let request = SinkWrite {
         format: provider.clone(),
         options,
@@ -338,6 +343,7 @@ pub(crate) async fn save_as_table(
     if entry.format(session).is_none() {
         let schema = partitions_last(&rows.schema()?, &write.partitioning_columns);
         entry.schema = Some(to_json(&DataType::Struct(schema)));
+        entry.buckets = buckets;
         entry.partition_by = write.partitioning_columns.clone();
         entry.options = write.options.iter().filter(|(key, _)| !key.eq_ignore_ascii_case("path")).cloned().collect();
     }
@@ -412,6 +418,11 @@ async fn write_rows(
         }
         rows = as_stored(session, rows, &columns(session, entry).await?).await?;
     }
+    if write.bucket_by.is_some() && buckets::of(write)? != entry.buckets {
+        let message = "Specified bucketing does not match that of the existing table.";
+        return Err(SparkError::plain(andiron_values::Exception::Analysis, message));
+    }
+    let rows = buckets::divided(session, rows, entry.buckets.as_ref(), &entry.provider).await?;
 
     let mode = if write.mode == SaveMode::Overwrite { SaveMode::Overwrite } else { SaveMode::Append };
     let partition_by = if has_log { write.partitioning_columns.clone() } else { entry.partition_by.clone() };

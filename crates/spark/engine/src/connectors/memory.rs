@@ -8,10 +8,10 @@ use andiron_connectors::connector::{
 };
 use andiron_execution::physical::{MemoryTable, compact};
 use andiron_execution::table_scan::{Planned, table_scan};
-use andiron_values::types::conformed;
 use andiron_values::limits::MEMORY_SINK_BYTES_MAX;
+use andiron_values::types::conformed;
 use andiron_values::{Exception, SparkError};
-use arrow::array::{RecordBatch};
+use arrow::array::RecordBatch;
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::{Session as DataFusionSession, TableProvider};
 use datafusion::datasource::TableType;

@@ -297,7 +297,7 @@ impl Driver {
 
         let rows =
             self.progress.time("queryPlanning", bindings::current(&self.start_session, &self.rows, false)).await?;
-        self.query.set_explain(rows.plan.display_indent().to_string());
+        self.query.set_explain(format!("== Physical Plan ==\n{}\n", rows.plan.display_indent()));
         let observations = Observations::default();
         let rows = Resolved { plan: observations.attached_to(rows.plan)?, columns: rows.columns };
         let rows = rows.in_micro_batch(self.batch_time_ms)?;

@@ -43,7 +43,8 @@ impl PlanRunner for LocalRunner {
             if let Some(source) = rows.streaming_sources().first() {
                 return Err(streaming_must_be_started(&source.read.format));
             }
-            let state = self.context().state();
+            let mut state = self.context().state();
+            andiron_execution::small_input::configure(&mut state, &rows.plan);
             let mut planning = std::pin::pin!(state.create_physical_plan(&rows.plan));
             // The optimizer evaluates constant expressions.
             let limit = self.engine.memory().bytes();

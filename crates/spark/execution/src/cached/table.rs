@@ -39,7 +39,8 @@ pub(super) struct CachedTable {
 impl CachedTable {
     pub(super) fn new(columns: &DFSchema, rows: Rows, input: Option<LogicalPlan>, uses_memory: bool) -> Self {
         // Each plan has other names for the same columns.
-        let fields = columns.fields().iter().enumerate().map(|(at, field)| (**field).clone().with_name(format!("c{at}")));
+        let fields =
+            columns.fields().iter().enumerate().map(|(at, field)| (**field).clone().with_name(format!("c{at}")));
         Self { schema: Arc::new(Schema::new(fields.collect::<Vec<_>>())), rows, input, uses_memory }
     }
 
@@ -62,7 +63,8 @@ impl CachedTable {
         let (rows, store) = (Arc::clone(&self.rows), store(plan, self.schema(), self.uses_memory, context).boxed());
         let fill = async move { rows.get_or_try_init(|| store).await.cloned() };
         // Other scans wait for the rows, even if this one is no longer polled.
-        async { SpawnedTask::spawn(fill).await.map_err(|error| DataFusionError::ExecutionJoin(Box::new(error)))? }.boxed()
+        async { SpawnedTask::spawn(fill).await.map_err(|error| DataFusionError::ExecutionJoin(Box::new(error)))? }
+            .boxed()
     }
 
     fn planned<'a>(
@@ -83,15 +85,18 @@ impl CachedTable {
             let (count, stored) = match self.rows.get() {
                 Some(stored) => (stored.partitions(), ready(Ok(Arc::clone(stored))).boxed()),
                 None => {
-                    let input = self.input.as_ref().ok_or_else(|| internal_datafusion_err!("a checkpoint has no rows"))?;
+                    let input =
+                        self.input.as_ref().ok_or_else(|| internal_datafusion_err!("a checkpoint has no rows"))?;
                     let plan = state.create_physical_plan(input).await?;
                     (plan.output_partitioning().partition_count(), self.filled(plan, state.task_ctx()))
                 }
             };
             let stored = stored.map_err(Arc::new).boxed().shared();
-            let partition = |number| Arc::new(Partition { schema: self.schema(), stored: stored.clone(), number, count }) as _;
+            let partition =
+                |number| Arc::new(Partition { schema: self.schema(), stored: stored.clone(), number, count }) as _;
             let partitions = (0..count).map(partition).collect();
-            Ok(Arc::new(StreamingTableExec::try_new(self.schema(), partitions, projection, Vec::new(), false, None)?) as _)
+            Ok(Arc::new(StreamingTableExec::try_new(self.schema(), partitions, projection, Vec::new(), false, None)?)
+                as _)
         })
     }
 }

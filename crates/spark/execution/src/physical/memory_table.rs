@@ -37,6 +37,10 @@ impl MemoryTable {
         Self { schema, partitions: partitions.into() }
     }
 
+    pub(crate) fn rows(&self) -> usize {
+        self.partitions.iter().flatten().map(RecordBatch::num_rows).sum()
+    }
+
     /// Splits a table of a single batch into as many partitions as Spark makes of local rows on this number of cores.
     pub fn sliced(&self, cores: usize) -> Option<Self> {
         let [partition] = &*self.partitions else { return None };

@@ -142,7 +142,8 @@ impl ExecutionPlan for ShuffleExec {
             let stored = store(Arc::clone(&self.input), self.partitions(), self.target.clone(), Arc::clone(&context));
             stored.map(|stored| stored.map(Arc::new).map_err(Arc::new)).boxed().shared()
         });
-        let rows = stream::once(stored.clone()).map_err(DataFusionError::Shared).map_ok(move |stored| stored.read(partition));
+        let rows =
+            stream::once(stored.clone()).map_err(DataFusionError::Shared).map_ok(move |stored| stored.read(partition));
         Ok(coalesced(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows.try_flatten())), &context))
     }
 }

@@ -88,7 +88,10 @@ impl Lower<'_> {
             }
             ExprType::MergeAction(_) => return Err(PlanError::invalid("a merge action outside of a merge")),
             ExprType::TypedAggregateExpression(_) => return Err(PlanError::unsupported("Scala typed aggregates")),
-            ExprType::DirectShufflePartitionId(_) => return Err(PlanError::unsupported("DirectShufflePartitionID")),
+            ExprType::DirectShufflePartitionId(id) => {
+                let id = self.expression(required(id.child.as_deref(), "the id of a partition")?)?;
+                Expr::function(crate::spec::PARTITION_ID, vec![id])
+            }
         })
     }
 
@@ -293,9 +296,7 @@ impl Lower<'_> {
                 ..python_function(python)?
             }),
             UdfKind::ScalarScalaUdf(_) => Err(PlanError::unsupported("user-defined functions in Scala")),
-            UdfKind::JavaUdf(java) => {
-                Err(PlanError::unsupported(format!("user-defined functions in Java ({})", java.class_name)))
-            }
+            UdfKind::JavaUdf(java) => Err(PlanError::JavaClass { name: java.class_name.clone() }),
         }
     }
 

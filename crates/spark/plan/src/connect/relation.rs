@@ -7,7 +7,7 @@ use crate::{
     PlanError, chain,
     spec::{
         Aggregate, DataType, Expr, Extension, GroupKind, Join, JoinCriteria, JoinKind, Literal, LocalRelation,
-        ReadSource, Relation, RelationNode, SetOperationKind, Statistic, StructType,
+        ReadSource, Relation, RelationNode, SetOperationKind, SortOrder, Statistic, StructType,
     },
     sql, types,
 };
@@ -40,6 +40,8 @@ impl Lower<'_> {
             RelType::Filter(m) => self.filter(m)?,
             RelType::Join(m) => self.join(m)?,
             RelType::LateralJoin(m) => self.lateral_join(m)?,
+            RelType::NearestByJoin(m) => self.nearest_by_join(m)?,
+            RelType::Zip(m) => RelationNode::Zip { left: self.input(&m.left)?, right: self.input(&m.right)? },
             RelType::SetOp(m) => self.set_operation(m)?,
             RelType::Sort(m) => self.sort(m)?,
             RelType::Limit(m) => self.limit(m)?,
@@ -104,10 +106,21 @@ impl Lower<'_> {
             RelType::CommonInlineUserDefinedDataSource(_) => return other("CommonInlineUserDefinedDataSource"),
             RelType::AsOfJoin(_) => return other("AsOfJoin"),
             RelType::RelationChanges(_) => return other("RelationChanges"),
-            RelType::NearestByJoin(_) => return other("NearestByJoin"),
-            RelType::Zip(_) => return other("Zip"),
             RelType::MlRelation(_) => return other("of pyspark.ml"),
             RelType::Unknown(proto::Unknown {}) => return Err(PlanError::invalid("a relation of an unknown kind")),
+        })
+    }
+
+    /// The client has checked the arguments. An approximate search may be exact.
+    fn nearest_by_join(&mut self, m: &proto::NearestByJoin) -> Result<RelationNode, PlanError> {
+        let proto::NearestByJoin { left, right, ranking_expression, num_results, join_type, mode: _, direction } = m;
+        let child = self.expression(required(ranking_expression.as_ref(), "the ranking of a join")?)?;
+        Ok(RelationNode::NearestByJoin {
+            left: self.input(left)?,
+            right: self.input(right)?,
+            ranking: SortOrder { child, ascending: direction.eq_ignore_ascii_case("distance"), nulls_first: false },
+            count: *num_results,
+            is_outer: !join_type.eq_ignore_ascii_case("inner"),
         })
     }
 

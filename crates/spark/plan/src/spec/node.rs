@@ -49,7 +49,9 @@ impl RelationNode {
     #[must_use]
     pub fn expressions(&self) -> Vec<&Expr> {
         match self {
-            Self::Project { expressions, .. } | Self::Drop { columns: expressions, .. } => expressions.iter().collect(),
+            Self::Project { expressions, .. }
+            | Self::RepartitionByExpression { expressions, .. }
+            | Self::Drop { columns: expressions, .. } => expressions.iter().collect(),
             Self::GroupMap { grouping, .. } => grouping.iter().collect(),
             Self::GroupMapWithState(map) => map.grouping.iter().collect(),
             Self::Filter { condition: expr, .. } | Self::LateralView { generator: expr, .. } => vec![expr],
@@ -69,6 +71,8 @@ impl RelationNode {
             Self::Project { .. } => "Project",
             Self::Filter { .. } => "Filter",
             Self::Join(_) => "Join",
+            Self::NearestByJoin { .. } => "NearestByJoin",
+            Self::Zip { .. } => "Zip",
             Self::SetOperation { .. } => "SetOperation",
             Self::Sort { .. } => "Sort",
             Self::Limit { .. } => "Limit",

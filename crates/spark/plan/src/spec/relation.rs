@@ -63,6 +63,19 @@ pub enum RelationNode {
         condition: Expr,
     },
     Join(Join),
+    /// `nearestByJoin`: each left row with the `count` right rows that rank first.
+    NearestByJoin {
+        left: Box<Relation>,
+        right: Box<Relation>,
+        ranking: SortOrder,
+        count: i32,
+        is_outer: bool,
+    },
+    /// The columns of two projections of one relation, side by side.
+    Zip {
+        left: Box<Relation>,
+        right: Box<Relation>,
+    },
     SetOperation {
         left: Box<Relation>,
         right: Box<Relation>,

@@ -29,3 +29,4 @@ class Call:
     return_type: str
     settings: dict[str, str]
     zone: str
+    profile_id: int | None

@@ -8,7 +8,7 @@ from typing import IO, Any
 
 import pyarrow as pa
 
-NEEDS_INPUT, PARSE_SCHEMA, DONE, FAILED = b"N", b"S", b"D", b"F"
+NEEDS_INPUT, PARSE_SCHEMA, PROFILE, DONE, FAILED = b"N", b"S", b"P", b"D", b"F"
 # The size of the server's batches.
 BATCH_ROWS, BATCH_BYTES = 8192, 8 << 20
 

@@ -7,6 +7,7 @@ import importlib
 import json
 import os
 import pathlib
+import pickle
 import shutil
 import sys
 import tempfile
@@ -15,10 +16,11 @@ from typing import IO, Any, Callable
 
 import pyarrow as pa
 import pyspark.worker
+from pyspark.accumulators import _accumulatorRegistry
 
 from andiron_worker import group_state, modes, processor, sources, tables
 from andiron_worker.call import Call
-from andiron_worker.channel import DONE, FAILED, Channel, Run
+from andiron_worker.channel import DONE, FAILED, PROFILE, Channel, Run
 from andiron_worker.function import Function
 
 MODES: dict[str, Callable[[Function, Run], Any]] = {
@@ -55,10 +57,20 @@ def run(function: Function, rows: Run) -> Any:
     result = MODES[function.call.mode["name"]](function, rows)
     for output in [rows, *rows.others]:
         output.flush()
+    send_profiles(rows.channel)
     return result
 
 
+def send_profiles(channel: Channel) -> None:
+    """PySpark's profilers add their results to accumulators with negative ids."""
+    for number, accumulator in _accumulatorRegistry.items():
+        if number < 0 and accumulator._value:
+            channel.write(PROFILE, pickle.dumps((number, accumulator._value)))
+            accumulator._value = {}
+
+
 def begin_task(task: dict[str, Any]) -> None:
+    _accumulatorRegistry.clear()
     pyspark.TaskContext._setTaskContext(None)
     context = pyspark.TaskContext._getOrCreate()
     context._partitionId, context._taskAttemptId = task["partition"], task["id"]

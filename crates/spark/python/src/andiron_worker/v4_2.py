@@ -12,8 +12,6 @@ from andiron_worker import v4_1
 from andiron_worker.v3_5 import counted, pairs
 from andiron_worker.v4_0 import NO_FIELDS, NO_PORT
 
-PROFILER_RESULT_ID = bytes(8)
-
 
 class Protocol(v4_1.Protocol):
     def read_udf(self, offsets: list[int]) -> Any:
@@ -52,4 +50,4 @@ class Protocol(v4_1.Protocol):
         return True
 
     def udf(self, offsets: list[int]) -> bytes:
-        return super().udf(offsets) + PROFILER_RESULT_ID
+        return super().udf(offsets) + (self.call.profile_id or 0).to_bytes(8, "big")

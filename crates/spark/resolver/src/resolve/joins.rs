@@ -6,7 +6,7 @@ use andiron_execution::plans::joined;
 use andiron_execution::resolved::OutputColumn;
 use andiron_execution::streaming::with_column_names;
 use andiron_plan::spec::{self, JoinCriteria, JoinKind, RelationNode as Node};
-use andiron_values::SparkError;
+use andiron_values::{Exception, SparkError};
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{Expr, JoinType, LogicalPlanBuilder, Operator};
@@ -20,10 +20,24 @@ use super::{Names, Resolver, pretty};
 /// The left and the right column for one name in USING.
 type KeyPair = [OutputColumn; 2];
 
+/// Whether a node can have a condition that the optimizer moves into a join below it.
+pub(super) fn may_add_condition(node: &Node) -> bool {
+    match node {
+        Node::Aggregate(aggregate) => aggregate.having.is_some(),
+        _ => matches!(node, Node::Filter { .. } | Node::Join(_) | Node::With { .. } | Node::WithRelations { .. }),
+    }
+}
+
+/// Spark applies a Python function of both sides after a cross join.
+fn is_product(criteria: &JoinCriteria) -> bool {
+    matches!(criteria, JoinCriteria::None | JoinCriteria::On(spec::Expr::PythonUdf(_)))
+}
+
 impl Resolver<'_> {
     pub(super) async fn join(
         &self,
         join: &spec::Join,
+        refuses_product: bool,
         names: &Names,
         depth: usize,
     ) -> Result<(Resolved, Hidden), SparkError> {
@@ -57,6 +71,11 @@ impl Resolver<'_> {
         self.subqueries(&both, &on, names, depth).await?;
         let keys = self.using(&join.criteria, &left, &right)?;
         let condition = self.join_condition(&both, &keys, &on)?;
+        if refuses_product && join.kind == JoinKind::Inner && !join.is_lateral && is_product(&join.criteria) {
+            let message = "Detected implicit cartesian product for INNER join. Use crossJoin or CROSS JOIN, or set \
+                spark.sql.crossJoin.enabled=true.";
+            return Err(SparkError::plain(Exception::Analysis, message));
+        }
 
         let plan = match join.is_lateral {
             // The distinct values of a stream, for which the right side is computed, would be state.

@@ -104,7 +104,11 @@ impl Resolver<'_> {
         if self.session.connectors().get(&table.provider, Capability::TimeTravel).is_err() {
             check_no_time_travel(name, options)?;
         }
-        let request = request(&table.provider, &table.location, &table.options, table.columns()?);
+        let mut request = request(&table.provider, &table.location, &table.options, table.columns()?);
+        // As in Spark, a table of files whose directory is gone has no rows.
+        if !is_streaming && self.session.connectors().get(&table.provider, Capability::ListsFiles).is_ok() {
+            request.options.set("ignoreMissingFiles", "true");
+        }
         self.alias(self.read(request, Some(table), is_streaming, names).await?, last, &[])
     }
 
@@ -174,7 +178,12 @@ impl Resolver<'_> {
             temporary_views: view.temporary_views.clone(),
             is_new,
         };
-        let inner = Names { view: Some(context), is_stored: names.is_stored, sources: names.sources.clone(), ..Names::default() };
+        let inner = Names {
+            view: Some(context),
+            is_stored: names.is_stored,
+            sources: names.sources.clone(),
+            ..Names::default()
+        };
         let settings = view.settings.clone().unwrap_or_else(|| self.session.conf().settings());
         let rows =
             resolve_owned(self.session.with_settings(&settings), self.ids.clone(), view.query.clone(), inner, depth);

@@ -2,12 +2,14 @@
 
 use andiron_execution::Resolved;
 use andiron_execution::physical::layout;
-use andiron_plan::spec::{Expr, Literal};
+use andiron_plan::spec::{Expr, Literal, PARTITION_ID};
 use andiron_values::SparkError;
 use andiron_values::limits::SHUFFLE_PARTITIONS_MAX;
+use arrow::datatypes::DataType;
 
-use super::Resolver;
+use super::coerce::sql_name;
 use super::scope::column;
+use super::{Resolver, pretty};
 
 fn bounded(partitions: i32) -> usize {
     usize::try_from(partitions).unwrap_or(1).clamp(1, SHUFFLE_PARTITIONS_MAX)
@@ -37,7 +39,7 @@ impl Resolver<'_> {
 
         let (mut rows, mut target) = (input, None);
         if !keys.is_empty() {
-            let arguments = vec![Expr::function("hash", keys.to_vec()), Expr::Literal(Literal::Integer(count as i32))];
+            let arguments = vec![self.partition_key(&rows, keys)?, Expr::Literal(Literal::Integer(count as i32))];
             rows = self.with_hidden_column(rows, "partition", &Expr::function("pmod", arguments))?.0;
             target = rows.columns.last().map(|last| column(&last.internal));
         }
@@ -47,5 +49,23 @@ impl Resolver<'_> {
             rows.plan = layout::coalesced(rows.plan, self.session.runner().partitions());
         }
         Ok(rows)
+    }
+
+    /// The hash of the keys, or the id of `repartitionById`.
+    fn partition_key(&self, rows: &Resolved, keys: &[Expr]) -> Result<Expr, SparkError> {
+        let id = match keys {
+            [Expr::Function(call)] if let (PARTITION_ID, [id]) = (call.name.as_str(), &call.arguments[..]) => id,
+            _ => return Ok(Expr::function("hash", keys.to_vec())),
+        };
+        match self.scope(rows).expr(id)?.data_type {
+            DataType::Int32 => Ok(Expr::function("coalesce", vec![id.clone(), Expr::Literal(Literal::Integer(0))])),
+            other => Err(SparkError::unexpected_input_type(
+                &pretty(&keys[0]),
+                "first",
+                "\"INT\"",
+                &pretty(id),
+                &sql_name(&other),
+            )),
+        }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use andiron_execution::Resolved;
 use andiron_execution::column_ids::ColumnIds;
 use andiron_execution::physical::python::PythonMap;
-use andiron_execution::plans::projected;
+use andiron_execution::plans::{joined, projected};
 use andiron_execution::resolved::udt_of;
 use andiron_execution::streaming::plan_of;
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
@@ -15,7 +15,7 @@ use andiron_values::{Exception, SparkError, types};
 use arrow::datatypes::{Field, Fields};
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
 use datafusion::common::{Column, ScalarValue};
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::{Expr, JoinType, LogicalPlan};
 
 use super::aggregates::is_aggregate;
 use super::project::Item;
@@ -271,20 +271,51 @@ impl Resolver<'_> {
         let Some(spec::Expr::Function(inline)) = self.generator_call(name, arguments) else { return Ok(None) };
         let [spec::Expr::PythonUdf(udtf)] = inline.arguments.as_slice() else { return Ok(None) };
         let tables: Vec<_> = udtf.arguments.iter().filter_map(as_table).collect();
-        let query = match tables.as_slice() {
-            [(query, _)] if udtf.is_table_function() => query,
-            [_, _, ..] => {
+        let allows_several = self.session.conf().bool("spark.sql.tvf.allowMultipleTableArguments.enabled", false);
+        let mut udtf = udtf.clone();
+        let input = match tables.as_slice() {
+            [] => return Ok(None),
+            _ if !udtf.is_table_function() => return Ok(None),
+            [(query, _)] => self.relation(subqueries::relation_of(query, names)?, names, depth).await?,
+            _ if allows_several => self.product_of_tables(&mut udtf.arguments, names, depth).await?,
+            _ => {
                 let message = format!("A table function may have one table argument, but got {}.", tables.len());
                 return Err(SparkError::analysis("TABLE_VALUED_FUNCTION_TOO_MANY_TABLE_ARGUMENTS", "54023", message));
             }
-            _ => return Ok(None),
         };
 
-        let input = self.relation(subqueries::relation_of(query, names)?, names, depth).await?;
         let scope = self.scope(&input);
-        let rows = generators::inline(&scope, vec![scope.python_table_call(udtf)?], name)?;
+        let rows = generators::inline(&scope, vec![scope.python_table_call(&udtf)?], name)?;
         let (plan, items) = self.unnest(input.plan.clone(), rows, false, &[])?;
         self.projection(plan, items).map(Some)
+    }
+
+    /// The cross join of the tables among the arguments. Each becomes a column of structs, and its argument that column.
+    async fn product_of_tables(
+        &self,
+        arguments: &mut [spec::Expr],
+        names: &Names,
+        depth: usize,
+    ) -> Result<Resolved, SparkError> {
+        let mut product = self.one_row()?;
+        for argument in arguments.iter_mut().rev() {
+            let Some((query, partitioning)) = as_table(argument) else { continue };
+            if partitioning != TablePartitioning::default() {
+                return Err(SparkError::unsupported("partitioning one of several table arguments"));
+            }
+
+            let table = self.relation(subqueries::relation_of(&query, names)?, names, depth).await?;
+            let (scope, name) = (self.scope(&table), self.ids.alias());
+            let rows =
+                self.projection(table.plan.clone(), vec![Item::new(&name, scope.row_of(scope.all_columns()?)?.1)])?;
+            product.plan = joined(product.plan, rows.plan, JoinType::Inner, None)?;
+            product.columns.extend(rows.columns);
+            match argument {
+                spec::Expr::NamedArgument { value, .. } => **value = spec::Expr::attribute([name]),
+                table => *table = spec::Expr::attribute([name]),
+            }
+        }
+        Ok(product)
     }
 
     /// Adds the quoted names of the aggregate functions in Python that an expression calls, each once.

@@ -121,7 +121,8 @@ impl Scope<'_> {
 
     pub(crate) fn python_spec(&self, udf: &PythonUdf, mode: Mode, values: &Values) -> Result<PythonSpec, SparkError> {
         let arguments: Vec<_> = values.iter().map(|(argument, _)| argument.clone()).collect();
-        PythonSpec::new(udf, mode, &arguments, self.session.conf())
+        let exprs: Vec<_> = values.iter().map(|(_, value)| &value.expr).collect();
+        Ok(PythonSpec::new(udf, mode, &arguments, self.session.conf())?.profiled(exprs))
     }
 
     /// Collects the arguments of each group in an array, and calls the function with that.

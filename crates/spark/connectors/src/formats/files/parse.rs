@@ -1,0 +1,66 @@
+//! `spark.read.json(frame)` and `csv(frame)`. The strings are read from a temporary file, so that options and inferred
+//! schemas are those of files.
+
+use andiron_execution::Resolved;
+use andiron_execution::cached::checkpoint;
+use andiron_execution::physical::layout::coalesced;
+use andiron_plan::spec::{DataType, Options, ReadSource, RelationNode, SaveMode};
+use andiron_plan::types::sql_string;
+use andiron_values::SparkError;
+
+use super::{Text, write};
+use crate::connector::{ConnectorSession, SinkWrite, TableWrite};
+
+/// ASCII's record separator, since a string may have line breaks.
+const SEPARATOR: &str = "\u{1e}";
+
+/// Runs `strings`, and returns a relation that holds their records.
+pub async fn parse(
+    session: &dyn ConnectorSession,
+    strings: Resolved,
+    format: &str,
+    schema: Option<&DataType>,
+    options: &Options,
+) -> Result<Resolved, SparkError> {
+    check_input(&strings)?;
+    let schema = match schema {
+        None => None,
+        Some(DataType::Struct(schema)) => Some(schema.clone()),
+        Some(_) => return Err(SparkError::illegal_argument("the schema of a read must be a struct")),
+    };
+
+    let folder = tempfile::tempdir()?;
+    let path = folder.path().display().to_string();
+    let request = SinkWrite {
+        format: "text".to_owned(),
+        options: andiron_values::Options::new([("path", path.as_str()), ("lineSep", SEPARATOR)]),
+        mode: SaveMode::Append,
+        partition_by: Vec::new(),
+        table: TableWrite::default(),
+    };
+    write::write(&Text, session, &Resolved { plan: coalesced(strings.plan, 1), ..strings }, &request).await?;
+
+    let own = [("lineSep", SEPARATOR), ("multiLine", "false"), ("encoding", "UTF-8")];
+    let read = RelationNode::ReadSource(ReadSource {
+        format: Some(format.to_owned()),
+        schema,
+        options: options.iter().cloned().chain(own.map(|(key, value)| (key.to_owned(), value.to_owned()))).collect(),
+        paths: vec![path],
+        predicates: Vec::new(),
+        source_name: None,
+        is_streaming: false,
+    });
+    let records = session.resolve_with(Vec::new(), &read.into()).await?;
+    let plan = session.physical_plan(&records).await?;
+    checkpoint(records, plan, session.context().task_ctx()).await
+}
+
+fn check_input(strings: &Resolved) -> Result<(), SparkError> {
+    let (class, found) = match strings.schema()?.fields.as_slice() {
+        [_] if strings.is_streaming() => return Err(SparkError::unsupported("a stream as the input of spark.read")),
+        [column] if column.data_type == DataType::String => return Ok(()),
+        [column] => ("DATAFRAME_INPUT_NOT_STRING_TYPE", sql_string(&column.data_type)),
+        columns => ("DATAFRAME_INPUT_NOT_SINGLE_COLUMN", format!("{} columns", columns.len())),
+    };
+    Err(SparkError::analysis(class, "42K09", format!("The DataFrame must have one STRING column, but has {found}.")))
+}
