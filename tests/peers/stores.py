@@ -37,11 +37,11 @@ asyncio.run(install(*sys.argv[1:]))
 """
 
 
-def fetched(name, commands):
+def fetched(name, commands, cache=CACHE):
     """The folder of a peer in the cache. `commands(folder)` are run to fill it, by one process at a time."""
-    folder = CACHE / name
-    CACHE.mkdir(parents=True, exist_ok=True)
-    with open(CACHE / f"{name}.lock", "w") as lock:
+    folder = cache / name
+    cache.mkdir(parents=True, exist_ok=True)
+    with open(cache / f"{name}.lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if (folder / "complete").exists():
             return folder
@@ -57,7 +57,7 @@ def fetched(name, commands):
     return folder
 
 
-def conda_package(name, version):
+def conda_package(name, version, cache=CACHE):
     """The prefix in which a package of conda-forge is installed; its programs are in `bin`."""
 
     def commands(folder):
@@ -67,7 +67,7 @@ def conda_package(name, version):
         return [[sys.executable, "-m", "pip", "install", "--quiet", "--target", folder, RATTLER],
                 [sys.executable, "-c", RATTLER_INSTALL, package, prefix, folder / "downloads"]]
 
-    return fetched(f"{name}-{version}", commands) / "prefix"
+    return fetched(f"{name}-{version}", commands, cache) / "prefix"
 
 
 def install_azurite(folder):

@@ -46,6 +46,8 @@ enum Benchmark {
     State,
     /// A plain UDF, a pandas UDF and applyInPandas over 5 million rows, beside Apache Spark 3.5; the time of a warm worker
     Udf,
+    /// Rows per second into PostgreSQL and out of it, beside Apache Spark 3.5 with the JDBC driver
+    Jdbc,
     /// Sort, join, aggregation and distinct over up to 50 million rows in 2 GB, while a producer and a consumer go on
     Memory,
     /// Queries run out of memory in 1 GB and the engine process is killed, while a producer and a consumer go on

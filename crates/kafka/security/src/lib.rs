@@ -15,5 +15,5 @@ mod store;
 #[cfg(test)]
 mod tests;
 pub mod tls;
-mod verifier;
+pub mod verifier;
 mod x509;

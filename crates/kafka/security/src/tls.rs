@@ -148,7 +148,7 @@ impl TlsSettings {
     }
 
     /// The certificates of the trust store, or else the system's.
-    fn trusted(&self) -> Result<Vec<CertificateDer<'static>>, String> {
+    pub fn trusted(&self) -> Result<Vec<CertificateDer<'static>>, String> {
         let TlsSettings { truststore, truststore_certificates, .. } = self;
         let password_with_pem = || "SSL trust store password cannot be specified for PEM format.".to_owned();
         let certificates = match (truststore_certificates, &truststore.location) {

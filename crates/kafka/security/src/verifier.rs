@@ -25,8 +25,9 @@ impl From<Refusal> for Error {
     }
 }
 
+/// Verifies a server's certificate chain and the signature of its handshake.
 #[derive(Debug)]
-pub(crate) struct Verifier {
+pub struct Verifier {
     trusted: Vec<CertificateDer<'static>>,
     roots: RootCertStore,
     algorithms: WebPkiSupportedAlgorithms,
@@ -35,11 +36,8 @@ pub(crate) struct Verifier {
 }
 
 impl Verifier {
-    pub(crate) fn new(
-        trusted: Vec<CertificateDer<'static>>,
-        algorithms: WebPkiSupportedAlgorithms,
-        check_host: bool,
-    ) -> Self {
+    /// `trusted` may have authorities and servers' own certificates.
+    pub fn new(trusted: Vec<CertificateDer<'static>>, algorithms: WebPkiSupportedAlgorithms, check_host: bool) -> Self {
         let mut roots = RootCertStore::empty();
         // A certificate that is no authority's is compared as a whole below.
         let (_, passed_over) = roots.add_parsable_certificates(trusted.iter().cloned());
@@ -155,6 +153,12 @@ fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Result<Certificate<'a>, Err
     Certificate::parse(certificate).map_err(|_| CertificateError::BadEncoding.into())
 }
 
+/// Checks that a certificate names the server. The error suggests `setting` as the way to skip the check.
+pub fn verify_host(own: &CertificateDer<'_>, server: &ServerName<'_>, setting: &str) -> Result<(), Error> {
+    let refusal = |reason| Refusal(format!("{reason} ({setting} turns the check of the name off)"));
+    Ok(parse(own)?.check_host(&server.to_str()).map_err(refusal)?)
+}
+
 impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
@@ -170,8 +174,7 @@ impl ServerCertVerifier for Verifier {
             check_key(&certificate)?;
         }
         if self.check_host {
-            let hint = "an empty ssl.endpoint.identification.algorithm turns the check of the name off";
-            parse(own)?.check_host(&server.to_str()).map_err(|reason| Refusal(format!("{reason} ({hint})")))?;
+            verify_host(own, server, "an empty ssl.endpoint.identification.algorithm")?;
         }
         Ok(ServerCertVerified::assertion())
     }

@@ -49,6 +49,8 @@ pub enum Capability {
     ListsFiles,
     /// A read takes `versionAsOf` and `timestampAsOf`.
     TimeTravel,
+    /// A table is in a database that its options name. It has no directory, and the database knows its columns.
+    Database,
 }
 
 /// A data source. It implements the methods that its capabilities announce; the others return an error.
@@ -136,8 +138,7 @@ fn refused<'a, T: Send + 'a>(operation: &str, format: &str) -> Pending<'a, T> {
 }
 
 /// Data sources of Spark and of widely used libraries that have no connector here. No package can add them.
-const MISSING: [&str; 22] = [
-    "jdbc",
+const MISSING: [&str; 21] = [
     "orc",
     "xml",
     "com.databricks.spark.xml",
@@ -201,5 +202,5 @@ fn short_name(name: &str) -> &str {
     const PACKAGES: [&str; 3] =
         ["org.apache.spark.sql.execution.datasources.", "org.apache.spark.sql.", "com.databricks.spark."];
     let short = PACKAGES.iter().find_map(|package| name.strip_prefix(package));
-    short.filter(|short| matches!(*short, "avro" | "csv" | "json" | "parquet")).unwrap_or(name)
+    short.filter(|short| matches!(*short, "avro" | "csv" | "jdbc" | "json" | "parquet")).unwrap_or(name)
 }

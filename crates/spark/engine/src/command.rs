@@ -231,6 +231,9 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
             }
             andiron_resolver::create_view::from_statement(session, statement).await.map(done)
         }
+        Statement::CreateViewUsing { name, read, is_global, replace } => {
+            andiron_resolver::create_view::from_dataframe(session, read, name, *is_global, *replace).await.map(done)
+        }
         Statement::CreateTable(create) => table_command::create_table(session, create).await,
         Statement::Drop { kind: DropKind::View, name, if_exists, .. } => {
             cache_command::uncache(session, name)?;

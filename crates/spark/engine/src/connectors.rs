@@ -18,6 +18,7 @@ pub(crate) const ALL: Connectors = Connectors::new(&[
     &Files(&files::Json),
     &Files(&files::Parquet),
     &Files(&files::Text),
+    &andiron_jdbc::Jdbc,
     &kafka::Kafka,
     &memory::Memory,
     &noop::Noop,

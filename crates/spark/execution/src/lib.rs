@@ -5,6 +5,7 @@ pub mod cached;
 pub mod column_ids;
 pub mod context;
 pub mod decorrelate;
+pub mod exact_filters;
 pub mod file_property;
 pub mod memory;
 pub mod optimizer;

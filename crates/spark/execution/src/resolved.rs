@@ -177,6 +177,8 @@ pub struct SourceRead {
     pub schema: Option<StructType>,
     /// `load(paths)`; the option `path` is not in here.
     pub paths: Vec<String>,
+    /// The conditions of `read.jdbc(predicates=..)`, one for each partition.
+    pub predicates: Vec<String>,
     /// The name of the source in the checkpoint.
     pub source_name: Option<String>,
 }

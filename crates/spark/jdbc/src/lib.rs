@@ -1,1 +1,53 @@
-//! The connector `jdbc`: PostgreSQL, MySQL and MariaDB.
+//! The connector `jdbc`: PostgreSQL, MySQL and MariaDB, as Spark reads and writes them through pgJDBC and Connector/J.
+//!
+//! `read` and `write` have Spark's part, which is the same for all databases. `postgres` and `mysql` implement the
+//! traits of `driver`. Values travel in their text forms, as with the JDBC drivers.
+
+mod decode;
+mod driver;
+mod encode;
+mod mysql;
+mod options;
+mod postgres;
+mod read;
+mod url;
+mod write;
+
+use std::sync::Arc;
+
+use andiron_connectors::connector::{Capability, Connector, ConnectorSession, Pending, SinkWrite, SourceRead};
+use andiron_execution::Resolved;
+use andiron_execution::exact_filters::ExactFilters;
+use datafusion::catalog::TableProvider;
+
+#[derive(Debug)]
+pub struct Jdbc;
+
+impl Connector for Jdbc {
+    fn name(&self) -> &'static str {
+        "jdbc"
+    }
+
+    fn capabilities(&self) -> &'static [Capability] {
+        &[Capability::Read, Capability::Write, Capability::Database]
+    }
+
+    fn table<'a>(
+        &'a self,
+        session: &'a dyn ConnectorSession,
+        read: &'a SourceRead,
+    ) -> Pending<'a, Arc<dyn TableProvider>> {
+        Box::pin(
+            async move { Ok(Arc::new(ExactFilters(Arc::new(read::Table::open(session.conf(), read).await?))) as _) },
+        )
+    }
+
+    fn write<'a>(
+        &'a self,
+        session: &'a dyn ConnectorSession,
+        rows: &'a Resolved,
+        request: &'a SinkWrite,
+    ) -> Pending<'a, ()> {
+        Box::pin(write::save(session, rows, request))
+    }
+}

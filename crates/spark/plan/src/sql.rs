@@ -57,6 +57,9 @@ pub fn statement(text: &str, parameters: &Parameters) -> Result<Statement, PlanE
             return statement;
         }
 
+        if let Some(view) = create_table::parse_view_using(text, &tokens) {
+            return view;
+        }
         let mut lower = Lower::new(parameters);
         if let Some(table) = create_table::parse(text, &tokens, &mut lower) {
             return Ok(Statement::CreateTable(Box::new(table?)));

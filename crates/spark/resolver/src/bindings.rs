@@ -71,6 +71,10 @@ impl Binding {
             // Spark lists the files of a path once.
             return Some(0);
         }
+        if self.connector.has(Capability::Database) {
+            // Each scan asks the database for its rows.
+            return Some(0);
+        }
         let fingerprint = self.connector.table_format()?.fingerprint(&self.read.all_paths().pop()?)?;
 
         // An opened table belongs to the DataFusion context of its session.
@@ -371,5 +375,11 @@ pub fn sole_table(rows: &Resolved) -> Option<TableEntry> {
     let is_latest = !has_log || leaf.binding.latest_format().is_some();
     let by_path =
         || read.all_paths().pop().filter(|_| has_log).map(|path| TableEntry::new(connector.name(), path, true));
-    entry.clone().or_else(by_path).filter(|_| keeps_names && is_latest)
+    let by_options = || {
+        let options = read.options.iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        connector
+            .has(Capability::Database)
+            .then(|| TableEntry { options, ..TableEntry::new(connector.name(), "", true) })
+    };
+    entry.clone().or_else(by_path).or_else(by_options).filter(|_| keeps_names && is_latest)
 }

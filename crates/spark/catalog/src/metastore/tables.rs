@@ -1,7 +1,7 @@
 //! Tables by name. A Delta table in the warehouse describes itself. Any other table has an entry file in the warehouse
 //! with its location and schema, so that it survives a restart.
 
-use andiron_connectors::connector::TableFormat;
+use andiron_connectors::connector::{Capability, TableFormat};
 use andiron_connectors::formats::files::partitions::{escaped, unescaped};
 use andiron_plan::spec::StructType;
 use andiron_store::{Location, catalog};
@@ -197,6 +197,10 @@ pub async fn remember(session: &CatalogSession, name: &[String], mut entry: Tabl
     let file = entry_file(session, name, SUFFIX)?;
     if entry.format(session).is_some() && !entry.external {
         return forget(session, name).await;
+    }
+
+    if session.connectors().get(&entry.provider, Capability::Database).is_ok() {
+        (entry.external, entry.schema) = (true, None);
     }
 
     // Credentials come from the session, so a table has no use for them.

@@ -7,8 +7,8 @@ use andiron_connectors::connector::{
 };
 use andiron_execution::resolved::{Resolved, refuse_streaming};
 use andiron_plan::spec::{
-    CastMode, ChangedTable, CreateTable, DataType, Expr, Literal, NameParts, Relation, RelationNode, SaveMode,
-    StructField, StructType, TableOperation, Write,
+    CastMode, ChangedTable, CreateTable, DataType, Expr, Literal, NameParts, ReadSource, Relation, RelationNode,
+    SaveMode, StructField, StructType, TableOperation, Write,
 };
 use andiron_plan::types::{schema_from_json, simple_string, to_json};
 use andiron_resolver::{ResolverSession, bindings};
@@ -238,18 +238,7 @@ async fn create_files(
 
     let schema = match &create.schema {
         Some(schema) => schema.clone(),
-        None => {
-            let read = andiron_plan::spec::ReadSource {
-                format: Some(entry.provider.clone()),
-                schema: None,
-                options: entry.options.clone(),
-                paths: vec![entry.location.clone()],
-                predicates: Vec::new(),
-                source_name: None,
-                is_streaming: false,
-            };
-            session.analyze_schema(&RelationNode::ReadSource(read).into()).await?
-        }
+        None => inferred_columns(session, entry).await?,
     };
 
     for name in &create.partitioning {
@@ -264,7 +253,9 @@ async fn create_files(
         return Err(SparkError::unsupported(format!("NOT NULL in a table of the format {}", entry.provider)));
     }
 
-    catalog::create_directory(&entry.folder(session)?).await?;
+    if !sink.has(Capability::Database) {
+        catalog::create_directory(&entry.folder(session)?).await?;
+    }
     Ok(text(&schema))
 }
 
@@ -471,8 +462,17 @@ pub(crate) async fn columns(session: &ResolverSession, entry: &TableEntry) -> Re
         let schema = format.schema(&entry.location, session.conf()).await?;
         return schema.ok_or_else(|| SparkError::table_not_found(&entry.location));
     }
-    let read = read(&vec![entry.provider.clone(), entry.location.clone()]);
-    session.analyze_schema(&read).await
+    inferred_columns(session, entry).await
+}
+
+async fn inferred_columns(session: &ResolverSession, entry: &TableEntry) -> Result<StructType, SparkError> {
+    let read = ReadSource {
+        format: Some(entry.provider.clone()),
+        options: entry.options.clone(),
+        paths: vec![entry.location.clone()],
+        ..ReadSource::default()
+    };
+    session.analyze_schema(&RelationNode::ReadSource(read).into()).await
 }
 
 /// The metadata of a table, from its transaction log or else from the catalog.

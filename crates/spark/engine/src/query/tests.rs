@@ -69,6 +69,7 @@ fn kafka(options: &[(&str, &str)]) -> Resolved {
             options: Options::new(all),
             schema: None,
             paths: Vec::new(),
+            predicates: Vec::new(),
             source_name: None,
         },
         schema: Arc::clone(&schema),

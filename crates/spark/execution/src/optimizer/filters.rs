@@ -19,6 +19,7 @@ use datafusion::logical_expr::{
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
 use super::Rule;
+use crate::exact_filters::ExactFilters;
 
 /// Replaces DataFusion's rule, and calls it for single steps.
 #[derive(Debug)]
@@ -141,7 +142,7 @@ impl OptimizerRule for PushDownFilters {
         Ok(Transformed::yes(match input {
             LogicalPlan::Projection(projection) => through_projection(conditions, projection)?,
             LogicalPlan::Join(join) => self.through_join(conditions, join, config)?,
-            LogicalPlan::TableScan(scan) => with_filter(with_scan_filters(scan, &conditions)?, conditions),
+            LogicalPlan::TableScan(scan) => with_scan_filters(scan, conditions)?,
             // A global aggregation has a row even for empty input, so a false condition below it would be lost.
             LogicalPlan::Aggregate(ref aggregate) if aggregate.group_expr.is_empty() => with_filter(input, conditions),
             other => self.through_other(conditions, other, config)?,
@@ -279,8 +280,9 @@ impl Sides {
     }
 }
 
-/// Gives a scan the conditions by which it can skip files and rows. All of them are evaluated again above it.
-fn with_scan_filters(mut scan: TableScan, conditions: &[Condition]) -> Result<LogicalPlan> {
+/// Gives a scan the conditions by which it can skip files and rows. They are evaluated again above it, except those
+/// that a table with [`ExactFilters`] takes.
+fn with_scan_filters(mut scan: TableScan, mut conditions: Vec<Condition>) -> Result<LogicalPlan> {
     let mut offered = Vec::new();
     for condition in conditions.iter().take_while(|condition| scan.fetch.is_none() && !condition.effects.is_stateful())
     {
@@ -293,11 +295,14 @@ fn with_scan_filters(mut scan: TableScan, conditions: &[Condition]) -> Result<Lo
 
     let support = scan.source.supports_filters_pushdown(&offered.iter().collect::<Vec<_>>())?;
     for (filter, support) in offered.into_iter().zip(support) {
+        if support == TableProviderFilterPushDown::Exact && ExactFilters::is_source_of(&scan) {
+            conditions.retain(|condition| condition.expr != filter);
+        }
         if support != TableProviderFilterPushDown::Unsupported && !scan.filters.contains(&filter) {
             scan.filters.push(filter);
         }
     }
-    Ok(LogicalPlan::TableScan(scan))
+    Ok(with_filter(LogicalPlan::TableScan(scan), conditions))
 }
 
 fn through_projection(conditions: Vec<Condition>, mut projection: Projection) -> Result<LogicalPlan> {

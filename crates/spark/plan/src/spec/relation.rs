@@ -360,7 +360,7 @@ pub struct Extension {
 }
 
 /// `read.format(..).schema(..).options(..).load(paths)`.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ReadSource {
     /// The format. The default is `spark.sql.sources.default`.
     pub format: Option<String>,

@@ -19,6 +19,13 @@ pub enum Statement {
         /// The text of the statement, which is how a permanent view is stored.
         text: String,
     },
+    /// CREATE TEMPORARY VIEW .. USING, which names a read of a data source.
+    CreateViewUsing {
+        name: String,
+        read: Box<Relation>,
+        is_global: bool,
+        replace: bool,
+    },
     /// CREATE TABLE, with or without AS SELECT.
     CreateTable(Box<CreateTable>),
     /// CREATE DATABASE or SCHEMA.

@@ -5,7 +5,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use super::{Lower, clauses::Clauses, parse::one};
 use crate::{
     PlanError,
-    spec::{CreateTable, SaveMode, StructType},
+    spec::{CreateTable, ReadSource, RelationNode, SaveMode, Statement, StructType},
 };
 
 /// Returns `None` if the text is not a CREATE or REPLACE TABLE statement.
@@ -22,6 +22,27 @@ pub(super) fn parse(
     let replace = must_exist || clauses.skip_all(&["OR", "REPLACE"]);
     clauses.skip("EXTERNAL");
     clauses.skip("TABLE").then(|| Ok(CreateTable { must_exist, ..clauses.create_table(replace, lower)? }))
+}
+
+/// Returns `None` if the text is not CREATE TEMPORARY VIEW .. USING, or its older form with TABLE.
+pub(super) fn parse_view_using(text: &str, tokens: &[TokenWithSpan]) -> Option<Result<Statement, PlanError>> {
+    let mut clauses = Clauses::new(text, tokens);
+    clauses.skip("CREATE").then_some(())?;
+    let (replace, is_global) = (clauses.skip_all(&["OR", "REPLACE"]), clauses.skip("GLOBAL"));
+    let is_temporary = clauses.skip("TEMPORARY") || clauses.skip("TEMP");
+    (is_temporary && (clauses.skip("VIEW") || clauses.skip("TABLE"))).then_some(())?;
+
+    let name = clauses.word().ok()?;
+    let schema = if clauses.skip_token(&Token::LParen) { Some(StructType::new(clauses.columns().ok()?)) } else { None };
+    clauses.skip("USING").then(|| {
+        let format = Some(clauses.name()?.join("."));
+        let options = if clauses.skip("OPTIONS") { clauses.properties()? } else { Vec::new() };
+        if !clauses.is_at_end() {
+            return clauses.error("");
+        }
+        let read = RelationNode::ReadSource(ReadSource { format, schema, options, ..ReadSource::default() });
+        Ok(Statement::CreateViewUsing { name, read: Box::new(read.into()), is_global, replace })
+    })
 }
 
 impl Clauses<'_> {

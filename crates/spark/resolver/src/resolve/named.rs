@@ -87,6 +87,7 @@ impl Resolver<'_> {
             options: Options::new(table_options.iter().chain(options).cloned()),
             schema,
             paths: vec![path.to_owned()],
+            predicates: Vec::new(),
             source_name: None,
         };
         // A path after a format, as in delta.`path`, unless a database has the name of the format.

@@ -97,6 +97,7 @@ impl Resolver<'_> {
             options: Options::new(read.options.iter().cloned()),
             schema: read.schema.clone(),
             paths: read.paths.clone(),
+            predicates: read.predicates.clone(),
             source_name: read.source_name.clone(),
         };
         self.read(request, None, read.is_streaming, names).await

@@ -1,0 +1,131 @@
+//! pgJDBC's properties `ssl`, `sslmode`, `sslfactory`, `sslrootcert`, `sslcert` and `sslkey`.
+
+use std::sync::Arc;
+
+use andiron_security::verifier::Verifier;
+use andiron_values::SparkError;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
+use tokio_postgres::config::SslMode;
+use tokio_postgres_rustls::MakeRustlsConnect;
+
+use crate::driver::trusted_certificates;
+use crate::url::Url;
+
+/// What is checked of the server's certificate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Check {
+    Nothing,
+    Issuer,
+    IssuerAndHost,
+}
+
+const MODES: [(&str, (SslMode, Check)); 6] = [
+    ("disable", (SslMode::Disable, Check::Nothing)),
+    ("allow", (SslMode::Prefer, Check::Nothing)),
+    ("prefer", (SslMode::Prefer, Check::Nothing)),
+    ("require", (SslMode::Require, Check::Nothing)),
+    ("verify-ca", (SslMode::Require, Check::Issuer)),
+    ("verify-full", (SslMode::Require, Check::IssuerAndHost)),
+];
+
+/// The classes of `sslfactory`, and whether they validate.
+const FACTORIES: [(&str, bool); 2] =
+    [("org.postgresql.ssl.LibPQFactory", true), ("org.postgresql.ssl.NonValidatingFactory", false)];
+
+pub(super) fn connector(url: &Url) -> Result<(SslMode, MakeRustlsConnect), SparkError> {
+    let properties = &url.properties;
+    let (mode, mut check) = match url.choice("sslmode", &MODES)? {
+        Some(chosen) => chosen,
+        None if properties.get("ssl") == Some("") || properties.bool("ssl")? == Some(true) => {
+            (SslMode::Require, Check::IssuerAndHost)
+        }
+        None => (SslMode::Prefer, Check::Nothing),
+    };
+    if url.choice("sslfactory", &FACTORIES)? == Some(false) {
+        check = Check::Nothing;
+    }
+
+    let default_root = format!("{}/.postgresql/root.crt", std::env::home_dir().unwrap_or_default().display());
+    let root = Some(properties.get("sslrootcert").unwrap_or(&default_root)).filter(|root| *root != "system");
+    let trusted = match check {
+        Check::Nothing => Vec::new(),
+        _ => trusted_certificates("sslrootcert", root, Some("PEM"), None)?,
+    };
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let verifier = Verifier::new(trusted, provider.signature_verification_algorithms, false);
+    let builder = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .map_err(SparkError::internal)?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(ModeVerifier { verifier, check }));
+
+    let config = match (properties.get("sslcert"), properties.get("sslkey")) {
+        (Some(chain), Some(key)) => {
+            let chain = trusted_certificates("sslcert", Some(chain), Some("PEM"), None)?;
+            builder.with_client_auth_cert(chain, private_key(key)?).map_err(invalid_key)?
+        }
+        (None, None) => builder.with_no_client_auth(),
+        _ => return Err(SparkError::illegal_argument("sslcert and sslkey must be given together")),
+    };
+    Ok((mode, MakeRustlsConnect::new(config)))
+}
+
+#[expect(clippy::disallowed_methods, reason = "a key is not user data")]
+fn private_key(path: &str) -> Result<PrivateKeyDer<'static>, SparkError> {
+    let bytes = std::fs::read(path).map_err(invalid_key)?;
+    PrivateKeyDer::from_pem_slice(&bytes).or_else(|_| PrivateKeyDer::try_from(bytes)).map_err(invalid_key)
+}
+
+fn invalid_key(reason: impl std::fmt::Display) -> SparkError {
+    SparkError::illegal_argument(format!("sslkey must be the unencrypted key of sslcert, in DER or PEM: {reason}"))
+}
+
+#[derive(Debug)]
+struct ModeVerifier {
+    verifier: Verifier,
+    check: Check,
+}
+
+impl ServerCertVerifier for ModeVerifier {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        server: &ServerName<'_>,
+        ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        if self.check != Check::Nothing {
+            self.verifier.verify_server_cert(own, others, server, ocsp_response, now)?;
+        }
+        if self.check == Check::IssuerAndHost {
+            andiron_security::verifier::verify_host(own, server, "sslmode=verify-ca")?;
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.verifier.verify_tls12_signature(message, own, signed)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.verifier.verify_tls13_signature(message, own, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.verifier.supported_verify_schemes()
+    }
+}

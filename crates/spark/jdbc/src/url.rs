@@ -1,0 +1,117 @@
+//! JDBC URLs and connection properties. No error repeats a URL, because it may have a password.
+
+use std::time::Duration;
+
+use andiron_values::{Options, SparkError};
+use percent_encoding::percent_decode_str;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Protocol {
+    Postgres,
+    MySql,
+}
+
+pub(crate) struct Url {
+    pub protocol: Protocol,
+    pub is_mariadb: bool,
+    /// In the order in which they are tried; at least one.
+    pub hosts: Vec<(String, u16)>,
+    pub database: Option<String>,
+    /// The URL's parameters and the options, all of which Spark passes to the driver.
+    pub properties: Options,
+}
+
+impl Url {
+    pub fn parse(url: &str, options: &Options) -> Result<Self, SparkError> {
+        let (scheme, rest) = url.strip_prefix("jdbc:").and_then(|rest| rest.split_once(':')).ok_or_else(malformed)?;
+        let (protocol, default_port) = match scheme {
+            "postgresql" => (Protocol::Postgres, 5432),
+            "mysql" | "mariadb" => (Protocol::MySql, 3306),
+            other if is_name(other) => {
+                let what = format!("the database `{other}` for jdbc, which has postgresql, mysql and mariadb");
+                return Err(SparkError::unsupported(what));
+            }
+            _ => return Err(malformed()),
+        };
+
+        let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
+        let (authority, database) = match path.strip_prefix("//") {
+            Some(path) => path.split_once('/').unwrap_or((path, "")),
+            None if protocol == Protocol::Postgres => ("", path.trim_start_matches('/')),
+            None => return Err(malformed()),
+        };
+        // The server would repeat misplaced parameters as the name of a missing database.
+        if database.contains(['=', '@']) {
+            return Err(malformed());
+        }
+
+        // pgJDBC prefers the URL's parameters, and Connector/J the options.
+        let parameters = form_urlencoded::parse(query.as_bytes());
+        let options = options.iter().map(|(key, value)| (key.into(), value.into()));
+        let mut properties = match protocol {
+            Protocol::Postgres => Options::new(options.chain(parameters)),
+            Protocol::MySql => Options::new(parameters.chain(options)),
+        };
+        let (login, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
+        for (key, value) in ["user", "password"].into_iter().zip(login.splitn(2, ':')) {
+            if !value.is_empty() && properties.get(key).is_none() {
+                properties.set(key, decoded(value));
+            }
+        }
+
+        let hosts: Option<_> = hosts.split(',').map(|host| address(host, default_port)).collect();
+        let database = (!database.is_empty()).then(|| decoded(database));
+        Ok(Self {
+            protocol,
+            is_mariadb: scheme == "mariadb",
+            hosts: hosts.ok_or_else(malformed)?,
+            database,
+            properties,
+        })
+    }
+
+    /// A property that counts `unit`s, where 0 stands for no limit.
+    pub fn duration(&self, key: &str, unit: Duration) -> Result<Option<Duration>, SparkError> {
+        let count = self.properties.integer(key)?.filter(|count| *count > 0);
+        Ok(count.map(|count| unit * u32::try_from(count).unwrap_or(u32::MAX)))
+    }
+
+    /// The meaning of a property's value, in which case, `-` and `_` are ignored.
+    pub fn choice<T: Copy>(&self, key: &str, choices: &[(&str, T)]) -> Result<Option<T>, SparkError> {
+        let Some(value) = self.properties.get(key) else { return Ok(None) };
+        let normal = |name: &str| name.replace(['-', '_'], "").to_lowercase();
+        let found = choices.iter().find(|(name, _)| normal(name) == normal(value));
+        found.map(|(_, meaning)| Some(*meaning)).ok_or_else(|| {
+            let names = Vec::from_iter(choices.iter().map(|(name, _)| *name)).join(", ");
+            SparkError::illegal_argument(format!("Invalid {key} value. The supported values are: {names}."))
+        })
+    }
+}
+
+fn address(text: &str, default_port: u16) -> Option<(String, u16)> {
+    let (host, port) = match text.rsplit_once(':').filter(|_| !text.ends_with(']')) {
+        Some((host, port)) => (host, port.parse().ok()?),
+        None => (text, default_port),
+    };
+    let host = match host.strip_prefix('[') {
+        Some(bracketed) => bracketed.strip_suffix(']')?,
+        None if host.is_empty() => "localhost",
+        None => is_name(host).then_some(host)?,
+    };
+    Some((host.to_owned(), port))
+}
+
+fn is_name(text: &str) -> bool {
+    text.chars().all(|c| c.is_alphanumeric() || matches!(c, '.' | '-' | '_' | '+'))
+}
+
+fn decoded(text: &str) -> String {
+    percent_decode_str(text).decode_utf8_lossy().into_owned()
+}
+
+fn malformed() -> SparkError {
+    SparkError::illegal_argument(
+        "No suitable driver: the option 'url' must have the form jdbc:postgresql://host:port/database?name=value&... \
+         or jdbc:mysql://host:port/database?name=value&...",
+    )
+}

@@ -1,0 +1,213 @@
+//! Writes: prepares the table as the save mode says, then inserts each partition in a transaction of its own.
+
+use std::future::ready;
+use std::sync::Arc;
+
+use andiron_connectors::connector::{ConnectorSession, DataWriter, Pending, SinkWrite, WriteInput};
+use andiron_execution::Resolved;
+use andiron_execution::resolved::BatchStream;
+use andiron_plan::spec::{DataType as SparkType, RelationNode, SaveMode, StructType};
+use andiron_plan::types::catalog_string;
+use andiron_values::conf::Conf;
+use andiron_values::{Exception, Options, SparkError};
+use futures::TryStreamExt as _;
+use tokio::sync::Semaphore;
+
+use crate::driver::{Driver, PARAMETERS_MAX, Target};
+use crate::options::{JdbcOptions, check_distinct, declared_columns, position, requirement};
+
+const BATCH_SIZE_DEFAULT: usize = 1000;
+
+pub(crate) async fn save(
+    session: &dyn ConnectorSession,
+    rows: &Resolved,
+    request: &SinkWrite,
+) -> Result<(), SparkError> {
+    let (options, conf, schema) = (&request.options, session.conf(), rows.schema()?.without_udts());
+    let JdbcOptions { driver, table } = JdbcOptions::parse(options, conf)?;
+    if options.get("dbtable").is_none() {
+        return Err(requirement("Option 'dbtable' is required. Option 'query' is not applicable while writing."));
+    }
+    if schema.fields.is_empty() {
+        return Err(SparkError::unsupported("writing rows without columns to jdbc"));
+    }
+    check_distinct(schema.fields.iter().map(|field| &field.name), conf)?;
+    let batch_size = at_least_one(options, "batchsize")?.unwrap_or(BATCH_SIZE_DEFAULT);
+    let begin = isolation(options)?.map(|level| driver.begin_statement(&level));
+
+    // The plan is made first, so that an invalid write does not drop the table.
+    let input = match at_least_one(options, "numPartitions")? {
+        Some(count) => {
+            let num_partitions = i32::try_from(count).unwrap_or(i32::MAX);
+            let coalesce =
+                |rows| RelationNode::Repartition { input: Box::new(rows), num_partitions, shuffle: false }.into();
+            WriteInput::new(session, &session.resolved_over(rows.clone(), coalesce).await?).await?
+        }
+        None => WriteInput::new(session, rows).await?,
+    };
+    let Some(names) = prepare_table(&*driver, &table, &schema, request, conf).await? else { return Ok(()) };
+
+    let columns = Vec::from_iter(names.iter().map(|name| driver.quote(name))).join(",");
+    let target = Target { table, columns, statement_rows: batch_size.min(PARAMETERS_MAX / names.len()).max(1) };
+    let connections = Semaphore::new(session.partitions());
+    input.write(Arc::new(Writer { driver, target, begin, connections })).await.map(drop)
+}
+
+fn at_least_one(options: &Options, key: &str) -> Result<Option<usize>, SparkError> {
+    match options.integer(key)? {
+        Some(value @ ..1) if key == "numPartitions" => Err(SparkError::illegal_argument(format!(
+            "Invalid value `{value}` for parameter `{key}` in table writing via JDBC. The minimum value is 1."
+        ))),
+        Some(value @ ..1) => {
+            Err(requirement(&format!("Invalid value `{value}` for parameter `{key}`. The minimum value is 1.")))
+        }
+        value => Ok(value.map(|value| value as usize)),
+    }
+}
+
+/// The level in SQL; none for a write without transactions.
+fn isolation(options: &Options) -> Result<Option<String>, SparkError> {
+    match options.get("isolationLevel").unwrap_or("READ_UNCOMMITTED") {
+        "NONE" => Ok(None),
+        level @ ("READ_UNCOMMITTED" | "READ_COMMITTED" | "REPEATABLE_READ" | "SERIALIZABLE") => {
+            Ok(Some(level.replace('_', " ")))
+        }
+        other => Err(SparkError::illegal_argument(format!(
+            "Invalid value `{other}` for parameter `isolationLevel`. This can be `NONE`, `READ_UNCOMMITTED`, \
+             `READ_COMMITTED`, `REPEATABLE_READ` or `SERIALIZABLE`."
+        ))),
+    }
+}
+
+/// Creates, replaces or empties the table. Returns its names for the rows' columns; none if nothing is to be written.
+async fn prepare_table(
+    driver: &dyn Driver,
+    table: &str,
+    schema: &StructType,
+    SinkWrite { options, mode, .. }: &SinkWrite,
+    conf: &Conf,
+) -> Result<Option<Vec<String>>, SparkError> {
+    let definitions = column_definitions(driver, schema, options, conf)?;
+    let truncates = options.bool("truncate")?.unwrap_or(false);
+    let cascades = options.bool("cascadeTruncate")?.unwrap_or(false);
+
+    let mut connection = driver.connect().await?;
+    let names = match (connection.column_names(table).await?, mode) {
+        (Some(_), SaveMode::Ignore) => None,
+        (Some(_), SaveMode::ErrorIfExists) => {
+            return Err(analysis(format!("Table or view '{table}' already exists. SaveMode: ErrorIfExists.")));
+        }
+        (Some(existing), SaveMode::Append) => Some(matched_names(schema, table, &existing, conf)?),
+        (Some(existing), SaveMode::Overwrite) if truncates => {
+            let names = matched_names(schema, table, &existing, conf)?;
+            connection.execute(&driver.truncate_statement(table, cascades)).await?;
+            Some(names)
+        }
+        (existing, _) => {
+            // PostgreSQL runs both statements in one transaction, so it keeps the table if the second one fails.
+            let drop = if existing.is_some() { format!("DROP TABLE {table}; ") } else { String::new() };
+            let clauses = options.get("createTableOptions").unwrap_or_default();
+            connection.execute(&format!("{drop}CREATE TABLE {table} ({definitions}) {clauses}")).await?;
+            if let Some(comment) = options.get("tableComment") {
+                connection.set_comment(table, comment).await?;
+            }
+            Some(schema.fields.iter().map(|field| field.name.clone()).collect())
+        }
+    };
+    connection.close();
+    Ok(names)
+}
+
+fn matched_names(
+    schema: &StructType,
+    table: &str,
+    existing: &[String],
+    conf: &Conf,
+) -> Result<Vec<String>, SparkError> {
+    let matched = |name: &String| match position(existing.iter(), name, conf)? {
+        Some(index) => Ok(existing[index].clone()),
+        None => {
+            let message = format!("Column {name} not found in schema of {table}: {}.", existing.join(", "));
+            Err(SparkError::analysis("COLUMN_NOT_DEFINED_IN_TABLE", "42703", message))
+        }
+    };
+    schema.fields.iter().map(|field| matched(&field.name)).collect()
+}
+
+fn column_definitions(
+    driver: &dyn Driver,
+    schema: &StructType,
+    options: &Options,
+    conf: &Conf,
+) -> Result<String, SparkError> {
+    let column_type = |data_type: &SparkType| {
+        let missing =
+            || SparkError::illegal_argument(format!("Can't get JDBC type for {}.", catalog_string(data_type)));
+        driver.column_type(data_type).ok_or_else(missing)
+    };
+    let mut types = schema.fields.iter().map(|field| column_type(&field.data_type)).collect::<Result<Vec<_>, _>>()?;
+
+    for declared in declared_columns(options, "createTableColumnTypes", conf)?.fields {
+        let Some(index) = position(schema.fields.iter().map(|field| &field.name), &declared.name, conf)? else {
+            let (name, schema) = (declared.name, catalog_string(&SparkType::Struct(schema.clone())));
+            return Err(analysis(format!("createTableColumnTypes option column {name} not found in schema {schema}.")));
+        };
+        // Spark 3 gives the database its own name of the type.
+        types[index] = match conf.version().major {
+            3 => catalog_string(&declared.data_type),
+            _ => column_type(&declared.data_type)?,
+        };
+    }
+
+    let definitions = schema.fields.iter().zip(types).map(|(field, column_type)| {
+        format!("{} {column_type}{}", driver.quote(&field.name), if field.nullable { "" } else { " NOT NULL" })
+    });
+    Ok(Vec::from_iter(definitions).join(", "))
+}
+
+fn analysis(message: String) -> SparkError {
+    SparkError::plain(Exception::Analysis, message)
+}
+
+struct Writer {
+    driver: Arc<dyn Driver>,
+    target: Target,
+    /// The statement that starts a partition's transaction.
+    begin: Option<String>,
+    /// All partitions run at once, and may be more than the database takes connections.
+    connections: Semaphore,
+}
+
+impl DataWriter for Writer {
+    type Message = ();
+
+    fn write(&self, _partition: usize, rows: BatchStream) -> Pending<'_, ()> {
+        Box::pin(async move {
+            // A join may yield no rows until all its partitions have started, so the first batch comes before the permit.
+            let mut rows = rows.try_filter(|batch| ready(batch.num_rows() > 0));
+            let mut next = rows.try_next().await?;
+            if next.is_none() {
+                return Ok(());
+            }
+            let _permit = self.connections.acquire().await.map_err(SparkError::internal)?;
+
+            let mut connection = self.driver.connect().await?;
+            if let Some(begin) = &self.begin {
+                connection.execute(begin).await?;
+            }
+            while let Some(batch) = next {
+                // Without a transaction, each `batchsize` rows are committed.
+                let step = if self.begin.is_some() { batch.num_rows() } else { self.target.statement_rows };
+                for start in (0..batch.num_rows()).step_by(step) {
+                    connection.insert(&self.target, &batch.slice(start, step.min(batch.num_rows() - start))).await?;
+                }
+                next = rows.try_next().await?;
+            }
+            if self.begin.is_some() {
+                connection.execute("COMMIT").await?;
+            }
+            connection.close();
+            Ok(())
+        })
+    }
+}
