@@ -416,18 +416,32 @@ def test_a_script_is_run_as_python_runs_it(binary, tmp_path):
     assert (done.returncode, done.stderr) == (plain.returncode, plain.stderr)
 
 
+def test_functions_over_an_rdd_run_at_its_actions(binary, tmp_path):
+    (tmp_path / "pairs.py").write_text('''
+import uuid
+from pyspark.sql import SparkSession
+spark = SparkSession.builder.getOrCreate()
+rows = spark.range(3).rdd
+pairs = rows.filter(lambda row: row.id).map(lambda row: (row.id, "x" * row.id))
+print(pairs.collectAsMap(), pairs.toDF().columns, spark.createDataFrame(pairs, ["n", "text"]).count(), rows.flatMap(list).count())
+ids = rows.map(lambda _: uuid.uuid4()).cache()
+print(rows.map(lambda row: 2 // (2 - row.id)).first(), ids.collect() == ids.collect())
+''')
+    assert run(binary, tmp_path, "pairs.py").stdout == "{1: 'x', 2: 'xx'} ['_1', '_2'] 2 3\n1 True\n"
+
+
 def test_an_rdd_beyond_rows_is_refused_with_the_dataframe_way(binary, tmp_path):
     (tmp_path / "words.py").write_text('''
 from pyspark.sql import SparkSession
 sc = SparkSession.builder.getOrCreate().sparkContext
-for attempt in (lambda: sc.parallelize([1]).map(str), lambda: sc.textFile("x"), lambda: sc._jvm.java.lang.System):
+for attempt in (lambda: sc.parallelize([1]).reduce(max), lambda: sc.textFile("x"), lambda: sc._jvm.java.lang.System):
     try:
         attempt()
     except NotImplementedError as error:
         print(error)
 ''')
     lines = run(binary, tmp_path, "words.py").stdout.splitlines()
-    assert [("df.select" in lines[0]), ("spark.read.text(path)" in lines[1]), ("no JVM" in lines[2])] == [True] * 3, lines
+    assert [("df.agg" in lines[0]), ("spark.read.text(path)" in lines[1]), ("no JVM" in lines[2])] == [True] * 3, lines
 
 
 def test_machine_learning_is_refused_by_name(binary, tmp_path):

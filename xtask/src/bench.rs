@@ -48,6 +48,8 @@ enum Benchmark {
     Udf,
     /// Rows per second into PostgreSQL and out of it, beside Apache Spark 3.5 with the JDBC driver
     Jdbc,
+    /// Writes to Cassandra, MongoDB and OpenSearch, beside Apache Spark 3.5 with the original connectors
+    Nosql,
     /// Sort, join, aggregation and distinct over up to 50 million rows in 2 GB, while a producer and a consumer go on
     Memory,
     /// Queries run out of memory in 1 GB and the engine process is killed, while a producer and a consumer go on

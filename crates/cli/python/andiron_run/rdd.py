@@ -1,6 +1,8 @@
 """The RDDs that programs make on their way to or from a DataFrame: local rows, or the rows of a DataFrame."""
 from __future__ import annotations
 
+import functools
+import itertools
 import os
 import tempfile
 from collections.abc import Iterable, Iterator
@@ -12,9 +14,6 @@ T = TypeVar("T")
 AGGREGATE = "use df.groupBy(...).agg(...)"
 # The DataFrame way of what an RDD does.
 INSTEAD = {
-    "map": "use df.select(...) or df.withColumn(...), or [f(row) for row in df.collect()] for a few rows",
-    "flatMap": "use pyspark.sql.functions.explode, or a list comprehension over df.collect() for a few rows",
-    "filter": "use df.filter(...)",
     "reduceByKey": AGGREGATE, "groupByKey": AGGREGATE, "groupBy": AGGREGATE, "aggregateByKey": AGGREGATE, "countByKey": AGGREGATE,
     "combineByKey": AGGREGATE, "foldByKey": AGGREGATE, "countByValue": AGGREGATE, "mapValues": "use df.withColumn(...)",
     "reduce": "use df.agg(...)", "fold": "use df.agg(...)", "aggregate": "use df.agg(...)", "sum": "use df.agg(...)",
@@ -73,6 +72,18 @@ class RDD(Generic[T]):
     def foreachPartition(self, f: Callable[[Iterator[Any]], Any]) -> None:
         f(iter(self.collect()))
 
+    def flatMap(self, f: Callable[[Any], Iterable[Any]], preservesPartitioning: bool = False) -> RDD[Any]:
+        return Computed(self._session, lambda: (result for row in self.toLocalIterator() for result in f(row)), self._partitions)
+
+    def map(self, f: Callable[[Any], Any], preservesPartitioning: bool = False) -> RDD[Any]:
+        return self.flatMap(lambda row: [f(row)])
+
+    def filter(self, f: Callable[[Any], bool]) -> RDD[T]:
+        return self.flatMap(lambda row: [row] if f(row) else [])
+
+    def collectAsMap(self) -> dict[Any, Any]:
+        return dict(self.collect())
+
     def getNumPartitions(self) -> int:
         return self._partitions
 
@@ -95,6 +106,34 @@ class RDD(Generic[T]):
         if name.startswith("_"):
             raise AttributeError(f"'RDD' object has no attribute '{name}'")
         raise refused(f"RDD.{name}", INSTEAD.get(name, "toDF() makes a DataFrame of it"))
+
+
+class Computed(RDD[Any]):
+    """The results of a Python function. The source is called for each action, in the program's own process."""
+
+    def toLocalIterator(self, prefetchPartitions: bool = False) -> Iterator[Any]:
+        return self._source()
+
+    def collect(self) -> list[Any]:
+        return list(self._source())
+
+    def take(self, num: int) -> list[Any]:
+        return list(itertools.islice(self._source(), num))
+
+    def count(self) -> int:
+        return len(self.collect())
+
+    def toDF(self, schema: Any = None, sampleRatio: float | None = None) -> Any:
+        return self._session.createDataFrame(self.collect(), schema)
+
+    def cache(self) -> RDD[Any]:
+        source = self._source
+        rows = functools.cache(lambda: list(source()))
+        self._source = lambda: iter(rows())
+        return self
+
+    def persist(self, storageLevel: Any = None) -> RDD[Any]:
+        return self.cache()
 
 
 class Values(RDD[Any]):

@@ -1,6 +1,6 @@
 //! Requests to one HTTP server, such as a schema registry: its address, credentials and redirects.
 
-pub(crate) mod connection;
+pub mod connection;
 
 use std::time::Duration;
 

@@ -257,6 +257,11 @@ impl Tls {
         Ok(Tls { connector: TlsConnector::from(Arc::new(config)), has_truststore, has_key })
     }
 
+    /// For a driver that opens its own connections.
+    pub fn client_config(&self) -> Arc<rustls::ClientConfig> {
+        Arc::clone(self.connector.config())
+    }
+
     /// Secures an open connection to a host.
     pub async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
         &self,

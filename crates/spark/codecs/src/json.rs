@@ -23,4 +23,5 @@ pub use extract::{Step, array_length, extract, object_keys, type_of};
 pub use infer::{InferRules, Inference};
 pub use options::{JsonMode, JsonReadOptions, JsonWriteOptions};
 pub use reader::JsonReader;
+pub use tape::write_text;
 pub use write::JsonWriter;

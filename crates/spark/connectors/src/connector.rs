@@ -58,6 +58,11 @@ pub trait Connector: Debug + Send + Sync {
     /// The name in `format(name)` and `USING name`, in lower case.
     fn name(&self) -> &'static str;
 
+    /// Further names, such as the package of the original, in lower case.
+    fn aliases(&self) -> &'static [&'static str] {
+        &[]
+    }
+
     fn capabilities(&self) -> &'static [Capability];
 
     fn has(&self, capability: Capability) -> bool {
@@ -138,7 +143,7 @@ fn refused<'a, T: Send + 'a>(operation: &str, format: &str) -> Pending<'a, T> {
 }
 
 /// Data sources of Spark and of widely used libraries that have no connector here. No package can add them.
-const MISSING: [&str; 21] = [
+const MISSING: [&str; 15] = [
     "orc",
     "xml",
     "com.databricks.spark.xml",
@@ -149,12 +154,6 @@ const MISSING: [&str; 21] = [
     "iceberg",
     "hudi",
     "org.apache.hudi",
-    "org.apache.spark.sql.cassandra",
-    "mongodb",
-    "mongo",
-    "com.mongodb.spark.sql.DefaultSource",
-    "es",
-    "org.elasticsearch.spark.sql",
     "opensearch",
     "bigquery",
     "snowflake",
@@ -193,7 +192,8 @@ impl Connectors {
 
     fn named(self, name: &str) -> Option<&'static dyn Connector> {
         let name = name.to_lowercase();
-        self.iter().find(|connector| connector.name() == short_name(&name))
+        self.iter()
+            .find(|connector| connector.name() == short_name(&name) || connector.aliases().contains(&name.as_str()))
     }
 }
 

@@ -9,6 +9,7 @@ use andiron_connectors::connector::Connectors;
 use andiron_connectors::formats::files::{self, Files};
 use andiron_connectors::formats::{kafka, noop, rate, socket};
 use andiron_delta as delta;
+use andiron_nosql as nosql;
 
 pub(crate) const ALL: Connectors = Connectors::new(&[
     &console::Console,
@@ -22,6 +23,10 @@ pub(crate) const ALL: Connectors = Connectors::new(&[
     &kafka::Kafka,
     &memory::Memory,
     &noop::Noop,
+    &nosql::Cassandra,
+    &nosql::Elasticsearch,
+    &nosql::MongoDb::V3,
+    &nosql::MongoDb::V10,
     &rate::Rate,
     &rate::RateMicroBatch,
     &socket::Socket,

@@ -29,9 +29,18 @@ pub fn redacted<'a>(key: &str, value: &'a str) -> &'a str {
     // Object store secrets that Spark's patterns miss.
     const STORE_PATTERNS: [&str; 6] =
         ["account.key", "azure.sas.", "private.key", "encryption.key", "encryption-key", "provided-key"];
+    // Elasticsearch's passwords and API keys.
+    const HTTP_PATTERNS: [&str; 4] = [".pass", "_pass", "http.header.", "http_header_"];
 
+    let has_user_info =
+        value.split_once("://").is_some_and(|(scheme, rest)| scheme.contains("mongodb") && rest.contains('@'));
     let has = |text: &str, words: &[&str]| words.iter().any(|word| text.to_ascii_lowercase().contains(word));
-    if has(key, &SPARK_PATTERNS) || has(value, &SPARK_PATTERNS) || has(key, &STORE_PATTERNS) {
+    if has(key, &SPARK_PATTERNS)
+        || has(value, &SPARK_PATTERNS)
+        || has(key, &STORE_PATTERNS)
+        || has(key, &HTTP_PATTERNS)
+        || has_user_info
+    {
         "*********(redacted)"
     } else {
         value

@@ -1,4 +1,4 @@
-//! The HTTP client of the schema registry and of OAuth: connects, sends one request and reads its response.
+//! The HTTP client for schema registries, OAuth and Elasticsearch: connects, sends one request and reads its response.
 
 use std::time::{Duration, Instant};
 
@@ -24,17 +24,18 @@ type Sender = SendRequest<Full<Bytes>>;
 
 /// Where a connection goes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Origin {
-    pub(crate) is_https: bool,
+pub struct Origin {
+    /// Whether the connection uses TLS.
+    pub is_https: bool,
     pub(crate) host: String,
     pub(crate) port: u16,
     /// Host and port as they stand in the address.
-    pub(crate) authority: String,
+    pub authority: String,
 }
 
 impl Origin {
     /// `None` unless the address has a host and the scheme http or https.
-    pub(crate) fn of(uri: &Uri) -> Option<Origin> {
+    pub fn of(uri: &Uri) -> Option<Origin> {
         let is_https = uri.scheme_str().filter(|scheme| matches!(*scheme, "http" | "https"))? == "https";
         Some(Origin {
             is_https,
@@ -47,9 +48,11 @@ impl Origin {
 
 /// A response, read to its end.
 #[derive(Debug)]
-pub(crate) struct Response {
-    pub(crate) status: StatusCode,
-    pub(crate) body: Bytes,
+pub struct Response {
+    /// The status code.
+    pub status: StatusCode,
+    /// The whole body.
+    pub body: Bytes,
     headers: HeaderMap,
 }
 
@@ -65,11 +68,14 @@ impl Response {
 
 /// Why a request has no response.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum HttpFailure {
+pub enum HttpFailure {
+    /// The server did not accept the connection in time.
     #[error("no connection within {} s", .0.as_secs_f64())]
     ConnectTimeout(Duration),
+    /// The response was not complete in time.
     #[error("no answer within {} s", .0.as_secs_f64())]
     ReadTimeout(Duration),
+    /// The connection failed.
     #[error("{0}")]
     Io(String),
     /// The same request would fail again.
@@ -93,13 +99,13 @@ impl HttpFailure {
 
 /// Sends requests by HTTP/1.1, without a proxy and without following redirects.
 #[derive(Debug)]
-pub(crate) struct HttpClient {
+pub struct HttpClient {
     tls: Option<Tls>,
     response_bytes_max: usize,
     /// For the TCP connection.
-    pub(crate) connect_timeout: Duration,
+    pub connect_timeout: Duration,
     /// For the TLS handshake, the request and the whole response.
-    pub(crate) read_timeout: Duration,
+    pub read_timeout: Duration,
     /// Whether the last connection is kept. It is driven by the runtime that opened it, which must keep running.
     pub(crate) keep_alive: bool,
     idle: Mutex<Option<IdleConnection>>,
@@ -114,7 +120,7 @@ struct IdleConnection {
 
 impl HttpClient {
     /// A client for the scheme of `origin`. `ssl` gives the settings `ssl.*`.
-    pub(crate) fn new(
+    pub fn new(
         origin: &Origin,
         response_bytes_max: usize,
         ssl: impl FnMut(&'static str) -> Option<String>,
@@ -129,7 +135,8 @@ impl HttpClient {
         })
     }
 
-    pub(crate) async fn send(&self, origin: &Origin, request: Request<Full<Bytes>>) -> Result<Response, HttpFailure> {
+    /// Sends a request, which must have the header `Host`.
+    pub async fn send(&self, origin: &Origin, request: Request<Full<Bytes>>) -> Result<Response, HttpFailure> {
         let read_timeout = |_| HttpFailure::ReadTimeout(self.read_timeout);
 
         // The server may close an idle connection at any moment, so only a request that can be repeated uses one.

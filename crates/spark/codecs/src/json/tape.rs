@@ -135,7 +135,7 @@ pub(super) fn write_scalar(out: &mut String, token: Token<'_>) {
 }
 
 /// Appends a string in quotes, escaped as Jackson escapes it.
-pub(super) fn write_text(out: &mut String, text: &str) {
+pub fn write_text(out: &mut String, text: &str) {
     out.push('"');
     let mut from = 0;
     for (i, byte) in text.bytes().enumerate() {

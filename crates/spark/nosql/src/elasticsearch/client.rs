@@ -1,0 +1,144 @@
+//! Requests to the nodes of `es.nodes`, in turns. Further nodes are not discovered, as with `es.nodes.wan.only`.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use andiron_client::http::connection::{HttpClient, Origin};
+use andiron_values::{Options, SparkError};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderName, HeaderValue};
+use hyper::{HeaderMap, Method, Request, StatusCode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::Value as Json;
+
+use super::options::{duration, flag};
+use crate::destination::{excerpt, failure};
+use crate::limits::RESPONSE_BYTES_MAX;
+use crate::settings::{Settings as _, invalid, with_port};
+
+pub(super) struct Client {
+    nodes: Vec<Node>,
+    headers: HeaderMap,
+    next: AtomicUsize,
+}
+
+struct Node {
+    origin: Origin,
+    /// The start of each path, with a slash at both ends.
+    prefix: String,
+    http: HttpClient,
+}
+
+pub(super) struct Reply {
+    pub(super) status: StatusCode,
+    body: Bytes,
+    node: String,
+}
+
+impl Node {
+    fn new(address: &str, settings: &Options) -> Result<Self, SparkError> {
+        if address.contains('@') {
+            let message = "es.nodes takes no credentials; set es.net.http.auth.user and es.net.http.auth.pass";
+            return Err(SparkError::illegal_argument(message));
+        }
+        let (scheme, rest) = address.split_once("://").unwrap_or(("http", address));
+        let scheme = if flag(settings, "es.net.ssl", false) { "https" } else { scheme };
+        let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
+        let uri = format!("{scheme}://{}", with_port(host, settings.count("es.port", 1)?.unwrap_or(9200)));
+        let origin = uri.parse().ok().filter(|uri: &hyper::Uri| uri.port().is_some()).and_then(|uri| Origin::of(&uri));
+        let origin = origin.ok_or_else(|| invalid("es.nodes", &uri, "a host with an optional scheme and port"))?;
+
+        let tls = |name: &str| {
+            let name = name.replace("password", "pass");
+            let value = settings.get(&format!("es.net.{name}"))?;
+            Some(value.strip_prefix("file://").filter(|_| name.ends_with("location")).unwrap_or(value).to_owned())
+        };
+        let mut http = HttpClient::new(&origin, RESPONSE_BYTES_MAX, tls).map_err(SparkError::illegal_argument)?;
+        http.read_timeout = duration(settings, "es.http.timeout", "1m")?;
+        http.connect_timeout = http.read_timeout;
+
+        let path = settings.get("es.nodes.path.prefix").unwrap_or(path).trim_matches('/');
+        Ok(Self { origin, prefix: if path.is_empty() { "/".to_owned() } else { format!("/{path}/") }, http })
+    }
+}
+
+impl Client {
+    pub(super) fn new(settings: &Options) -> Result<Self, SparkError> {
+        let nodes = settings.list("es.nodes", "localhost");
+        let nodes = nodes.iter().map(|address| Node::new(address, settings)).collect::<Result<Vec<_>, _>>()?;
+        if nodes.is_empty() {
+            return Err(invalid("es.nodes", "", "a list of hosts"));
+        }
+        let trusts_any = flag(settings, "es.net.ssl.cert.allow.self.signed", false)
+            && settings.get("es.net.ssl.truststore.location").is_none();
+        if trusts_any && nodes.iter().any(|node| node.origin.is_https) {
+            let error = SparkError::unsupported("the option `es.net.ssl.cert.allow.self.signed` for Elasticsearch");
+            return Err(error.with_note("Name the certificate with es.net.ssl.truststore.location."));
+        }
+
+        let login = settings.get("es.net.http.auth.user").filter(|user| !user.is_empty()).map(|user| {
+            let password = settings.get("es.net.http.auth.pass").unwrap_or_default();
+            format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}")))
+        });
+        let given = settings.iter().filter_map(|(key, value)| Some((key.strip_prefix("es.net.http.header.")?, value)));
+        let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
+        for (name, value) in login.as_deref().map(|login| (AUTHORIZATION.as_str(), login)).into_iter().chain(given) {
+            let header = HeaderName::try_from(name).ok().zip(HeaderValue::try_from(value).ok());
+            let added = header.and_then(|(name, value)| headers.try_insert(name, value).ok());
+            added.ok_or_else(|| {
+                SparkError::illegal_argument(format!("es.net.http.header.{name} is no valid HTTP header"))
+            })?;
+        }
+        Ok(Self { nodes, headers, next: AtomicUsize::new(0) })
+    }
+
+    /// If a node does not respond, the request goes to the next one.
+    pub(super) async fn send(&self, method: Method, path: &str, body: impl Into<Bytes>) -> Result<Reply, SparkError> {
+        let (body, first) = (body.into(), self.next.fetch_add(1, Ordering::Relaxed) % self.nodes.len());
+        let mut reasons = Vec::new();
+        for Node { origin, prefix, http } in self.nodes[first..].iter().chain(&self.nodes[..first]) {
+            let request =
+                Request::builder().method(&method).uri(format!("{prefix}{path}")).header(HOST, &origin.authority);
+            let mut request = request.body(Full::new(body.clone())).map_err(failure)?;
+            request.headers_mut().extend(self.headers.clone());
+            match http.send(origin, request).await {
+                Ok(response) => {
+                    return Ok(Reply { status: response.status, body: response.body, node: origin.authority.clone() });
+                }
+                Err(reason) => {
+                    reasons.push(format!("{}: {}", origin.authority, reason.to_string().replace("ssl.", "es.net.ssl.")))
+                }
+            }
+        }
+        Err(failure(format!("Connection error - all Elasticsearch nodes failed; tried [{}]", reasons.join("; "))))
+    }
+}
+
+impl Reply {
+    /// The body of a successful response.
+    pub(super) fn json(&self) -> Result<Json, SparkError> {
+        serde_json::from_slice(&self.body).ok().filter(|_| self.status.is_success()).ok_or_else(|| self.error())
+    }
+
+    pub(super) fn error(&self) -> SparkError {
+        let reason = match serde_json::from_slice::<Json>(&self.body) {
+            Ok(body) if body["error"].is_object() => reason(&body["error"]),
+            _ => excerpt(&String::from_utf8_lossy(&self.body)).to_owned(),
+        };
+        failure(format!("Elasticsearch at {} returned {}: {reason}", self.node, self.status))
+    }
+}
+
+/// The server's text of an error and its causes.
+pub(super) fn reason(error: &Json) -> String {
+    let text = |error: &Json, key: &str| excerpt(error[key].as_str().unwrap_or_default()).to_owned();
+    let causes = std::iter::successors(Some(error), |error| error.get("caused_by"));
+    crate::value::joined(causes.map(|error| format!("{}: {}", text(error, "type"), text(error, "reason"))), "; ")
+}
+
+/// Escapes a segment of a path, or a value of a query.
+pub(super) fn escaped(text: &str) -> String {
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+    utf8_percent_encode(text, RESERVED).to_string()
+}

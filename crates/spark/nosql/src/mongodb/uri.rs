@@ -1,0 +1,101 @@
+//! MongoDB's connection strings. No error shows a part of one that could be a password.
+
+use andiron_security::secret::Secret;
+use andiron_security::tls::{Tls, TlsSettings};
+use andiron_values::options::OptionTable;
+use andiron_values::options::OptionUse::{Only, Refused};
+use andiron_values::{Options, SparkError};
+use percent_encoding::percent_decode_str;
+
+use crate::settings::with_port;
+
+const UNSUPPORTED: &OptionTable = &[
+    ("authMechanism", Only("SCRAM-SHA-256")),
+    ("loadBalanced", Only("false")),
+    ("proxyHost", Refused),
+    ("tlsAllowInvalidCertificates", Only("false")),
+];
+
+pub(super) struct Uri {
+    /// Each with its port.
+    pub(super) hosts: Vec<String>,
+    pub(super) login: Option<(String, Secret)>,
+    pub(super) database: Option<String>,
+    pub(super) collection: Option<String>,
+    pub(super) options: Options,
+}
+
+impl Uri {
+    pub(super) fn parse(text: &str) -> Result<Self, SparkError> {
+        if text.starts_with("mongodb+srv://") {
+            return Err(SparkError::unsupported("mongodb+srv://").with_note("List the hosts after mongodb:// instead."));
+        }
+        let rest = text.strip_prefix("mongodb://").ok_or_else(|| invalid("it must start with 'mongodb://'"))?;
+        let (user_info, rest) = rest.rsplit_once('@').map_or((None, rest), |(user_info, rest)| (Some(user_info), rest));
+        let login = match user_info.map(|text| text.split_once(':').filter(|_| !text.contains(['@', '/']))) {
+            Some(Some((user, password))) => Some((decoded(user)?, Secret::new(&decoded(password)?))),
+            Some(None) => {
+                return Err(invalid("it needs USER:PASSWORD before '@', with any other '@' and '/' URL-encoded"));
+            }
+            None => None,
+        };
+
+        let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
+        let (hosts, namespace) = rest.split_once('/').unwrap_or((rest, ""));
+        let hosts: Vec<_> = hosts.split(',').map(|host| with_port(host.trim(), 27017)).collect();
+        if !hosts.iter().all(|host| {
+            host.rsplit_once(':').is_some_and(|(name, port)| !name.is_empty() && port.parse::<u16>().is_ok())
+        }) {
+            return Err(invalid("a host is empty or has an invalid port"));
+        }
+
+        let mut options = Options::default();
+        for (key, value) in query.split(['&', ';']).filter_map(|pair| pair.split_once('=')) {
+            options.set(key, decoded(value)?);
+        }
+        options.check("a connection to MongoDB", UNSUPPORTED)?;
+
+        let namespace = decoded(namespace)?;
+        let mut names = namespace.splitn(2, '.').map(|name| (!name.is_empty()).then(|| name.to_owned()));
+        Ok(Self { hosts, login, database: names.next().flatten(), collection: names.next().flatten(), options })
+    }
+
+    fn any_is_true(&self, keys: &[&str]) -> Result<bool, SparkError> {
+        keys.iter().try_fold(false, |any, key| Ok(any | (self.options.bool(key)? == Some(true))))
+    }
+
+    pub(super) fn tls(&self) -> Result<Option<Tls>, SparkError> {
+        if !self.any_is_true(&["tls", "ssl"])? {
+            return Ok(None);
+        }
+        let any_name = self.any_is_true(&["tlsAllowInvalidHostnames", "sslInvalidHostNameAllowed", "tlsInsecure"])?;
+        let tls = TlsSettings::read(|name| {
+            let value = match name {
+                "ssl.truststore.type" | "ssl.keystore.type" => Some("PEM"),
+                "ssl.truststore.location" => self.options.get("tlsCAFile"),
+                "ssl.keystore.location" => self.options.get("tlsCertificateKeyFile"),
+                "ssl.key.password" => self.options.get("tlsCertificateKeyFilePassword"),
+                "ssl.endpoint.identification.algorithm" => any_name.then_some(""),
+                _ => None,
+            };
+            value.map(str::to_owned)
+        });
+        tls.and_then(|tls| Tls::new(&tls))
+            .map(Some)
+            .map_err(|reason| SparkError::illegal_argument(with_own_names(&reason)))
+    }
+}
+
+/// Replaces Kafka's names of settings in a message about TLS.
+pub(super) fn with_own_names(message: &str) -> String {
+    message.replace("ssl.truststore.location", "tlsCAFile").replace("ssl.keystore.location", "tlsCertificateKeyFile")
+}
+
+/// As in Java's driver, `+` is a space.
+fn decoded(text: &str) -> Result<String, SparkError> {
+    percent_decode_str(&text.replace('+', " ")).decode_utf8().map(String::from).map_err(|_| invalid("it is not UTF-8"))
+}
+
+fn invalid(reason: &str) -> SparkError {
+    SparkError::illegal_argument(format!("Invalid connection string: {reason}"))
+}

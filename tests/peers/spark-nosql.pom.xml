@@ -1,0 +1,10 @@
+<project>
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>peers</groupId><artifactId>spark-nosql</artifactId><version>1</version>
+  <dependencies>
+    <dependency><groupId>com.datastax.spark</groupId><artifactId>spark-cassandra-connector_2.12</artifactId><version>3.5.1</version></dependency>
+    <dependency><groupId>org.mongodb.spark</groupId><artifactId>mongo-spark-connector_2.12</artifactId><version>10.5.0</version></dependency>
+    <dependency><groupId>org.elasticsearch</groupId><artifactId>elasticsearch-spark-30_2.12</artifactId><version>7.13.4</version>
+      <exclusions><exclusion><groupId>*</groupId><artifactId>*</artifactId></exclusion></exclusions></dependency>
+  </dependencies>
+</project>
