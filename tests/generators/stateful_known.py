@@ -14,8 +14,6 @@ class Known(NamedTuple):
 
 # Cases that Spark runs, and what Andiron's refusal must name. A change is refused by the restarted query.
 UNSUPPORTED = {
-    r"^functions\.sketches": "hll_sketch_agg",
-    r"^functions\.count_min_sketch": "count_min_sketch",
     r"watermark_on_window": "a watermark on a window",
     r"^changes\.other_function": "changing the aggregate functions",
     r"^changes\.(no|first)_watermark": "changing the event time key",

@@ -14,6 +14,7 @@ mod reader;
 mod records;
 mod strict;
 mod tape;
+mod variant;
 mod write;
 
 #[cfg(test)]
@@ -23,5 +24,5 @@ pub use extract::{Step, array_length, extract, object_keys, type_of};
 pub use infer::{InferRules, Inference};
 pub use options::{JsonMode, JsonReadOptions, JsonWriteOptions};
 pub use reader::JsonReader;
-pub use tape::write_text;
+pub use variant::VariantParser;
 pub use write::JsonWriter;

@@ -10,6 +10,7 @@ pub mod sketch;
 pub mod sliding;
 pub(crate) mod spec;
 pub mod statistics;
+pub mod summarized;
 
 use std::fmt::Debug;
 use std::hash::Hash;

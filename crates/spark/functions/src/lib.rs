@@ -2,5 +2,6 @@
 
 pub mod aggregates;
 pub mod call_codec;
-pub mod result_limit;
 pub mod scalar;
+
+pub use andiron_kernel::result_limit;

@@ -20,6 +20,7 @@ mod table_arguments;
 mod table_operations;
 mod time_travel;
 mod tokens;
+mod variant_path;
 
 use crate::{
     PlanError,

@@ -185,6 +185,10 @@ impl Conf {
         self.bool("spark.sql.caseSensitive", false)
     }
 
+    pub fn allows_duplicate_variant_keys(&self) -> bool {
+        self.bool("spark.sql.variant.allowDuplicateKeys", false)
+    }
+
     /// The configured session time zone, or else the machine's.
     pub fn time_zone_name(&self) -> String {
         self.get("spark.sql.session.timeZone").unwrap_or_else(machine_time_zone)

@@ -7,6 +7,8 @@ use arrow::compute::cast;
 use arrow::datatypes::{DataType, Float32Type, Float64Type};
 
 use crate::SparkError;
+use crate::types::type_name;
+use crate::variant::has_variant;
 
 /// Whether `test` holds for a type or for any type nested in its arrays and structs.
 pub fn contains(data_type: &DataType, test: fn(&DataType) -> bool) -> bool {
@@ -19,6 +21,56 @@ pub fn contains(data_type: &DataType, test: fn(&DataType) -> bool) -> bool {
 
 pub fn has_map(data_type: &DataType) -> bool {
     contains(data_type, |data_type| matches!(data_type, DataType::Map(..)))
+}
+
+pub fn is_orderable(data_type: &DataType) -> bool {
+    !has_map(data_type) && !has_variant(data_type)
+}
+
+/// Refuses a variant as the key of a group: equal variants can have different bytes.
+pub fn check_group_key(sql: &str, data_type: &DataType) -> Result<(), SparkError> {
+    refuse_variant(data_type, "GROUP_EXPRESSION_TYPE_IS_NOT_ORDERABLE", "42822", |name| {
+        format!(
+            "The expression \"{sql}\" cannot be used as a grouping expression because its data type {name} is not an orderable data type."
+        )
+    })
+}
+
+/// Refuses a variant in a column that DISTINCT or a set operation compares.
+pub fn check_set_column(column: &str, data_type: &DataType) -> Result<(), SparkError> {
+    refuse_variant(data_type, "UNSUPPORTED_FEATURE.SET_OPERATION_ON_VARIANT_TYPE", "0A000", |name| {
+        format!(
+            "The feature is not supported: Cannot have VARIANT type columns in a set operation (INTERSECT, EXCEPT, etc.), but the type of column `{column}` is {name}."
+        )
+    })
+}
+
+/// Refuses a variant as the key of `repartition`.
+pub fn check_partition_key(sql: &str, data_type: &DataType) -> Result<(), SparkError> {
+    refuse_variant(data_type, "UNSUPPORTED_FEATURE.PARTITION_BY_VARIANT", "0A000", |name| {
+        format!(
+            "The feature is not supported: Cannot use VARIANT producing expressions to partition a DataFrame, but the type of expression \"{sql}\" is {name}."
+        )
+    })
+}
+
+/// Refuses a variant in the PARTITION BY of a window.
+pub fn check_window_key(sql: &str, data_type: &DataType) -> Result<(), SparkError> {
+    refuse_variant(data_type, "EXPRESSION_TYPE_IS_NOT_ORDERABLE", "42822", |name| {
+        format!("Column expression \"{sql}\" cannot be sorted because its type {name} is not orderable.")
+    })
+}
+
+fn refuse_variant(
+    data_type: &DataType,
+    class: &str,
+    state: &'static str,
+    message: impl Fn(&str) -> String,
+) -> Result<(), SparkError> {
+    if !has_variant(data_type) {
+        return Ok(());
+    }
+    Err(SparkError::analysis(class, state, message(&format!("\"{}\"", type_name(data_type)))))
 }
 
 /// Normalizes -0.0 and NaN. Spark treats both zeros and all NaNs as equal, while Arrow compares their bits.

@@ -3,6 +3,7 @@
 pub mod conf;
 pub mod datetime;
 pub mod error;
+pub mod json_text;
 pub mod keys;
 pub mod limits;
 pub mod number;
@@ -10,6 +11,7 @@ pub mod options;
 pub mod print;
 pub mod seeded;
 pub mod types;
+pub mod variant;
 
 pub use error::{Exception, SparkError};
 pub use options::Options;

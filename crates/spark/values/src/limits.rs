@@ -55,6 +55,21 @@ pub const MERGED_EXPRESSION_DEPTH_MAX: usize = 32;
 /// The nesting depth of JSON that the reader accepts, as in Jackson.
 pub const JSON_DEPTH_MAX: usize = 1_000;
 
+/// The size of a variant's value, and of its keys, as in Spark.
+pub const VARIANT_BYTES_MAX: usize = 128 << 20;
+
+/// The nesting depth of the elements of an XML document.
+pub const XML_DEPTH_MAX: usize = 256;
+
+/// The operands of an XPath expression, which bound its depth. Java allows 100 operators.
+pub const XPATH_OPERANDS_MAX: usize = 256;
+
+/// The nodes that an XPath expression may visit in one document.
+pub const XPATH_VISITS_MAX: usize = 100_000_000;
+
+/// The counters of one count-min sketch, of eight bytes each.
+pub const COUNT_MIN_COUNTERS_MAX: usize = 16 << 20;
+
 /// The rows that `show` may request.
 pub const SHOW_ROWS_MAX: usize = 1_000_000;
 

@@ -18,6 +18,7 @@ use crate::SparkError;
 use crate::datetime::{DAY_US, SECOND_US, Zone, write_date, write_local_timestamp};
 use crate::number::{write_decimal, write_double, write_float};
 use crate::types::{IntervalFields, is_bytes, is_text, with_interval_fields};
+use crate::variant::{VariantColumn, is_variant};
 
 /// Formats a column as `CAST(.. AS STRING)` does.
 pub fn to_text(input: &ArrayRef, zone: Zone) -> Result<StringViewArray, SparkError> {
@@ -142,6 +143,7 @@ impl Printer {
                 let (keys, values) = (child(map.keys())?, child(map.values())?);
                 Kind::Map(map, Box::new(keys), Box::new(values))
             }
+            t if is_variant(t) => Kind::Text(VariantColumn::new(input)?.to_json(Zone::UTC)?),
             DataType::Struct(_) => {
                 let array = input.as_struct().clone();
                 let children = array.columns().iter().map(child).collect::<Result<_, _>>()?;

@@ -108,7 +108,7 @@ pub fn to_arrow(data_type: &SparkType) -> Result<DataType, SparkError> {
             DataType::Map(Arc::new(Field::new("entries", DataType::Struct(entries), false)), false)
         }
         SparkType::Udt(udt) => to_arrow(&udt.sql_type)?,
-        SparkType::Variant => return Err(SparkError::unsupported("the data type VARIANT")),
+        SparkType::Variant => variant_type(),
     })
 }
 
@@ -157,6 +157,7 @@ pub fn from_arrow_type(data_type: &DataType) -> Result<SparkType, SparkError> {
         | DataType::ListView(element)
         | DataType::LargeListView(element)
         | DataType::FixedSizeList(element, _) => SparkType::array(from_arrow(element)?, element.is_nullable()),
+        _ if is_variant(data_type) => SparkType::Variant,
         DataType::Struct(fields) => SparkType::Struct(struct_from_arrow(fields)?),
         DataType::Map(entries, _) => match entries.data_type() {
             DataType::Struct(pair) if pair.len() == 2 => {
@@ -168,6 +169,11 @@ pub fn from_arrow_type(data_type: &DataType) -> Result<SparkType, SparkError> {
         DataType::RunEndEncoded(_, value) => from_arrow(value)?,
         other => return Err(SparkError::unsupported(format!("the Arrow type {other}"))),
     })
+}
+
+/// Spark's name of a type in messages.
+pub fn type_name(data_type: &DataType) -> String {
+    from_arrow_type(data_type).map_or_else(|_| data_type.to_string(), |spark| andiron_plan::types::sql_string(&spark))
 }
 
 pub fn struct_from_arrow(fields: &Fields) -> Result<StructType, SparkError> {
@@ -218,6 +224,7 @@ fn client_type(data_type: &DataType, time_zone: &str) -> DataType {
         | DataType::ListView(f)
         | DataType::LargeListView(f)
         | DataType::FixedSizeList(f, _) => DataType::List(client_field(f, time_zone)),
+        _ if is_variant(data_type) => DataType::Struct(variant_fields(&DataType::Binary)),
         DataType::Struct(fields) => {
             DataType::Struct(numbered_duplicates(fields.iter().map(|f| client_field(f, time_zone)).collect()))
         }
@@ -258,6 +265,48 @@ pub fn conformed(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch,
     let columns = batch.columns().iter().zip(schema.fields()).map(|(column, field)| conform(column, field));
     let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
     Ok(RecordBatch::try_new_with_options(Arc::clone(schema), columns.collect::<Result<_, _>>()?, &options)?)
+}
+
+/// The key in the metadata of the field `metadata` that marks a struct as a variant.
+const VARIANT_TAG: &str = "variant";
+
+/// The fields of a variant's struct, with one of Arrow's binary types.
+pub(crate) fn variant_fields(binary: &DataType) -> Fields {
+    let [value, metadata] = ["value", "metadata"].map(|name| Field::new(name, binary.clone(), false));
+    vec![value, metadata.with_metadata([(VARIANT_TAG.to_owned(), "true".to_owned())].into())].into()
+}
+
+/// The Arrow type of VARIANT in the engine.
+pub fn variant_type() -> DataType {
+    DataType::Struct(variant_fields(&DataType::BinaryView))
+}
+
+pub fn is_variant(data_type: &DataType) -> bool {
+    let DataType::Struct(fields) = data_type else { return false };
+    fields.len() == 2
+        && fields.iter().any(|field| field.name() == "metadata" && field.metadata().contains_key(VARIANT_TAG))
+}
+
+/// Whether a type is VARIANT or contains it at any depth.
+pub fn has_variant(data_type: &DataType) -> bool {
+    match data_type {
+        DataType::List(inner) | DataType::Map(inner, _) => has_variant(inner.data_type()),
+        DataType::Struct(fields) => is_variant(data_type) || fields.iter().any(|field| has_variant(field.data_type())),
+        _ => false,
+    }
+}
+
+/// The fields of a STRUCT. A VARIANT, which is a struct in Arrow too, has none.
+pub fn struct_fields(data_type: &DataType) -> Option<&Fields> {
+    match data_type {
+        DataType::Struct(fields) if !is_variant(data_type) => Some(fields),
+        _ => None,
+    }
+}
+
+/// Whether a type is an ARRAY, a MAP or a STRUCT.
+pub fn is_complex(data_type: &DataType) -> bool {
+    data_type.is_nested() && !is_variant(data_type)
 }
 
 pub fn is_text(data_type: &DataType) -> bool {

@@ -4,6 +4,7 @@ use andiron_values::options::OptionTable;
 use andiron_values::options::OptionUse::{Harmless, Honoured, Only};
 
 pub const CSV_READ: &OptionTable = &[
+    ("singleVariantColumn", Refused),
     ("path", Honoured),
     ("sep", Honoured),
     ("delimiter", Honoured),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use andiron_plan::spec::{DataType as SparkType, StructType};
 use andiron_values::datetime::{SECOND_US, TimeFormats};
 use andiron_values::number::parse_decimal;
+use andiron_values::variant::VariantBuilder;
 use andiron_values::{SparkError, types};
 use arrow::array::{
     ArrayRef, BinaryViewBuilder, ListArray, MapArray, NullArray, NullBufferBuilder, StringViewBuilder, StructArray,
@@ -17,6 +18,7 @@ use base64::Engine as _;
 
 use super::options::JsonReadOptions;
 use super::tape::{TapeNode, Token, write_compact, write_scalar};
+use super::variant::variant_at;
 use crate::scalar_builder::ScalarBuilder;
 
 /// How much of a value matched the type of its column.
@@ -66,6 +68,7 @@ pub(super) enum Column {
     List(Box<ListColumn>),
     Map(Box<MapColumn>),
     Struct(Box<StructColumn>),
+    Variant(Box<VariantBuilder>),
 }
 
 impl Column {
@@ -102,6 +105,7 @@ impl Column {
                 }))
             }
             SparkType::Struct(fields) => Self::Struct(Box::new(StructColumn::new(fields, None, rows)?)),
+            SparkType::Variant => Self::Variant(Box::new(VariantBuilder::new(rows))),
             SparkType::Udt(udt) => Self::new(&udt.sql_type, rows)?,
             other => Self::Scalar(ScalarBuilder::new(other, rows).ok_or_else(|| {
                 let name = andiron_plan::types::sql_string(other);
@@ -115,6 +119,7 @@ impl Column {
             Self::Null(len) => *len += 1,
             Self::Scalar(builder) => builder.append_null(),
             Self::Binary(builder) => builder.append_null(),
+            Self::Variant(builder) => builder.append_null(),
             Self::List(list) => list.end_row(false),
             Self::Map(map) => map.end_row(false),
             Self::Struct(columns) => columns.append_null(),
@@ -125,7 +130,7 @@ impl Column {
     #[inline]
     pub fn append<N: TapeNode>(&mut self, tape: &[N], at: usize, shared: &mut Shared) -> Fit {
         let token = tape[at].token();
-        if token == Token::Null {
+        if token == Token::Null && !matches!(self, Self::Variant(_)) {
             self.append_null();
             return Fit::Full;
         }
@@ -138,6 +143,7 @@ impl Column {
                 }
                 _ => None,
             },
+            Self::Variant(builder) => builder.append(&variant_at(tape, at, &shared.options)).ok().map(drop),
             Self::Null(_) => None,
             Self::List(list) => return list.append(tape, at, token, shared),
             Self::Map(map) => return map.append(tape, at, token, shared),
@@ -172,6 +178,7 @@ impl Column {
             Self::Null(len) => Arc::new(NullArray::new(std::mem::take(len))),
             Self::Scalar(builder) => builder.finish(),
             Self::Binary(builder) => Arc::new(builder.finish()),
+            Self::Variant(builder) => builder.finish(),
             Self::List(list) => list.finish()?,
             Self::Map(map) => map.finish()?,
             Self::Struct(columns) => Arc::new(columns.finish()?),

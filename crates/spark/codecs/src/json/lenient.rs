@@ -311,7 +311,7 @@ impl<'a> Parser<'a, '_> {
                     }
                     self.at = saved;
                 }
-                char::from_u32(high).unwrap_or(char::REPLACEMENT_CHARACTER)
+                char::from_u32(high).or(self.options.lone_surrogates.then_some(char::REPLACEMENT_CHARACTER))?
             }
             '\'' if self.options.single_quotes => c,
             other if self.options.any_escape => other,

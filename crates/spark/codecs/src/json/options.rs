@@ -35,6 +35,12 @@ pub struct JsonReadOptions {
     pub comments: bool,
     /// Numbers and booleans are read as strings.
     pub primitives_as_string: bool,
+    /// Accepts the escape of half a surrogate pair.
+    pub lone_surrogates: bool,
+    /// In a variant, the last value of a repeated key wins. Otherwise the row is malformed.
+    pub duplicate_variant_keys: bool,
+    /// The column that receives each whole record of a file.
+    pub single_variant_column: Option<String>,
 }
 
 impl JsonReadOptions {
@@ -52,6 +58,9 @@ impl JsonReadOptions {
             control_characters: false,
             comments: false,
             primitives_as_string: false,
+            lone_surrogates: true,
+            duplicate_variant_keys: false,
+            single_variant_column: None,
         }
     }
 

@@ -15,7 +15,7 @@ use super::strict::StrictParser;
 use super::tape::{TapeNode, Token};
 use crate::parse_mode::malformed;
 
-/// Parses JSON with a schema, which is a struct, an array or a map.
+/// Parses JSON with a schema, which is a struct, an array, a map or a variant.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JsonReader {
     #[serde(with = "andiron_values::types::as_json")]
@@ -42,7 +42,10 @@ impl JsonReader {
     /// Creates a reader. Every field is nullable, whatever the schema declares.
     pub fn new(schema: &SparkType, options: JsonReadOptions) -> Result<Self, SparkError> {
         let schema = andiron_values::types::nullable(schema);
-        if !matches!(schema, SparkType::Struct(_) | SparkType::Array { .. } | SparkType::Map { .. }) {
+        if !matches!(
+            schema,
+            SparkType::Struct(_) | SparkType::Array { .. } | SparkType::Map { .. } | SparkType::Variant
+        ) {
             return Err(SparkError::analysis(
                 "DATATYPE_MISMATCH.INVALID_JSON_SCHEMA",
                 "42K09",
@@ -54,7 +57,8 @@ impl JsonReader {
         }
         // Reject unsupported types before the query runs.
         Column::new(&schema, 0)?;
-        Ok(Self { exact: has_decimal(&schema) || options.primitives_as_string, schema, options })
+        let exact = has_decimal(&schema) || options.primitives_as_string || options.single_variant_column.is_some();
+        Ok(Self { exact, schema, options })
     }
 
     pub fn data_type(&self) -> &SparkType {
@@ -177,7 +181,7 @@ impl JsonReader {
                 }
             }
             Root::Other(column) => {
-                if token == Token::Null {
+                if token == Token::Null && self.schema != SparkType::Variant {
                     return self.append_malformed(root, row);
                 }
                 if column.append_row(tape, shared) != Fit::Full {
@@ -216,7 +220,7 @@ impl Root {
 
 fn has_decimal(data_type: &SparkType) -> bool {
     match data_type {
-        SparkType::Decimal { .. } => true,
+        SparkType::Decimal { .. } | SparkType::Variant => true,
         SparkType::Array { element, .. } => has_decimal(element),
         SparkType::Map { value, .. } => has_decimal(value),
         SparkType::Struct(fields) => fields.fields.iter().any(|f| has_decimal(&f.data_type)),

@@ -11,7 +11,7 @@ use arrow::datatypes::Schema;
 
 use super::JsonReader;
 use super::columns::{Fit, Shared, StructColumn};
-use super::lenient;
+use super::lenient::{self, LenientNode};
 use super::strict::StrictParser;
 use super::tape::{TapeNode, Token};
 use crate::parse_mode::{ParseMode, malformed};
@@ -129,6 +129,11 @@ impl JsonReader {
 
             let text = text_of(record);
             match text.as_deref().and_then(|text| lenient::parse(text, self.options())) {
+                Some(mut tape) if let Some(name) = &self.options().single_variant_column => {
+                    let object = LenientNode::Object { len: 1, count: tape.len() + 1 };
+                    tape.splice(..0, [object, LenientNode::Text(name.into())]);
+                    rows.add(&tape, record)?;
+                }
                 Some(tape) => rows.add(&tape, record)?,
                 None => rows.malformed(record)?,
             }

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use andiron_values::SparkError;
+use andiron_values::json_text::write_text;
 use andiron_values::number::{write_double, write_float, write_java_decimal};
+use andiron_values::variant::{Variant, is_variant};
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryViewArray, BooleanArray, GenericListArray, MapArray, PrimitiveArray,
     StringViewArray, StringViewBuilder, StructArray,
@@ -18,7 +20,6 @@ use base64::Engine as _;
 use serde::{Deserialize, Serialize};
 
 use super::options::JsonWriteOptions;
-use super::tape::write_text;
 
 /// Writes structs, lists and maps as JSON text.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -67,6 +68,7 @@ enum Encoder {
     List(GenericListArray<i64>, Box<Encoder>),
     Map(MapArray, StringViewArray, Box<Encoder>),
     Struct(StructArray, Vec<(String, Option<NullBuffer>, Encoder)>),
+    Variant(ArrayRef),
 }
 
 impl Encoder {
@@ -123,6 +125,7 @@ impl Encoder {
                 let values = Self::new(map.values())?;
                 Self::Map(map, keys, Box::new(values))
             }
+            data_type if is_variant(data_type) => Self::Variant(Arc::clone(array)),
             DataType::Struct(fields) => {
                 let array = array.as_struct().clone();
                 let children = fields
@@ -158,6 +161,7 @@ impl Encoder {
             Self::List(a, _) => a.is_null(row),
             Self::Map(a, ..) => a.is_null(row),
             Self::Struct(a, _) => a.is_null(row),
+            Self::Variant(a) => a.is_null(row),
         }
     }
 
@@ -188,6 +192,7 @@ impl Encoder {
             Self::Timestamp(a, has_zone) => {
                 quoted(out, |out| options.times.write_timestamp(out, a.value(row), *has_zone))?;
             }
+            Self::Variant(a) => out.push_str(&Variant::of_row(a, row)?.to_json(options.times.zone)?),
             Self::List(a, child) => {
                 out.push('[');
                 let offsets = a.value_offsets();

@@ -15,6 +15,7 @@ use super::registers::RegisterKind;
 use super::sketch::Sketch;
 use super::sliding::Sliding;
 use super::statistics::statistic;
+use super::summarized::Summarized;
 use super::{Aggregator as _, Function, uses_moments};
 
 #[derive(Serialize, Deserialize)]
@@ -29,6 +30,7 @@ pub(crate) enum AggregateSpec {
     },
     Registers(RegisterKind),
     Sketch(Sketch),
+    Summarized(Summarized),
     Collect {
         is_set: bool,
     },
@@ -44,6 +46,8 @@ impl AggregateSpec {
             Self::Registers(*kind)
         } else if let Some(Function(sketch, _)) = inner.downcast_ref::<Function<Sketch>>() {
             Self::Sketch(sketch.clone())
+        } else if let Some(Function(call, _)) = inner.downcast_ref::<Function<Summarized>>() {
+            Self::Summarized(call.clone())
         } else if let Some(Collect { is_set, .. }) = inner.downcast_ref() {
             Self::Collect { is_set: *is_set }
         } else if let Some(Sliding(function)) = inner.downcast_ref() {
@@ -64,6 +68,7 @@ impl AggregateSpec {
             Self::Extreme { is_max, value, key } => Extreme::new(is_max, &value, &key)?.function(),
             Self::Registers(kind) => kind.function(),
             Self::Sketch(sketch) => sketch.function(),
+            Self::Summarized(call) => call.function(),
             Self::Collect { is_set } => Collect::function(is_set),
             Self::Sliding(function) => Arc::new(Sliding(function.build(builtins)?).into()),
         })

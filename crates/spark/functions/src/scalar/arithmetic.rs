@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+pub use andiron_kernel::modes::Mode;
 use andiron_values::{Exception, SparkError};
 use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, PrimitiveArray};
 use arrow::compute::kernels::numeric;
@@ -25,28 +26,6 @@ pub enum Operator {
     Remainder,
     /// `pmod`: the remainder, which is never negative for a positive divisor.
     Modulus,
-}
-
-/// The handling of overflow and division by zero; Spark's `EvalMode`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Mode {
-    /// Integer overflow wraps around; other failures give null.
-    Legacy,
-    /// Failures are errors.
-    Ansi,
-    /// Failures give null, as in `try_add`.
-    Try,
-}
-
-impl Mode {
-    /// The mode of `function` in a session with or without ANSI mode.
-    pub fn of(function: &str, ansi: bool) -> Self {
-        match ansi {
-            _ if function.starts_with("try_") => Self::Try,
-            true => Self::Ansi,
-            false => Self::Legacy,
-        }
-    }
 }
 
 impl Operator {

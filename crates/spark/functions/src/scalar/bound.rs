@@ -9,6 +9,7 @@ use andiron_codecs::registry::RegistryClients;
 use andiron_python::{PythonFunction, PythonSpec, UserCode};
 use andiron_values::datetime::TimeSettings;
 use andiron_values::{Options, SparkError};
+use andiron_xml::{XmlOptions, XmlReader, XmlWriter};
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 use serde::{Deserialize, Serialize};
@@ -54,6 +55,11 @@ pub enum KernelSpec {
         options: Options,
         values: DataType,
     },
+    FromXml {
+        returns: DataType,
+        options: XmlOptions,
+    },
+    ToXml(XmlOptions),
     Python(PythonSpec),
 }
 
@@ -99,6 +105,10 @@ impl BoundCall {
                 binder.json_reader(schema, options, *times, corrupt_record_column.as_deref())?
             }
             KernelSpec::ToFramedJson { options, values } => binder.json_framer(options, values)?,
+            KernelSpec::FromXml { returns, options } => {
+                (Arc::new(XmlReader::new(returns.clone(), options.clone())?) as _, returns.clone())
+            }
+            KernelSpec::ToXml(options) => (Arc::new(XmlWriter::new(options.clone())) as _, DataType::Utf8View),
             KernelSpec::Python(spec) => {
                 let function = python.insert(Arc::new(PythonFunction::new(spec.clone(), user_code)?));
                 (Arc::clone(function) as _, function.returns().clone())

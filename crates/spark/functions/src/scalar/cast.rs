@@ -3,38 +3,27 @@
 
 use std::sync::Arc;
 
+pub use andiron_kernel::modes::CastRules;
 use andiron_values::datetime::{DAY_US, SECOND_US, Zone, parse_date, parse_parts, parse_timestamp};
 use andiron_values::number::{Digits, Half, parse_decimal, rescale};
 use andiron_values::print::to_text;
-use andiron_values::types::{self, is_bytes, is_text};
+pub(super) use andiron_values::types::type_name;
+use andiron_values::types::{is_bytes, is_text, is_variant};
 use andiron_values::{Exception, SparkError};
+use andiron_variant::cast::{FromVariant, to_variant};
 use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, ListArray, MapArray, StructArray, new_null_array};
 use arrow::compute;
 use arrow::datatypes::{
     DataType, Date32Type, Decimal128Type, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type,
     TimeUnit, TimestampMicrosecondType,
 };
-use serde::{Deserialize, Serialize};
 
 use super::arithmetic::{Mode, out_of_range};
+use super::cast_rules::is_ansi_cast;
 use super::table::{ArrayResult, Call, each, each_boolean, numbers, text};
 use super::{interval_cast, intervals};
 
 pub use super::cast_rules::{can_cast, is_plain};
-
-/// How a cast behaves.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct CastRules {
-    /// Whether an invalid cast is an error.
-    pub ansi: bool,
-    /// The session time zone.
-    pub zone: Zone,
-}
-
-pub(super) fn type_name(data_type: &DataType) -> String {
-    types::from_arrow_type(data_type)
-        .map_or_else(|_| data_type.to_string(), |spark| andiron_plan::types::sql_string(&spark))
-}
 
 fn overflow(value: &str, from: &DataType, to: &DataType) -> SparkError {
     let (from, to) = (type_name(from), type_name(to));
@@ -70,6 +59,21 @@ pub fn try_cast(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     Cast { input: &args[0], to: call.returns, mode: Mode::Try, zone: call.rules.zone }.run()
 }
 
+pub fn variant_get(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
+    andiron_variant::get(call, args, &from_variant(call.mode(), call.rules.zone))
+}
+
+/// The cast of variants, which has the rules of ANSI mode in every session.
+fn from_variant(mode: Mode, zone: Zone) -> FromVariant {
+    let cast_atomic = |input: &ArrayRef, to: &DataType, zone| match can_cast(input.data_type(), to)
+        && is_ansi_cast(input.data_type(), to)
+    {
+        true => Cast { input, to, mode: Mode::Try, zone }.run(),
+        false => Ok(new_null_array(to, input.len())),
+    };
+    FromVariant { fails: mode != Mode::Try, zone, cast_atomic }
+}
+
 /// The cast of one column.
 #[derive(Clone, Copy)]
 pub struct Cast<'a> {
@@ -88,6 +92,10 @@ impl Cast<'_> {
             (DataType::Null, _) => Ok(new_null_array(to, input.len())),
             (DataType::Dictionary(_, value), _) => self.other(&compute::cast(input, value)?, to),
             (from, _) if is_plain(from, to) => Ok(compute::cast(input, to)?),
+            // A client's struct of the two binary fields.
+            (DataType::Struct(_), _) if is_variant(to) => Ok(compute::cast(input, to)?),
+            _ if is_variant(to) => to_variant(input),
+            (from, _) if is_variant(from) => from_variant(self.mode, self.zone).cast_column(input, to),
             (Decimal128(_, scale @ 7..), DataType::Utf8View) if self.mode == Mode::Legacy => {
                 super::table::each_text(std::slice::from_ref(input), |row, out| {
                     andiron_values::number::write_java_decimal(

@@ -2,7 +2,8 @@
 
 use andiron_values::SparkError;
 use andiron_values::error::mismatch;
-use andiron_values::types::{is_bytes, is_text};
+use andiron_values::types::{is_bytes, is_text, is_variant};
+use andiron_variant::cast::is_convertible;
 use arrow::datatypes::DataType;
 
 use super::cast::type_name;
@@ -49,6 +50,8 @@ pub fn can_cast(from: &DataType, to: &DataType) -> bool {
         return true;
     }
     match (from, to) {
+        _ if is_variant(from) => is_convertible(to, true),
+        _ if is_variant(to) => is_convertible(from, false),
         (f, t) if is_bytes(t) => is_bytes(f) || f.is_integer(),
         (f, t) if is_ansi_interval(f) && t.is_numeric() => !t.is_floating(),
         (f, t) if f.is_numeric() && is_ansi_interval(t) => !f.is_floating(),
@@ -84,6 +87,7 @@ pub fn forces_nullable(from: &DataType, to: &DataType) -> bool {
     use DataType::{Boolean, Date32, Decimal128, Int8, Int16, Int32, Timestamp};
     let integral_digits = |precision: &u8, scale: &i8| i16::from(*precision) - i16::from(*scale);
     match (from, to) {
+        _ if is_variant(from) => from != to,
         _ if is_text(to) || is_bytes(to) || is_plain(from, to) => false,
         (Timestamp(_, Some(_)), Date32) | (Date32, Timestamp(_, Some(_))) => false,
         (Decimal128(p1, s1), Decimal128(p2, s2)) => integral_digits(p2, s2) <= integral_digits(p1, s1),

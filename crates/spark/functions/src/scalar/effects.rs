@@ -34,8 +34,21 @@ static INFALLIBLE: LazyLock<HashSet<&str>> = LazyLock::new(|| {
 const INFALLIBLE_WITH_LITERAL_PATTERN: &[&str] = &["date_format", "ilike", "like", "regexp_replace", "rlike", "split"];
 
 /// Functions that reject malformed input in any mode.
-const VALIDATING: &[&str] =
-    &["assert_true", "raise_error", "to_binary", "to_number", "unbase64", "url_decode", "validate_utf8"];
+const VALIDATING: &[&str] = &[
+    "assert_true",
+    "raise_error",
+    "to_binary",
+    "to_number",
+    "unbase64",
+    "url_decode",
+    "validate_utf8",
+    "parse_json",
+    "aes_decrypt",
+    "variant_get",
+    "variant_insert",
+    "variant_set",
+    "variant_array_append",
+];
 
 /// Functions that reject malformed input or a missing index in ANSI mode.
 const VALIDATING_IF_ANSI: &[&str] =
@@ -151,6 +164,7 @@ fn call_effects(call: &ScalarFunction) -> Effects {
         None if matches!(call.name(), "get_field" | "now") => Effects::default(),
         None => failing(Failure::Rare),
         Some(ScalarKernel::Cast(to, rules)) => failing(match call.name() {
+            "cast_variant" => Failure::Common,
             _ if !rules.ansi || is_text(to) => Failure::Never,
             "cast_string" => Failure::Common,
             _ if to == &DataType::Date32 => Failure::Never,
@@ -175,9 +189,11 @@ fn call_effects(call: &ScalarFunction) -> Effects {
             let bodies = Effects::of_all(call.lambdas.iter().map(|lambda| &lambda.body));
             bodies.union(failing(if checks_results { Failure::Rare } else { Failure::Never }))
         }
-        Some(ScalarKernel::Table(kernel)) => {
-            Effects { determinism: determinism(call), ..failing(function_failure(call, kernel.rules.ansi)) }
-        }
+        Some(ScalarKernel::Table(kernel)) => Effects {
+            determinism: determinism(call),
+            is_expensive: call.name().ends_with("parse_json"),
+            ..failing(function_failure(call, kernel.rules.ansi))
+        },
     }
 }
 
@@ -198,7 +214,7 @@ fn function_failure(call: &ScalarFunction, ansi: bool) -> Failure {
     let has_literal_pattern = || call.args.iter().skip(1).all(|arg| matches!(arg, Expr::Literal(..)));
     if INFALLIBLE.contains(call.name()) || (is_among(INFALLIBLE_WITH_LITERAL_PATTERN) && has_literal_pattern()) {
         Failure::Never
-    } else if is_among(VALIDATING) || (ansi && is_among(VALIDATING_IF_ANSI)) {
+    } else if is_among(VALIDATING) || call.name().starts_with("xpath") || (ansi && is_among(VALIDATING_IF_ANSI)) {
         Failure::Common
     } else {
         Failure::Rare

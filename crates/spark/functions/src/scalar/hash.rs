@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use andiron_kernel::murmur::{Murmur, murmur3};
 use andiron_values::SparkError;
 use arrow::array::{Array, ArrayRef, AsArray, Int32Array, Int64Array};
 use arrow::datatypes::{DataType, Decimal128Type, Float32Type, Float64Type, Int32Type, Int64Type, IntervalUnit};
@@ -21,23 +22,6 @@ trait Hasher: Copy {
     fn bytes(self, value: &[u8]) -> Self;
 }
 
-#[derive(Clone, Copy)]
-struct Murmur(u32);
-
-impl Murmur {
-    fn mix(self, word: u32) -> Self {
-        let word = word.wrapping_mul(0xcc9e_2d51).rotate_left(15).wrapping_mul(0x1b87_3593);
-        Self((self.0 ^ word).rotate_left(13).wrapping_mul(5).wrapping_add(0xe654_6b64))
-    }
-
-    fn finalize(self, length: u32) -> Self {
-        let mut h = self.0 ^ length;
-        h = (h ^ (h >> 16)).wrapping_mul(0x85eb_ca6b);
-        h = (h ^ (h >> 13)).wrapping_mul(0xc2b2_ae35);
-        Self(h ^ (h >> 16))
-    }
-}
-
 impl Hasher for Murmur {
     fn int(self, value: i32) -> Self {
         self.mix(value.cast_unsigned()).finalize(4)
@@ -49,18 +33,9 @@ impl Hasher for Murmur {
         self.mix(low).mix(high).finalize(8)
     }
 
-    /// Unlike standard Murmur3, Spark mixes each trailing byte as a sign-extended word of its own.
     fn bytes(self, value: &[u8]) -> Self {
-        let (words, rest) = value.as_chunks::<4>();
-        let hash = words.iter().fold(self, |hash, word| hash.mix(u32::from_le_bytes(*word)));
-        let hash = rest.iter().fold(hash, |hash, byte| hash.mix(i32::from(byte.cast_signed()).cast_unsigned()));
-        hash.finalize(u32::try_from(value.len()).unwrap_or(u32::MAX))
+        Self(murmur3(value, self.0))
     }
-}
-
-/// Murmur3 of whole 32-bit words, for which Spark's variant equals the standard one.
-pub(super) fn murmur3(bytes: &[u8; 8], seed: u32) -> u32 {
-    Murmur(seed).bytes(bytes).0
 }
 
 #[derive(Clone, Copy)]

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::table::{FunctionDef, KernelFn};
 use super::{
-    calendar, cast, codes, csv, digests, finish, hash, internal, interval_cast, intervals, json_path, lists, maps,
-    math, new_lists, number_format, random, regex, text, text_format, urls, vectors, words,
+    calendar, cast, ciphers, codes, csv, digests, finish, hash, internal, interval_cast, intervals, json_path, lists,
+    maps, math, new_lists, number_format, random, regex, text, text_format, urls, vectors, words,
 };
 
 static DEFINITIONS: LazyLock<HashMap<&str, &FunctionDef>> = LazyLock::new(|| {
@@ -28,8 +28,16 @@ static DEFINITIONS: LazyLock<HashMap<&str, &FunctionDef>> = LazyLock::new(|| {
         random::TABLE,
         urls::TABLE,
         vectors::TABLE,
+        ciphers::TABLE,
+        andiron_variant::TABLE,
+        andiron_xml::TABLE,
     ];
-    tables.into_iter().flatten().map(|definition| (definition.name, definition)).collect()
+    tables
+        .into_iter()
+        .chain(andiron_sketches::TABLES)
+        .flatten()
+        .map(|definition| (definition.name, definition))
+        .collect()
 });
 
 /// Looks up a function by name in the tables of all families.
@@ -66,6 +74,8 @@ kernels! {
     UnixTimestamp => calendar::unix,
     TimeWindows => calendar::windows,
     TryCast => cast::try_cast,
+    VariantGet => cast::variant_get,
+    VariantEntries => andiron_variant::explode,
     BytesToChar => codes::bytes_to_char,
     CsvFields => csv::printed_fields,
     AllValues => finish::all_values,

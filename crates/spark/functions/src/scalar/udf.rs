@@ -6,6 +6,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use andiron_codecs::json::{JsonReader, JsonWriter};
+use andiron_kernel::partition_state::PartitionState;
 use andiron_values::SparkError;
 use arrow::array::{ArrayRef, AsArray as _};
 use arrow::datatypes::{DataType, Field, FieldRef};
@@ -24,7 +25,6 @@ use super::cast_rules::forces_nullable;
 use super::conversion::{Conversion, insert_overflow};
 use super::kernels::KernelId;
 use super::lambda::LambdaCall;
-use super::random::PartitionState;
 use super::table::{Call, KernelFn, Nulls, Settings};
 
 /// A call's kernel and its parameters.

@@ -98,6 +98,7 @@ impl Lower<'_> {
             E::Identifier(ident) => self.name(vec![ident.value.clone()]),
             E::CompoundIdentifier(idents) => self.name(idents.iter().map(|ident| ident.value.clone()).collect()),
             E::CompoundFieldAccess { root, access_chain } => self.access(root, access_chain)?,
+            E::JsonAccess { value, path } => super::variant_path::extraction(self.expr(value)?, path)?,
             E::IsNull(e) => self.call("isnull", &[e])?,
             E::IsNotNull(e) => self.call("isnotnull", &[e])?,
             E::IsUnknown(e) => self.call("isunknown", &[e])?,

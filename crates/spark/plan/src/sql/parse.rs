@@ -146,6 +146,9 @@ impl Dialect for Spark {
     fn get_next_precedence(&self, parser: &Parser) -> Option<Result<u8, ParserError>> {
         match &parser.peek_token_ref().token {
             Token::Word(word) if word.keyword == Keyword::DIV => Some(Ok(self.prec_value(Precedence::MulDivModOp))),
+            Token::Colon if matches!(parser.peek_nth_token_ref(1).token, Token::Word(_) | Token::LBracket) => {
+                Some(Ok(self.prec_value(Precedence::DoubleColon)))
+            }
             Token::StringConcat => Some(Ok(self.prec_value(Precedence::PlusMinus))),
             Token::ShiftLeft | Token::ShiftRight => Some(Ok(self.prec_value(Precedence::PlusMinus) - 1)),
             _ => None,

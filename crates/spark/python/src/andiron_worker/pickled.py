@@ -24,9 +24,15 @@ SIMPLE = {NoneType, bool, int, float, complex, str, bytes, bytearray, array.arra
 CONTAINERS = {list, tuple, set, frozenset}
 
 
+def is_variant(of: pa.DataType) -> bool:
+    return pa.types.is_struct(of) and any(b"variant" in (field.metadata or ()) for field in of)
+
+
 def to_values(column: pa.Array, binary: type) -> list[Any]:
     """Converts a column to arguments. `binary` is the class of binary values."""
     of = column.type
+    if is_variant(of):
+        return column.to_pylist()
     if pa.types.is_nested(of):
         values = nested_values(column, binary)
     elif pa.types.is_temporal(of):
@@ -97,6 +103,8 @@ def only(values: list[Any], *classes: type) -> list[Any]:
 
 
 def convert(values: list[Any], of: pa.DataType) -> pa.Array:
+    if is_variant(of):
+        return pa.array(only(values, dict), of)
     if pa.types.is_struct(of):
         return struct_column(only(values, tuple), of)
     if pa.types.is_map(of):

@@ -7,6 +7,7 @@ mod reduced;
 use std::sync::Arc;
 
 use andiron_functions::aggregates::registers::RegisterKind;
+use andiron_functions::aggregates::summarized;
 use andiron_functions::scalar::effects::Effects;
 use andiron_plan::spec::{self, Function, SortOrder};
 use andiron_values::SparkError;
@@ -18,7 +19,7 @@ use datafusion::logical_expr::{AggregateUDF, Expr, when};
 
 use self::Input::{Any, Binary, Boolean, Double, Integral, Number, Quantity, Sortable, Summand};
 use super::coerce::sql_name;
-use super::names::pretty;
+use super::names::{defaults, positional, pretty};
 use super::operands::check_arity;
 use super::scope::{Scope, Typed, column, is_bytes};
 use super::walk::parts;
@@ -120,12 +121,15 @@ const TABLE: &[AggregateDef] = &[
     define(&["vector_avg"], 1, &[Any], collected::vectors),
 ];
 
+/// The entry of all functions that `summarized` defines.
+const SUMMARIZED: AggregateDef = define(&[], 0, &[], reduced::summary);
+
 fn find(name: &str) -> Option<&'static AggregateDef> {
     TABLE.iter().find(|definition| definition.names.iter().any(|alias| alias.eq_ignore_ascii_case(name)))
 }
 
 pub(crate) fn is_aggregate(name: &str) -> bool {
-    find(name).is_some()
+    find(name).is_some() || summarized::definition(name).is_some()
 }
 
 /// Whether an expression calls an aggregate function. A call over a window does not count, but its arguments and window
@@ -263,15 +267,16 @@ impl Scope<'_> {
         call_expr: &spec::Expr,
         window: Option<&spec::Window>,
     ) -> Built {
-        let definition = find(&call.name).ok_or_else(|| SparkError::unresolved_routine(&call.name))?;
-        let (name, sql) = (definition.names[0], pretty(call_expr));
+        let (summary, sql) = (summarized::definition(&call.name), pretty(call_expr));
+        let found = find(&call.name).map(|found| (found, found.names[0])).or(summary.map(|of| (&SUMMARIZED, of.name)));
+        let (definition, name) = found.ok_or_else(|| SparkError::unresolved_routine(&call.name))?;
         if window.is_none() {
             check_not_nested(call_expr)?;
         }
 
         let filter = call.filter.as_ref().map(|f| self.boolean(self.expr(f)?, &sql)).transpose()?;
-        let (mut args, mut order) = (Vec::new(), Vec::new());
-        for argument in &call.arguments {
+        let (arguments, mut args, mut order) = (positional(name, &call.arguments)?, Vec::new(), Vec::new());
+        for argument in arguments.iter() {
             match argument {
                 spec::Expr::Star { .. } if name == "count" && !call.is_distinct => args.push(literal(1i64)),
                 spec::Expr::Star { .. } => args.extend(self.star(argument)?.into_iter().map(|(_, value)| value)),
@@ -286,11 +291,22 @@ impl Scope<'_> {
             if definition.inputs.is_empty() { usize::MAX } else { definition.inputs.len() },
             args.len(),
         )?;
+        if let Some(summary) = summary {
+            check_arity(name, summary.least, summary.args.len(), args.len())?;
+            for default in defaults(name, args.len()) {
+                args.push(self.expr(&default)?);
+            }
+            args = self.coerced(args, summary.args, call_expr)?;
+        }
         if !order.is_empty() && !matches!(name, "listagg" | "mode" | "percentile_cont" | "percentile_disc") {
             return Err(unsupported_syntax(name, "WITHIN GROUP (ORDER BY ...)"));
         }
         if call.ignore_nulls && !matches!(name, "first" | "last" | "collect_list" | "collect_set") {
             return Err(unsupported_syntax(name, "IGNORE NULLS"));
+        }
+
+        if call.is_distinct || name == "approx_count_distinct" {
+            args.iter().try_for_each(|arg| andiron_values::keys::check_group_key(&sql, &arg.data_type))?;
         }
 
         let (distinct, ignore_nulls) = (call.is_distinct, call.ignore_nulls);

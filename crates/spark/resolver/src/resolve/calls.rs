@@ -15,6 +15,8 @@ mod records;
 mod restrictions;
 mod texts;
 mod times;
+mod variants;
+mod xml;
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
@@ -26,6 +28,7 @@ use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction, TableKernel};
 use andiron_plan::spec::{self, Function};
 use andiron_values::SparkError;
 use andiron_values::error::quote_name;
+use andiron_values::types::struct_fields;
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 
@@ -36,9 +39,8 @@ use arguments::Args;
 
 /// Whether an unknown name is a Spark function that is not implemented, which gets a more specific error.
 fn is_unsupported(name: &str) -> bool {
-    const FAMILIES: [&str; 11] =
-        ["aes", "hll", "kll", "nanos", "sketch", "st", "theta", "tuple", "variant", "xml", "xpath"];
-    const OTHERS: &str = "approx_top_k collate collations current_time localtime make_time measure parse_json \
+    const FAMILIES: [&str; 2] = ["nanos", "st"];
+    const OTHERS: &str = "approx_top_k collate collations current_time localtime make_time measure \
         python_worker_logs sql_keywords time_diff time_from_ time_to_ time_trunc to_time";
     name == "time"
         || name.split('_').any(|word| FAMILIES.contains(&word))
@@ -71,6 +73,8 @@ static RULES: LazyLock<HashMap<&'static str, &'static Rule>> = LazyLock::new(|| 
         operators::RULES,
         texts::RULES,
         times::RULES,
+        variants::RULES,
+        xml::RULES,
     ];
     tables.into_iter().flatten().flat_map(|rule| rule.names.iter().map(move |name| (*name, rule))).collect()
 });
@@ -247,7 +251,7 @@ impl Scope<'_> {
         if columns.is_empty() && !target.is_empty() {
             // The target is not a qualifier, so it must be a struct.
             let (value, _) = self.attribute(target, *plan_id)?;
-            let DataType::Struct(fields) = &value.data_type else { return Err(self.cannot_expand_star(target)) };
+            let Some(fields) = struct_fields(&value.data_type) else { return Err(self.cannot_expand_star(target)) };
             for (index, field) in fields.iter().enumerate().filter(|(_, field)| !is_excepted(field.name())) {
                 found.push((field.name().clone(), self.field_at(value.clone(), fields, index)?));
             }

@@ -7,6 +7,7 @@ use andiron_functions::scalar::cast_rules::cannot_cast;
 use andiron_functions::scalar::intervals::{CALENDAR, is_interval};
 use andiron_functions::scalar::table::{map_of, pair_of};
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
+pub(crate) use andiron_values::types::type_name as sql_name;
 use andiron_values::{SparkError, types};
 use arrow::datatypes::{DataType, Field, Fields, TimeUnit};
 use datafusion::common::ScalarValue;
@@ -14,12 +15,6 @@ use datafusion::logical_expr::{Expr, Operator, binary_expr};
 
 use super::operands::mismatch;
 use super::scope::{Scope, Typed, is_bytes, is_text};
-
-/// Spark's name of a type in messages.
-pub(crate) fn sql_name(data_type: &DataType) -> String {
-    types::from_arrow_type(data_type)
-        .map_or_else(|_| data_type.to_string(), |spark| andiron_plan::types::sql_string(&spark))
-}
 
 /// The precedence of a numeric type for widening.
 fn rank(data_type: &DataType) -> Option<u8> {
@@ -70,6 +65,7 @@ fn common_type(
     let inner = |a: &DataType, b: &DataType| common_type(a, b, leaf);
     match (a, b) {
         _ if a == b => Some(a.clone()),
+        _ if types::is_variant(a) || types::is_variant(b) => leaf(a, b),
         (DataType::List(x), DataType::List(y)) => Some(DataType::List(Arc::new(Field::new(
             "element",
             inner(x.data_type(), y.data_type())?,
@@ -144,7 +140,7 @@ pub(super) fn operand_mismatch(sql: &str, left: &DataType, right: &DataType) -> 
 
 /// Rejects a type whose values cannot be ordered.
 pub(super) fn check_ordered(data_type: &DataType, sql: &str) -> Result<(), SparkError> {
-    match andiron_values::keys::has_map(data_type) || data_type == &CALENDAR {
+    match !andiron_values::keys::is_orderable(data_type) || data_type == &CALENDAR {
         true => {
             Err(mismatch("INVALID_ORDERING_TYPE", sql, format!("the type \"{}\" has no ordering", sql_name(data_type))))
         }
@@ -177,7 +173,11 @@ impl Scope<'_> {
         }
 
         let rules = andiron_functions::scalar::cast::CastRules { ansi, zone: self.rules.zone };
-        let name = if value.is_text() && !is_bytes(to) { "cast_string" } else { "cast" };
+        let name = match from {
+            _ if types::has_variant(from) => "cast_variant",
+            _ if is_text(from) && !is_bytes(to) => "cast_string",
+            _ => "cast",
+        };
         let expr = SparkFunction::call(name, ScalarKernel::Cast(to.clone(), rules), to.clone(), vec![value.expr]);
         Ok(Typed { expr, data_type: to.clone() })
     }
@@ -232,7 +232,7 @@ impl Scope<'_> {
                     Some(DataType::Decimal128(38, max_scales.fold(scale, i8::min)))
                 }
                 Some(common) => Some(common),
-                None if !with_text || !(is_text(a) || is_text(b)) || other.is_nested() => None,
+                None if !with_text || !(is_text(a) || is_text(b)) || types::is_complex(other) => None,
                 None if !self.rules.ansi => {
                     (other != &DataType::Boolean && !is_bytes(other)).then_some(DataType::Utf8View)
                 }

@@ -170,7 +170,7 @@ impl Scope<'_> {
     }
 
     fn update_fields(&self, parent: Typed, field: &str, value: Option<&spec::Expr>) -> Result<Typed, SparkError> {
-        let DataType::Struct(fields) = parent.data_type.clone() else {
+        let Some(fields) = types::struct_fields(&parent.data_type).cloned() else {
             return Err(SparkError::unexpected_input_type(
                 "update_fields",
                 "first",

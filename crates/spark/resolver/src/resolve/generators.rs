@@ -4,9 +4,10 @@ use andiron_execution::Resolved;
 use andiron_execution::column_ids::ColumnIds;
 use andiron_execution::plans::projected;
 use andiron_functions::scalar::kernels::KernelId;
-use andiron_functions::scalar::table::{Nulls, element_of, has_nullable_values, list_of};
+use andiron_functions::scalar::table::{Arg, Nulls, element_of, has_nullable_values, list_of};
 use andiron_plan::spec::{self, Function};
 use andiron_values::SparkError;
+use andiron_values::types::{struct_fields, variant_type};
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::{Column, ScalarValue, UnnestOptions};
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
@@ -32,6 +33,7 @@ const TABLE: &[(&[&str], usize, usize, Build)] = &[
     (&["inline", "inline_outer"], 1, 1, inline),
     (&["stack"], 2, usize::MAX, stack),
     (&["json_tuple"], 2, usize::MAX, json_tuple),
+    (&["variant_explode", "variant_explode_outer"], 1, 1, variant_explode),
 ];
 
 pub(super) fn is_generator(name: &str) -> bool {
@@ -98,7 +100,7 @@ fn posexplode(scope: &Scope<'_>, args: Vec<Typed>, sql: &str) -> Result<Generate
 
 pub(super) fn inline(scope: &Scope<'_>, mut args: Vec<Typed>, sql: &str) -> Result<Generated, SparkError> {
     if let DataType::List(element) = &args[0].data_type
-        && let DataType::Struct(fields) = element.data_type()
+        && let Some(fields) = struct_fields(element.data_type())
     {
         let columns =
             fields.iter().map(|f| (f.name().clone(), f.is_nullable() || has_nulls(scope, &args[0], element))).collect();
@@ -145,6 +147,15 @@ fn json_tuple(scope: &Scope<'_>, args: Vec<Typed>, sql: &str) -> Result<Generate
         vec![values.collect::<Result<_, _>>()?],
         (0..args.len() - 1).map(|index| (format!("c{index}"), true)).collect(),
     )
+}
+
+fn variant_explode(scope: &Scope<'_>, args: Vec<Typed>, sql: &str) -> Result<Generated, SparkError> {
+    let value = scope.coerced(args, &[Arg::Variant], &spec::Expr::attribute([sql]))?.remove(0);
+    let fields = [("pos", DataType::Int32), ("key", DataType::Utf8View), ("value", variant_type())];
+    let columns = fields.iter().map(|(name, _)| ((*name).to_owned(), *name == "key")).collect();
+    let row = DataType::Struct(fields.into_iter().map(|(name, of)| Field::new(name, of, true)).collect());
+    let list = scope.run("variant_entries", KernelId::VariantEntries, Nulls::Never, list_of(row), vec![value.expr]);
+    Ok(Generated { list, columns, are_fields: true })
 }
 
 impl Scope<'_> {

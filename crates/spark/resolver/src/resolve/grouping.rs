@@ -11,6 +11,7 @@ use andiron_execution::streaming::{
 };
 use andiron_plan::spec::{self, GroupKind};
 use andiron_values::SparkError;
+use andiron_values::keys::{check_group_key, check_set_column};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::{Aggregate, Distinct, Expr, Filter, GroupingSet, LogicalPlan, LogicalPlanBuilder, lit};
 
@@ -198,6 +199,7 @@ impl Resolver<'_> {
                 _ => error,
             })?;
 
+            items.iter().try_for_each(|item| check_group_key(&item.name, &item.value.data_type))?;
             let keys =
                 items.into_iter().map(|Item { value, name, qualifiers, plan_ids, metadata, interval_fields, udt }| {
                     let internal = match (
@@ -334,6 +336,9 @@ impl Resolver<'_> {
         }
 
         let is_key = |column_name: &str| names.is_empty() || names.iter().any(|name| self.same_name(name, column_name));
+        for item in items.iter().filter(|item| is_key(&item.name)) {
+            check_set_column(&item.name, &item.value.data_type)?;
+        }
         if input.is_streaming() {
             // In a stream Spark does not normalize the keys, so 0.0 and -0.0 differ.
             let Resolved { plan, columns } = self.projection(input.plan.clone(), items)?;

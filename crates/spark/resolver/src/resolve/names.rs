@@ -2,6 +2,9 @@
 
 use std::borrow::Cow;
 
+use andiron_functions::aggregates::summarized;
+use andiron_functions::scalar::kernels;
+use andiron_functions::scalar::table::DefaultArg;
 use andiron_plan::spec::{DataType, Expr, FrameBound, Function, Literal, SortOrder, Window};
 use andiron_plan::types::sql_string;
 use andiron_values::SparkError;
@@ -48,7 +51,16 @@ pub(crate) fn defaults(name: &str, count: usize) -> Vec<Expr> {
         "percentile" => vec![int(1)],
         "percentile_approx" | "approx_percentile" => vec![int(10_000)],
         "lag" | "lead" => vec![int(1), Expr::Literal(Literal::Null(DataType::Null))],
-        _ => return Vec::new(),
+        _ => {
+            let omitted = kernels::definition(name).map(|it| it.omitted(count));
+            let omitted = omitted.or_else(|| summarized::definition(name).map(|it| it.omitted(count)));
+            let literal = |default: &DefaultArg| match *default {
+                DefaultArg::Boolean(value) => Expr::Literal(Literal::Boolean(value)),
+                DefaultArg::Int(value) => int(value),
+                DefaultArg::Text(value) => text(value),
+            };
+            return omitted.unwrap_or_default().iter().map(literal).collect();
+        }
     };
 
     // The number of arguments when none is omitted.
@@ -68,13 +80,18 @@ pub(crate) fn defaults(name: &str, count: usize) -> Vec<Expr> {
 
 pub(super) const MASK_PARAMETERS: [&str; 5] = ["str", "upperChar", "lowerChar", "digitChar", "otherChar"];
 
-/// Moves named arguments to their positions. Only `mask` has named parameters.
+/// Moves named arguments to their positions.
 pub(super) fn positional<'a>(function: &str, arguments: &'a [Expr]) -> Result<Cow<'a, [Expr]>, SparkError> {
-    if function != "mask" || arguments.len() > MASK_PARAMETERS.len() || arguments.is_empty() {
+    let (parameters, required) = match (kernels::definition(function), summarized::definition(function)) {
+        _ if function == "mask" => (&MASK_PARAMETERS[..], 1),
+        (Some(scalar), _) => (scalar.parameters, scalar.least),
+        (_, summary) => summary.map(|it| (it.parameters, it.least)).unwrap_or_default(),
+    };
+    if !(required.max(1)..=parameters.len()).contains(&arguments.len()) {
         return Ok(arguments.into());
     }
 
-    let mut all = [vec![Expr::Literal(Literal::Null(DataType::Null))], defaults(function, 1)].concat();
+    let mut all = [vec![Expr::Literal(Literal::Null(DataType::Null)); required], defaults(function, required)].concat();
     for (mut index, argument) in arguments.iter().enumerate() {
         if let Expr::NamedArgument { name, .. } = argument {
             let unknown = || {
@@ -84,7 +101,7 @@ pub(super) fn positional<'a>(function: &str, arguments: &'a [Expr]) -> Result<Co
                     format!("`{function}` has no parameter `{name}`."),
                 )
             };
-            index = MASK_PARAMETERS.iter().position(|known| known.eq_ignore_ascii_case(name)).ok_or_else(unknown)?;
+            index = parameters.iter().position(|known| known.eq_ignore_ascii_case(name)).ok_or_else(unknown)?;
         }
         all[index] = argument.clone();
     }
@@ -306,9 +323,11 @@ fn function_text(function: &Function) -> String {
         }
         // Spark omits the schema and the options of the format functions.
         ("from_avro" | "to_avro" | "from_protobuf" | "to_protobuf", [value, ..])
+        | ("from_xml" | "to_xml" | "schema_of_xml", [value, ..])
         | ("from_json" | "to_json" | "from_csv" | "to_csv" | "schema_of_json" | "schema_of_csv", [value, ..]) => {
             format!("{name}({})", pretty(value))
         }
+        ("variant_get" | "try_variant_get", [value, path, _]) => format!("{name}({}, {})", pretty(value), pretty(path)),
         ("struct", fields) => {
             let fields: Vec<_> = fields
                 .iter()

@@ -112,7 +112,7 @@ impl Scope<'_> {
 
     /// Like [`Self::key`], for a key that must also be orderable.
     pub(super) fn ordered_key(&self, value: Typed, sql: &str) -> Result<Typed, SparkError> {
-        if keys::has_map(&value.data_type) {
+        if !keys::is_orderable(&value.data_type) {
             let reason = format!("The expression does not support ordering on type \"{}\"", sql_name(&value.data_type));
             return Err(mismatch("INVALID_ORDERING_TYPE", sql, reason));
         }

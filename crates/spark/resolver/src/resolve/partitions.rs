@@ -4,6 +4,7 @@ use andiron_execution::Resolved;
 use andiron_execution::physical::layout;
 use andiron_plan::spec::{Expr, Literal, PARTITION_ID};
 use andiron_values::SparkError;
+use andiron_values::keys::check_partition_key;
 use andiron_values::limits::SHUFFLE_PARTITIONS_MAX;
 use arrow::datatypes::DataType;
 
@@ -28,6 +29,9 @@ impl Resolver<'_> {
         keys: &[Expr],
         partitions: Option<i32>,
     ) -> Result<Resolved, SparkError> {
+        for key in keys {
+            check_partition_key(&pretty(key), &self.scope(&input).type_or_null(key))?;
+        }
         let setting = || self.session.conf().get("spark.sql.shuffle.partitions")?.trim().parse().ok();
         let count = bounded(partitions.or_else(setting).unwrap_or(200));
         if count == 1 {

@@ -11,6 +11,7 @@ use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::{Nulls, list_of};
 use andiron_functions::scalar::words::distance;
 use andiron_values::SparkError;
+use andiron_values::types::struct_fields;
 use arrow::datatypes::{DataType, Field, Fields};
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::logical_expr::{Expr, ExprSchemable};
@@ -234,7 +235,7 @@ impl Scope<'_> {
     /// A field of a struct, of all structs of an array, or the value of a map's key.
     pub(crate) fn field(&self, parent: Typed, name: &str) -> Result<Typed, SparkError> {
         match &parent.data_type {
-            DataType::Struct(fields) => {
+            of if let Some(fields) = struct_fields(of) => {
                 let field = self.find_field(fields, name)?;
                 let data_type = fields[field].data_type().clone();
                 let key = fields[field].name().clone();
@@ -244,7 +245,7 @@ impl Scope<'_> {
                 })
             }
             DataType::Map(..) => self.map_value(parent, Typed::text(name)),
-            DataType::List(element) if let DataType::Struct(fields) = element.data_type() => {
+            DataType::List(element) if let Some(fields) = struct_fields(element.data_type()) => {
                 let index = self.find_field(fields, name)?;
                 Ok(self.field_of_all(parent.expr, fields, index))
             }

@@ -11,6 +11,8 @@ use andiron_execution::resolved::OutputColumn;
 use andiron_execution::streaming::with_column_names;
 use andiron_functions::scalar::conditional::coalesce;
 use andiron_plan::spec::SetOperationKind;
+use andiron_values::keys::check_set_column;
+use andiron_values::types::struct_fields;
 use andiron_values::{Exception, SparkError};
 use arrow::array::RecordBatch;
 use arrow::datatypes::{DataType, Fields};
@@ -71,6 +73,9 @@ impl Resolver<'_> {
                 SparkError::analysis("INCOMPATIBLE_COLUMN_TYPE", "42825", message)
             })?;
 
+            if is_compared {
+                check_set_column(&name, &values[0].data_type)?;
+            }
             let internal = self.ids.column();
             let names =
                 [internal.clone(), if kind == SetOperationKind::Union { internal.clone() } else { self.ids.column() }];
@@ -94,6 +99,7 @@ impl Resolver<'_> {
     /// SELECT DISTINCT.
     pub(super) fn distinct(&self, input: Resolved) -> Result<Resolved, SparkError> {
         let scope = self.scope(&input);
+        scope.kept_items()?.iter().try_for_each(|item| check_set_column(&item.name, &item.value.data_type))?;
         let items = scope.kept_items()?.into_iter().map(|item| Item { value: scope.key(item.value.clone()), ..item });
         let Resolved { plan, columns } = self.projection(input.plan.clone(), items.collect())?;
         let plan = with_column_names(LogicalPlan::Distinct(Distinct::All(Arc::new(plan))), &columns);
@@ -184,7 +190,7 @@ impl Scope<'_> {
     }
 
     fn members(&self, value: &Typed) -> Result<Option<Vec<Item>>, SparkError> {
-        let DataType::Struct(fields) = &value.data_type else { return Ok(None) };
+        let Some(fields) = struct_fields(&value.data_type) else { return Ok(None) };
         fields.iter().map(|field| Ok(Some(Item::new(field.name(), self.field(value.clone(), field.name())?)))).collect()
     }
 }

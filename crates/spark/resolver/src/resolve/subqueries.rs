@@ -316,6 +316,7 @@ impl Scope<'_> {
                 );
                 mismatch("IN_SUBQUERY_DATA_TYPE_MISMATCH", sql, reason)
             })?;
+            super::coerce::check_ordered(&common, sql)?;
             left.push(self.key(self.cast(value, &common)?).expr);
             right.push(inner.key(inner.cast(output, &common)?).expr);
         }

@@ -278,7 +278,9 @@ impl Scope<'_> {
     fn over(&self, mut function: WindowFunction, window: &spec::Window) -> Built {
         let params = &mut function.params;
         for key in &window.partition_by {
-            params.partition_by.push(self.key(self.expr(key)?).expr);
+            let value = self.expr(key)?;
+            andiron_values::keys::check_window_key(&pretty(key), &value.data_type)?;
+            params.partition_by.push(self.key(value).expr);
         }
         params.order_by = window.order_by.iter().map(|order| self.sort(order)).collect::<Result<_, _>>()?;
         let upper = if window.order_by.is_empty() { FrameBound::Unbounded } else { FrameBound::CurrentRow };

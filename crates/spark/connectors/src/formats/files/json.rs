@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use andiron_codecs::json::{InferRules, Inference, JsonReadOptions, JsonReader, JsonWriteOptions, JsonWriter};
 use andiron_codecs::parse_mode::{ParseMode, sampled, sampling_ratio};
-use andiron_plan::spec::{DataType as SparkType, StructType};
+use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_store::blocking;
 use andiron_values::conf::Conf;
 use andiron_values::limits::BATCH_ROWS;
@@ -43,10 +43,17 @@ impl FileFormat for Json {
     ) -> Pending<'a, Arc<dyn TableProvider>> {
         Box::pin(async move {
             check(options, "reading json", [JSON_READ, FILE_SELECTION])?;
-            let values = value_options(options, &corrupt_column(session.conf()), session.conf().time_settings()?)?;
+            let mut values = value_options(options, &corrupt_column(session.conf()), session.conf().time_settings()?)?;
+            values.duplicate_variant_keys = session.conf().allows_duplicate_variant_keys();
             let text = TextFormat::parse(options)?;
 
             let columns = match listing.schema.take() {
+                given if let Some(name) = options.get("singleVariantColumn") => {
+                    let columns =
+                        given.unwrap_or_else(|| StructType::new([StructField::new(name, SparkType::Variant, true)]));
+                    values.single_variant_column = Some(only_variant(&columns, &values.corrupt_record_column)?);
+                    columns
+                }
                 Some(columns) => columns,
                 None => {
                     let rules = InferRules::parse(options, values.clone())?;
@@ -112,6 +119,19 @@ fn value_options(
         corrupt_column.clone_into(&mut read.corrupt_record_column);
     }
     Ok(read)
+}
+
+/// The name of the variant column that the option `singleVariantColumn` requires.
+fn only_variant(columns: &StructType, corrupt_column: &str) -> Result<String, SparkError> {
+    match columns.fields.iter().filter(|field| field.name != corrupt_column).collect::<Vec<_>>()[..] {
+        [only] if only.data_type == SparkType::Variant => Ok(only.name.clone()),
+        _ => Err(SparkError::analysis(
+            "INVALID_SINGLE_VARIANT_COLUMN",
+            "42613",
+            "User specified schema is invalid when the `singleVariantColumn` option is enabled. The schema must either \
+             be a variant field, or a variant field plus a corrupt column field.",
+        )),
+    }
 }
 
 /// Infers the schema from all files.

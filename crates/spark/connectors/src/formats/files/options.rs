@@ -9,6 +9,7 @@ pub const JSON_READ: &OptionTable = &[
     ("path", Honoured),
     ("timeZone", Honoured),
     ("primitivesAsString", Honoured),
+    ("singleVariantColumn", Honoured),
     ("prefersDecimal", Honoured),
     ("allowComments", Honoured),
     ("allowUnquotedFieldNames", Honoured),

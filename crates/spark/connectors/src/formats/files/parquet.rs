@@ -5,6 +5,7 @@ mod binary_text;
 pub mod conversion;
 mod merge;
 mod stores;
+mod variants;
 pub mod write;
 
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use datafusion::datasource::TableType;
 use datafusion::datasource::file_format::FileFormat as _;
 use datafusion::datasource::file_format::parquet::ParquetFormat;
 use datafusion::datasource::listing::PartitionedFile;
+use datafusion::datasource::physical_plan::parquet::metadata::DFParquetMetadata;
 use datafusion::datasource::physical_plan::{FileGroup, FileScanConfigBuilder, ParquetSource};
 use datafusion::datasource::source::DataSourceExec;
 use datafusion::datasource::table_schema::TableSchema;
@@ -123,14 +125,21 @@ async fn infer_schema(
 
     let format = ParquetFormat::default().with_options(state.default_table_options().parquet).with_skip_metadata(false);
     let reads: Vec<_> = objects.iter().map(|(store, object)| format.infer_schema(&state, store, object)).collect();
-    let mut schemas = futures::stream::iter(reads).buffered(FOOTERS_AT_ONCE).boxed();
+    let mut schemas =
+        futures::stream::iter(reads).buffered(FOOTERS_AT_ONCE).zip(futures::stream::iter(&objects)).boxed();
     let (mut merged, case_sensitive) = (StructType { fields: Vec::new() }, session.conf().case_sensitive());
     let mut stored = None;
-    while let Some(schema) = schemas.next().await {
+    while let Some((schema, (store, [object]))) = schemas.next().await {
         let schema = schema?;
-        stored = stored.or_else(|| schema_from_json(schema.metadata().get(SPARK_SCHEMA_KEY)?).ok());
-        let schema = types::nullable_schema(&types::struct_from_arrow(schema.fields())?);
-        merged = merge::merge_schemas(&merged, &schema, case_sensitive)?;
+        let of_spark = schema.metadata().get(SPARK_SCHEMA_KEY).and_then(|json| schema_from_json(json).ok());
+        let mut columns = types::nullable_schema(&types::struct_from_arrow(schema.fields())?);
+        if schema.flattened_fields().iter().any(|field| variants::has_variant_fields(field.data_type())) {
+            let footer = DFParquetMetadata::new(&**store, object).fetch_metadata().await?;
+            let leaves = variants::annotated_leaves(footer.file_metadata().schema());
+            variants::restore(&mut columns, of_spark.as_ref(), &mut leaves.as_slice());
+        }
+        stored = stored.or(of_spark);
+        merged = merge::merge_schemas(&merged, &columns, case_sensitive)?;
     }
     Ok((merged, stored))
 }

@@ -194,6 +194,10 @@ fn partition_columns(
                 ),
             ));
         };
+        if schema.fields[column].data_type == andiron_plan::spec::DataType::Variant {
+            let message = "Cannot use \"VARIANT\" for partition column.";
+            return Err(SparkError::analysis("INVALID_PARTITION_COLUMN_DATA_TYPE", "0A000", message));
+        }
         partitions.push(column);
     }
 

@@ -6,10 +6,13 @@ use andiron_functions::aggregates::extreme::Extreme;
 use andiron_functions::aggregates::registers::RegisterKind;
 use andiron_functions::aggregates::sketch::{Sketch, SketchKind};
 use andiron_functions::aggregates::sliding::Sliding;
+use andiron_functions::aggregates::summarized::{self, Summarized};
 use andiron_functions::aggregates::{Aggregator, statistics};
 use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::table::Arg;
 use andiron_functions::scalar::table::Nulls;
 use andiron_values::SparkError;
+use andiron_values::error::mismatch;
 use arrow::datatypes::{DataType, Field, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::functions_aggregate::count::count_udaf;
@@ -198,4 +201,15 @@ pub(super) fn grouping(a: Aggregation<'_>) -> Built {
     let bits = a.accumulate(grouping_udaf(), if a.args.is_empty() { vec![literal(1i64)] } else { a.args.clone() })?;
     let returns = if a.name == "grouping" { DataType::Int8 } else { DataType::Int64 };
     Ok(a.scope.with_nullability(a.scope.reinterpret(bits, returns), false))
+}
+
+/// A function of `summarized`, whose constants follow its other arguments.
+pub(super) fn summary(a: Aggregation<'_>) -> Built {
+    let definition = summarized::definition(a.name).ok_or_else(|| SparkError::unresolved_routine(a.name))?;
+    let (values, constants) =
+        a.args.split_at(definition.args.partition_point(|kind| !matches!(kind, Arg::Constant(..))));
+    let constants: Option<Vec<_>> =
+        constants.iter().map(|it| it.expr.as_literal().filter(|it| !it.is_null())).collect();
+    let constants = constants.ok_or_else(|| mismatch("UNEXPECTED_NULL", &a.sql, "A parameter must not be null"))?;
+    a.accumulate(Summarized::new(definition, &constants)?.function(), values.to_vec())
 }

@@ -6,6 +6,7 @@ use andiron_functions::scalar::kernels::{self, KernelId};
 use andiron_functions::scalar::table::{Arg, ReturnType, element_of, full_list_of, instant, list_of};
 use andiron_plan::spec;
 use andiron_values::SparkError;
+use andiron_values::types::{is_complex, is_variant, variant_type};
 use arrow::datatypes::DataType;
 
 use super::super::coerce::{check_ordered, sql_name};
@@ -113,13 +114,21 @@ fn implicit_type(kind: Arg, from: &DataType, ansi: bool) -> Result<DataType, &'s
                 implicit_type(*kind, &list_of(T::Null), ansi)
             };
         }
+        Arg::OneOf(kinds) => {
+            return kinds.iter().rfold(Err(""), |later, kind| implicit_type(*kind, from, ansi).or(later));
+        }
+        Arg::Constant(kind, _) => return implicit_type(*kind, from, ansi),
+        Arg::ListOf(kind) => (is_list, list_of(implicit_type(*kind, &element, ansi)?), "ARRAY"),
+        Arg::Variant => (is_variant(from) || from.is_null(), variant_type(), "VARIANT"),
+        Arg::AsVariant => (true, variant_type(), ""),
         Arg::TextOrTexts if is_list => return implicit_type(Arg::Texts, from, ansi),
-        Arg::Text | Arg::TextOrTexts => (!from.is_nested(), kept_or(is_text(from), T::Utf8View), "STRING"),
-        Arg::TextOrBytes => (!from.is_nested(), kept_or(is_text(from) || is_bytes(from), T::Utf8View), "STRING"),
+        Arg::Text | Arg::TextOrTexts => (!is_complex(from), kept_or(is_text(from), T::Utf8View), "STRING"),
+        Arg::TextOrBytes => (!is_complex(from), kept_or(is_text(from) || is_bytes(from), T::Utf8View), "STRING"),
         Arg::Bytes => (untyped || is_bytes(from), kept_or(is_bytes(from), T::BinaryView), "BINARY"),
         Arg::Boolean => (matches!(from, T::Boolean | T::Null) || (ansi && untyped), T::Boolean, "BOOLEAN"),
         Arg::Int => (number, T::Int32, "INT"),
         Arg::Long => (number, T::Int64, "BIGINT"),
+        Arg::Float => (number, T::Float32, "FLOAT"),
         Arg::Double => (number, T::Float64, "DOUBLE"),
         Arg::Seconds => (number, T::Decimal128(18, 6), "DECIMAL(18,6)"),
         Arg::Number => (number, kept_or(!untyped, T::Float64), "NUMERIC"),
@@ -152,6 +161,7 @@ fn result_type(returns: ReturnType, values: &[Typed]) -> DataType {
         ReturnType::Text => DataType::Utf8View,
         ReturnType::Bytes => DataType::BinaryView,
         ReturnType::Boolean => DataType::Boolean,
+        ReturnType::Short => DataType::Int16,
         ReturnType::Int => DataType::Int32,
         ReturnType::Long => DataType::Int64,
         ReturnType::Float => DataType::Float32,
@@ -165,6 +175,9 @@ fn result_type(returns: ReturnType, values: &[Typed]) -> DataType {
         ReturnType::Texts => list_of(DataType::Utf8View),
         ReturnType::Parts => full_list_of(DataType::Utf8View),
         ReturnType::Sentences => full_list_of(full_list_of(DataType::Utf8View)),
+        ReturnType::ForEach(one) if normalized(values.last()).is_nested() => full_list_of(result_type(*one, values)),
+        ReturnType::ForEach(one) => result_type(*one, values),
+        ReturnType::Variant => variant_type(),
         ReturnType::Null => DataType::Null,
     }
 }
@@ -178,7 +191,18 @@ impl Scope<'_> {
         if kind == Arg::Ordered {
             check_ordered(&to, &args.sql())?;
         }
-        self.cast(value, &to)
+        let value = self.cast(value, &to)?;
+        if let Arg::Constant(_, name) = kind { self.foldable(&value, name, &args.sql()) } else { Ok(value) }
+    }
+
+    /// Casts the arguments of a call to these kinds.
+    pub(in crate::resolve) fn coerced(
+        &self,
+        values: Vec<Typed>,
+        kinds: &[Arg],
+        call_expr: &spec::Expr,
+    ) -> Result<Vec<Typed>, SparkError> {
+        self.take_all(&mut Args::new("", values, call_expr), kinds)
     }
 
     /// Takes the remaining arguments. The last kind applies to all further ones.

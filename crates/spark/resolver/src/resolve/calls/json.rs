@@ -71,6 +71,9 @@ impl Scope<'_> {
         call_expr: &spec::Expr,
     ) -> Result<Typed, SparkError> {
         let value = self.expr(value)?;
+        if types::has_variant(&value.data_type) {
+            return Err(mismatch("UNSUPPORTED_INPUT_TYPE", &pretty(call_expr), "The input can't contain a VARIANT"));
+        }
         if !matches!(value.data_type, DataType::Struct(_)) {
             let (sql, type_name) = (pretty(call_expr), sql_name(&value.data_type));
             return Err(SparkError::unexpected_input_type(&sql, "first", "\"STRUCT\"", &sql, &type_name));
@@ -137,9 +140,9 @@ impl Scope<'_> {
         Ok(Options::new(pairs))
     }
 
-    fn read_json(&self, value: &spec::Expr, schema: &spec::Expr, options: &[spec::Expr]) -> Result<Typed, SparkError> {
-        let value = self.expr(value)?;
-        let schema = self.folded(&self.expr(schema)?)?;
+    /// Parses an argument that is a type as a constant string.
+    pub(super) fn constant_schema(&self, schema: &Typed) -> Result<spec::DataType, SparkError> {
+        let schema = self.folded(schema)?;
         let Some(text) = schema.as_ref().and_then(Typed::as_text) else {
             return Err(SparkError::analysis(
                 "INVALID_SCHEMA.NON_STRING_LITERAL",
@@ -147,14 +150,19 @@ impl Scope<'_> {
                 "The input schema is not a valid schema string. The input expression must be string literal and not null.",
             ));
         };
+        Ok(andiron_plan::types::schema_from_text(text)?)
+    }
 
-        let schema = andiron_plan::types::schema_from_text(text)?;
+    fn read_json(&self, value: &spec::Expr, schema: &spec::Expr, options: &[spec::Expr]) -> Result<Typed, SparkError> {
+        let value = self.expr(value)?;
+        let schema = self.constant_schema(&self.expr(schema)?)?;
         let mut read = JsonReadOptions::parse(&self.option_map(options)?, self.session.conf().time_settings()?)?;
         if let Some(name) = self.session.conf().get("spark.sql.columnNameOfCorruptRecord")
             && self.option_map(options)?.get("columnNameOfCorruptRecord").is_none()
         {
             read.corrupt_record_column = name;
         }
+        read.duplicate_variant_keys = self.session.conf().allows_duplicate_variant_keys();
         let reader = JsonReader::new(&schema, read)?;
 
         // The reader accepts bytes, so a cast from binary to string can be skipped.

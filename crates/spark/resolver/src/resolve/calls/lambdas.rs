@@ -8,6 +8,7 @@ use andiron_functions::scalar::table::{Arg, element_of, full_list_of, list_of, m
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
 use andiron_plan::spec;
 use andiron_values::SparkError;
+use andiron_values::types::is_variant;
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::DFSchema;
 
@@ -219,7 +220,7 @@ fn deeply_nullable(data_type: &DataType) -> DataType {
             let (key, value) = pair_of(data_type);
             map_of(key, deeply_nullable(&value))
         }
-        DataType::Struct(fields) => DataType::Struct(
+        DataType::Struct(fields) if !is_variant(data_type) => DataType::Struct(
             fields.iter().map(|f| Field::new(f.name(), deeply_nullable(f.data_type()), true)).collect(),
         ),
         other => other.clone(),

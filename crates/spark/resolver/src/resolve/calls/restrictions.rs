@@ -4,6 +4,7 @@
 use andiron_functions::scalar::table::{element_of, invalid_parameter, pair_of};
 use andiron_plan::spec;
 use andiron_values::SparkError;
+use andiron_values::types::{has_variant, is_variant};
 use arrow::datatypes::DataType as T;
 
 use super::super::coerce::{has_exact_common_type, sql_name};
@@ -72,6 +73,7 @@ fn wrong_type(name: &str, types: &[&T]) -> Option<(usize, &'static str)> {
             (0, "STRING")
         }
         ("unix_timestamp" | "to_unix_timestamp", [value, ..]) if value.is_numeric() => (0, "STRING"),
+        ("map_from_entries", [entries]) if is_variant(&element_of(entries)) => (0, "ARRAY<STRUCT>"),
         ("format_number", [value, _]) if is_text(value) => (0, "NUMERIC"),
         ("vector_norm" | "vector_normalize", [_, degree]) if !matches!(degree, T::Float32 | T::Null) => (1, "FLOAT"),
         ("isunknown" | "isnotunknown", [value]) if !matches!(value, T::Boolean | T::Null) => (0, "BOOLEAN"),
@@ -85,6 +87,8 @@ fn mismatch(scope: &Scope<'_>, name: &str, types: &[&T]) -> Option<&'static str>
     let has_null = types.contains(&&T::Null);
     Some(match (name, types) {
         ("array_contains" | "map_contains_key", [_, _]) if has_null => "NULL_TYPE",
+        ("hash" | "xxhash64", _) if types.iter().copied().any(has_variant) => "HASH_VARIANT_TYPE",
+        ("map_from_arrays", [keys, _]) if has_variant(keys) => "INVALID_MAP_KEY_TYPE",
         ("array_position", [T::Null, _]) => "NULL_TYPE",
         ("array_remove", [T::Null, _]) => "ARRAY_FUNCTION_DIFF_TYPES",
         ("array_position" | "array_remove" | "array_append" | "array_prepend", [list @ T::List(_), value])

@@ -4,15 +4,16 @@
 use std::sync::Arc;
 
 use andiron_plan::spec::DataType as SparkType;
-use andiron_plan::types::sql_string;
 use andiron_values::datetime::Zone;
 use andiron_values::print::to_text;
-use andiron_values::types::{self, is_bytes, is_text};
+use andiron_values::types::{self, is_bytes, is_text, is_variant, type_name};
 use andiron_values::{Exception, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, ListArray, MapArray, StructArray, make_array, new_null_array};
 use arrow::buffer::NullBuffer;
 use arrow::compute::{CastOptions, cast, cast_with_options};
 use arrow::datatypes::{DataType, FieldRef, Fields, TimeUnit};
+
+use super::variants;
 
 /// The conversion from a type of a file to a type of a table.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -23,6 +24,7 @@ pub(super) enum Conversion {
     /// Bytes as text, with U+FFFD for invalid UTF-8.
     Text,
     Null(DataType),
+    Variant,
     /// For each of the table's fields, the index and conversion of the file's, if it has one.
     Struct(Fields, Vec<Option<(usize, Conversion)>>),
     List(FieldRef, Box<Conversion>),
@@ -40,7 +42,8 @@ impl Conversion {
         Ok(match (from, to) {
             _ if from == to => Self::Unchanged,
             (DataType::Null, _) => Self::Null(to.clone()),
-            (DataType::Struct(stored), DataType::Struct(target)) => {
+            _ if is_variant(to) && variants::has_variant_fields(from) => Self::Variant,
+            (DataType::Struct(stored), DataType::Struct(target)) if !is_variant(to) => {
                 let fields = target.iter().map(|field| {
                     let found = position(stored, field.name(), case_sensitive)?;
                     found.map(|index| Ok((index, inner(&stored[index], field)?))).transpose()
@@ -76,6 +79,7 @@ impl Conversion {
             Self::Cast(to) => cast_with_options(values, to, &CastOptions { safe: false, ..CastOptions::default() })?,
             Self::Text => Arc::new(to_text(&cast(values, &DataType::BinaryView)?, Zone::UTC)?),
             Self::Null(to) => new_null_array(to, values.len()),
+            Self::Variant => variants::read(values.as_struct())?,
             Self::Struct(fields, sources) => {
                 let stored = values.as_struct();
                 let columns = fields.iter().zip(sources).map(|(field, source)| match source {
@@ -170,8 +174,6 @@ fn is_readable(stored: &DataType, from: &SparkType, to: &SparkType) -> bool {
 }
 
 pub(super) fn mismatch(from: &DataType, to: &DataType, path: &str) -> SparkError {
-    let type_name =
-        |of: &DataType| types::from_arrow_type(of).map_or_else(|_| of.to_string(), |spark| sql_string(&spark));
     let (column, actual, expected) = (format!("[{path}]"), type_name(from), type_name(to));
     SparkError::new(
         Exception::Spark,

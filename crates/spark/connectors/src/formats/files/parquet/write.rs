@@ -17,6 +17,7 @@ use parquet::file::metadata::KeyValue;
 use parquet::file::properties::{EnabledStatistics, WriterProperties, WriterPropertiesBuilder};
 
 use super::SPARK_SCHEMA_KEY;
+use super::variants::{annotated_schema, has_variants};
 use crate::formats::files::format::{Encoder, FileWriter, Output};
 use crate::formats::files::options::PARQUET_WRITE;
 
@@ -74,7 +75,7 @@ impl ParquetEncoder {
 
         let schema = types::arrow_schema(columns)?;
         let mut properties = parquet_properties(&schema)?.set_compression(compression);
-        if columns.has_udt() {
+        if columns.has_udt() || has_variants(&schema) {
             let stored = KeyValue::new(SPARK_SCHEMA_KEY.to_owned(), to_json(&DataType::Struct(columns.clone())));
             properties = properties.set_key_value_metadata(Some(vec![spark_version(), stored]));
         }
@@ -89,7 +90,11 @@ impl Encoder for ParquetEncoder {
     }
 
     fn create(&self, output: Output, schema: &SchemaRef) -> Result<Box<dyn FileWriter>, SparkError> {
-        let writer = ArrowWriter::try_new_with_options(output, Arc::clone(schema), self.options.clone());
+        let mut options = self.options.clone();
+        if has_variants(schema) {
+            options = options.with_parquet_schema(annotated_schema(schema).map_err(|e| parquet_failed(&e))?);
+        }
+        let writer = ArrowWriter::try_new_with_options(output, Arc::clone(schema), options);
         Ok(Box::new(ParquetWriter(writer.map_err(|e| parquet_failed(&e))?)))
     }
 }

@@ -18,7 +18,8 @@ thread_local! {
 }
 
 /// Fails if a result of this size exceeds the limit.
-pub(crate) fn check_result_size(bytes: usize) -> Result<(), SparkError> {
+#[inline]
+pub fn check_result_size(bytes: usize) -> Result<(), SparkError> {
     let allowance = ALLOWANCE.get();
     if bytes <= allowance.bytes {
         return Ok(());

@@ -15,8 +15,8 @@ use arrow::datatypes::{DataType, Field, TimeUnit};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::arithmetic::Mode;
-use super::cast::CastRules;
+use crate::modes::{CastRules, Mode};
+use crate::partition_state::PartitionState;
 use crate::result_limit::check_result_size;
 
 /// The context in which a kernel evaluates one batch.
@@ -27,7 +27,7 @@ pub struct Call<'a> {
     pub settings: Settings,
     pub rows: usize,
     /// The per-partition state of nondeterministic functions.
-    pub state: &'a Mutex<super::random::PartitionState>,
+    pub state: &'a Mutex<PartitionState>,
 }
 
 /// The session settings that functions depend on, apart from ANSI mode and the time zone.
@@ -45,7 +45,7 @@ impl Call<'_> {
     }
 
     /// Turns an error into null if this is a `try_` function.
-    pub(crate) fn or_null<T>(&self, result: Result<T, SparkError>) -> Result<Option<T>, SparkError> {
+    pub fn or_null<T>(&self, result: Result<T, SparkError>) -> Result<Option<T>, SparkError> {
         match result {
             Err(_) if self.mode() == Mode::Try => Ok(None),
             result => result.map(Some),
@@ -53,7 +53,7 @@ impl Call<'_> {
     }
 
     /// The time zone in which to interpret a timestamp argument: UTC for TIMESTAMP_NTZ.
-    pub(crate) fn zone_of(&self, times: &ArrayRef) -> Zone {
+    pub fn zone_of(&self, times: &ArrayRef) -> Zone {
         if matches!(times.data_type(), DataType::Timestamp(_, None)) { Zone::UTC } else { self.rules.zone }
     }
 }
@@ -86,6 +86,7 @@ pub enum Arg {
     Boolean,
     Int,
     Long,
+    Float,
     Double,
     /// Any numeric type; STRING is cast to DOUBLE.
     Number,
@@ -101,8 +102,17 @@ pub enum Arg {
     AnyTimestamp,
     /// Exactly this type or null, without implicit casts.
     Only(&'static Arg),
+    /// The first of these kinds that takes the type.
+    OneOf(&'static [Arg]),
+    /// A constant of this kind, and the name of the parameter.
+    Constant(&'static Arg, &'static str),
+    Variant,
+    /// Any type that can be cast to VARIANT.
+    AsVariant,
     Map,
     List,
+    /// A list whose elements are of this kind.
+    ListOf(&'static Arg),
     /// A list of an orderable type.
     Ordered,
     /// A list of lists.
@@ -137,6 +147,7 @@ pub enum ReturnType {
     Extended,
     /// The last argument's type.
     Last,
+    Short,
     Float,
     /// A list of strings.
     Texts,
@@ -144,6 +155,9 @@ pub enum ReturnType {
     Parts,
     /// A list of lists of strings.
     Sentences,
+    /// This type, or a list of it if the last argument is a list.
+    ForEach(&'static ReturnType),
+    Variant,
     Null,
 }
 
@@ -166,16 +180,28 @@ pub enum Nulls {
     Always,
 }
 
-pub struct FunctionDef {
+/// The value of an omitted argument.
+#[derive(Debug, Clone, Copy)]
+pub enum DefaultArg {
+    Boolean(bool),
+    Int(i32),
+    Text(&'static str),
+}
+
+pub struct FunctionDef<F = KernelFn> {
     pub name: &'static str,
     pub args: &'static [Arg],
     /// The number of required arguments.
     pub least: usize,
     /// The type of any further, variadic arguments.
     pub more: Option<Arg>,
+    /// The defaults of the last arguments.
+    pub defaults: &'static [DefaultArg],
+    /// The names of the parameters, if a call may use them.
+    pub parameters: &'static [&'static str],
     pub returns: ReturnType,
     pub nulls: Nulls,
-    pub run: KernelFn,
+    pub run: F,
 }
 
 pub const fn define(
@@ -185,10 +211,36 @@ pub const fn define(
     nulls: Nulls,
     run: KernelFn,
 ) -> FunctionDef {
-    FunctionDef { name, args, least: args.len(), more: None, returns, nulls, run }
+    FunctionDef::new(name, args, returns, nulls, run)
 }
 
-impl FunctionDef {
+impl<F> FunctionDef<F> {
+    pub(crate) const fn new(
+        name: &'static str,
+        args: &'static [Arg],
+        returns: ReturnType,
+        nulls: Nulls,
+        run: F,
+    ) -> Self {
+        Self { name, args, least: args.len(), more: None, defaults: &[], parameters: &[], returns, nulls, run }
+    }
+
+    pub const fn defaults(mut self, defaults: &'static [DefaultArg]) -> Self {
+        self.least -= defaults.len();
+        self.defaults = defaults;
+        self
+    }
+
+    pub const fn parameters(mut self, parameters: &'static [&'static str]) -> Self {
+        self.parameters = parameters;
+        self
+    }
+
+    /// The defaults that complete a call with `count` arguments.
+    pub fn omitted(&self, count: usize) -> &'static [DefaultArg] {
+        count.checked_sub(self.least).and_then(|given| self.defaults.get(given..)).unwrap_or_default()
+    }
+
     pub const fn least(mut self, least: usize) -> Self {
         self.least = least;
         self
@@ -251,7 +303,7 @@ pub fn has_nullable_values(map: &DataType) -> bool {
     matches!(entries.data_type(), DataType::Struct(pair) if pair.iter().any(|field| field.is_nullable()))
 }
 
-pub(crate) fn cast_if_needed(array: ArrayRef, to: &DataType) -> ArrayResult {
+pub fn cast_if_needed(array: ArrayRef, to: &DataType) -> ArrayResult {
     if array.data_type() == to { Ok(array) } else { Ok(compute::cast(&array, to)?) }
 }
 
@@ -259,7 +311,7 @@ pub fn text(array: &ArrayRef) -> Result<StringViewArray, SparkError> {
     Ok(compute::cast(array, &DataType::Utf8View)?.as_string_view().clone())
 }
 
-pub(crate) fn bytes(array: &ArrayRef) -> Result<BinaryViewArray, SparkError> {
+pub fn bytes(array: &ArrayRef) -> Result<BinaryViewArray, SparkError> {
     if types::is_text(array.data_type()) {
         return Ok(text(array)?.to_binary_view());
     }
@@ -275,11 +327,11 @@ pub fn numbers<T: ArrowPrimitiveType>(array: &ArrayRef) -> Result<PrimitiveArray
 }
 
 /// Microseconds of timestamps.
-pub(crate) fn micros(array: &ArrayRef) -> Result<PrimitiveArray<arrow::datatypes::Int64Type>, SparkError> {
+pub fn micros(array: &ArrayRef) -> Result<PrimitiveArray<arrow::datatypes::Int64Type>, SparkError> {
     numbers(array)
 }
 
-pub(crate) fn list(array: &ArrayRef) -> Result<ListArray, SparkError> {
+pub fn list(array: &ArrayRef) -> Result<ListArray, SparkError> {
     match array.data_type() {
         DataType::List(_) => Ok(array.as_list::<i32>().clone()),
         DataType::LargeList(field) | DataType::FixedSizeList(field, _) => {
@@ -289,32 +341,35 @@ pub(crate) fn list(array: &ArrayRef) -> Result<ListArray, SparkError> {
     }
 }
 
-pub(crate) fn map(array: &ArrayRef) -> Result<MapArray, SparkError> {
+pub fn map(array: &ArrayRef) -> Result<MapArray, SparkError> {
     array.as_map_opt().cloned().ok_or_else(|| SparkError::internal("a map was expected"))
 }
 
 /// The range of a row's elements in the child array.
-pub(crate) fn range(offsets: &[i32], row: usize) -> std::ops::Range<usize> {
+#[inline]
+pub fn range(offsets: &[i32], row: usize) -> std::ops::Range<usize> {
     let offset = |i: usize| usize::try_from(offsets[i]).unwrap_or(0);
     offset(row)..offset(row + 1)
 }
 
 /// Converts an index for Arrow's `take`.
-pub(crate) fn take_index(index: usize) -> u32 {
+#[inline]
+pub fn take_index(index: usize) -> u32 {
     u32::try_from(index).unwrap_or(u32::MAX)
 }
 
 /// Marks the rows in which any argument is null.
-pub(crate) fn nulls_of(args: &[ArrayRef]) -> Option<NullBuffer> {
+pub fn nulls_of(args: &[ArrayRef]) -> Option<NullBuffer> {
     args.iter().fold(None, |nulls, arg| NullBuffer::union(nulls.as_ref(), arg.logical_nulls().as_ref()))
 }
 
+#[inline]
 fn is_null(nulls: Option<&NullBuffer>, row: usize) -> bool {
     nulls.is_some_and(|nulls| nulls.is_null(row))
 }
 
 /// Builds a string for each row without null arguments. `write` returns false for a null result.
-pub(crate) fn each_text(
+pub fn each_text(
     args: &[ArrayRef],
     mut write: impl FnMut(usize, &mut String) -> Result<bool, SparkError>,
 ) -> ArrayResult {
@@ -336,14 +391,14 @@ pub(crate) fn each_text(
 }
 
 /// Appends to a string that may become much longer than the function's arguments, within the result limit.
-pub(crate) fn append(out: &mut String, part: &str) -> Result<(), SparkError> {
+pub fn append(out: &mut String, part: &str) -> Result<(), SparkError> {
     check_result_size(out.len() + part.len())?;
     out.push_str(part);
     Ok(())
 }
 
 /// Builds a binary value for each row without null arguments.
-pub(crate) fn each_bytes(
+pub fn each_bytes(
     args: &[ArrayRef],
     mut make: impl FnMut(usize) -> Result<Option<Vec<u8>>, SparkError>,
 ) -> ArrayResult {
@@ -364,7 +419,7 @@ pub(crate) fn each_bytes(
 }
 
 /// Computes a primitive value for each row without null arguments.
-pub(crate) fn each<T: ArrowPrimitiveType>(
+pub fn each<T: ArrowPrimitiveType>(
     args: &[ArrayRef],
     mut make: impl FnMut(usize) -> Result<Option<T::Native>, SparkError>,
 ) -> Result<PrimitiveArray<T>, SparkError> {
@@ -378,10 +433,7 @@ pub(crate) fn each<T: ArrowPrimitiveType>(
 }
 
 /// Computes a boolean for each row without null arguments.
-pub(crate) fn each_boolean(
-    args: &[ArrayRef],
-    mut make: impl FnMut(usize) -> Result<Option<bool>, SparkError>,
-) -> ArrayResult {
+pub fn each_boolean(args: &[ArrayRef], mut make: impl FnMut(usize) -> Result<Option<bool>, SparkError>) -> ArrayResult {
     let nulls = nulls_of(args);
     let rows = args.first().map_or(0, |a| a.len());
     let mut out = BooleanArray::builder(rows);
@@ -397,12 +449,19 @@ pub struct ListOffsets {
     valid: Vec<bool>,
 }
 
+impl Default for ListOffsets {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl ListOffsets {
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self { offsets: vec![0], valid: Vec::new() }
     }
 
     /// Ends a row. `elements` is the total number of elements so far, including this row's.
+    #[inline]
     pub fn end(&mut self, elements: usize, valid: bool) -> Result<(), SparkError> {
         let end = i32::try_from(elements).map_err(|_| SparkError::internal("more than 2^31 elements in one batch"))?;
         self.offsets.push(end);
@@ -420,13 +479,13 @@ impl ListOffsets {
         Ok(Arc::new(ListArray::try_new(field, offsets, elements, Some(NullBuffer::from(self.valid)))?))
     }
 
-    pub(crate) fn into_parts(self) -> (arrow::buffer::OffsetBuffer<i32>, NullBuffer) {
+    pub fn into_parts(self) -> (arrow::buffer::OffsetBuffer<i32>, NullBuffer) {
         (arrow::buffer::OffsetBuffer::new(self.offsets.into()), NullBuffer::from(self.valid))
     }
 }
 
 /// Builds a list of strings for each row without null arguments.
-pub(crate) fn each_texts(
+pub fn each_texts(
     args: &[ArrayRef],
     returns: &DataType,
     mut make: impl FnMut(usize, &mut StringViewBuilder) -> Result<bool, SparkError>,

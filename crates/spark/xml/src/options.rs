@@ -1,0 +1,124 @@
+//! The options of the XML functions, and the mapping of nodes to fields that they define.
+
+use std::borrow::Cow;
+
+use andiron_codecs::parse_mode::ParseMode;
+use andiron_values::conf::Conf;
+use andiron_values::datetime::TimeFormats;
+use andiron_values::options::OptionTable;
+use andiron_values::options::OptionUse::{Only, Refused};
+use andiron_values::{Options, SparkError};
+use serde::{Deserialize, Serialize};
+
+use crate::document::{Document, Kind, is_space};
+
+const LIMITED: &OptionTable =
+    &[("rowValidationXSDPath", Refused), ("singleVariantColumn", Refused), ("locale", Only("en-US"))];
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct XmlOptions {
+    pub(crate) times: TimeFormats,
+    pub(crate) fails_fast: bool,
+    pub(crate) corrupt_record_column: String,
+    pub(crate) wildcard_column: String,
+    pub(crate) row_tag: String,
+    pub(crate) value_tag: String,
+    pub(crate) attribute_prefix: String,
+    pub(crate) array_element_name: String,
+    pub(crate) indent: String,
+    pub(crate) null_value: Option<String>,
+    pub(crate) infers_types: bool,
+    pub(crate) prefers_decimal: bool,
+    pub(crate) validates_names: bool,
+    excludes_attributes: bool,
+    ignores_namespace: bool,
+    trims: bool,
+    case_sensitive: bool,
+}
+
+impl XmlOptions {
+    pub fn parse(function: &str, options: &Options, conf: &Conf) -> Result<Self, SparkError> {
+        options.check(function, LIMITED)?;
+        let (mode, writes) = (ParseMode::parse(options), function == "to_xml");
+        if mode == ParseMode::DropMalformed && !writes {
+            let message = format!(
+                "The function `{function}` doesn't support the DROPMALFORMED mode. Acceptable modes are PERMISSIVE and FAILFAST."
+            );
+            return Err(SparkError::analysis("PARSE_MODE_UNSUPPORTED", "42601", message));
+        }
+
+        let text = |key, default: &str| options.get(key).unwrap_or(default).to_owned();
+        let flag = |key, default| options.bool(key).map(|value| value.unwrap_or(default));
+        let (corrupt, times) = (conf.get("spark.sql.columnNameOfCorruptRecord"), conf.time_settings()?);
+        let parsed = Self {
+            times: if writes {
+                TimeFormats::for_writing(options, times)?
+            } else {
+                TimeFormats::for_reading(options, times)?
+            },
+            fails_fast: mode == ParseMode::FailFast,
+            corrupt_record_column: text("columnNameOfCorruptRecord", corrupt.as_deref().unwrap_or("_corrupt_record")),
+            wildcard_column: text("wildcardColName", "xs_any"),
+            row_tag: text("rowTag", "ROW").trim().to_owned(),
+            value_tag: text("valueTag", "_VALUE"),
+            attribute_prefix: text("attributePrefix", "_"),
+            array_element_name: text("arrayElementName", "item"),
+            indent: text("indent", "    "),
+            null_value: options.get("nullValue").map(str::to_owned),
+            infers_types: flag("inferSchema", true)?,
+            prefers_decimal: flag("prefersDecimal", false)?,
+            validates_names: flag("validateName", true)?,
+            excludes_attributes: flag("excludeAttribute", false)?,
+            ignores_namespace: flag("ignoreNamespace", false)?,
+            trims: flag("ignoreSurroundingSpaces", true)?,
+            case_sensitive: conf.case_sensitive(),
+        };
+
+        let problems = [
+            (parsed.row_tag.is_empty(), "'rowTag' option should not be an empty string."),
+            (parsed.value_tag.is_empty(), "'valueTag' option should not be empty string."),
+            (
+                parsed.value_tag == parsed.attribute_prefix,
+                "'valueTag' and 'attributePrefix' options should not be the same.",
+            ),
+            (writes && parsed.attribute_prefix.is_empty(), "'attributePrefix' option should not be empty string."),
+        ];
+        match problems.iter().find(|(holds, _)| *holds) {
+            Some((_, problem)) => Err(SparkError::illegal_argument(format!("requirement failed: {problem}"))),
+            None => Ok(parsed),
+        }
+    }
+
+    /// The attributes, elements and texts of an element, each with the name of its field.
+    pub(crate) fn fields<'a>(
+        &'a self,
+        document: &'a Document,
+        element: usize,
+    ) -> impl Iterator<Item = (Cow<'a, str>, usize)> {
+        document.parts(element).filter_map(|part| {
+            let node = &document.nodes[part];
+            let name = if self.ignores_namespace { node.local_name() } else { &node.name };
+            let field = match node.kind {
+                Kind::Element => name.into(),
+                Kind::Attribute if !self.excludes_attributes => format!("{}{name}", self.attribute_prefix).into(),
+                Kind::Text if !node.value.chars().all(is_space) => self.value_tag.as_str().into(),
+                _ => return None,
+            };
+            Some((field, part))
+        })
+    }
+
+    /// The form in which names are compared.
+    pub(crate) fn folded(&self, name: &str) -> String {
+        if self.case_sensitive { name.to_owned() } else { name.to_lowercase() }
+    }
+
+    pub(crate) fn trimmed<'a>(&self, text: &'a str) -> &'a str {
+        if self.trims { text.trim_matches(is_space) } else { text }
+    }
+
+    /// The value of a text, or `None` if it stands for null.
+    pub(crate) fn value<'a>(&self, text: &'a str) -> Option<&'a str> {
+        Some(self.trimmed(text)).filter(|text| Some(*text) != self.null_value.as_deref())
+    }
+}
