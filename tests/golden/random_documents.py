@@ -15,9 +15,12 @@ JSON_SCALARS = [
 SQL_SCALARS = [
     "1Y", "300S", "7", "5000000000L", "1.5F", "-2.5D", "double('NaN')", "12.300", "0.05", "true", "'text'", "'a<b&c>\"d'", "''", "X'00FF'",
     "DATE'2024-02-29'", "TIMESTAMP'2024-07-01 01:02:03.04'", "TIMESTAMP_NTZ'1969-12-31 23:59:00'", "int(NULL)"]
-TYPES = ["boolean", "tinyint", "int", "bigint", "float", "double", "decimal(5,2)", "string", "string", "binary", "date", "timestamp", "timestamp_ntz", "variant"]
-XML_TEXTS = ["1", "2", "-7", " 30 ", "1.5", "1e3", "true", "x", "a &amp; b", "<![CDATA[<z>]]>", "2024-02-29", "2024-02-29T01:02:03", "&#233;", "", " "]
-AXES = ["ancestor", "ancestor-or-self", "descendant", "descendant-or-self", "following", "following-sibling", "parent", "preceding", "preceding-sibling", "self"]
+TYPES = ["boolean", "tinyint", "int", "bigint", "float", "double", "decimal(5,2)", "string", "string", "binary",
+         "date", "timestamp", "timestamp_ntz", "variant"]
+XML_TEXTS = ["1", "2", "-7", " 30 ", "1.5", "1e3", "true", "x", "a &amp; b", "<![CDATA[<z>]]>",
+             "2024-02-29", "2024-02-29T01:02:03", "&#233;", "", " "]
+AXES = ["ancestor", "ancestor-or-self", "descendant", "descendant-or-self", "following", "following-sibling",
+        "parent", "preceding", "preceding-sibling", "self"]
 MODES = ["'sum'", "'min'", "'MAX'", "'alwaysone'"]
 
 
@@ -131,7 +134,8 @@ class Cases(random.Random):
             (of_tuple, f"tuple_{combined}_agg_{kind}(col) s FROM (SELECT explode(array({pairs[0]}, {pairs[1]})) {table})"),
             (of_kll, f"kll_sketch_merge_{item}({kll}, {kll}) s {table}"),
             (of_kll, f"kll_merge_agg_{item}(k) s FROM (SELECT {kll} k {table} GROUP BY id % 3)"),
-            ("md5(s)", f"count_min_sketch({exact.format('id - 9')}, {self.one('0.01', '0.3')}D, {self.one('0.5', '0.99')}D, {self.randint(-9, 9)}) s {table}")])
+            ("md5(s)",
+             f"count_min_sketch({exact.format('id - 9')}, {self.one('0.01', '0.3')}D, {self.one('0.5', '0.99')}D, {self.randint(-9, 9)}) s {table}")])
         return f"SELECT {shown} FROM (SELECT {sketch})"
 
     def binary(self, *sizes: int) -> str:

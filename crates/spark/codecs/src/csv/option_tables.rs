@@ -1,7 +1,7 @@
 //! The CSV options that Spark documents, and which of them are supported.
 
 use andiron_values::options::OptionTable;
-use andiron_values::options::OptionUse::{Harmless, Honoured, Only};
+use andiron_values::options::OptionUse::{Harmless, Honoured, Only, Refused};
 
 pub const CSV_READ: &OptionTable = &[
     ("singleVariantColumn", Refused),

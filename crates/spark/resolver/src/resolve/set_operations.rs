@@ -15,7 +15,7 @@ use andiron_values::keys::check_set_column;
 use andiron_values::types::struct_fields;
 use andiron_values::{Exception, SparkError};
 use arrow::array::RecordBatch;
-use arrow::datatypes::{DataType, Fields};
+use arrow::datatypes::Fields;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Distinct, JoinType, LogicalPlan, LogicalPlanBuilder};
 use futures::TryStreamExt;

@@ -120,7 +120,8 @@ fn implicit_type(kind: Arg, from: &DataType, ansi: bool) -> Result<DataType, &'s
         Arg::Constant(kind, _) => return implicit_type(*kind, from, ansi),
         Arg::ListOf(kind) => (is_list, list_of(implicit_type(*kind, &element, ansi)?), "ARRAY"),
         Arg::Variant => (is_variant(from) || from.is_null(), variant_type(), "VARIANT"),
-        Arg::AsVariant => (true, variant_type(), ""),
+        // A cast of these two types would make the result nullable.
+        Arg::AsVariant => (true, kept_or(is_text(from) || from == &T::Date32, variant_type()), ""),
         Arg::TextOrTexts if is_list => return implicit_type(Arg::Texts, from, ansi),
         Arg::Text | Arg::TextOrTexts => (!is_complex(from), kept_or(is_text(from), T::Utf8View), "STRING"),
         Arg::TextOrBytes => (!is_complex(from), kept_or(is_text(from) || is_bytes(from), T::Utf8View), "STRING"),

@@ -58,7 +58,7 @@ fn restore_type(data_type: &mut SparkType, stored: Option<&SparkType>, leaves: &
         SparkType::Array { element, .. } => restore_type(element, inner, leaves),
         SparkType::Map { key, value, .. } => restore_type(key, None, leaves) | restore_type(value, inner, leaves),
         SparkType::Variant => {
-            leaves.split_off(..2);
+            *leaves = leaves.get(2..).unwrap_or_default();
             false
         }
         _ => leaves.split_off_first() == Some(&true),
