@@ -55,6 +55,7 @@ def test_no_flight_is_lost_by_kills(start, database, tmp_path, count, kills):
         producer.produce("flights", value, str(number))
         expected.add("\t".join("NULL" if field is None else str(field) for field in [number, *map(json.loads(value).get, columns)]))
     assert producer.flush(120) == 0
+    del producer
 
     schema = ", ".join(map(" ".join, columns.items()))
     source = {"kafka.bootstrap.servers": andiron.bootstrap, "subscribe": "flights", "startingOffsets": "earliest"}

@@ -31,9 +31,12 @@ DIFFERENCES = [
     (r"c bit\(1\)\[\]", "[False, True, None]"), (r"c bit\(10\)\[\]", "['31303030303030313031', None]"),
     (r"^m.* \(c bit\(10\)", "30313030303030303130"), ("'-infinity'", "0001-01-01"), ("BC'.*NTZ", "-0043-03-15 12:00:00"),
     (r"c interval\[\]", "1 year 2 days 00:00:03"), (r"c point\[\]", "(1,2)"), (r"c box\[\]", "(3,4),(1,2)"),
-    (r"^p.*array<binary>\)(,| c,)", 'x00",NULL}'), (r"^p.*array<timestamp(_ntz)?>\)(,| c,)", '"2023-11-05 05:30:00'),
+    (r"^p.*array<binary>\)(,|\) c,)", 'x00",NULL}'), (r"^p.*array<timestamp(_ntz)?>\)(,|\) c,)", '"2023-11-05 05:30:00'),
     (r"^p.*array\(array\(1\)", "{{1},{2}}"), (r"^p.*c text.*date'", "['2024-01-31']"), (r"^p.*c text.*ntz'", "['2024-01-31 02:03:04']"),
     (r"^mariadb.*04\.5'", "21:03:04.5"), ("numPartitions=0", "The minimum value is 1.', 'table': []"),
+    (r"^m.*1500.*NTZ", "1500-01-01"), (r"NOT \(NOT \(price <=> 0", "['[-3]', '[1]', '[5]', '[9]', '[None]']"),
+    # The values are equal. Spark 3.5 prints them as 0E-10 in a cast of an array.
+    (r"c decimal\((38,10|50,20)\)\[\]", "0000000001, -9999999999"),
 ]
 
 

@@ -215,4 +215,4 @@ def write_options() -> Iterator[Case]:
 def cases(database: str) -> list[Case]:
     # The options do not depend on whether the server is MySQL or MariaDB.
     options = [] if database == "mysql" else [*assignments(), *filters(), *read_options(), *write_options()]
-    return [*reads(database), *writes(database), *options]
+    return list(dict.fromkeys([*reads(database), *writes(database), *options]))

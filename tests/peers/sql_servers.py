@@ -89,15 +89,16 @@ class PostgreSql(SqlServer):
         # PostgreSQL refuses to run as root, and no other user can read root's cache.
         programs = conda_package("postgresql", POSTGRESQL_VERSION, pathlib.Path("/var/cache/andiron") if IS_ROOT else CACHE) / "bin"
         (self.folder / "password").write_text(PASSWORD)
+        # The argument `user` of subprocess would run the fork handlers of gRPC, which may crash.
+        as_owner = ["setpriv", f"--reuid={UNPRIVILEGED_ID}", f"--regid={UNPRIVILEGED_ID}", "--clear-groups"] if IS_ROOT else []
         if IS_ROOT:
-            self.process_options.update(user=UNPRIVILEGED_ID, group=UNPRIVILEGED_ID, extra_groups=[])
             for path in [self.folder, self.folder / "password"]:
                 os.chown(path, UNPRIVILEGED_ID, UNPRIVILEGED_ID)
 
-        self.run([programs / "initdb", "-D", "data", "-U", USER, "--pwfile=password", "--auth-host=scram-sha-256", "--auth-local=trust",
-                  "--encoding=UTF8", "--locale=C", "--no-sync"])
-        self.run([programs / "postgres", "--single", "-F", "-D", "data", "postgres"], "CREATE DATABASE shop")
-        self.server = [programs / "postgres", "-D", "data", "-h", "127.0.0.1", "-k", self.folder]
+        self.run([*as_owner, programs / "initdb", "-D", "data", "-U", USER, "--pwfile=password", "--auth-host=scram-sha-256",
+                  "--auth-local=trust", "--encoding=UTF8", "--locale=C", "--no-sync", "--set=scram_iterations=1"])
+        self.run([*as_owner, programs / "postgres", "--single", "-F", "-D", "data", "postgres"], "CREATE DATABASE shop")
+        self.server = [*as_owner, programs / "postgres", "-D", "data", "-h", "127.0.0.1", "-k", self.folder]
         self.client = [programs / "psql", "-XqAt", "-F\t", "-Pnull=NULL", "-vON_ERROR_STOP=1", "-h", self.folder, f"-p{self.port}", "shop", USER]
 
 

@@ -38,6 +38,7 @@ impl<'a> Conditions<'a> {
             Expr::Column(_) => self.column(filter, Pushdown::Comparisons)?,
             Expr::IsNull(column) => format!("{} IS NULL", self.column(column, Pushdown::Nulls)?),
             Expr::IsNotNull(column) => format!("{} IS NOT NULL", self.column(column, Pushdown::Nulls)?),
+            Expr::IsTrue(inner) => format!("({}) IS TRUE", self.condition(inner, depth)?),
             Expr::Not(inner) => format!("NOT ({})", self.condition(inner, depth)?),
             Expr::BinaryExpr(BinaryExpr { left, op: op @ (Operator::And | Operator::Or), right }) => {
                 format!("({}) {op} ({})", self.condition(left, depth)?, self.condition(right, depth)?)
