@@ -128,8 +128,8 @@ def test_names_and_values_stay_text(spark, database):
 
 
 @pytest.mark.parametrize("condition", [
-    "id = 1", "id IN (1, 3, 4, 5, 6)", "id < 2 OR id IS NULL", "id <=> 1", "name LIKE 'a%'", "startswith(name, 'a')", "name = 'ann'",
-    "price < 2.5", "born < '2001-01-01'", "seen < '2001-01-01'", "ratio < 2"])
+    "id = 1", "id IN (1, 3, 4, 5, 6)", "id < 2 OR id IS NULL", "name LIKE 'a%'", "startswith(name, 'a')", "name = 'ann'",
+    "price < 2.5", "born < '2001-01-01'", "seen < '2001-01-01'", "ratio < 2", pytest.param("id <=> 1", marks=pytest.mark.wide)])
 def test_the_database_evaluates_a_filter(spark, database, condition):
     database.sql("""CREATE TABLE t (id int, name text, price decimal(5,2), ratio float8, born date, seen timestamp, n text);
         INSERT INTO t VALUES (1, 'ann', 1, 1, '2000-01-01', '2000-01-01', '7'), (2, 'bo', 3, 3, '2002-01-01', '2002-01-01', 'unreadable')""")
