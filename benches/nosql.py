@@ -19,11 +19,10 @@ from udf import cpu_seconds
 
 ROWS = int(os.environ.get("ROWS", 300_000))
 COLUMNS = ["id", "id div 100 device", "concat('sensor ', id % 97) name", "id / 7 reading", "timestamp_seconds(1700000000 + id) at"]
+CQL_COLUMNS = "id bigint, device bigint, name text, reading double, at timestamp, PRIMARY KEY (device, id)"
 
 
 def measured(engine: Any, database: Any, table: str) -> list[str]:
-    if isinstance(database, Cassandra):
-        database.cql(f"CREATE TABLE test.{table} (id bigint, device bigint, name text, reading double, at timestamp, PRIMARY KEY (device, id))")
     spark = SparkSession.builder.remote(engine.remote).create()
     writer = spark.range(0, ROWS, 1, 2).selectExpr(*COLUMNS).write.format(database.format).options(**database.options(table)).mode("append")
 
@@ -45,6 +44,10 @@ def main(binary: str) -> None:
 
         for database in [Cassandra(folder / "cassandra", jvm=()), MongoDb(folder / "mongodb"), OpenSearch(folder / "opensearch", jvm=())]:
             with database:
+                if isinstance(database, Cassandra):
+                    # The original caches the list of tables, so all are created before its first write.
+                    for table in [f"{label}{run}" for label in engines for run in range(2)]:
+                        database.cql(f"CREATE TABLE test.{table} ({CQL_COLUMNS})")
                 for run in range(2):
                     figures = [measured(engine, database, f"{label}{run}") for label, engine in engines.items()]
             rows += [[f"{type(database).__name__}, {what}", *pair] for what, *pair in zip(["rows a second", "CPU seconds"], *figures)]

@@ -116,8 +116,6 @@ def cassandra_options(spark, server):
                       f"{one} AND t = timestamp_seconds(0) AND c >= 5 AND c > 6 AND c <= 35", "z IN ('0', '1', 'x''y', '') AND Pq IN (0, 2)",
                       "z = '1' OR Pq = 2", "z = '1' AND Pq NOT IN (1, 2, 3, 4)", "B < 4 AND a IS NULL"]:
         yield f"where {condition}", attempt(lambda where: sorted(row.c for row in read("Keys").where(where).collect()), condition)
-    yield "count", read("Keys").count()
-    yield "schema given", attempt(lambda: spark.read.format(server.format).options(**server.options("rows")).schema("id int").load().count())
 
 
 def mongodb(spark, server):

@@ -47,10 +47,16 @@ def test_types_are_converted_as_by_the_original(start, server):
 
 
 @pytest.mark.wide
-def test_options_and_filters_work_as_in_the_original(start, server):
+def test_options_and_filters_work_as_in_the_original(start, spark, server):
     phrases = ["attempting to use overwrite mode", "please use Append or Overwrite", "missing primary key columns: [id]", "Couldn't find",
                "Columns not found in table test.rows", "Invalid null value for key column id"]
-    assert differences("cassandra_options", start, server, phrases) == []
+    # The original rounds the first bound and so loses rows, and sends both lower bounds of the second, which Cassandra refuses.
+    expected = {"z = '1' AND Pq = 2 AND t < timestamp_micros(2000001)": [5, 11, 17, 35, 41, 47],
+                "z = '1' AND Pq = 2 AND t = timestamp_seconds(0) AND c >= 5 AND c > 6 AND c <= 35": [35]}
+    assert differences("cassandra_options", start, server, phrases) == [f"where {condition}" for condition in expected]
+    table = spark.read.format(FORMAT).load(**server.options("Keys"))
+    assert {condition: sorted(row.c for row in table.where(condition).collect()) for condition in expected} == expected
+    assert table.count() == 60
 
 
 @pytest.mark.wide

@@ -87,7 +87,7 @@ class Cassandra(Database):
             '<configuration><appender name="C" class="ch.qos.logback.core.ConsoleAppender"><encoder><pattern>%p %m%n</pattern></encoder>'
             '</appender><root level="INFO"><appender-ref ref="C"/></root></configuration>')
         properties = {"config": config.as_uri(), "storagedir": self.folder, "skip_wait_for_gossip_to_settle": 0, "ring_delay_ms": 100,
-                      "superuser_setup_delay_ms": 0, "auth_bcrypt_gensalt_log2_rounds": 4, "test.flush_local_schema_changes": "false"}
+                      "superuser_setup_delay_ms": 0, "auth_bcrypt_gensalt_log2_rounds": 4}
         opened = ["java.io", "java.lang", "java.lang.reflect", "java.nio", "java.util", "java.util.concurrent", "java.util.concurrent.atomic",
                   "jdk.internal.misc", "jdk.internal.ref", "sun.nio.ch"]
         folder = jars("cassandra") / "jars"

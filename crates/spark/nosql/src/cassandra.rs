@@ -35,7 +35,7 @@ impl Connector for Cassandra {
     }
 
     fn capabilities(&self) -> &'static [Capability] {
-        &[Capability::Read, Capability::Write, Capability::StreamWrite]
+        &[Capability::Read, Capability::Write, Capability::StreamWrite, Capability::Database]
     }
 
     fn table<'a>(

@@ -31,7 +31,7 @@ impl Connector for Elasticsearch {
 
     /// With `Read`, a read is refused as unsupported instead of unknown.
     fn capabilities(&self) -> &'static [Capability] {
-        &[Capability::Read, Capability::Write, Capability::StreamWrite]
+        &[Capability::Read, Capability::Write, Capability::StreamWrite, Capability::Database]
     }
 
     fn write<'a>(

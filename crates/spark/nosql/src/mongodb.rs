@@ -40,7 +40,7 @@ impl Connector for MongoDb {
 
     /// With `Read`, a read is refused as unsupported instead of unknown.
     fn capabilities(&self) -> &'static [Capability] {
-        &[Capability::Read, Capability::Write, Capability::StreamWrite]
+        &[Capability::Read, Capability::Write, Capability::StreamWrite, Capability::Database]
     }
 
     fn write<'a>(

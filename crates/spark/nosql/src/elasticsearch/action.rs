@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
-use andiron_codecs::json::write_text;
 use andiron_values::datetime::{ParserPolicy, Pattern, Purpose, Temporal, parse_timestamp};
+use andiron_values::json_text::write_text;
 use andiron_values::{Options, SparkError};
 
 use super::document::Encoder;
@@ -138,7 +138,11 @@ fn field<'a>(row: Row<'a>, path: &str) -> Option<Value<'a>> {
 
 /// The type in `index/type` is dropped: servers no longer have types.
 fn index_parts(resource: &str) -> Option<Vec<Part>> {
-    let mut rest = resource.trim_start_matches('/').split('/').next()?;
+    let mut rest = resource
+        .trim_start_matches('/')
+        .split('/')
+        .next()
+        .filter(|_| resource.trim_matches('/').matches('/').count() <= 1)?;
     // An overwrite of such a name would delete the documents of several indexes.
     if rest.is_empty() || rest.contains(['*', ',']) || rest.starts_with('_') {
         return None;

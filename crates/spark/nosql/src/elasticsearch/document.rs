@@ -1,6 +1,6 @@
 //! Converts rows to JSON as the original does. Unlike in `to_json`, dates and timestamps are milliseconds.
 
-use andiron_codecs::json::write_text;
+use andiron_values::json_text::write_text;
 use andiron_values::{Options, SparkError};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 
