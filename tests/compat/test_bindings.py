@@ -97,3 +97,11 @@ def test_views_nest_as_deep_as_in_spark(spark):
     assert spark.table("level_100").collect() == [(100,)]
     with pytest.raises(Exception, match="VIEW_EXCEED_MAX_NESTED_DEPTH"):
         spark.sql("CREATE TEMP VIEW level_101 AS SELECT * FROM level_100")
+
+
+def test_the_option_path_is_the_location_of_a_table(spark, tmp_path):
+    spark.range(2).write.mode("append").parquet(str(tmp_path))
+    spark.sql(f"CREATE TABLE by_option (id BIGINT) USING parquet OPTIONS (path '{tmp_path}')")
+    assert spark.table("by_option").count() == 2
+    spark.sql("DROP TABLE by_option")
+    assert spark.read.parquet(str(tmp_path)).count() == 2

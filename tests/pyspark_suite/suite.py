@@ -101,12 +101,13 @@ def run(binary: str, tests: list[str]) -> Results:
 
 
 def record(remote: str, root: pathlib.Path) -> None:
-    """Adds the tests that Apache Spark passes to the list."""
+    """Adds the tests that Apache Spark passes to the list, for each module that is not in it yet."""
     listed, folder = read_list() if LIST.exists() else {}, root / "pyspark/sql/tests/connect"
     for path in sorted(folder.rglob("test_parity_*.py")):
-        results = run_module(remote, ".".join(path.relative_to(folder).with_suffix("").parts), [])
-        listed = {test: NEW for test, error in results.items() if error is None} | listed
-    write_list(listed)
+        module = ".".join(path.relative_to(folder).with_suffix("").parts)
+        if module not in map(module_of, listed):
+            listed |= {test: NEW for test, error in run_module(remote, module, []).items() if error is None}
+            write_list(listed)
 
 
 def selected(listed: Listed, args: argparse.Namespace) -> list[str]:

@@ -3,6 +3,7 @@
 use std::any::Any;
 
 use datafusion::catalog::TableProvider;
+use datafusion::common::tree_node::TreeNode as _;
 use datafusion::common::tree_node::TreeNodeRecursion::{Continue, Stop};
 use datafusion::datasource::source_as_provider;
 use datafusion::execution::SessionState;
@@ -23,10 +24,22 @@ pub fn configure(state: &mut SessionState, plan: &LogicalPlan) {
         }
         _ => Ok(Continue),
     };
-    if plan.apply_with_subqueries(stop_at_large).is_ok_and(|end| end != Stop) {
-        let options = &mut state.config_mut().options_mut().optimizer;
-        (options.repartition_aggregations, options.repartition_windows) = (false, false);
+    if !plan.apply_with_subqueries(stop_at_large).is_ok_and(|end| end != Stop) {
+        return;
     }
+
+    let has = |test: fn(&LogicalPlan) -> bool| plan.exists(|node| Ok(test(node))).unwrap_or(false);
+    let options = state.config_mut().options_mut();
+    options.optimizer.repartition_aggregations = false;
+    // DataFusion forgets `repartition_windows` when it rebuilds the operator.
+    if has(|node| matches!(node, LogicalPlan::Window(_))) {
+        options.execution.target_partitions = 1;
+    }
+    // A cross join then has the order of its left side.
+    options.optimizer.join_reordering = has(|node| match node {
+        LogicalPlan::Join(join) => join.filter.is_some(),
+        other => matches!(other, LogicalPlan::Filter(_) | LogicalPlan::Unnest(_) | LogicalPlan::Extension(_)),
+    });
 }
 
 /// The number of rows of a local relation or range, counted at least beyond the limit.

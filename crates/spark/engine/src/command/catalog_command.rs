@@ -171,6 +171,7 @@ async fn run_without_result(session: &ResolverSession, operation: &Op) -> Result
         Op::RefreshByPath { path } => cache_command::refresh_path(session, path)?,
         Op::SetCurrentCatalog { .. } => {}
         Op::Statement(statement) => drop(crate::command::boxed_statement(session, statement).await?),
+        Op::Other { name } => return Err(SparkError::unsupported(format!("the catalog operation {name}"))),
         other => return Err(SparkError::unsupported(format!("the catalog operation {other:?}"))),
     }
     Ok(())

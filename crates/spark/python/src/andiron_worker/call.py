@@ -30,3 +30,6 @@ class Call:
     settings: dict[str, str]
     zone: str
     profile_id: int | None
+
+    def is_set(self, key: str) -> bool:
+        return self.settings.get(key, "").lower() == "true"

@@ -56,7 +56,7 @@ class Function:
         # Where each argument is among the columns that PySpark gets.
         self.offsets = list(range(len(call.keywords)))
         is_plain = call.eval_type in (PLAIN_UDF, PLAIN_UDTF) or call.mode["name"] == "writer"
-        self.uses_large_types = not is_plain and call.settings.get("spark.sql.execution.arrow.useLargeVarTypes", "").lower() == "true"
+        self.uses_large_types = not is_plain and call.is_set("spark.sql.execution.arrow.useLargeVarTypes")
         # What a mode keeps from one run to the next.
         self.kept: Any = None
 

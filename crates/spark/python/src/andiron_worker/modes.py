@@ -82,7 +82,7 @@ def cogroups(function: Function, run: Run) -> None:
         return pa.RecordBatch.from_arrays(rows.columns[:keys] + rows.column(index).flatten(), schema=pa.schema(fields))
 
     def chunks() -> Iterator[Any]:
-        for group in map(combined, split(run.batches())):
+        for group in map(function.arguments, map(combined, split(run.batches()))):
             yield integer(2)
             yield from arrow_stream([side(group, keys)])
             yield from arrow_stream([side(group, keys + 1)])

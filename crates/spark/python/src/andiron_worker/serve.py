@@ -46,7 +46,9 @@ def serve(socket: IO[bytes]) -> None:
                 functions[task["function"]] = Function(Call(**json.loads(call)), command, task["partition"])
             result = json.dumps(run(functions[task["function"]], Run(channel, task["parameters"], schemas)))
         except BaseException as error:
-            channel.write(FAILED, describe(error).encode(errors="backslashreplace"))
+            failed = functions.get(task["function"])
+            with_locals = failed is not None and failed.call.is_set("spark.sql.execution.pyspark.udf.tracebackWithLocals.enabled")
+            channel.write(FAILED, describe(error, with_locals).encode(errors="backslashreplace"))
         else:
             channel.write(DONE, result.encode())
 
@@ -119,9 +121,10 @@ def add_paths(paths: list[str]) -> None:
             sys.path.insert(1, path)
 
 
-def describe(error: BaseException) -> str:
-    """The traceback from the user's first frame on, or only the exception if it has none."""
-    frames, wrappers = error.__traceback__, ("andiron_worker", os.path.dirname(pyspark.__file__) + os.sep)
+def describe(error: BaseException, with_locals: bool) -> str:
+    """The traceback from the user's first frame on, or only the exception if it has none. With local variables PySpark's frames stay."""
+    frames, own = error.__traceback__, "andiron_worker"
+    wrappers = own if with_locals else (own, os.path.dirname(pyspark.__file__) + os.sep)
     while frames is not None and frames.tb_frame.f_code.co_filename.startswith(wrappers):
         frames = frames.tb_next
-    return "".join(traceback.format_exception(type(error), error, frames))
+    return "".join(traceback.TracebackException(type(error), error, frames, capture_locals=with_locals).format())

@@ -34,6 +34,7 @@ impl Scope<'_> {
     fn derived_fields(&self, expr: &Expr) -> Option<IntervalFields> {
         match expr {
             Expr::Cast { data_type, .. } => interval_fields(data_type),
+            Expr::PythonUdf(udf) => interval_fields(udf.output_type.as_ref()?),
             Expr::Attribute { name, plan_id, .. } => self.attribute(name, *plan_id).ok()?.1?.interval_fields,
             Expr::Alias { expr, .. } => self.derived_fields(expr),
             Expr::Window(window) => self.derived_fields(&window.function),
