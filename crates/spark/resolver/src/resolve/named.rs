@@ -106,8 +106,11 @@ impl Resolver<'_> {
             check_no_time_travel(name, options)?;
         }
         let mut request = request(&table.provider, &table.location, &table.options, table.columns()?);
-        // As in Spark, a table of files whose directory is gone has no rows.
-        if !is_streaming && self.session.connectors().get(&table.provider, Capability::ListsFiles).is_ok() {
+        // As in Spark, a table of files whose directory is gone has no rows, but a view of it fails.
+        if !is_streaming
+            && !names.is_stored
+            && self.session.connectors().get(&table.provider, Capability::ListsFiles).is_ok()
+        {
             request.options.set("ignoreMissingFiles", "true");
         }
         self.alias(self.read(request, Some(table), is_streaming, names).await?, last, &[])
