@@ -45,7 +45,7 @@ def run(spark: Any, case: dict[str, Any], folder: pathlib.Path) -> list[Any]:
     answers, seen = [], set[str]()
     for step in case["steps"]:
         eval(step, names)
-        answer: dict[str, Any] = {name: catalog.isCached(name) for name in "tvs"}
+        answer: dict[str, Any] = {name: bool(catalog.isCached(name)) for name in "tvs"}
         for name, frame in {**frames, "view": sql("SELECT * FROM s")}.items():
             # A local Spark plans a DataFrame only once.
             rows = frame.select("id", "a").collect()
