@@ -215,8 +215,7 @@ def test_a_refused_change_leaves_the_state_usable(spark, andiron, tmp_path):
     # The batch that failed runs again, and then one with all later rows.
     run(lambda handle: [handle.getListState("added", "s string"), usual(handle)][1])
     assert sorted(row.note for row in spark.read.json(str(tmp_path / "rows")).collect()) == ["1", "2", "3"]
-    with pytest.raises(PySparkException, match="reading the state of transformWithState"):
-        spark.read.format("statestore").load(str(tmp_path / "c")).collect()
+    assert spark.read.format("statestore").load(str(tmp_path / "c"), stateVarName="count").first().value.n == 3
 
 
 class Remembering(Processor):

@@ -73,7 +73,7 @@ def test_buffers_that_differ_from_sparks(names):
     assert value[:-1] == (1, 3, 1, 1.5, 1, 1.5, 3, 1, 3, 0, 0, 0, [3])
 
 
-@pytest.mark.parametrize("option", ["readChangeFeed", "changeStartBatchId", "snapshotStartBatchId", "stateVarName", "readRegisteredTimers"])
+@pytest.mark.parametrize("option", ["readChangeFeed", "changeStartBatchId", "snapshotStartBatchId"])
 def test_other_options_are_refused_by_name(names, option):
     with pytest.raises(PySparkException, match=f"UNSUPPORTED_FEATURE.*{option}"):
         names["state"]("any", **{option: "true"}).collect()

@@ -75,7 +75,11 @@ def refuse_ml(wrapper: ModuleType) -> None:
     def new_object(name: str, *_: Any) -> None:
         raise refused(f"{name.rpartition('.')[2]} of pyspark.ml", "use a Python library, with `toPandas()` or a pandas UDF")
 
+    def load(kind: Any, *_: Any) -> None:
+        new_object(f"loading a {kind.__name__}")
+
     wrapper.JavaWrapper._new_java_obj = staticmethod(new_object)
+    sys.modules["pyspark.ml.util"].MLReadable.load = classmethod(load)
 
 
 def import_connect() -> None:

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use andiron_engine::{
-    CommandOutcome, Observations, SparkError,
+    CommandOutcome, Exception, Observations, SparkError,
     observed::{profile_message, to_message},
 };
 use andiron_plan::proto::{
@@ -17,7 +17,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 
 use super::{
-    errors::{canceled, invalid_plan, schema_message},
+    errors::{canceled, invalid_plan, schema_message, without_panic},
     operation::{Interruption, Operation},
     session::ConnectSession,
     streaming,
@@ -44,7 +44,7 @@ impl From<Interruption> for ExecutionEnd {
 
 /// Runs an operation to completion.
 pub(super) async fn run(session: Arc<ConnectSession>, operation: Arc<Operation>, plan: plan::OpType) {
-    let result = match observed(&session, &operation, plan).await {
+    let result = match without_panic(observed(&session, &operation, plan)).await {
         Ok(()) => Ok(()),
         Err(ExecutionEnd::Failed(error)) => Err(error),
         Err(ExecutionEnd::Ended) => Err(canceled(&operation.id)),
@@ -174,7 +174,13 @@ async fn run_command(
                     sql_result(operation, local(data)).await
                 }
             },
-            CommandOutcome::Query(_) => {
+            CommandOutcome::Query(query) => {
+                // As in Spark, `spark.sql` raises for a mistake in the query. Other errors are left to an action.
+                if let Err(error) = session.session.resolve(&query).await
+                    && error.exception() == Exception::Analysis
+                {
+                    return Err(error.into());
+                }
                 sql_result(operation, sql.ok_or_else(|| invalid_plan("a query without its text"))?).await
             }
             CommandOutcome::Rows(relation) => {

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::{
     analyze, artifacts, config,
-    errors::{all_details, invalid_handle, invalid_plan, status},
+    errors::{all_details, invalid_handle, invalid_plan, status, without_panic},
     execute,
     operation::Operation,
     recovery::{self, Reporter, RunningCall},
@@ -90,7 +90,7 @@ impl ServiceState {
         let session = self.session(&caller!(request))?;
         let _call = self.begin(&session)?;
         let result = match request.analyze {
-            Some(analyze) => analyze::handle(&session, analyze, request.user_context).await,
+            Some(analyze) => without_panic(analyze::handle(&session, analyze, request.user_context)).await,
             None => Err(invalid_plan("an analyze request without an operation")),
         };
         Ok(proto::AnalyzePlanResponse {
@@ -202,16 +202,15 @@ impl ServiceState {
     pub(super) async fn interrupt(&self, request: proto::InterruptRequest) -> Result<proto::InterruptResponse, Status> {
         use proto::interrupt_request::{Interrupt, InterruptType};
         let session = self.session(&caller!(request))?;
-        let wanted = |operation: &Operation| match (InterruptType::try_from(request.interrupt_type), &request.interrupt)
-        {
-            (Ok(InterruptType::All), _) => true,
-            (Ok(InterruptType::Tag), Some(Interrupt::OperationTag(tag))) => operation.tags.contains(tag),
-            (Ok(InterruptType::OperationId), Some(Interrupt::OperationId(id))) => operation.id == *id,
-            _ => false,
-        };
-        let interrupted = session.operations().into_iter().filter(|operation| wanted(operation) && operation.cancel());
+        let wanted =
+            |id: &str, tags: &[String]| match (InterruptType::try_from(request.interrupt_type), &request.interrupt) {
+                (Ok(InterruptType::All), _) => true,
+                (Ok(InterruptType::Tag), Some(Interrupt::OperationTag(tag))) => tags.contains(tag),
+                (Ok(InterruptType::OperationId), Some(Interrupt::OperationId(wanted))) => id == wanted,
+                _ => false,
+            };
         Ok(proto::InterruptResponse {
-            interrupted_ids: interrupted.map(|operation| operation.id.clone()).collect(),
+            interrupted_ids: session.interrupt(wanted),
             session_id: request.session_id,
             server_side_session_id: session.server_side_id.clone(),
         })

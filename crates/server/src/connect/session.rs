@@ -6,7 +6,7 @@ use std::{
     time::Instant,
 };
 
-use andiron_engine::{Session, SparkError, conf::SparkVersion};
+use andiron_engine::{Session, SparkError, conf::SparkVersion, query::StreamingQuery};
 use andiron_plan::proto;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -27,6 +27,8 @@ use super::{
 use crate::engine_process::messages;
 use crate::queries::v1::Query;
 
+type Started = (Arc<StreamingQuery>, String, Vec<String>);
+
 /// A client's Spark Connect session.
 pub(super) struct ConnectSession {
     pub(super) session: Arc<Session>,
@@ -35,6 +37,10 @@ pub(super) struct ConnectSession {
     version: Mutex<String>,
     operations: Mutex<HashMap<String, Arc<Operation>>>,
     pub(super) artifacts: Mutex<BTreeMap<String, Bytes>>,
+    /// The streaming queries that an interrupt stops, each with the id and the tags of the operation that started it.
+    started: Mutex<Vec<Started>>,
+    /// The id of the operation that sends the events for listeners, which no interrupt ends.
+    pub(super) listener_bus: Mutex<String>,
     errors: Mutex<VecDeque<(String, SparkError)>>,
     last_used: Mutex<Instant>,
     pub(super) recovery: Mutex<Recovery>,
@@ -48,6 +54,8 @@ impl ConnectSession {
             version: Mutex::new("4.1.0".to_owned()),
             operations: Mutex::default(),
             artifacts: Mutex::default(),
+            started: Mutex::default(),
+            listener_bus: Mutex::default(),
             errors: Mutex::default(),
             last_used: Mutex::new(Instant::now()),
             recovery: Mutex::default(),
@@ -113,6 +121,28 @@ impl ConnectSession {
 
     pub(super) fn forget(&self, id: &str) -> Option<Arc<Operation>> {
         self.operations.lock().remove(id)
+    }
+
+    /// Lets an interrupt of the operation stop its query, as in Spark 4.
+    pub(super) fn add_started(&self, query: &Arc<StreamingQuery>, operation: &Operation) {
+        let mut started = self.started.lock();
+        started.retain(|(query, ..)| query.is_active());
+        started.extend(self.is_version_4().then(|| (Arc::clone(query), operation.id.clone(), operation.tags.clone())));
+    }
+
+    /// Ends the operations that `wanted` selects by their id and tags, and returns their ids.
+    pub(super) fn interrupt(&self, wanted: impl Fn(&str, &[String]) -> bool) -> Vec<String> {
+        let bus = self.listener_bus.lock().clone();
+        let operations =
+            self.operations().into_iter().filter(|it| it.id != bus && wanted(&it.id, &it.tags) && it.cancel());
+        let mut ids: Vec<_> = operations.map(|operation| operation.id.clone()).collect();
+        for (query, id, _) in
+            self.started.lock().extract_if(.., |(query, id, tags)| query.is_active() && wanted(id, tags))
+        {
+            tokio::spawn(async move { query.stop().await });
+            ids.push(id);
+        }
+        ids
     }
 
     /// Stops everything the session runs.

@@ -19,6 +19,7 @@ pub(super) async fn start(
     start: &WriteStreamStart,
 ) -> Result<(), ExecutionEnd> {
     let started = andiron_engine::query::start(&session.session, start).await?;
+    session.add_started(&started.query, operation);
     let result = proto::WriteStreamOperationStartResult {
         query_id: Some(instance_id(&started.query)),
         name: started.query.name().unwrap_or("").to_owned(),
@@ -185,6 +186,7 @@ pub(super) async fn listener_bus(
         return Ok(());
     }
 
+    session.listener_bus.lock().clone_from(&operation.id);
     let mut events = bus.add();
     let added =
         proto::StreamingQueryListenerEventsResult { events: Vec::new(), listener_bus_listener_added: Some(true) };

@@ -3,6 +3,8 @@
 mod buckets;
 pub(crate) mod cache_command;
 pub(crate) mod catalog_command;
+pub(crate) mod clustering;
+mod show_table;
 pub(crate) mod table_command;
 
 use andiron_catalog::cache::Source;
@@ -15,6 +17,7 @@ use andiron_plan::spec::{
 };
 use andiron_resolver::ResolverSession;
 use andiron_resolver::show::ExplainMode;
+use andiron_values::conf::SparkVersion;
 use andiron_values::{Options, SparkError};
 
 use self::table_command::ColumnMatching;
@@ -82,9 +85,6 @@ pub(crate) async fn run(session: &ResolverSession, command: &Command) -> Result<
 
 async fn save(session: &ResolverSession, write: &Write) -> Result<CommandOutcome, SparkError> {
     buckets::of(write)?;
-    if !write.clustering_columns.is_empty() {
-        return Err(SparkError::unsupported("clusterBy"));
-    }
 
     let mut options = Options::new(write.options.iter().cloned());
     match &write.target {
@@ -100,6 +100,7 @@ async fn save(session: &ResolverSession, write: &Write) -> Result<CommandOutcome
     }
 
     let format = write.source.clone().filter(|f| !f.is_empty()).unwrap_or_else(|| session.conf().default_format());
+    clustering::check(&write.clustering_columns, &format)?;
     let sink = session.connector(&format, Capability::Write)?;
     let rows = session.resolve(&write.input).await?;
     refuse_streaming(&rows)?;
@@ -158,9 +159,6 @@ async fn save_v2(session: &ResolverSession, write: &WriteV2) -> Result<CommandOu
         options,
         clustering_columns: write.clustering_columns.clone(),
     };
-    if !request.clustering_columns.is_empty() {
-        return Err(SparkError::unsupported("clusterBy"));
-    }
 
     match (mode, existing) {
         (WriteV2Mode::Overwrite(condition), Some(entry)) => {
@@ -250,6 +248,15 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
             catalog_command::show_tables(session, database.as_ref(), pattern.as_deref(), only_views).await.map(rows)
         }
         Statement::DescribeTable { table, extended } => table_command::describe(session, table, *extended).await,
+        Statement::Set { key: Some(key), value: Some(_) }
+            if key == "PATH" && session.conf().version() >= SparkVersion { major: 4, minor: 2 } =>
+        {
+            Err(SparkError::analysis(
+                "UNSUPPORTED_FEATURE.SET_PATH_WHEN_DISABLED",
+                "0A000",
+                "The feature is not supported: SET PATH.",
+            ))
+        }
         Statement::Set { key: Some(key), value: Some(value) } => {
             andiron_values::conf::check_setting(key, value)?;
             session.conf().set(key, value);

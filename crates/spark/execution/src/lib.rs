@@ -12,6 +12,7 @@ pub mod optimizer;
 pub mod physical;
 pub mod plans;
 pub mod resolved;
+pub mod shared_calls;
 pub mod show;
 pub mod small_input;
 pub mod streaming;

@@ -44,6 +44,14 @@ pub struct OutputColumn {
 }
 
 impl OutputColumn {
+    /// Under another name it is no longer a column of the DataFrames below.
+    pub fn rename(&mut self, name: &str) {
+        if !self.name.eq_ignore_ascii_case(name) {
+            self.plan_ids.clear();
+        }
+        name.clone_into(&mut self.name);
+    }
+
     /// The type as Spark shows it, given the column's field in the plan.
     pub fn spark_type(&self, field: &Field) -> Result<SparkType, SparkError> {
         let data_type = types::with_interval_fields(types::from_arrow(field)?, self.interval_fields);

@@ -9,6 +9,7 @@ mod node;
 mod relation;
 mod statement;
 mod table_operation;
+pub mod walk;
 
 pub use catalog::CatalogOperation;
 pub use command::*;

@@ -6,6 +6,7 @@ mod create_table;
 mod dml;
 mod expression;
 mod grouping;
+mod identifiers;
 mod interval;
 mod keywords;
 mod literals;
@@ -42,18 +43,22 @@ pub struct Parameters {
 /// Parses the argument of `expr`, `selectExpr` or `filter`: an expression or a star, possibly with an alias.
 pub fn expression(text: &str) -> Result<Expr, PlanError> {
     parse::on_deep_stack(text, |tokens| {
-        let item = parse::one(text, tokens, |parser| parser.parse_select_item())?;
-        Lower::new(&Parameters::default()).select_item(&item)
+        let none = Parameters::default();
+        let mut lower = Lower::new(&none);
+        let item = parse::one(text, lower.with_identifiers(tokens)?, |parser| parser.parse_select_item())?;
+        lower.select_item(&item)
     })
 }
 
 /// Parses the argument of `spark.sql`.
 pub fn statement(text: &str, parameters: &Parameters) -> Result<Statement, PlanError> {
     parse::on_deep_stack(text, |tokens| {
+        let mut lower = Lower::new(parameters);
+        let tokens = lower.with_identifiers(query_tokens::with_numbered_markers(tokens))?;
         if let Some(statement) = table_operations::parse(text, &tokens) {
             return statement;
         }
-        let tokens = time_travel::as_arguments(query_tokens::with_numbered_markers(tokens));
+        let tokens = time_travel::as_arguments(tokens);
         if let Some(statement) = statement::without_parser(text, &tokens) {
             return statement;
         }
@@ -61,7 +66,7 @@ pub fn statement(text: &str, parameters: &Parameters) -> Result<Statement, PlanE
         if let Some(view) = create_table::parse_view_using(text, &tokens) {
             return view;
         }
-        let mut lower = Lower::new(parameters);
+
         if let Some(table) = create_table::parse(text, &tokens, &mut lower) {
             return Ok(Statement::CreateTable(Box::new(table?)));
         }

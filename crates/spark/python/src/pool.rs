@@ -38,7 +38,10 @@ const MODULES: &[(&str, &str)] = &modules![
     "tables",
     "group_state",
     "variables",
+    "evolution",
     "processor",
+    "batch_processor",
+    "stored_state",
     "sources",
     "serve"
 ];

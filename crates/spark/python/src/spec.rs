@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::time::Duration;
 
 use andiron_plan::spec::{DataType as SparkType, PythonUdf, StructField};
-use andiron_plan::types::to_json;
+use andiron_plan::types::{Metadata, to_json};
 use andiron_streaming::time::duration_ms;
 use andiron_values::conf::Conf;
 use andiron_values::datetime::Zone;
@@ -16,8 +16,10 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The prefixes of the settings that PySpark's worker reads.
-const WORKER_SETTINGS: [&str; 3] = ["spark.sql.execution.", "spark.sql.legacy.execution.", PROFILER];
+const WORKER_SETTINGS: [&str; 4] =
+    ["spark.sql.streaming.stateStore.encodingFormat", "spark.sql.execution.", "spark.sql.legacy.execution.", PROFILER];
 
+const FAULT_HANDLER: &str = "spark.sql.execution.pyspark.udf.faulthandler.enabled";
 const PROFILER: &str = "spark.sql.pyspark.udf.profiler";
 
 /// What the worker does with the rows that it is sent.
@@ -49,6 +51,10 @@ pub enum Mode {
     GroupsWithState { keys: usize, time: TimeMode, state_type: String },
     /// `transformWithState`. The arguments begin with the keys.
     Processor { keys: usize, time: TimeMode },
+    /// The same in a batch query. The arguments are those of [`Self::Cogroups`], for the rows and any initial state.
+    BatchProcessor { keys: usize, time: TimeMode },
+    /// Decodes the stored state of a processor.
+    StoredVariable,
     /// Calls the method of a data source that the parameters of a request name.
     DataSource,
 }
@@ -111,6 +117,7 @@ pub struct Argument {
     pub name: String,
     pub keyword: Option<String>,
     pub data_type: SparkType,
+    pub metadata: Metadata,
 }
 
 /// A call of a Python function.
@@ -136,6 +143,8 @@ pub(crate) struct Call {
     pub(crate) grouping: Option<Grouping>,
     /// PySpark's `PythonEvalType`.
     eval_type: i32,
+    /// The lengths of the pickled functions that come before the last in the command.
+    inner_lengths: Vec<usize>,
     python_version: String,
     includes: Vec<String>,
     /// The arguments as a struct, in Spark's JSON.
@@ -157,8 +166,10 @@ impl PythonSpec {
             Mode::Analyze { .. } => SparkType::String,
             _ => declared.clone(),
         };
-        let fields =
-            arguments.iter().map(|argument| StructField::new(&argument.name, argument.data_type.clone(), true));
+        let fields = arguments.iter().map(|argument| StructField {
+            metadata: argument.metadata.clone(),
+            ..StructField::new(&argument.name, argument.data_type.clone(), true)
+        });
 
         let mut settings = conf.all();
         let variable = |(key, value): (&String, &String)| {
@@ -171,6 +182,7 @@ impl PythonSpec {
             name: udf.name.clone(),
             mode,
             grouping: None,
+            inner_lengths: Vec::new(),
             eval_type: udf.eval_type,
             python_version: udf.python_version.clone(),
             includes: udf.additional_includes.clone(),
@@ -184,6 +196,25 @@ impl PythonSpec {
         let (command, returns) = (udf.command.clone(), types::to_arrow(&returns)?);
         let (deterministic, idle_timeout) = (udf.deterministic, idle_timeout(conf)?);
         Ok(Self { call: Box::new(call), command, returns, deterministic, environment, idle_timeout })
+    }
+
+    /// Passes the arguments to `inner` first. As in Spark, its results stay in Python and are not converted.
+    pub fn after(mut self, inner: &PythonUdf) -> Self {
+        self.call.inner_lengths.insert(0, inner.command.len());
+        self.call.includes.extend_from_slice(&inner.additional_includes);
+        self.command = [&inner.command[..], &self.command].concat().into();
+        self.deterministic &= inner.deterministic;
+        self
+    }
+
+    /// Adds a hint to the error of a worker that has crashed without a traceback.
+    pub(crate) fn with_crash_hint(&self, error: SparkError) -> SparkError {
+        let is_off = self.call.settings.get(FAULT_HANDLER).is_some_and(|text| text.eq_ignore_ascii_case("false"));
+        if is_off && error.message().contains("(crashed)") {
+            return error
+                .with_note(&format!("Consider setting '{FAULT_HANDLER}' to 'true' for the better Python traceback."));
+        }
+        error
     }
 
     /// Gives calls of one function with the same arguments one profile, over all actions.

@@ -32,6 +32,9 @@ const PROFILE: u8 = b'P';
 const DONE: u8 = b'D';
 const FAILED: u8 = b'F';
 
+/// In Spark the JVM raises this for a result of an unknown class.
+const PICKLE_EXCEPTION: &str = "net.razorvine.pickle.PickleException";
+
 static LAST_ID: AtomicU64 = AtomicU64::new(0);
 
 thread_local! {
@@ -139,12 +142,15 @@ impl Task {
         self.status.lock().running.retain(|process| !Arc::ptr_eq(process, &worker.process));
 
         // After any other error than the function's own, the worker is in the middle of a run. Dropping it ends it.
-        let result = outcome?;
+        let result = outcome.map_err(|error| function.spec.with_crash_hint(error))?;
         if !is_known && result.is_ok() {
             known.push(function.key.clone());
         }
         self.idle.lock().push((worker, known));
-        result.map_err(|traceback| SparkError::plain(Exception::Python, traceback))
+        result.map_err(|traceback| {
+            let exception = if traceback.starts_with(PICKLE_EXCEPTION) { Exception::Spark } else { Exception::Python };
+            SparkError::plain(exception, traceback)
+        })
     }
 
     fn begin(

@@ -80,7 +80,10 @@ pub fn python() -> OsString {
 }
 
 fn start_error(reason: impl std::fmt::Display) -> SparkError {
-    SparkError::plain(Exception::Spark, format!("Streaming Runner initialization failed, returned error: {reason}"))
+    SparkError::plain(
+        Exception::StreamingRunner,
+        format!("Streaming Runner initialization failed, returned error: {reason}"),
+    )
 }
 
 /// Returns the version and folder of the interpreter's PySpark.

@@ -7,6 +7,7 @@ mod calls;
 mod coerce;
 mod expression;
 mod filters;
+mod frame_columns;
 mod generators;
 mod grouping;
 mod hidden;
@@ -36,7 +37,7 @@ mod time_windows;
 mod to_schema;
 mod typed_names;
 mod udts;
-mod walk;
+
 mod watermarks;
 mod windows;
 mod zip;
@@ -50,7 +51,7 @@ use andiron_execution::Resolved;
 use andiron_execution::column_ids::ColumnIds;
 use andiron_execution::resolved::OutputColumn;
 use andiron_functions::scalar::cast::CastRules;
-use andiron_plan::spec::{self, GroupKind, Relation, RelationNode as Node};
+use andiron_plan::spec::{self, GroupKind, Relation, RelationNode as Node, walk};
 use andiron_values::datetime::Zone;
 use andiron_values::limits::PLAN_DEPTH_MAX;
 use andiron_values::{Exception, SparkError};
@@ -303,6 +304,7 @@ impl<'a> Resolver<'a> {
             let (before, expressions) = (input.columns.clone(), node.expressions());
 
             let input = self.reveal_hidden(input, &hidden, node, &expressions)?;
+            self.check_frame_columns(node, &input)?;
             let input = self.with_file_properties(input, &expressions).boxed().await?;
             self.subqueries(&input, &expressions, names, depth).boxed().await?;
             let output = hidden::trimmed(self.unary(node, input, below, names, depth).boxed().await?)?;
@@ -370,6 +372,8 @@ impl<'a> Resolver<'a> {
             }
             Node::Range { start, end, step, .. } => self.range(*start, *end, *step),
             Node::TableFunction { name, arguments } => {
+                let values = Vec::from_iter(arguments.iter().filter(|argument| python::as_table(argument).is_none()));
+                self.subqueries(&self.one_row()?, &values, names, depth).boxed().await?;
                 let rows = self.over_table_argument(name, arguments, names, depth).boxed().await?;
                 rows.map_or_else(|| self.table_function(name, arguments), Ok)
             }
@@ -451,7 +455,7 @@ impl<'a> Resolver<'a> {
             Node::WithColumnsRenamed { renames, .. } => {
                 for (from, to) in renames {
                     for column in input.columns.iter_mut().filter(|column| self.same_name(&column.name, from)) {
-                        column.name.clone_from(to);
+                        column.rename(to);
                     }
                 }
                 Ok(input)

@@ -2,7 +2,7 @@
 
 use andiron_execution::Resolved;
 use andiron_execution::show::{Cells, cells_of, html_text, table_text, vertical_text};
-use andiron_plan::spec::Relation;
+use andiron_plan::spec::{Relation, RelationNode};
 use andiron_values::SparkError;
 use andiron_values::datetime::Zone;
 use andiron_values::limits::SHOW_ROWS_MAX;
@@ -11,6 +11,7 @@ use datafusion::logical_expr::LogicalPlanBuilder;
 use datafusion::physical_plan::displayable;
 use futures::TryStreamExt;
 
+use crate::resolve::pretty;
 use crate::session::ResolverSession;
 
 /// The level of detail of `explain`.
@@ -31,7 +32,24 @@ pub enum ExplainMode {
 /// The output of `explain`.
 pub async fn explain(session: &ResolverSession, relation: &Relation, mode: ExplainMode) -> Result<String, SparkError> {
     let resolved = session.resolve(relation).await?;
-    explain_resolved(session, &resolved, mode).await
+    let plans = explain_resolved(session, &resolved, mode).await?;
+    Ok(if mode == ExplainMode::Extended {
+        format!("== Parsed Logical Plan ==\n{}\n{plans}", parsed(relation, 0))
+    } else {
+        plans
+    })
+}
+
+/// A line for each node, with its expressions.
+fn parsed(Relation { node, .. }: &Relation, depth: usize) -> String {
+    let arguments: Vec<_> = match node {
+        RelationNode::Hint { name, parameters, .. } => {
+            [name.clone()].into_iter().chain(parameters.iter().map(pretty)).collect()
+        }
+        other => other.expressions().into_iter().map(pretty).collect(),
+    };
+    let line = format!("{}{} [{}]\n", "  ".repeat(depth), node.name(), arguments.join(", "));
+    node.inputs().into_iter().fold(line, |text, input| text + &parsed(input, depth + 1))
 }
 
 /// The output of `explain` for a resolved relation. A stream has no physical plan until a micro-batch bounds it.

@@ -18,4 +18,4 @@ mod stages;
 
 pub use batch_tables::SourceTables;
 pub use query::{BatchSummary, StatefulQuery};
-pub use reader::{DEFAULT_STORE, StoreId, StoredState};
+pub use reader::{DEFAULT_STORE, StoreId, StoredState, Variable};

@@ -16,7 +16,7 @@ use andiron_values::{Exception, SparkError, types};
 use arrow::array::{
     Array as _, ArrayRef, AsArray as _, BinaryArray, BooleanArray, RecordBatch, UInt32Array, new_null_array,
 };
-use arrow::compute::take;
+use arrow::compute::{cast, take};
 use arrow::datatypes::{DataType, Field, Int64Type, Schema, SchemaRef};
 use datafusion::common::Result as DataFusionResult;
 use datafusion::logical_expr::LogicalPlan;
@@ -144,10 +144,7 @@ impl MicroBatch<'_> {
 
     /// What a processor declared in the batch before.
     fn variables(&self) -> Result<Value, SparkError> {
-        let Some(table) = self.context.tables.get(1) else { return Ok(Value::Null) };
-        let stored = only(stored_values(table, [(0, &[][..])])?.1)?;
-        let json = stored.as_binary::<i32>().iter().flatten().next();
-        json.map_or(Ok(Value::Null), serde_json::from_slice).map_err(SparkError::internal)
+        self.context.tables.get(1).map_or(Ok(Value::Null), declared_variables)
     }
 
     /// Sorts the rows of a plan into groups. With a time column, late rows are dropped and counted.
@@ -287,6 +284,13 @@ impl MicroBatch<'_> {
         }
         Ok(output)
     }
+}
+
+/// Reads the second table of a processor.
+pub(crate) fn declared_variables(table: &Table) -> Result<Value, SparkError> {
+    let stored = cast(&only(stored_values(table, [(0, &[][..])])?.1)?, &DataType::Binary)?;
+    let json = stored.as_binary::<i32>().iter().flatten().next();
+    json.map_or(Ok(Value::Null), serde_json::from_slice).map_err(SparkError::internal)
 }
 
 /// Stores the changes that the worker returns. A key with neither a state nor an expiry is removed.

@@ -1,5 +1,7 @@
 //! Stored state in the layout of Spark's reader `statestore`.
 
+mod variable;
+
 use std::fmt;
 use std::sync::Arc;
 
@@ -17,8 +19,11 @@ use datafusion::execution::context::SessionContext;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::PartitionStream;
-use futures::{TryFutureExt as _, TryStreamExt as _};
+use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _};
+use serde_json::Value;
 
+pub use self::variable::Variable;
+use crate::python::declared_variables;
 use crate::resources::table_resources;
 use crate::session::WINDOW_PROPERTY;
 
@@ -57,24 +62,31 @@ impl StoredState {
         stores
     }
 
+    /// The variables of a processor by their names; null for any other operator.
+    pub async fn variables(&self, operator: usize, context: &SessionContext) -> Result<Value, SparkError> {
+        if !is_processor(&self.0.operators[operator]) {
+            return Ok(Value::Null);
+        }
+        Ok(declared_variables(&self.0.load(operator, 1, || table_resources(context)).await?)?["by_name"].take())
+    }
+
     /// A table that loads the store when it is scanned. With `is_join_side`, the rows of a join are without their
     /// index and flag.
     pub fn table(
         self: &Arc<Self>,
         store: StoreId<'_>,
         is_join_side: bool,
+        variable: Option<Variable>,
         context: &SessionContext,
     ) -> Result<Arc<dyn TableProvider>, SparkError> {
-        if is_processor(&self.0.operators[store.operator]) {
-            return Err(SparkError::unsupported("reading the state of transformWithState"));
-        }
         let reader = Reader { state: Arc::clone(self), operator: store.operator, table: store.table, is_join_side };
 
         let stored = &self.0.operators[store.operator].tables[store.table];
         let empty = |fields: &Fields| fields.iter().map(|field| new_empty_array(field.data_type())).collect();
         let schema = reader.arranged(empty(&stored.keys), empty(&stored.values), Vec::new())?.schema();
 
-        let scan = Scan { reader, schema: Arc::clone(&schema), context: context.clone() };
+        let schema = variable.as_ref().map(|variable| variable.schema(&schema)).unwrap_or(Ok(schema))?;
+        let scan = Scan { reader, variable, schema: Arc::clone(&schema), context: context.clone() };
         Ok(Arc::new(StreamingTable::try_new(schema, vec![Arc::new(scan)])?))
     }
 }
@@ -178,6 +190,7 @@ fn as_struct(columns: Vec<Column>, rows: usize) -> Result<ArrayRef, SparkError> 
 
 struct Scan {
     reader: Reader,
+    variable: Option<Variable>,
     schema: SchemaRef,
     context: SessionContext,
 }
@@ -196,6 +209,10 @@ impl PartitionStream for Scan {
     fn execute(&self, _context: Arc<TaskContext>) -> SendableRecordBatchStream {
         let batches = self.reader.clone().batches(self.context.clone());
         let batches = batches.map_ok(futures::stream::iter).try_flatten_stream().map_err(SparkError::into_datafusion);
+        let batches = match &self.variable {
+            Some(variable) => variable.decoded(batches.boxed(), Arc::clone(&self.schema)),
+            None => batches.boxed(),
+        };
         Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&self.schema), batches))
     }
 }

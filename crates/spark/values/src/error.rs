@@ -39,6 +39,8 @@ pub enum Exception {
     StreamingQuery,
     /// The user's Python function failed.
     Python,
+    /// The worker of `foreachBatch` or of a listener could not load its function.
+    StreamingRunner,
     /// Any other error, including those of storage and Kafka.
     Spark,
 }
@@ -102,6 +104,10 @@ impl Exception {
             }
             Self::StreamingQuery => hierarchy!["org.apache.spark.sql.streaming.StreamingQueryException"],
             Self::Python => hierarchy!["org.apache.spark.api.python.PythonException", "java.lang.RuntimeException"],
+            Self::StreamingRunner => hierarchy![
+                "org.apache.spark.api.python.StreamingPythonRunner$StreamingPythonRunnerInitializationException",
+                "org.apache.spark.SparkException"
+            ],
             Self::Spark => hierarchy!["org.apache.spark.SparkException"],
         }
     }

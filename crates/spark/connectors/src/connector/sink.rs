@@ -69,7 +69,7 @@ pub struct StreamWrite<'a> {
 
 /// Spark's error for a read or write that needs a path and has none.
 pub fn path_missing() -> SparkError {
-    SparkError::illegal_argument("'path' is not specified")
+    SparkError::illegal_argument("'path' is not specified.")
 }
 
 /// One batch for a sink.

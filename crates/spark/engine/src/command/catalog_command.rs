@@ -13,8 +13,8 @@ use andiron_resolver::ResolverSession;
 use andiron_values::SparkError;
 use andiron_values::options::redacted;
 
-use crate::command::cache_command;
 use crate::command::table_command::{self, read};
+use crate::command::{cache_command, clustering, show_table};
 
 type Rows = Result<Relation, SparkError>;
 
@@ -107,6 +107,8 @@ pub(crate) async fn run(session: &ResolverSession, operation: &Op) -> Rows {
         Op::IsDeltaTable { path } => flag(table_command::delta().schema(path, session.conf()).await?.is_some()),
         Op::Report(statement) => crate::command::rows_of(session, statement).await,
         Op::ListColumns { table, database } => columns(session, &qualified(database, table)).await,
+        Op::ListPartitions { table } => show_table::partitions(session, table).await,
+        Op::CreateTableText { table } => show_table::create_statement(session, table).await,
         Op::TableProperties { table } => {
             let properties = described(session, table).await?.into_iter().flat_map(|entry| entry.properties);
             rows("key string, value string", properties.map(|(key, value)| vec![text(key), text(value)]))
@@ -205,7 +207,10 @@ async fn exists(session: &ResolverSession, name: &[String]) -> Result<bool, Spar
 }
 
 /// Like [`entry`], with the metadata from the table's transaction log.
-async fn described(session: &ResolverSession, name: &[String]) -> Result<Option<tables::TableEntry>, SparkError> {
+pub(super) async fn described(
+    session: &ResolverSession,
+    name: &[String],
+) -> Result<Option<tables::TableEntry>, SparkError> {
     let mut found = entry(session, name).await?;
     if let Some(table) = &mut found {
         let details = table_command::details(session, table).await?;
@@ -278,13 +283,23 @@ async fn table_row(session: &ResolverSession, name: &[String]) -> Result<Vec<Exp
 }
 
 async fn columns(session: &ResolverSession, name: &NameParts) -> Rows {
-    let (schema, partitions, buckets) = match described(session, name).await? {
-        Some(table) => (table_command::columns(session, &table).await?, table.partition_by, table.buckets),
-        None => (session.analyze_schema(&read(name)).await?, Vec::new(), None),
+    let (schema, partitions, buckets, clusters) = match described(session, name).await? {
+        Some(table) => (
+            table_command::columns(session, &table).await?,
+            table.partition_by,
+            table.buckets,
+            clustering::columns(&table.properties),
+        ),
+        None => (session.analyze_schema(&read(name)).await?, Vec::new(), None, Vec::new()),
     };
     let row = |field: &StructField| {
         let is_in = |columns: &[String]| columns.iter().any(|column| column.eq_ignore_ascii_case(&field.name));
-        let flags = [field.nullable, is_in(&partitions), buckets.as_ref().is_some_and(|it| is_in(&it.columns)), false];
+        let flags = [
+            field.nullable,
+            is_in(&partitions),
+            buckets.as_ref().is_some_and(|it| is_in(&it.columns)),
+            is_in(&clusters),
+        ];
         [text(&field.name), comment(field), text(simple_string(&field.data_type))]
             .into_iter()
             .chain(flags.map(boolean))

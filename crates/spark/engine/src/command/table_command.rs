@@ -16,7 +16,7 @@ use andiron_store::{Location, catalog};
 use andiron_values::{Options, SparkError};
 
 use super::catalog_command::{self, text};
-use super::{buckets, cache_command, write_to};
+use super::{buckets, cache_command, clustering, write_to};
 use crate::CommandOutcome;
 
 /// The format and path of a name such as ``delta.`/path` ``.
@@ -299,7 +299,8 @@ pub(crate) async fn save_as_table(
     }
 
     let default = || {
-        let provider = if write.bucket_by.is_some() { "parquet" } else { session.shared().default_provider };
+        let is_of_files = write.bucket_by.is_some() || !write.clustering_columns.is_empty();
+        let provider = if is_of_files { "parquet" } else { session.shared().default_provider };
         session.conf().get("spark.sql.sources.default").unwrap_or_else(|| provider.to_owned())
     };
     let provider =
@@ -315,6 +316,8 @@ pub(crate) async fn save_as_table(
 
     let rows = session.resolve(&write.input).await?;
     refuse_streaming(&rows)?;
+    clustering::check(&write.clustering_columns, &provider)?;
+    let clustering = clustering::properties(&write.clustering_columns, &rows.schema()?)?;
     let buckets = buckets::of(write)?;
     let rows = buckets::divided(session, rows, buckets.as_ref(), &provider).await?;
     let request = SinkWrite {
@@ -335,6 +338,7 @@ pub(crate) async fn save_as_table(
         let schema = partitions_last(&rows.schema()?, &write.partitioning_columns);
         entry.schema = Some(to_json(&DataType::Struct(schema)));
         entry.buckets = buckets;
+        entry.properties = [properties, &clustering].concat();
         entry.partition_by = write.partitioning_columns.clone();
         entry.options = write.options.iter().filter(|(key, _)| !key.eq_ignore_ascii_case("path")).cloned().collect();
     }
@@ -402,6 +406,7 @@ async fn write_rows(
     options.set("path", &entry.location);
     refuse_streaming(&rows)?;
 
+    clustering::check(&write.clustering_columns, &entry.provider)?;
     let has_log = entry.format(session).is_some();
     if !has_log {
         if replaced.is_some() {
@@ -618,12 +623,13 @@ pub(crate) async fn describe(
     let Some(entry) = entry else { return result(rows) };
 
     let TableDetails { partition_by, comment, properties } = details(session, &entry).await?;
-    if !partition_by.is_empty() {
-        rows.push(row("# Partition Information", "", Some("")));
-        rows.push(row("# col_name", "data_type", Some("comment")));
-        let is_partition =
-            |field: &&StructField| partition_by.iter().any(|name| name.eq_ignore_ascii_case(&field.name));
-        rows.extend(schema.fields.iter().filter(is_partition).map(of_field));
+    for (title, names) in [("Partition", partition_by), ("Clustering", clustering::columns(&properties))] {
+        if !names.is_empty() {
+            rows.push(row(&format!("# {title} Information"), "", Some("")));
+            rows.push(row("# col_name", "data_type", Some("comment")));
+            let field = |name: &String| schema.fields.iter().find(|field| name.eq_ignore_ascii_case(&field.name));
+            rows.extend(names.iter().filter_map(field).map(of_field));
+        }
     }
 
     if extended {

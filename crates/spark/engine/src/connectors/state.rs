@@ -5,12 +5,13 @@ use std::sync::Arc;
 use andiron_connectors::checkpoint::CheckpointStore;
 use andiron_connectors::connector::{Capability, Connector, ConnectorSession, Pending, SourceRead};
 use andiron_execution::physical::MemoryTable;
-use andiron_stateful::{DEFAULT_STORE, StoreId, StoredState};
+use andiron_stateful::{DEFAULT_STORE, StoreId, StoredState, Variable};
 use andiron_store::Location;
 use andiron_values::options::{OptionTable, OptionUse};
 use andiron_values::{Exception, Options, SparkError};
 use arrow::array::{ArrayRef, Int32Array, Int64Array, RecordBatch, StringViewArray};
 use datafusion::catalog::TableProvider;
+use serde_json::Value;
 
 const UNSUPPORTED_OPTIONS: &OptionTable = &[
     ("readChangeFeed", OptionUse::Only("false")),
@@ -18,8 +19,6 @@ const UNSUPPORTED_OPTIONS: &OptionTable = &[
     ("changeEndBatchId", OptionUse::Refused),
     ("snapshotStartBatchId", OptionUse::Refused),
     ("snapshotPartitionId", OptionUse::Refused),
-    ("stateVarName", OptionUse::Refused),
-    ("readRegisteredTimers", OptionUse::Only("false")),
 ];
 
 /// The rows of one store after one batch.
@@ -47,9 +46,41 @@ impl Connector for StateRows {
 
             let state = StoredState::find(checkpoint.root(), batch).await?;
             let state = state.ok_or_else(|| selection.not_found(&[]))?;
-            state.table(selection.store(&state.stores())?, selection.is_join_side, session.context())
+            let store = selection.store(&state.stores())?;
+            let variable =
+                variable(session, &read.options, &state.variables(store.operator, session.context()).await?)?;
+            state.table(store, selection.is_join_side, variable, session.context())
         })
     }
+}
+
+/// What the options ask for of the state of a processor that has declared these variables.
+fn variable(
+    session: &dyn ConnectorSession,
+    options: &Options,
+    declared: &Value,
+) -> Result<Option<Variable>, SparkError> {
+    let chosen =
+        match (options.get("stateVarName").map(str::trim), options.bool("readRegisteredTimers")?.unwrap_or(false)) {
+            (Some(_), true) => {
+                let message = "The options ['readRegisteredTimers', 'stateVarName'] cannot be specified together.";
+                return Err(error("CONFLICT_OPTIONS", "42613", message.to_owned()));
+            }
+            (Some(name), false) => declared.get(name).ok_or_else(|| {
+                invalid_option("stateVarName", "WITH_MESSAGE", &format!("The operator has no variable {name}."))
+            })?,
+            (None, _) if declared.is_null() => return Ok(None),
+            (None, true) => &Value::Null,
+            (None, false) => {
+                return Err(error(
+                    "REQUIRED_OPTION_UNSPECIFIED",
+                    "42601",
+                    "'stateVarName' must be specified.".to_owned(),
+                ));
+            }
+        };
+    let flattens = options.bool("flattenCollectionTypes")?.unwrap_or(true);
+    Variable::new(chosen, flattens, session.conf(), session.user_code()).map(Some)
 }
 
 /// A row for each store.

@@ -22,7 +22,7 @@ use datafusion::physical_planner::{DefaultPhysicalPlanner, ExtensionPlanner, Phy
 use super::concatenate::ConcatenateExec;
 use super::observe::MetricsPlanner;
 use super::python::PythonMapPlanner;
-use super::shuffle::ShuffleExec;
+use super::shuffle::{ShuffleExec, Target};
 use super::sort::sorted;
 use crate::streaming::WatermarkPlanner;
 
@@ -33,6 +33,8 @@ enum Change {
     Coalesce(usize),
     /// Moves each row to the partition that the expression numbers, or else to the next of so many.
     Shuffle(usize, Option<Expr>),
+    /// Divides the rows into so many ranges of an order.
+    Ranges(usize, Vec<Sort>),
     /// Sorts each partition independently.
     Sort(Vec<Sort>),
 }
@@ -65,6 +67,11 @@ pub fn sorted_within_partitions(input: LogicalPlan, order: Vec<Sort>) -> Logical
     LogicalPlan::Extension(Extension { node: Arc::new(Layout { input, change: Change::Sort(order) }) })
 }
 
+/// Makes so many partitions, each with a range of the order.
+pub fn in_ranges(input: LogicalPlan, partitions: usize, order: Vec<Sort>) -> LogicalPlan {
+    LogicalPlan::Extension(Extension { node: Arc::new(Layout { input, change: Change::Ranges(partitions, order) }) })
+}
+
 /// Whether a node of a plan is `sortWithinPartitions`.
 pub fn is_sort(node: &dyn UserDefinedLogicalNode) -> bool {
     node.as_any().downcast_ref::<Layout>().is_some_and(|layout| matches!(layout.change, Change::Sort(_)))
@@ -74,7 +81,7 @@ impl UserDefinedLogicalNodeCore for Layout {
     fn name(&self) -> &str {
         match self.change {
             Change::Coalesce(_) => "Coalesce",
-            Change::Shuffle(..) => "Repartition",
+            Change::Shuffle(..) | Change::Ranges(..) => "Repartition",
             Change::Sort(_) => "SortWithinPartitions",
         }
     }
@@ -91,7 +98,7 @@ impl UserDefinedLogicalNodeCore for Layout {
         match &self.change {
             Change::Coalesce(_) => Vec::new(),
             Change::Shuffle(_, target) => target.iter().cloned().collect(),
-            Change::Sort(order) => order.iter().map(|sort| sort.expr.clone()).collect(),
+            Change::Ranges(_, order) | Change::Sort(order) => order.iter().map(|sort| sort.expr.clone()).collect(),
         }
     }
 
@@ -103,7 +110,7 @@ impl UserDefinedLogicalNodeCore for Layout {
     fn fmt_for_explain(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.change {
             Change::Coalesce(partitions) => write!(f, "Coalesce: {partitions}"),
-            Change::Shuffle(partitions, _) => write!(f, "Repartition: {partitions}"),
+            Change::Ranges(partitions, _) | Change::Shuffle(partitions, _) => write!(f, "Repartition: {partitions}"),
             Change::Sort(order) => {
                 let order: Vec<String> = order.iter().map(ToString::to_string).collect();
                 write!(f, "SortWithinPartitions: {}", order.join(", "))
@@ -112,14 +119,14 @@ impl UserDefinedLogicalNodeCore for Layout {
     }
 
     fn with_exprs_and_inputs(&self, exprs: Vec<Expr>, mut inputs: Vec<LogicalPlan>) -> DataFusionResult<Self> {
-        let change = match &self.change {
-            Change::Coalesce(partitions) => Change::Coalesce(*partitions),
-            Change::Shuffle(partitions, _) => Change::Shuffle(*partitions, exprs.into_iter().next()),
-            Change::Sort(order) => {
-                let sorts = order.iter().zip(exprs);
-                Change::Sort(sorts.map(|(sort, expr)| Sort::new(expr, sort.asc, sort.nulls_first)).collect())
+        let mut change = self.change.clone();
+        match &mut change {
+            Change::Coalesce(_) => {}
+            Change::Shuffle(_, target) => *target = exprs.into_iter().next(),
+            Change::Ranges(_, order) | Change::Sort(order) => {
+                order.iter_mut().zip(exprs).for_each(|(sort, expr)| sort.expr = expr)
             }
-        };
+        }
         match inputs.pop() {
             Some(input) => Ok(Self { input, change }),
             None => Err(DataFusionError::Internal("a partition operation has no input".to_owned())),
@@ -175,7 +182,16 @@ impl ExtensionPlanner for LayoutPlanner {
             Change::Shuffle(partitions, target) => {
                 let (schema, properties) = (layout.input.schema(), session.execution_props());
                 let target = target.as_ref().map(|target| create_physical_expr(target, schema, properties, context));
-                Arc::new(ShuffleExec::new(input, *partitions, target.transpose()?))
+                Arc::new(ShuffleExec::new(
+                    input,
+                    *partitions,
+                    target.transpose()?.map_or(Target::InTurn, Target::Number),
+                ))
+            }
+            Change::Ranges(partitions, order) => {
+                let order =
+                    create_physical_sort_exprs(order, layout.input.schema(), session.execution_props(), context)?;
+                Arc::new(ShuffleExec::new(input, *partitions, Target::Range(order)))
             }
             Change::Sort(order) => {
                 let schema = layout.input.schema();

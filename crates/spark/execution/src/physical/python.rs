@@ -14,7 +14,7 @@ use arrow::datatypes::Fields;
 use datafusion::common::{Column, DFSchema, DFSchemaRef, Result, internal_datafusion_err};
 use datafusion::logical_expr::{Expr, LogicalPlan, UserDefinedLogicalNodeCore};
 
-pub use groups::in_groups;
+pub use groups::{Batches, in_groups};
 pub(super) use map::{PythonMapExec, PythonMapPlanner};
 pub(super) use task::{PythonTaskExec, calls_python};
 

@@ -1,6 +1,8 @@
 //! `repartition`: moves each row to one of a given number of partitions. As in Spark, the whole input is stored before
 //! the first row is returned, so the partitions can be read in any order and each keeps the order of the input.
 
+mod ranges;
+
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
@@ -9,7 +11,7 @@ use arrow::datatypes::Int32Type;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DataFusionError, Result as DataFusionResult};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
+use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr, PhysicalSortExpr};
 use datafusion::physical_plan::execution_plan::EmissionType;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
@@ -18,23 +20,34 @@ use datafusion::physical_plan::{
 use futures::future::{BoxFuture, Shared};
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 
+use self::ranges::Ranges;
 use super::coalesce::coalesced;
 use super::execute_in_order;
 use super::stored::{Parts, StoredRows};
 use crate::memory::pool_bytes;
 
+/// Returns the partition of each row.
+type Targets = Box<dyn FnMut(&RecordBatch) -> DataFusionResult<Vec<usize>> + Send>;
 type Stored = Shared<BoxFuture<'static, Result<Arc<StoredRows>, Arc<DataFusionError>>>>;
+
+/// How the partition of a row is chosen.
+#[derive(Clone)]
+pub(super) enum Target {
+    InTurn,
+    Number(Arc<dyn PhysicalExpr>),
+    Range(Vec<PhysicalSortExpr>),
+}
 
 pub(super) struct ShuffleExec {
     input: Arc<dyn ExecutionPlan>,
-    /// The number of each row's partition. Without it, the rows are dealt out in turn.
-    target: Option<Arc<dyn PhysicalExpr>>,
+
+    target: Target,
     properties: Arc<PlanProperties>,
     stored: OnceLock<Stored>,
 }
 
 impl ShuffleExec {
-    pub(super) fn new(input: Arc<dyn ExecutionPlan>, partitions: usize, target: Option<Arc<dyn PhysicalExpr>>) -> Self {
+    pub(super) fn new(input: Arc<dyn ExecutionPlan>, partitions: usize, target: Target) -> Self {
         let properties = PlanProperties::new(
             EquivalenceProperties::new(input.schema()),
             Partitioning::UnknownPartitioning(partitions),
@@ -52,30 +65,34 @@ impl ShuffleExec {
 async fn store(
     input: Arc<dyn ExecutionPlan>,
     partitions: usize,
-    target: Option<Arc<dyn PhysicalExpr>>,
+    target: Target,
     context: Arc<TaskContext>,
 ) -> DataFusionResult<StoredRows> {
-    let (schema, mut dealt) = (input.schema(), 0);
-    let parts = execute_in_order(input, Arc::clone(&context))?.map(move |batch| {
-        let batch = batch?;
-        let targets: Vec<usize> = match &target {
-            Some(target) => {
-                let numbers = target.evaluate(&batch)?.into_array(batch.num_rows())?;
-                numbers
-                    .as_primitive::<Int32Type>()
-                    .values()
-                    .iter()
-                    .map(|number| *number as usize % partitions)
-                    .collect()
-            }
-            None => (dealt..dealt + batch.num_rows()).map(|row| row % partitions).collect(),
-        };
-        dealt += batch.num_rows();
-        split(&batch, &targets)
-    });
     // The rest is for the operators that cannot spill.
     let bytes_max = pool_bytes(context.memory_pool().as_ref()) / 4;
-    StoredRows::collect(schema, partitions, parts.boxed(), |bytes| bytes <= bytes_max, &context).await
+    let (schema, mut rows, mut dealt) = (input.schema(), execute_in_order(input, Arc::clone(&context))?.boxed(), 0);
+    let stored = |partitions, parts| {
+        StoredRows::collect(Arc::clone(&schema), partitions, parts, |bytes| bytes <= bytes_max, &context)
+    };
+
+    let whole;
+    let mut targets: Targets = match target {
+        Target::InTurn => Box::new(move |batch| {
+            dealt += batch.num_rows();
+            Ok((dealt - batch.num_rows()..dealt).map(|row| row % partitions).collect())
+        }),
+        Target::Number(number) => Box::new(move |batch| {
+            let numbers = number.evaluate(batch)?.into_array(batch.num_rows())?;
+            Ok(numbers.as_primitive::<Int32Type>().values().iter().map(|it| *it as usize % partitions).collect())
+        }),
+        Target::Range(order) => {
+            whole = stored(1, rows.map_ok(|batch| vec![(0, batch)]).boxed()).await?;
+            let ranges = Ranges::of(whole.read(0), &schema, order, partitions).await?;
+            rows = whole.read(0);
+            Box::new(move |batch| ranges.targets(batch))
+        }
+    };
+    stored(partitions, rows.map(move |batch| batch.and_then(|batch| split(&batch, &targets(&batch)?))).boxed()).await
 }
 
 /// Splits a batch by the partitions of its rows.
@@ -127,7 +144,12 @@ impl ExecutionPlan for ShuffleExec {
         &self,
         f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> DataFusionResult<TreeNodeRecursion>,
     ) -> DataFusionResult<TreeNodeRecursion> {
-        datafusion::physical_plan::apply_expression_roots(self.target.iter(), f)
+        let roots = match &self.target {
+            Target::InTurn => Vec::new(),
+            Target::Number(number) => vec![number],
+            Target::Range(order) => order.iter().map(|key| &key.expr).collect(),
+        };
+        datafusion::physical_plan::apply_expression_roots(roots, f)
     }
 
     fn with_new_children(

@@ -43,10 +43,7 @@ impl PythonState {
     pub fn new(inputs: Vec<LogicalPlan>, call: StateCall, schema: DFSchema) -> Result<Self, SparkError> {
         if !inputs.first().is_some_and(is_stream) {
             let message = "applyInPandasWithState is unsupported in batch query. Use applyInPandas instead.";
-            return Err(match call.group_state {
-                Some(_) => SparkError::plain(Exception::Unsupported, message),
-                None => SparkError::unsupported("transformWithState in a batch query"),
-            });
+            return Err(SparkError::plain(Exception::Unsupported, message));
         }
         if inputs.get(1).is_some_and(is_stream) {
             return Err(SparkError::plain(

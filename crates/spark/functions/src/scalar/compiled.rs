@@ -354,7 +354,11 @@ impl ScalarUDFImpl for Compiled {
         if rows == 0 {
             return Ok(ColumnarValue::Array(new_empty_array(self.returns.data_type())));
         }
-        let columns = args.args.into_iter().take(self.inputs.len()).map(|arg| super::udf::to_array(&arg, rows));
+        let columns = args.args.into_iter().zip(&self.inputs).map(|(arg, input)| match arg.data_type() {
+            // The optimizer tries conditions with nulls that have no type.
+            DataType::Null => Ok(arrow::array::new_null_array(input.data_type(), rows)),
+            _ => super::udf::to_array(&arg, rows),
+        });
         let batch = batch_of(columns.collect::<Result<_>>()?, rows)?;
         with_stack(|| self.evaluate(&batch))
     }

@@ -178,6 +178,13 @@ impl ScalarUDFImpl for SparkFunction {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
+        // To push a filter through an outer join, the optimizer tries it with a column `?` that has no type.
+        if args.arg_fields.iter().any(|field| field.data_type().is_null() && field.name() == "?")
+            && !matches!(self.kernel, ScalarKernel::Cast(..))
+        {
+            return Err(SparkError::internal(format!("an argument of {} has no type", self.name)).into_datafusion());
+        }
+
         let per_row = is_random(&self.name)
             || raises_error(&self.name)
             || (matches!(self.kernel, ScalarKernel::Lambda(_)) && self.signature.volatility == Volatility::Volatile)

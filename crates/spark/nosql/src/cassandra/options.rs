@@ -58,7 +58,11 @@ pub(super) struct TableOptions {
 impl TableOptions {
     pub(super) fn new(conf: &Conf, options: &Options) -> Result<Self, SparkError> {
         let required = |key: &str| {
-            let missing = || SparkError::illegal_argument(format!("No {key} specified in options of Cassandra Source"));
+            let missing = || {
+                let note = "org.apache.spark.sql.cassandra needs the options `keyspace` and `table`; catalogs are not supported.";
+                SparkError::illegal_argument(format!("No {key} specified in options of Cassandra Source"))
+                    .with_note(note)
+            };
             options.get(key).map(str::to_owned).ok_or_else(missing)
         };
         let (keyspace, table) = (required("keyspace")?, required("table")?);

@@ -102,14 +102,19 @@ pub(super) fn catalog(message: &proto::Catalog) -> Result<Op, PlanError> {
         CatType::DropDatabase(proto::DropDatabase { db_name, if_exists, cascade }) => {
             dropped(DropKind::Database, name_parts(db_name)?, *if_exists, *cascade)
         }
-        CatType::ListPartitions(_) => return other("ListPartitions"),
+        CatType::ListPartitions(proto::ListPartitions { table_name }) => {
+            Op::ListPartitions { table: name_parts(table_name)? }
+        }
         CatType::ListViews(proto::ListViews { db_name, pattern }) => {
             Op::ListViews { database: db_name.clone(), pattern: pattern.clone() }
         }
         CatType::GetTableProperties(proto::GetTableProperties { table_name }) => {
             Op::TableProperties { table: name_parts(table_name)? }
         }
-        CatType::GetCreateTableString(_) => return other("GetCreateTableString"),
+        CatType::GetCreateTableString(proto::GetCreateTableString { table_name, as_serde: false }) => {
+            Op::CreateTableText { table: name_parts(table_name)? }
+        }
+        CatType::GetCreateTableString(_) => return other("GetCreateTableString with asSerde"),
         CatType::TruncateTable(proto::TruncateTable { table_name }) => {
             statement(Statement::Truncate { table: name_parts(table_name)? })
         }

@@ -82,12 +82,12 @@ fn read(message: &proto::DataType, depth: usize) -> Result<DataType, PlanError> 
         Kind::Variant(p::Variant { type_variation_reference: _ }) => DataType::Variant,
         Kind::Udt(udt) => {
             let p::Udt { r#type: _, jvm_class, python_class, serialized_python_class, sql_type } = udt.as_ref();
-            DataType::Udt(Box::new(Udt {
+            DataType::from(Udt {
                 jvm_class: jvm_class.clone(),
                 python_class: python_class.clone(),
                 serialized_python_class: serialized_python_class.clone(),
                 sql_type: part(sql_type)?,
-            }))
+            })
         }
         Kind::Unparsed(p::Unparsed { data_type_string }) => types::schema_from_text(data_type_string)?,
         Kind::Time(p::Time { precision, type_variation_reference: _ }) => match u8::try_from(precision.unwrap_or(6)) {

@@ -98,6 +98,13 @@ pub enum CatalogOperation {
     TableProperties {
         table: NameParts,
     },
+    ListPartitions {
+        table: NameParts,
+    },
+    /// SHOW CREATE TABLE.
+    CreateTableText {
+        table: NameParts,
+    },
     /// An operation that is equivalent to a SQL statement.
     Statement(Box<super::Statement>),
     /// A statement that changes nothing, and whose rows are the result.

@@ -184,7 +184,7 @@ pub enum FrameBound {
 }
 
 /// A Python function that the client has pickled.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct PythonUdf {
     pub name: String,
     pub deterministic: bool,

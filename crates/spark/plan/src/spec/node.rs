@@ -1,6 +1,6 @@
 //! Accessors for the input, the expressions and the name of any relation.
 
-use super::{Expr, Relation, RelationNode, Statistic};
+use super::{Expr, Join, Relation, RelationNode, Statistic};
 
 impl RelationNode {
     /// The input of a unary node.
@@ -42,6 +42,21 @@ impl RelationNode {
             Self::Aggregate(aggregate) => Some(&aggregate.input),
             Self::GroupMapWithState(map) => Some(&map.input),
             _ => None,
+        }
+    }
+
+    /// All inputs, without definitions and subqueries.
+    #[must_use]
+    pub fn inputs(&self) -> Vec<&Relation> {
+        match self {
+            Self::Join(Join { left, right, .. })
+            | Self::NearestByJoin { left, right, .. }
+            | Self::Zip { left, right }
+            | Self::SetOperation { left, right, .. }
+            | Self::Recursive { anchor: left, step: right, .. }
+            | Self::CoGroupMap { sides: [(left, _), (right, _)], .. } => vec![left, right],
+            Self::With { input, .. } | Self::WithRelations { root: input, .. } => vec![input],
+            unary => Vec::from_iter(unary.input()),
         }
     }
 

@@ -117,7 +117,10 @@ impl Lower<'_> {
             E::InSubquery { expr, subquery, negated } => {
                 let values = match &**expr {
                     E::Tuple(values) => self.exprs(values)?,
-                    value => vec![self.expr(value)?],
+                    value => match self.expr(value)? {
+                        Expr::Function(row) if row.name == "struct" => row.arguments,
+                        value => vec![value],
+                    },
                 };
                 let query = SubqueryRef::Relation(Box::new(self.query(subquery)?));
                 Expr::Subquery { kind: SubqueryKind::In { values, negated: *negated }, query }
@@ -357,7 +360,7 @@ impl Lower<'_> {
         })
     }
 
-    fn parameter(&mut self, text: &str) -> Lowered {
+    pub(super) fn parameter(&mut self, text: &str) -> Lowered {
         let found = if let Some(number) = text.strip_prefix('?') {
             number.parse::<usize>().ok().and_then(|at| self.parameters.positional.get(at))
         } else {

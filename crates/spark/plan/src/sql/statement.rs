@@ -66,6 +66,10 @@ pub(super) fn without_parser(text: &str, tokens: &[TokenWithSpan]) -> Option<Res
             words.done().then_some(Ok(Statement::DescribeTable { table, extended }))
         }
         "REORG" => Some(Ok(Statement::Other { name: "REORG".to_owned() })),
+        "CREATE" => {
+            while words.skip(&["OR", "REPLACE", "TEMPORARY", "TEMP"]) {}
+            words.peek_is("FUNCTION").then(|| Ok(Statement::Other { name: "CREATE FUNCTION".to_owned() }))
+        }
         "DROP" => words.drop(),
         "TRUNCATE" => {
             words.skip(&["TABLE"]);
@@ -143,6 +147,10 @@ impl Words<'_> {
                 }
             }
             "TBLPROPERTIES" => Statement::Catalog(CatalogOperation::TableProperties { table: self.name()? }),
+            "PARTITIONS" => Statement::Catalog(CatalogOperation::ListPartitions { table: self.name()? }),
+            "CREATE" if self.skip(&["TABLE"]) => {
+                Statement::Catalog(CatalogOperation::CreateTableText { table: self.name()? })
+            }
             "DATABASES" | "SCHEMAS" | "NAMESPACES" => Statement::ShowDatabases { pattern: self.pattern() },
             "COLUMNS" => {
                 self.skip(&["FROM", "IN"]);

@@ -62,12 +62,12 @@ fn read(value: &Value) -> Option<DataType> {
         )),
         "udt" => {
             let text = |key: &str| object.get(key).and_then(Value::as_str).map(str::to_owned);
-            Some(DataType::Udt(Box::new(Udt {
+            Some(DataType::from(Udt {
                 jvm_class: text("class"),
                 python_class: text("pyClass"),
                 serialized_python_class: text("serializedClass"),
                 sql_type: read(object.get("sqlType")?)?,
-            })))
+            }))
         }
         _ => None,
     }

@@ -2,6 +2,23 @@
 
 use super::{DataType, StructField, StructType, Udt, catalog_string};
 
+/// The user-defined types in Spark's own jars. Each Java class names its Python class, whatever the client says.
+const BUILT_IN: [(&str, &str); 5] = [
+    ("org.apache.spark.ml.linalg.MatrixUDT", "pyspark.ml.linalg.MatrixUDT"),
+    ("org.apache.spark.ml.linalg.VectorUDT", "pyspark.ml.linalg.VectorUDT"),
+    ("org.apache.spark.mllib.linalg.MatrixUDT", "pyspark.mllib.linalg.MatrixUDT"),
+    ("org.apache.spark.mllib.linalg.VectorUDT", "pyspark.mllib.linalg.VectorUDT"),
+    ("org.apache.spark.sql.test.ExamplePointUDT", "pyspark.testing.objects.ExamplePointUDT"),
+];
+
+impl From<Udt> for DataType {
+    fn from(udt: Udt) -> Self {
+        let known = BUILT_IN.iter().find(|(class, _)| udt.jvm_class.as_deref() == Some(class));
+        let python_class = known.map(|(_, class)| (*class).to_owned()).or(udt.python_class);
+        Self::Udt(Box::new(Udt { python_class, ..udt }))
+    }
+}
+
 impl Udt {
     /// Spark's name of the type, such as `vector`.
     pub(super) fn name(&self) -> String {

@@ -22,6 +22,7 @@ class Call:
     mode: dict[str, Any]
     grouping: dict[str, Any] | None
     eval_type: int
+    inner_lengths: list[int]
     python_version: str
     includes: list[str]
     input_type: str
@@ -31,5 +32,5 @@ class Call:
     zone: str
     profile_id: int | None
 
-    def is_set(self, key: str) -> bool:
-        return self.settings.get(key, "").lower() == "true"
+    def is_set(self, key: str, default: str = "false") -> bool:
+        return self.settings.get(key, default).lower() == "true"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import json
 import sys
 from collections.abc import Iterable, Iterator
 from functools import cached_property
@@ -87,6 +88,9 @@ class Function:
             return batch.select([])
         first = batch.num_columns - len(names)
         fields = [batch.schema.field(first + index).with_name(name) for index, name in enumerate(names)]
+        for index, declared in enumerate(self.input_type):
+            if declared.metadata:
+                fields[index] = fields[index].with_metadata({"SPARK::metadata::json": json.dumps(declared.metadata, separators=(",", ":"))})
         return pa.RecordBatch.from_arrays(batch.columns[first:], schema=pa.schema(map(enlarged, fields) if self.uses_large_types else fields))
 
     def rows(self, batch: pa.RecordBatch) -> Iterator[tuple[Any, ...]]:

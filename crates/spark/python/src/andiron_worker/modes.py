@@ -76,16 +76,11 @@ def groups(function: Function, run: Run) -> None:
 def cogroups(function: Function, run: Run) -> None:
     keys = function.call.mode["keys"]
 
-    def side(group: pa.RecordBatch, index: int) -> pa.RecordBatch:
-        rows = group.filter(group.column(index).is_valid())
-        fields = [*rows.schema][:keys] + [*rows.schema.field(index).type]
-        return pa.RecordBatch.from_arrays(rows.columns[:keys] + rows.column(index).flatten(), schema=pa.schema(fields))
-
     def chunks() -> Iterator[Any]:
         for group in map(function.arguments, map(combined, split(run.batches()))):
             yield integer(2)
-            yield from arrow_stream([side(group, keys)])
-            yield from arrow_stream([side(group, keys + 1)])
+            yield from arrow_stream([side(group, keys, 0)])
+            yield from arrow_stream([side(group, keys, 1)])
         yield integer(0)
 
     function.offsets = [offset for field in function.input_type.fields[keys:] for offset in group_offsets(keys, keys + len(field.dataType))]
@@ -135,6 +130,13 @@ def split(batches: Batches) -> Iterator[Batches]:
                 yield number, rows.slice(start, end - start)
 
     return (map(operator.itemgetter(1), group) for _, group in itertools.groupby(pieces(), operator.itemgetter(0)))
+
+
+def side(groups: pa.RecordBatch, keys: int, number: int) -> pa.RecordBatch:
+    """The keys and the columns of one side of cogrouped rows."""
+    rows = groups.filter(groups.column(keys + number).is_valid())
+    fields = [*rows.schema][:keys] + [*rows.schema.field(keys + number).type]
+    return pa.RecordBatch.from_arrays(rows.columns[:keys] + rows.column(keys + number).flatten(), schema=pa.schema(fields))
 
 
 def group_offsets(keys: int, width: int) -> list[int]:

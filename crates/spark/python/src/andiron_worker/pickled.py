@@ -24,6 +24,10 @@ SIMPLE = {NoneType, bool, int, float, complex, str, bytes, bytearray, array.arra
 CONTAINERS = {list, tuple, set, frozenset}
 
 
+class PickleException(Exception):
+    __module__ = "net.razorvine.pickle"
+
+
 def is_variant(of: pa.DataType) -> bool:
     return pa.types.is_struct(of) and any(b"variant" in (field.metadata or ()) for field in of)
 
@@ -90,8 +94,8 @@ def unpickled(value: Any) -> Any:
     constructor, arguments, state, _, items, *_ = value.__reduce_ex__(pickle.HIGHEST_PROTOCOL) + (None,) * 3
     # The classes of these modules are pickled as calls too.
     if len(arguments) > (constructor is vars(copyreg)["__newobj__"]) or kind.__module__ in ("__main__", "types"):
-        raise pickle.PickleError(f"expected zero arguments for construction of ClassDict (for {name}). Return a value of a built-in class, "
-                                 "such as int(value) for a NumPy integer.")
+        raise PickleException(f"expected zero arguments for construction of ClassDict (for {name}). Return a value of a built-in class, "
+                              "such as int(value) for a NumPy integer.")
     return unpickled({**(state if isinstance(state, dict) else {}), **dict(items or ()), "__class__": name})
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import itertools
 import operator
 import pickle
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 import numpy
@@ -17,7 +17,7 @@ import pyarrow as pa
 from pyspark import cloudpickle, worker
 from pyspark.sql.types import Row, StructType
 
-from andiron_worker import pickled
+from andiron_worker import evolution, pickled
 from andiron_worker.call import WITHOUT_INITIAL_STATE
 from andiron_worker.channel import Channel, Run
 from andiron_worker.function import Function, Wrapped
@@ -31,16 +31,23 @@ CHANGES_MAX = 256
 
 def processor(function: Function, run: Run) -> dict[str, Any] | None:
     """The last run of a batch returns the declared variables and the counts for the progress."""
-    function.kept = function.kept or Driver(function, run)
-    return function.kept.run_phase(run)
+    function.kept = function.kept or Driver(function, run, run.parameters)
+    driver = function.kept
+    driver.run_phase(run, run.parameters["phase"], run.batches())
+    if driver.phase != "expired":
+        return None
+    driver.processor.close()
+    return {**driver.scope.counts, "total": sum(variable["rows"] for variable in driver.variables.values()), "variables": driver.handle.variables}
 
 
 class Handle:
     """Has the methods of PySpark's `StatefulProcessorHandle`."""
 
-    def __init__(self, scope: Scope, time_mode: str, channel: Channel, binary: type, stored: dict[str, Any] | None) -> None:
-        self._scope, self._time_mode, self._channel, self._binary = scope, time_mode, channel, binary
-        # `by_name` has the id, the kind, the types and the number of rows of each variable. A deleted variable's id is not used again.
+    def __init__(self, scope: Scope, function: Function, channel: Channel, stored: dict[str, Any] | None) -> None:
+        self._scope, self._time_mode, self._channel, self._binary = scope, function.call.mode["time"], channel, function.protocol.binary()
+        self._evolves = function.call.settings.get("spark.sql.streaming.stateStore.encodingFormat", "").lower() == "avro"
+        # `by_name` has the id, the kind, the types, the schemas and the number of rows of each variable, and in `earlier` the ids and
+        # schemas that it had before its schema changed. No id is used again.
         self.variables = stored or {"last_id": 0, "by_name": {}}
         self.is_initialized = False
         self._declared: set[str] = set()
@@ -56,7 +63,9 @@ class Handle:
 
     def deleteIfExists(self, stateName: str) -> None:
         self._check_initializing("delete_if_exists")
-        self._scope.counts["numDeletedStateVars"] += self.variables["by_name"].pop(stateName, None) is not None
+        if deleted := self.variables["by_name"].pop(stateName, None):
+            self._scope.deleted.add(deleted["id"])
+            self._scope.counts["numDeletedStateVars"] += 1
 
     def registerTimer(self, expiryTimestampMs: int) -> None:
         self._timers("register_timer").add(operator.index(expiryTimestampMs))
@@ -91,13 +100,15 @@ class Handle:
             raise RuntimeError(f"[STATEFUL_PROCESSOR_TTL_DURATION_MUST_BE_POSITIVE] TTL duration must be greater than zero for state={name}.")
 
         types = [RowType(*self._channel.parse_schema(schema if isinstance(schema, str) else schema.json()), self._binary) for schema in schemas]
-        stored = self._stored(name, kind.__name__, [[field.dataType.simpleString() for field in of.spark] for of in types])
+        stored = self._stored(name, kind.__name__, [of.spark for of in types])
+        stored["has_ttl"] = bool(ttl_ms)
         self._declared.add(name)
         self._scope.counts[f"num{kind.__name__}{'WithTTL' if ttl_ms else ''}Vars"] += 1
         return kind(self._scope, name, stored["id"], ttl_ms, types)
 
-    def _stored(self, name: str, kind: str, types: list[list[str]]) -> dict[str, Any]:
+    def _stored(self, name: str, kind: str, schemas: list[StructType]) -> dict[str, Any]:
         """Adds a variable, or checks that it is what an earlier batch declared."""
+        types = [[field.dataType.simpleString() for field in schema] for schema in schemas]
         if name not in self.variables["by_name"]:
             self.variables["last_id"] += 1
             self.variables["by_name"][name] = {"id": self.variables["last_id"], "kind": kind, "types": types, "rows": 0}
@@ -106,6 +117,12 @@ class Handle:
         if stored["kind"] != kind:
             raise RuntimeError(f"[STATE_STORE_INVALID_VARIABLE_TYPE_CHANGE] Cannot change {name} to {kind} from {stored['kind']} between "
                                "query restarts. Please set it to the old type, or restart with a new checkpoint directory.")
+        texts = [schema.json() for schema in schemas]
+        if self._evolves and stored.get("schemas", texts)[-1] != texts[-1] and stored["types"][:-1] == types[:-1]:
+            self.variables["last_id"] += 1
+            stored.setdefault("earlier", []).append([stored["id"], stored["schemas"][-1]])
+            stored.update(id=self.variables["last_id"], types=types)
+        stored["schemas"] = texts
         if stored["types"] != types:
             raise RuntimeError(f"[STATE_STORE_VALUE_SCHEMA_NOT_COMPATIBLE] The state variable {name} has the types {stored['types']} in the "
                                f"checkpoint, and {types} in the query.")
@@ -115,7 +132,7 @@ class Handle:
 class Driver:
     """A processor in one micro-batch."""
 
-    def __init__(self, function: Function, run: Run) -> None:
+    def __init__(self, function: Function, run: Run, parameters: dict[str, Any]) -> None:
         from pyspark.sql.streaming.stateful_processor import TimerValues
 
         method, return_type = pickle.loads(function.protocol.command)
@@ -125,7 +142,7 @@ class Driver:
         function.call.eval_type = WITHOUT_INITIAL_STATE.get(function.call.eval_type, function.call.eval_type)
 
         self.function, self.run, self.keys = function, run, function.call.mode["keys"]
-        time_mode, batch_ms, watermark_ms = function.call.mode["time"], run.parameters["batch_ms"], run.parameters["watermark_ms"]
+        time_mode, batch_ms, watermark_ms = function.call.mode["time"], parameters["batch_ms"], parameters["watermark_ms"]
         self.now_ms = watermark_ms if time_mode == "EventTime" else batch_ms
         self.timer_values = TimerValues() if time_mode == "None" else TimerValues(batch_ms, watermark_ms)
 
@@ -135,13 +152,14 @@ class Driver:
         self.changes: list[tuple[bytes, bytes | None, int | None]] = []
 
         self.scope = Scope(batch_ms)
-        self.handle = Handle(self.scope, time_mode, run.channel, function.protocol.binary(), run.parameters["variables"])
+        self.handle = Handle(self.scope, function, run.channel, parameters["variables"])
         self.processor.init(self.handle)
         self.handle.is_initialized = True
         self.variables = {variable["id"]: variable for variable in self.handle.variables["by_name"].values()}
+        self.upgrade = evolution.Upgrade(self.variables.values())
 
-    def run_phase(self, run: Run) -> dict[str, Any] | None:
-        self.run, self.phase = run, run.parameters["phase"]
+    def run_phase(self, run: Run, phase: str, groups: Iterable[pa.RecordBatch]) -> None:
+        self.run, self.phase, self.groups = run, phase, groups
         batches = iter(()) if self.phase == "expired" else self.numbered()
         first = next(batches, None)
         width = first.num_columns if first else 1 + self.keys
@@ -153,15 +171,11 @@ class Driver:
 
         self.store_key()
         self.flush()
-        if self.phase != "expired":
-            return None
-        self.processor.close()
-        return {**self.scope.counts, "total": sum(variable["rows"] for variable in self.variables.values()), "variables": self.handle.variables}
 
     def numbered(self) -> Iterator[pa.RecordBatch]:
         """The number of each row's group, its keys and its values. PySpark takes the number for one more key."""
         count = 0
-        for batch in self.function.limited(self.run.batches()):
+        for batch in self.function.limited(self.groups):
             encoded, states, *columns, starts = batch.columns
             stored = zip(encoded.filter(starts).to_pylist(), states.filter(starts).to_pylist())
             self.waiting.update(enumerate(stored, count + 1))
@@ -195,7 +209,7 @@ class Driver:
         from pyspark.sql.streaming.stateful_processor import ExpiredTimerInfo
 
         key_type = StructType(self.function.input_type.fields[: self.keys])
-        for batch in self.run.batches():
+        for batch in self.groups:
             encoded, states, *columns = (pickled.to_values(column, bytes) for column in batch.columns[: 2 + self.keys])
             for row, stored in enumerate(zip(encoded, states)):
                 timers, key = self.load_key(*stored).timers, key_type.fromInternal(tuple(column[row] for column in columns))
@@ -208,7 +222,7 @@ class Driver:
     def load_key(self, encoded: bytes, stored: bytes | None) -> KeyState:
         """Makes a key the current one, without its expired values and those of deleted variables."""
         self.store_key()
-        timers, variables = KeyState.load(stored)
+        timers, variables = self.upgrade.load(stored)
         self.loaded, self.scope.current = (encoded, stored), KeyState(timers, {})
         for number in variables.keys() & self.variables.keys():
             self.variables[number]["rows"] -= self.row_count(number, variables[number])

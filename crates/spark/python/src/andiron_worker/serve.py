@@ -18,7 +18,7 @@ import pyarrow as pa
 import pyspark.worker
 from pyspark.accumulators import _accumulatorRegistry
 
-from andiron_worker import group_state, modes, processor, sources, tables
+from andiron_worker import batch_processor, group_state, modes, processor, sources, stored_state, tables
 from andiron_worker.call import Call
 from andiron_worker.channel import DONE, FAILED, PROFILE, Channel, Run
 from andiron_worker.function import Function
@@ -26,7 +26,8 @@ from andiron_worker.function import Function
 MODES: dict[str, Callable[[Function, Run], Any]] = {
     mode.__name__: mode
     for mode in (modes.scalar, modes.iterator, modes.aggregate, modes.window, modes.partitions, modes.groups, modes.cogroups, modes.writer,
-                 tables.table, tables.analyze, group_state.groups_with_state, processor.processor, sources.data_source)
+                 tables.table, tables.analyze, group_state.groups_with_state, processor.processor, batch_processor.batch_processor,
+                 stored_state.stored_variable, sources.data_source)
 }
 KINDS = {number: name for name, number in vars(pyspark.worker.PythonEvalType).items() if name.startswith("SQL_")}
 
@@ -54,6 +55,7 @@ def serve(socket: IO[bytes]) -> None:
 
 
 def run(function: Function, rows: Run) -> Any:
+    (faulthandler.enable if function.call.is_set("spark.sql.execution.pyspark.udf.faulthandler.enabled", "true") else faulthandler.disable)()
     add_paths(function.call.includes)
     rows.kind_of_function = KINDS.get(function.call.eval_type, rows.kind_of_function)
     result = MODES[function.call.mode["name"]](function, rows)

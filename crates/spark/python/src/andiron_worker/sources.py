@@ -12,7 +12,7 @@ from typing import Any
 
 import pyarrow as pa
 from pyspark import cloudpickle
-from pyspark.errors import PySparkAssertionError, PySparkRuntimeError
+from pyspark.errors import PySparkAssertionError, PySparkRuntimeError, PySparkValueError
 from pyspark.sql.types import DateType, StructType, _parse_datatype_json_string
 
 from andiron_worker.channel import BATCH_ROWS, Run
@@ -94,8 +94,11 @@ class Actions:
         if filters is None:
             parameters = {"type": type(reader).__name__, "conf": "spark.sql.python.filterPushdown.enabled"}
             raise PySparkAssertionError(errorClass="DATA_SOURCE_PUSHDOWN_DISABLED", messageParameters=parameters)
-        if filters:
-            list(reader.pushFilters([self.filter(*described) for described in filters]))
+        offered = [self.filter(*described) for described in filters]
+        extraneous = [left for left in reader.pushFilters(list(offered)) if id(left) not in map(id, offered)] if offered else []
+        if extraneous:
+            parameters = {"type": type(reader).__name__, "input": str(offered), "extraneous": str(extraneous)}
+            raise PySparkValueError(errorClass="DATA_SOURCE_EXTRANEOUS_FILTERS", messageParameters=parameters)
 
     def filter(self, kind: str, subject: Any, *values: Any) -> Any:
         return self.api.Not(self.filter(*subject)) if kind == "Not" else getattr(self.api, kind)((subject,), *map(constant, values))

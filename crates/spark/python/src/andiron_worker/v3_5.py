@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import itertools
 import struct
 from collections.abc import Iterable, Iterator
 from typing import Any
@@ -104,7 +105,8 @@ class Protocol:
         return counted(map(integer, offsets))
 
     def udf(self, offsets: list[int]) -> bytes:
-        return self.arguments(offsets) + counted([sized(self.command)])
+        bounds = [0, *itertools.accumulate(self.call.inner_lengths), None]
+        return self.arguments(offsets) + counted(sized(self.command[start:end]) for start, end in zip(bounds, bounds[1:]))
 
     def udtf(self, offsets: list[int]) -> bytes:
         return self.arguments(offsets) + sized(self.command) + sized(self.call.return_type)

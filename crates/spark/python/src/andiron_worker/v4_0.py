@@ -15,6 +15,7 @@ from andiron_worker.call import PLAIN_UDF, PLAIN_UDTF
 from andiron_worker.v3_5 import boolean, counted, integer, sized
 
 END_OF_STREAM = -4
+PROCESSORS = ("processor", "batch_processor")
 # The address and the keys of the JVM's state server, which a processor does not use here.
 NO_PORT, NO_FIELDS = 0, '{"type": "struct", "fields": []}'
 
@@ -44,13 +45,13 @@ class Protocol(v3_5.Protocol):
         return super().preamble() + self.input_types() + has_profiler
 
     def state_types(self) -> bytes:
-        return integer(NO_PORT) + sized(NO_FIELDS) if self.call.mode["name"] == "processor" else super().state_types()
+        return integer(NO_PORT) + sized(NO_FIELDS) if self.call.mode["name"] in PROCESSORS else super().state_types()
 
     def input_types(self) -> bytes:
         return b""
 
     def has_keywords(self) -> bool:
-        return self.call.mode["name"] not in ("partitions", "groups", "cogroups", "groups_with_state", "processor")
+        return self.call.mode["name"] not in ("partitions", "groups", "cogroups", "groups_with_state", *PROCESSORS)
 
     def arguments(self, offsets: list[int]) -> bytes:
         if not self.has_keywords():

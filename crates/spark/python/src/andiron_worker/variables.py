@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 import numpy
 import pyarrow as pa
+from pyspark.errors import PySparkRuntimeError
 from pyspark.sql.types import Row, _parse_datatype_json_string
 
 from andiron_worker import pickled
@@ -56,6 +57,8 @@ class Scope:
         self.batch_ms = batch_ms
         self.counts: Counter[str] = Counter()
         self.current: KeyState | None = None
+        # The ids of the variables that `init` has deleted.
+        self.deleted: set[int] = set()
 
     def key_state(self, name: str) -> KeyState:
         if self.current is None:
@@ -105,6 +108,8 @@ class Variable:
 
     @property
     def _entries(self) -> Entries:
+        if self._number in self._scope.deleted:
+            raise PySparkRuntimeError(f"Error checking {type(self).__name__[:-5].lower()} state exists: the variable {self._name} was deleted.")
         return self._scope.key_state(self._name).variables.setdefault(self._number, {})
 
     def _put(self, place: Any, key: Any, value: Iterable[Any]) -> None:

@@ -249,6 +249,9 @@ impl Scope<'_> {
 
         let mut found = Vec::new();
         if columns.is_empty() && !target.is_empty() {
+            if let Some(outer) = self.outer_star(target) {
+                return outer;
+            }
             // The target is not a qualifier, so it must be a struct.
             let (value, _) = self.attribute(target, *plan_id)?;
             let Some(fields) = struct_fields(&value.data_type) else { return Err(self.cannot_expand_star(target)) };
@@ -286,6 +289,10 @@ impl Scope<'_> {
             Some(definition) => self.call_definition(&mut Args::new(definition.name, values, call_expr)),
             None if matches!(name, "java_method" | "reflect" | "try_reflect") => {
                 Err(SparkError::unsupported(format!("the function {name}, which needs a JVM")))
+            }
+            None if matches!(name, "years" | "months" | "days" | "hours" | "bucket") && self.settings().spark_4 => {
+                let message = format!("The expression \"{}\" must be inside 'partitionedBy'.", pretty(call_expr));
+                Err(SparkError::analysis("PARTITION_TRANSFORM_EXPRESSION_NOT_IN_PARTITIONED_BY", "42S23", message))
             }
             None if is_unsupported(name) => Err(SparkError::unsupported(format!("the function {name}"))),
             None => Err(SparkError::unresolved_routine(name)),

@@ -14,6 +14,7 @@ use datafusion::logical_expr::{Expr, JoinType, LogicalPlanBuilder, Operator};
 use super::coerce::sql_name;
 use super::hidden::{Hidden, trimmed};
 use super::project::Item;
+use super::python::as_table;
 use super::scope::{column, is_visible};
 use super::{Names, Resolver, pretty};
 
@@ -112,7 +113,9 @@ impl Resolver<'_> {
             other => (other, None, &[][..]),
         };
         match node {
-            Node::TableFunction { name, arguments } if join.criteria == JoinCriteria::None => {
+            Node::TableFunction { name, arguments }
+                if join.criteria == JoinCriteria::None && arguments.iter().all(|it| as_table(it).is_none()) =>
+            {
                 let Some(call) = self.generator_call(name, arguments) else { return Ok(None) };
                 self.lateral_view(left.clone(), &call, kind == JoinType::Left, alias, columns).map(Some)
             }

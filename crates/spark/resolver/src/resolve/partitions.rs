@@ -9,6 +9,7 @@ use andiron_values::limits::SHUFFLE_PARTITIONS_MAX;
 use arrow::datatypes::DataType;
 
 use super::coerce::sql_name;
+use super::hidden::evaluated_once;
 use super::scope::column;
 use super::{Resolver, pretty};
 
@@ -22,7 +23,7 @@ pub(super) fn coalesced(input: Resolved, partitions: i32) -> Resolved {
 }
 
 impl Resolver<'_> {
-    /// Gives rows with equal keys the partition that they have in Spark. Streams and ranges keep their partitions.
+    /// Gives rows with equal keys the partition that they have in Spark. Streams keep their partitions.
     pub(super) fn repartition(
         &self,
         input: Resolved,
@@ -37,17 +38,24 @@ impl Resolver<'_> {
         if count == 1 {
             return Ok(coalesced(input, 1));
         }
-        if input.is_streaming() || keys.iter().any(|key| matches!(key, Expr::SortOrder(_))) {
+        if input.is_streaming() {
             return Ok(input);
         }
 
-        let (mut rows, mut target) = (input, None);
-        if !keys.is_empty() {
+        let order = keys.iter().filter_map(|key| if let Expr::SortOrder(order) = key { Some(order) } else { None });
+        let mut order = order.map(|order| self.scope(&input).sort(order)).collect::<Result<Vec<_>, _>>()?;
+        let mut rows = input;
+        if keys.is_empty() {
+            rows.plan = layout::shuffled(rows.plan, count, None);
+        } else if order.is_empty() {
             let arguments = vec![self.partition_key(&rows, keys)?, Expr::Literal(Literal::Integer(count as i32))];
             rows = self.with_hidden_column(rows, "partition", &Expr::function("pmod", arguments))?.0;
-            target = rows.columns.last().map(|last| column(&last.internal));
+            rows.plan = layout::shuffled(rows.plan, count, rows.columns.last().map(|last| column(&last.internal)));
+        } else {
+            let plan = evaluated_once(&self.ids, rows.plan, order.iter_mut().map(|key| &mut key.expr))?;
+            rows.plan = layout::in_ranges(plan, count, order);
         }
-        rows.plan = layout::shuffled(rows.plan, count, target);
+
         // Spark too merges small partitions if the program gives no number.
         if partitions.is_none() {
             rows.plan = layout::coalesced(rows.plan, self.session.runner().partitions());

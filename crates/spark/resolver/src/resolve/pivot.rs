@@ -214,6 +214,10 @@ impl Resolver<'_> {
             return Ok(input);
         };
 
+        if super::subqueries::occurs_in(&index) {
+            let reason = "Index column must be an atomic attribute";
+            return Err(SparkError::analysis("TRANSPOSE_INVALID_INDEX_COLUMN", "42804", reason).with("reason", reason));
+        }
         let rows = self.filter(input, &spec::Expr::function("isnotnull", vec![index.clone()]))?;
         let (names, rows) = {
             let scope = self.scope(&rows);

@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use andiron_execution::Resolved;
 use andiron_execution::resolved::OutputColumn;
+use andiron_execution::{Resolved, shared_calls};
 use andiron_functions::scalar::regex::Patterns;
 use andiron_plan::spec::{self, NamedExpr};
 use andiron_values::limits::{COPIED_OPERAND_NODES_MAX, EXPANDED_ALIAS_NODES_MAX};
@@ -258,6 +258,9 @@ impl Resolver<'_> {
         let plan = subqueries::computed(&self.ids, plan, items.iter_mut().map(|item| &mut item.value.expr))?;
         let plan = windows::computed(&self.ids, plan, items.iter_mut().map(|item| &mut item.value.expr))?;
 
+        let plan =
+            shared_calls::computed(&self.ids, plan, items.iter_mut().map(|item| &mut item.value.expr).collect())?;
+
         let mut used = HashSet::new();
         let mut exprs = Vec::with_capacity(items.len());
         let mut columns = Vec::with_capacity(items.len());
@@ -344,6 +347,9 @@ impl Resolver<'_> {
         for expression in columns {
             if let spec::Expr::Attribute { name, plan_id, .. } = expression {
                 match scope.attribute(name, *plan_id) {
+                    // The column of that DataFrame is gone, and this is another of its name.
+                    Ok((_, Some(source)))
+                        if scope.settings().spark_4 && plan_id.is_some_and(|id| !source.plan_ids.contains(&id)) => {}
                     Ok((_, Some(source))) => {
                         dropped.insert(source.internal.clone());
                     }
@@ -403,7 +409,7 @@ pub(super) fn renamed(mut input: Resolved, names: &[String]) -> Result<Resolved,
         )));
     }
     for (column, name) in input.columns.iter_mut().zip(names) {
-        column.name.clone_from(name);
+        column.rename(name);
         column.qualifiers.clear();
     }
     Ok(input)

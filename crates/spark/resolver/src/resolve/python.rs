@@ -29,7 +29,15 @@ pub(crate) type Values = Vec<(Argument, Typed)>;
 
 /// A positional argument of a type that is not user-defined.
 pub(super) fn passed(name: String, value: Typed) -> Result<(Argument, Typed), SparkError> {
-    Ok((Argument { name, keyword: None, data_type: types::from_arrow_type(&value.data_type)? }, value))
+    Ok((
+        Argument {
+            name,
+            keyword: None,
+            data_type: types::from_arrow_type(&value.data_type)?,
+            metadata: Default::default(),
+        },
+        value,
+    ))
 }
 
 /// The name that Spark gives the series of an argument.
@@ -65,16 +73,20 @@ pub(super) fn as_table(argument: &spec::Expr) -> Option<(SubqueryRef, TableParti
     }
 }
 
-/// The function with its arguments, if an expression is the call of a Python aggregate, inline or registered.
-pub(super) fn as_aggregate(session: &ResolverSession, expr: &spec::Expr) -> Option<PythonUdf> {
+/// The function with its arguments, if an expression is the call of a Python function, inline or registered.
+pub(super) fn as_call(session: &ResolverSession, expr: &spec::Expr) -> Option<PythonUdf> {
     match expr {
-        spec::Expr::PythonUdf(udf) if udf.is_aggregate() => Some(PythonUdf::clone(udf)),
+        spec::Expr::PythonUdf(udf) => Some(PythonUdf::clone(udf)),
         spec::Expr::Function(call) => {
-            let udf = session.user_code().function(&call.name.to_lowercase()).filter(PythonUdf::is_aggregate)?;
+            let udf = session.user_code().function(&call.name.to_lowercase())?;
             Some(PythonUdf { arguments: call.arguments.clone(), ..udf })
         }
         _ => None,
     }
+}
+
+pub(super) fn as_aggregate(session: &ResolverSession, expr: &spec::Expr) -> Option<PythonUdf> {
+    as_call(session, expr).filter(PythonUdf::is_aggregate)
 }
 
 /// Whether an expression has a part of some kind, other than as the function of a window.
@@ -201,10 +213,24 @@ impl Resolver<'_> {
         if left.is_streaming() != right.is_streaming() {
             return Err(SparkError::unsupported("cogroup of a stream and a static DataFrame"));
         }
-        let (left, right) = (self.cogroup_side(left, left_keys, 0)?, self.cogroup_side(right, right_keys, 1)?);
-        let both = self.set_operation(left, right, spec::SetOperationKind::Union, true, false, false)?;
+        self.cogrouped((left, left_keys), Some((right, right_keys)), function, Mode::Cogroups { keys })
+    }
+
+    /// Applies a function to the groups of one or two relations, each with its keys.
+    pub(super) fn cogrouped(
+        &self,
+        (left, keys): (Resolved, &[spec::Expr]),
+        right: Option<(Resolved, &[spec::Expr])>,
+        function: &PythonUdf,
+        mode: Mode,
+    ) -> Result<Resolved, SparkError> {
+        let mut both = self.cogroup_side(left, keys, 0)?;
+        if let Some((right, keys)) = right {
+            let right = self.cogroup_side(right, keys, 1)?;
+            both = self.set_operation(both, right, spec::SetOperationKind::Union, true, false, false)?;
+        }
         let values = self.scope(&both).all_columns()?;
-        self.mapped(both.plan, function, Mode::Cogroups { keys }, Some(keys), values)
+        self.mapped(both.plan, function, mode, Some(keys.len()), values)
     }
 
     /// Selects the keys and a column for each side, of which this side's has the row.

@@ -21,11 +21,17 @@ impl Resolver<'_> {
         names: &Names,
         depth: usize,
     ) -> Result<Resolved, SparkError> {
-        let mut sides = vec![self.keys_and_columns(input, &map.grouping)?];
-        if let Some((rows, grouping)) = &map.initial_state {
-            sides.push(self.keys_and_columns(self.relation(rows, names, depth).await?, grouping)?);
+        let initial = match &map.initial_state {
+            Some((rows, grouping)) => Some((self.relation(rows, names, depth).await?, &grouping[..])),
+            None => None,
+        };
+        if map.state_schema.is_none() && !input.is_streaming() && !initial.iter().any(|(rows, _)| rows.is_streaming()) {
+            let mode = Mode::BatchProcessor { keys: map.grouping.len(), time: TimeMode::of_name(&map.time_mode)? };
+            return self.cogrouped((input, &map.grouping), initial, &map.function, mode);
         }
 
+        let mut sides = vec![self.keys_and_columns(input, &map.grouping)?];
+        sides.extend(initial.map(|(rows, grouping)| self.keys_and_columns(rows, grouping)).transpose()?);
         let (scope, keys) = (self.scope_of(&[], sides[0].0.schema()), sides[0].1);
         let state = map.state_schema.clone().map(|schema| types::nullable(&SparkType::Struct(schema)));
         let time = if state.is_some() { TimeMode::of_timeout } else { TimeMode::of_name }(&map.time_mode)?;

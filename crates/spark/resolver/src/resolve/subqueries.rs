@@ -238,6 +238,18 @@ impl Scope<'_> {
         None
     }
 
+    /// The columns of a relation of the outer query.
+    pub(super) fn outer_star(&self, target: &[String]) -> Option<Result<Vec<(String, Typed)>, SparkError>> {
+        let qualifier = target.last()?;
+        let mut columns = self.outer.columns.iter().filter(|(c, _)| self.has_qualifier(c, qualifier)).peekable();
+        columns.peek()?;
+        columns
+            .map(|(c, _)| {
+                Some(self.outer_attribute(&[qualifier.clone(), c.name.clone()])?.map(|value| (c.name.clone(), value)))
+            })
+            .collect()
+    }
+
     pub(super) fn subquery(&self, expr: &spec::Expr, kind: &SubqueryKind) -> Result<Typed, SparkError> {
         let known =
             self.known.lock().iter().rev().find(|(known, _)| known == expr).map(|(_, resolved)| resolved.clone());
@@ -295,6 +307,10 @@ impl Scope<'_> {
         negated: bool,
         sql: &str,
     ) -> Result<Expr, SparkError> {
+        let row = [spec::Expr::function("struct", values.to_vec())];
+        let is_row =
+            matches!(&query.plan.schema().fields()[..], [only] if matches!(only.data_type(), DataType::Struct(_)));
+        let values = if is_row && values.len() > 1 { &row } else { values };
         if values.len() != query.columns.len() {
             let reason = format!(
                 "The left hand side of an IN subquery has {} columns, the subquery {}",

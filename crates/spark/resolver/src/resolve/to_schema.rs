@@ -26,7 +26,9 @@ impl Resolver<'_> {
             let source = columns.fields.iter().find(|column| self.same_name(&column.name, &field.name));
             let mut metadata = source.map(|source| source.metadata.clone()).unwrap_or_default();
             metadata.extend(field.metadata.clone());
-            items.push(Item { metadata, udt: udt_of(&field.data_type), ..Item::new(&field.name, value) });
+            let kept = input.columns.iter().find(|column| self.same_name(&column.name, &field.name));
+            let plan_ids = kept.map(|column| column.plan_ids.clone()).unwrap_or_default();
+            items.push(Item { metadata, plan_ids, udt: udt_of(&field.data_type), ..Item::new(&field.name, value) });
         }
         self.projection(input.plan.clone(), items)
     }

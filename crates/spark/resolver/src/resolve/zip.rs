@@ -9,7 +9,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan};
 use super::{Hidden, Names, Resolver, add_plan_id};
 
 /// A relation and its inputs, down to the first that does more than select columns.
-fn projections(relation: &Relation) -> Vec<&Relation> {
+pub(super) fn projections(relation: &Relation) -> Vec<&Relation> {
     let below = std::iter::successors(Some(relation), |relation| match relation.node {
         Node::Project { .. }
         | Node::WithColumns { .. }

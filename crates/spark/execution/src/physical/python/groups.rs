@@ -22,7 +22,7 @@ use crate::physical::used_bytes;
 /// Up to this size Spark coalesces the partitions of a shuffle into one, so that groups come in the order of their keys.
 const COALESCED_BYTES_MAX: usize = 1 << 20;
 
-pub(super) type Batches = BoxStream<'static, Result<RecordBatch>>;
+pub type Batches = BoxStream<'static, Result<RecordBatch>>;
 
 /// The groups of each partition of an input that is partitioned by their keys; `group` calls [`in_groups`]. A small input
 /// is instead divided into ranges of keys, which gives Spark's order and still runs in parallel.

@@ -9,7 +9,7 @@ use datafusion::logical_expr::expr::Sort;
 use serde::Deserialize;
 
 use super::super::coerce::sql_name;
-use super::super::python::{Values, as_table, passed, positional};
+use super::super::python::{Values, as_call, as_table, passed, positional};
 use super::super::scope::{Scope, Typed, is_visible};
 
 /// PySpark's `PythonEvalType` values for functions of rows, pandas series and Arrow arrays.
@@ -51,7 +51,14 @@ impl Scope<'_> {
                 return Err(SparkError::unsupported(what));
             }
         };
-        self.python_value(udf, mode, None, self.python_arguments(udf, arguments)?)
+        let inner = |arguments: &[spec::Expr]| match arguments {
+            [only] => as_call(self.session, only).filter(|inner| inner.eval_type == udf.eval_type),
+            _ => None,
+        };
+        let chain = Vec::from_iter(std::iter::successors(inner(arguments), |outer| inner(&outer.arguments)));
+        let values = self.python_arguments(udf, chain.last().map_or(arguments, |first| &first.arguments))?;
+        let spec = chain.iter().fold(self.python_spec(udf, mode, &values)?, PythonSpec::after);
+        self.bound_call(KernelSpec::Python(spec), values.into_iter().map(|(_, value)| value).collect())
     }
 
     /// Resolves the arguments. A table becomes a struct of all columns in scope.
@@ -73,7 +80,10 @@ impl Scope<'_> {
                     (self.spark_type(argument, &value)?, value)
                 }
             };
-            values.push((Argument { name: positional(values.len()), keyword, data_type }, value));
+            values.push((
+                Argument { name: positional(values.len()), keyword, data_type, metadata: Default::default() },
+                value,
+            ));
         }
         Ok(values)
     }
@@ -82,7 +92,10 @@ impl Scope<'_> {
     pub(crate) fn all_columns(&self) -> Result<Values, SparkError> {
         let argument = |column: &OutputColumn| {
             let data_type = column.spark_type(self.schema.field_with_unqualified_name(&column.internal)?)?;
-            Ok((Argument { name: column.name.clone(), keyword: None, data_type }, self.column_value(column)?))
+            Ok((
+                Argument { name: column.name.clone(), keyword: None, data_type, metadata: column.metadata.clone() },
+                self.column_value(column)?,
+            ))
         };
         self.columns.iter().filter(|column| is_visible(column)).map(argument).collect()
     }

@@ -1,6 +1,6 @@
 //! Traversal and rewriting of unresolved expressions.
 
-use andiron_plan::spec::{Expr as E, Function, SortOrder, SubqueryKind, Window};
+use super::{Expr as E, Function, SortOrder, SubqueryKind, Window};
 
 /// The direct children of an expression. The expressions inside a subquery's plan are not among them.
 pub fn parts(expr: &E) -> Vec<&E> {
@@ -34,7 +34,7 @@ pub fn parts(expr: &E) -> Vec<&E> {
 }
 
 /// Rebuilds an expression with `change` applied to each child.
-pub(super) fn map_children(expr: &E, change: &dyn Fn(&E) -> E) -> E {
+pub fn map_children(expr: &E, change: &dyn Fn(&E) -> E) -> E {
     let boxed = |expr: &E| Box::new(change(expr));
     let optional = |expr: &Option<Box<E>>| expr.as_ref().map(|e| Box::new(change(e)));
     let sort_order = |order: &SortOrder| SortOrder { child: change(&order.child), ..order.clone() };
