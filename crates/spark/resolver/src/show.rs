@@ -1,5 +1,6 @@
 //! The text output of `show` and `explain`.
 
+use andiron_connectors::connector::ConnectorSession;
 use andiron_execution::Resolved;
 use andiron_execution::show::{Cells, cells_of, html_text, table_text, vertical_text};
 use andiron_plan::spec::{Relation, RelationNode};
@@ -11,7 +12,6 @@ use datafusion::logical_expr::LogicalPlanBuilder;
 use datafusion::physical_plan::displayable;
 use futures::TryStreamExt;
 
-use crate::resolve::pretty;
 use crate::session::ResolverSession;
 
 /// The level of detail of `explain`.
@@ -34,14 +34,15 @@ pub async fn explain(session: &ResolverSession, relation: &Relation, mode: Expla
     let resolved = session.resolve(relation).await?;
     let plans = explain_resolved(session, &resolved, mode).await?;
     Ok(if mode == ExplainMode::Extended {
-        format!("== Parsed Logical Plan ==\n{}\n{plans}", parsed(relation, 0))
+        format!("== Parsed Logical Plan ==\n{}\n{plans}", parsed(session, relation, 0))
     } else {
         plans
     })
 }
 
 /// A line for each node, with its expressions.
-fn parsed(Relation { node, .. }: &Relation, depth: usize) -> String {
+fn parsed(session: &dyn ConnectorSession, Relation { node, .. }: &Relation, depth: usize) -> String {
+    let pretty = |expr| session.expression_text(expr);
     let arguments: Vec<_> = match node {
         RelationNode::Hint { name, parameters, .. } => {
             [name.clone()].into_iter().chain(parameters.iter().map(pretty)).collect()
@@ -49,7 +50,7 @@ fn parsed(Relation { node, .. }: &Relation, depth: usize) -> String {
         other => other.expressions().into_iter().map(pretty).collect(),
     };
     let line = format!("{}{} [{}]\n", "  ".repeat(depth), node.name(), arguments.join(", "));
-    node.inputs().into_iter().fold(line, |text, input| text + &parsed(input, depth + 1))
+    node.inputs().into_iter().fold(line, |text, input| text + &parsed(session, input, depth + 1))
 }
 
 /// The output of `explain` for a resolved relation. A stream has no physical plan until a micro-batch bounds it.
