@@ -2,10 +2,13 @@
 
     run_module.py RESULTS MODULE [CLASS.TEST ...]
 
-Without names it runs all tests of the module. suite.py starts it.
+Without names it runs all tests of the module. A MODULE without `test_parity` is one of `pyspark.sql.connect`, and its tests are its docstrings.
+suite.py starts it.
 """
 from __future__ import annotations
 
+import contextlib
+import doctest
 import importlib
 import json
 import os
@@ -14,6 +17,7 @@ import sys
 import unittest
 from collections.abc import Iterator
 from typing import Any, TextIO
+from unittest import mock
 
 PACKAGE = "pyspark.sql.tests.connect."
 # Only there to end a test that hangs.
@@ -54,6 +58,34 @@ def tests_in(suite: unittest.TestSuite) -> Iterator[unittest.TestCase]:
         yield from tests_in(item) if isinstance(item, unittest.TestSuite) else [item]
 
 
+class Docstring(doctest.DocTestCase):
+    name = ""
+
+    def id(self) -> str:
+        return self.name
+
+
+def docstrings(module: str) -> list[unittest.TestCase]:
+    """The module's own `_test` prepares the session and the options, and passes them to `testmod`."""
+    tests: list[unittest.TestCase] = []
+
+    def collect(source: Any, globs: dict[str, Any], optionflags: int, **_: Any) -> None:
+        for found in doctest.DocTestFinder().find(source, globs=globs):
+            owner, _dot, name = found.name.removeprefix(f"{source.__name__}.").rpartition(".")
+            test = Docstring(found, optionflags)
+            test.name = f"{PACKAGE}{module}.{owner or 'module'}.test_{name}"
+            tests.append(test)
+        sys.exit()
+
+    os.environ.update(SPARK_REMOTE=os.environ["SPARK_CONNECT_TESTING_REMOTE"], SPARK_HOME=os.getcwd(), PYARROW_IGNORE_TIMEZONE="1")
+    for utilities in "utils", "sqlutils":
+        # Avro and Protobuf need no jar here.
+        vars(importlib.import_module(f"pyspark.testing.{utilities}"))["search_jar"] = lambda *_, **__: "built in"
+    with mock.patch("doctest.testmod", collect), contextlib.suppress(SystemExit):
+        importlib.import_module(f"pyspark.sql.connect.{module}")._test()
+    return tests
+
+
 def interrupt(*_: object) -> None:
     raise Hangs(f"no result after {SECONDS_MAX} s")
 
@@ -68,8 +100,9 @@ def main(results: str, module: str, *names: str) -> None:
     signal.alarm(SECONDS_MAX)
 
     prefix = f"{PACKAGE}{module}."
+    found = tests_in(unittest.defaultTestLoader.loadTestsFromName(PACKAGE + module)) if "test_parity" in module else docstrings(module)
     # A module also has the test classes that it imports.
-    tests = [test for test in tests_in(unittest.defaultTestLoader.loadTestsFromName(PACKAGE + module)) if test.id().startswith(prefix)]
+    tests = [test for test in found if test.id().startswith(prefix)]
     with open(results, "w") as file:
         unittest.TestSuite(test for test in tests if not names or test.id().removeprefix(prefix) in names).run(Result(file))
     # PySpark's threads can keep the interpreter from exiting.

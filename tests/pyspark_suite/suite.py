@@ -22,7 +22,7 @@ from server import Andiron  # noqa: E402
 
 PYSPARK = importlib.metadata.distribution("pyspark")
 HOME = pathlib.Path(str(PYSPARK.locate_file("pyspark")))
-LIST = HERE / f"spark-{'.'.join(PYSPARK.version.split('.')[:2])}.txt"
+LIST = HERE / f"{'doctests' if '--doctests' in sys.argv else 'spark'}-{'.'.join(PYSPARK.version.split('.')[:2])}.txt"
 
 PASSES = "passes"
 NEW = "not examined yet"
@@ -113,7 +113,9 @@ def record(remote: str, root: pathlib.Path) -> None:
 def selected(listed: Listed, args: argparse.Namespace) -> list[str]:
     if args.words:
         return [test for test in listed if any(word in test for word in args.words)]
-    return [test for test in listed if args.full or (listed[test] == PASSES and module_of(test).removeprefix("test_parity_") in QUICK)]
+    if args.full or args.doctests:
+        return list(listed)
+    return [test for test in listed if listed[test] == PASSES and module_of(test).removeprefix("test_parity_") in QUICK]
 
 
 def check(args: argparse.Namespace) -> bool:
@@ -139,10 +141,11 @@ def check(args: argparse.Namespace) -> bool:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(description=__doc__, allow_abbrev=False)
     parser.add_argument("words", nargs="*", help="run the tests with one of these in their name, and show their errors")
     parser.add_argument("--andiron", required=True, metavar="BINARY")
     parser.add_argument("--full", action="store_true", help="run all tests of the list")
+    parser.add_argument("--doctests", action="store_true", help="use the list of PySpark's doctests")
     parser.add_argument("--update", action="store_true", help="list the tests that pass now; none is ever taken out")
     parser.add_argument("--record", metavar="sc://HOST:PORT", help="instead, add the tests that this Apache Spark passes to the list")
     args = parser.parse_intermixed_args()
