@@ -143,9 +143,8 @@ fn refused<'a, T: Send + 'a>(operation: &str, format: &str) -> Pending<'a, T> {
 }
 
 /// Data sources of Spark and of widely used libraries that have no connector here. No package can add them.
-const MISSING: [&str; 15] = [
+const MISSING: [&str; 14] = [
     "orc",
-    "xml",
     "com.databricks.spark.xml",
     "binaryFile",
     "image",

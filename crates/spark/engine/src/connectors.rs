@@ -15,6 +15,7 @@ pub(crate) const ALL: Connectors = Connectors::new(&[
     &console::Console,
     &delta::Delta,
     &Files(&files::Avro),
+    &Files(&files::Xml),
     &Files(&files::Csv),
     &Files(&files::Json),
     &Files(&files::Parquet),

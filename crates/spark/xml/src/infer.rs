@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use andiron_codecs::parse_mode::malformed;
-use andiron_plan::spec::{DataType as SparkType, StructField};
+use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_values::SparkError;
 use andiron_values::number::parse_decimal;
 use andiron_values::variant::{Variant, key_order, precision_of};
@@ -13,10 +13,38 @@ use crate::XmlOptions;
 use crate::document::{Document, Kind, Purpose};
 
 pub fn schema_of(text: &str, options: &XmlOptions) -> Result<SparkType, SparkError> {
-    match Document::parse(text, Purpose::Record) {
-        Ok(document) => Ok(without_void(options.struct_type(&document, document.root_element()))),
-        Err(_) if options.fails_fast => Err(malformed(text)),
-        Err(_) => Ok(SparkType::structure([StructField::new(&options.corrupt_record_column, SparkType::String, true)])),
+    let mut inference = Inference::new(options);
+    inference.add(text)?;
+    Ok(SparkType::Struct(inference.finish()))
+}
+
+/// The common schema of several records.
+pub struct Inference<'a> {
+    options: &'a XmlOptions,
+    found: SparkType,
+}
+
+impl<'a> Inference<'a> {
+    pub fn new(options: &'a XmlOptions) -> Self {
+        Self { options, found: SparkType::Null }
+    }
+
+    pub fn add(&mut self, text: &str) -> Result<(), SparkError> {
+        let options = self.options;
+        let own = match Document::parse(text, Purpose::Record) {
+            Ok(document) => options.struct_type(&document, document.root_element()),
+            Err(_) if options.fails_fast => return Err(malformed(text)),
+            Err(_) if options.drops_malformed => return Ok(()),
+            Err(_) => SparkType::structure([StructField::new(&options.corrupt_record_column, SparkType::String, true)]),
+        };
+        if own != self.found {
+            self.found = options.merged(std::mem::replace(&mut self.found, SparkType::Null), own);
+        }
+        Ok(())
+    }
+
+    pub fn finish(self) -> StructType {
+        if let SparkType::Struct(schema) = without_void(self.found) { schema } else { StructType::new([]) }
     }
 }
 

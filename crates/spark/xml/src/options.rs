@@ -19,7 +19,9 @@ const LIMITED: &OptionTable =
 pub struct XmlOptions {
     pub(crate) times: TimeFormats,
     pub(crate) fails_fast: bool,
-    pub(crate) corrupt_record_column: String,
+    #[serde(default)]
+    pub(crate) drops_malformed: bool,
+    pub corrupt_record_column: String,
     pub(crate) wildcard_column: String,
     pub(crate) row_tag: String,
     pub(crate) value_tag: String,
@@ -31,16 +33,17 @@ pub struct XmlOptions {
     pub(crate) prefers_decimal: bool,
     pub(crate) validates_names: bool,
     excludes_attributes: bool,
-    ignores_namespace: bool,
+    pub(crate) ignores_namespace: bool,
     trims: bool,
     case_sensitive: bool,
 }
 
 impl XmlOptions {
+    /// `function` is a name in SQL, `reading xml` or `writing xml`.
     pub fn parse(function: &str, options: &Options, conf: &Conf) -> Result<Self, SparkError> {
         options.check(function, LIMITED)?;
-        let (mode, writes) = (ParseMode::parse(options), function == "to_xml");
-        if mode == ParseMode::DropMalformed && !writes {
+        let (mode, writes) = (ParseMode::parse(options), matches!(function, "to_xml" | "writing xml"));
+        if mode == ParseMode::DropMalformed && matches!(function, "from_xml" | "schema_of_xml") {
             let message = format!(
                 "The function `{function}` doesn't support the DROPMALFORMED mode. Acceptable modes are PERMISSIVE and FAILFAST."
             );
@@ -57,6 +60,7 @@ impl XmlOptions {
                 TimeFormats::for_reading(options, times)?
             },
             fails_fast: mode == ParseMode::FailFast,
+            drops_malformed: mode == ParseMode::DropMalformed,
             corrupt_record_column: text("columnNameOfCorruptRecord", corrupt.as_deref().unwrap_or("_corrupt_record")),
             wildcard_column: text("wildcardColName", "xs_any"),
             row_tag: text("rowTag", "ROW").trim().to_owned(),

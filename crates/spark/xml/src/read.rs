@@ -54,6 +54,7 @@ impl XmlReader {
             Ok(()) => {}
             Err(Failure::Fatal(error)) => return Err(error),
             Err(Failure::Malformed) if options.fails_fast => return Err(malformed(xml)),
+            Err(Failure::Malformed) if options.drops_malformed => return Ok(None),
             // The fields before the malformed one are kept.
             Err(Failure::Malformed) => {
                 values.insert(options.corrupt_record_column.clone().into(), Variant::Text(xml.to_owned().into()));

@@ -21,6 +21,19 @@ impl XmlWriter {
     pub fn new(options: XmlOptions) -> Self {
         Self { key: format!("{options:?}"), options }
     }
+
+    /// Appends structs as the children of a file's root element.
+    pub fn append_rows(&self, rows: &ArrayRef, text: &mut String) -> Written {
+        let (options, mut element) = (&self.options, String::new());
+        for row in 0..rows.len() {
+            element.clear();
+            let mut output = Output { out: &mut element, options, depth: 1, is_in_tag: false, follows_element: false };
+            output.field(&options.row_tag, &Variant::of_row(rows, row)?, rows.data_type())?;
+            text.extend(options.indent.is_empty().then_some('\n'));
+            text.push_str(&element);
+        }
+        Ok(())
+    }
 }
 
 impl BoundKernel for XmlWriter {

@@ -23,6 +23,7 @@ mod source;
 mod text;
 pub mod upload;
 pub mod write;
+mod xml;
 
 use std::any::Any;
 use std::sync::Arc;
@@ -40,6 +41,7 @@ pub use self::parse::parse;
 use self::scan::FileTable;
 pub use self::sink::committed_files;
 pub use self::text::Text;
+pub use self::xml::Xml;
 use andiron_execution::Resolved;
 use andiron_plan::spec::StructType;
 use andiron_values::{Options, SparkError};

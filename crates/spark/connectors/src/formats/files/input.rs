@@ -127,6 +127,9 @@ fn check_length(file: &FoundFile, what: &str, bytes: usize) -> Result<(), SparkE
     Err(failed(file, &std::io::Error::other(format!("{what} may have at most {TEXT_BYTES_MAX} bytes"))))
 }
 
+/// Separates the strings of a DataFrame that is read like a file, since they may have line breaks.
+pub(super) const RECORD_SEPARATOR: &str = "\u{1e}";
+
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// The text of a file or of a part of it, a block of complete lines at a time.

@@ -44,6 +44,8 @@ pub const TEXT_READ: &OptionTable = &[
     ("compression", Harmless),
 ];
 
+pub const XML_WRITE: &OptionTable = &[("encoding", Only("UTF-8")), ("charset", Only("UTF-8"))];
+
 pub const PARQUET_READ: &OptionTable = &[
     ("path", Honoured),
     ("mergeSchema", Honoured),

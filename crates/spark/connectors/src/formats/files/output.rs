@@ -15,6 +15,11 @@ pub(super) trait RowFormatter: Send + Sync {
     fn format_header(&self, _schema: &Schema, _text: &mut String) {}
 
     fn format_rows(&self, batch: &RecordBatch, text: &mut String) -> Result<(), SparkError>;
+
+    /// The text that each file ends with.
+    fn footer(&self) -> &str {
+        ""
+    }
 }
 
 /// The encoder of a text format, with the compression that the options name. `extension` has no dot.
@@ -63,7 +68,8 @@ impl FileWriter for TextWriter {
         Ok(self.file.write(&text)?)
     }
 
-    fn finish(self: Box<Self>) -> Result<(), SparkError> {
+    fn finish(mut self: Box<Self>) -> Result<(), SparkError> {
+        self.file.write(self.formatter.footer())?;
         Ok(self.file.finish()?)
     }
 }

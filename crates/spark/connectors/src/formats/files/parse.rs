@@ -1,4 +1,4 @@
-//! `spark.read.json(frame)` and `csv(frame)`. The strings are read from a temporary file, so that options and inferred
+//! `spark.read.json(frame)`, `csv` and `xml`. The strings are read from a temporary file, so that options and inferred
 //! schemas are those of files.
 
 use andiron_execution::Resolved;
@@ -8,11 +8,9 @@ use andiron_plan::spec::{DataType, Options, ReadSource, RelationNode, SaveMode};
 use andiron_plan::types::sql_string;
 use andiron_values::SparkError;
 
+use super::input::RECORD_SEPARATOR;
 use super::{Text, write};
 use crate::connector::{ConnectorSession, SinkWrite, TableWrite};
-
-/// ASCII's record separator, since a string may have line breaks.
-const SEPARATOR: &str = "\u{1e}";
 
 /// Runs `strings`, and returns a relation that holds their records.
 pub async fn parse(
@@ -33,14 +31,14 @@ pub async fn parse(
     let path = folder.path().display().to_string();
     let request = SinkWrite {
         format: "text".to_owned(),
-        options: andiron_values::Options::new([("path", path.as_str()), ("lineSep", SEPARATOR)]),
+        options: andiron_values::Options::new([("path", path.as_str()), ("lineSep", RECORD_SEPARATOR)]),
         mode: SaveMode::Append,
         partition_by: Vec::new(),
         table: TableWrite::default(),
     };
     write::write(&Text, session, &Resolved { plan: coalesced(strings.plan, 1), ..strings }, &request).await?;
 
-    let own = [("lineSep", SEPARATOR), ("multiLine", "false"), ("encoding", "UTF-8")];
+    let own = [("lineSep", RECORD_SEPARATOR), ("multiLine", "false"), ("encoding", "UTF-8")];
     let read = RelationNode::ReadSource(ReadSource {
         format: Some(format.to_owned()),
         schema,
