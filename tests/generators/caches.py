@@ -60,7 +60,12 @@ def run(spark: Any, case: dict[str, Any], folder: pathlib.Path) -> list[Any]:
 
 
 def difference(case: dict[str, Any], expected: list[Any], actual: list[Any]) -> Difference | None:
+    known = None
     for at, wanted in enumerate(expected):
         if differing := {name: (value, actual[at][name]) for name, value in wanted.items() if value != actual[at][name]}:
-            return Difference(f"{case['provider']} {case['steps'][:at + 1]}: (Spark, Andiron) {differing}")
-    return None
+            text = f"{case['provider']} {case['steps'][:at + 1]}: (Spark, Andiron) {differing}"
+            has_new_input = wanted["v"] and actual[at]["base"][1] == "computed"
+            if not (has_new_input and all(isinstance(spark, list) and ours == [spark[0], "kept"] for spark, ours in differing.values())):
+                return Difference(text)
+            known = Difference(text, "Spark computes a cached input once more for each cache above it")
+    return known

@@ -70,6 +70,10 @@ impl CacheKey {
         }
     }
 
+    fn occurs_in(&self, relation: &Relation) -> bool {
+        self.is_of(relation) || with_stack(|| relation.node.inputs().into_iter().any(|input| self.occurs_in(input)))
+    }
+
     fn is_of(&self, relation: &Relation) -> bool {
         // The processes of a session count their plan ids separately. A plan with NaN is not equal to itself.
         self.frame.as_deref().is_some_and(|own| {
@@ -162,6 +166,11 @@ impl Cache {
 
     pub fn reading(&self, source: &Source) -> Vec<Arc<CacheEntry>> {
         self.matching(|entry| entry.reads(source))
+    }
+
+    /// The entries of a relation and of the DataFrames that are built on it.
+    pub fn built_on(&self, key: &CacheKey) -> Vec<Arc<CacheEntry>> {
+        self.matching(|entry| entry.key == *key || entry.key.frame.as_ref().is_some_and(|frame| key.occurs_in(frame)))
     }
 
     fn matching(&self, test: impl Fn(&CacheEntry) -> bool) -> Vec<Arc<CacheEntry>> {

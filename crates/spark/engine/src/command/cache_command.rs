@@ -62,7 +62,7 @@ pub(super) fn uncache_source(session: &ResolverSession, source: &Source) {
 pub(super) async fn refresh_table(session: &ResolverSession, name: &NameParts) -> Result<(), SparkError> {
     if let Some(view) = views::temporary(session, name) {
         bindings::refresh(&view.rows)?;
-        invalidate(view.id.0.iter().filter_map(|frame| session.catalog().cache.get(frame)))?;
+        invalidate(view.id.0.iter().flat_map(|frame| session.catalog().cache.built_on(frame)))?;
     } else if let Some(table) = catalog_command::entry(session, name).await? {
         refresh_path(session, &table.location)?;
     }
