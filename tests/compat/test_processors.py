@@ -2,6 +2,7 @@
 
 The file has the format of dataframes.txt. `PYTHONPATH=../../examples:../peers python test_processors.py sc://HOST:PORT` records all answers.
 """
+import json
 import pathlib
 import re
 import sys
@@ -79,7 +80,12 @@ def named_cases(spark, folder):
     def state(name, **options):
         return spark.read.format("statestore").load(f"{folder}/{name}", **options)
 
-    return {"spark": spark, "t": t, "applied": applied, "run": run, "state": state}
+    def properties(name):
+        found = json.loads(spark.read.format("state-metadata").load(f"{folder}/{name}").first().operatorProperties)
+        found["stateVariables"].sort(key=lambda variable: variable["stateName"])
+        return json.dumps(found, sort_keys=True)
+
+    return {"spark": spark, "t": t, "applied": applied, "run": run, "state": state, "properties": properties}
 
 
 def test_answers_are_sparks(spark, tmp_path):

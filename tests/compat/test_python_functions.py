@@ -13,7 +13,7 @@ import pandas as pd
 import pyarrow as pa
 import pyspark
 import pytest
-from pyspark.errors import AnalysisException, ParseException, PythonException
+from pyspark.errors import AnalysisException, ParseException, PySparkException, PythonException
 from pyspark.sql import Window
 from pyspark.sql import functions as F
 from test_logs import await_line
@@ -105,8 +105,8 @@ def test_plain_functions_get_the_values_of_python(spark):
 def test_results_that_spark_refuses_do_not_become_null(spark):
     numpy_integer = F.udf(lambda n: pd.Series([n]).sum(), "long", useArrow=False)
     too_long = F.pandas_udf(lambda s: s.map(lambda _: Decimal(12345)), "decimal(4,2)")
-    for function in numpy_integer, too_long:
-        with pytest.raises(PythonException):
+    for function, error in (numpy_integer, "PickleException"), (too_long, "Traceback"):
+        with pytest.raises(PySparkException, match=error):
             spark.range(1).select(function("id")).collect()
 
 

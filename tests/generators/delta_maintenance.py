@@ -117,6 +117,7 @@ def described(spark: Any, table: str, path: pathlib.Path) -> Answer:
         "operation": commit.operation,
         "metrics": {name: value for name, value in (commit.operationMetrics or {}).items() if name in METRICS},
         "details": [details[name] for name in ["name", "description", "partitionColumns", "minReaderVersion", "minWriterVersion", "tableFeatures"]],
+        **({"clustering": details.clusteringColumns} if details.clusteringColumns else {}),
         "comments": [column.metadata.get("comment") for column in columns],
     }
 

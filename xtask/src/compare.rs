@@ -22,6 +22,8 @@ enum Generator {
     DeltaHistories,
     /// Histories with ALTER TABLE, OPTIMIZE, VACUUM, RESTORE and a change data feed
     DeltaMaintenance,
+    /// Histories of a Delta table with CLUSTER BY
+    DeltaClustering,
     /// Streams from files, Delta tables and rate-micro-batch
     StreamSources,
     /// Cached DataFrames, views and tables between writes
@@ -42,6 +44,7 @@ pub fn run(compare: &Compare) -> anyhow::Result<()> {
     match compare.generator {
         Generator::DeltaHistories
         | Generator::DeltaMaintenance
+        | Generator::DeltaClustering
         | Generator::StreamSources
         | Generator::Caches
         | Generator::SchemaPairs => with_pyspark(name.get_name(), &compare.options),

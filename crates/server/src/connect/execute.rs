@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use andiron_engine::{
     CommandOutcome, Exception, Observations, SparkError,
+    conf::SparkVersion,
     observed::{profile_message, to_message},
 };
 use andiron_plan::proto::{
@@ -61,7 +62,23 @@ async fn observed(
     let observations = Observations::default();
     observations.during(Box::pin(execute(session, operation, plan))).await?;
 
-    let observed_metrics = observations.finish().await?.into_iter().map(to_message).collect::<Result<Vec<_>, _>>()?;
+    let mut observed_metrics = Vec::new();
+    for observation in observations.finish().await? {
+        observed_metrics.push(match &observation.values {
+            // These clients raise the error in `Observation.get`; for older ones the action fails.
+            Err(error) if session.session.conf().version() >= SparkVersion { major: 4, minor: 2 } => {
+                response::ObservedMetrics {
+                    name: observation.name,
+                    plan_id: observation.plan_id.unwrap_or_default(),
+                    root_error_idx: Some(0),
+                    errors: vec![super::errors::all_details(error)],
+                    ..Default::default()
+                }
+            }
+            _ => to_message(observation)?,
+        });
+    }
+
     let profiles =
         session.session.user_code().take_profiles().into_iter().map(|profile| vec![profile_message(profile)]);
     for observed_metrics in profiles.chain([observed_metrics]).filter(|metrics| !metrics.is_empty()) {

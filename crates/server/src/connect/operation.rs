@@ -192,6 +192,12 @@ impl Operation {
         self.responses.lock().detached_since.is_some_and(|since| since.elapsed() >= time)
     }
 
+    /// Waits until the client has released all responses so far.
+    pub(super) async fn released(&self) {
+        let mut changes = self.changed.subscribe();
+        while !self.responses.lock().buffered.is_empty() && changes.changed().await.is_ok() {}
+    }
+
     /// Drops buffered responses up to and including `response_id`, which the client has released.
     pub(super) fn release_until(&self, response_id: &str) {
         let mut responses = self.responses.lock();

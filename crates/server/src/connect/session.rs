@@ -41,6 +41,8 @@ pub(super) struct ConnectSession {
     started: Mutex<Vec<Started>>,
     /// The id of the operation that sends the events for listeners, which no interrupt ends.
     pub(super) listener_bus: Mutex<String>,
+    /// The last event of a query's end that this operation has sent.
+    pub(super) last_termination: watch::Sender<String>,
     errors: Mutex<VecDeque<(String, SparkError)>>,
     last_used: Mutex<Instant>,
     pub(super) recovery: Mutex<Recovery>,
@@ -56,6 +58,7 @@ impl ConnectSession {
             artifacts: Mutex::default(),
             started: Mutex::default(),
             listener_bus: Mutex::default(),
+            last_termination: watch::Sender::default(),
             errors: Mutex::default(),
             last_used: Mutex::new(Instant::now()),
             recovery: Mutex::default(),

@@ -9,7 +9,7 @@ use andiron_plan::proto::{
 };
 use andiron_plan::spec::{StreamingQueryAct, StreamingQueryCommand, StreamingQueryManagerCommand, WriteStreamStart};
 
-use super::{execute::ExecutionEnd, operation::Operation, session::ConnectSession};
+use super::{execute::ExecutionEnd, limits::LISTENER_WAIT, operation::Operation, session::ConnectSession};
 use crate::queries::v1::Query;
 
 /// `writeStream..start()`.
@@ -54,6 +54,7 @@ pub(super) async fn query(
         .into());
     };
 
+    let was_active = query.is_active();
     let outcome = match command.act {
         StreamingQueryAct::Status => {
             let status = query.status();
@@ -94,8 +95,25 @@ pub(super) async fn query(
         }
     };
 
+    if was_active && !query.is_active() {
+        await_listeners(session, &query).await;
+    }
+
     let outcome = proto::StreamingQueryCommandResult { query_id: Some(instance_id(&query)), result_type: outcome };
     Ok(operation.respond(ResponseType::StreamingQueryCommandResult(outcome)).await?)
+}
+
+/// Lets the client take the event of a query's end first. PySpark's `removeListener` deadlocks if an event arrives during it.
+async fn await_listeners(session: &ConnectSession, query: &StreamingQuery) {
+    let id = session.listener_bus.lock().clone();
+    let Some(bus) = session.operation(&id).filter(|bus| !bus.is_finished()) else { return };
+    let taken = async {
+        if session.last_termination.subscribe().wait_for(|event| event.contains(query.run_id())).await.is_ok() {
+            bus.released().await;
+        }
+    };
+    // The caller may be a listener, which then takes no event.
+    let _ = tokio::time::timeout(LISTENER_WAIT, taken).await;
 }
 
 /// Responds for a query that ended with the previous engine process, as if it had failed.
@@ -195,10 +213,15 @@ pub(super) async fn listener_bus(
     while let Some(event) = events.recv().await {
         // The discriminants of the event kinds are the protocol's numbers.
         let event_type = event.kind as i32;
+        let termination =
+            (event_type == proto::StreamingQueryEventType::QueryTerminatedEvent as i32).then(|| event.json.clone());
         let event = proto::StreamingQueryListenerEvent { event_json: event.json, event_type };
         let events =
             proto::StreamingQueryListenerEventsResult { events: vec![event], listener_bus_listener_added: None };
         operation.respond(ResponseType::StreamingQueryListenerEventsResult(events)).await?;
+        if let Some(json) = termination {
+            session.last_termination.send_replace(json);
+        }
     }
     Ok(())
 }

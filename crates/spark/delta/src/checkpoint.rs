@@ -72,7 +72,7 @@ pub(super) async fn transaction_version(table: &Table, app_id: &str) -> Result<O
 /// Runs blocking work on the kernel's snapshot of a version. The kernel parses only intervals of the form `interval N
 /// unit` and uses its default for others, so the retention periods are rewritten in that form. A checkpoint still
 /// stores the properties as they are in the log.
-async fn with_snapshot<T: Send + 'static>(
+pub(super) async fn with_snapshot<T: Send + 'static>(
     table: &Table,
     properties: &Properties,
     version: u64,

@@ -29,11 +29,11 @@ const FEATURES: &[(&str, Support)] = &[
     ("timestampNtz", Support::Yes),
     ("v2Checkpoint", Support::Yes),
     ("domainMetadata", Support::Yes),
+    ("clustering", Support::Yes),
     ("inCommitTimestamp", Support::Yes),
     ("checkpointProtection", Support::Yes),
     // The library that scans tables refuses it, so what was written could not be read.
     ("vacuumProtocolCheck", Support::No),
-    ("clustering", Support::No),
     ("rowTracking", Support::No),
     ("typeWidening", Support::No),
     ("typeWidening-preview", Support::No),
@@ -171,6 +171,10 @@ pub(super) fn required_protocol(current: &Value, schema: &StructType, configurat
     with_features(current, &required, configuration)
 }
 
+pub(super) fn with_clustering(current: &Value) -> Value {
+    with_features(current, &[("domainMetadata", None), ("clustering", None)], &Map::new())
+}
+
 /// The features that a protocol lists, or that its legacy version implies.
 pub(super) fn supported(protocol: &Value) -> Vec<&str> {
     const LEGACY: [(&str, u64); 7] = [
@@ -238,7 +242,9 @@ fn with_features(current: &Value, required: &[(&str, LegacyVersions)], configura
 
     writer = 7;
     let mut protocol = json!({"minReaderVersion": reader, "minWriterVersion": writer, "writerFeatures": writers});
-    if !readers.is_empty() || reader >= 3 {
+    if readers == ["columnMapping"] && reader < 3 {
+        protocol["minReaderVersion"] = 2.into();
+    } else if !readers.is_empty() || reader >= 3 {
         protocol["minReaderVersion"] = 3.into();
         protocol["readerFeatures"] = readers.into();
     }

@@ -7,6 +7,7 @@ mod assign;
 mod change_feed;
 mod checkpoint;
 mod clause;
+mod clustering;
 mod commit;
 mod conflicts;
 mod conversion;

@@ -11,6 +11,7 @@ mod vacuum;
 use andiron_connectors::connector::{ConnectorSession, TargetTable};
 use andiron_plan::spec::{LocalRelation, Relation, RelationNode, TableOperation};
 use andiron_plan::types::schema_from_ddl;
+use andiron_store::Location;
 use andiron_values::{SparkError, types};
 use arrow::ipc::writer::StreamWriter;
 use serde_json::Value;
@@ -44,6 +45,11 @@ pub(super) async fn run(
         TableOperation::Alter(change) => return alter::alter(session, target, change).await.map(|()| None),
     };
     relation(&schema, &rows).map(Some)
+}
+
+/// A table's directory in a result.
+fn shown(root: &Location) -> String {
+    root.to_string().trim_end_matches('/').to_owned()
 }
 
 /// A relation of JSON objects, in which timestamps are microseconds. The schema is in DDL.

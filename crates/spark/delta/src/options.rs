@@ -2,6 +2,7 @@
 
 use andiron_connectors::connector::{ConnectorSession, Replaced, SinkWrite};
 use andiron_plan::spec::SaveMode;
+use andiron_plan::spec::clustering;
 use andiron_values::limits::DELTA_COMMIT_RETRIES_DEFAULT;
 use andiron_values::options::OptionTable;
 use andiron_values::options::OptionUse::{Harmless, Honoured, Only, Refused};
@@ -158,7 +159,7 @@ pub(super) fn skips_empty_commits(session: &dyn ConnectorSession) -> bool {
 pub(super) fn table_properties(write: &DeltaWrite) -> Vec<(String, String)> {
     let options = write.options.iter().filter(|(key, _)| key.to_ascii_lowercase().starts_with("delta."));
     let options = options.filter(|_| write.streaming.is_none()).map(|(key, value)| (key.to_owned(), value.to_owned()));
-    options.chain(write.table.properties.iter().cloned()).collect()
+    options.chain(write.table.properties.iter().filter(|(key, _)| key != clustering::PROPERTY).cloned()).collect()
 }
 
 /// Whether only partitions that get rows are overwritten.

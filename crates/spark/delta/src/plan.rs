@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use andiron_connectors::connector::ConnectorSession;
 use andiron_connectors::formats::files::parquet::write::parquet_compression;
-use andiron_plan::spec::{DataType as SparkType, SaveMode, StructField, StructType};
+use andiron_plan::spec::{self, DataType as SparkType, NameParts, SaveMode, StructField, StructType};
 use andiron_values::{Options, SparkError, types};
 use arrow::datatypes::SchemaRef;
 use serde_json::{Map, Value, json};
@@ -15,7 +15,7 @@ use super::log::Table;
 use super::properties::{self, IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION};
 use super::rules::{self, Rules};
 use super::target::{NewFiles, Target};
-use super::{DeltaWrite, change_feed, features, mapping, options, schema};
+use super::{DeltaWrite, change_feed, clustering, features, mapping, options, schema};
 
 /// A table before and after a write.
 #[derive(Clone)]
@@ -25,6 +25,8 @@ pub(super) struct WritePlan {
     pub(super) after: TableState,
     pub(super) schema: StructType,
     pub(super) partition_by: Vec<String>,
+    /// The physical names of the clustering columns, if the write sets them.
+    pub(super) clustering: Option<Vec<NameParts>>,
 }
 
 impl WritePlan {
@@ -40,7 +42,7 @@ impl WritePlan {
         let mut incoming = schema::stored(incoming);
         mapping::strip_metadata(&mut incoming, write.table.declared.is_some());
 
-        let plan = match table {
+        let mut plan = match table {
             None => plan_new_table(session, &incoming, write)?,
             Some(table) => plan_existing_table(session, TableState::of(table)?, &incoming, write)?,
         };
@@ -48,6 +50,12 @@ impl WritePlan {
         schema::check_types(&plan.schema)?;
         if table.is_none() || write.table.replaces {
             properties::Properties::of(&plan.after).check_stats_columns(&plan.schema, &plan.partition_by)?;
+        }
+        let cluster_by = spec::clustering::columns(&write.table.properties);
+        // As in Delta, an overwrite without `clusterBy` removes the clustering columns.
+        let overwrites = write.mode == SaveMode::Overwrite && write.replaced.is_none() && write.streaming.is_none();
+        if table.is_none() || write.table.replaces || overwrites {
+            plan.cluster_by(&cluster_by)?;
         }
         features::check_writable(&write.path, &plan.after.protocol, &plan.schema)?;
         Ok(plan)
@@ -60,6 +68,7 @@ impl WritePlan {
             partition_by: state.partition_by(),
             before: Some(state.clone()),
             after: state,
+            clustering: None,
         })
     }
 
@@ -77,10 +86,20 @@ impl WritePlan {
         change_feed::check_columns(&self.schema, self.before.as_ref(), &self.after)
     }
 
+    /// Sets the clustering columns. Without any, a table that was never clustered stays so.
+    pub(super) fn cluster_by(&mut self, names: &[String]) -> Result<(), SparkError> {
+        if !names.is_empty() || clustering::is_supported(&self.after) {
+            self.clustering = Some(clustering::resolved(&self.schema, names)?);
+            self.after.protocol = features::with_clustering(&self.after.protocol);
+        }
+        Ok(())
+    }
+
     /// Adopts the metadata that another writer has committed. The plan then changes no metadata.
     pub(super) fn follow(&mut self, state: TableState) {
         self.before = Some(state.clone());
         self.after = state;
+        self.clustering = None;
     }
 
     /// The actions that change the table's metadata, if any.
@@ -93,6 +112,7 @@ impl WritePlan {
         if before.is_none_or(|before| before.metadata != self.after.metadata) {
             actions.push(json!({"metaData": self.after.metadata}));
         }
+        actions.extend(self.clustering.as_deref().map(clustering::action));
         actions
     }
 
@@ -148,6 +168,7 @@ impl WritePlan {
         };
 
         self.after == *before
+            && self.clustering.is_none()
             && before.protocol == current.protocol
             && before.partition_by() == current.partition_by()
             && configuration(before) == configuration(current)
@@ -201,7 +222,7 @@ fn plan_new_table(
         "configuration": properties::of_new_table(session, &options::table_properties(write))?,
     });
     let after = TableState { metadata, protocol: json!({}) };
-    let mut plan = WritePlan { before: None, after, schema: StructType::new([]), partition_by };
+    let mut plan = WritePlan { before: None, after, schema: StructType::new([]), partition_by, clustering: None };
     plan.set_schema(schema)?;
     Ok(plan)
 }
@@ -255,7 +276,8 @@ fn plan_existing_table(
     };
 
     let is_unchanged = schema == existing && partition_by == before.partition_by() && !write.table.replaces;
-    let mut plan = WritePlan { after: before.clone(), before: Some(before), schema: existing, partition_by };
+    let mut plan =
+        WritePlan { after: before.clone(), before: Some(before), schema: existing, partition_by, clustering: None };
     if is_unchanged {
         return Ok(plan);
     }

@@ -1,7 +1,7 @@
 //! Table properties, validated and read as by Delta's `DeltaConfigs`.
 
 use andiron_connectors::connector::ConnectorSession;
-use andiron_plan::spec::{DataType as SparkType, Expr, Literal, StructType};
+use andiron_plan::spec::{DataType as SparkType, Expr, Literal, StructType, clustering};
 use andiron_values::limits::DELTA_CHECKPOINT_INTERVAL_DEFAULT;
 use andiron_values::{Exception, SparkError};
 use serde_json::{Map, Value};
@@ -225,6 +225,9 @@ fn validate_feature(name: &str, status: &str) -> Result<String, SparkError> {
         return Err(refused("DELTA_UNSUPPORTED_FEATURE_STATUS", "0AKDE", message));
     }
 
+    if name == "clustering" {
+        return Err(SparkError::unsupported("turning on the table feature `clustering` without CLUSTER BY"));
+    }
     let known = features::name(name).ok_or_else(|| {
         let message = format!(
             "Table features configured in the following Spark configs or Delta table properties are not recognized by \
@@ -305,7 +308,10 @@ pub(super) fn check_specified(
     let specified =
         specified.iter().map(|(key, value)| validate(session, key, value)).collect::<Result<Vec<_>, _>>()?;
     let is_stored = |key: &str, value: &str| existing.get(key).is_some_and(|stored| stored.eq_ignore_ascii_case(value));
-    if specified.iter().all(|(key, value)| is_protocol_property(key) || is_stored(key, value)) {
+    if specified
+        .iter()
+        .all(|(key, value)| key == clustering::PROPERTY || is_protocol_property(key) || is_stored(key, value))
+    {
         return Ok(());
     }
 

@@ -19,7 +19,7 @@ use datafusion::catalog::TableProvider;
 
 use super::commit::TableState;
 use super::log::{DIRECTORY, open};
-use super::{Delta, dml, insert, merge, not_a_table, operations, properties, scan, schema, update};
+use super::{Delta, clustering, dml, insert, merge, not_a_table, operations, properties, scan, schema, update};
 
 impl TableFormat for Delta {
     fn is_table<'a>(&'a self, directory: &'a Location) -> Pending<'a, bool> {
@@ -222,6 +222,7 @@ async fn details_at(path: &str, conf: &Conf) -> Result<TableDetails, SparkError>
     {
         properties.push((property.to_owned(), state.protocol[key].to_string()));
     }
+    properties.extend(andiron_plan::spec::clustering::property(&clustering::columns(&table, &state).await?));
     properties.sort();
 
     Ok(TableDetails { partition_by: state.partition_by(), comment: text(&state.metadata["description"]), properties })

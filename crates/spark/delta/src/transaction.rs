@@ -26,7 +26,7 @@ use super::properties::{
 };
 use super::reads::{self, Predicate, Read, ReadFiles};
 use super::target::NewFiles;
-use super::{Txn, checkpoint, features, options, replace};
+use super::{Txn, checkpoint, clustering, features, options, replace};
 
 /// The files that a commit adds and removes.
 #[derive(Debug, Default)]
@@ -147,6 +147,14 @@ impl<'a> Transaction<'a> {
         super::test_hook::pause().await;
         if let Some(before) = plan.before.as_ref().filter(|_| changes.removed.iter().any(|file| file.data_change)) {
             Properties::of(before).check_removable()?;
+        }
+
+        if clustering::is_supported(&plan.after) {
+            let columns = match &plan.clustering {
+                Some(columns) => columns.clone(),
+                None => clustering::stored(&self.table, &plan.after).await?,
+            };
+            clustering::check(&columns, &plan.schema, &plan.partition_by)?;
         }
 
         let actions = self.actions(changes)?;

@@ -3,7 +3,6 @@
 mod buckets;
 pub(crate) mod cache_command;
 pub(crate) mod catalog_command;
-pub(crate) mod clustering;
 mod show_table;
 pub(crate) mod table_command;
 
@@ -15,6 +14,7 @@ use andiron_plan::spec::{
     Command, DropKind, Expr, Literal, MergeIntoTable, Relation, RelationNode, SaveMode, Statement, TableOperation,
     ViewScope, Write, WriteTarget, WriteV2, WriteV2Mode, delta_path,
 };
+use andiron_plan::sql::clustering_property;
 use andiron_resolver::ResolverSession;
 use andiron_resolver::show::ExplainMode;
 use andiron_values::conf::SparkVersion;
@@ -100,12 +100,14 @@ async fn save(session: &ResolverSession, write: &Write) -> Result<CommandOutcome
     }
 
     let format = write.source.clone().filter(|f| !f.is_empty()).unwrap_or_else(|| session.conf().default_format());
-    clustering::check(&write.clustering_columns, &format)?;
+
     let sink = session.connector(&format, Capability::Write)?;
     let rows = session.resolve(&write.input).await?;
     refuse_streaming(&rows)?;
     let (mode, partition_by) = (write.mode, write.partitioning_columns.clone());
-    let request = SinkWrite { format, options, mode, partition_by, table: TableWrite::default() };
+    let properties = Vec::from_iter(clustering_property(&write.clustering_columns)?);
+    let request =
+        SinkWrite { format, options, mode, partition_by, table: TableWrite { properties, ..TableWrite::default() } };
     write_to(session, sink, &rows, &request).await.map(done)
 }
 

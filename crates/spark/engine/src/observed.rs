@@ -17,7 +17,7 @@ use datafusion::common::ScalarValue;
 
 /// The message for a client.
 pub fn to_message(observation: Observation) -> Result<ObservedMetrics, SparkError> {
-    let (keys, values): (Vec<_>, Vec<_>) = observation.values.into_iter().unzip();
+    let (keys, values): (Vec<_>, Vec<_>) = observation.values?.into_iter().unzip();
     let values = values.iter().map(|value| literal(&in_client_type(value)?, 0)).collect::<Result<_, _>>()?;
     let plan_id = observation.plan_id.unwrap_or_default();
     Ok(ObservedMetrics { name: observation.name, keys, values, plan_id, ..Default::default() })
@@ -32,7 +32,7 @@ pub fn profile_message(profile: Vec<u8>) -> ObservedMetrics {
 /// The name, and a JSON object with the metrics.
 pub(crate) fn to_json(observation: Observation, conf: &Conf) -> Result<(String, String), SparkError> {
     let field = |(name, value): (String, ArrayRef)| (Field::new(name, value.data_type().clone(), true), value);
-    let (fields, values): (Vec<_>, Vec<_>) = observation.values.into_iter().map(field).unzip();
+    let (fields, values): (Vec<_>, Vec<_>) = observation.values?.into_iter().map(field).unzip();
     let row: ArrayRef = Arc::new(StructArray::try_new_with_length(fields.into(), values, None, 1)?);
 
     let options = Options::new([("ignoreNullFields", "false"), ("timestampFormat", "yyyy-MM-dd HH:mm:ss")]);

@@ -39,7 +39,7 @@ pub struct OutputColumn {
     pub metadata: andiron_plan::types::Metadata,
     /// The fields of an interval, which its Arrow type does not hold.
     pub interval_fields: Option<types::IntervalFields>,
-    /// The column's type, if that is or contains a user-defined type. The plan has only their SQL types.
+    /// The column's type, if that is or contains a type that Arrow lacks: see [`SparkType::is_refinement`].
     pub udt: Option<Arc<SparkType>>,
 }
 
@@ -64,7 +64,7 @@ impl OutputColumn {
 
 /// The value of [`OutputColumn::udt`] for a column of this type.
 pub fn udt_of(data_type: &SparkType) -> Option<Arc<SparkType>> {
-    data_type.has_udt().then(|| Arc::new(data_type.clone()))
+    data_type.has_refinement().then(|| Arc::new(data_type.clone()))
 }
 
 /// A relation that can be run, or whose streaming sources can be bounded and then run.

@@ -2,6 +2,7 @@
 //! enums are closed, names are split into parts, and embedded SQL is parsed.
 
 mod catalog;
+pub mod clustering;
 mod command;
 mod expression;
 mod literal;

@@ -102,3 +102,8 @@ impl<'a> Lower<'a> {
 
 #[cfg(test)]
 mod tests;
+
+/// The table property for the arguments of `clusterBy`.
+pub fn clustering_property(names: &[String]) -> Result<Option<(String, String)>, PlanError> {
+    Ok(crate::spec::clustering::property(&names.iter().map(|name| name_parts(name)).collect::<Result<Vec<_>, _>>()?))
+}

@@ -259,7 +259,7 @@ impl<'a> Resolver<'a> {
                 .then(|| Box::new(Names { refuses_products: false, ..names.clone() }));
             let (refuses_product, names) = (names.refuses_products, lenient.as_deref().unwrap_or(names));
             let size_before = self.size.get();
-            let (mut resolved, hidden) = match (node, node.input()) {
+            let (mut resolved, mut hidden) = match (node, node.input()) {
                 (Node::Join(join), _) => self.join(join, refuses_product, names, depth).boxed().await?,
                 (Node::CollectMetrics { input, name, metrics }, _) => {
                     let (input, hidden) = self.with_hidden(input, names, depth).await?;
@@ -284,6 +284,7 @@ impl<'a> Resolver<'a> {
             }
 
             add_plan_id(&mut resolved, relation.plan_id);
+            hidden.frames.extend(relation.plan_id.filter(|_| !hidden.join_keys.is_empty()));
             Ok((resolved, hidden))
         }
         .boxed()

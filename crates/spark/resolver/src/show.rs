@@ -9,7 +9,7 @@ use andiron_values::datetime::Zone;
 use andiron_values::limits::SHOW_ROWS_MAX;
 use arrow::array::RecordBatch;
 use datafusion::logical_expr::LogicalPlanBuilder;
-use datafusion::physical_plan::displayable;
+use datafusion::physical_plan::{ExecutionPlan, StatisticsArgs, StatisticsContext, displayable};
 use futures::TryStreamExt;
 
 use crate::session::ResolverSession;
@@ -23,7 +23,7 @@ pub enum ExplainMode {
     Extended,
     /// All plans and the generated code.
     Codegen,
-    /// All plans with their statistics.
+    /// The optimized and the physical plan, with the estimated size of the result.
     Cost,
     /// The physical plan, an outline and details.
     Formatted,
@@ -63,7 +63,11 @@ pub async fn explain_resolved(
         rows.plan.display_indent().to_string()
     } else {
         let plan = session.runner().physical_plan(rows).await?;
-        displayable(plan.as_ref()).indent(false).to_string()
+        let text = displayable(plan.as_ref()).indent(false).to_string();
+        if mode == ExplainMode::Cost {
+            return with_estimates(session, rows, plan.as_ref(), &text);
+        }
+        text
     };
     if mode == ExplainMode::Simple {
         return Ok(format!("== Physical Plan ==\n{physical}\n"));
@@ -77,6 +81,24 @@ pub async fn explain_resolved(
     Ok(format!(
         "== Analyzed Logical Plan ==\n{}\n\n== Optimized Logical Plan ==\n{optimized}\n\n== Physical Plan ==\n{physical}\n",
         rows.plan.display_indent()
+    ))
+}
+
+fn with_estimates(
+    session: &ResolverSession,
+    rows: &Resolved,
+    plan: &dyn ExecutionPlan,
+    physical: &str,
+) -> Result<String, SparkError> {
+    let (optimized, statistics) = (
+        session.runner().context().state().optimize(&rows.plan)?,
+        StatisticsContext::new().compute(plan, &StatisticsArgs::new())?,
+    );
+    let [bytes, count] = [statistics.total_byte_size, statistics.num_rows]
+        .map(|estimate| estimate.get_value().map_or_else(|| "unknown".to_owned(), usize::to_string));
+    Ok(format!(
+        "== Optimized Logical Plan ==\n{}\nStatistics(sizeInBytes={bytes}, rowCount={count})\n\n== Physical Plan ==\n{physical}\n",
+        optimized.display_indent()
     ))
 }
 

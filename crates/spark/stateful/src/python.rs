@@ -278,7 +278,9 @@ impl MicroBatch<'_> {
         output.due_ms = expiry_ms.filter(|ms| *ms != NEVER).map(|ms| (ms + delay_ms).max(now_ms() + TIMER_PAUSE_MS));
 
         if let Some(table) = context.tables.get_mut(1) {
-            let json: ArrayRef = Arc::new(BinaryArray::from_iter_values([result["variables"].to_string()]));
+            let mut declared = result["variables"].clone();
+            declared["output_mode"] = json!(operator.call.output_mode.to_lowercase());
+            let json: ArrayRef = Arc::new(BinaryArray::from_iter_values([declared.to_string()]));
             table.put(&[], table.value_codec().encode(&[json], 1)?.row(0), NEVER)?;
             output.progress.custom.extend(METRICS.map(|name| (name, count(name))));
         }

@@ -20,7 +20,7 @@ use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::PartitionStream;
 use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 pub use self::variable::Variable;
 use crate::python::declared_variables;
@@ -64,10 +64,32 @@ impl StoredState {
 
     /// The variables of a processor by their names; null for any other operator.
     pub async fn variables(&self, operator: usize, context: &SessionContext) -> Result<Value, SparkError> {
+        Ok(self.declared(operator, context).await?["by_name"].take())
+    }
+
+    async fn declared(&self, operator: usize, context: &SessionContext) -> Result<Value, SparkError> {
         if !is_processor(&self.0.operators[operator]) {
             return Ok(Value::Null);
         }
-        Ok(declared_variables(&self.0.load(operator, 1, || table_resources(context)).await?)?["by_name"].take())
+        declared_variables(&self.0.load(operator, 1, || table_resources(context)).await?)
+    }
+
+    /// The `operatorProperties` of a processor, in JSON.
+    pub async fn properties(&self, operator: usize, context: &SessionContext) -> Result<Option<String>, SparkError> {
+        let declared = self.declared(operator, context).await?;
+        let Some(by_name) = declared["by_name"].as_object() else { return Ok(None) };
+        let (time, timers) = match self.0.operators[operator].signature.first().map(|(_, time)| time.as_str()) {
+            Some(time @ "ProcessingTime") => (time, Some("$procTimers_keyToTimestamp")),
+            Some(time @ "EventTime") => (time, Some("$eventTimers_keyToTimestamp")),
+            _ => ("NoTime", None),
+        };
+
+        let entry = |name: &str, of: &Value| json!({"stateName": name, "stateVariableType": of["kind"], "ttlEnabled": of["has_ttl"] == true});
+        let timers = timers.map(|name| entry(name, &json!({"kind": "TimerState"})));
+        let variables = Vec::from_iter(by_name.iter().map(|(name, variable)| entry(name, variable)).chain(timers));
+        let mode =
+            ["Append", "Update", "Complete"].into_iter().find(|mode| declared["output_mode"] == mode.to_lowercase());
+        Ok(Some(json!({"timeMode": time, "outputMode": mode, "stateVariables": variables}).to_string()))
     }
 
     /// A table that loads the store when it is scanned. With `is_join_side`, the rows of a join are without their

@@ -52,6 +52,10 @@ pub(super) async fn alter(
     let (name, parameters) = match change {
         TableChange::SetProperties(properties) => altered.set_properties(properties)?,
         TableChange::UnsetProperties { keys, if_exists } => altered.unset_properties(keys, *if_exists),
+        TableChange::ClusterBy(names) => {
+            plan.cluster_by(names)?;
+            ("CLUSTER BY", vec![("newClusteringColumns", names.join(","))])
+        }
         TableChange::AddColumns(columns) => altered.add_columns(columns)?,
         TableChange::DropColumns { names, if_exists } => match altered.drop_columns(names, *if_exists).await? {
             Some(described) => described,

@@ -8,7 +8,7 @@ use crate::commit::TableState;
 use crate::conflicts::WinningCommit;
 use crate::history::History;
 use crate::log::{self, Table};
-use crate::{dml, features, not_a_table, replace};
+use crate::{clustering, dml, features, not_a_table, replace};
 
 const HISTORY: &str = "version long, timestamp timestamp, userId string, userName string, operation string, \
     operationParameters map<string, string>, job struct<jobId: string, jobName: string, jobRunId: string, \
@@ -62,6 +62,7 @@ pub(super) async fn detail(
     let (state, files) = (TableState::of(&table)?, replace::all_files(&table)?);
     let TableState { metadata, protocol } = &state;
     let commit = table.log.commit_file(table.version().unwrap_or(0)).await?;
+    let cluster_by = clustering::columns(&table, &state).await?;
     let mut features = features::supported(protocol);
     features.sort_unstable();
 
@@ -70,11 +71,11 @@ pub(super) async fn detail(
         "id": state.id(),
         "name": target.name.as_deref().or(metadata["name"].as_str()),
         "description": metadata["description"],
-        "location": table.log.root().to_string(),
+        "location": super::shown(&table.log.root()),
         "createdAt": metadata["createdTime"].as_i64().map(|ms| ms.saturating_mul(1000)),
         "lastModified": commit.map(|file| file.modified_ms.saturating_mul(1000)),
         "partitionColumns": state.partition_by(),
-        "clusteringColumns": [],
+        "clusteringColumns": Vec::from_iter(cluster_by.iter().map(|name| name.join("."))),
         "numFiles": files.len(),
         "sizeInBytes": dml::bytes(&files),
         "properties": state.configuration(),

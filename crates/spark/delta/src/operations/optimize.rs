@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use andiron_connectors::connector::{ConnectorSession, TargetTable, WriteInput};
 use andiron_execution::Resolved;
+use andiron_plan::spec::walk::map_children;
 use andiron_plan::spec::{Expr, NameParts, RelationNode, SortOrder};
 use andiron_plan::sql;
 use andiron_values::datetime::now_ms;
@@ -16,6 +17,7 @@ use serde_json::{Value, json};
 
 use crate::clause::{extended, projected};
 use crate::commit::Operation;
+use crate::conflicts::WinningCommit;
 use crate::files::{Written, write_files};
 use crate::log::Table;
 use crate::plan::WritePlan;
@@ -24,7 +26,7 @@ use crate::scan::Scan;
 use crate::schema::same_name;
 use crate::target::Target;
 use crate::transaction::{FileChanges, Transaction};
-use crate::{dml, properties, replace};
+use crate::{clustering, dml, properties, replace};
 
 /// The share of deleted rows from which a file is rewritten; Delta's `optimize.maxDeletedRowsRatio`.
 const DELETED_ROWS_PERCENT_MAX: i64 = 5;
@@ -40,13 +42,18 @@ pub(super) async fn optimize(
     let start_ms = now_ms();
     let (table, plan) = dml::open(session, target).await?;
     let filters: Vec<Expr> = filters.iter().map(|filter| sql::expression(filter)).collect::<Result<_, _>>()?;
-    let partitions = selected_partitions(session, &table, &plan, &filters).await?;
+    let cluster_by = clustering_columns(&table, &plan, &filters, z_order).await?;
+    let order = if cluster_by.is_empty() { z_order } else { &cluster_by };
+    let mut partitions = selected_partitions(session, &table, &plan, &filters).await?;
     z_order.iter().try_for_each(|name| check_z_order(&plan, name))?;
 
     let considered: usize = partitions.iter().map(Vec::len).sum();
+    if !cluster_by.is_empty() && is_just_optimized(&table).await? {
+        partitions.clear();
+    }
     let (mut bins, mut partitions_optimized) = (Vec::new(), 0);
     for files in partitions {
-        let own = if z_order.is_empty() { bins_of(session, files)? } else { vec![files] };
+        let own = if order.is_empty() { bins_of(session, files)? } else { vec![files] };
         partitions_optimized += usize::from(!own.is_empty());
         bins.extend(own);
     }
@@ -54,20 +61,19 @@ pub(super) async fn optimize(
     let mut transaction = Transaction::begin_plain(session, &table).await?;
     transaction.record_read(Predicate::All, ReadFiles::Removed);
     let files = plan.unchecked_target(transaction.files(), &Options::default())?;
-    let rewrites: Vec<_> = bins.iter().map(|bin| rewrite(session, &table, bin, z_order, Arc::clone(&files))).collect();
+    let rewrites: Vec<_> = bins.iter().map(|bin| rewrite(session, &table, bin, order, Arc::clone(&files))).collect();
     let written: Vec<Written> = futures::stream::iter(rewrites).buffered(session.partitions()).try_collect().await?;
 
     let (removed, added) = (bins.concat(), written.into_iter().flat_map(|written| written.adds).collect::<Vec<_>>());
     let removed_sizes: Vec<i64> = removed.iter().map(LogicalFileView::size).collect();
     let added_sizes: Vec<i64> = added.iter().map(|file| file.size).collect();
     if !removed.is_empty() {
+        let names = |names: &[NameParts]| json!(Vec::from_iter(names.iter().map(|name| name.join(".")))).to_string();
+        let predicates = Vec::from_iter(filters.iter().map(|filter| session.expression_text(&unresolved(filter))));
         let parameters = [
-            (
-                "predicate",
-                json!(filters.iter().map(|filter| session.expression_text(filter)).collect::<Vec<_>>()).to_string(),
-            ),
-            ("zOrderBy", json!(z_order.iter().map(|name| name.join(".")).collect::<Vec<_>>()).to_string()),
-            ("clusterBy", "[]".to_owned()),
+            ("predicate", json!(predicates).to_string()),
+            ("zOrderBy", names(z_order)),
+            ("clusterBy", names(&cluster_by)),
             ("auto", "false".to_owned()),
         ];
         let metrics = [
@@ -98,7 +104,39 @@ pub(super) async fn optimize(
         "totalClusterParallelism": session.partitions(), "totalScheduledTasks": bins.len(),
         "numTableColumns": columns, "numTableColumnsWithStats": columns.min(crate::stats::COLUMNS_MAX),
     });
-    Ok((result_schema(), vec![json!({"path": table.log.root().to_string(), "metrics": metrics})]))
+    Ok((result_schema(), vec![json!({"path": super::shown(&table.log.root()), "metrics": metrics})]))
+}
+
+/// A clustered table is optimized as a whole, by its own columns.
+async fn clustering_columns(
+    table: &Table,
+    plan: &WritePlan,
+    filters: &[Expr],
+    z_order: &[NameParts],
+) -> Result<Vec<NameParts>, SparkError> {
+    let refused = |class, state, clause| {
+        Err(SparkError::analysis(class, state, format!("OPTIMIZE of a clustered table cannot have {clause}.")))
+    };
+    match clustering::is_supported(&plan.after) {
+        true if !filters.is_empty() => refused("DELTA_CLUSTERING_WITH_PARTITION_PREDICATE", "0A000", "WHERE"),
+        true if !z_order.is_empty() => refused("DELTA_CLUSTERING_WITH_ZORDER_BY", "42613", "ZORDER BY"),
+        _ => clustering::columns(table, &plan.after).await,
+    }
+}
+
+/// Whether the latest commit is an OPTIMIZE that has seen all files.
+async fn is_just_optimized(table: &Table) -> Result<bool, SparkError> {
+    let version = table.version().unwrap_or(0);
+    let info = WinningCommit::read(&table.log, version).await?.unwrap_or_default().info;
+    Ok(info["operation"] == "OPTIMIZE" && info["readVersion"] == version.saturating_sub(1))
+}
+
+/// Delta's history has a quote before each column of a filter.
+fn unresolved(expr: &Expr) -> Expr {
+    match expr {
+        Expr::Attribute { name, .. } => Expr::attribute([format!("'{}", name.join("."))]),
+        other => map_children(other, &unresolved),
+    }
 }
 
 /// The files of each partition for which all filters are true.

@@ -15,7 +15,7 @@ use crate::log::Table;
 use crate::properties::{IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION};
 use crate::reads::{Predicate, ReadFiles};
 use crate::transaction::{FileChanges, Transaction};
-use crate::{dml, mapping, replace};
+use crate::{clustering, dml, mapping, replace};
 
 const IGNORE_MISSING: &str = "spark.sql.files.ignoreMissingFiles";
 
@@ -50,6 +50,9 @@ pub(super) async fn restore(
     for key in [IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_VERSION, IN_COMMIT_TIMESTAMPS_TIMESTAMP, mapping::MAX_ID] {
         configuration.remove(key);
         configuration.extend(current.get(key).map(|value| (key.to_owned(), value.clone())));
+    }
+    if clustering::is_supported(&plan.after) {
+        plan.clustering = Some(clustering::stored(&earlier, &state).await?);
     }
     let mut schema = state.schema()?;
     mapping::change_mode(&mut schema, &current, &configuration)?;

@@ -64,7 +64,7 @@ pub(super) async fn vacuum(
     let deleted = delete(&store, &files).await;
     let metrics = [("numDeletedFiles", deleted), ("numVacuumedDirectories", directories.max(1) as u64)];
     record(session, target, Operation::new("VACUUM END", [("status", "COMPLETED".to_owned())], metrics)).await?;
-    Ok(paths(vec![store.root().to_string()]))
+    Ok(paths(vec![super::shown(store.root())]))
 }
 
 /// The period of RETAIN, which Delta rounds to hours.

@@ -5,7 +5,7 @@ use andiron_catalog::{DEFAULT_DATABASE, GLOBAL_DATABASE};
 use andiron_catalog::{databases, views};
 use andiron_plan::spec::{
     CatalogOperation as Op, CreateTable, DataType, Expr, Literal, LocalRelation, NameParts, Relation, RelationNode,
-    SaveMode, StructField, StructType,
+    SaveMode, StructField, StructType, clustering,
 };
 use andiron_plan::sql::name_parts;
 use andiron_plan::types::{schema_from_text, simple_string};
@@ -14,7 +14,7 @@ use andiron_values::SparkError;
 use andiron_values::options::redacted;
 
 use crate::command::table_command::{self, read};
-use crate::command::{cache_command, clustering, show_table};
+use crate::command::{cache_command, show_table};
 
 type Rows = Result<Relation, SparkError>;
 

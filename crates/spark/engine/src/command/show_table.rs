@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use andiron_catalog::{tables, views};
-use andiron_plan::spec::{NameParts, Options, Relation, StructType};
+use andiron_plan::spec::{NameParts, Options, Relation, StructType, clustering};
 use andiron_plan::types::{quote_if_needed, to_ddl};
 use andiron_resolver::{ResolverSession, bindings};
 use andiron_values::SparkError;
@@ -27,7 +27,7 @@ fn pairs(clause: &str, pairs: &Options) -> Option<String> {
 }
 
 pub(super) async fn create_statement(session: &ResolverSession, name: &NameParts) -> Result<Relation, SparkError> {
-    let entry =
+    let mut entry =
         described(session, name).await?.ok_or_else(|| SparkError::unsupported("SHOW CREATE TABLE of a view"))?;
     if entry.buckets.is_some() {
         return Err(SparkError::unsupported("SHOW CREATE TABLE of a table with buckets"));
@@ -37,10 +37,13 @@ pub(super) async fn create_statement(session: &ResolverSession, name: &NameParts
     let fields = columns(session, &entry).await?.fields.into_iter().map(|field| to_ddl(&StructType::new([field])));
     let (database, table, fields) =
         (quote_if_needed(&database), quote_if_needed(&table), Vec::from_iter(fields).join(",\n  "));
+    let clusters = clustering::columns(&entry.properties);
+    entry.properties.retain(|(key, _)| key != clustering::PROPERTY);
     let lines = [
         Some(format!("CREATE TABLE {}.{database}.{table} (\n  {fields})\nUSING {}", tables::CATALOG, entry.provider)),
         pairs("OPTIONS", &entry.options),
         (!entry.partition_by.is_empty()).then(|| format!("PARTITIONED BY ({})", names(&entry.partition_by))),
+        (!clusters.is_empty()).then(|| format!("CLUSTER BY ({})", names(&clusters))),
         entry.comment.as_ref().map(|comment| format!("COMMENT {}", quoted(comment))),
         entry.external.then_some(format!("LOCATION {}", quoted(&entry.folder(session)?.to_string()))),
         pairs("TBLPROPERTIES", &entry.properties),

@@ -8,15 +8,16 @@ use andiron_connectors::connector::{
 use andiron_execution::resolved::{Resolved, refuse_streaming};
 use andiron_plan::spec::{
     CastMode, ChangedTable, CreateTable, DataType, Expr, Literal, NameParts, ReadSource, Relation, RelationNode,
-    SaveMode, StructField, StructType, TableOperation, Write,
+    SaveMode, StructField, StructType, TableChange, TableOperation, Write, clustering,
 };
+use andiron_plan::sql::clustering_property;
 use andiron_plan::types::{schema_from_json, simple_string, to_json};
 use andiron_resolver::{ResolverSession, bindings};
 use andiron_store::{Location, catalog};
 use andiron_values::{Options, SparkError};
 
 use super::catalog_command::{self, text};
-use super::{buckets, cache_command, clustering, write_to};
+use super::{buckets, cache_command, write_to};
 use crate::CommandOutcome;
 
 /// The format and path of a name such as ``delta.`/path` ``.
@@ -111,8 +112,20 @@ pub(crate) async fn on_table(
             }
             delta().run(session, &table, &TableOperation::Convert { partition_columns }).await?;
             if is_named {
+                let properties = Vec::from_iter(
+                    entry
+                        .properties
+                        .into_iter()
+                        .chain(entry.comment.map(|text| ("comment".to_owned(), text)))
+                        .filter(|(key, _)| key != clustering::PROPERTY),
+                );
                 let converted = TableEntry::new(andiron_delta::NAME.to_owned(), entry.location, entry.external);
                 tables::remember(session, name, converted).await?;
+                if !properties.is_empty() {
+                    delta()
+                        .run(session, &table, &TableOperation::Alter(TableChange::SetProperties(properties)))
+                        .await?;
+                }
             }
             Ok(CommandOutcome::Done)
         }
@@ -299,8 +312,7 @@ pub(crate) async fn save_as_table(
     }
 
     let default = || {
-        let is_of_files = write.bucket_by.is_some() || !write.clustering_columns.is_empty();
-        let provider = if is_of_files { "parquet" } else { session.shared().default_provider };
+        let provider = if write.bucket_by.is_some() { "parquet" } else { session.shared().default_provider };
         session.conf().get("spark.sql.sources.default").unwrap_or_else(|| provider.to_owned())
     };
     let provider =
@@ -316,8 +328,7 @@ pub(crate) async fn save_as_table(
 
     let rows = session.resolve(&write.input).await?;
     refuse_streaming(&rows)?;
-    clustering::check(&write.clustering_columns, &provider)?;
-    let clustering = clustering::properties(&write.clustering_columns, &rows.schema()?)?;
+    let properties = properties.iter().cloned().chain(clustering_property(&write.clustering_columns)?).collect();
     let buckets = buckets::of(write)?;
     let rows = buckets::divided(session, rows, buckets.as_ref(), &provider).await?;
     let request = SinkWrite {
@@ -325,9 +336,9 @@ pub(crate) async fn save_as_table(
         options,
         mode: write.mode,
         partition_by: write.partitioning_columns.clone(),
-        table: TableWrite { by_name: true, replaces, properties: properties.to_vec(), ..TableWrite::default() },
+        table: TableWrite { by_name: true, replaces, properties, ..TableWrite::default() },
     };
-    write_to(session, session.connectors().get(&provider, Capability::Write)?, &rows, &request).await?;
+    write_to(session, session.connector(&provider, Capability::Write)?, &rows, &request).await?;
     if as_path(session, name).is_some() {
         return Ok(CommandOutcome::Done);
     }
@@ -338,7 +349,7 @@ pub(crate) async fn save_as_table(
         let schema = partitions_last(&rows.schema()?, &write.partitioning_columns);
         entry.schema = Some(to_json(&DataType::Struct(schema)));
         entry.buckets = buckets;
-        entry.properties = [properties, &clustering].concat();
+        entry.properties = request.table.properties;
         entry.partition_by = write.partitioning_columns.clone();
         entry.options = write.options.iter().filter(|(key, _)| !key.eq_ignore_ascii_case("path")).cloned().collect();
     }
@@ -406,7 +417,6 @@ async fn write_rows(
     options.set("path", &entry.location);
     refuse_streaming(&rows)?;
 
-    clustering::check(&write.clustering_columns, &entry.provider)?;
     let has_log = entry.format(session).is_some();
     if !has_log {
         if replaced.is_some() {
@@ -424,7 +434,7 @@ async fn write_rows(
     let partition_by = if has_log { write.partitioning_columns.clone() } else { entry.partition_by.clone() };
     let table = TableWrite { by_name: true, replaced, ..TableWrite::default() };
     let request = SinkWrite { format: entry.provider.clone(), options, mode, partition_by, table };
-    write_to(session, session.connectors().get(&entry.provider, Capability::Write)?, &rows, &request).await?;
+    write_to(session, session.connector(&entry.provider, Capability::Write)?, &rows, &request).await?;
     Ok(CommandOutcome::Done)
 }
 
@@ -561,7 +571,8 @@ pub(crate) async fn truncate(session: &ResolverSession, name: &NameParts) -> Res
     let Some(entry) = catalog_command::entry(session, name).await? else {
         return Err(views::not_a_table(name, "TRUNCATE TABLE"));
     };
-    if entry.format(session).is_some() || entry.external {
+    let is_of_files = session.connectors().get(&entry.provider, Capability::ListsFiles).is_ok();
+    if !is_of_files || entry.external {
         let (format, table) = dml_target(session, &name.clone().into(), "TRUNCATE TABLE").await?;
         return format.delete(session, &table, None).await.map(drop);
     }

@@ -107,13 +107,25 @@ impl Connector for StateMetadata {
             let [first, last] = [batches.first(), batches.last()].map(|batch| batch.copied().unwrap_or(-1));
             let state = if batches.is_empty() { None } else { StoredState::find(checkpoint.root(), last).await? };
 
-            let rows = metadata(&state.as_deref().map(StoredState::stores).unwrap_or_default(), first, last)?;
+            let (mut stores, mut properties) = (Vec::new(), Vec::new());
+            if let Some(state) = &state {
+                stores = state.stores();
+                for store in &stores {
+                    properties.push(state.properties(store.operator, session.context()).await?);
+                }
+            }
+            let rows = metadata(&stores, properties, first, last)?;
             Ok(Arc::new(MemoryTable::new(rows.schema(), vec![vec![rows]])) as _)
         })
     }
 }
 
-fn metadata(stores: &[StoreId<'_>], first_batch: i64, last_batch: i64) -> Result<RecordBatch, SparkError> {
+fn metadata(
+    stores: &[StoreId<'_>],
+    properties: Vec<Option<String>>,
+    first_batch: i64,
+    last_batch: i64,
+) -> Result<RecordBatch, SparkError> {
     let (all, rows) = (|| stores.iter(), stores.len());
     let columns: [(&str, ArrayRef); 7] = [
         ("operatorId", Arc::new(Int64Array::from_iter_values(all().map(|store| store.operator as i64)))),
@@ -122,7 +134,7 @@ fn metadata(stores: &[StoreId<'_>], first_batch: i64, last_batch: i64) -> Result
         ("numPartitions", Arc::new(Int32Array::from_value(1, rows))),
         ("minBatchId", Arc::new(Int64Array::from_value(first_batch, rows))),
         ("maxBatchId", Arc::new(Int64Array::from_value(last_batch, rows))),
-        ("operatorProperties", Arc::new(StringViewArray::new_null(rows))),
+        ("operatorProperties", Arc::new(StringViewArray::from(properties))),
     ];
     Ok(RecordBatch::try_from_iter_with_nullable(columns.map(|(name, column)| (name, column, true)))?)
 }

@@ -74,7 +74,7 @@ pub struct Observation {
     pub name: String,
     pub plan_id: Option<i64>,
     /// The name of each metric, and an array of its one value.
-    pub values: Vec<(String, ArrayRef)>,
+    pub values: Result<Vec<(String, ArrayRef)>, SparkError>,
 }
 
 /// The aggregation of one operator of a physical plan.
@@ -89,10 +89,11 @@ struct Observer {
 impl Observer {
     async fn finish(self) -> Result<Observation, SparkError> {
         drop(self.batches);
-        let batches =
-            self.task.await.map_err(|e| SparkError::internal(format!("the task of observe ended: {e}")))??;
-        let row = batches.iter().find(|batch| batch.num_rows() > 0).map_or(&[][..], RecordBatch::columns);
-        let values = self.metrics.names().cloned().zip(row.iter().cloned()).collect();
+        let batches = self.task.await.map_err(|e| SparkError::internal(format!("the task of observe ended: {e}")))?;
+        let values = batches.map_err(SparkError::from).map(|batches| {
+            let row = batches.iter().find(|batch| batch.num_rows() > 0).map_or(&[][..], RecordBatch::columns);
+            self.metrics.names().cloned().zip(row.iter().cloned()).collect()
+        });
         Ok(Observation { name: self.metrics.name.clone(), plan_id: self.metrics.plan_id, values })
     }
 }

@@ -126,10 +126,10 @@ impl<'a> Binder<'a> {
                 let (id, schema) = registry.latest(subject)?;
                 (schema, u64::from(id.cast_unsigned()))
             }
-            _ => return Err(class_not_found(name)),
+            _ => (built_in_class(name)?, 0),
         };
 
-        let message = protobuf::find_message(&schema, name)?;
+        let message = protobuf::find_message(&schema, &name.replace(BUILT_IN_PACKAGE, "google.protobuf."))?;
         let framed = registry.as_ref().map(|registry| registry.key());
         let key = format!("{name} {source:x} {choices:?} {mode:?} {framed:?}");
         let reader = protobuf::Reader::new(schema, message, choices, mode, registry, key)?;
@@ -149,10 +149,10 @@ impl<'a> Binder<'a> {
         let schema = match (descriptor, &mut subject) {
             (Some(bytes), _) => Arc::new(protobuf::Schema::of_set(bytes).map_err(protobuf::schema_error)?),
             (None, Some(subject)) => subject.pin_latest()?,
-            (None, None) => return Err(class_not_found(name)),
+            (None, None) => built_in_class(name)?,
         };
 
-        let message = protobuf::find_message(&schema, name)?;
+        let message = protobuf::find_message(&schema, &name.replace(BUILT_IN_PACKAGE, "google.protobuf."))?;
         let key = format!("{name} {:?} {:?} {}", descriptor.map(hash), subject.as_ref().map(Subject::key), values);
         let writer = ToProtobuf::new(schema, message, values, subject, descriptor, key)?;
         Ok((Arc::new(writer), DataType::BinaryView))
@@ -204,7 +204,17 @@ fn hash(bytes: &[u8]) -> u64 {
     hasher.finish()
 }
 
+/// The Java package of the well-known types that come with Spark.
+const BUILT_IN_PACKAGE: &str = "org.sparkproject.spark_protobuf.protobuf.";
+
 /// Without a descriptor, Spark loads a Java class with the message's name.
+fn built_in_class(name: &str) -> Result<Arc<protobuf::Schema>, SparkError> {
+    if !name.starts_with(BUILT_IN_PACKAGE) {
+        return Err(class_not_found(name));
+    }
+    Ok(Arc::new(protobuf::Schema::of_set(&[]).map_err(protobuf::schema_error)?))
+}
+
 fn class_not_found(name: &str) -> SparkError {
     SparkError::analysis(
         "CANNOT_LOAD_PROTOBUF_CLASS",

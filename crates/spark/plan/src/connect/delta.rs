@@ -13,7 +13,7 @@ use crate::{
         MergeIntoTable, NameParts, RelationNode, RestorePoint, SaveMode, Statement, StructField, StructType,
         TableChange, TableOperation, delta_path,
     },
-    sql::{GENERATED, name_parts},
+    sql::{GENERATED, clustering_property, name_parts},
     types::schema_from_ddl,
 };
 
@@ -164,9 +164,7 @@ pub(super) fn command(any: &Any) -> Result<Command, PlanError> {
 
 fn created(create: messages::Create) -> Result<CreateTable, PlanError> {
     let messages::Create { mode, name, location, comment, columns, partitioning, properties, clustering } = create;
-    if !clustering.is_empty() {
-        return Err(PlanError::unsupported("clusterBy"));
-    }
+
     let columns = columns.into_iter().map(column).collect::<Result<Vec<_>, _>>()?;
     Ok(CreateTable {
         name: match (name, &location) {
@@ -177,7 +175,7 @@ fn created(create: messages::Create) -> Result<CreateTable, PlanError> {
         provider: Some("delta".to_owned()),
         location,
         options: Vec::new(),
-        properties: properties.into_iter().collect(),
+        properties: properties.into_iter().chain(clustering_property(&clustering)?).collect(),
         partitioning,
         comment,
         query: None,

@@ -197,6 +197,7 @@ impl Lower<'_> {
             is_internal: is_internal.unwrap_or(false),
             filter: None,
             ignore_nulls: false,
+            collects_nulls: false,
         }))
     }
 

@@ -135,6 +135,8 @@ pub struct Function {
     pub filter: Option<Box<Expr>>,
     /// SQL's `IGNORE NULLS`.
     pub ignore_nulls: bool,
+    /// SQL's `RESPECT NULLS` after a function that collects values, which otherwise drops nulls.
+    pub collects_nulls: bool,
 }
 
 /// What a cast does with an invalid value.
@@ -209,6 +211,12 @@ impl PythonUdf {
         (300..=302).contains(&self.eval_type)
     }
 
+    /// Whether it is an `arrow_udtf`, which is called with whole batches.
+    #[must_use]
+    pub fn is_arrow_table_function(&self) -> bool {
+        self.eval_type == 302
+    }
+
     /// Spark's name for the operator of a function with state.
     #[must_use]
     pub fn state_operator_name(&self) -> &'static str {
@@ -238,6 +246,7 @@ impl Expr {
             is_internal: false,
             filter: None,
             ignore_nulls: false,
+            collects_nulls: false,
         })
     }
 

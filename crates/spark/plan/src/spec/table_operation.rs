@@ -54,6 +54,7 @@ pub enum RestorePoint {
 #[derive(Debug, Clone, PartialEq)]
 pub enum TableChange {
     SetProperties(Options),
+    ClusterBy(Vec<String>),
     UnsetProperties { keys: Vec<String>, if_exists: bool },
     AddColumns(Vec<NewColumn>),
     DropColumns { names: Vec<NameParts>, if_exists: bool },

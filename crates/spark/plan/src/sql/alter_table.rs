@@ -17,6 +17,9 @@ impl Clauses<'_> {
             TableChange::SetProperties(self.properties()?)
         } else if self.skip_all(&["UNSET", "TBLPROPERTIES"]) {
             TableChange::UnsetProperties { if_exists: self.if_exists(), keys: self.list(Self::key)? }
+        } else if self.skip_all(&["CLUSTER", "BY"]) {
+            let names = if self.skip("NONE") { Vec::new() } else { self.list(Self::name)? };
+            TableChange::ClusterBy(names.iter().map(|name| name.join(".")).collect())
         } else if self.on_columns("ADD") {
             TableChange::AddColumns(self.list(Self::new_column)?)
         } else if self.on_columns("DROP") {

@@ -5,7 +5,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use super::{Lower, clauses::Clauses, parse::one};
 use crate::{
     PlanError,
-    spec::{CreateTable, ReadSource, RelationNode, SaveMode, Statement, StructType},
+    spec::{CreateTable, ReadSource, RelationNode, SaveMode, Statement, StructType, clustering},
 };
 
 /// Returns `None` if the text is not a CREATE or REPLACE TABLE statement.
@@ -91,6 +91,8 @@ impl Clauses<'_> {
             table.options.extend(self.properties()?);
         } else if self.skip("TBLPROPERTIES") {
             table.properties.extend(self.properties()?);
+        } else if self.skip_all(&["CLUSTER", "BY"]) {
+            table.properties.extend(clustering::property(&self.list(Self::name)?));
         } else if self.skip("LOCATION") {
             table.location = Some(self.literal()?);
         } else if self.skip("COMMENT") {
@@ -102,9 +104,7 @@ impl Clauses<'_> {
             self.expect(&Token::LParen)?;
             self.partitioning(table)?;
         } else {
-            for clause in
-                ["CLUSTER", "CLUSTERED", "SKEWED", "STORED", "ROW", "LIKE", "DEFAULT", "WITH", "SHALLOW", "DEEP"]
-            {
+            for clause in ["CLUSTERED", "SKEWED", "STORED", "ROW", "LIKE", "DEFAULT", "WITH", "SHALLOW", "DEEP"] {
                 if self.is(self.at, clause) && !(clause == "WITH" && table.schema.is_none()) {
                     return Err(PlanError::unsupported(format!("CREATE TABLE with {clause}")));
                 }

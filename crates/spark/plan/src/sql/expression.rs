@@ -435,6 +435,7 @@ impl Lower<'_> {
             is_internal: false,
             filter: None,
             ignore_nulls: false,
+            collects_nulls: false,
         };
         let mut ignore_nulls = function.null_treatment == Some(NullTreatment::IgnoreNulls);
 
@@ -459,11 +460,8 @@ impl Lower<'_> {
             }
         }
 
-        if function.null_treatment == Some(NullTreatment::RespectNulls)
-            && (lowered.name.starts_with("collect_") || lowered.name == "array_agg")
-        {
-            return Err(PlanError::unsupported(format!("RESPECT NULLS of {}", lowered.name)));
-        }
+        lowered.collects_nulls = function.null_treatment == Some(NullTreatment::RespectNulls)
+            && (lowered.name.starts_with("collect_") || lowered.name == "array_agg");
 
         lowered
             .arguments

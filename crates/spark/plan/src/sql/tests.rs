@@ -271,7 +271,7 @@ fn common_queries_are_lowered() {
         ("select * from delta.`/tmp/x`", "project(*) < delta./tmp/x"),
         (
             "select * from a join b on a.x = b.x",
-            "project(*) < Inner join On(Function(Function { name: \"==\", arguments: [Attribute { name: [\"a\", \"x\"], plan_id: None, is_metadata: false }, Attribute { name: [\"b\", \"x\"], plan_id: None, is_metadata: false }], is_distinct: false, is_user_defined: false, is_internal: false, filter: None, ignore_nulls: false })) [a] [b]",
+            "project(*) < Inner join On(Function(Function { name: \"==\", arguments: [Attribute { name: [\"a\", \"x\"], plan_id: None, is_metadata: false }, Attribute { name: [\"b\", \"x\"], plan_id: None, is_metadata: false }], is_distinct: false, is_user_defined: false, is_internal: false, filter: None, ignore_nulls: false, collects_nulls: false })) [a] [b]",
         ),
         ("select * from a left semi join b using (x, y)", "project(*) < LeftSemi join Using([\"x\", \"y\"]) [a] [b]"),
         ("select * from a, b", "project(*) < Cross join None [a] [b]"),
@@ -342,7 +342,7 @@ fn ddl_and_dml_statements_are_lowered() {
     assert_eq!((table.comment.as_deref(), table.location.as_deref()), (Some("all"), Some("/x")));
 
     let refused = |text: &str| statement(text, &Parameters::default()).unwrap_err().to_string();
-    assert!(refused("create table t (a int) using delta cluster by (a)").contains("CLUSTER"));
+    assert!(refused("create table t (a int) using delta clustered by (a)").contains("CLUSTERED"));
 
     let Statement::Merge(merge) = parse(
         "merge into t a using s on a.x = s.x when matched then update set * when not \

@@ -31,13 +31,32 @@ impl DataType {
     /// Whether the type is or contains a user-defined type.
     #[must_use]
     pub fn has_udt(&self) -> bool {
+        self.has_part(|part| matches!(part, Self::Udt(_)))
+    }
+
+    fn has_part(&self, test: fn(&Self) -> bool) -> bool {
         match self {
-            Self::Udt(_) => true,
-            Self::Array { element, .. } => element.has_udt(),
-            Self::Map { key, value, .. } => key.has_udt() || value.has_udt(),
-            Self::Struct(schema) => schema.has_udt(),
+            _ if test(self) => true,
+            Self::Array { element, .. } => element.has_part(test),
+            Self::Map { key, value, .. } => key.has_part(test) || value.has_part(test),
+            Self::Struct(schema) => schema.fields.iter().any(|field| field.data_type.has_part(test)),
             _ => false,
         }
+    }
+
+    /// Whether Arrow has no type for it: a user-defined type, or an interval with only some of the fields.
+    #[must_use]
+    pub fn is_refinement(&self) -> bool {
+        match *self {
+            Self::DayTimeInterval { start, end } => !matches!((start, end), (0, 0 | 3)),
+            Self::YearMonthInterval { start, end } => start == end,
+            _ => matches!(self, Self::Udt(_)),
+        }
+    }
+
+    #[must_use]
+    pub fn has_refinement(&self) -> bool {
+        self.has_part(Self::is_refinement)
     }
 
     /// Replaces the outermost parts for which `replacement` returns a type.
@@ -59,11 +78,13 @@ impl DataType {
         self.replaced(&|part| if let Self::Udt(udt) = part { Some(udt.sql_type.without_udts()) } else { None })
     }
 
-    /// Takes over the user-defined types of `declared`, wherever this type has their SQL type.
+    /// Takes over the user-defined types and interval fields of `declared`, wherever this type has their SQL type.
     #[must_use]
     pub fn with_udts_of(&self, declared: &Self) -> Self {
         match (self, declared) {
             (_, Self::Udt(_)) if catalog_string(self) == catalog_string(&declared.without_udts()) => declared.clone(),
+            (Self::DayTimeInterval { start: 0, end: 3 }, Self::DayTimeInterval { .. })
+            | (Self::YearMonthInterval { start: 0, end: 1 }, Self::YearMonthInterval { .. }) => declared.clone(),
             (Self::Array { element, contains_null }, Self::Array { element: declared, .. }) => {
                 Self::array(element.with_udts_of(declared), *contains_null)
             }

@@ -11,6 +11,7 @@ use andiron_functions::aggregates::summarized;
 use andiron_functions::scalar::effects::Effects;
 use andiron_plan::spec::{self, Function, SortOrder};
 use andiron_values::SparkError;
+use andiron_values::conf::SparkVersion;
 use arrow::datatypes::{DataType, IntervalUnit};
 use datafusion::common::ScalarValue;
 use datafusion::functions_aggregate::{bit_and_or_xor as bits, bool_and_or as booleans};
@@ -158,6 +159,7 @@ struct Aggregation<'a> {
     order: Vec<(Typed, &'a SortOrder)>,
     distinct: bool,
     ignore_nulls: bool,
+    collects_nulls: bool,
     filter: Option<Expr>,
     window: Option<&'a spec::Window>,
 }
@@ -305,13 +307,27 @@ impl Scope<'_> {
             return Err(unsupported_syntax(name, "IGNORE NULLS"));
         }
 
+        if call.collects_nulls && self.session.conf().version() < (SparkVersion { major: 4, minor: 2 }) {
+            return Err(SparkError::unsupported(format!("RESPECT NULLS of {name} before PySpark 4.2")));
+        }
+
         if call.is_distinct || name == "approx_count_distinct" {
             args.iter().try_for_each(|arg| andiron_values::keys::check_group_key(&sql, &arg.data_type))?;
         }
 
         let (distinct, ignore_nulls) = (call.is_distinct, call.ignore_nulls);
-        let mut aggregation =
-            Aggregation { scope: self, name, sql, args, order, distinct, ignore_nulls, filter, window };
+        let mut aggregation = Aggregation {
+            scope: self,
+            name,
+            sql,
+            args,
+            order,
+            distinct,
+            ignore_nulls,
+            collects_nulls: call.collects_nulls,
+            filter,
+            window,
+        };
         for (index, input) in definition.inputs.iter().enumerate().take(aggregation.args.len()) {
             aggregation.coerce_argument(index, *input)?;
         }

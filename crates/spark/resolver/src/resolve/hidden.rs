@@ -14,12 +14,15 @@ use andiron_values::SparkError;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
 use super::Resolver;
+use super::python::has_part;
 use super::scope::{HIDDEN, column, is_visible};
 use super::walk::parts;
 
 #[derive(Debug, Default, Clone)]
 pub(super) struct Hidden {
     pub(super) join_keys: Vec<OutputColumn>,
+    /// The plan ids of the relations in which these keys are hidden.
+    pub(super) frames: Vec<i64>,
     /// In the order in which they were dropped.
     pub(super) dropped: Vec<OutputColumn>,
     /// The input of an aggregation directly below, over which a filter or sort can compute more aggregates.
@@ -27,6 +30,19 @@ pub(super) struct Hidden {
 }
 
 impl Hidden {
+    /// The join keys. They are columns of such a DataFrame for `frame["side.key"]`, but not for `frame["*"]`.
+    pub(super) fn keys_for(&self, expressions: &[&spec::Expr]) -> Vec<OutputColumn> {
+        let mut keys = self.join_keys.clone();
+        let has = |test: &dyn Fn(&spec::Expr) -> bool| expressions.iter().any(|expr| has_part(expr, test));
+        if !keys.is_empty()
+            && has(&|part| matches!(part, spec::Expr::Attribute { name, plan_id: Some(_), .. } if name.len() > 1))
+            && !has(&|part| matches!(part, spec::Expr::Star { plan_id: Some(_), .. }))
+        {
+            keys.iter_mut().for_each(|key| key.plan_ids.extend(&self.frames));
+        }
+        keys
+    }
+
     /// The hidden columns above a node with this input and output.
     pub(super) fn above(mut self, node: &Node, input: Vec<OutputColumn>, output: &[OutputColumn]) -> Self {
         if matches!(node, Node::SubqueryAlias { .. } | Node::Aggregate(_)) {
@@ -48,7 +64,7 @@ impl Resolver<'_> {
         expressions: &[&spec::Expr],
     ) -> Result<Resolved, SparkError> {
         let dropped = hidden.dropped.iter().rev().filter(|_| matches!(node, Node::Filter { .. } | Node::Sort { .. }));
-        self.add_referenced(input, &hidden.join_keys.iter().chain(dropped).collect::<Vec<_>>(), expressions)
+        self.add_referenced(input, &hidden.keys_for(expressions).iter().chain(dropped).collect::<Vec<_>>(), expressions)
     }
 
     pub(super) fn add_referenced(

@@ -53,8 +53,8 @@ impl Resolver<'_> {
 
         let on = if let JoinCriteria::On(condition) = &join.criteria { vec![condition] } else { Vec::new() };
         let (left, hidden) = self.with_hidden(&join.left, names, depth).await?;
-        let mut hidden = Hidden { join_keys: hidden.join_keys, ..Hidden::default() };
-        let left = self.add_referenced(left, &hidden.join_keys.iter().collect::<Vec<_>>(), &on)?;
+        let mut hidden = Hidden { dropped: Vec::new(), aggregated: None, ..hidden };
+        let left = self.add_referenced(left, &Vec::from_iter(&hidden.keys_for(&on)), &on)?;
 
         let right = if join.is_lateral {
             if let Some(rows) = self.lateral_generator(&left, join, kind)? {
@@ -62,7 +62,8 @@ impl Resolver<'_> {
             }
             self.subquery_resolver(&left)?.relation(&join.right, names, depth).await?
         } else {
-            self.relation(&join.right, names, depth).await?
+            let (right, hidden) = self.with_hidden(&join.right, names, depth).await?;
+            self.add_referenced(right, &Vec::from_iter(&hidden.keys_for(&on)), &on)?
         };
         // A relation that is joined with itself has the same internal names on both sides.
         let right = self.renumbered(right)?;
@@ -112,6 +113,9 @@ impl Resolver<'_> {
             Node::SubqueryAlias { input, alias, columns } => (&input.node, Some(alias.as_str()), columns.as_slice()),
             other => (other, None, &[][..]),
         };
+        if let Node::TableFunction { name, arguments } = node {
+            self.check_lateral_udtf(name, arguments)?;
+        }
         match node {
             Node::TableFunction { name, arguments }
                 if join.criteria == JoinCriteria::None && arguments.iter().all(|it| as_table(it).is_none()) =>

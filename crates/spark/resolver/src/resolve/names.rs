@@ -149,6 +149,7 @@ pub(crate) fn pretty(expr: &Expr) -> String {
         Expr::Star { target, .. } if target.is_empty() => "*".to_owned(),
         Expr::Star { target, .. } => format!("{}.*", target.join(".")),
         Expr::Regex { pattern, .. } => pattern.clone(),
+        Expr::Function(function) if function.collects_nulls => format!("{} RESPECT NULLS", function_text(function)),
         Expr::Function(function) => function_text(function),
         // A typed literal, such as `DATE '2024-01-02'`.
         Expr::Cast { expr, data_type, mode: andiron_plan::spec::CastMode::Ansi }

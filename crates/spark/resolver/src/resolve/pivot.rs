@@ -19,10 +19,9 @@ use super::project::Item;
 use super::scope::{Scope, Typed};
 use super::walk::{map_children, parts};
 
-/// The largest number of pivot values that are discovered by a query: Spark's `spark.sql.pivotMaxValues`.
-const VALUES_MAX: usize = 10_000;
-/// Spark's `spark.sql.transposeMaxValues`.
-const TRANSPOSED_ROWS_MAX: usize = 500;
+/// The settings that limit how many values become columns, with their defaults.
+const PIVOT_LIMIT: (&str, u32) = ("spark.sql.pivotMaxValues", 10_000);
+const TRANSPOSE_LIMIT: (&str, u32) = ("spark.sql.transposeMaxValues", 500);
 
 /// Adds a FILTER condition to every aggregate function in an expression.
 fn filter_aggregates(expr: &spec::Expr, condition: &spec::Expr) -> spec::Expr {
@@ -49,6 +48,10 @@ fn collect_column_names(expr: &spec::Expr, names: &mut Vec<String>) {
 }
 
 impl Resolver<'_> {
+    fn limit_of(&self, (setting, default): (&str, u32)) -> usize {
+        self.session.conf().get(setting).and_then(|text| text.parse().ok()).unwrap_or(default) as usize
+    }
+
     /// `groupBy(..).pivot(column, values).agg(..)`: computes each aggregate once for every value.
     pub(super) async fn pivot(
         &self,
@@ -137,10 +140,11 @@ impl Resolver<'_> {
         let value = self.scope(input).expr(column)?;
         let found = self.projection(input.plan.clone(), vec![Item::new("value", value)])?;
         let by = super::scope::column(&found.columns[0].internal);
+        let limit = self.limit_of(PIVOT_LIMIT);
         let plan = LogicalPlanBuilder::from(found.plan.clone())
             .distinct()?
             .sort(vec![by.sort(true, true)])?
-            .limit(0, Some(VALUES_MAX + 1))?
+            .limit(0, Some(limit + 1))?
             .build()?;
 
         let batches: Vec<_> = self.session.runner().run(&Resolved { plan, ..found }).await?.try_collect().await?;
@@ -150,12 +154,12 @@ impl Resolver<'_> {
             texts.extend(text.iter().map(|text| text.map(str::to_owned)));
         }
 
-        if texts.len() > VALUES_MAX {
+        if texts.len() > limit {
             return Err(SparkError::analysis(
                 "_LEGACY_ERROR_TEMP_1324",
                 "54000",
                 format!(
-                    "The pivot column {} has more than {VALUES_MAX} distinct values, this could indicate an error. If this was intended, set spark.sql.pivotMaxValues to at least the number of distinct values of the pivot column.",
+                    "The pivot column {} has more than {limit} distinct values, this could indicate an error. If this was intended, set spark.sql.pivotMaxValues to at least the number of distinct values of the pivot column.",
                     pretty(column)
                 ),
             ));
@@ -187,6 +191,14 @@ impl Resolver<'_> {
         };
         let mut items = Vec::new();
         for expr in &unpivoted {
+            if matches!(
+                expr,
+                spec::Expr::Subquery { kind: spec::SubqueryKind::Exists { .. } | spec::SubqueryKind::In { .. }, .. }
+            ) {
+                let class = "UNSUPPORTED_SUBQUERY_EXPRESSION_CATEGORY.UNSUPPORTED_IN_EXISTS_SUBQUERY";
+                return Err(SparkError::analysis(class, "0A000", "An IN or EXISTS subquery cannot be unpivoted.")
+                    .with("treeNode", "Expand"));
+            }
             items.extend(self.items(&scope, expr)?);
         }
         if items.is_empty() {
@@ -218,6 +230,7 @@ impl Resolver<'_> {
             let reason = "Index column must be an atomic attribute";
             return Err(SparkError::analysis("TRANSPOSE_INVALID_INDEX_COLUMN", "42804", reason).with("reason", reason));
         }
+        let limit = self.limit_of(TRANSPOSE_LIMIT);
         let rows = self.filter(input, &spec::Expr::function("isnotnull", vec![index.clone()]))?;
         let (names, rows) = {
             let scope = self.scope(&rows);
@@ -227,7 +240,7 @@ impl Resolver<'_> {
             let values = to_common_type(&scope, values, "TRANSPOSE_NO_LEAST_COMMON_TYPE", "Transpose")?;
             let sorted = LogicalPlanBuilder::from(rows.plan.clone()).sort([key.expr.clone().sort(true, true)])?;
             let items = [key, scope.call_named("array", values)?].map(|value| Item::new("", value));
-            (names, self.projection(sorted.limit(0, Some(TRANSPOSED_ROWS_MAX + 1))?.build()?, items.into())?)
+            (names, self.projection(sorted.limit(0, Some(limit + 1))?.build()?, items.into())?)
         };
 
         let mut columns: Vec<(String, ArrayRef)> =
@@ -236,8 +249,8 @@ impl Resolver<'_> {
             let (keys, values) = (to_text(batch.column(0), self.rules.zone)?, batch.column(1).as_list::<i32>());
             columns.extend((0..batch.num_rows()).map(|row| (keys.value(row).to_owned(), values.value(row))));
         }
-        if columns.len() > TRANSPOSED_ROWS_MAX + 1 {
-            let message = format!("Number of rows exceeds the allowed limit of {TRANSPOSED_ROWS_MAX} for TRANSPOSE.");
+        if columns.len() > limit + 1 {
+            let message = format!("Number of rows exceeds the allowed limit of {limit} for TRANSPOSE.");
             return Err(SparkError::analysis("TRANSPOSE_EXCEED_ROW_LIMIT", "54006", message));
         }
 

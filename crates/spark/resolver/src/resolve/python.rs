@@ -90,7 +90,7 @@ pub(super) fn as_aggregate(session: &ResolverSession, expr: &spec::Expr) -> Opti
 }
 
 /// Whether an expression has a part of some kind, other than as the function of a window.
-fn has_part(expr: &spec::Expr, is_kind: &dyn Fn(&spec::Expr) -> bool) -> bool {
+pub(super) fn has_part(expr: &spec::Expr, is_kind: &dyn Fn(&spec::Expr) -> bool) -> bool {
     let children = if let spec::Expr::Window(window) = expr { parts(&window.function) } else { parts(expr) };
     is_kind(expr) || children.into_iter().any(|part| has_part(part, is_kind))
 }
@@ -286,6 +286,28 @@ impl Resolver<'_> {
         Ok((results.into(), items))
     }
 
+    fn udtf_call(&self, name: &str, arguments: &[spec::Expr]) -> Option<PythonUdf> {
+        let spec::Expr::Function(inline) = self.generator_call(name, arguments)? else { return None };
+        let [spec::Expr::PythonUdf(udtf)] = inline.arguments.as_slice() else { return None };
+        udtf.is_table_function().then(|| PythonUdf::clone(udtf))
+    }
+
+    /// The results of an `arrow_udtf` do not say which row of the batch they belong to.
+    pub(super) fn check_lateral_udtf(&self, name: &str, arguments: &[spec::Expr]) -> Result<(), SparkError> {
+        if !self.udtf_call(name, arguments).is_some_and(|udtf| udtf.is_arrow_table_function()) {
+            return Ok(());
+        }
+        let class = match arguments.iter().find_map(as_table) {
+            Some(_) => "UNSUPPORTED_SUBQUERY_EXPRESSION_CATEGORY.NON_DETERMINISTIC_LATERAL_SUBQUERIES",
+            None => "LATERAL_JOIN_WITH_ARROW_UDTF_UNSUPPORTED",
+        };
+        Err(SparkError::analysis(
+            class,
+            "0A000",
+            format!("The Arrow table function {name} cannot be in a lateral join."),
+        ))
+    }
+
     /// Resolves a function in FROM, if it is a `udtf` with a table among its arguments.
     pub(super) async fn over_table_argument(
         &self,
@@ -294,14 +316,13 @@ impl Resolver<'_> {
         names: &Names,
         depth: usize,
     ) -> Result<Option<Resolved>, SparkError> {
-        let Some(spec::Expr::Function(inline)) = self.generator_call(name, arguments) else { return Ok(None) };
-        let [spec::Expr::PythonUdf(udtf)] = inline.arguments.as_slice() else { return Ok(None) };
+        let Some(mut udtf) = self.udtf_call(name, arguments) else { return Ok(None) };
         let tables: Vec<_> = udtf.arguments.iter().filter_map(as_table).collect();
         let allows_several = self.session.conf().bool("spark.sql.tvf.allowMultipleTableArguments.enabled", false);
-        let mut udtf = udtf.clone();
+
         let input = match tables.as_slice() {
             [] => return Ok(None),
-            _ if !udtf.is_table_function() => return Ok(None),
+
             [(query, _)] => self.relation(subqueries::relation_of(query, names)?, names, depth).await?,
             _ if allows_several => self.product_of_tables(&mut udtf.arguments, names, depth).await?,
             _ => {

@@ -176,7 +176,10 @@ impl Scope<'_> {
                 .collect();
             // A visible column takes precedence over a hidden one. In a self-join, the side closer to the DataFrame
             // does.
-            let rank = |c: &OutputColumn| (!is_visible(c), c.plan_ids.iter().rev().position(|id| Some(*id) == plan_id));
+            let depth = |c: &OutputColumn| c.plan_ids.iter().rev().position(|id| Some(*id) == plan_id);
+            let rank = |c: &OutputColumn| {
+                (qualifier.is_none() && !is_visible(c), depth(c).unwrap_or(usize::MAX), !is_visible(c))
+            };
             if let Some(best) = found.iter().map(|c| rank(c)).min() {
                 found.retain(|c| rank(c) == best);
                 return (found, qualifier_parts + 1);

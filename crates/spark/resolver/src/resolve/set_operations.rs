@@ -57,7 +57,7 @@ impl Resolver<'_> {
         for (position, (Item { value, name, qualifiers, plan_ids, metadata, interval_fields, udt }, other)) in
             pairs.into_iter().enumerate()
         {
-            let udt = udt.or(other.udt);
+            let udt = if udt == other.udt { udt } else { udt.or(other.udt).filter(|declared| declared.has_udt()) };
             let (interval_fields, other) =
                 (super::interval_fields::widest(interval_fields, other.interval_fields), other.value);
             let (first, second) = (sql_name(&value.data_type), sql_name(&other.data_type));

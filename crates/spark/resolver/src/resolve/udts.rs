@@ -1,6 +1,7 @@
 //! Finds the user-defined types in the type of an expression. Plans have only their SQL types, so the expression is
 //! resolved a second time, with a placeholder for each user-defined type. Every function passes placeholders on by its
 //! own rule. An expression that fails for a placeholder, because it looks into the value, keeps the SQL types.
+//! The fields of nested intervals are found in the same way.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -21,7 +22,7 @@ use super::walk::{map_children, parts};
 fn with_placeholders(data_type: &SparkType) -> SparkType {
     data_type.replaced(&|part| {
         let field = || StructField::new(format!("{HIDDEN}{}", to_json(part)), SparkType::Boolean, true);
-        matches!(part, SparkType::Udt(_)).then(|| SparkType::structure([field()]))
+        part.is_refinement().then(|| SparkType::structure([field()]))
     })
 }
 
@@ -96,7 +97,7 @@ impl Scope<'_> {
     }
 
     fn creates_udt(&self, expr: &Expr) -> bool {
-        self.declared_type(expr).is_some_and(|declared| declared.has_udt())
+        self.declared_type(expr).is_some_and(|declared| declared.has_refinement())
             || parts(expr).into_iter().any(|part| self.creates_udt(part))
     }
 

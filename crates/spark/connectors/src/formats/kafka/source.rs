@@ -303,9 +303,8 @@ impl Cluster {
                 starting::StartError::DoesNotMatchAssigned { .. } => {
                     SparkError::new(Exception::Spark, "KAFKA_START_OFFSET_DOES_NOT_MATCH_ASSIGNED", "22000", text)
                 }
-                starting::StartError::TimesDoNotMatchAssigned { .. } | starting::StartError::NoMatch { .. } => {
-                    SparkError::plain(Exception::Spark, text)
-                }
+                starting::StartError::NoMatch { .. } => SparkError::illegal_argument(text),
+                starting::StartError::TimesDoNotMatchAssigned { .. } => SparkError::plain(Exception::Spark, text),
             }
         };
 

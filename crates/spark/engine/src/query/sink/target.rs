@@ -2,10 +2,11 @@
 
 use andiron_connectors::connector::StreamWrite;
 use andiron_plan::spec::{CreateTable, SaveMode, StreamTarget, WriteStreamStart};
+use andiron_plan::sql::clustering_property;
 use andiron_resolver::ResolverSession;
 use andiron_values::{Exception, Options, SparkError};
 
-use crate::command::{clustering, table_command};
+use crate::command::table_command;
 
 /// The sink's format in lower case. An existing table is written in its own format: its readers would not see other
 /// files.
@@ -47,18 +48,16 @@ pub(super) async fn resolve(session: &ResolverSession, request: &mut StreamWrite
     }
 
     if table_command::find(session, name).await?.is_none() {
-        let (provider, schema) = (format(session, request.start).await?, request.rows.schema()?);
-        let clusters = if provider == andiron_delta::NAME { &[][..] } else { &request.start.clustering_columns };
         let create = CreateTable {
             must_exist: false,
             name: name.clone(),
             mode: SaveMode::Ignore,
-            provider: Some(provider),
-            schema: Some(andiron_values::types::nullable_schema(&schema)),
+            provider: Some(format(session, request.start).await?),
+            schema: Some(andiron_values::types::nullable_schema(&request.rows.schema()?)),
             partitioning: request.partition_by.clone(),
             location,
             options: Vec::new(),
-            properties: clustering::properties(clusters, &schema)?,
+            properties: Vec::from_iter(clustering_property(&request.start.clustering_columns)?),
             comment: None,
             query: None,
         };

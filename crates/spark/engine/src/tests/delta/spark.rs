@@ -55,7 +55,6 @@ async fn constraints_and_features_of_spark_tables_are_enforced() {
         ("check", "SELECT 20 id, 'x' name", "DELTA_VIOLATE_CONSTRAINT_WITH_VALUES"),
         ("lengths", "SELECT 7 id, 'abcd' v", "DELTA_EXCEED_CHAR_VARCHAR_LIMIT"),
         ("row_tracking", "SELECT 7 id", "DELTA_UNSUPPORTED_FEATURES_FOR_WRITE"),
-        ("clustered", "SELECT 7 id", "DELTA_UNSUPPORTED_FEATURES_FOR_WRITE"),
         ("iceberg", "SELECT 7 id", "DELTA_UNSUPPORTED_FEATURES_FOR_WRITE"),
         ("widened", "SELECT 7 id", "DELTA_UNSUPPORTED_FEATURES_FOR_WRITE"),
     ] {

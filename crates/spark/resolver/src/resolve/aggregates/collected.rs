@@ -119,6 +119,10 @@ impl Aggregation<'_> {
 }
 
 pub(super) fn list(a: Aggregation<'_>) -> Built {
+    if a.collects_nulls {
+        let (scope, args) = (a.scope, vec![a.tuple(a.args.clone())?]);
+        return scope.field(list(Aggregation { args, collects_nulls: false, ..a })?, "c0");
+    }
     let (name, kernel) =
         if a.distinct { ("sorted_values", KernelId::SortedValues) } else { ("all_values", KernelId::AllValues) };
     let returns = full_list_of(a.args[0].data_type.clone());
@@ -139,8 +143,12 @@ pub(super) fn set(a: Aggregation<'_>) -> Built {
 /// The distinct elements of all arrays.
 pub(super) fn union(a: Aggregation<'_>) -> Built {
     let DataType::List(element) = &a.args[0].data_type else { return Err(a.wrong_type(0, "ARRAY")) };
-    let steps = ["flatten", "array_compact", "array_distinct"];
-    let all = steps.into_iter().try_fold(set(a.clone())?, |value, name| a.scope.call_named(name, vec![value]))?;
+    let apply = |name, value| a.scope.call_named(name, vec![value]);
+    let all = apply("array_distinct", apply("flatten", set(Aggregation { collects_nulls: false, ..a.clone() })?)?)?;
+    if a.collects_nulls {
+        return Ok(all);
+    }
+    let all = apply("array_compact", all)?;
     Ok(a.scope.run(
         "sorted_values",
         KernelId::SortedValues,
