@@ -87,3 +87,9 @@ def test_rows_know_their_file(tmp_path, start):
 
 if __name__ == "__main__":
     CASES.write_text("\n".join([*answered(CASES.read_text(encoding="utf-8"), sys.argv[1]), ""]), encoding="utf-8")
+
+
+def test_a_table_is_not_clustered_by_an_unknown_column(spark):
+    for provider in "parquet", "delta":
+        with pytest.raises(Exception, match="`missing`"):
+            spark.sql(f"CREATE TABLE clustered USING {provider} CLUSTER BY (missing) AS SELECT 1 AS id")

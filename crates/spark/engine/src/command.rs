@@ -12,7 +12,7 @@ use andiron_connectors::connector::{Capability, Connector, Replaced, RowCounts, 
 use andiron_execution::resolved::{Resolved, refuse_streaming};
 use andiron_plan::spec::{
     Command, DropKind, Expr, Literal, MergeIntoTable, Relation, RelationNode, SaveMode, Statement, TableOperation,
-    ViewScope, Write, WriteTarget, WriteV2, WriteV2Mode, delta_path,
+    ViewScope, Write, WriteTarget, WriteV2, WriteV2Mode, clustering, delta_path,
 };
 use andiron_plan::sql::clustering_property;
 use andiron_resolver::ResolverSession;
@@ -118,6 +118,14 @@ async fn write_to(
     rows: &Resolved,
     request: &SinkWrite,
 ) -> Result<(), SparkError> {
+    // A table format checks the clustering columns itself.
+    for column in clustering::columns(&request.table.properties).iter().filter(|_| sink.table_format().is_none()) {
+        let known = Vec::from_iter(rows.columns.iter().map(|known| known.name.clone()));
+        if !known.iter().any(|name| format!("{column}.").to_lowercase().starts_with(&format!("{name}.").to_lowercase()))
+        {
+            return Err(SparkError::unresolved_column(column, &known));
+        }
+    }
     sink.write(session, rows, request).await?;
     request.options.get("path").map_or(Ok(()), |path| cache_command::refresh_path(session, path))
 }
