@@ -245,7 +245,7 @@ async fn create_files(
     let text = |schema: &StructType| to_json(&DataType::Struct(partitions_last(schema, &create.partitioning)));
     if let Some(query) = &create.query {
         let rows = session.resolve(query).await?;
-        sink.write(session, &rows, request).await?;
+        write_to(session, sink, &rows, request).await?;
         return Ok(text(&rows.schema()?));
     }
 
@@ -254,7 +254,8 @@ async fn create_files(
         None => inferred_columns(session, entry).await?,
     };
 
-    for name in &create.partitioning {
+    let clusters = clustering::columns(&create.properties);
+    for name in create.partitioning.iter().chain(clusters.iter().filter(|name| !name.contains('.'))) {
         if !schema.fields.iter().any(|field| field.name.eq_ignore_ascii_case(name)) {
             return Err(SparkError::unresolved_column(
                 name,
