@@ -62,11 +62,22 @@ def test_metrics_keep_their_types(spark):
     ("sum(sum(id))", "NESTED_AGGREGATES_UNSUPPORTED"),
     ("sum(id) OVER ()", "WINDOW_EXPRESSIONS_UNSUPPORTED"),
     ("sum(nothing)", "UNRESOLVED_COLUMN"),
-    ("max(raise_error('in a metric'))", "in a metric"),
 ])
 def test_invalid_metrics_fail(spark, metric, error):
     with pytest.raises(PySparkException, match=error):
         spark.range(3).observe("m", F.expr(metric)).collect()
+
+
+def test_an_error_in_a_metric_fails_the_action_or_since_4_2_the_observation(spark):
+    observation = pyspark.sql.Observation()
+    frame = spark.range(3).observe(observation, F.expr("max(raise_error('in a metric'))"))
+    if pyspark.__version__ < "4.2":
+        with pytest.raises(PySparkException, match="in a metric"):
+            frame.collect()
+    else:
+        assert frame.collect() == [(0,), (1,), (2,)]
+        with pytest.raises(PySparkException, match="in a metric"):
+            _ = observation.get
 
 
 def test_a_name_is_used_once(spark):
