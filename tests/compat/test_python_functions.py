@@ -83,6 +83,13 @@ def test_a_function_has_its_context_and_environment(spark, setting):
     assert rows(spark.range(0, 2, 1, 2).select(place("id"))) == [("0 north",), ("1 north",)]
 
 
+def test_native_libraries_get_one_thread_unless_told_otherwise(spark, setting):
+    threads = spark.range(1).select(F.udf(lambda _: os.environ["OMP_NUM_THREADS"])("id"))
+    assert rows(threads) == [(os.environ.get("OMP_NUM_THREADS", "1"),)]
+    setting("spark.executorEnv.OMP_NUM_THREADS", "3")
+    assert rows(threads) == [("3",)]
+
+
 @pytest.mark.parametrize("zone, hour", [("America/New_York", 1), ("PST", 22), ("GMT+8", 13), ("+0530", 11)])
 def test_instants_pass_through_functions(spark, setting, zone, hour):
     setting("spark.sql.session.timeZone", zone)

@@ -151,6 +151,8 @@ impl Worker {
         let child = command
             .args(["-u", "-c", LAUNCH])
             .env("PYTHONHASHSEED", "0")
+            // As in Spark: each core has a worker, so the thread pools of Arrow and NumPy would only compete.
+            .env("OMP_NUM_THREADS", std::env::var_os("OMP_NUM_THREADS").unwrap_or_else(|| "1".into()))
             .envs(&environment.variables)
             .env("SPARK_PYTHON_RUNTIME", "PYTHON_WORKER")
             .env_remove("SPARK_REMOTE")

@@ -1,5 +1,6 @@
 //! The plan node that streams partitions, or the sorted groups in them, through a Python function.
 
+mod buckets;
 mod groups;
 mod map;
 mod task;

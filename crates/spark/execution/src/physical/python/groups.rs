@@ -16,6 +16,7 @@ use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties as _};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 
+use super::buckets::sorted_by_buckets;
 use crate::physical::sort::sorted;
 use crate::physical::used_bytes;
 
@@ -77,17 +78,19 @@ pub fn in_groups(
     sent_columns: Vec<usize>,
     context: Arc<TaskContext>,
 ) -> Result<Batches> {
-    // The sort is not stable, and the rows of a group should keep their order.
-    let rows = numbered(rows);
-    let schema = rows.schema();
-    let ascending = SortOptions::default();
+    let (schema, keys) = (rows.schema(), grouping_columns[..grouping.keys].to_vec());
     let order = grouping.order.iter().map(|(ascends, nulls_first)| SortOptions::new(!ascends, *nulls_first));
-    let options = std::iter::repeat_n(ascending, grouping.keys).chain(order).chain([ascending]);
-    let indexes = grouping_columns.iter().copied().chain([schema.fields().len() - 1]);
-    let order = indexes.zip(options).map(|(index, options)| PhysicalSortExpr::new(column(&schema, index), options));
-    let order = LexOrdering::new(order).ok_or_else(|| internal_datafusion_err!("groups have no order"))?;
+    let options = std::iter::repeat_n(SortOptions::default(), grouping.keys).chain(order);
+    let order = grouping_columns.iter().copied().zip(options).collect();
 
-    let keys = grouping_columns[..grouping.keys].to_vec();
+    let pool = Arc::clone(context.memory_pool());
+    let spilling = move |rows| stably_sorted(rows, order, context);
+    let rows = if grouping.order.is_empty() && !keys.is_empty() {
+        stream::once(sorted_by_buckets(rows, keys.clone(), pool, spilling)).try_flatten().boxed()
+    } else {
+        spilling(rows)?
+    };
+
     // The column of nulls gives the rows a length even without keys.
     let types = keys.iter().map(|key| schema.field(*key).data_type().clone()).chain([DataType::Null]);
     let converter = RowConverter::new(types.map(SortField::new).collect())?;
@@ -108,7 +111,20 @@ pub fn in_groups(
         }
         with_column(&batch.project(&sent_columns)?, Arc::new(BooleanArray::from(starts)))
     };
-    Ok(sorted(rows, order, context).map(mark).boxed())
+    Ok(rows.map(mark).boxed())
+}
+
+/// Sorts by the given columns, and then by the number of the row, which stays as a last column.
+fn stably_sorted(
+    rows: SendableRecordBatchStream,
+    mut order: Vec<(usize, SortOptions)>,
+    context: Arc<TaskContext>,
+) -> Result<Batches> {
+    order.push((rows.schema().fields().len(), SortOptions::default()));
+    let rows = numbered(rows);
+    let order = order.into_iter().map(|(index, options)| PhysicalSortExpr::new(column(&rows.schema(), index), options));
+    let order = LexOrdering::new(order).ok_or_else(|| internal_datafusion_err!("groups have no order"))?;
+    Ok(sorted(rows, order, context).boxed())
 }
 
 /// Appends the number of each row.
