@@ -27,6 +27,39 @@ spark.stop()
 +----+---+
 
 '''),
+    "random_keys": ('''
+from pyspark.sql import SparkSession, functions as F
+
+spark = SparkSession.builder.getOrCreate()
+rows, key = spark.range(0, 300, 1, 3), F.expr("uuid()")
+rows.withColumn("r", key).createOrReplaceTempView("keyed")
+
+def is_stable(frame):
+    return sorted(frame.select("id", "r").collect()) == sorted(frame.withColumn("x", F.lit(1)).select("id", "r").collect())
+
+def large(frame):
+    for _ in range(60):
+        frame = frame.where("id >= 0")
+    return frame
+
+columns = [key, F.rand(), F.randn(), F.shuffle(F.sequence(F.lit(1), F.lit(9))), F.when(F.col("id") > 0, F.concat(key, F.lit("!")))]
+print([is_stable(rows.withColumn("r", column)) for column in columns])
+both = rows.withColumn("r", F.col("id"))
+print([is_stable(frame) for frame in [
+    rows.selectExpr("id", "UUID () AS r"), spark.sql("SELECT id, uuid() AS r FROM range(9)"), spark.table("keyed"), both.sample(0.5),
+    both.where("rand() < 0.5"), both.orderBy(F.rand()).limit(5), large(rows).withColumn("r", key),
+    rows.groupBy((F.rand() * 9).cast("int").alias("r")).agg(F.sum("id").alias("id"))]])
+keys = rows.select(key.alias("a"), key.alias("b")).withColumn("c", key).collect() + rows.select(key).collect()
+print(len({value for row in keys for value in row}), rows.select(key).where("id < 2").count())
+
+stream = spark.readStream.format("rate-micro-batch").option("rowsPerBatch", 5).load().selectExpr("value AS id")
+stream.writeStream.foreachBatch(lambda batch, _: print(is_stable(batch.withColumn("r", key)))).trigger(once=True).start().awaitTermination()
+''', '''
+[True, True, True, True, True]
+[True, True, True, True, True, True, True, True]
+1200 2
+True
+'''),
     "spark_conf": ('''
 from pyspark import SparkConf, SparkContext
 from pyspark.sql import SparkSession

@@ -1,7 +1,8 @@
-"""A DataFrame is analyzed when it is made, as in a local Spark: mistakes raise at once, and its names keep their meaning."""
+"""A DataFrame is analyzed when it is made, as in a local Spark: mistakes raise at once, its names keep their meaning, and its seeds stay."""
 from __future__ import annotations
 
 import inspect
+import re
 import sys
 import threading
 import weakref
@@ -9,7 +10,7 @@ from functools import wraps
 from typing import Any, Callable
 
 from pyspark.errors import AnalysisException, IllegalArgumentException, PySparkException
-from pyspark.sql.connect import column, dataframe, group, plan, readwriter, session
+from pyspark.sql.connect import column, dataframe, expressions, group, plan, readwriter, session, window
 from pyspark.sql.connect.client import SparkConnectClient
 from pyspark.sql.connect.streaming import readwriter as streaming
 
@@ -19,6 +20,7 @@ KEEP = "andiron/KeepRelation"
 NODES_MAX, BYTES_MAX = 50, 1 << 20
 # The server runs the input of these to analyze them.
 RUN_BY_ANALYSIS = {"StatSummary", "StatDescribe", "StatCrosstab", "StatFreqItems", "Tail", "Transpose"}
+RANDOM_CALL = re.compile(r"\b(rand|randn|random|randstr|uniform|uuid|shuffle)\s*\(", re.IGNORECASE)
 MAKE_FRAMES = (dataframe.DataFrame, dataframe.DataFrameNaFunctions, dataframe.DataFrameStatFunctions, group.GroupedData,
                readwriter.DataFrameReader, streaming.DataStreamReader, session.SparkSession)
 
@@ -54,13 +56,31 @@ def binds_names(node: Any) -> bool:
     return finds_values or type(node).__name__ == "Parse" or isinstance(node, (plan.DataSource, plan.Read, plan.CachedRelation))
 
 
+def is_random(node: Any) -> bool:
+    """Whether a node itself may draw random values."""
+    parts = list(vars(node).values())
+    while parts:
+        part = parts.pop()
+        if isinstance(part, (list, tuple)):
+            parts += part
+        elif isinstance(part, (column.Column, expressions.Expression, window.WindowSpec)):
+            text = part._expr if isinstance(part, expressions.SQLExpression) else f"{vars(part).get('_name')}("
+            if RANDOM_CALL.search(text):
+                return True
+            parts += vars(part).values()
+    return isinstance(node, (plan.Sample, plan.StatSampleBy))
+
+
 def analyze(frame: Any) -> None:
     node, client = frame._plan, frame._session.client
-    if node is None or "_is_analyzed" in vars(node) or size(node) > NODES_MAX:
+    if node is None or "_is_analyzed" in vars(node):
+        return
+    has_seeds = is_random(node)
+    if size(node) > NODES_MAX and not has_seeds:
         return
     node._is_analyzed = True
     message = node.to_proto(client)
-    if binds_names(node):
+    if has_seeds or binds_names(node):
         released = vars(client).setdefault("_released", [])
         request.released = " ".join(str(released.pop()) for _ in range(len(released)))
         weakref.finalize(node, released.append, node._plan_id)

@@ -3,6 +3,7 @@
 //! plan.
 
 use std::any::Any;
+use std::hash::{BuildHasher as _, RandomState};
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -138,6 +139,26 @@ impl Resolved {
         };
         Ok(Self { plan: with_replaced(self.plan, fixed)?.data, columns: self.columns })
     }
+
+    /// Gives each random function without a seed one of its own. The same plan and `seeds` give the same values again.
+    pub fn with_seeds(self, seeds: &RandomState) -> Result<Self, SparkError> {
+        if self.is_streaming() {
+            return Ok(self);
+        }
+        let mut count = 0;
+        let seeded = |mut expr: Expr| {
+            if let Expr::ScalarFunction(call) = &mut expr
+                && andiron_functions::scalar::udf::is_random(call.name())
+                && let Some(Expr::Literal(ScalarValue::Int64(seed @ None), _)) = call.args.last_mut()
+            {
+                count += 1;
+                *seed = Some(seeds.hash_one(count).cast_signed());
+                return Ok(Transformed::yes(expr));
+            }
+            Ok(Transformed::no(expr))
+        };
+        Ok(Self { plan: with_replaced(self.plan, seeded)?.data, columns: self.columns })
+    }
 }
 
 /// Whether the micro-batches of a plan differ in more than the rows of its streams: in time, seeds or static tables.
@@ -153,9 +174,9 @@ pub fn varies_by_batch(plan: &LogicalPlan) -> Result<bool, SparkError> {
 /// Applies `replace` to every part of a plan's expressions.
 fn with_replaced(
     plan: LogicalPlan,
-    replace: impl Fn(Expr) -> DataFusionResult<Transformed<Expr>>,
+    mut replace: impl FnMut(Expr) -> DataFusionResult<Transformed<Expr>>,
 ) -> DataFusionResult<Transformed<LogicalPlan>> {
-    plan.transform_up_with_subqueries(|node| node.map_expressions(|expr| expr.transform_up(&replace)))
+    plan.transform_up_with_subqueries(|node| node.map_expressions(|expr| expr.transform_up(&mut replace)))
 }
 
 /// Replaces `now()` with a literal, and gives a random function a new seed. Other expressions are unchanged.

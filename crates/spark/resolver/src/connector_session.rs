@@ -1,5 +1,6 @@
 //! Resolves relations for the engine and for connectors.
 
+use std::hash::RandomState;
 use std::sync::Arc;
 
 use andiron_catalog::CatalogSession;
@@ -37,7 +38,7 @@ impl ResolverSession {
         self.resolve(relation).await?.schema()
     }
 
-    /// Returns the schema of a relation, and keeps what its names mean for all later plans that have its plan id.
+    /// Returns the schema of a relation, and keeps its seeds and what its names mean for all later plans with its plan id.
     pub async fn keep(&self, relation: &Relation) -> Result<StructType, SparkError> {
         let finds_columns = match &relation.node {
             RelationNode::ReadSource(_) | RelationNode::Parse { .. } => true,
@@ -51,9 +52,11 @@ impl ResolverSession {
         let schema = rows.schema()?;
 
         if let Some(plan_id) = relation.plan_id {
-            let is_stored = finds_columns && !rows.is_streaming();
-            self.kept()
-                .insert(plan_id, if is_stored { Kept::Rows(rows, sources) } else { Kept::Names(self.snapshot()) });
+            let kept = match finds_columns && !rows.is_streaming() {
+                true => Kept::Rows(rows.with_seeds(&RandomState::new())?, sources),
+                false => Kept::Names(self.snapshot(), RandomState::new()),
+            };
+            self.kept().insert(plan_id, kept);
         }
         Ok(schema)
     }

@@ -2,6 +2,7 @@
 //! them again for each action; `andiron run` asks to keep them, by their plan ids.
 
 use std::collections::HashMap;
+use std::hash::RandomState;
 use std::sync::Arc;
 
 use andiron_catalog::CatalogSession;
@@ -13,9 +14,9 @@ use parking_lot::RwLock;
 pub(crate) enum Kept {
     /// A stored plan, for a relation that lists files or runs a query to find its columns.
     Rows(Resolved, Vec<Source>),
-    /// The views, database and settings with which the relation is resolved again. Unlike a stored plan, this leaves it the
-    /// hidden columns that a later filter or sort may use.
-    Names(CatalogSession),
+    /// The views, database, settings and seeds with which the relation is resolved again. Unlike a stored plan, this leaves
+    /// it the hidden columns that a later filter or sort may use.
+    Names(CatalogSession, RandomState),
 }
 
 #[derive(Default)]

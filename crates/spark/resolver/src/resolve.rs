@@ -230,11 +230,12 @@ impl<'a> Resolver<'a> {
                     let rows = self.ids.import(bindings::current(self.session, rows, names.is_stored).await?)?;
                     (self.distinct_from_outer(rows)?, Hidden::default())
                 }
-                Kept::Names(snapshot) => {
+                Kept::Names(snapshot, seeds) => {
                     let session = self.session.with_names(snapshot.with_settings(&snapshot.conf().settings()));
                     let resolver =
                         Resolver { ids: self.ids.clone(), outer: self.outer.clone(), ..Resolver::new(&session)? };
-                    resolver.node(relation, names, depth).await?
+                    let (rows, hidden) = resolver.node(relation, names, depth).await?;
+                    (rows.with_seeds(seeds)?, hidden)
                 }
             };
             self.size.recount(size_before, &rows.plan)?;
