@@ -21,6 +21,11 @@ fn has_frame(node: &Node, id: i64) -> bool {
     inputs.iter().any(|input| input.plan_id == Some(id) || has_frame(&input.node, id))
 }
 
+/// Whether a node may read a temporary view. Spark finds a DataFrame inside a view, whose plan has no ids here.
+fn reads_by_name(node: &Node) -> bool {
+    matches!(node, Node::ReadTable { .. }) || node.inputs().iter().any(|input| reads_by_name(&input.node))
+}
+
 impl Resolver<'_> {
     pub(super) fn check_frame_columns(&self, node: &Node, input: &Resolved) -> Result<(), SparkError> {
         if self.session.conf().get(STRICT).is_none() || matches!(node, Node::Drop { .. }) {
@@ -33,7 +38,7 @@ impl Resolver<'_> {
             pending.extend(parts(expr));
             if let Expr::Attribute { name, plan_id: Some(id), .. } = expr
                 && let Ok((_, Some(found))) = scope.attribute(name, Some(*id))
-                && (!has_frame(node, *id) || (is_strict && !found.plan_ids.contains(id)))
+                && if has_frame(node, *id) { is_strict && !found.plan_ids.contains(id) } else { !reads_by_name(node) }
             {
                 let name = format!("\"{}\"", pretty(expr));
                 let message = format!("Cannot resolve dataframe column {name}: it is not a column of this DataFrame.");
