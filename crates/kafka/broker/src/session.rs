@@ -20,7 +20,12 @@ pub struct Principal {
 impl Principal {
     /// The principal of every connection on a PLAINTEXT listener.
     pub fn anonymous() -> Principal {
-        Principal { kind: "User", name: Arc::from("ANONYMOUS") }
+        Principal::user("ANONYMOUS")
+    }
+
+    /// The principal `User:<name>`.
+    pub fn user(name: &str) -> Principal {
+        Principal { kind: "User", name: Arc::from(name) }
     }
 }
 
