@@ -1,0 +1,5 @@
+//! A node's metrics.
+
+mod exposition;
+
+pub use exposition::{Exposition, Family, Labels};
