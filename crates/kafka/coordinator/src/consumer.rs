@@ -199,6 +199,10 @@ impl Group {
         self.members.is_empty()
     }
 
+    pub fn member_count(&self) -> usize {
+        self.members.len()
+    }
+
     fn static_member(&self, instance: &str) -> Option<&Arc<Member>> {
         self.members.get(self.static_members.get(instance)?)
     }

@@ -22,7 +22,7 @@ const NO_EPOCH: i32 = -1;
 /// One committed offset.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct CommittedOffset {
-    offset: i64,
+    pub offset: i64,
     leader_epoch: i32,
     metadata: Arc<str>,
     pub commit_timestamp: i64,

@@ -1,5 +1,7 @@
 //! DescribeGroups, ListGroups and DeleteGroups.
 
+use std::sync::Arc;
+
 use andiron_protocol::messages::delete_groups_response::DeletableGroupResult;
 use andiron_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use andiron_protocol::messages::list_groups_response::ListedGroup;
@@ -34,6 +36,18 @@ const CONSUMER: &str = "consumer";
 const PROTOCOL_TYPE: &str = crate::classic::CONSUMER;
 
 impl GroupCoordinator {
+    /// The id of each group and its number of members.
+    pub fn member_counts(&self) -> impl Iterator<Item = (&Arc<str>, usize)> {
+        let classic = self.groups.iter().filter(|(id, _)| !self.consumer_groups.contains_key(*id));
+        let classic = classic.map(|(id, group)| (id, group.members.len()));
+        classic.chain(self.consumer_groups.iter().map(|(id, group)| (id, group.member_count())))
+    }
+
+    /// The topic, partition and offset of each commit of a group, sorted.
+    pub fn committed_offsets(&self, group: &str) -> impl Iterator<Item = (&Arc<str>, i32, i64)> {
+        self.offsets.of_group(group).map(|(topic, partition, committed)| (topic, partition, committed.offset))
+    }
+
     pub(super) fn describe_groups(
         &self,
         ticket: Ticket,
@@ -124,7 +138,7 @@ impl Group {
     /// What members say is shown of a stable group only: before, no strategy is settled.
     fn describe(&self, version: i16) -> DescribedGroup {
         let protocol = self.protocol.as_deref().filter(|_| self.state == State::Stable);
-        let member = |(id, member): (&std::sync::Arc<str>, &crate::classic::Member)| {
+        let member = |(id, member): (&Arc<str>, &crate::classic::Member)| {
             let instance = member.instance_id.as_deref().filter(|_| version >= DESCRIBE_INSTANCE_VERSION);
             let described = DescribedGroupMember::default()
                 .with_member_id(text(id))
