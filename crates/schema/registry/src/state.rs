@@ -68,6 +68,11 @@ fn context_of(subject: &str) -> Context {
 }
 
 impl State {
+    /// The versions of all subjects, soft-deleted ones too.
+    pub fn all_versions(&self) -> impl Iterator<Item = &Version> {
+        self.subjects.values().flat_map(|versions| versions.values())
+    }
+
     /// Applies a record. Unknown and malformed records have no effect, as in Confluent's registry; malformed ones
     /// return an error for the caller to log.
     pub fn apply(&mut self, record: &Record) -> Result<(), String> {
