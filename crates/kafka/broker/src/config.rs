@@ -2,6 +2,7 @@
 //! are the metadata room's tables; here they are read once, or, where they may change while the node runs, laid under
 //! the image's dynamic configs.
 
+mod providers;
 pub(crate) mod quorum;
 
 use std::path::PathBuf;
@@ -18,6 +19,9 @@ use andiron_storage::{CompressionType, LogConfig};
 
 use crate::limits::SEND_BUFFER_BYTES;
 use crate::partition::FlushPolicy;
+
+pub use config::SecurityProtocol;
+pub use providers::Providers;
 
 /// Why the settings cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -72,6 +76,8 @@ impl Listener {
 pub struct BrokerConfig {
     /// All settings by key.
     pub settings: Arc<config::BrokerConfig>,
+    /// `config.providers`; the references of `settings` are replaced already.
+    pub providers: Providers,
     /// Keys in the file that mean nothing here.
     pub warnings: Vec<String>,
     /// `node.id`
@@ -122,8 +128,11 @@ impl BrokerConfig {
     }
 
     /// Reads a properties text, or takes what holds without a file; `overrides` stand over it.
-    pub fn from_properties(text: Option<&str>, overrides: Vec<(String, String)>) -> Result<BrokerConfig, ConfigError> {
-        let file = match text {
+    pub fn from_properties(
+        text: Option<&str>,
+        mut overrides: Vec<(String, String)>,
+    ) -> Result<BrokerConfig, ConfigError> {
+        let mut file = match text {
             Some(text) => Some(properties::parse(text).map_err(|e| ConfigError::Syntax(e.to_string()))?),
             None => None,
         };
@@ -133,9 +142,17 @@ impl BrokerConfig {
             let others = overrides.iter().filter(|(name, _)| name != "listeners" && name != "advertised.listeners");
             !BrokerConfig::from_properties(text, others.cloned().collect()).is_ok_and(|config| config.has_peers())
         };
+
+        let mut providers = Providers::new(file.iter().flatten().chain(&overrides));
+        file.iter_mut().for_each(|file| file.retain(|(key, _)| !is_overridden(key)));
+        for (key, value) in file.iter_mut().flatten().chain(&mut overrides) {
+            *value = providers.resolve(key, value).map_err(config::ConfigError::Value)?;
+        }
+
         let (settings, warnings) = config::BrokerConfig::new(file, overrides)?;
         let is_sample = settings.node_id() == 1 && settings.given(quorum::BOOTSTRAP_SERVERS) == Some("localhost:9093");
         let config = BrokerConfig {
+            providers,
             keeps_sample_server: moves_listeners || is_sample,
             ..BrokerConfig::new(settings, warnings)?
         };
@@ -167,6 +184,7 @@ impl BrokerConfig {
             node_id: settings.node_id(),
             is_broker: settings.has_role("broker"),
             is_controller: settings.has_role("controller"),
+            providers: Providers::default(),
             cluster_id: None,
             host_name: "localhost".to_owned(),
             keeps_sample_server: false,
@@ -208,6 +226,16 @@ impl BrokerConfig {
                 advertised.host = host.to_owned();
             }
         }
+    }
+
+    /// Whether the node has TLS, SASL or ACLs.
+    pub fn is_secured(&self) -> bool {
+        self.settings.has_secure_listener() || self.settings.has_authorizer()
+    }
+
+    /// What one of this node's listeners speaks.
+    pub fn protocol(&self, listener: &str) -> SecurityProtocol {
+        self.settings.protocol(listener).unwrap_or(SecurityProtocol::Plaintext)
     }
 
     /// Whether this listener is the controller's.

@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-use andiron_metadata::image::{Broker, Image};
+use andiron_metadata::config::STORE_KEYS;
+use andiron_metadata::image::{Broker, Image, ResourceKind};
+use andiron_metadata::records::ConfigRecord;
 use andiron_protocol::guard;
 use andiron_protocol::kafka::protocol::{Decodable as _, Encodable as _, HeaderVersion as _, Request, StrBytes};
 use andiron_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
@@ -22,6 +24,13 @@ pub struct Endpoint {
     pub host: Arc<str>,
     /// The port.
     pub port: u16,
+}
+
+impl Endpoint {
+    /// An address that is reached with the settings of the controller listener.
+    pub fn new(host: &str, port: u16) -> Endpoint {
+        Endpoint { host: host.into(), port }
+    }
 }
 
 impl std::fmt::Display for Endpoint {
@@ -62,6 +71,14 @@ pub trait Network: Send + Sync {
     /// Sends a request frame, given without its size prefix. Does not block. `done` is called once unless the node stops, and
     /// never from within this call, so that the caller may hold locks.
     fn send(&self, to: &Endpoint, request: Bytes, timeout_ms: i64, done: ResponseCallback);
+
+    /// Takes the SCRAM users and the key stores of a new image. The first one may have uncommitted records.
+    fn apply(&self, _image: &Image) {}
+
+    /// Checks whether the key stores and trust stores of a proposed image can replace those in use.
+    fn check_stores(&self, _proposed: &Image, _changed_keys: &[&str]) -> Result<(), String> {
+        Ok(())
+    }
 }
 
 /// The network of a node without peers: nothing is delivered.
@@ -166,6 +183,26 @@ impl Node {
             done(&node, response, now);
         });
         self.network().send(to, frame, timeout_ms, received);
+    }
+
+    /// Checks changes of a node's configs against the listeners, if it is this node. A value of `None` deletes its key.
+    pub fn check_listener_configs<'a>(
+        &self,
+        node: &str,
+        changes: impl Iterator<Item = (&'a str, Option<&'a str>)>,
+    ) -> Result<(), String> {
+        if node != self.config().node_id.to_string() {
+            return Ok(());
+        }
+        let (mut image, mut keys) = (self.image(), Vec::new());
+        for (key, value) in changes.filter(|(key, _)| STORE_KEYS.iter().any(|store| key.ends_with(store))) {
+            let (name, value) = (key.to_owned(), value.map(str::to_owned));
+            let record =
+                ConfigRecord { resource_type: ResourceKind::BROKER.0, resource_name: node.to_owned(), name, value };
+            image.apply(image.offset() + 1, &record.into()).map_err(|error| error.to_string())?;
+            keys.push(key);
+        }
+        self.network().check_stores(&image, &keys)
     }
 
     /// The inter-broker listener of a registered broker.

@@ -52,6 +52,7 @@ pub use error::{
     AdminError, AuthenticationError, Determinacy, FetchError, ListOffsetsError, MetadataError, ProduceError, SendError,
     TransactionError,
 };
+pub use login::NodeLogin;
 pub use producer::{Delivery, Header, Producer, ProducerRecord, RecordMetadata};
 pub use secret::Secret;
 pub use security::Security;

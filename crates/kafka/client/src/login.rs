@@ -14,8 +14,8 @@ use tokio::time::Instant;
 
 use crate::backoff::random_u32;
 use crate::error::AuthenticationError;
-use crate::sasl::{Sasl, SaslFailure};
-use crate::transport::{PendingResponse, RequestFrame};
+use crate::sasl::{LoginModule, Sasl, SaslFailure};
+use crate::transport::{Connection, PendingResponse, RequestFrame};
 use crate::wire::{BrokerConnection, CallError, error_code};
 
 /// The part of a session after which the client logs in again: between these two, so that many clients do not at once.
@@ -56,6 +56,29 @@ impl Login {
 
     fn is_due(&self) -> bool {
         self.renewed_at.lock().is_some_and(|at| at <= Instant::now())
+    }
+}
+
+/// The login of a node at other nodes, over connections that the caller opens and keeps.
+#[derive(Debug)]
+pub struct NodeLogin(Sasl);
+
+impl NodeLogin {
+    /// `property` gives the settings `sasl.*`.
+    pub fn new(
+        mechanism: &str,
+        module: LoginModule,
+        mut property: impl FnMut(&'static str) -> Option<String>,
+    ) -> Result<NodeLogin, String> {
+        Sasl::new(mechanism, Ok(module), &mut property).map(NodeLogin)
+    }
+
+    /// Logs in over a fresh connection. If the session expires, returns the time until which it can be used.
+    pub async fn log_in(&self, connection: Arc<dyn Connection>, timeout: Duration) -> Result<Option<Instant>, String> {
+        let session = async {
+            authenticate(&BrokerConnection::negotiate(connection, "node", timeout, None).await?, &self.0).await
+        };
+        session.await.map(renewal).map_err(|error| error.to_string())
     }
 }
 

@@ -2,7 +2,6 @@
 
 mod assertion;
 mod endpoint;
-mod jaas;
 mod oauth;
 
 use std::fmt::Display;
@@ -12,7 +11,7 @@ use std::str::FromStr;
 use andiron_protocol::scram::Mechanism;
 use andiron_security::scram;
 
-pub(crate) use jaas::LoginModule;
+pub(crate) use andiron_security::jaas::LoginModule;
 pub(crate) use oauth::Tokens;
 
 use crate::secret::Secret;
@@ -83,6 +82,15 @@ impl Sasl {
     /// Reads the properties by their names.
     pub(crate) fn read(property: &mut Property<'_>) -> Result<Sasl, String> {
         let mechanism = property("sasl.mechanism").unwrap_or_else(|| "GSSAPI".to_owned());
+        Sasl::new(&mechanism, LoginModule::configured(property("sasl.jaas.config")), property)
+    }
+
+    /// An error of `module` is reported only if the other properties have none.
+    pub(crate) fn new(
+        mechanism: &str,
+        module: Result<LoginModule, String>,
+        property: &mut Property<'_>,
+    ) -> Result<Sasl, String> {
         if !MECHANISMS.split(", ").any(|known| known == mechanism) {
             return Err(format!(
                 "Invalid value {mechanism} for configuration sasl.mechanism: This client supports {MECHANISMS}"
@@ -95,9 +103,9 @@ impl Sasl {
             class(property, "sasl.login.callback.handler.class", &["AbstractLogin$DefaultLoginCallbackHandler"])?;
         }
 
-        let module = LoginModule::configured(property("sasl.jaas.config"))?;
-        let class = module.class.rsplit('.').next().unwrap_or_default();
-        let fits = match mechanism.as_str() {
+        let module = module?;
+        let class = module.simple_name();
+        let fits = match mechanism {
             "OAUTHBEARER" => class == "OAuthBearerLoginModule",
             // Either of them takes a name and a password.
             _ => matches!(class, "PlainLoginModule" | "ScramLoginModule"),
@@ -110,7 +118,7 @@ impl Sasl {
         }
         let (user, password) = (module.required("username")?.to_owned(), Secret::new(module.required("password")?));
         let is_token = module.option("tokenauth").is_some_and(|flag| flag.eq_ignore_ascii_case("true"));
-        Ok(match Mechanism::of_name(&mechanism) {
+        Ok(match Mechanism::of_name(mechanism) {
             Some(mechanism) => Sasl::Scram { mechanism, user, password, is_token },
             None => Sasl::Plain { user, password },
         })

@@ -6,6 +6,7 @@ mod definition;
 mod effective;
 pub mod properties;
 mod roles;
+mod security;
 mod support;
 pub mod text;
 
@@ -16,4 +17,5 @@ pub use broker::{BrokerConfig, ConfigError};
 pub(crate) use definition::elements;
 pub use definition::{Definition, Kind, Support, Table, Update, broker, client_metrics, group, own, throttle, topic};
 pub use effective::{Effective, Entry, Source, Synonym};
+pub use security::{STORE_KEYS, SecurityProtocol};
 pub(crate) use support::check_cordoned;

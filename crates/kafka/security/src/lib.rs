@@ -1,13 +1,17 @@
-//! The security settings of Kafka's Java clients: key stores, TLS, SCRAM, and secrets that are never printed.
+//! TLS and SASL for clients and servers: key stores, principals, JAAS, the mechanisms, and secrets that are never printed.
 //!
-//! The caller opens connections and sends the SASL requests.
+//! The caller opens connections, carries the SASL requests and tells the time.
 
 mod der;
+pub mod jaas;
 mod jks;
+pub mod jwt;
 pub mod limits;
 mod pbe;
 mod pem;
 mod pkcs12;
+pub mod principal;
+pub mod sasl;
 pub mod scram;
 pub mod secret;
 pub mod signer;

@@ -1,7 +1,16 @@
-//! Bounds on the hashing that a peer or a file can demand.
+//! Bounds on the work that a peer or a file can demand.
 
 /// Iterations that a broker may demand in a SCRAM exchange. Kafka's brokers allow 16,384.
 pub const SCRAM_ITERATIONS_MAX: u32 = 1_000_000;
 
 /// Iterations of a key store's password derivation, as many as Java accepts.
 pub const KEY_STORE_ITERATIONS_MAX: u32 = 5_000_000;
+
+/// Frames of one SASL login. Clients need at most six.
+pub const LOGIN_FRAMES_MAX: usize = 16;
+
+/// The shortest time between two re-authentications of a connection, as in Kafka.
+pub const REAUTHENTICATION_INTERVAL_MS_MIN: i64 = 1_000;
+
+/// Characters of a user's or mechanism's name in the log line of a failed login.
+pub const LOGGED_NAME_CHARS_MAX: usize = 100;

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use ring::hmac;
+
 /// What is shown in place of a secret, as by Java's `Password`.
 pub const HIDDEN: &str = "[hidden]";
 
@@ -20,6 +22,17 @@ impl Secret {
     pub fn expose(&self) -> &str {
         &self.0
     }
+
+    /// Whether `other` is the secret. The time does not depend on where they differ.
+    pub fn matches(&self, other: impl AsRef<[u8]>) -> bool {
+        are_equal(self.0.as_bytes(), other.as_ref())
+    }
+}
+
+/// Compares in constant time, which ring offers only for authentication codes.
+pub(crate) fn are_equal(one: &[u8], other: &[u8]) -> bool {
+    let key = hmac::Key::new(hmac::HMAC_SHA256, &[]);
+    hmac::verify(&key, one, hmac::sign(&key, other).as_ref()).is_ok()
 }
 
 impl fmt::Debug for Secret {

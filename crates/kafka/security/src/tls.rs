@@ -1,6 +1,8 @@
 //! `ssl.*`: builds TLS connections from the properties, and reports failures with Java's message and the responsible
 //! setting.
 
+mod server;
+
 use std::sync::Arc;
 
 use rustls::client::ResolvesClientCert;
@@ -17,6 +19,8 @@ use crate::secret::Secret;
 use crate::store::{self, KeyPair, StoreSettings};
 use crate::verifier::{Refusal, Verifier};
 use crate::x509::Certificate;
+
+pub use server::{ClientAuth, ServerTls};
 
 /// The unvalidated properties `ssl.*`.
 #[derive(Debug, Clone)]
@@ -37,6 +41,7 @@ pub struct TlsSettings {
 #[derive(Clone)]
 pub struct Tls {
     connector: TlsConnector,
+    verifier: Arc<Verifier>,
     has_truststore: bool,
     has_key: bool,
 }
@@ -176,7 +181,16 @@ impl TlsSettings {
         Ok(certificates.into_iter().map(CertificateDer::from).collect())
     }
 
-    /// The client's keys with their certificate chains.
+    /// Whether a trust store replaces the system's certificates.
+    pub fn has_truststore(&self) -> bool {
+        self.truststore.location.is_some() || self.truststore_certificates.is_some()
+    }
+
+    fn certified_keys(&self, provider: &CryptoProvider) -> Result<Keys, String> {
+        self.keys()?.into_iter().map(|pair| certified(pair, provider)).collect::<Result<_, _>>().map(Keys)
+    }
+
+    /// The own keys with their certificate chains.
     fn keys(&self) -> Result<Vec<KeyPair>, String> {
         let TlsSettings { keystore, keystore_key, keystore_chain, key_password, .. } = self;
         let pem = |key: &Secret, chain: &Secret, source: &str| -> Result<Vec<KeyPair>, String> {
@@ -239,22 +253,19 @@ impl Tls {
             }
         };
         let provider = Arc::new(settings.provider()?);
-        let verifier = Verifier::new(settings.trusted()?, provider.signature_verification_algorithms, check_host);
-        let keys = settings.keys()?;
-        let has_key = !keys.is_empty();
-        let keys = keys.into_iter().map(|pair| certified(pair, &provider)).collect::<Result<Vec<_>, _>>()?;
+        let verifier =
+            Arc::new(Verifier::new(settings.trusted()?, provider.signature_verification_algorithms, check_host));
+        let keys = settings.certified_keys(&provider)?;
+        let has_key = keys.has_certs();
         let builder = rustls::ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&settings.versions()?)
             .map_err(|error| format!("{error} (ssl.enabled.protocols, ssl.cipher.suites)"))?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(verifier));
-        let config = if has_key {
-            builder.with_client_cert_resolver(Arc::new(Keys(keys)))
-        } else {
-            builder.with_no_client_auth()
-        };
-        let has_truststore = settings.truststore.location.is_some() || settings.truststore_certificates.is_some();
-        Ok(Tls { connector: TlsConnector::from(Arc::new(config)), has_truststore, has_key })
+            .with_custom_certificate_verifier(verifier.clone());
+        let config =
+            if has_key { builder.with_client_cert_resolver(Arc::new(keys)) } else { builder.with_no_client_auth() };
+        let has_truststore = settings.has_truststore();
+        Ok(Tls { connector: TlsConnector::from(Arc::new(config)), verifier, has_truststore, has_key })
     }
 
     /// For a driver that opens its own connections.

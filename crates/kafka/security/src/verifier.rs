@@ -1,16 +1,20 @@
-//! Server certificate verification: the checks of Java's trust manager, as a rustls verifier.
+//! Certificate verification: the checks of Java's trust manager, as rustls verifiers of servers and of clients.
 
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{
-    WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature, verify_tls13_signature_with_raw_key,
+    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+    verify_tls13_signature_with_raw_key,
 };
 use rustls::pki_types::{
     CertificateDer, ServerName, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, UnixTime,
 };
-use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore, SignatureScheme,
+};
 
 use crate::x509::Certificate;
 
@@ -26,7 +30,7 @@ impl From<Refusal> for Error {
 }
 
 /// Verifies a server's certificate chain and the signature of its handshake.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Verifier {
     trusted: Vec<CertificateDer<'static>>,
     roots: RootCertStore,
@@ -47,29 +51,30 @@ impl Verifier {
         Verifier { trusted, roots, algorithms, check_host }
     }
 
+    pub(crate) fn for_any_host(self) -> Self {
+        Verifier { check_host: false, ..self }
+    }
+
+    /// `by_webpki` checks the chain of a certificate of version 3, for the purpose of a server or of a client.
     fn verify_chain(
         &self,
         own: &CertificateDer<'_>,
         others: &[CertificateDer<'_>],
         now: UnixTime,
+        by_webpki: impl FnOnce(&ParsedCertificate<'_>) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        // The certificate itself may be in the trust store, as it is where each broker signed its own. Java then asks no more.
-        if self.trusted.iter().any(|trusted| trusted == own) {
-            return Ok(());
-        }
-        match ParsedCertificate::try_from(own) {
-            Ok(parsed) => rustls::client::verify_server_cert_signed_by_trust_anchor(
-                &parsed,
-                &self.roots,
-                others,
-                now,
-                self.algorithms.all,
-            ),
-            Err(error) => match Certificate::parse(own) {
-                Ok(certificate) if certificate.is_version_one() => self.verify_version_one(&certificate, now),
-                _ => Err(error),
-            },
-        }
+        let certificate = Certificate::parse(own);
+        let verified = match (ParsedCertificate::try_from(own), &certificate) {
+            // The certificate itself may be in the trust store, as it is where each broker signed its own. Java then asks no more.
+            _ if self.trusted.contains(own) => Ok(()),
+            (Ok(parsed), _) => by_webpki(&parsed),
+            (_, Ok(certificate)) if certificate.is_version_one() => self.verify_version_one(certificate, now),
+            (Err(error), _) => Err(error),
+        };
+        verified.map_err(|error| self.explain(error, own, others))?;
+
+        // The signature of the handshake would fail without a reason.
+        certificate.map_or(Ok(()), |certificate| check_key(&certificate))
     }
 
     /// Replaces the error of a chain by its cause, where webpki refuses what Java accepts or reports a consequence.
@@ -135,7 +140,7 @@ impl Verifier {
 
 fn unsupported(certificate: &Certificate<'_>, fact: &str, remedy: &str) -> Error {
     let name = certificate.common_name().unwrap_or_default();
-    Refusal(format!("the certificate CN={name} {fact}, which this client does not accept; {remedy}")).into()
+    Refusal(format!("the certificate CN={name} {fact}, which Andiron does not accept; {remedy}")).into()
 }
 
 fn check_key(certificate: &Certificate<'_>) -> Result<(), Error> {
@@ -168,11 +173,15 @@ impl ServerCertVerifier for Verifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.verify_chain(own, others, now).map_err(|error| self.explain(error, own, others))?;
-        // The signature of the handshake would fail without a reason.
-        if let Ok(certificate) = Certificate::parse(own) {
-            check_key(&certificate)?;
-        }
+        self.verify_chain(own, others, now, |parsed| {
+            rustls::client::verify_server_cert_signed_by_trust_anchor(
+                parsed,
+                &self.roots,
+                others,
+                now,
+                self.algorithms.all,
+            )
+        })?;
         if self.check_host {
             verify_host(own, server, "an empty ssl.endpoint.identification.algorithm")?;
         }
@@ -206,5 +215,71 @@ impl ServerCertVerifier for Verifier {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.algorithms.supported_schemes()
+    }
+}
+
+/// Verifies a client's certificate by the same rules.
+#[derive(Debug)]
+pub(crate) struct ClientVerifier {
+    verifier: Verifier,
+    webpki: Arc<dyn ClientCertVerifier>,
+    is_required: bool,
+}
+
+impl ClientVerifier {
+    pub(crate) fn new(
+        trusted: Vec<CertificateDer<'static>>,
+        provider: Arc<CryptoProvider>,
+        is_required: bool,
+    ) -> Result<Self, String> {
+        let verifier = Verifier::new(trusted, provider.signature_verification_algorithms, false);
+        let webpki = WebPkiClientVerifier::builder_with_provider(Arc::new(verifier.roots.clone()), provider).build();
+        Ok(Self {
+            verifier,
+            webpki: webpki.map_err(|error| format!("{error} (ssl.truststore.location)"))?,
+            is_required,
+        })
+    }
+}
+
+impl ClientCertVerifier for ClientVerifier {
+    fn client_auth_mandatory(&self) -> bool {
+        self.is_required
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.webpki.root_hint_subjects()
+    }
+
+    fn verify_client_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        self.verifier.verify_chain(own, others, now, |_| self.webpki.verify_client_cert(own, others, now).map(drop))?;
+        Ok(ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.verifier.verify_tls12_signature(message, own, signed)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.verifier.verify_tls13_signature(message, own, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.verifier.supported_verify_schemes()
     }
 }

@@ -135,12 +135,17 @@ impl<'a> Certificate<'a> {
         })
     }
 
-    /// Checks that the certificate is for this host, by RFC 2818 and with the messages of Java's `HostnameChecker`.
-    pub(crate) fn check_host(&self, host: &str) -> Result<(), String> {
+    pub(crate) fn alternative_names(&self) -> Result<Vec<GeneralName>, String> {
         let extension = self.parsed.tbs_certificate.get::<SubjectAltName>();
         let extension = extension.map_err(|error| format!("Invalid subject alternative names: {error}"))?;
+        Ok(extension.map(|(_, names)| names.0).unwrap_or_default())
+    }
+
+    /// Checks that the certificate is for this host, by RFC 2818 and with the messages of Java's `HostnameChecker`.
+    pub(crate) fn check_host(&self, host: &str) -> Result<(), String> {
+        let names = self.alternative_names()?;
         let (mut dns_names, mut addresses) = (Vec::new(), Vec::new());
-        for name in extension.iter().flat_map(|(_, names)| &names.0) {
+        for name in &names {
             match name {
                 GeneralName::DnsName(name) => dns_names.push(name.as_str()),
                 GeneralName::IpAddress(address) => addresses.push(address.as_bytes()),

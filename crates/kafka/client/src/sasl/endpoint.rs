@@ -10,8 +10,8 @@ use hyper::{Request, StatusCode, Uri};
 use serde_json::Value;
 use tokio::time::Instant;
 
+use super::LoginModule;
 use super::assertion::{self, Assertion};
-use super::jaas::LoginModule;
 use super::{Property, SaslFailure, flag, given, number};
 use crate::backoff::Backoff;
 use crate::http::Credentials;

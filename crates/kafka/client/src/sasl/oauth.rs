@@ -8,9 +8,9 @@ use base64::engine::general_purpose::{URL_SAFE, URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use super::LoginModule;
 use super::assertion::Assertion;
 use super::endpoint::{Endpoint, Grant, SETTING};
-use super::jaas::LoginModule;
 use super::{Property, SaslFailure, class, given, number};
 use crate::backoff::random_u32;
 use crate::secret::Secret;

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::definition::{self, Definition, elements};
-use super::support::{ListenerKey, check_cordoned, is_without_effect};
+use super::security::AUTHORIZER_KEYS;
+use super::support::{ListenerKey, check_cordoned, refusal};
 
 /// Why a broker cannot be started with these settings.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -72,27 +73,33 @@ impl BrokerConfig {
             }
         }
 
-        let without_effect = chosen.into_iter().filter(|(key, value)| is_without_effect(key, value));
-        let mut config = Self { given, node_id: 0, without_effect: without_effect.map(|(key, _)| key).collect() };
+        let mut config = Self { given, ..Self::default() };
+        let listeners = config.listener_protocols();
+        let without_effect = chosen.into_iter().filter(|(key, value)| config.is_without_effect(key, value, &listeners));
+        config.without_effect = without_effect.map(|(key, _)| key).collect();
+
         let warnings = config.check_values()?;
         config.node_id = config.int("node.id");
         config.check()?;
+        config.check_security().map_err(ConfigError::Conflict)?;
         Ok((config, warnings))
     }
 
     /// Checks each setting by itself, and returns the warnings about unknown keys.
     fn check_values(&self) -> Result<Vec<String>, ConfigError> {
-        let refusals: Vec<_> = self.given.iter().filter_map(|(key, value)| self.static_refusal(key, value)).collect();
+        let listeners = self.listener_protocols();
+        let refusals: Vec<_> = self.given.iter().filter_map(|(key, value)| refusal(key, value, &listeners)).collect();
         if !refusals.is_empty() {
             return Err(ConfigError::Unsupported(refusals.join("; ")));
         }
 
         let mut warnings = Vec::new();
         for (key, value) in &self.given {
-            let per_listener = ListenerKey::parse(key).filter(ListenerKey::is_honoured);
+            let per_listener = ListenerKey::parse(key).filter(|key| key.is_honoured(&listeners));
             match known(key).or(per_listener.map(|key| key.definition)) {
                 Some(definition) => _ = definition.parse(value).map_err(ConfigError::Value)?,
-                None if is_without_effect(key, value) => {}
+                None if self.without_effect.contains(key) => {}
+                None if key.starts_with("config.providers.") || AUTHORIZER_KEYS.contains(&key.as_str()) => {}
                 None => warnings.push(format!("unknown config {key} is ignored")),
             }
         }
@@ -106,7 +113,8 @@ impl BrokerConfig {
         &self.without_effect
     }
 
-    pub(super) fn all_given(&self) -> &BTreeMap<String, String> {
+    /// All settings that were given, secrets included.
+    pub fn all_given(&self) -> &BTreeMap<String, String> {
         &self.given
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::broker::{BrokerConfig, known};
 use super::definition::{self, Definition, Kind, Update};
-use super::support::is_key_of_listener;
+use super::support::{ListenerKey, is_key_of_listener};
 use crate::image::{Configs, Image, Resource, ResourceKind};
 
 /// Where a value comes from. The number is the one in DescribeConfigs.
@@ -248,34 +248,39 @@ impl<'a> Effective<'a> {
     /// A config of this broker that Kafka does not have: told to clients that ask for it by name, and to no others.
     pub fn describe_own(&self, name: &str) -> Option<Entry> {
         let definition = definition::own().get(name)?;
-        let synonyms = self.broker_synonyms(definition.name, &[definition.name], false);
+        let sensitive = definition.kind.is_sensitive();
+        let synonyms = self.broker_synonyms(definition.name, &[definition.name], sensitive);
         Some(Entry {
             name: definition.name.into(),
-            value: self.config.get(definition.name),
+            value: self.config.get(definition.name).filter(|_| !sensitive),
             source: synonyms.first().map_or(Source::Default, |first| first.source),
             read_only: true,
-            sensitive: false,
+            sensitive,
             synonyms,
             kind: definition.kind,
             doc: definition.doc,
         })
     }
 
-    /// What is only ever set while a broker runs, and what no broker knows: a plug-in's matter, and perhaps a secret.
+    /// The keys of listeners, what is only ever set while a broker runs, and what no broker knows: a plug-in's matter, and perhaps a secret.
     fn unknown_to_a_broker(&self) -> impl Iterator<Item = Entry> {
         let node = self.config.node_id().to_string();
         let set = [node.as_str(), ""].map(|name| self.image.configs(&Resource::new(ResourceKind::BROKER, name)));
-        let names: BTreeSet<&String> = set.into_iter().flatten().flat_map(|configs| configs.keys()).collect();
+        let mut names: BTreeSet<&String> = set.into_iter().flatten().flat_map(|configs| configs.keys()).collect();
+        names.extend(self.config.all_given().keys().filter(|name| ListenerKey::parse(name).is_some()));
         names.into_iter().filter(|name| definition::broker().get(name).is_none()).map(|name| {
-            let definition = known(name);
-            let synonyms = self.broker_synonyms(name, &[name], definition.is_none());
+            let base = ListenerKey::parse(name).map(|key| key.definition);
+            let definition = known(name).or(base);
+            let sensitive = definition.is_none_or(|definition| definition.kind.is_sensitive());
+            let family: Vec<&str> = [name.as_str()].into_iter().chain(base.map(|base| base.name)).collect();
+            let synonyms = self.broker_synonyms(name, &family, sensitive);
             let source = synonyms.first().map_or(Source::Default, |first| first.source);
             let entry = unknown(name, source, synonyms);
             match definition {
                 Some(definition) => Entry {
-                    value: self.broker(name),
-                    read_only: definition.update == Update::ReadOnly,
-                    sensitive: false,
+                    value: self.broker(name).filter(|_| !sensitive),
+                    read_only: definition.update == Update::ReadOnly || base.is_some(),
+                    sensitive,
                     kind: definition.kind,
                     doc: definition.doc,
                     ..entry

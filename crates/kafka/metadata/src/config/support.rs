@@ -4,17 +4,21 @@ use std::sync::Arc;
 
 use super::broker::{BrokerConfig, known};
 use super::definition::{self, Definition, Support, elements};
+use super::security::{AUTHORIZER_KEYS, STORE_KEYS, SecurityProtocol};
 use crate::features::METADATA_VERSION_4_3;
 use crate::image::{Image, Resource, ResourceKind};
 
 const LISTENER_PREFIX: &str = "listener.name.";
 const PROVIDERS: &str = "config.providers";
 
-/// The keys that are honoured behind a listener prefix.
+/// The keys that are honoured behind a listener prefix, besides those of TLS and SASL.
 const HONOURED_PER_LISTENER: &[&str] = &["max.connections", "max.connection.creation.rate"];
 
 /// Honoured at the start only, although Kafka can change them while it runs.
 const FIXED_AT_START: &[&str] = &["listeners", "listener.security.protocol.map"];
+
+/// The listeners in use, with their protocols.
+type Listeners = [(String, SecurityProtocol)];
 
 /// A broker key behind `listener.name.NAME.` or `listener.name.NAME.MECHANISM.`.
 pub(super) struct ListenerKey {
@@ -34,8 +38,11 @@ impl ListenerKey {
         })
     }
 
-    pub(super) fn is_honoured(&self) -> bool {
-        HONOURED_PER_LISTENER.contains(&self.definition.name)
+    /// Whether it takes effect on one of the listeners.
+    pub(super) fn is_honoured(&self, listeners: &Listeners) -> bool {
+        let Definition { name, support, .. } = *self.definition;
+        let is_used = listeners.iter().any(|(listener, protocol)| self.applies_to(listener) && protocol.uses(name));
+        HONOURED_PER_LISTENER.contains(&name) || (is_used && support == Support::Honoured)
     }
 
     fn applies_to(&self, listener: &str) -> bool {
@@ -61,9 +68,8 @@ fn asks(definition: &Definition, value: &str) -> bool {
 /// What Andiron lacks for a refused key.
 fn lack(name: &str) -> &'static str {
     match name {
-        "authorizer.class.name" => "ACLs are not enforced, so every client could do everything",
         "alter.config.policy.class.name" | "create.topic.policy.class.name" => "the policy would not be enforced",
-        "security.inter.broker.protocol" | "ssl.client.auth" => "all listeners are PLAINTEXT and clients do not log in",
+        "ssl.client.auth" => "the listener has no TLS",
         "remote.log.storage.system.enable" | "remote.storage.enable" => "there is no tiered storage",
         _ => "Java classes cannot be loaded",
     }
@@ -80,39 +86,46 @@ fn is_limit_of_address(limit: &str) -> bool {
     })
 }
 
-/// Why a setting of a broker is refused, if it is. `listeners` are the names of those in use.
-fn refusal(key: &str, value: &str, listeners: &[String], providers: &str) -> Option<String> {
-    // The value is left out of the message, because it may hold a secret.
-    if let Some(provider) = elements(providers).find(|provider| value.contains(&format!("${{{provider}:"))) {
-        return Some(format!("{PROVIDERS} is not supported, and {key} refers to the provider {provider}"));
-    }
-
+/// Why a setting of a broker is refused, if it is.
+pub(super) fn refusal(key: &str, value: &str, listeners: &Listeners) -> Option<String> {
     if key == "max.connections.per.ip.overrides"
         && !elements(value).all(|one| one.is_empty() || is_limit_of_address(one))
     {
         return Some(refuse(key, value, "expected HOST:COUNT"));
     }
 
-    let definition = match ListenerKey::parse(key) {
-        Some(prefixed) => listeners.iter().any(|name| prefixed.applies_to(name)).then_some(prefixed.definition)?,
-        // Without a prefix it concerns only SSL listeners, and those are refused themselves.
-        None if key == "ssl.client.auth" => return None,
-        None => known(key)?,
+    let (definition, lacks_tls) = match ListenerKey::parse(key) {
+        Some(prefixed) => {
+            let (_, protocol) = listeners.iter().find(|(name, _)| prefixed.applies_to(name))?;
+            (prefixed.definition, prefixed.definition.name == "ssl.client.auth" && !protocol.has_tls())
+        }
+        None => (known(key)?, false),
     };
-    let refused = definition.support == Support::Refused && definition.name != PROVIDERS && asks(definition, value);
+    let refused = (definition.support == Support::Refused || lacks_tls) && asks(definition, value);
     refused.then(|| refuse(key, value, lack(definition.name)))
 }
 
 impl BrokerConfig {
-    fn listener_names(&self) -> Vec<String> {
-        let of_url = |url: &String| url.split("://").next().unwrap_or_default().to_owned();
-        self.list("listeners").iter().map(of_url).chain(self.list("controller.listener.names")).collect()
+    pub(super) fn listener_protocols(&self) -> Vec<(String, SecurityProtocol)> {
+        self.listeners_in_use()
+            .into_iter()
+            .filter_map(|name| self.protocol(&name).map(|protocol| (name, protocol)))
+            .collect()
     }
 
-    /// Why this node cannot start with a static setting, if it cannot.
-    pub(super) fn static_refusal(&self, key: &str, value: &str) -> Option<String> {
-        let applies = key != "security.inter.broker.protocol" || self.has_role("broker");
-        refusal(key, value, &self.listener_names(), self.given(PROVIDERS).unwrap_or_default()).filter(|_| applies)
+    /// Whether a static setting that was not refused is known and changes nothing.
+    pub(super) fn is_without_effect(&self, key: &str, value: &str, listeners: &Listeners) -> bool {
+        match (ListenerKey::parse(key), known(key)) {
+            (Some(prefixed), _) => !prefixed.is_honoured(listeners),
+            (None, Some(definition)) => match definition.support {
+                Support::Honoured => {
+                    SecurityProtocol::SaslSsl.uses(key) && !listeners.iter().any(|(_, own)| own.uses(key))
+                }
+                Support::Harmless => true,
+                Support::Refused => asks(definition, value),
+            },
+            (None, None) => AUTHORIZER_KEYS.contains(&key) && !self.has_authorizer(),
+        }
     }
 
     /// Why a dynamic setting of a broker, or of all brokers, is refused, if it is.
@@ -122,28 +135,42 @@ impl BrokerConfig {
             return Some(refuse(key, value, "listeners change only with the properties file and a restart"));
         }
         if key == PROVIDERS && !value.trim().is_empty() {
-            return Some(refuse(key, value, lack(key)));
+            return Some(refuse(key, value, "providers change only with the properties file and a restart"));
         }
         if key == "cordoned.log.dirs" && image.metadata_version() < METADATA_VERSION_4_3 {
             return Some(format!(
                 "The {key} configuration value cannot be set because it requires metadata.version >= 4.3-IV0"
             ));
         }
-        let per_listener = ListenerKey::parse(key).filter(ListenerKey::is_honoured);
-        if let Some(Err(invalid)) = per_listener.map(|key| key.definition.parse(value)) {
+
+        let mut listeners = self.listener_protocols();
+        let endpoints = image.brokers().flat_map(|broker| &broker.endpoints);
+        listeners
+            .extend(endpoints.filter_map(|at| Some((at.name.clone(), SecurityProtocol::of_id(at.security_protocol)?))));
+        let per_listener = ListenerKey::parse(key).filter(|key| key.is_honoured(&listeners)).map(|key| key.definition);
+        if let Some(Err(invalid)) = per_listener.map(|definition| definition.parse(value)) {
             return Some(format!("{invalid} ({key})"));
         }
 
-        let mut listeners = self.listener_names();
-        listeners.extend(image.brokers().flat_map(|broker| &broker.endpoints).map(|endpoint| endpoint.name.clone()));
-        refusal(key, value, &listeners, self.given(PROVIDERS).unwrap_or_default())
+        // These messages leave out the value, because it may hold a secret.
+        let name = per_listener.map_or(key, |definition| definition.name);
+        if !STORE_KEYS.contains(&name) && !is_unchanged && listeners.iter().any(|(_, protocol)| protocol.uses(name)) {
+            return Some(format!("{key} changes only with the properties file and a restart"));
+        }
+        let refers = self.list(PROVIDERS).iter().any(|provider| value.contains(&format!("${{{provider}:")));
+        if refers && !per_listener.is_some_and(|definition| definition.kind.is_sensitive()) {
+            return Some(format!(
+                "{key} refers to one of {PROVIDERS}; in a dynamic config only the secrets of stores can"
+            ));
+        }
+        refusal(key, value, &listeners)
     }
 
     /// Warnings about what `image` stores and this node does not act on, as far as `before` did not have it. Apache Kafka
     /// or an earlier version wrote it, so the node goes on.
     pub fn stored_warnings(&self, before: &Image, image: &Image) -> Vec<String> {
         let mut warnings = Vec::new();
-        if before.acls().next().is_none() && image.acls().next().is_some() {
+        if before.acls().next().is_none() && image.acls().next().is_some() && !self.has_authorizer() {
             let consequence = "there is no authorizer (authorizer.class.name), so every client can do everything";
             warnings.push(format!("the cluster has stored ACLs, which are not enforced: {consequence}"));
         }
@@ -184,18 +211,5 @@ pub(crate) fn check_cordoned(value: &str, log_dirs: &[String]) -> Result<(), Str
             "requirement failed: All entries in cordoned.log.dirs must be present in log.dirs or log.dir. Missing entries : {}",
             missing.join(", ")
         ))
-    }
-}
-
-/// Whether a static setting that was not refused is known and changes nothing.
-pub(super) fn is_without_effect(key: &str, value: &str) -> bool {
-    match (ListenerKey::parse(key), known(key)) {
-        (Some(prefixed), _) => !prefixed.is_honoured(),
-        (None, Some(definition)) => match definition.support {
-            Support::Honoured => false,
-            Support::Harmless => true,
-            Support::Refused => asks(definition, value),
-        },
-        (None, None) => key.starts_with("config.providers."),
     }
 }

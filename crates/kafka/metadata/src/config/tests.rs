@@ -386,7 +386,7 @@ fn with(lines: &str) -> Result<BrokerConfig, String> {
 #[test]
 fn a_setting_that_asks_for_what_is_not_there_stops_the_start() {
     for lines in [
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "authorizer.class.name=com.example.Authorizer",
         "create.topic.policy.class.name=com.example.Policy",
         "alter.config.policy.class.name=com.example.Policy",
         "client.quota.callback.class=com.example.Quotas",
@@ -397,7 +397,6 @@ fn a_setting_that_asks_for_what_is_not_there_stops_the_start() {
         "security.inter.broker.protocol=SASL_SSL",
         "remote.log.storage.system.enable=TRUE",
         "max.connections.per.ip.overrides=localhost:1,client.example",
-        "num.partitions=${env:PARTITIONS}\nconfig.providers=file,env",
     ] {
         let (key, refusal) = (lines.split('=').next().unwrap(), with(lines).unwrap_err());
         assert!(refusal.contains(key) && refusal.contains("is not supported"), "{refusal}");
@@ -423,7 +422,7 @@ fn defaults_start_and_settings_without_effect_are_named() {
         "num.io.threads=8",
         "ssl.keystore.location=/keys",
         "ssl.client.auth=required",
-        "config.providers=env",
+        "super.users=User:admin",
         "listener.name.ssl.ssl.client.auth=required",
         "listener.name.plaintext.plain.sasl.jaas.config=x",
         "listener.name.plaintext.connections.max.idle.ms=1",

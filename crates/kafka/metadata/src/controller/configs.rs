@@ -265,7 +265,10 @@ fn write(
             return Err((ErrorCode::InvalidRequest, Some(message)));
         }
     }
-    let changed = wanted.into_iter().filter(|(name, value)| before.get(name) != value.as_ref());
+    // A store that is set to the same file again is read again.
+    let is_store =
+        |name: &str| resource.kind == ResourceKind::BROKER && config::STORE_KEYS.iter().any(|key| name.ends_with(key));
+    let changed = wanted.into_iter().filter(|(name, value)| before.get(name) != value.as_ref() || is_store(name));
     let record = |(name, value)| -> Record {
         ConfigRecord { resource_type: resource.kind.0, resource_name: resource.name.to_string(), name, value }.into()
     };
@@ -393,7 +396,7 @@ fn check_broker(
     if !read_only.is_empty() {
         return invalid(format!("Cannot update these configs dynamically: [{read_only}]"));
     }
-    let secrets: Vec<&str> = set().filter(|name| RELOADED_BY_LISTENERS.contains(name)).collect();
+    let secrets: Vec<&str> = set().filter(|name| config::STORE_KEYS.contains(name)).collect();
     if !secrets.is_empty() {
         return invalid(format!(
             "These security configs can be dynamically updated only per-listener using the listener prefix: [{}]",
@@ -434,20 +437,6 @@ fn check_min_isr(resource: &Resource, wanted: &BTreeMap<String, Option<String>>)
     };
     Err((ErrorCode::InvalidConfig, Some(complaint.to_string())))
 }
-
-/// Key store settings, which can be updated at run time only with a listener prefix.
-const RELOADED_BY_LISTENERS: &[&str] = &[
-    "ssl.key.password",
-    "ssl.keystore.certificate.chain",
-    "ssl.keystore.key",
-    "ssl.keystore.location",
-    "ssl.keystore.password",
-    "ssl.keystore.type",
-    "ssl.truststore.certificates",
-    "ssl.truststore.location",
-    "ssl.truststore.password",
-    "ssl.truststore.type",
-];
 
 /// The pools whose number of threads may be halved or doubled at a time.
 const POOLS: &[&str] = &[

@@ -1,4 +1,4 @@
-//! `sasl.jaas.config`: a login module, `required`, and its options, in the syntax that Java's `StreamTokenizer` reads for Kafka.
+//! `sasl.jaas.config` and JAAS files: login modules and their options, in the syntax that Java's `StreamTokenizer` reads for Kafka.
 
 use std::collections::BTreeMap;
 use std::iter::Peekable;
@@ -10,31 +10,80 @@ use crate::secret::Secret;
 const OPTIONS: [&str; 6] = ["username", "password", "tokenauth", "clientId", "clientSecret", "scope"];
 
 /// The system property that names a JAAS file.
-const FILE_PROPERTY: &str = "java.security.auth.login.config";
+pub const FILE_PROPERTY: &str = "java.security.auth.login.config";
 const NO_ENTRY: &str = "Could not find a 'KafkaClient' entry in the JAAS configuration.";
 
-/// The one login module of a text.
+/// The entries of a JAAS file.
+#[derive(Debug, Clone, Default)]
+pub struct JaasFile(BTreeMap<String, Vec<LoginModule>>);
+
+impl JaasFile {
+    /// Reads `Name { module; ... };` any number of times. The errors show no value.
+    pub fn parse(text: &str) -> Result<JaasFile, String> {
+        let chars = text.trim_start_matches('\u{feff}').chars().peekable();
+        let mut tokens = Tokens { chars, marks: &[';', '=', '{', '}'] };
+        let mut entries = BTreeMap::new();
+        while let Some(first) = tokens.find(|token| !matches!(token, Token::Mark(';'))) {
+            let (Some(name), Some(Token::Mark('{'))) = (first.text(), tokens.next()) else {
+                return Err("expected the name of an entry and '{' in the JAAS file".to_owned());
+            };
+
+            let mut modules = Vec::new();
+            loop {
+                match tokens.next() {
+                    Some(Token::Mark('}')) => break,
+                    Some(first) => modules.push(module(first, &mut tokens)?),
+                    None => return Err(format!("the entry {name} of the JAAS file lacks its '}}'")),
+                }
+            }
+            if entries.insert(name.clone(), modules).is_some() {
+                return Err(format!("Can not specify multiple entries for {name}"));
+            }
+        }
+        Ok(JaasFile(entries))
+    }
+
+    /// The modules of an entry, unless it has none.
+    pub fn entry(&self, name: &str) -> Option<&[LoginModule]> {
+        self.0.get(name).map(Vec::as_slice).filter(|modules| !modules.is_empty())
+    }
+}
+
+/// The JAAS file that options of a JVM name.
+pub fn file_of_java_options(options: &str) -> Option<&str> {
+    let prefix = format!("-D{FILE_PROPERTY}=");
+    let file = options.split_whitespace().rev().find_map(|option| option.strip_prefix(&prefix))?;
+    // A second `=` tells Java to use this file alone.
+    Some(file.trim_start_matches('=').trim_start_matches("file:"))
+}
+
+/// A login module with its options.
 #[derive(Debug, Clone)]
-pub(crate) struct LoginModule {
+pub struct LoginModule {
     /// The class with its package.
-    pub(crate) class: String,
+    pub class: String,
     /// Passwords among them.
-    pub(crate) options: BTreeMap<String, Secret>,
+    pub options: BTreeMap<String, Secret>,
 }
 
 impl LoginModule {
+    /// The class without its package.
+    pub fn simple_name(&self) -> &str {
+        self.class.rsplit('.').next().unwrap_or_default()
+    }
+
     /// An option's value.
-    pub(crate) fn option(&self, name: &str) -> Option<&str> {
+    pub fn option(&self, name: &str) -> Option<&str> {
         self.options.get(name).map(Secret::expose)
     }
 
     /// An option that must be there.
-    pub(crate) fn required(&self, name: &str) -> Result<&str, String> {
+    pub fn required(&self, name: &str) -> Result<&str, String> {
         self.option(name).ok_or_else(|| format!("the option {name} of {} is missing (sasl.jaas.config)", self.class))
     }
 
     /// The module of `sasl.jaas.config`, or else that of the JAAS file which `KAFKA_OPTS` names.
-    pub(crate) fn configured(jaas_config: Option<String>) -> Result<LoginModule, String> {
+    pub fn configured(jaas_config: Option<String>) -> Result<LoginModule, String> {
         match jaas_config {
             Some(text) => Self::parse(&text).map_err(|error| format!("{error} (sasl.jaas.config)")),
             None => Self::of_java_options(&std::env::var("KAFKA_OPTS").unwrap_or_default()),
@@ -43,32 +92,19 @@ impl LoginModule {
 
     /// The first module of the entry `KafkaClient` in the file that options of a JVM name.
     fn of_java_options(options: &str) -> Result<LoginModule, String> {
-        let prefix = format!("-D{FILE_PROPERTY}=");
-        let Some(file) = options.split_whitespace().rev().find_map(|option| option.strip_prefix(&prefix)) else {
+        let Some(file) = file_of_java_options(options) else {
             return Err(format!("{NO_ENTRY} System property '{FILE_PROPERTY}' is not set (sasl.jaas.config)"));
         };
-        // A second `=` tells Java to use this file alone.
-        let file = file.trim_start_matches('=').trim_start_matches("file:");
         let located = |reason: String| format!("{reason} ({file}, named in KAFKA_OPTS)");
         let text =
             std::fs::read_to_string(file).map_err(|error| located(format!("the JAAS file cannot be read: {error}")))?;
 
-        let mut tokens = Tokens { chars: text.chars().peekable(), marks: &[';', '=', '{', '}'] };
-        let mut is_entry = false;
-        while let Some(token) = tokens.next() {
-            if is_entry
-                && matches!(token, Token::Mark('{'))
-                && let Some(first) = tokens.next()
-            {
-                return module(first, &mut tokens).map_err(located);
-            }
-            is_entry = token.text().is_some_and(|name| name == "KafkaClient");
-        }
-        Err(located(NO_ENTRY.to_owned()))
+        let file = JaasFile::parse(&text).map_err(located)?;
+        file.entry("KafkaClient").and_then(<[_]>::first).cloned().ok_or_else(|| located(NO_ENTRY.to_owned()))
     }
 
     /// Reads the text. The errors are Java's and show names, never values.
-    pub(crate) fn parse(text: &str) -> Result<LoginModule, String> {
+    pub fn parse(text: &str) -> Result<LoginModule, String> {
         let mut tokens = Tokens { chars: text.chars().peekable(), marks: &[';', '='] };
         let mut modules = Vec::new();
         while let Some(token) = tokens.next() {

@@ -1,0 +1,238 @@
+//! The user of a client's certificate: its subject as Java writes it, changed by `ssl.principal.mapping.rules`.
+
+use fancy_regex::{Captures, Regex};
+use x509_cert::attr::AttributeTypeAndValue;
+use x509_cert::der::asn1::BmpString;
+use x509_cert::der::{Encode as _, Tag, Tagged as _};
+use x509_cert::name::Name;
+
+use crate::x509::Certificate;
+
+/// The attributes that RFC 2253 has a keyword for.
+const KEYWORDS: [(&str, &str); 9] = [
+    ("2.5.4.3", "CN"),
+    ("2.5.4.6", "C"),
+    ("2.5.4.7", "L"),
+    ("2.5.4.8", "ST"),
+    ("2.5.4.9", "STREET"),
+    ("2.5.4.10", "O"),
+    ("2.5.4.11", "OU"),
+    ("0.9.2342.19200300.100.1.1", "UID"),
+    ("0.9.2342.19200300.100.1.25", "DC"),
+];
+
+/// A name as `X500Principal.getName()` gives it.
+pub(crate) fn format_name(name: &Name) -> String {
+    let parts = name.0.iter().rev().map(|part| part.0.iter().map(format_attribute).collect::<Vec<_>>().join("+"));
+    parts.collect::<Vec<_>>().join(",")
+}
+
+fn format_attribute(AttributeTypeAndValue { oid, value }: &AttributeTypeAndValue) -> String {
+    let oid = oid.to_string();
+    let keyword = KEYWORDS.iter().find(|(known, _)| *known == oid).map(|(_, keyword)| *keyword);
+    let text = match value.tag() {
+        Tag::PrintableString | Tag::Ia5String | Tag::Utf8String => String::from_utf8(value.value().to_vec()).ok(),
+        Tag::TeletexString => Some(value.value().iter().copied().map(char::from).collect()),
+        _ => value.decode_as::<BmpString>().ok().map(|text| text.to_string()),
+    };
+
+    match (keyword, text) {
+        (Some(keyword), Some(text)) => format!("{keyword}={}", escape(&text)),
+        _ => {
+            let hex: String = value.to_der().unwrap_or_default().iter().map(|byte| format!("{byte:02x}")).collect();
+            format!("{}=#{hex}", keyword.unwrap_or(&oid))
+        }
+    }
+}
+
+fn escape(text: &str) -> String {
+    let blanks = [' ', '\r'];
+    let inner = text.len() - text.trim_start_matches(blanks).len()..text.trim_end_matches(blanks).len();
+    let mut escaped = String::new();
+    for (at, c) in text.char_indices() {
+        match c {
+            '\0' => escaped.push_str("\\00"),
+            c if ",=+<>#;\"\\".contains(c) || !inner.contains(&at) => escaped.extend(['\\', c]),
+            c => escaped.push(c),
+        }
+    }
+    escaped
+}
+
+/// `ssl.principal.mapping.rules`. The first rule that matches the whole subject gives the user.
+#[derive(Debug)]
+pub struct MappingRules(Vec<Rule>);
+
+#[derive(Debug)]
+enum Rule {
+    Default,
+    Replace { whole: Box<Regex>, pattern: Box<Regex>, replacement: String, case: Option<char> },
+}
+
+impl MappingRules {
+    /// Reads `DEFAULT` and `RULE:pattern/replacement/[LU]`, separated by commas.
+    pub fn parse(mut text: &str) -> Result<MappingRules, String> {
+        let mut rules = Vec::new();
+        loop {
+            text = text.trim_start_matches(|c: char| c == ',' || c.is_whitespace());
+            if text.is_empty() {
+                return Ok(MappingRules(rules));
+            }
+
+            let invalid = || format!("Invalid rule: `{text}` (ssl.principal.mapping.rules)");
+            let (rule, rest) = Rule::parse(text).ok_or_else(invalid)?;
+            if rest.trim_start().starts_with(|c| c != ',') {
+                return Err(invalid());
+            }
+            rules.push(rule);
+            text = rest;
+        }
+    }
+
+    /// The user of a certificate in DER.
+    pub fn user_of_certificate(&self, der: &[u8]) -> Result<String, String> {
+        let certificate = Certificate::parse(der).map_err(|_| "the subject of the certificate cannot be read")?;
+        self.user(&format_name(certificate.subject()))
+    }
+
+    /// The user of a subject. A pattern that exceeds its limit of backtracking ends the search.
+    pub fn user(&self, subject: &str) -> Result<String, String> {
+        match self.0.iter().find_map(|rule| rule.apply(subject).transpose()) {
+            Some(user) => user,
+            None => Err(format!("No rules apply to {subject:?} (ssl.principal.mapping.rules)")),
+        }
+    }
+}
+
+impl Rule {
+    /// The rule at the start of a text, and the rest.
+    fn parse(text: &str) -> Option<(Rule, &str)> {
+        if let Some(rest) = text.strip_prefix("DEFAULT") {
+            return Some((Rule::Default, rest));
+        }
+        let (pattern, rest) = split_at_slash(text.strip_prefix("RULE:")?)?;
+        let (replacement, rest) = split_at_slash(rest)?;
+        let case = rest.chars().next().filter(|c| matches!(c, 'L' | 'U'));
+
+        let pattern = with_java_classes(pattern)?;
+        let compile = |pattern: &str| Regex::new(pattern).ok().map(Box::new);
+        let (whole, pattern) = (compile(&format!(r"\A(?:{pattern})\z"))?, compile(&pattern)?);
+        let rule = Rule::Replace { whole, pattern, replacement: replacement.to_owned(), case };
+        Some((rule, rest.strip_prefix(['L', 'U']).unwrap_or(rest)))
+    }
+
+    fn apply(&self, subject: &str) -> Result<Option<String>, String> {
+        let Rule::Replace { whole, pattern, replacement, case } = self else { return Ok(Some(subject.to_owned())) };
+        let failed = |error| format!("{error} (ssl.principal.mapping.rules)");
+        if !whole.is_match(subject).map_err(failed)? {
+            return Ok(None);
+        }
+
+        // Java's `replaceAll` also replaces an empty match that follows another match.
+        let (mut user, mut copied, mut from) = (String::new(), 0, 0);
+        while from <= subject.len()
+            && let Some(groups) = pattern.captures_from_pos(subject, from).map_err(failed)?
+            && let Some(found) = groups.get(0)
+        {
+            user.push_str(subject.get(copied..found.start()).unwrap_or_default());
+            expand(replacement, &groups, &mut user);
+            copied = found.end();
+            let step = subject[copied..].chars().next().map_or(1, char::len_utf8);
+            from = if found.range().is_empty() || copied == from { copied + step } else { copied };
+        }
+        user.push_str(&subject[copied..]);
+
+        Ok(Some(match case {
+            Some('L') => user.to_lowercase(),
+            Some(_) => user.to_uppercase(),
+            None => user,
+        }))
+    }
+}
+
+/// Splits at the first slash that is not escaped.
+fn split_at_slash(text: &str) -> Option<(&str, &str)> {
+    let mut is_escaped = false;
+    text.split_once(|c| {
+        let is_end = c == '/' && !is_escaped;
+        is_escaped = c == '\\' && !is_escaped;
+        is_end
+    })
+}
+
+/// Java's `\w`, `\d` and `\s` are ASCII, and its `\<` and `\>` are the characters themselves.
+fn with_java_classes(pattern: &str) -> Option<String> {
+    let (mut translated, mut chars) = (String::new(), pattern.chars());
+    while let Some(c) = chars.next() {
+        let escaped = if c == '\\' { Some(chars.next()?) } else { None };
+        match escaped {
+            Some(class @ ('w' | 'W' | 'd' | 'D' | 's' | 'S')) => {
+                let members = match class.to_ascii_lowercase() {
+                    'w' => "0-9A-Za-z_",
+                    'd' => "0-9",
+                    _ => r"\x09-\x0d\x20",
+                };
+                translated.extend(["[", if class.is_ascii_uppercase() { "^" } else { "" }, members, "]"]);
+            }
+            Some(literal @ ('<' | '>')) => translated.push(literal),
+            // Another meaning here than in Java.
+            Some('h' | 'H' | 'v' | 'K') => return None,
+            other => translated.extend([c].into_iter().chain(other)),
+        }
+    }
+    Some(translated)
+}
+
+/// Java's replacement text: `$1`, `${name}` and escapes. A reference to a group that does not exist stays as it is.
+fn expand(replacement: &str, groups: &Captures<'_>, user: &mut String) {
+    let mut chars = replacement.chars().peekable();
+    while let Some(c) = chars.next() {
+        match c {
+            '\\' => user.extend(chars.next()),
+            '$' if chars.next_if_eq(&'{').is_some() => {
+                let name: String = chars.by_ref().take_while(|c| *c != '}').collect();
+                user.extend(groups.name(&name).map(|group| group.as_str()));
+            }
+            '$' => {
+                let mut number = None;
+                while let Some(digit) = chars.peek().and_then(|c| c.to_digit(10))
+                    && let longer = number.unwrap_or(0) * 10 + digit as usize
+                    && longer < groups.len()
+                {
+                    number = Some(longer);
+                    chars.next();
+                }
+                user.push_str(number.map_or("$", |number| groups.get(number).map_or("", |group| group.as_str())));
+            }
+            c => user.push(c),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_rule_that_matches_the_whole_subject_counts() {
+        let rules =
+            r"RULE:^CN=(\w*),OU=Apps.*$/$1/L, RULE:CN=(?<name>.*?),O=(a\/b)/${name}@$2\$$3$20/U,,RULE:O=x/x/,DEFAULT";
+        let rules = MappingRules::parse(rules).unwrap();
+        for (subject, user) in [
+            ("CN=Orders,OU=Apps,O=x", "orders"),
+            ("CN=Örders,OU=Apps,O=x", "CN=Örders,OU=Apps,O=x"),
+            ("CN=me,O=a/b", "ME@A/B$$3A/B0"),
+        ] {
+            assert_eq!(rules.user(subject).unwrap(), user);
+        }
+        assert_eq!(MappingRules::parse("RULE:.*/x/").unwrap().user("CN=a").unwrap(), "xx");
+        assert!(MappingRules::parse("RULE:O=x/x/").unwrap().user("CN=a").unwrap_err().starts_with("No rules apply"));
+    }
+
+    #[test]
+    fn invalid_rules_are_refused() {
+        for rules in ["default", "DEFAULT/L", "RULE:a/b", "RULE:a/b/LU", "RULE:(/b/", "RULE:a)(b/c/"] {
+            assert!(MappingRules::parse(rules).unwrap_err().starts_with("Invalid rule"), "{rules}");
+        }
+    }
+}
