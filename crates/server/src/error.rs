@@ -48,6 +48,9 @@ pub enum StartError {
     /// The node failed to start.
     #[error(transparent)]
     Node(#[from] NodeError),
+    /// TLS or a login is configured wrongly, or is missing where it is needed.
+    #[error("{0}")]
+    Protection(String),
     /// The process may open too few files.
     #[error("the limit of {0} open files is too low: raise it with `ulimit -n` or systemd's LimitNOFILE")]
     OpenFiles(usize),

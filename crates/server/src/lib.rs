@@ -10,6 +10,7 @@ mod engine_process;
 mod error;
 mod instance;
 mod limits;
+pub mod monitoring;
 mod net;
 mod node;
 mod peers;

@@ -19,6 +19,7 @@ mod journal;
 mod limits;
 mod loggers;
 mod machine_runtime;
+pub mod metrics;
 mod network;
 mod node;
 mod partition;
@@ -38,7 +39,6 @@ mod wall_clock;
 
 pub use andiron_storage::disk::{ShortageLog, open_files_limit};
 pub use andiron_storage::{Disk, DiskFile, RealDisk};
-pub use authorize::{Operation, Resource, authorize};
 pub use connections::Admission;
 pub use environment::Environment;
 pub use handlers::Refusal;

@@ -98,8 +98,7 @@ impl BrokerConfig {
             let per_listener = ListenerKey::parse(key).filter(|key| key.is_honoured(&listeners));
             match known(key).or(per_listener.map(|key| key.definition)) {
                 Some(definition) => _ = definition.parse(value).map_err(ConfigError::Value)?,
-                None if self.without_effect.contains(key) => {}
-                None if key.starts_with("config.providers.") || AUTHORIZER_KEYS.contains(&key.as_str()) => {}
+                None if self.without_effect.contains(key) || is_checked_by_its_reader(key) => {}
                 None => warnings.push(format!("unknown config {key} is ignored")),
             }
         }
@@ -240,6 +239,14 @@ impl BrokerConfig {
         };
         self.list("listeners").into_iter().filter(|url| !is_controllers(url)).collect()
     }
+}
+
+/// The keys of providers, of the authorizer, and of TLS on the ports other than Kafka's.
+fn is_checked_by_its_reader(key: &str) -> bool {
+    let of_port =
+        ["schema.registry.", "spark.connect.", "andiron.http."].iter().find_map(|prefix| key.strip_prefix(prefix));
+    let is_tls = |rest: &str| rest == "ssl.keystore.reload" || (rest.starts_with("ssl.") && known(rest).is_some());
+    key.starts_with("config.providers.") || AUTHORIZER_KEYS.contains(&key) || of_port.is_some_and(is_tls)
 }
 
 pub(super) fn known(key: &str) -> Option<&'static Definition> {
