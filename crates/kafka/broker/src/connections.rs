@@ -133,6 +133,11 @@ impl Connections {
         Admission::Admitted
     }
 
+    /// The open connections of a listener.
+    pub(crate) fn count(&self, listener: &str) -> i64 {
+        self.now.lock().of_listener.get(listener).copied().unwrap_or(0)
+    }
+
     /// Records that an admitted connection has closed.
     pub(crate) fn left(&self, listener: &str, ip: IpAddr) {
         let mut counted = self.now.lock();

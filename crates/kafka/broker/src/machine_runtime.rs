@@ -298,6 +298,11 @@ impl<M: RunnableMachine> MachineRuntime<M> {
         self.finish(replicated, now, outcome);
     }
 
+    /// Reads the latest state, which may have uncommitted changes.
+    pub(crate) fn inspect(&self, read: impl FnOnce(&M)) {
+        read(self.replicated.lock().latest());
+    }
+
     fn lock_to_decide(&self) -> MutexGuard<'_, ReplicatedMachine<M>> {
         let mut replicated = self.replicated.lock();
         replicated.latest_mut().set_wall_clock_offset(self.partition.wall_clock.offset());

@@ -39,6 +39,7 @@ use crate::groups::deferred::DeferredRequests;
 use crate::handlers::{self, Refusal};
 use crate::journal::Journals;
 use crate::loggers::Loggers;
+use crate::metrics::Metrics;
 use crate::network::{Network, PeerVersions};
 use crate::partition::Partition;
 use crate::producer_ids::ProducerIdManager;
@@ -97,6 +98,7 @@ pub struct Node {
     registry: Schemas,
     producer_queue: ProducerQueue,
     loggers: Loggers,
+    metrics: Metrics,
     quotas: Quotas,
     connections: Connections,
     controller_connections: Connections,
@@ -133,13 +135,25 @@ impl Node {
         &self.loggers
     }
 
+    /// What this node counts.
+    pub fn metrics(&self) -> &Metrics {
+        &self.metrics
+    }
+
     /// Handles the next request of a connection. The response goes to `reply`, now or later. On an error there is no
     /// response and the caller must close the connection.
-    pub fn handle(self: &Arc<Self>, session: &Session, frame: Bytes, now: i64, reply: Reply) -> Result<(), Refusal> {
+    pub fn handle(
+        self: &Arc<Self>,
+        session: &Session,
+        frame: Bytes,
+        now: i64,
+        mut reply: Reply,
+    ) -> Result<(), Refusal> {
         if self.is_draining() {
             return Err(Refusal::Stopping);
         }
         self.advance_clock(now);
+        reply.timer = self.metrics.requests.start(&frame, session.listener_type);
         handlers::handle(self, session, frame, now, reply)
     }
 
@@ -165,7 +179,7 @@ impl Node {
         }
     }
 
-    fn connections(&self, listener_type: ListenerType) -> &Connections {
+    pub(crate) fn connections(&self, listener_type: ListenerType) -> &Connections {
         match listener_type {
             ListenerType::Broker => &self.connections,
             ListenerType::Controller => &self.controller_connections,
@@ -403,6 +417,11 @@ impl Node {
     pub(crate) fn partition_count(&self, topic: &str) -> Option<i32> {
         let snapshot = self.snapshot.load();
         snapshot.image.topic(topic).map(|topic| i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX))
+    }
+
+    /// Whether an image is being applied.
+    pub(crate) fn is_applying(&self) -> bool {
+        self.applying.is_locked()
     }
 
     /// Whether an image has been applied.

@@ -3,10 +3,12 @@
 
 mod flush;
 mod follower;
+mod gauges;
 mod leader;
 mod maintenance;
 mod read;
 
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -18,12 +20,15 @@ use andiron_replication::partition::{Effect, Event, Refusal, ReplicaState};
 use andiron_storage::{AppendError, AppendOrigin, Log, LogError, ReadError, Tail, Unsynced};
 
 use crate::journal::{DirJournal, JournalMark, JournaledLog};
+use crate::metrics::Metrics;
+use crate::metrics::topics::TopicCounters;
 use crate::response::FramePart;
 use crate::sync::{SyncMark, SyncQueue, SyncedLog};
 use crate::wall_clock::WallClock;
 
 pub(crate) use flush::FlushPolicy;
 pub(crate) use follower::{Following, Truncation};
+pub(crate) use gauges::{LeaderGauges, ReadBudget, ReplicaGauges};
 pub(crate) use leader::FollowerRead;
 pub(crate) use read::ReadLimits;
 
@@ -53,6 +58,8 @@ pub(crate) trait ReplicaListener: Send + Sync {
     fn log_failed(&self, id: PartitionId);
     /// [`Partition::flush`] is to be called after a delay.
     fn flush_after(&self, id: PartitionId, delay_ms: i64);
+    /// What the node counts.
+    fn metrics(&self) -> &Metrics;
 }
 
 /// A follower's fetch session on the leader.
@@ -171,6 +178,7 @@ pub(crate) struct Partition {
     pub(crate) topic: Arc<str>,
     pub(crate) index: i32,
     topic_id: Uuid,
+    pub(crate) traffic: Arc<TopicCounters>,
     /// Whether the partition has other replicas.
     replicated: AtomicBool,
     node: Weak<dyn ReplicaListener>,
@@ -193,6 +201,10 @@ struct State {
     log: Option<Log>,
     replica: ReplicaState<PendingAppend>,
     following: Option<Following>,
+    /// From the last response to this follower.
+    leader_high_watermark: i64,
+    /// The timestamps that scrapes have read, by leader epoch and offset, the newest first.
+    timestamps: VecDeque<((i32, i64), i64)>,
     followers: FollowerListeners,
     /// The offset of a corrupt batch that is being repaired.
     corrupt_offset: Option<i64>,
@@ -338,11 +350,12 @@ impl Partition {
         journal: Option<Arc<DirJournal<Partition>>>,
         touched: bool,
     ) -> Arc<Partition> {
-        let name = log.partition().clone();
+        let (name, topic_id) = (log.partition().clone(), log.topic_id().unwrap_or_default());
         Arc::new(Partition {
             topic: name.topic,
             index: name.partition,
-            topic_id: log.topic_id().unwrap_or_default(),
+            topic_id,
+            traffic: node.upgrade().map(|node| node.metrics().topics.counters(topic_id)).unwrap_or_default(),
             replicated: AtomicBool::new(false),
             node,
             wall_clock,
@@ -357,6 +370,8 @@ impl Partition {
                 log: Some(log),
                 replica,
                 following: None,
+                leader_high_watermark: 0,
+                timestamps: VecDeque::new(),
                 followers: None,
                 truncating_to: Vec::new(),
                 failure_reported: false,

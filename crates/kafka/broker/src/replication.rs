@@ -17,6 +17,7 @@ use andiron_metadata::image::{Broker, Image};
 use andiron_protocol::Uuid;
 
 use crate::config::BrokerConfig;
+use crate::metrics::Metrics;
 use crate::node::Node;
 use crate::partition::{PartitionId, ReplicaListener};
 
@@ -149,6 +150,10 @@ impl ReplicaListener for Node {
                 partition.flush();
             }
         });
+    }
+
+    fn metrics(&self) -> &Metrics {
+        Node::metrics(self)
     }
 
     fn log_failed(&self, id: PartitionId) {

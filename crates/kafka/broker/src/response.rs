@@ -7,6 +7,8 @@ use bytes::Bytes;
 use andiron_protocol::frame;
 use andiron_storage::DiskFile;
 
+use crate::metrics::requests::RequestTimer;
+
 /// One part of an answer; a file is lent by the disk below.
 pub type FramePart = frame::FramePart<Arc<dyn DiskFile>>;
 
@@ -29,17 +31,23 @@ impl ResponseFrame {
 }
 
 /// The place an answer has to go to. Dropping it without a response closes the connection.
-pub struct Reply(Option<Box<dyn FnOnce(ResponseFrame) + Send>>);
+pub struct Reply {
+    send: Option<Box<dyn FnOnce(ResponseFrame) + Send>>,
+    pub(crate) timer: Option<RequestTimer>,
+}
 
 impl Reply {
     /// A place that hands what it gets to `send`.
     pub fn new(send: impl FnOnce(ResponseFrame) + Send + 'static) -> Reply {
-        Reply(Some(Box::new(send)))
+        Reply { send: Some(Box::new(send)), timer: None }
     }
 
     /// Answers.
     pub fn send(mut self, answer: ResponseFrame) {
-        if let Some(send) = self.0.take() {
+        if let Some(timer) = self.timer.take() {
+            timer.stop();
+        }
+        if let Some(send) = self.send.take() {
             send(answer);
         }
     }
@@ -47,7 +55,7 @@ impl Reply {
 
 impl Drop for Reply {
     fn drop(&mut self) {
-        if let Some(send) = self.0.take() {
+        if let Some(send) = self.send.take() {
             send(ResponseFrame::Close);
         }
     }

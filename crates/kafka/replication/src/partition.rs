@@ -251,6 +251,11 @@ impl<T> ReplicaState<T> {
         self.lead.as_ref()?.position(replica)
     }
 
+    /// The size of the ISR and the size that a commit needs, while this node leads.
+    pub fn isr_sizes(&self) -> Option<(usize, usize)> {
+        self.lead.as_ref().map(|lead| (lead.leadership.isr.len(), lead.min_isr()))
+    }
+
     /// Whether this node leads and `replica` is in the ISR.
     pub fn is_in_sync(&self, replica: i32) -> bool {
         self.lead.as_ref().is_some_and(|lead| lead.leadership.isr.contains(&replica))

@@ -25,6 +25,7 @@ use crate::environment::{Environment, Random};
 use crate::fetch_session::FetchSessions;
 use crate::journal::Journals;
 use crate::loggers::Loggers;
+use crate::metrics::Metrics;
 use crate::network::NoNetwork;
 use crate::node::metadata_log;
 use crate::partition::Partition;
@@ -184,6 +185,7 @@ impl Node {
             deferred_group_requests: Default::default(),
             producer_queue: Default::default(),
             loggers: Loggers::default(),
+            metrics: Metrics::new(&config),
             quotas,
             connections: Connections::new(windows, config.protected_listener()),
             controller_connections: Connections::new(windows, None),

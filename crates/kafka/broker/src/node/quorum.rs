@@ -183,6 +183,7 @@ impl Node {
     /// Hands this node's partitions and then the quorum to other nodes. The status becomes `ShutDown` within a bounded time.
     pub fn begin_shutdown(&self, now: i64) {
         self.advance_clock(now);
+        self.metrics.record_shutdown();
         self.post(|driver, _| driver.begin_shutdown());
     }
 

@@ -112,6 +112,7 @@ impl Partition {
             };
             // Also after a failed append: on a full disk, this is what frees space.
             let advanced = log.delete_records(log_start.min(high_watermark));
+            core.leader_high_watermark = high_watermark;
             core.touched |= !records.is_empty() || log_start > from.log_start;
             core.replicated(high_watermark, now, deferred);
             advanced?;

@@ -69,11 +69,24 @@ impl Partition {
             let (log_end, durable) = (log.log_end_offset(), log.durable_offset());
             let high_watermark = checkpointed.max(log.log_start_offset());
             core.following = None;
-            core.step(now, Event::Lead { leadership, log_end, durable, high_watermark }, deferred);
+            self.change_isr(core, now, Event::Lead { leadership, log_end, durable, high_watermark }, deferred);
             core.restore_unreplicated();
             self.sync_if_required(core);
             deferred.followers.clone_from(&core.followers);
         });
+    }
+
+    /// Applies an event that may change the ISR, and counts that change.
+    fn change_isr(&self, core: &mut State, now: i64, event: Event<PendingAppend>, deferred: &mut DeferredActions) {
+        let before = core.replica.isr_sizes();
+        core.step(now, event, deferred);
+
+        if let (Some((before, _)), Some((after, _))) = (before, core.replica.isr_sizes()) {
+            self.notify(|node, _| {
+                node.metrics().isr_shrinks.add((after < before).into());
+                node.metrics().isr_expands.add((after > before).into());
+            });
+        }
     }
 
     fn sync_if_required(self: &Arc<Self>, core: &State) {
@@ -98,6 +111,7 @@ impl Partition {
             let appended = check_append(core, acks).and_then(|epoch| {
                 self.append_checked(core, deferred, now, batches.into(), epoch, origin, proof, token)
             });
+            self.traffic.record_append(&appended);
             appended.map_err(|error| if self.is_replicated() { repeat_refusal(core, error, now) } else { error })
         })
     }
@@ -114,7 +128,10 @@ impl Partition {
             if check_append(core, Acks::All)? != leader_epoch {
                 return Err(PartitionAppendError::Partition(Refusal::NotLeader));
             }
-            self.append_checked(core, deferred, now, batch.into(), leader_epoch, AppendOrigin::Coordinator, proof, None)
+            let origin = AppendOrigin::Coordinator;
+            let appended = self.append_checked(core, deferred, now, batch.into(), leader_epoch, origin, proof, None);
+            self.traffic.record_append(&appended);
+            appended
         })
     }
 
@@ -278,7 +295,7 @@ impl Partition {
     pub(crate) fn isr_decided(self: &Arc<Self>, proposal: &IsrProposal, decision: Event<PendingAppend>, now: i64) {
         self.update(now, |core, deferred| {
             if core.replica.proposal() == Some(proposal) {
-                core.step(now, decision, deferred);
+                self.change_isr(core, now, decision, deferred);
                 self.sync_if_required(core);
                 deferred.followers.clone_from(&core.followers);
             }

@@ -75,6 +75,7 @@ impl Partition {
     /// A cleaned segment takes the place of its sources.
     pub(crate) fn swap_in(&self, group: CleanedGroup, now: i64) -> Result<DeletedFiles, CleanError> {
         let mut core = self.core.lock();
+        core.timestamps.clear();
         match core.log.as_mut() {
             Some(log) => log.swap_in(group, self.wall_clock.at(now)),
             None => {

@@ -271,6 +271,7 @@ impl Fetcher {
             }
             ErrorCode::None => {
                 let records = data.records.as_deref().unwrap_or_default();
+                node.metrics().replication_bytes_in.add(records.len() as u64);
                 if is_throttled(node, &partition) {
                     node.replication().follower_throttle.record(records.len(), now);
                 }

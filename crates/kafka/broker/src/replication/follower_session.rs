@@ -70,7 +70,8 @@ struct WaitingFetch {
 
 impl FollowerSessions {
     /// Handles a Fetch of version 13 or later from the broker `replica`.
-    pub(crate) fn fetch(&self, node: &Node, replica: i32, request: &FetchRequest, responder: Responder, now: i64) {
+    pub(crate) fn fetch(&self, node: &Node, replica: i32, request: &FetchRequest, mut responder: Responder, now: i64) {
+        node.metrics().requests.attribute_to_follower(&mut responder.reply.timer);
         match self.open(node, replica, request, now) {
             Some(session) => session.fetch(node, request, responder, now),
             None => responder.nothing(ErrorCode::FetchSessionIdNotFound, 0),
@@ -219,6 +220,7 @@ impl FollowerSession {
             state.active.rotate_left(at + 1);
         }
         drop(state);
+        node.metrics().replication_bytes_out.add(bytes as u64);
         self.respond(fetch.responder, changes);
     }
 

@@ -321,6 +321,11 @@ impl<S: QuorumStorage> Replica<S> {
         self.election.leader.filter(|_| matches!(self.role, Role::Leader(_) | Role::Follower { .. }))
     }
 
+    /// The node that this replica has voted for in the current epoch.
+    pub fn vote(&self) -> Option<i32> {
+        self.election.voted.map(|key| key.id)
+    }
+
     /// The address of [`Replica::leader`].
     pub fn leader_address(&self) -> Option<&Address> {
         self.leader().and(self.leader_address.as_ref())

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use andiron_protocol::batch::Batches;
+use andiron_protocol::batch::{BatchHeader, Batches};
 use bytes::Bytes;
 
 use super::Log;
@@ -68,6 +68,17 @@ impl Log {
             }
         }
         Ok(outcome)
+    }
+
+    /// The header and the place of the first batch that ends at or after `offset`.
+    pub fn find_batch(&self, offset: i64) -> Result<Option<(BatchHeader, FileRange)>, LogError> {
+        for segment in &self.segments[self.floor_segment(offset)..] {
+            if let Some((position, header)) = self.io("reading", segment.find(offset))? {
+                let file = self.io("reading", segment.log())?.clone();
+                return Ok(Some((header, FileRange { file, position, len: header.size() })));
+            }
+        }
+        Ok(None)
     }
 
     /// Fails unless a read may start at `offset`.

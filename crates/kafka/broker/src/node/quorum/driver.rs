@@ -20,6 +20,7 @@ use super::unclean_recovery::UncleanRecovery;
 use super::{NEVER, NodeStatus, QuorumStatus, Task, auto_join};
 use crate::config::BrokerConfig;
 use crate::limits::METADATA_REPAIR_INTERVAL_MS;
+use crate::metrics::quorum::Role;
 use crate::network::{Endpoint, NetworkError};
 use crate::node::metadata_log::{MetadataLog, StoredMetadata};
 use crate::node::{Node, NodeError};
@@ -55,7 +56,7 @@ pub(in crate::node) struct Driver {
 
 impl From<&Address> for Endpoint {
     fn from(address: &Address) -> Endpoint {
-        Endpoint { host: address.host.as_str().into(), port: address.port }
+        Endpoint::new(&address.host, address.port)
     }
 }
 
@@ -208,6 +209,10 @@ impl Driver {
             self.on_new_leader();
         }
         self.log_role(node, status);
+
+        let is_active_controller = status.is_leader && self.controller.is_some();
+        let role = Role { name: self.replica.role_name(), vote: self.replica.vote(), is_active_controller };
+        node.metrics.quorum.observe(role, status, self.now);
     }
 
     /// A replica without a leader changes its role several times a second, of which only the first in an epoch is logged.
@@ -256,7 +261,9 @@ struct Sender<'a> {
 impl RpcSender for Sender<'_> {
     fn send<R: QuorumRpc>(self, request: R) {
         let Sender { node, id, to, timeout_ms } = self;
+        node.metrics.quorum.requests.record(&request, R::VERSION);
         node.send(&to, R::VERSION, &request, timeout_ms, move |node, result, _| {
+            let result = result.inspect(|response| node.metrics.quorum.responses.record(response, R::VERSION));
             let result = result.map(R::read_response).map_err(|error| match error {
                 NetworkError::Refused => SendError::Refused,
                 _ => SendError::Lost,

@@ -5,7 +5,7 @@ use std::error::Error;
 use std::sync::Arc;
 
 use andiron_metadata::controller::Controller;
-use andiron_metadata::image::{Broker, Image};
+use andiron_metadata::image::{Broker, Image, RECOVERING};
 use andiron_metadata::records::Record;
 use andiron_metadata::snapshot;
 use andiron_protocol::Uuid;
@@ -27,6 +27,8 @@ pub(super) struct Loader {
     bytes_since_snapshot: i64,
     last_snapshot: i64,
     waiters: Vec<OffsetWaiter>,
+    /// The unclean elections among the latest records.
+    unclean_elections: u64,
     /// The broker registrations that the latest records have replaced, by the new incarnation id.
     pub(super) replaced: BTreeMap<Uuid, Arc<Broker>>,
 }
@@ -47,6 +49,7 @@ impl Loader {
             bytes_since_snapshot: 0,
             last_snapshot: now,
             waiters: Vec::new(),
+            unclean_elections: 0,
             replaced: BTreeMap::new(),
         }
     }
@@ -93,6 +96,9 @@ impl Loader {
                 {
                     self.replaced.entry(new.incarnation_id).or_insert_with(|| Arc::clone(old));
                 }
+                if matches!(&decoded, Record::PartitionChange(change) if change.leader_recovery_state == RECOVERING) {
+                    self.unclean_elections += 1;
+                }
                 self.standby.replay(record.offset, &decoded);
             }
         }
@@ -109,6 +115,10 @@ impl Driver {
         if let Err(error) = self.replay_committed(node) {
             return self
                 .fail(node, format!("the metadata log cannot be replayed: offset {}: {error}", self.loader.end()));
+        }
+        let unclean_elections = std::mem::take(&mut self.loader.unclean_elections);
+        if self.controller.is_some() {
+            node.metrics.quorum.unclean_elections.add(unclean_elections);
         }
         if self.loader.end() > before {
             self.loader.image = self.loader.standby.view();
