@@ -3,9 +3,10 @@
 use std::process::ExitCode;
 
 use andiron_client::Admin;
-use andiron_server::SPARK_CONNECT_PORT;
+use andiron_server::queries::summary::{lag, progress, state, state_rows, watermark};
 use andiron_server::queries::v1::Query;
-use andiron_server::queries::{QueriesClient, QueriesError};
+use andiron_server::queries::{QueriesClient, QueriesError, redact_url};
+use andiron_server::{SPARK_CONNECT_PORT, SPARK_CONNECT_TLS};
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -124,7 +125,9 @@ async fn beside_broker(admin: &Admin) -> Option<String> {
         if let Ok(Some(port)) = admin.describe_broker_config(broker.id, SPARK_CONNECT_PORT).await
             && !port.is_empty()
         {
-            return Some(format!("sc://{host}:{port}"));
+            let tls = admin.describe_broker_config(broker.id, SPARK_CONNECT_TLS).await.ok().flatten();
+            let parameters = if tls.as_deref() == Some("true") { "/;use_ssl=true" } else { "" };
+            return Some(format!("sc://{host}:{port}{parameters}"));
         }
     }
     None
@@ -137,49 +140,10 @@ pub(crate) async fn list(remote: &str) -> Result<Vec<Query>, QueriesError> {
     Ok(queries)
 }
 
-fn state(query: &Query) -> &'static str {
-    match (query.is_active, &query.error) {
-        (true, _) => "running",
-        (false, Some(_)) => "failed",
-        (false, None) => "stopped",
-    }
-}
-
-fn progress(query: &Query) -> Value {
-    query.last_progress_json.as_deref().and_then(|json| serde_json::from_str(json).ok()).unwrap_or(Value::Null)
-}
-
-/// How many records lay behind the last batch when its sources were asked; none for sources that do not count by partition.
-fn lag(progress: &Value) -> Option<i64> {
-    let behind = |source: &Value| {
-        let (end, latest) = (source["endOffset"].as_object()?, source["latestOffset"].as_object()?);
-        let of_topic = |(topic, partitions): (&String, &Value)| {
-            let done = end.get(topic);
-            let of_partition = |(partition, latest): (&String, &Value)| {
-                let done = done.and_then(|done| done.get(partition)).and_then(Value::as_i64).unwrap_or(0);
-                Some(latest.as_i64()?.saturating_sub(done).max(0))
-            };
-            partitions.as_object()?.iter().map(of_partition).sum::<Option<i64>>()
-        };
-        latest.iter().map(of_topic).sum::<Option<i64>>()
-    };
-    progress["sources"].as_array().filter(|sources| !sources.is_empty())?.iter().map(behind).sum()
-}
-
-/// The rows in the state of all operators; none for a query without state.
-fn state_rows(progress: &Value) -> Option<i64> {
-    let operators = progress["stateOperators"].as_array().filter(|operators| !operators.is_empty())?;
-    operators.iter().map(|operator| operator["numRowsTotal"].as_i64()).sum()
-}
-
-fn watermark(progress: &Value) -> Option<&str> {
-    progress["eventTime"]["watermark"].as_str()
-}
-
 /// The table. It has the columns for state only if a query has state or a watermark.
 pub(crate) fn print(queries: &[Query], remote: &str) {
     if queries.is_empty() {
-        say(format_args!("No streaming queries at {remote}"));
+        say(format_args!("No streaming queries at {}", redact_url(remote)));
         return;
     }
     let is_unique = |chars: usize| {
@@ -254,20 +218,5 @@ mod tests {
         for none in ["", "x"] {
             assert!(chosen(none).is_err_and(|error| error.starts_with("no running query")), "{none}");
         }
-    }
-
-    #[test]
-    fn lag_is_what_lies_behind_the_last_batch_over_all_sources() {
-        let source = |end: Value, latest: Value| json!({"endOffset": end, "latestOffset": latest});
-        let kafka = source(json!({"a": {"0": 5, "1": 7}}), json!({"a": {"0": 9, "1": 7}, "b": {"0": 2}}));
-        assert_eq!(lag(&json!({"sources": [kafka.clone()]})), Some(6));
-        assert_eq!(lag(&json!({"sources": [kafka, source(json!(3), json!(4))]})), None);
-        assert_eq!((lag(&Value::Null), lag(&json!({"sources": []}))), (None, None));
-    }
-
-    #[test]
-    fn state_rows_are_summed_over_the_operators() {
-        assert_eq!(state_rows(&json!({"stateOperators": [{"numRowsTotal": 2}, {"numRowsTotal": 5}]})), Some(7));
-        assert_eq!((state_rows(&Value::Null), state_rows(&json!({"stateOperators": []}))), (None, None));
     }
 }

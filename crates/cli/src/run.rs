@@ -10,6 +10,7 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::ExitCode;
 
+use andiron_server::{SPARK_CONNECT_TOKEN, Token};
 use anyhow::{Context as _, bail};
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
@@ -36,6 +37,8 @@ impl Run {
             bail!("{}: no such script", self.script().display());
         }
         let mut settings = self.settings()?;
+        let token =
+            Token::configured(settings.remove(SPARK_CONNECT_TOKEN).as_deref())?.filter(|_| self.remote.is_none());
         let script = (!self.attached).then(|| self.python()).transpose()?;
         let folder = self.fresh.then(|| tempfile::Builder::new().prefix("andiron-fresh-").tempdir());
         let folder = folder.transpose().context("cannot make a temporary folder")?;
@@ -57,7 +60,7 @@ impl Run {
                 ("ANDIRON_BOOTSTRAP_SERVERS", kafka.bootstrap.clone()),
                 ("ANDIRON_SCHEMA_REGISTRY_URL", kafka.registry.clone()),
                 ("ANDIRON_RUN_CONF", serde_json::to_string(&settings)?),
-                ("SPARK_REMOTE", remote.clone()),
+                ("SPARK_REMOTE", token.as_ref().map_or_else(|| remote.clone(), |token| token.add_to_url(&remote))),
             ]);
             variables.extend(self.remote.is_some().then(|| ("ANDIRON_RUN_REMOTE", "1".to_owned())));
 
@@ -67,7 +70,7 @@ impl Run {
                 ended.with_context(|| format!("cannot run {}", script.command.as_std().get_program().display()))
             };
             let ended = match listener {
-                Some(listener) => beside_spark(listener, remote, folder, program).await,
+                Some(listener) => beside_spark(listener, remote, token, folder, program).await,
                 None => program.await,
             };
             kafka.stop().await;
@@ -97,6 +100,7 @@ impl Run {
 async fn beside_spark(
     listener: TcpListener,
     remote: String,
+    token: Option<Token>,
     folder: Option<&Path>,
     program: impl Future<Output = anyhow::Result<ExitCode>>,
 ) -> anyhow::Result<ExitCode> {
@@ -104,7 +108,8 @@ async fn beside_spark(
     if let Some(folder) = folder {
         options.warehouse_dir = folder.join("warehouse");
     }
-    let spark = andiron_server::EngineProcess::listen(vec![listener], &options, remote)
+    let protection = andiron_server::Protection::for_script(token);
+    let spark = andiron_server::EngineProcess::listen(vec![listener], &options, remote, protection)
         .context("cannot start Spark Connect")?;
     let ended = program.await;
     spark.shutdown().await;
@@ -112,7 +117,13 @@ async fn beside_spark(
 }
 
 #[cfg(not(feature = "spark"))]
-async fn beside_spark(_: TcpListener, _: String, _: Option<&Path>, _: impl Future) -> anyhow::Result<ExitCode> {
+async fn beside_spark(
+    _: TcpListener,
+    _: String,
+    _: Option<Token>,
+    _: Option<&Path>,
+    _: impl Future,
+) -> anyhow::Result<ExitCode> {
     bail!("this binary was built without Spark Connect (feature `spark`)")
 }
 

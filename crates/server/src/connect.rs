@@ -3,6 +3,7 @@
 
 mod analyze;
 mod artifacts;
+mod authentication;
 mod codec;
 mod config;
 mod defaults;
@@ -20,14 +21,18 @@ mod streaming;
 use std::{io, sync::Arc};
 
 use andiron_engine::Engine;
-use futures::{Stream, StreamExt as _};
+use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
 use tokio::{runtime::Runtime, task::JoinHandle};
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
+use tonic::service::InterceptorLayer;
 use tonic::transport::server::Server;
 
+use crate::Token;
 use crate::engine_process::messages::Session;
+use crate::queries::v1::ListResponse;
+use authentication::Authenticator;
 use recovery::Reporter;
 use service_state::ServiceState;
 
@@ -47,13 +52,14 @@ pub fn serve(listener: std::net::TcpListener, engine: Arc<Engine>) -> io::Result
     engine.set_connect_url(format!("sc://localhost:{}", listener.local_addr()?.port()));
     listener.set_nonblocking(true)?;
     let incoming = || tokio::net::TcpListener::from_std(listener).map(TcpListenerStream::new);
-    ConnectServer::start(ServiceState::new(engine, Box::new(|_, _| {})), incoming)
+    ConnectServer::start(ServiceState::new(engine, Box::new(|_, _| {})), None, incoming)
 }
 
 /// Starts the server of an engine process and restores the sessions of the previous one. `exit` describes how that
 /// ended.
 pub(crate) fn serve_passed(
     connections: mpsc::Receiver<std::net::TcpStream>,
+    token: Option<Token>,
     engine: Arc<Engine>,
     reporter: Reporter,
     sessions: Vec<Session>,
@@ -63,11 +69,15 @@ pub(crate) fn serve_passed(
     for session in sessions {
         service_state.sessions.restore(&service_state, session, exit);
     }
-    ConnectServer::start(service_state, || Ok(ReceiverStream::new(connections).map(TcpStream::from_std)))
+    ConnectServer::start(service_state, token, || Ok(ReceiverStream::new(connections).map(TcpStream::from_std)))
 }
 
 impl ConnectServer {
-    fn start<S>(service_state: ServiceState, incoming: impl FnOnce() -> io::Result<S>) -> io::Result<Self>
+    fn start<S>(
+        service_state: ServiceState,
+        token: Option<Token>,
+        incoming: impl FnOnce() -> io::Result<S>,
+    ) -> io::Result<Self>
     where
         S: Stream<Item = io::Result<TcpStream>> + Send + 'static,
     {
@@ -78,9 +88,14 @@ impl ConnectServer {
             .thread_stack_size(limits::THREAD_STACK_BYTES)
             .enable_all()
             .build()?;
+        let authenticator = Authenticator::new(token);
         let incoming = {
             let _inside = runtime.enter();
-            incoming()?.inspect(|connection| drop(connection.as_ref().map(|socket| socket.set_nodelay(true))))
+            let authenticator = authenticator.clone();
+            incoming()?.inspect_ok(move |socket| {
+                let _ = socket.set_nodelay(true);
+                authenticator.expect_token(socket);
+            })
         };
 
         let service_state = Arc::new(service_state);
@@ -92,12 +107,19 @@ impl ConnectServer {
             let until = async move {
                 let _ = closed.wait_for(|closing| *closing).await;
             };
-            let router = Server::builder().add_service(service).add_service(queries);
+            let router =
+                Server::builder().layer(InterceptorLayer::new(authenticator)).add_service(service).add_service(queries);
             if let Err(error) = router.serve_with_incoming_shutdown(incoming, until).await {
                 tracing::error!(%error, "the Spark Connect server stopped");
             }
         });
         Ok(Self { closing, serving, runtime: Some(runtime), service_state })
+    }
+
+    /// Returns a function that lists the queries of all sessions.
+    pub(crate) fn query_lister(&self) -> impl Fn() -> ListResponse + use<> {
+        let service_state = Arc::clone(&self.service_state);
+        move || service_state.queries()
     }
 
     /// Stops all queries and then the server, and waits briefly for each.

@@ -89,6 +89,12 @@ pub(crate) fn for_sendfile() -> Option<Permit> {
     Permit::acquire(&SENDFILES, *MAX)
 }
 
+/// Allows a client's connection a second descriptor, to forward it.
+#[cfg(feature = "spark")]
+pub(crate) fn for_forwarding() -> Option<Permit> {
+    Permit::acquire(&CONNECTIONS, connections_max(open_files_limit(), NODES.load(Ordering::Relaxed), false))
+}
+
 /// The next connection for which there is a descriptor to spare; others are closed. An internal listener is one that only nodes
 /// use. Cancelling this loses no connection.
 pub(crate) async fn accept(listener: &TcpListener, name: &str, is_internal: bool) -> (TcpStream, SocketAddr, Permit) {

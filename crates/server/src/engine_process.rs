@@ -1,14 +1,18 @@
 //! Runs the engine in a child process of the same binary, so that no query can end the broker (decision 0007).
 //!
 //! The server accepts the connections of Spark Connect and passes their descriptors to the child, which it starts when the first
-//! request arrives. No request or result passes through the server.
+//! request arrives. No request or result passes through the server, unless it terminates TLS.
 
 mod channel;
 mod child;
 mod exit;
+mod metrics;
 mod supervisor;
+mod tls_proxy;
 
+use std::ffi::OsString;
 use std::io;
+use std::net::Ipv4Addr;
 use std::sync::LazyLock;
 
 use andiron_engine::EngineOptions;
@@ -16,12 +20,15 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 
+use crate::Token;
 use crate::limits::{ENGINE_CONNECTIONS_SILENT_MAX, ENGINE_FIRST_BYTE_MAX};
+use crate::ports::PortTls;
 // The generated messages refer to it.
 use crate::queries;
 
 pub use child::run_engine;
 pub use messages::EngineLog;
+pub use metrics::QueryMetrics;
 
 #[allow(clippy::all)]
 pub(crate) mod messages {
@@ -39,40 +46,77 @@ pub fn set_engine_log(log: EngineLog) {
     LOG.send_replace(log);
 }
 
+/// How Spark Connect is protected.
+pub struct Protection {
+    pub(crate) token: Option<Token>,
+    pub(crate) tls: Option<PortTls>,
+    /// The environment variables that the engine process does not inherit.
+    pub(crate) withheld_variables: Vec<OsString>,
+}
+
+impl Protection {
+    /// For the server of one script, which shares its environment.
+    pub fn for_script(token: Option<Token>) -> Protection {
+        Protection { token, tls: None, withheld_variables: Vec::new() }
+    }
+}
+
 /// The listener of Spark Connect and the engine process behind it.
 pub struct EngineProcess {
     accepting: JoinSet<()>,
     stop: oneshot::Sender<()>,
     supervising: JoinHandle<()>,
+    metrics: QueryMetrics,
 }
 
 impl EngineProcess {
-    /// Accepts clients on `sockets`, within the current runtime. Workers of foreachBatch connect to `connect_url`.
+    /// Accepts clients on `sockets`, within the current runtime. Workers of foreachBatch connect to `connect_url`, unless
+    /// it has TLS.
     ///
     /// # Errors
     /// When a socket cannot be registered with the runtime.
     pub fn listen(
         sockets: Vec<std::net::TcpListener>,
         options: &EngineOptions,
-        connect_url: String,
+        mut connect_url: String,
+        protection: Protection,
     ) -> io::Result<Self> {
+        let Protection { token, tls, withheld_variables } = protection;
         let (accepted, connections) = mpsc::channel(1);
         let mut accepting = JoinSet::new();
-        for socket in sockets {
-            socket.set_nonblocking(true)?;
-            accepting.spawn(accept(TcpListener::from_std(socket)?, accepted.clone()));
+
+        if let Some(tls) = tls {
+            // Workers use this port too: they would trust neither the certificate's issuer nor its names.
+            let plain = register(std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?)?;
+            let address = plain.local_addr()?;
+            connect_url = format!("sc://{address}");
+            accepting.spawn(accept(plain, accepted));
+            for socket in sockets {
+                accepting.spawn(tls_proxy::accept(register(socket)?, tls.clone(), address));
+            }
+        } else {
+            for socket in sockets {
+                accepting.spawn(accept(register(socket)?, accepted.clone()));
+            }
         }
 
         let start = messages::Start {
             memory_bytes_max: options.memory_bytes_max.map(|bytes| bytes as u64),
             local_dirs: options.local_dirs.iter().map(|dir| dir.display().to_string()).collect(),
             warehouse_dir: options.warehouse_dir.display().to_string(),
-            connect_url,
+            connect_url: token.as_ref().map(|token| token.add_to_url(&connect_url)).unwrap_or(connect_url),
+            token: token.map(|token| token.0.expose().to_owned()),
             ..Default::default()
         };
         let (stop, stopped) = oneshot::channel();
-        let supervising = tokio::spawn(supervisor::supervise(start, connections, stopped));
-        Ok(Self { accepting, stop, supervising })
+        let metrics = QueryMetrics::default();
+        let supervise = supervisor::supervise(start, withheld_variables, metrics.clone(), connections, stopped);
+        Ok(Self { accepting, stop, supervising: tokio::spawn(supervise), metrics })
+    }
+
+    /// The metrics of the streaming queries.
+    pub fn metrics(&self) -> QueryMetrics {
+        self.metrics.clone()
     }
 
     /// Stops all queries and the engine process, and closes the listener.
@@ -81,6 +125,11 @@ impl EngineProcess {
         let _ = self.supervising.await;
         self.accepting.shutdown().await;
     }
+}
+
+fn register(socket: std::net::TcpListener) -> io::Result<TcpListener> {
+    socket.set_nonblocking(true)?;
+    TcpListener::from_std(socket)
 }
 
 /// Passes on the connections that have sent something. A check of the port alone starts no engine.

@@ -8,17 +8,22 @@ mod descriptors;
 #[cfg(feature = "spark")]
 mod engine_process;
 mod error;
+mod http;
 mod instance;
 mod limits;
 pub mod monitoring;
 mod net;
 mod node;
 mod peers;
+mod ports;
 #[cfg(feature = "spark")]
 pub mod queries;
 mod registry;
+#[cfg(feature = "spark")]
+mod spark_listener;
 mod status;
 mod threads;
+mod token;
 
 pub use andiron_broker::config::{BrokerConfig, ConfigError};
 pub use andiron_broker::{Level, Loggers, ROOT_LOGGER};
@@ -26,9 +31,12 @@ pub use andiron_broker::{Level, Loggers, ROOT_LOGGER};
 pub use andiron_engine::EngineOptions;
 pub use clock::now_ms;
 #[cfg(feature = "spark")]
-pub use engine_process::{ENGINE_COMMAND, EngineLog, EngineProcess, run_engine, set_engine_log};
+pub use engine_process::{
+    ENGINE_COMMAND, EngineLog, EngineProcess, Protection, QueryMetrics, run_engine, set_engine_log,
+};
 pub use error::StartError;
 pub use instance::{Instance, Starter};
-pub use node::{Address, Running, SPARK_CONNECT, SPARK_CONNECT_PORT, start, start_for_script};
+pub use node::{Address, Running, SPARK_CONNECT, SPARK_CONNECT_PORT, SPARK_CONNECT_TLS, start, start_for_script};
 pub use registry::{SCHEMA_REGISTRY, SCHEMA_REGISTRY_LISTENERS};
 pub use threads::runtime;
+pub use token::{SPARK_CONNECT_TOKEN, Token};

@@ -61,6 +61,15 @@ pub(crate) const DRAIN_MS_MAX: u64 = 300;
 /// The longest sleep of the timer thread, so that an idle node notices that the wall clock was set.
 pub(crate) const TIMER_SLEEP_MS_MAX: i64 = 1_000;
 
+/// How long a TLS handshake with the registry or Spark Connect may take.
+pub(crate) const PORT_HANDSHAKE_MAX: Duration = Duration::from_secs(10);
+
+/// How long an HTTP connection may take to send the head of its next request.
+pub(crate) const HTTP_HEAD_MAX: Duration = Duration::from_secs(30);
+
+/// The size of that head.
+pub(crate) const HTTP_HEAD_BYTES_MAX: usize = 64 * 1024;
+
 /// Connections to the schema registry; the next waits until one ends.
 pub(crate) const REGISTRY_CONNECTIONS_MAX: usize = 1_024;
 
@@ -113,6 +122,10 @@ pub(crate) const ENGINE_CONNECTIONS_SILENT_MAX: usize = 256;
 /// How long such a connection is kept.
 #[cfg(feature = "spark")]
 pub(crate) const ENGINE_FIRST_BYTE_MAX: Duration = Duration::from_secs(30);
+
+/// How long a scrape waits for the engine process before it reports the previous values of queries.
+#[cfg(feature = "spark")]
+pub(crate) const ENGINE_METRICS_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// How long the engine process may take to stop its queries before it is killed.
 #[cfg(feature = "spark")]

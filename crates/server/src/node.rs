@@ -16,15 +16,19 @@ use crate::instance::{self, Instance, Starter};
 use crate::limits::{DRAIN_MS_MAX, SYNC_THREADS, TIMER_SLEEP_MS_MAX};
 use crate::net::{self, Context, ListenerSockets};
 use crate::peers::TcpNetwork;
+use crate::registry::RegistryListeners;
 use crate::status::StatusWatch;
 use crate::threads::run_blocking;
-use crate::{StartError, clock, now_ms, registry};
+use crate::{StartError, clock, now_ms};
 
 /// The name of Spark Connect's listener among those of Kafka.
 pub const SPARK_CONNECT: &str = "Spark Connect";
 
 /// The setting of its port.
 pub const SPARK_CONNECT_PORT: &str = "spark.connect.grpc.binding.port";
+
+/// The setting that turns its TLS on.
+pub const SPARK_CONNECT_TLS: &str = "spark.connect.ssl.enabled";
 
 /// The address of a listener.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -160,11 +164,11 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
     for listener in &config.listeners {
         endpoints.push((listener.clone(), net::bind(listener)?));
     }
-    let schemas = if config.is_broker { registry::bind(&config)? } else { Vec::new() };
+    let registry = RegistryListeners::bind(&config)?;
     #[cfg(feature = "spark")]
-    let spark = bind_spark(&config)?;
+    let spark = crate::spark_listener::SparkListener::bind(&config)?;
     #[cfg(feature = "spark")]
-    let spark_connect = spark.as_ref().map(|(_, at)| at.port).or(spark_connect);
+    let spark_connect = spark.as_ref().map(|spark| spark.address.port).or(spark_connect);
     if let Some(port) = spark_connect {
         // `andiron status` asks the broker for it.
         Arc::make_mut(&mut config.settings).found(SPARK_CONNECT_PORT, port.to_string());
@@ -179,32 +183,12 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
     let (draining, drained) = watch::channel(false);
     let helpers = helpers(&node)?;
     let mut accepting = accept_kafka(&node, endpoints, &status, &drained)?;
-    let registry = registry::Context::new(&node);
-    for (listener, at) in schemas {
-        addresses.push(address(&listener, &at));
-        for socket in at.sockets {
-            let socket = tokio::net::TcpListener::from_std(socket).map_err(StartError::Socket)?;
-            let accept = registry::accept(socket, Arc::clone(&registry), drained.clone());
-            let (status, mut drained) = (status.clone(), drained.clone());
-            accepting.push(tokio::spawn(async move {
-                tokio::select! {
-                    () = status.joined() => accept.await,
-                    _ = drained.changed() => {}
-                }
-            }));
-        }
-    }
+    addresses.extend(registry.addresses());
+    accepting.extend(registry.serve(&node, &status, &drained)?);
     #[cfg(feature = "spark")]
-    let spark = match spark {
-        None => None,
-        Some((listener, at)) => {
-            let address = address(&listener, &at);
-            let server =
-                crate::EngineProcess::listen(at.sockets, &engine_options(node.config()), address.spark_remote());
-            let server = server.map_err(StartError::Socket)?;
-            addresses.push(address);
-            Some(server)
-        }
+    let spark = {
+        addresses.extend(spark.as_ref().map(|spark| spark.address.clone()));
+        spark.map(|spark| spark.serve(node.config())).transpose()?
     };
     log_started(&node, &addresses);
     let instance = Instance { starter, pid: std::process::id(), addresses: addresses.clone() };
@@ -267,56 +251,12 @@ fn log_started(node: &Node, addresses: &[Address]) {
     tracing::info!(cluster_id = node.cluster_id(), listeners = listeners.join(","), "started");
 }
 
-/// What the broker's settings say of queries.
-#[cfg(feature = "spark")]
-fn engine_options(config: &BrokerConfig) -> andiron_engine::EngineOptions {
-    let warehouse = config.settings.get("spark.sql.warehouse.dir").unwrap_or_default();
-    andiron_engine::EngineOptions {
-        memory_bytes_max: usize::try_from(config.settings.long("andiron.query.memory.bytes")).ok(),
-        local_dirs: config.settings.list("spark.local.dir").into_iter().map(Into::into).collect(),
-        warehouse_dir: warehouse.trim_start_matches("file:").into(),
-        ..Default::default()
-    }
-}
-
 /// How long a connection may be idle; none for ever.
 fn idle_max(config: &BrokerConfig) -> Option<Duration> {
     u64::try_from(config.settings.long("connections.max.idle.ms")).ok().map(Duration::from_millis)
 }
 
-/// The sockets of Spark Connect, unless its port is empty. Its clients can run any Python on this machine, so it listens on
-/// loopback only where no other address is given.
-#[cfg(feature = "spark")]
-fn bind_spark(config: &BrokerConfig) -> Result<Option<(Listener, ListenerSockets)>, StartError> {
-    let port = config.settings.get(SPARK_CONNECT_PORT).unwrap_or_default();
-    let is_given = config.settings.given(SPARK_CONNECT_PORT).is_some();
-    if port.trim().is_empty() || !(config.is_broker || is_given) {
-        return Ok(None);
-    }
-    let address = config.settings.get("spark.connect.grpc.binding.address").unwrap_or_default();
-    let host = match address.as_str() {
-        "" => "localhost".to_owned(),
-        "*" | "0.0.0.0" | "::" | "[::]" => String::new(),
-        host => host.trim_matches(['[', ']']).to_owned(),
-    };
-    let mut listener = Listener { name: SPARK_CONNECT.to_owned(), host, port: 0 };
-    listener.port = port.trim().parse().map_err(|_| StartError::Bind {
-        listener: listener.name.clone(),
-        address: port.clone(),
-        reason: format!("{SPARK_CONNECT_PORT} is not a port"),
-    })?;
-    match net::bind(&listener) {
-        Ok(at) => Ok(Some((listener, at))),
-        // Kafka's files for several brokers on one machine do not set this port.
-        Err(StartError::PortInUse { address, .. }) if !is_given && config.has_peers() => {
-            tracing::warn!(%address, "the port is in use; this node serves no Spark Connect ({SPARK_CONNECT_PORT})");
-            Ok(None)
-        }
-        Err(error) => Err(error),
-    }
-}
-
-fn address(listener: &Listener, at: &ListenerSockets) -> Address {
+pub(crate) fn address(listener: &Listener, at: &ListenerSockets) -> Address {
     let host = if listener.host.is_empty() { "*".to_owned() } else { listener.host.clone() };
     Address { listener: listener.name.clone(), host, port: at.port }
 }

@@ -1,11 +1,20 @@
 //! The streaming queries of all sessions of a server, from outside: the messages of our own gRPC service and its client.
 
+mod remote;
+pub mod summary;
+mod tls;
+
 use std::time::Duration;
 
+use tokio::net::TcpStream;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
+
+use crate::token::TOKEN_VARIABLE;
+use remote::Remote;
+pub use remote::redact_url;
 
 /// The messages, as `build.rs` makes them.
 #[allow(clippy::all)]
@@ -17,10 +26,8 @@ pub mod v1 {
 pub(crate) const SERVICE: &str = "andiron.queries.v1.StreamingQueries";
 
 const CONNECT_MAX: Duration = Duration::from_secs(3);
-/// The port of a URL without one, as Spark's clients have it.
-const PORT: u16 = 15002;
 
-/// Why a server does not tell of its queries.
+/// Why a server does not tell of its queries. The URLs have no token.
 #[derive(Debug, thiserror::Error)]
 pub enum QueriesError {
     /// The address is none.
@@ -29,11 +36,13 @@ pub enum QueriesError {
         /// The address as given.
         url: String,
     },
-    /// It asks for TLS.
-    #[error("{url}: use_ssl=true is not supported by this command")]
+    /// The TLS handshake failed.
+    #[error("cannot connect to {url} by TLS: {reason}")]
     Tls {
         /// The address as given.
         url: String,
+        /// What failed.
+        reason: String,
     },
     /// No server is there.
     #[error("no Spark Connect server answers at {url}")]
@@ -42,7 +51,9 @@ pub enum QueriesError {
         url: String,
     },
     /// Apache Spark, or an older Andiron.
-    #[error("the server at {url} does not list streaming queries: it is no Andiron, or an older one")]
+    #[error(
+        "the server at {url} does not list streaming queries: it is no Andiron, or an older one, or needs /;use_ssl=true"
+    )]
     Unsupported {
         /// The address as given.
         url: String,
@@ -73,18 +84,26 @@ impl QueriesClient {
     /// # Errors
     /// When the URL is none, or no server is there.
     pub async fn connect(url: &str) -> Result<QueriesClient, QueriesError> {
-        let wrong = || QueriesError::Url { url: url.to_owned() };
-        let (address, parameters) = parts(url).ok_or_else(wrong)?;
-        let parameter = |name: &str| parameters.iter().find(|(known, _)| *known == name).map(|(_, value)| *value);
-        if parameter("use_ssl") == Some("true") {
-            return Err(QueriesError::Tls { url: url.to_owned() });
-        }
-        let token =
-            parameter("token").map(|token| format!("Bearer {token}").parse()).transpose().map_err(|_| wrong())?;
+        let remote = Remote::parse(url, std::env::var(TOKEN_VARIABLE).ok());
+        let url = redact_url(url);
+        let wrong = || QueriesError::Url { url: url.clone() };
+        let unreachable = || QueriesError::Unreachable { url: url.clone() };
+
+        let remote = remote.ok_or_else(wrong)?;
+        let token = remote.authorization.as_deref().map(str::parse).transpose().map_err(|_| wrong())?;
+        let address = format!("{}:{}", remote.host, remote.port);
         let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|_| wrong())?;
-        let channel = endpoint.connect_timeout(CONNECT_MAX).connect().await;
-        let channel = channel.map_err(|_| QueriesError::Unreachable { url: url.to_owned() })?;
-        Ok(QueriesClient { url: url.to_owned(), token, grpc: tonic::client::Grpc::new(channel) })
+
+        let connect = async {
+            if !remote.uses_tls {
+                return endpoint.connect().await.map_err(|_| unreachable());
+            }
+            let stream = TcpStream::connect(address).await.map_err(|_| unreachable())?;
+            let channel = tls::channel(endpoint, remote.host.trim_matches(['[', ']']), stream).await;
+            channel.map_err(|reason| QueriesError::Tls { url: url.clone(), reason })
+        };
+        let channel = tokio::time::timeout(CONNECT_MAX, connect).await.map_err(|_| unreachable())??;
+        Ok(QueriesClient { url, token, grpc: tonic::client::Grpc::new(channel) })
     }
 
     /// The queries of all sessions.
@@ -128,41 +147,11 @@ impl QueriesClient {
             // Unknown is what tonic makes of an answer in another protocol.
             Code::Unimplemented | Code::Unknown => QueriesError::Unsupported { url },
             Code::Unavailable => QueriesError::Unreachable { url },
+            Code::Unauthenticated => {
+                QueriesError::Refused { url, reason: format!("{} ({TOKEN_VARIABLE})", status.message()) }
+            }
             Code::NotFound => QueriesError::NotFound,
             _ => QueriesError::Refused { url, reason: status.message().to_owned() },
-        }
-    }
-}
-
-type Parameters<'a> = Vec<(&'a str, &'a str)>;
-
-/// `host:port` and the parameters of `sc://host:port/;name=value;...`.
-fn parts(url: &str) -> Option<(String, Parameters<'_>)> {
-    let rest = url.strip_prefix("sc://")?;
-    let (address, parameters) = rest.split_once('/').unwrap_or((rest, ""));
-    let parameters = parameters.split(';').filter_map(|pair| pair.split_once('=')).collect();
-    let has_port = address.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-    let host = if has_port { address.rsplit_once(':')?.0 } else { address };
-    if host.is_empty() || (host.contains(':') && !host.starts_with('[')) {
-        return None;
-    }
-    Some((if has_port { address.to_owned() } else { format!("{address}:{PORT}") }, parameters))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn urls_are_read_as_pyspark_reads_them() {
-        let address = |url: &str| parts(url).map(|(address, _)| address);
-        assert_eq!(address("sc://localhost"), Some("localhost:15002".to_owned()));
-        assert_eq!(address("sc://h:1/;user_id=a;token=b"), Some("h:1".to_owned()));
-        assert_eq!(parts("sc://h:1/;user_id=a;token=b").unwrap().1, [("user_id", "a"), ("token", "b")]);
-        assert_eq!(address("sc://[::1]:15002"), Some("[::1]:15002".to_owned()));
-        assert_eq!(address("sc://[::1]"), Some("[::1]:15002".to_owned()));
-        for wrong in ["localhost:15002", "http://localhost", "sc://", "sc://:1", "sc://h:port"] {
-            assert_eq!(address(wrong), None, "{wrong}");
         }
     }
 }

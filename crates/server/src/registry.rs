@@ -1,33 +1,30 @@
 //! The schema registry's listener: HTTP around the API that the registry crate answers from the broker's state.
 
-use std::io::{Read as _, Write as _};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+mod listeners;
+mod login;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full};
+use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use hyper::header::{ACCEPT, ALLOW, CONTENT_TYPE, HeaderName};
-use hyper::{Method, Request, Response};
-use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::net::TcpListener;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
+use hyper::header::{ACCEPT, ALLOW, CONTENT_TYPE, HeaderName, HeaderValue};
+use hyper::{Method, Request};
+use tokio::sync::{Semaphore, oneshot};
 
-use andiron_broker::config::{BrokerConfig, Listener};
 use andiron_broker::{Node, RegistryAnswer};
 use andiron_registry::RegistryError;
 use andiron_registry::limits::BODY_BYTES_MAX;
 use andiron_registry::rest::{self, HttpAnswer, HttpRequest, Media, Next};
 
-use crate::descriptors::{self, Permit};
 use crate::limits::{
     REGISTRY_ANSWER_MS_MAX, REGISTRY_BODY_DRAINED_MAX, REGISTRY_BODY_MS_MAX, REGISTRY_CATCH_UP_MAX,
-    REGISTRY_CONNECTIONS_MAX, REGISTRY_LEADER_WAIT_MAX, REGISTRY_RETRY, REGISTRY_WORKERS_MAX,
+    REGISTRY_LEADER_WAIT_MAX, REGISTRY_RETRY, REGISTRY_WORKERS_MAX,
 };
-use crate::net::{self, ListenerSockets};
 use crate::threads::run_blocking;
-use crate::{StartError, now_ms};
+use crate::{http, now_ms};
+pub(crate) use listeners::RegistryListeners;
+use login::Login;
 
 /// The name of the registry's listener among those of Kafka.
 pub const SCHEMA_REGISTRY: &str = "Schema Registry";
@@ -35,145 +32,57 @@ pub const SCHEMA_REGISTRY: &str = "Schema Registry";
 /// The setting of where it listens.
 pub const SCHEMA_REGISTRY_LISTENERS: &str = "schema.registry.listeners";
 
-/// Binds what the setting names. The port that is the default may be taken, which is told and no error.
-pub(crate) fn bind(config: &BrokerConfig) -> Result<Vec<(Listener, ListenerSockets)>, StartError> {
-    let is_given = config.settings.given(SCHEMA_REGISTRY_LISTENERS).is_some();
-    let value = config.settings.get(SCHEMA_REGISTRY_LISTENERS).unwrap_or_default();
-    let mut bound = Vec::new();
-    for url in value.split(',').map(str::trim).filter(|url| !url.is_empty()) {
-        let listener = listener(url)?;
-        match net::bind(&listener) {
-            Ok(at) => bound.push((listener, at)),
-            Err(StartError::PortInUse { address, .. }) if !is_given => {
-                if is_registry(listener.port) {
-                    tracing::info!(%address, "another schema registry answers there; this process opens none");
-                } else {
-                    tracing::warn!(%address, "the port is in use; no schema registry is opened ({SCHEMA_REGISTRY_LISTENERS})");
-                }
-            }
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(bound)
-}
-
-fn listener(url: &str) -> Result<Listener, StartError> {
-    let refused = |reason: &str| StartError::Bind {
-        listener: SCHEMA_REGISTRY.to_owned(),
-        address: url.to_owned(),
-        reason: reason.to_owned(),
-    };
-    let (scheme, address) = url.split_once("://").ok_or_else(|| refused("expected http://HOST:PORT"))?;
-    if !scheme.eq_ignore_ascii_case("http") {
-        return Err(refused("only http:// is supported"));
-    }
-    let (host, port) = address.trim_end_matches('/').rsplit_once(':').ok_or_else(|| refused("the port is missing"))?;
-    let port = port.parse().map_err(|_| refused("not a port"))?;
-    let host = match host.trim_matches(['[', ']']) {
-        "0.0.0.0" | "::" | "*" => "",
-        host => host,
-    };
-    Ok(Listener { name: SCHEMA_REGISTRY.to_owned(), host: host.to_owned(), port })
-}
-
-/// Whether what listens on this machine's port answers as a schema registry.
-fn is_registry(port: u16) -> bool {
-    const PATIENCE: Duration = Duration::from_millis(500);
-    let answer = || -> std::io::Result<bool> {
-        let mut socket = TcpStream::connect_timeout(&SocketAddr::from((Ipv4Addr::LOCALHOST, port)), PATIENCE)?;
-        socket.set_read_timeout(Some(PATIENCE))?;
-        socket.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
-        let mut answer = [0; 1024];
-        let length = socket.read(&mut answer)?;
-        Ok(String::from_utf8_lossy(&answer[..length]).contains("application/vnd.schemaregistry"))
-    };
-    answer().unwrap_or_default()
-}
-
 /// What all connections share.
-pub(crate) struct Context {
+struct Context {
     node: Arc<Node>,
     cluster_id: String,
-    connections: Arc<Semaphore>,
+    login: Option<Login>,
     /// Who parses and compares schemas: that takes a processor each.
-    workers: Arc<Semaphore>,
+    workers: Semaphore,
 }
 
 impl Context {
-    pub(crate) fn new(node: &Arc<Node>) -> Arc<Context> {
-        Arc::new(Context {
-            node: Arc::clone(node),
-            cluster_id: node.cluster_id(),
-            connections: Arc::new(Semaphore::new(REGISTRY_CONNECTIONS_MAX)),
-            workers: Arc::new(Semaphore::new(REGISTRY_WORKERS_MAX)),
-        })
+    fn new(node: &Arc<Node>, login: Option<Login>) -> Arc<Context> {
+        let workers = Semaphore::new(REGISTRY_WORKERS_MAX);
+        Arc::new(Context { node: Arc::clone(node), cluster_id: node.cluster_id(), login, workers })
     }
 }
 
-/// Accepts connections until the node drains.
-pub(crate) async fn accept(listener: TcpListener, context: Arc<Context>, mut draining: watch::Receiver<bool>) {
-    loop {
-        let accepted = async {
-            let room = Arc::clone(&context.connections).acquire_owned().await.ok();
-            (descriptors::accept(&listener, SCHEMA_REGISTRY, false).await, room)
-        };
-        let ((stream, _, permit), room) = tokio::select! {
-            accepted = accepted => accepted,
-            () = drained(&mut draining) => return,
-        };
-        tokio::spawn(connection(stream, Arc::clone(&context), (room, permit), draining.clone()));
-    }
-}
-
-/// Returns when the node takes no more requests.
-async fn drained(draining: &mut watch::Receiver<bool>) {
-    let _ = draining.wait_for(|draining| *draining).await;
-}
-
-async fn connection(
-    stream: tokio::net::TcpStream,
-    context: Arc<Context>,
-    _room: (Option<OwnedSemaphorePermit>, Permit),
-    mut draining: watch::Receiver<bool>,
-) {
-    let _ = stream.set_nodelay(true);
-    let service = hyper::service::service_fn(|request| {
-        let context = Arc::clone(&context);
-        async move { Ok::<_, std::convert::Infallible>(respond(answer(request, &context).await)) }
-    });
-    let mut http = hyper::server::conn::http1::Builder::new();
-    let connection = http.timer(TokioTimer::new()).serve_connection(TokioIo::new(stream), service);
-    tokio::pin!(connection);
-    let ended = tokio::select! {
-        ended = connection.as_mut() => ended,
-        () = drained(&mut draining) => {
-            connection.as_mut().graceful_shutdown();
-            connection.await
+async fn handle(request: Request<Incoming>, context: Arc<Context>) -> http::Answer {
+    let began = Instant::now();
+    let response = match context.login.as_ref().and_then(|login| login.refusal(&request)) {
+        Some(refusal) => {
+            let _ = read_in_time(request.into_body(), 0).await;
+            refusal
         }
+        None => respond(answer(request, &context).await),
     };
-    if let Err(error) = ended {
-        tracing::debug!(listener = SCHEMA_REGISTRY, %error, "a connection ended badly");
-    }
+
+    context.node.metrics().record_registry_request(response.status().as_u16(), began.elapsed());
+    response
 }
 
-fn respond(answer: HttpAnswer) -> Response<Full<Bytes>> {
-    let (status, content_type) = (answer.status, answer.content_type);
-    let mut response = Response::new(Full::new(Bytes::from(answer.body)));
-    *response.status_mut() = hyper::StatusCode::from_u16(status).unwrap_or(hyper::StatusCode::INTERNAL_SERVER_ERROR);
-    let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, hyper::header::HeaderValue::from_static(content_type));
-    if status == 405 {
-        headers.insert(ALLOW, hyper::header::HeaderValue::from_static("GET, POST, PUT, DELETE"));
+fn respond(answer: HttpAnswer) -> http::Answer {
+    let mut response = http::answer(answer.status, answer.content_type, answer.body);
+    if answer.status == 405 {
+        response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, POST, PUT, DELETE"));
     }
     response
 }
 
-/// Reads a body up to what the registry takes, and passes over the rest: a client that still sends would miss the answer.
-async fn read(mut body: Incoming) -> Result<Vec<u8>, hyper::Error> {
+async fn read_in_time(body: Incoming, bytes_max: usize) -> Result<Vec<u8>, String> {
+    match tokio::time::timeout(Duration::from_millis(REGISTRY_BODY_MS_MAX), read(body, bytes_max)).await {
+        Ok(read) => read.map_err(|error| error.to_string()),
+        Err(_) => Err("the body did not arrive in time".to_owned()),
+    }
+}
+
+/// Reads a body until it exceeds `bytes_max`, and passes over the rest: a client that still sends would miss the answer.
+async fn read(mut body: Incoming, bytes_max: usize) -> Result<Vec<u8>, hyper::Error> {
     let (mut read, mut passed) = (Vec::new(), 0);
     while let Some(frame) = body.frame().await {
         let Ok(data) = frame?.into_data() else { continue };
-        if read.len() <= BODY_BYTES_MAX {
+        if read.len() <= bytes_max {
             read.extend_from_slice(&data);
         } else {
             passed += data.len();
@@ -187,10 +96,9 @@ async fn read(mut body: Incoming) -> Result<Vec<u8>, hyper::Error> {
 
 async fn answer(request: Request<Incoming>, context: &Arc<Context>) -> HttpAnswer {
     let (head, body) = request.into_parts();
-    let body = match tokio::time::timeout(Duration::from_millis(REGISTRY_BODY_MS_MAX), read(body)).await {
-        Ok(Ok(body)) => body,
-        Ok(Err(error)) => return failed(RegistryError::BadRequest(error.to_string())),
-        Err(_) => return failed(RegistryError::BadRequest("the body did not arrive in time".to_owned())),
+    let body = match read_in_time(body, BODY_BYTES_MAX).await {
+        Ok(body) => body,
+        Err(reason) => return failed(RegistryError::BadRequest(reason)),
     };
     let (request, began) = (Arc::new(Request::from_parts(head, body)), Instant::now());
     loop {

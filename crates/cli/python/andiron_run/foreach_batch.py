@@ -48,7 +48,8 @@ class Caller:
         from pyspark.sql.connect.session import SparkSession
 
         if session_id not in self.sessions:
-            url = f"{os.environ['SPARK_REMOTE']}/;session_id={session_id}"
+            address, *parameters = os.environ["SPARK_REMOTE"].split(";")
+            url = ";".join([address.rstrip("/") + "/", *parameters, f"session_id={session_id}"])
             self.sessions[session_id] = SparkSession(connection=url, userId=self.own._client._user_id)
         SparkSession._active_session.session = self.sessions[session_id]
         return self.sessions[session_id]

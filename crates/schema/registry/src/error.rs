@@ -8,6 +8,12 @@ pub enum RegistryError {
     /// The request body is malformed.
     #[error("{0}")]
     BadRequest(String),
+    /// Credentials are missing or invalid.
+    #[error("Unauthorized")]
+    Unauthorized,
+    /// The user has none of the permitted roles.
+    #[error("Forbidden")]
+    Forbidden,
     #[error("HTTP 404 Not Found")]
     NotFound,
     #[error("HTTP 405 Method Not Allowed")]
@@ -105,6 +111,8 @@ impl RegistryError {
         use RegistryError::*;
         match self {
             BadRequest(_) => 400,
+            Unauthorized => 401,
+            Forbidden => 403,
             NotFound => 404,
             MethodNotAllowed => 405,
             NotAcceptable => 406,

@@ -15,6 +15,7 @@ pub mod rest;
 mod schema;
 mod state;
 mod subject;
+pub mod users;
 
 pub use andiron_schemas::{JsonCodec, SchemaType, avro, canonical_text, json_schema, protobuf};
 pub use error::RegistryError;

@@ -57,3 +57,9 @@ pub(super) const THREAD_STACK_BYTES: usize = 8 * 1024 * 1024;
 
 /// How long the end of a query waits for its client's listeners to take the event.
 pub(super) const LISTENER_WAIT: Duration = Duration::from_secs(1);
+
+/// Connections that have not presented the token yet; a further one closes the oldest.
+pub(super) const UNAUTHENTICATED_CONNECTIONS_MAX: usize = 256;
+
+/// How long such a connection is kept.
+pub(super) const UNAUTHENTICATED_MAX: Duration = Duration::from_secs(30);

@@ -66,6 +66,7 @@ pub(super) fn described(session: &Session) -> Vec<v1::Query> {
         name: query.name().map(str::to_owned),
         user: session.user().to_owned(),
         session_id: session.id().to_owned(),
+        started_ms: query.started_ms(),
         is_active: query.is_active(),
         message: query.status().message,
         error: query.exception().map(|failure| failure.cause.to_string()),
@@ -76,13 +77,17 @@ pub(super) fn described(session: &Session) -> Vec<v1::Query> {
 
 impl ServiceState {
     async fn list_queries(&self, _: v1::ListRequest) -> Result<v1::ListResponse, Status> {
+        Ok(self.queries())
+    }
+
+    pub(super) fn queries(&self) -> v1::ListResponse {
         let mut queries: Vec<v1::Query> =
             self.sessions.all().iter().flat_map(|session| described(&session.session)).collect();
         // Omit a failed query that has been restarted.
         let failed = self.sessions.failed_queries().into_iter();
         let failed: Vec<v1::Query> = failed.filter(|old| queries.iter().all(|query| query.id != old.id)).collect();
         queries.extend(failed);
-        Ok(v1::ListResponse { queries })
+        v1::ListResponse { queries }
     }
 
     async fn stop_query(&self, request: v1::StopRequest) -> Result<v1::StopResponse, Status> {

@@ -3,6 +3,7 @@
 use std::io::{self, Write as _};
 use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
+use std::sync::Arc;
 
 use andiron_engine::{Engine, EngineOptions};
 use parking_lot::Mutex;
@@ -12,7 +13,7 @@ use tokio::sync::mpsc;
 
 use super::messages::{Command, Report, Session, Start};
 use super::{EngineLog, channel, exit};
-use crate::connect;
+use crate::{Token, connect};
 
 /// Serves the connections that the server passes on, until SIGTERM or the server's end. `start_log` sets up logging and returns
 /// the function that changes its filter.
@@ -37,17 +38,26 @@ pub fn run_engine<F: Fn(&str) + Send + 'static>(start_log: impl FnOnce(EngineLog
         ..Default::default()
     });
     engine.set_connect_url(start.connect_url);
-    let reports = Mutex::new(socket.try_clone()?);
+    let reports = Arc::new(Mutex::new(socket.try_clone()?));
+    // It fails only when the server has ended, and this process is about to.
+    let send = move |report: Report| drop(channel::frame(&report).and_then(|frame| reports.lock().write_all(&frame)));
+    let send_session = send.clone();
     let report = move |server_side_id: &str, session: Option<Session>| {
-        let report = Report { server_side_id: server_side_id.to_owned(), session, oom_kills: exit::oom_kills() };
-        // It fails only when the server has ended, and this process is about to.
-        let _ = channel::frame(&report).and_then(|frame| reports.lock().write_all(&frame));
+        let server_side_id = server_side_id.to_owned();
+        send_session(Report { server_side_id, session, oom_kills: exit::oom_kills(), queries: None });
     };
+
     let (passed, connections) = mpsc::channel(1);
-    let server = connect::serve_passed(connections, engine, Box::new(report), start.sessions, &start.previous_exit)?;
+    let token = Token::configured(start.token.as_deref()).map_err(io::Error::other)?;
+    let server =
+        connect::serve_passed(connections, token, engine, Box::new(report), start.sessions, &start.previous_exit)?;
+    let queries = server.query_lister();
 
     std::thread::Builder::new().name("andiron-control".to_owned()).spawn(move || {
-        while let Ok((Command { log_filter }, connection)) = channel::receive_blocking(&socket) {
+        while let Ok((Command { log_filter, list_queries }, connection)) = channel::receive_blocking(&socket) {
+            if list_queries {
+                send(Report { queries: Some(queries()), ..Report::default() });
+            }
             if let Some(filter) = log_filter {
                 set_log_filter(&filter);
             }

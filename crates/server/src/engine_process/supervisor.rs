@@ -1,6 +1,7 @@
 //! The server's side of the engine process: starts it for a client, keeps a copy of its sessions, and reports its end.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::io;
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::path::PathBuf;
@@ -16,12 +17,15 @@ use tokio::task::JoinHandle;
 
 use super::exit::{ExitWatch, oom_kills};
 use super::messages::{Command, Report, Session, Start};
-use super::{ENGINE_COMMAND, LOG, channel};
+use super::{ENGINE_COMMAND, LOG, QueryMetrics, channel};
 use crate::limits::ENGINE_STOP_MAX;
+use crate::token::TOKEN_VARIABLE;
 
 /// Runs one engine process after the other, each from a client's connection until it ends.
 pub(super) async fn supervise(
     mut start: Start,
+    withheld_variables: Vec<OsString>,
+    metrics: QueryMetrics,
     mut connections: mpsc::Receiver<TcpStream>,
     mut stopped: oneshot::Receiver<()>,
 ) {
@@ -31,7 +35,7 @@ pub(super) async fn supervise(
             _ = &mut stopped => return,
             Some(connection) = connections.recv() => connection,
         };
-        let (mut engine, mut commands) = match Engine::spawn(&start.sessions) {
+        let (mut engine, mut commands) = match Engine::spawn(&start.sessions, &withheld_variables, &metrics) {
             Ok(spawned) => spawned,
             Err(error) => {
                 tracing::error!(%error, "cannot start the engine process; the client's connection is closed");
@@ -42,7 +46,7 @@ pub(super) async fn supervise(
         let is_stopping = tokio::select! {
             _ = &mut stopped => true,
             _ = engine.child.wait() => false,
-            Err(error) = send_commands(&mut commands, &mut start, first, &mut connections) => {
+            Err(error) = send_commands(&mut commands, &mut start, first, &mut connections, &metrics) => {
                 tracing::debug!(%error, "cannot write to the engine process");
                 false
             }
@@ -56,6 +60,7 @@ pub(super) async fn supervise(
         }
 
         start.sessions = reported.sessions.into_values().collect();
+        metrics.engine_ended(&start.sessions, &reason);
         let queries =
             start.sessions.iter().flat_map(|session| &session.queries).filter(|query| query.is_active).count();
         tracing::error!(
@@ -86,7 +91,11 @@ struct Reported {
 }
 
 impl Engine {
-    fn spawn(sessions: &[Session]) -> io::Result<(Self, OwnedWriteHalf)> {
+    fn spawn(
+        sessions: &[Session],
+        withheld_variables: &[OsString],
+        metrics: &QueryMetrics,
+    ) -> io::Result<(Self, OwnedWriteHalf)> {
         let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
         ours.set_nonblocking(true)?;
         let (reports, commands) = UnixStream::from_std(ours)?.into_split();
@@ -94,7 +103,13 @@ impl Engine {
         // This link also names a binary that an upgrade has replaced since the start.
         let program =
             if cfg!(target_os = "linux") { PathBuf::from("/proc/self/exe") } else { std::env::current_exe()? };
-        let mut child = tokio::process::Command::new(program)
+        let mut command = tokio::process::Command::new(program);
+        for name in withheld_variables {
+            command.env_remove(name);
+        }
+        let mut child = command
+            // With this variable, PySpark 4 in a worker would expect TLS.
+            .env_remove(TOKEN_VARIABLE)
             .arg0("andiron")
             .arg(ENGINE_COMMAND)
             .stdin(OwnedFd::from(theirs))
@@ -106,10 +121,12 @@ impl Engine {
         let pid = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
         let pid = pid.ok_or_else(|| io::Error::other("the process has no id"))?;
         tracing::info!(pid = pid.as_raw_pid(), "engine process started");
+        metrics.engine_started();
 
         let exit = ExitWatch::new(child.stderr.take());
         let sessions = sessions.iter().map(|session| (session.server_side_id.clone(), session.clone())).collect();
-        let reported = tokio::spawn(receive_reports(reports, Reported { sessions, oom_kills: oom_kills() }));
+        let reported =
+            tokio::spawn(receive_reports(reports, Reported { sessions, oom_kills: oom_kills() }, metrics.clone()));
         Ok((Self { child, pid, exit, reported }, commands))
     }
 
@@ -124,12 +141,13 @@ impl Engine {
     }
 }
 
-/// Sends the start message, and then connections and log filters as they come.
+/// Sends the start message, and then connections, log filters and requests for metrics as they come.
 async fn send_commands(
     socket: &mut OwnedWriteHalf,
     start: &mut Start,
     first: TcpStream,
     connections: &mut mpsc::Receiver<TcpStream>,
+    metrics: &QueryMetrics,
 ) -> io::Result<()> {
     let mut log = LOG.subscribe();
     start.log = Some(log.borrow_and_update().clone());
@@ -142,8 +160,11 @@ async fn send_commands(
         }
         tokio::select! {
             Some(next) = connections.recv() => connection = Some(next),
+            () = metrics.requested() => {
+                channel::send(socket, &Command { log_filter: None, list_queries: true }, None).await?;
+            }
             _ = log.changed() => {
-                let command = Command { log_filter: Some(log.borrow_and_update().filter.clone()) };
+                let command = Command { log_filter: Some(log.borrow_and_update().filter.clone()), list_queries: false };
                 channel::send(socket, &command, None).await?;
             }
         }
@@ -151,9 +172,14 @@ async fn send_commands(
 }
 
 /// Applies the engine's reports until the socket is closed.
-async fn receive_reports(socket: OwnedReadHalf, mut reported: Reported) -> Reported {
+async fn receive_reports(socket: OwnedReadHalf, mut reported: Reported, metrics: QueryMetrics) -> Reported {
     let mut socket = BufReader::new(socket);
-    while let Ok(Report { server_side_id, session, oom_kills }) = channel::receive(&mut socket).await {
+    while let Ok(Report { server_side_id, session, oom_kills, queries }) = channel::receive(&mut socket).await {
+        if let Some(listed) = queries {
+            metrics.update(listed.queries);
+            continue;
+        }
+
         reported.oom_kills = oom_kills;
         match session {
             Some(session) => reported.sessions.insert(server_side_id, session),

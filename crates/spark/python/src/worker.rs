@@ -34,9 +34,9 @@ p=list(spec.submodule_search_locations)[0]
 print(re.search(r'__version__[^=]*=\\s*[\"\\']([^\"\\']+)',open(os.path.join(p,'version.py')).read()).group(1))
 print(p)";
 
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct WorkerSetup {
-    /// This server's Spark Connect listener, such as `sc://localhost:15002`.
+    /// This server's Spark Connect listener, such as `sc://localhost:15002`. Its parameters may hold the token.
     pub connect_url: String,
     /// The owner of the session.
     pub user: String,
@@ -46,6 +46,13 @@ pub struct WorkerSetup {
     pub python_version: String,
     /// The pickled function.
     pub command: Bytes,
+}
+
+impl WorkerSetup {
+    fn user_url(&self) -> String {
+        let separator = if self.connect_url.contains("/;") { ";" } else { "/;" };
+        format!("{}{separator}user_id={}", self.connect_url, self.user)
+    }
 }
 
 /// A running foreachBatch worker.
@@ -147,7 +154,7 @@ impl BatchWorker {
             .env("PYTHON_WORKER_FACTORY_PORT", port.to_string())
             .env("PYTHON_WORKER_FACTORY_SECRET", &secret)
             .env_remove("PYTHON_WORKER_FACTORY_SOCK_PATH")
-            .env("SPARK_CONNECT_LOCAL_URL", format!("{}/;user_id={}", setup.connect_url, setup.user))
+            .env("SPARK_CONNECT_LOCAL_URL", setup.user_url())
             .env("SPARK_AUTH_SOCKET_TIMEOUT", "15")
             .env("SPARK_BUFFER_SIZE", "65536")
             .env("SPARK_LOCAL_DIRS", std::env::temp_dir())

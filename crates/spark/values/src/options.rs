@@ -39,6 +39,7 @@ pub fn redacted<'a>(key: &str, value: &'a str) -> &'a str {
         || has(value, &SPARK_PATTERNS)
         || has(key, &STORE_PATTERNS)
         || has(key, &HTTP_PATTERNS)
+        || is_secret(key)
         || has_user_info
     {
         "*********(redacted)"

@@ -51,6 +51,7 @@ pub struct StreamingQuery {
     id: String,
     run_id: String,
     name: Option<String>,
+    started_ms: i64,
     state: Mutex<QueryState>,
     stopping: watch::Sender<bool>,
     ended: watch::Sender<bool>,
@@ -65,6 +66,7 @@ impl StreamingQuery {
             id,
             run_id: uuid::Uuid::new_v4().to_string(),
             name,
+            started_ms: chrono::Utc::now().timestamp_millis(),
             state: Mutex::new(QueryState {
                 status: QueryStatus::initializing(),
                 recent: VecDeque::new(),
@@ -93,6 +95,11 @@ impl StreamingQuery {
 
     pub fn name(&self) -> Option<&str> {
         self.name.as_deref()
+    }
+
+    /// When this run was started.
+    pub fn started_ms(&self) -> i64 {
+        self.started_ms
     }
 
     pub fn is_active(&self) -> bool {

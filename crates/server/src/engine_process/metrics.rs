@@ -1,0 +1,122 @@
+//! The metrics of streaming queries. A scrape asks the engine process for its queries, if one runs.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde_json::Value;
+use tokio::sync::{Notify, watch};
+
+use andiron_broker::metrics::{Exposition, Labels};
+
+use super::messages::Session;
+use crate::limits::ENGINE_METRICS_WAIT_MAX;
+use crate::queries::summary::{lag, progress, state, state_rows, state_total, watermark};
+use crate::queries::v1::Query;
+
+/// Reads a value from a progress report.
+type Read = fn(&Value) -> Option<f64>;
+
+/// The gauges of a running query: name after `andiron_query_`, help, value.
+const GAUGES: [(&str, &str, Read); 11] = [
+    ("input_rows_per_second", "Rate at which rows arrived before the last batch.", |p| {
+        p["inputRowsPerSecond"].as_f64()
+    }),
+    ("processed_rows_per_second", "Rate at which the last batch ran.", |p| p["processedRowsPerSecond"].as_f64()),
+    ("lag_records", "Records of Kafka sources after the last batch.", |p| Some(lag(p)? as f64)),
+    ("batch_id", "Number of the last batch.", |p| p["batchId"].as_f64()),
+    ("batch_rows", "Input rows of the last batch.", |p| p["numInputRows"].as_f64()),
+    ("batch_duration_seconds", "Duration of the last batch.", |p| Some(p["batchDuration"].as_f64()? / 1e3)),
+    ("progress_timestamp_seconds", "Start of the last reported trigger.", |p| epoch_seconds(p["timestamp"].as_str()?)),
+    ("watermark_timestamp_seconds", "Event-time watermark.", |p| epoch_seconds(watermark(p)?)),
+    ("state_rows", "Rows in the state of all operators.", |p| Some(state_rows(p)? as f64)),
+    (
+        "state_memory_bytes",
+        "Memory of the state of all operators.",
+        |p| Some(state_total(p, "memoryUsedBytes")? as f64),
+    ),
+    ("late_rows", "Rows that the last batch dropped.", |p| Some(state_total(p, "numRowsDroppedByWatermark")? as f64)),
+];
+
+/// The metrics of the queries in a node's engine process.
+#[derive(Clone, Default)]
+pub struct QueryMetrics {
+    requests: Arc<Notify>,
+    latest: watch::Sender<Snapshot>,
+}
+
+#[derive(Default)]
+struct Snapshot {
+    is_running: bool,
+    failures: u64,
+    queries: Vec<Query>,
+}
+
+impl QueryMetrics {
+    /// The metrics in Prometheus' text format. If the engine does not answer in time, they are those of its last answer.
+    pub async fn text(&self) -> String {
+        let mut latest = self.latest.subscribe();
+        if latest.borrow().is_running {
+            self.requests.notify_one();
+            let _ = tokio::time::timeout(ENGINE_METRICS_WAIT_MAX, latest.changed()).await;
+        }
+        latest.borrow().text()
+    }
+
+    /// Returns when a scrape waits for [`Self::update`].
+    pub(super) async fn requested(&self) {
+        self.requests.notified().await;
+    }
+
+    pub(super) fn update(&self, queries: Vec<Query>) {
+        self.latest.send_modify(|latest| latest.queries = queries);
+    }
+
+    pub(super) fn engine_started(&self) {
+        self.latest.send_modify(|latest| latest.is_running = true);
+    }
+
+    /// The queries of `sessions` have failed with the process.
+    pub(super) fn engine_ended(&self, sessions: &[Session], reason: &str) {
+        let failed = |query: &Query| Query { is_active: false, error: Some(reason.to_owned()), ..query.clone() };
+        let queries = sessions.iter().flat_map(|session| &session.queries).map(failed).collect();
+        self.latest
+            .send_modify(|latest| *latest = Snapshot { is_running: false, failures: latest.failures + 1, queries });
+    }
+}
+
+impl Snapshot {
+    fn text(&self) -> String {
+        let mut text = Exposition::default();
+        text.gauge("andiron_engine_running", "Whether the engine process runs.").value(u8::from(self.is_running));
+        text.counter("andiron_engine_failures_total", "Engine processes that ended unexpectedly.").value(self.failures);
+
+        let queries = self.latest_runs();
+        let statuses = queries.iter().flat_map(|(labels, status, _)| {
+            ["running", "failed", "stopped"].map(|each| (labels.and("status", each), u8::from(each == *status)))
+        });
+        text.gauge("andiron_query_status", "Whether a streaming query has this status.").series(statuses);
+
+        for (name, help, read) in GAUGES {
+            let running = queries.iter().filter(|(_, status, _)| *status == "running");
+            let values = running.filter_map(|(labels, _, progress)| Some((labels, read(progress)?)));
+            text.gauge(&format!("andiron_query_{name}"), help).series(values);
+        }
+        text.into_text()
+    }
+
+    /// The labels, status and progress of each query. Its runs share the id, and a series may appear only once.
+    fn latest_runs(&self) -> Vec<(Labels, &'static str, Value)> {
+        let mut runs: Vec<&Query> = self.queries.iter().collect();
+        runs.sort_by_key(|run| (run.is_active, run.started_ms));
+        let by_id: BTreeMap<&str, &Query> = runs.into_iter().map(|run| (run.id.as_str(), run)).collect();
+
+        let labels = |run: &Query| Labels::of("query_id", &run.id).and("query_name", run.name());
+        by_id.into_values().map(|run| (labels(run), state(run), progress(run))).collect()
+    }
+}
+
+/// None for the epoch itself, which is the watermark before the first row.
+fn epoch_seconds(timestamp: &str) -> Option<f64> {
+    let ms = chrono::DateTime::parse_from_rfc3339(timestamp).ok()?.timestamp_millis();
+    (ms != 0).then_some(ms as f64 / 1e3)
+}
