@@ -18,6 +18,7 @@ use crate::errors::error_code;
 use crate::limits::{AUTO_CREATION_WAIT_MS, MISSING_BROKERS_WAIT_MS, MISSING_BROKERS_WAIT_MS_ALONE};
 use crate::machine_runtime::Waiter;
 use crate::node::Node;
+use crate::session::Client;
 
 /// The replication factor of `_schemas` if there are enough brokers; Confluent's default.
 const SCHEMAS_REPLICATION_FACTOR: i32 = 3;
@@ -109,8 +110,9 @@ fn awaits_brokers(node: &Node, topic: &str, now: i64) -> bool {
 }
 
 /// Creates topics with the broker's defaults, then calls `then` with the errors by topic. A topic without an error may
-/// still be missing, if the controller is unavailable or brokers are awaited; the client then asks again.
-pub(crate) fn create(node: &Node, mut names: Vec<String>, now: i64, then: CreationCallback) {
+/// still be missing, if the controller is unavailable or brokers are awaited; the client then asks again. Without
+/// a `client` the node's own rights apply.
+pub(crate) fn create(node: &Node, client: Option<Client>, mut names: Vec<String>, now: i64, then: CreationCallback) {
     names.retain(|name| !awaits_brokers(node, name, now));
     if names.is_empty() {
         return then(BTreeMap::new());
@@ -134,7 +136,11 @@ pub(crate) fn create(node: &Node, mut names: Vec<String>, now: i64, then: Creati
         errors.retain(|_, error| !harmless.contains(error));
         then(errors);
     });
-    node.submit_to_controller(now, controller::Request::CreateTopics { request, ids }, waiter);
+    let request = controller::Request::CreateTopics { request, ids };
+    match client {
+        Some(client) => node.forward_to_controller(client, request, waiter),
+        None => node.submit_to_controller(now, request, waiter),
+    }
 }
 
 fn definition(node: &Node, name: &str) -> CreatableTopic {
@@ -203,5 +209,5 @@ fn create_internal(node: &Node, name: &'static str, now: i64, then: Box<dyn FnOn
             then(Err(ErrorCode::CoordinatorNotAvailable));
         }
     });
-    create(node, vec![name.to_owned()], now, created);
+    create(node, None, vec![name.to_owned()], now, created);
 }

@@ -39,6 +39,7 @@ pub(crate) struct PartitionFetch {
 /// What a Fetch request says about its session and its partitions.
 #[derive(Debug)]
 pub(crate) struct FetchSessionRequest {
+    user: Arc<str>,
     session_id: i32,
     epoch: i32,
     by_id: bool,
@@ -55,7 +56,7 @@ fn key(wanted: &PartitionFetch) -> Key {
 
 impl FetchSessionRequest {
     /// Reads the request.
-    pub(crate) fn from_request(request: &FetchRequest, version: i16) -> FetchSessionRequest {
+    pub(crate) fn from_request(request: &FetchRequest, version: i16, user: Arc<str>) -> FetchSessionRequest {
         let mut partitions = Vec::new();
         for topic in &request.topics {
             for partition in &topic.partitions {
@@ -77,7 +78,7 @@ impl FetchSessionRequest {
         }
         let (session_id, epoch) =
             if version >= 7 { (request.session_id, request.session_epoch) } else { (0, FINAL_EPOCH) };
-        FetchSessionRequest { session_id, epoch, by_id: version >= 13, partitions, forgotten }
+        FetchSessionRequest { user, session_id, epoch, by_id: version >= 13, partitions, forgotten }
     }
 }
 
@@ -93,6 +94,8 @@ struct CachedPartition {
 #[derive(Debug)]
 pub(crate) struct Session {
     id: i32,
+    /// Ids are easy to guess, and responses name the topics. For other users the session does not exist.
+    user: Arc<str>,
     epoch: i32,
     by_id: bool,
     used_at: i64,
@@ -136,7 +139,9 @@ impl FetchSessions {
     pub(crate) fn open(&self, asked: FetchSessionRequest, now: i64) -> Result<FetchContext, ErrorCode> {
         let mut sessions = self.sessions.lock();
         if asked.epoch == INITIAL_EPOCH || asked.epoch == FINAL_EPOCH {
-            sessions.by_id.remove(&asked.session_id);
+            if sessions.by_id.get(&asked.session_id).is_some_and(|session| session.lock().user == asked.user) {
+                sessions.by_id.remove(&asked.session_id);
+            }
             if asked.epoch == FINAL_EPOCH || !sessions.make_room(now, self.max) {
                 return Ok(FetchContext { kind: Kind::Sessionless(asked.partitions) });
             }
@@ -146,6 +151,9 @@ impl FetchSessions {
         drop(sessions);
         {
             let mut session = session.lock();
+            if session.user != asked.user {
+                return Err(ErrorCode::FetchSessionIdNotFound);
+            }
             if session.epoch != asked.epoch {
                 return Err(ErrorCode::InvalidFetchSessionEpoch);
             }
@@ -192,7 +200,8 @@ impl Sessions {
         }
         let id = self.next_id;
         self.next_id = self.next_id.checked_add(1).unwrap_or(1);
-        let mut session = Session { id, epoch: 1, by_id: asked.by_id, used_at: now, partitions: IndexMap::new() };
+        let mut session =
+            Session { id, user: asked.user, epoch: 1, by_id: asked.by_id, used_at: now, partitions: IndexMap::new() };
         for wanted in asked.partitions {
             session.put(wanted);
         }

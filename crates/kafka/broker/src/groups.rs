@@ -32,6 +32,7 @@ pub(crate) fn call(call: &Call<'_>, request: Request) -> GroupCall {
         client_id: Arc::from(call.client_id.as_str()),
         client_host: Arc::from(call.session.client_host.as_str()),
         random: call.node.random().uuid(),
+        visible_topics: call.permissions.visible_topics(),
     };
     GroupCall { context, request }
 }

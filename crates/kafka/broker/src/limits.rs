@@ -164,3 +164,9 @@ pub(crate) const SHUTDOWN_WITHOUT_LEADER_MS_MAX: i64 = 5_000;
 
 /// How long after a retriable refusal a batch that is out of order gets that refusal too.
 pub(crate) const REPEATED_REFUSAL_MS: i64 = 5_000;
+
+/// Denied operations that a node logs in one second, so that a client without rights cannot fill the disk quickly.
+pub(crate) const DENIALS_LOGGED_PER_SECOND_MAX: usize = 100;
+
+/// Characters of a user's or resource's name in the log line of a denial.
+pub(crate) const LOGGED_NAME_CHARS_MAX: usize = 300;

@@ -28,6 +28,7 @@ use andiron_metadata::image::Image;
 use andiron_storage::{Disk, LogDir, LogError};
 
 use crate::alarm::Alarm;
+use crate::authorize::Authorizer;
 use crate::auto_topics::AutoTopics;
 use crate::cleaner::Cleaners;
 use crate::config::BrokerConfig;
@@ -100,6 +101,7 @@ pub struct Node {
     loggers: Loggers,
     metrics: Metrics,
     quotas: Quotas,
+    authorizer: Option<Arc<Authorizer>>,
     connections: Connections,
     controller_connections: Connections,
     quorum: quorum::QuorumRuntime,
@@ -341,6 +343,10 @@ impl Node {
 
     pub(crate) fn producer_ids(&self) -> &ProducerIdManager {
         &self.producer_ids
+    }
+
+    pub(crate) fn authorizer(&self) -> Option<&Arc<Authorizer>> {
+        self.authorizer.as_ref()
     }
 
     pub(crate) fn quotas(&self) -> &Quotas {

@@ -1,12 +1,15 @@
 //! Per-connection state: the peer, its principal and the listener it connected to.
 
-use std::sync::Arc;
+mod client;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
 
 use parking_lot::Mutex;
 
 use andiron_protocol::kafka::protocol::StrBytes;
+
+pub(crate) use client::Client;
 
 /// Who asks. Without authentication this is always `User:ANONYMOUS`.
 #[derive(Debug, Clone, PartialEq, Eq)]

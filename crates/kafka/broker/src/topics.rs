@@ -7,6 +7,7 @@ use std::sync::Arc;
 use andiron_metadata::image::Image;
 use andiron_protocol::{ErrorCode, Uuid};
 
+use crate::authorize::{Operation, Permissions, Resource};
 use crate::partition::{Partition, PartitionId};
 use crate::replication::ThrottledReplicas;
 use crate::schema_check::SchemaCheck;
@@ -58,6 +59,24 @@ impl MetadataCache {
     /// The topic of this id.
     pub(crate) fn topic_by_id(&self, id: Uuid) -> Option<&Arc<TopicEntry>> {
         self.by_id.get(&id)
+    }
+
+    /// Finds a topic by its id, or without one by its name. A denied client does not learn whether the name exists.
+    pub(crate) fn authorized_topic(
+        &self,
+        name: &str,
+        id: Option<Uuid>,
+        permissions: &Permissions,
+        operation: Operation,
+    ) -> Result<&Arc<TopicEntry>, ErrorCode> {
+        let Some(id) = id else {
+            permissions.check(operation, Resource::Topic(name))?;
+            return self.topic(name).ok_or(ErrorCode::UnknownTopicOrPartition);
+        };
+
+        let entry = self.topic_by_id(id).ok_or(ErrorCode::UnknownTopicId)?;
+        permissions.check(operation, Resource::Topic(&entry.name))?;
+        Ok(entry)
     }
 
     /// The partition, if it is here.

@@ -47,6 +47,7 @@ use crate::record::Record;
 use crate::record::consumer::ConsumerGroupMetadataValue;
 use crate::record::membership::Change;
 use crate::timers::{Timer, Timers};
+use crate::topic_filter::TopicFilter;
 use member::{Assignment, EpochAssignment, Member, change};
 
 /// Where a group stands.
@@ -116,6 +117,8 @@ pub(crate) struct ConsumerContext<'a> {
     pub now: i64,
     pub config: &'a GroupConfig,
     pub topics: &'a Topics,
+    /// The topics that the client of a joining or heartbeating member may describe.
+    pub visible_topics: TopicFilter,
     pub timers: &'a mut Timers,
     pub records: Vec<Record>,
     pub events: Vec<GroupEvent>,
@@ -123,7 +126,15 @@ pub(crate) struct ConsumerContext<'a> {
 
 impl<'a> ConsumerContext<'a> {
     pub fn new(now: i64, config: &'a GroupConfig, topics: &'a Topics, timers: &'a mut Timers) -> Self {
-        Self { now, config, topics, timers, records: Vec::new(), events: Vec::new() }
+        Self {
+            now,
+            config,
+            topics,
+            visible_topics: TopicFilter::default(),
+            timers,
+            records: Vec::new(),
+            events: Vec::new(),
+        }
     }
 
     /// Adds the records and events to the decision. A refused request drops the context instead.

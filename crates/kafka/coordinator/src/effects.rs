@@ -19,9 +19,10 @@ use uuid::Uuid;
 
 use crate::events::GroupEvent;
 use crate::record::{EndOfTransaction, Record};
+use crate::topic_filter::TopicFilter;
 
 /// Who asks, and how.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct RequestContext {
     /// The version the client speaks; answers differ by it.
     pub api_version: i16,
@@ -31,6 +32,8 @@ pub struct RequestContext {
     pub client_host: Arc<str>,
     /// Random bits drawn by the caller: the id of a member that has none yet is made of them.
     pub random: Uuid,
+    /// The topics that the client may describe.
+    pub visible_topics: TopicFilter,
 }
 
 /// The state machine's input: a request and its context.

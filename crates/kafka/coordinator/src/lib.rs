@@ -23,9 +23,11 @@ mod consumer;
 mod machine;
 mod offsets;
 mod timers;
+mod topic_filter;
 
 pub use andiron_replication::machine::{Decision, StateMachine, Ticket};
 pub use config::{Assignor, GroupConfig};
 pub use effects::{Call, Effects, GroupOffsets, Reply, Request, RequestContext, Response};
 pub use machine::GroupCoordinator;
 pub use record::{EndOfTransaction, Record};
+pub use topic_filter::TopicFilter;

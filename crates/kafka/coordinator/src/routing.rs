@@ -43,18 +43,21 @@ pub fn offset_fetch_error(version: i16, asked: &GroupOffsets, error: ErrorCode) 
     if version >= FETCH_GROUP_ERROR_VERSION {
         return answer.with_error_code(error.code());
     }
-    let topics = asked.group.topics.iter().flatten().map(|topic| {
-        let partitions = topic.partition_indexes.iter().map(|at| {
-            OffsetFetchResponsePartitions::default()
-                .with_partition_index(*at)
-                .with_committed_offset(-1)
-                .with_committed_leader_epoch(-1)
-                .with_metadata(Some(text("")))
-                .with_error_code(error.code())
-        });
-        OffsetFetchResponseTopics::default().with_name(topic.name.clone()).with_partitions(partitions.collect())
+    answer
+        .with_topics(asked.group.topics.iter().flatten().map(|topic| offset_fetch_topic_error(topic, error)).collect())
+}
+
+/// The answer for a topic whose offsets are not read.
+pub fn offset_fetch_topic_error(topic: &OffsetFetchRequestTopics, error: ErrorCode) -> OffsetFetchResponseTopics {
+    let partitions = topic.partition_indexes.iter().map(|at| {
+        OffsetFetchResponsePartitions::default()
+            .with_partition_index(*at)
+            .with_committed_offset(-1)
+            .with_committed_leader_epoch(-1)
+            .with_metadata(Some(text("")))
+            .with_error_code(error.code())
     });
-    answer.with_topics(topics.collect())
+    OffsetFetchResponseTopics::default().with_name(topic.name.clone()).with_partitions(partitions.collect())
 }
 
 /// The answers of all groups of an OffsetFetch as one.

@@ -3,6 +3,8 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use crate::topic_filter::TopicFilter;
+
 /// What a deadline is for. The order breaks ties between deadlines of the same moment, so that runs repeat.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Timer {
@@ -31,6 +33,8 @@ pub(crate) enum Timer {
 pub(crate) struct Timers {
     by_time: BTreeSet<(i64, Timer)>,
     by_name: HashMap<Timer, i64>,
+    /// The topics that each [`Timer::Patterns`] may find.
+    pub topic_filters: HashMap<Timer, TopicFilter>,
     /// How far the wall clock is ahead of the monotonic clock of the deadlines.
     pub wall_clock_offset: i64,
 }
@@ -68,6 +72,7 @@ impl Timers {
 
     /// Forgets the deadline, if there is one.
     pub fn cancel(&mut self, timer: &Timer) {
+        self.topic_filters.remove(timer);
         if let Some(at) = self.by_name.remove(timer) {
             self.by_time.remove(&(at, timer.clone()));
         }
@@ -92,5 +97,6 @@ impl Timers {
     pub fn clear(&mut self) {
         self.by_time.clear();
         self.by_name.clear();
+        self.topic_filters.clear();
     }
 }

@@ -1,6 +1,7 @@
 //! The controller: decides on changes of the cluster's metadata. Requests and responses are Kafka's own messages, so
 //! that local and forwarded requests are handled alike.
 
+mod acls;
 mod alter_partition;
 mod brokers;
 mod configs;
@@ -34,8 +35,9 @@ use andiron_protocol::messages::{
     AlterPartitionRequest, AlterPartitionResponse, AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
     AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse,
     BrokerRegistrationRequest, BrokerRegistrationResponse, ControllerRegistrationRequest,
-    ControllerRegistrationResponse, CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest,
-    CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse, ElectLeadersRequest, ElectLeadersResponse,
+    ControllerRegistrationResponse, CreateAclsRequest, CreateAclsResponse, CreatePartitionsRequest,
+    CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse, DeleteAclsRequest, DeleteAclsResponse,
+    DeleteTopicsRequest, DeleteTopicsResponse, ElectLeadersRequest, ElectLeadersResponse,
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, UnregisterBrokerRequest, UnregisterBrokerResponse,
     UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
@@ -81,6 +83,12 @@ pub enum Request {
     AlterPartitionReassignments(AlterPartitionReassignmentsRequest),
     AlterClientQuotas(AlterClientQuotasRequest),
     AlterUserScramCredentials(AlterUserScramCredentialsRequest),
+    /// `ids` are random UUIDs, one for each ACL of the request.
+    CreateAcls {
+        request: CreateAclsRequest,
+        ids: Vec<Uuid>,
+    },
+    DeleteAcls(DeleteAclsRequest),
     UnregisterBroker(UnregisterBrokerRequest),
     AssignReplicasToDirs(AssignReplicasToDirsRequest),
     /// Writes a record that changes nothing (`metadata.max.idle.interval.ms`).
@@ -108,6 +116,8 @@ pub enum Response {
     AlterPartitionReassignments(AlterPartitionReassignmentsResponse),
     AlterClientQuotas(AlterClientQuotasResponse),
     AlterUserScramCredentials(AlterUserScramCredentialsResponse),
+    CreateAcls(CreateAclsResponse),
+    DeleteAcls(DeleteAclsResponse),
     UnregisterBroker(UnregisterBrokerResponse),
     AssignReplicasToDirs(AssignReplicasToDirsResponse),
     NoOp,
@@ -234,6 +244,8 @@ impl StateMachine for Controller {
             Request::AlterUserScramCredentials(request) => {
                 wrap(Response::AlterUserScramCredentials, scram::alter(image, &request))
             }
+            Request::CreateAcls { request, ids } => wrap(Response::CreateAcls, acls::create(image, &request, &ids)),
+            Request::DeleteAcls(request) => wrap(Response::DeleteAcls, acls::delete(image, &request)),
             Request::UnregisterBroker(request) => {
                 wrap(Response::UnregisterBroker, brokers::unregister(image, config, &request))
             }

@@ -21,6 +21,7 @@ pub use topic::{
     UNOPENED_DIRECTORY_FLAG,
 };
 
+use crate::acl::AclIndex;
 use crate::records::{
     AccessControlEntryRecord, DelegationTokenRecord, Endpoint, RegisterControllerRecord, SupportedFeature,
     UserScramCredentialRecord,
@@ -131,7 +132,7 @@ pub struct Image {
     controllers: RedBlackTreeMapSync<i32, Arc<RegisterControllerRecord>>,
     configs: RedBlackTreeMapSync<Resource, Arc<Configs>>,
     features: Arc<BTreeMap<String, i16>>,
-    acls: RedBlackTreeMapSync<Uuid, Arc<AccessControlEntryRecord>>,
+    acls: Arc<AclIndex>,
     scram: RedBlackTreeMapSync<(i8, String), Arc<UserScramCredentialRecord>>,
     tokens: RedBlackTreeMapSync<String, Arc<DelegationTokenRecord>>,
     quotas: RedBlackTreeMapSync<QuotaEntity, Arc<BTreeMap<String, f64>>>,
@@ -152,7 +153,7 @@ impl Image {
             controllers: RedBlackTreeMapSync::new_sync(),
             configs: RedBlackTreeMapSync::new_sync(),
             features: Arc::default(),
-            acls: RedBlackTreeMapSync::new_sync(),
+            acls: Arc::default(),
             scram: RedBlackTreeMapSync::new_sync(),
             tokens: RedBlackTreeMapSync::new_sync(),
             quotas: RedBlackTreeMapSync::new_sync(),
@@ -289,7 +290,12 @@ impl Image {
 
     /// All ACLs.
     pub fn acls(&self) -> impl Iterator<Item = &Arc<AccessControlEntryRecord>> {
-        self.acls.values()
+        self.acls.iter()
+    }
+
+    /// The ACLs, arranged for decisions.
+    pub fn acl_index(&self) -> &Arc<AclIndex> {
+        &self.acls
     }
 
     /// All client quotas, by entity.

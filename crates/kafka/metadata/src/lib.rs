@@ -1,6 +1,7 @@
 //! The cluster's metadata: its records, the immutable image they add up to, the controller that decides on new ones, and
 //! the tables of configs. Pure: no clock, no file, no socket.
 
+pub mod acl;
 pub mod config;
 pub mod controller;
 pub mod cordoning;

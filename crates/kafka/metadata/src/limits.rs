@@ -6,6 +6,9 @@ pub const PRODUCER_ID_BLOCK: i32 = 1_000;
 /// Partitions that one request may create, as in Kafka.
 pub const PARTITIONS_PER_REQUEST_MAX: usize = 10_000;
 
+/// ACLs that one request may create or delete, as in Kafka.
+pub const ACLS_PER_REQUEST_MAX: usize = 10_000;
+
 /// Bytes that a topic's name may have.
 pub const TOPIC_NAME_BYTES_MAX: usize = 249;
 

@@ -15,7 +15,7 @@ fn wanted(partition: i32, offset: i64) -> PartitionFetch {
 }
 
 fn asked(session_id: i32, epoch: i32, partitions: Vec<PartitionFetch>) -> FetchSessionRequest {
-    FetchSessionRequest { session_id, epoch, by_id: false, partitions, forgotten: Vec::new() }
+    FetchSessionRequest { user: "alice".into(), session_id, epoch, by_id: false, partitions, forgotten: Vec::new() }
 }
 
 fn found(partition: i32, high_watermark: i64) -> FetchPartition<()> {
@@ -77,4 +77,15 @@ fn a_full_cache_serves_without_a_session_until_one_has_been_idle() {
     assert_eq!(sessions.open(asked(0, 0, vec![]), 1).unwrap().session_id(), 0);
     let later = FETCH_SESSION_EVICTION_MS_MIN;
     assert_ne!(sessions.open(asked(0, 0, vec![]), later).unwrap().session_id(), 0);
+}
+
+#[test]
+fn another_user_can_neither_use_nor_close_a_session() {
+    let sessions = FetchSessions::new(1, 10);
+    let id = sessions.open(asked(0, 0, vec![wanted(0, 0)]), 0).unwrap().session_id();
+    let of_bob = |epoch| sessions.open(FetchSessionRequest { user: "bob".into(), ..asked(id, epoch, vec![]) }, 0);
+
+    assert_eq!(of_bob(1).err(), Some(ErrorCode::FetchSessionIdNotFound));
+    of_bob(FINAL_EPOCH).unwrap();
+    assert_eq!(sessions.open(asked(id, 1, vec![]), 0).unwrap().wanted(), [wanted(0, 0)]);
 }

@@ -1,51 +1,79 @@
-//! DescribeAcls, CreateAcls, DeleteAcls: fail as in Apache Kafka without an authorizer.
+//! DescribeAcls, which reads this node's image, and CreateAcls and DeleteAcls, which the controller decides.
 
+use std::collections::BTreeMap;
+
+use andiron_metadata::acl::AclFilter;
+use andiron_metadata::controller::{Request, Response};
 use andiron_protocol::ErrorCode;
-use andiron_protocol::kafka::protocol::StrBytes;
-use andiron_protocol::messages::create_acls_response::AclCreationResult;
-use andiron_protocol::messages::delete_acls_response::DeleteAclsFilterResult;
-use andiron_protocol::messages::{
-    CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse, DescribeAclsRequest,
-    DescribeAclsResponse,
-};
+use andiron_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
+use andiron_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeAclsResponse};
 
-use super::{Call, Responder};
-use crate::authorize::{Operation, Resource, authorize};
+use super::error_response::ErrorResponse;
+use super::{Call, Responder, forward_whole};
 
-const DISABLED: ErrorCode = ErrorCode::SecurityDisabled;
+const NO_AUTHORIZER: &str = "No Authorizer is configured.";
 
-fn why() -> Option<StrBytes> {
-    Some(StrBytes::from_static_str("No Authorizer is configured."))
+fn disabled(request: &impl ErrorResponse, message: &'static str, responder: Responder) {
+    let response = request.error_response(responder.version, ErrorCode::SecurityDisabled, Some(message.into()));
+    responder.send(&response);
 }
 
-/// Returns the error code if the principal is not authorized.
-fn refused(call: &Call<'_>, operation: Operation) -> Option<ErrorCode> {
-    let allowed = authorize(&call.session.principal, operation, Resource::Cluster);
-    (!allowed).then_some(ErrorCode::ClusterAuthorizationFailed)
-}
+pub(super) fn describe(call: &Call<'_>, request: DescribeAclsRequest, responder: Responder) {
+    if call.node.authorizer().is_none() {
+        return disabled(&request, "No Authorizer is configured on the broker", responder);
+    }
 
-pub(super) fn describe(call: &Call<'_>, _request: DescribeAclsRequest, responder: Responder) {
-    let (error, message) = match refused(call, Operation::Describe) {
-        Some(error) => (error, None),
-        None => (DISABLED, Some(StrBytes::from_static_str("No Authorizer is configured on the broker"))),
+    let filter = AclFilter {
+        resource_type: request.resource_type_filter,
+        resource_name: request.resource_name_filter.as_deref(),
+        pattern_type: request.pattern_type_filter,
+        principal: request.principal_filter.as_deref(),
+        host: request.host_filter.as_deref(),
+        operation: request.operation,
+        permission_type: request.permission_type,
     };
-    responder.send(&DescribeAclsResponse::default().with_error_code(error.code()).with_error_message(message));
+    let snapshot = call.node.snapshot();
+    let mut by_pattern = BTreeMap::<_, Vec<_>>::new();
+    for acl in snapshot.image.acls().filter(|acl| filter.matches(acl)) {
+        let description = AclDescription::default()
+            .with_principal(acl.principal.clone().into())
+            .with_host(acl.host.clone().into())
+            .with_operation(acl.operation)
+            .with_permission_type(acl.permission_type);
+        by_pattern.entry((acl.resource_type, &acl.resource_name, acl.pattern_type)).or_default().push(description);
+    }
+
+    let resources = by_pattern.into_iter().map(|((resource_type, name, pattern_type), acls)| {
+        DescribeAclsResource::default()
+            .with_resource_type(resource_type)
+            .with_resource_name(name.clone().into())
+            .with_pattern_type(pattern_type)
+            .with_acls(acls)
+    });
+    responder.send(&DescribeAclsResponse::default().with_resources(resources.collect()));
 }
 
 pub(super) fn create(call: &Call<'_>, request: CreateAclsRequest, responder: Responder) {
-    let (error, message) = match refused(call, Operation::Alter) {
-        Some(error) => (error, None),
-        None => (DISABLED, why()),
+    if call.node.authorizer().is_none() {
+        return disabled(&request, NO_AUTHORIZER, responder);
+    }
+
+    let ids = request.creations.iter().map(|_| call.node.random().uuid()).collect();
+    let answer = |answered| match answered {
+        Response::CreateAcls(answer) => Some(answer),
+        _ => None,
     };
-    let result = AclCreationResult::default().with_error_code(error.code()).with_error_message(message);
-    responder.send(&CreateAclsResponse::default().with_results(vec![result; request.creations.len()]));
+    forward_whole(call, request, |request| Request::CreateAcls { request, ids }, responder, answer);
 }
 
 pub(super) fn delete(call: &Call<'_>, request: DeleteAclsRequest, responder: Responder) {
-    let (error, message) = match refused(call, Operation::Alter) {
-        Some(error) => (error, None),
-        None => (DISABLED, why()),
+    if call.node.authorizer().is_none() {
+        return disabled(&request, NO_AUTHORIZER, responder);
+    }
+
+    let answer = |answered| match answered {
+        Response::DeleteAcls(answer) => Some(answer),
+        _ => None,
     };
-    let result = DeleteAclsFilterResult::default().with_error_code(error.code()).with_error_message(message);
-    responder.send(&DeleteAclsResponse::default().with_filter_results(vec![result; request.filters.len()]));
+    forward_whole(call, request, Request::DeleteAcls, responder, answer);
 }

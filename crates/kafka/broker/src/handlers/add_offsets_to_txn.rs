@@ -9,7 +9,7 @@ use andiron_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse
 use andiron_protocol::topic::OFFSETS_TOPIC;
 
 use super::{Call, Responder};
-use crate::authorize::{Operation, Resource, authorize};
+use crate::authorize::{Operation, Resource};
 use crate::auto_topics;
 use crate::groups;
 use crate::transactions;
@@ -24,11 +24,11 @@ pub(super) fn handle(call: &Call<'_>, request: AddOffsetsToTxnRequest, responder
         let error = if old { ErrorCode::InvalidProducerEpoch } else { error };
         responder.send(&AddOffsetsToTxnResponse::default().with_error_code(error.code()));
     };
-    if !authorize(&call.session.principal, Operation::Write, Resource::TransactionalId(&request.transactional_id)) {
-        return answer(ErrorCode::TransactionalIdAuthorizationFailed);
+    if let Err(error) = call.permissions.check(Operation::Write, Resource::TransactionalId(&request.transactional_id)) {
+        return answer(error);
     }
-    if !authorize(&call.session.principal, Operation::Read, Resource::Group(&request.group_id)) {
-        return answer(ErrorCode::GroupAuthorizationFailed);
+    if let Err(error) = call.permissions.check(Operation::Read, Resource::Group(&request.group_id)) {
+        return answer(error);
     }
     // The offsets topic may not exist yet: this request can precede the first FindCoordinator for a group.
     let (node, now) = (Arc::clone(call.node), call.now);

@@ -17,7 +17,7 @@ use andiron_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnRe
 use andiron_protocol::topic::is_internal;
 
 use super::{Call, Responder};
-use crate::authorize::{Operation, Resource, authorize};
+use crate::authorize::{Operation, Resource};
 use crate::gather::Gather;
 use crate::transactions;
 
@@ -40,8 +40,8 @@ pub(super) fn handle(call: &Call<'_>, request: AddPartitionsToTxnRequest, respon
         });
         return;
     }
-    if !authorize(&call.session.principal, Operation::ClusterAction, Resource::Cluster) {
-        let code = ErrorCode::ClusterAuthorizationFailed.code();
+    if let Err(error) = call.permissions.check(Operation::ClusterAction, Resource::Cluster) {
+        let code = error.code();
         responder.send(&AddPartitionsToTxnResponse::default().with_error_code(code));
         return;
     }
@@ -71,7 +71,7 @@ fn one(
         }
     };
     let of_client = call.version < BROKERS_FROM;
-    if !authorize(&call.session.principal, Operation::Write, Resource::TransactionalId(&transactional_id)) {
+    if of_client && call.permissions.check(Operation::Write, Resource::TransactionalId(&transactional_id)).is_err() {
         return then(result(&|_, _| ErrorCode::TransactionalIdAuthorizationFailed));
     }
     let (mut partitions, mut refused) = (BTreeSet::new(), BTreeSet::<(TopicPartition, ErrorCode)>::new());
@@ -79,8 +79,8 @@ fn one(
     for topic in &topics {
         let name: Arc<str> = Arc::from(topic.name.as_str());
         // Clients write to no topic of a coordinator; a broker adds those of groups for them.
-        let allowed = authorize(&call.session.principal, Operation::Write, Resource::Topic(&name))
-            && !(of_client && is_internal(&name));
+        let allowed = !of_client
+            || (!is_internal(&name) && call.permissions.check(Operation::Write, Resource::Topic(&name)).is_ok());
         for &index in &topic.partitions {
             let partition = (name.clone(), index);
             if !allowed {

@@ -12,8 +12,9 @@ use andiron_protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 
+use super::configs::acl_resource;
 use super::{Call, Responder, forward};
-use crate::authorize::{self, Operation, authorize};
+use crate::authorize::Operation;
 use crate::session::ListenerType;
 
 const SET: i8 = 0;
@@ -25,23 +26,17 @@ type ApiError = (ErrorCode, Option<String>);
 /// What this node has against a change of such a resource.
 fn objection(call: &Call<'_>, kind: i8, name: &str) -> Option<ApiError> {
     let invalid = |message: String| Some((ErrorCode::InvalidRequest, Some(message)));
-    let resource = match ResourceKind(kind) {
-        ResourceKind::TOPIC => authorize::Resource::Topic(name),
-        ResourceKind::GROUP => authorize::Resource::Group(name),
-        _ => authorize::Resource::Cluster,
-    };
-    if !authorize(&call.session.principal, Operation::AlterConfigs, resource) {
-        let error = match ResourceKind(kind) {
-            ResourceKind::TOPIC => ErrorCode::TopicAuthorizationFailed,
-            ResourceKind::GROUP => ErrorCode::GroupAuthorizationFailed,
-            _ => ErrorCode::ClusterAuthorizationFailed,
-        };
-        return Some((error, None));
+    let is_logger = ResourceKind(kind) == ResourceKind::BROKER_LOGGER;
+    let on_controller = call.session.listener_type == ListenerType::Controller;
+    let operation = if is_logger && on_controller { Operation::ClusterAction } else { Operation::AlterConfigs };
+    if let Err(error) = call.permissions.check(operation, acl_resource(ResourceKind(kind), name)) {
+        return Some((error, (on_controller || !is_logger).then(|| error.message())));
     }
+
     let node = call.node.config().node_id;
     match ResourceKind(kind) {
         ResourceKind::TOPIC | ResourceKind::CLIENT_METRICS | ResourceKind::GROUP => None,
-        ResourceKind::BROKER if name.is_empty() || call.session.listener_type == ListenerType::Controller => None,
+        ResourceKind::BROKER if name.is_empty() || on_controller => None,
         ResourceKind::BROKER | ResourceKind::BROKER_LOGGER => match name.parse::<i32>() {
             Ok(id) if id == node => None,
             Ok(_) => invalid(format!("Unexpected broker id, expected {node}, but received {name}")),
@@ -63,7 +58,11 @@ pub(super) fn replace(call: &Call<'_>, mut request: AlterConfigsRequest, respond
     request.resources.retain(|resource| {
         let kind = resource.resource_type;
         let objection = if ResourceKind(kind) == ResourceKind::BROKER_LOGGER {
-            Some((ErrorCode::InvalidRequest, Some(format!("Unknown resource type {kind}"))))
+            let message = match call.session.listener_type {
+                ListenerType::Broker => format!("Unknown resource type {kind}"),
+                ListenerType::Controller => "Unexpected resource type BROKER_LOGGER.".to_owned(),
+            };
+            Some((ErrorCode::InvalidRequest, Some(message)))
         } else {
             objection(call, kind, &resource.resource_name)
         };

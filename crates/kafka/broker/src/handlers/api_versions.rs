@@ -6,7 +6,7 @@ use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use andiron_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
-use super::{Call, Responder};
+use super::{Call, Responder, offered_apis};
 
 /// What a client library may call itself, as Kafka checks it.
 fn is_valid_software_text(text: &str) -> bool {
@@ -31,12 +31,7 @@ pub(super) fn unsupported(table: &'static [SupportedApi], responder: Responder) 
     responder.send(&answer);
 }
 
-pub(super) fn handle(
-    call: &Call<'_>,
-    request: ApiVersionsRequest,
-    responder: Responder,
-    table: &'static [SupportedApi],
-) {
+pub(super) fn handle(call: &Call<'_>, request: ApiVersionsRequest, responder: Responder) {
     if call.version >= 3 {
         let (name, version) = (request.client_software_name, request.client_software_version);
         if !is_valid_software_text(&name) || !is_valid_software_text(&version) {
@@ -46,7 +41,7 @@ pub(super) fn handle(
         call.node.note_software_version(&version);
         call.session.set_software(name, version);
     }
-    let mut answer = ApiVersionsResponse::default().with_api_keys(keys(table));
+    let mut answer = ApiVersionsResponse::default().with_api_keys(keys(offered_apis(call.session)));
     if call.version >= 3 {
         let features = call.node.features(&call.node.snapshot().image);
         let supported = |f: &crate::node::Feature| {

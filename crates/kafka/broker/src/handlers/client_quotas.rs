@@ -6,14 +6,10 @@ use andiron_metadata::controller::{self, CLIENT_ID, IP, USER};
 use andiron_metadata::image::QuotaEntity;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
-use andiron_protocol::messages::alter_client_quotas_response as altered;
 use andiron_protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
-use andiron_protocol::messages::{
-    AlterClientQuotasRequest, AlterClientQuotasResponse, DescribeClientQuotasRequest, DescribeClientQuotasResponse,
-};
+use andiron_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest, DescribeClientQuotasResponse};
 
-use super::{Call, Responder, forward};
-use crate::authorize::{Operation, Resource, authorize};
+use super::{Call, Responder, forward_whole};
 
 const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
@@ -21,12 +17,7 @@ const ANY: i8 = 2;
 
 pub(super) fn describe(call: &Call<'_>, request: DescribeClientQuotasRequest, responder: Responder) {
     let answer = DescribeClientQuotasResponse::default();
-    let filter = if authorize(&call.session.principal, Operation::DescribeConfigs, Resource::Cluster) {
-        Filter::read(&request)
-    } else {
-        Err((ErrorCode::ClusterAuthorizationFailed, "Cluster authorization failed.".to_owned()))
-    };
-    let filter = match filter {
+    let filter = match Filter::read(&request) {
         Ok(filter) => filter,
         Err((error, message)) => {
             let message = Some(StrBytes::from_string(message));
@@ -109,26 +100,9 @@ impl Filter {
 }
 
 pub(super) fn alter(call: &Call<'_>, request: AlterClientQuotasRequest, responder: Responder) {
-    let asked = request.entries.clone();
-    let failed = move |error: ErrorCode| {
-        let entries = asked.into_iter().map(|entry| {
-            let part = |part: andiron_protocol::messages::alter_client_quotas_request::EntityData| {
-                altered::EntityData::default().with_entity_type(part.entity_type).with_entity_name(part.entity_name)
-            };
-            altered::EntryData::default()
-                .with_error_code(error.code())
-                .with_error_message(None)
-                .with_entity(entry.entity.into_iter().map(part).collect())
-        });
-        AlterClientQuotasResponse::default().with_entries(entries.collect())
-    };
-    if !authorize(&call.session.principal, Operation::AlterConfigs, Resource::Cluster) {
-        responder.send(&failed(ErrorCode::ClusterAuthorizationFailed));
-        return;
-    }
     let answer = |answered| match answered {
         controller::Response::AlterClientQuotas(answer) => Some(answer),
         _ => None,
     };
-    forward(call, controller::Request::AlterClientQuotas(request), responder, answer, failed);
+    forward_whole(call, request, controller::Request::AlterClientQuotas, responder, answer);
 }

@@ -6,7 +6,7 @@ use andiron_protocol::messages::describe_cluster_response::DescribeClusterBroker
 use andiron_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 
 use super::{Call, Responder};
-use crate::authorize::{CLUSTER_OPERATIONS, NO_OPERATIONS};
+use crate::authorize::{NO_OPERATIONS, Resource};
 use crate::session::ListenerType;
 
 const BROKERS: i8 = 1;
@@ -25,10 +25,11 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeClusterRequest, responder
         } else {
             (ErrorCode::UnsupportedEndpointType, format!("Unsupported endpoint type {asked}"))
         };
+        let error = if call.version >= 1 { error } else { ErrorCode::InvalidRequest };
         let answer = DescribeClusterResponse::default()
             .with_error_code(error.code())
             .with_error_message(Some(StrBytes::from_string(message)));
-        responder.send(&if call.version >= 1 { answer.with_endpoint_type(here) } else { answer });
+        responder.send(&answer);
         return;
     }
     let snapshot = call.node.snapshot();
@@ -39,7 +40,11 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeClusterRequest, responder
         CONTROLLERS => call.node.quorum_status().leader.unwrap_or(-1),
         _ => super::metadata::controller_id(image, &call.session.listener),
     };
-    let operations = if request.include_cluster_authorized_operations { CLUSTER_OPERATIONS } else { NO_OPERATIONS };
+    let operations = if request.include_cluster_authorized_operations {
+        call.permissions.operations(Resource::Cluster)
+    } else {
+        NO_OPERATIONS
+    };
     let mut answer = DescribeClusterResponse::default()
         .with_cluster_id(StrBytes::from_string(image.cluster_id().to_owned()))
         .with_controller_id(BrokerId(controller))

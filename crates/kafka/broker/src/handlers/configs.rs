@@ -11,7 +11,7 @@ use andiron_protocol::messages::describe_configs_response::{
 use andiron_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
 use super::{Call, Responder};
-use crate::authorize::{self, Operation, authorize};
+use crate::authorize::{self, Operation};
 use crate::loggers::Level;
 use crate::topics::MetadataCache;
 
@@ -60,15 +60,24 @@ fn unknown_kind() -> ApiError {
     (ErrorCode::InvalidRequest, Some(ErrorCode::InvalidRequest.message()))
 }
 
+/// The resource whose ACLs apply to a configuration.
+pub(super) fn acl_resource(kind: ResourceKind, name: &str) -> authorize::Resource<'_> {
+    match kind {
+        ResourceKind::TOPIC => authorize::Resource::Topic(name),
+        ResourceKind::GROUP => authorize::Resource::Group(name),
+        _ => authorize::Resource::Cluster,
+    }
+}
+
 fn entries(call: &Call<'_>, snapshot: &MetadataCache, asked: &DescribeConfigsResource) -> Result<Vec<Entry>, ApiError> {
     let name = asked.resource_name.as_str();
     let resource = Resource::new(ResourceKind(asked.resource_type), name);
+    let authorized = call.permissions.check(Operation::DescribeConfigs, acl_resource(resource.kind, name));
+    authorized.map_err(|error| (error, Some(error.message())))?;
+
     let config = call.node.config();
     match resource.kind {
         ResourceKind::TOPIC => {
-            if !authorize(&call.session.principal, Operation::DescribeConfigs, authorize::Resource::Topic(name)) {
-                return Err((ErrorCode::TopicAuthorizationFailed, None));
-            }
             if let Some(reason) = andiron_metadata::controller::invalid_topic_name(name) {
                 return Err((ErrorCode::InvalidTopicException, Some(reason)));
             }

@@ -8,7 +8,7 @@ use andiron_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use andiron_protocol::topic::is_internal;
 
 use super::{Call, Responder, duplicates};
-use crate::authorize::{Operation, Resource, authorize};
+use crate::authorize::{Operation, Resource};
 use crate::limits::LOW_WATERMARK_CHECK_MS;
 use crate::node::Node;
 use crate::topics::{MetadataCache, TopicEntry};
@@ -21,7 +21,7 @@ pub(super) fn handle(call: &Call<'_>, mut request: DeleteRecordsRequest, respond
     let snapshot = call.node.snapshot();
     let topics = request.topics.into_iter().map(|topic| {
         let entry = snapshot.topic(&topic.name);
-        let allowed = authorize(&call.session.principal, Operation::Delete, Resource::Topic(&topic.name));
+        let allowed = call.permissions.check(Operation::Delete, Resource::Topic(&topic.name)).is_ok();
         let partitions = topic.partitions.iter().map(|partition| {
             let moved = if allowed {
                 delete(entry.map(AsRef::as_ref), partition.partition_index, partition.offset, call.now)

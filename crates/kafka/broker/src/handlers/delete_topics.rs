@@ -4,10 +4,12 @@ use andiron_metadata::controller::{Request, Response};
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::delete_topics_request::DeleteTopicState;
 use andiron_protocol::messages::delete_topics_response::DeletableTopicResult;
-use andiron_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
+use andiron_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
 use andiron_protocol::{ErrorCode, Uuid};
 
+use super::duplicates::{DUPLICATE_NAME, distinct};
 use super::{Call, OVER_QUOTA, Responder, within_quota};
+use crate::authorize::{Operation, Resource};
 
 /// The first version that may name topics by id.
 const TOPIC_STATES_FROM: i16 = 6;
@@ -18,56 +20,92 @@ const STRICT_QUOTA_FROM: i16 = 5;
 pub(super) fn handle(call: &Call<'_>, mut request: DeleteTopicsRequest, responder: Responder) {
     let by_name = std::mem::take(&mut request.topic_names);
     request.topics.extend(by_name.into_iter().map(|name| DeleteTopicState::default().with_name(Some(name))));
-    let named = |topic: DeleteTopicState| (topic.name, topic.topic_id);
     if !call.node.config().delete_topic_enable {
-        let topics = request.topics.into_iter().map(named).collect();
-        responder.send(&refused(topics, ErrorCode::TopicDeletionDisabled, call.version));
-        return;
+        let topics =
+            request.topics.into_iter().map(|topic| failure(named(topic), ErrorCode::TopicDeletionDisabled, None));
+        return respond(DeleteTopicsResponse::default().with_responses(topics.collect()), responder);
     }
+
+    let mut refused = take_denied(call, &mut request.topics);
     let (over_quota, throttle_ms) = within_quota(call, &mut request.topics, STRICT_QUOTA_FROM, |snapshot, topic| {
         let image = &snapshot.image;
         let found = topic.name.as_ref().map_or_else(|| image.topic_by_id(topic.topic_id), |name| image.topic(name));
         found.map_or(0, |topic| topic.partitions.len())
     });
-    let names: Vec<_> = request.topics.iter().cloned().map(named).collect();
-    let over_quota = over_quota.into_iter().map(named).collect();
-    let mut over_quota = refused(over_quota, ErrorCode::ThrottlingQuotaExceeded, call.version).responses;
-    for topic in &mut over_quota {
-        topic.error_message = (call.version >= STRICT_QUOTA_FROM).then_some(StrBytes::from_static_str(OVER_QUOTA));
-    }
-    call.node.submit_to_controller(
-        call.now,
-        Request::DeleteTopics(request),
-        Box::new(move |answered| match answered {
-            Ok(Response::DeleteTopics(mut answer)) => {
-                for topic in &mut answer.responses {
-                    if responder.version < TOPIC_STATES_FROM {
-                        topic.topic_id = Uuid::nil();
-                    }
-                    if responder.version < 5 {
-                        topic.error_message = None;
-                    }
-                }
-                answer.responses.extend(over_quota);
-                responder.send(&answer.with_throttle_time_ms(throttle_ms));
-            }
-            Ok(_) => tracing::error!("unexpected response type from the controller"),
-            Err(error) => {
-                let version = responder.version;
-                responder.send(&refused(names, error, version));
-            }
-        }),
+    refused.extend(
+        over_quota.into_iter().map(|topic| failure(named(topic), ErrorCode::ThrottlingQuotaExceeded, Some(OVER_QUOTA))),
     );
+
+    let names: Vec<_> = request.topics.iter().cloned().map(named).collect();
+    let waiter = move |answered| {
+        let mut answer = match answered {
+            Ok(Response::DeleteTopics(answer)) => answer,
+            Ok(_) => return tracing::error!("unexpected response type from the controller"),
+            Err(error) => DeleteTopicsResponse::default()
+                .with_responses(names.into_iter().map(|name| failure(name, error, None)).collect()),
+        };
+        answer.responses.extend(refused);
+        answer.throttle_time_ms = answer.throttle_time_ms.max(throttle_ms);
+        respond(answer, responder);
+    };
+    call.node.forward_to_controller(call.client(), Request::DeleteTopics(request), Box::new(waiter));
 }
 
-fn refused(
-    names: Vec<(Option<andiron_protocol::messages::TopicName>, Uuid)>,
-    error: ErrorCode,
-    version: i16,
-) -> DeleteTopicsResponse {
-    let one = |(name, id)| {
-        let result = DeletableTopicResult::default().with_name(name).with_error_code(error.code());
-        if version >= TOPIC_STATES_FROM { result.with_topic_id(id) } else { result }
-    };
-    DeleteTopicsResponse::default().with_responses(names.into_iter().map(one).collect())
+/// Removes the topics that the client may not delete and returns their results. Only a client that may describe a topic
+/// learns its name, or that it is missing.
+fn take_denied(call: &Call<'_>, topics: &mut Vec<DeleteTopicState>) -> Vec<DeletableTopicResult> {
+    if call.permissions.allows(Operation::Delete, Resource::Cluster) {
+        return Vec::new();
+    }
+
+    let image = &call.node.snapshot().image;
+    let is_denied = |operation, name: &str| call.permissions.check(operation, Resource::Topic(name)).is_err();
+    let denied = topics.extract_if(.., |topic| match (&topic.name, topic.topic_id.is_nil()) {
+        (Some(name), true) => is_denied(Operation::Delete, name) || is_denied(Operation::Describe, name),
+        // The controller may already know an id that this image lacks.
+        (None, false) => {
+            image.topic_by_id(topic.topic_id).is_none_or(|topic| is_denied(Operation::Delete, &topic.name))
+        }
+        // The controller refuses these as invalid.
+        (Some(_), false) | (None, true) => false,
+    });
+
+    let is_visible = |name: &str| call.permissions.allows(Operation::Describe, Resource::Topic(name));
+    let results = distinct(denied.map(named)).map(|((name, id), is_repeated)| {
+        if is_repeated {
+            let message = if name.is_some() { DUPLICATE_NAME } else { "Duplicate topic id." };
+            return failure((name, id), ErrorCode::InvalidRequest, Some(message));
+        }
+        let by_id = image.topic_by_id(id);
+        let error = match &name {
+            Some(name) if is_visible(name) && image.topic(name).is_none() => ErrorCode::UnknownTopicOrPartition,
+            None if by_id.is_none() => ErrorCode::UnknownTopicId,
+            _ => ErrorCode::TopicAuthorizationFailed,
+        };
+        let found = by_id.filter(|topic| is_visible(&topic.name)).map(|topic| TopicName(topic.name.to_string().into()));
+        failure((name.or(found), id), error, Some(&error.message()))
+    });
+    results.collect()
+}
+
+fn named(topic: DeleteTopicState) -> (Option<TopicName>, Uuid) {
+    (topic.name, topic.topic_id)
+}
+
+fn failure((name, id): (Option<TopicName>, Uuid), error: ErrorCode, message: Option<&str>) -> DeletableTopicResult {
+    let result = DeletableTopicResult::default().with_name(name).with_topic_id(id).with_error_code(error.code());
+    result.with_error_message(message.map(|text| StrBytes::from_string(text.to_owned())))
+}
+
+/// Sends the fields that the request's version has.
+fn respond(mut answer: DeleteTopicsResponse, responder: Responder) {
+    for topic in &mut answer.responses {
+        if responder.version < TOPIC_STATES_FROM {
+            topic.topic_id = Uuid::nil();
+        }
+        if responder.version < 5 {
+            topic.error_message = None;
+        }
+    }
+    responder.send(&answer);
 }

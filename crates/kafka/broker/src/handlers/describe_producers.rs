@@ -8,7 +8,7 @@ use andiron_protocol::messages::{DescribeProducersRequest, DescribeProducersResp
 use andiron_storage::ProducerEntry;
 
 use super::{Call, Responder};
-use crate::authorize::{Operation, Resource, authorize};
+use crate::authorize::{Operation, Resource};
 
 pub(super) fn handle(call: &Call<'_>, request: DescribeProducersRequest, responder: Responder) {
     let snapshot = call.node.snapshot();
@@ -16,7 +16,7 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeProducersRequest, respond
         let invalid = invalid_topic_name(&topic.name);
         let entry = if invalid.is_some() {
             Err(ErrorCode::InvalidTopicException)
-        } else if authorize(&call.session.principal, Operation::Read, Resource::Topic(&topic.name)) {
+        } else if call.permissions.check(Operation::Read, Resource::Topic(&topic.name)).is_ok() {
             snapshot.topic(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)
         } else {
             Err(ErrorCode::TopicAuthorizationFailed)

@@ -8,18 +8,12 @@ use andiron_protocol::{ErrorCode, Uuid};
 use andiron_replication::quorum::wire;
 
 use super::{Call, Responder};
-use crate::authorize::{Operation, Resource, authorize};
 use crate::node::{LeaderRequest, LeaderResponse, METADATA_TOPIC};
 
 pub(super) fn handle(call: &Call<'_>, request: DescribeQuorumRequest, responder: Responder) {
     let answer = DescribeQuorumResponse::default();
     // What is wrong is said in words from version 2 on.
     let words = |error: ErrorCode| (call.version >= 2).then(|| StrBytes::from_string(error.message()));
-    if !authorize(&call.session.principal, Operation::Describe, Resource::Cluster) {
-        let error = ErrorCode::ClusterAuthorizationFailed;
-        responder.send(&answer.with_error_code(error.code()).with_error_message(words(error)));
-        return;
-    }
     let asks_for_the_one = matches!(
         request.topics.as_slice(),
         [topic] if topic.topic_name.as_str() == METADATA_TOPIC
@@ -43,7 +37,7 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeQuorumRequest, responder:
     }
     let version = call.version;
     call.node.submit_to_leader(
-        LeaderRequest::DescribeQuorum,
+        LeaderRequest::DescribeQuorum.of(call.client()),
         Box::new(move |answer| responder.send(&response(answer, version))),
     );
 }

@@ -12,7 +12,7 @@ use andiron_protocol::messages::{
 };
 
 use super::{Call, Responder};
-use crate::authorize::{Operation, Resource, authorize};
+use crate::authorize::{Operation, Permissions, Resource};
 use crate::gather::Gather;
 use crate::transactions;
 
@@ -22,15 +22,15 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeTransactionsRequest, resp
     });
     for (place, id) in request.transactional_ids.into_iter().enumerate() {
         let gather = gather.clone();
-        if !authorize(&call.session.principal, Operation::Describe, Resource::TransactionalId(&id)) {
-            gather.put(place, refused(id, ErrorCode::TransactionalIdAuthorizationFailed));
+        if let Err(error) = call.permissions.check(Operation::Describe, Resource::TransactionalId(&id)) {
+            gather.put(place, refused(id, error));
             continue;
         }
         let asked = Request::Describe(Arc::from(id.as_str()));
-        let name = id.clone();
+        let (name, permissions) = (id.clone(), call.permissions.clone());
         let answered = move |answer: Result<Response, ErrorCode>| {
             let state = match answer {
-                Ok(Response::Describe(Ok(transaction))) => described(id, &transaction),
+                Ok(Response::Describe(Ok(transaction))) => described(id, &transaction, &permissions),
                 Ok(Response::Describe(Err(error))) => refused(id, error.code()),
                 Ok(_) => refused(id, ErrorCode::UnknownServerError),
                 Err(error) => refused(id, error),
@@ -45,11 +45,12 @@ fn refused(id: TransactionalId, error: ErrorCode) -> TransactionState {
     TransactionState::default().with_transactional_id(id).with_error_code(error.code())
 }
 
-fn described(id: TransactionalId, transaction: &TransactionDescription) -> TransactionState {
+fn described(id: TransactionalId, transaction: &TransactionDescription, permissions: &Permissions) -> TransactionState {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for (topic, partition) in &transaction.partitions {
         topics.entry(topic).or_default().push(*partition);
     }
+    topics.retain(|topic, _| permissions.allows(Operation::Describe, Resource::Topic(topic)));
     let topics = topics.into_iter().map(|(topic, partitions)| {
         TopicData::default().with_topic(TopicName(StrBytes::from_string(topic.to_owned()))).with_partitions(partitions)
     });

@@ -1,7 +1,11 @@
-//! Requests that name a partition more than once.
+//! Requests that name a topic or a partition more than once.
 
 use std::collections::HashSet;
 use std::hash::Hash;
+
+use indexmap::IndexMap;
+
+pub(super) const DUPLICATE_NAME: &str = "Duplicate topic name.";
 
 /// Keeps only the last entry of each partition and removes topics without partitions, as Apache Kafka does by reading a
 /// request into a map. `split` returns a topic's identity and its partitions.
@@ -18,4 +22,13 @@ pub(super) fn keep_last<T, P, K: Hash + Eq + Clone>(
         partitions.reverse();
     }
     topics.retain_mut(|topic| !split(topic).1.is_empty());
+}
+
+/// Returns each key once, and whether it was repeated. Apache Kafka reports a repeated topic even if it is denied.
+pub(super) fn distinct<K: Hash + Eq>(keys: impl Iterator<Item = K>) -> impl Iterator<Item = (K, bool)> {
+    let mut seen = IndexMap::new();
+    for key in keys {
+        seen.entry(key).and_modify(|is_repeated| *is_repeated = true).or_insert(false);
+    }
+    seen.into_iter()
 }

@@ -7,7 +7,7 @@ use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId};
 
 use super::{Call, Responder};
-use crate::authorize::{Operation, Resource, authorize};
+use crate::authorize::{Operation, Resource};
 use crate::transactions;
 
 /// The first version whose clients know PRODUCER_FENCED.
@@ -27,8 +27,8 @@ pub(super) fn handle(call: &Call<'_>, request: EndTxnRequest, responder: Respond
         }
         answer.with_producer_id(ProducerId(producer.id)).with_producer_epoch(producer.epoch)
     };
-    if !authorize(&call.session.principal, Operation::Write, Resource::TransactionalId(&request.transactional_id)) {
-        responder.send(&answered(ErrorCode::TransactionalIdAuthorizationFailed, Producer::NONE));
+    if let Err(error) = call.permissions.check(Operation::Write, Resource::TransactionalId(&request.transactional_id)) {
+        responder.send(&answered(error, Producer::NONE));
         return;
     }
     let transactional_id: Arc<str> = Arc::from(request.transactional_id.as_str());

@@ -14,7 +14,7 @@ use andiron_storage::DiskFile;
 use super::offset_for_leader_epoch::epoch_end;
 use super::replica_choice::{LeaderHints, follower_in_rack};
 use super::{Call, Responder, duplicates};
-use crate::authorize::{Operation, Resource, authorize};
+use crate::authorize::{Operation, Permissions, Resource};
 use crate::errors;
 use crate::fetch_session::{FetchContext, FetchSessionRequest, PartitionFetch};
 use crate::node::Node;
@@ -273,13 +273,12 @@ pub(super) fn handle(call: &Call<'_>, mut request: FetchRequest, responder: Resp
     };
     let snapshot = call.node.snapshot();
     let replica = if request.replica_id.0 == -1 { request.replica_state.replica_id.0 } else { request.replica_id.0 };
-    if replica != call.node.config().node_id
+    let as_follower = (replica >= 0).then(|| call.permissions.check(Operation::ClusterAction, Resource::Cluster));
+    if as_follower == Some(Ok(()))
+        && replica != call.node.config().node_id
         && call.version >= TOPIC_IDS_FROM
         && snapshot.image.broker(replica).is_some()
     {
-        if !authorize(&call.session.principal, Operation::ClusterAction, Resource::Cluster) {
-            return refuse(&request, ErrorCode::ClusterAuthorizationFailed, responder);
-        }
         call.session.exempt_from_quotas();
         return call.node.replication().sessions.fetch(call.node, replica, &request, responder, call.now);
     }
@@ -296,7 +295,7 @@ pub(super) fn handle(call: &Call<'_>, mut request: FetchRequest, responder: Resp
         responder.nothing(ErrorCode::None, 0);
         return;
     }
-    let asked = FetchSessionRequest::from_request(&request, call.version);
+    let asked = FetchSessionRequest::from_request(&request, call.version, Arc::clone(&call.session.principal.name));
     let context = match call.node.fetch_sessions().open(asked, call.now) {
         Ok(context) => context,
         Err(error) => {
@@ -310,7 +309,7 @@ pub(super) fn handle(call: &Call<'_>, mut request: FetchRequest, responder: Resp
     }
     let rack_aware = call.node.replication().rack_aware && call.version >= FOLLOWER_READS_FROM;
     let rack = Some(request.rack_id.as_str()).filter(|rack| rack_aware && !rack.is_empty());
-    let items = context.wanted().into_iter().map(|wanted| find(call, &snapshot, wanted, rack)).collect();
+    let items = find_partitions(call, &snapshot, &context.wanted(), as_follower, rack);
     let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(call.node.config().fetch_max_bytes);
     let fetch = Arc::new(DelayedFetch {
         node: Arc::clone(call.node),
@@ -363,17 +362,30 @@ fn wait(call: &Call<'_>, fetch: &Arc<DelayedFetch>, max_wait_ms: i64) {
     }
 }
 
-fn find(call: &Call<'_>, snapshot: &MetadataCache, wanted: PartitionFetch, rack: Option<&str>) -> Item {
-    let by_id = call.version >= TOPIC_IDS_FROM;
-    let entry = if by_id { snapshot.topic_by_id(wanted.topic_id) } else { snapshot.topic(&wanted.name) };
-    let unknown = if by_id { ErrorCode::UnknownTopicId } else { ErrorCode::UnknownTopicOrPartition };
-    let partition = entry.ok_or(unknown).and_then(|entry| {
-        if !authorize(&call.session.principal, Operation::Read, Resource::Topic(&entry.name)) {
-            return Err(ErrorCode::TopicAuthorizationFailed);
-        }
-        entry.served(wanted.partition).cloned()
-    });
-    let preferred =
-        rack.and_then(|rack| follower_in_rack(&snapshot.image, partition.as_ref().ok()?, rack, wanted.offset));
-    Item { name: wanted.name.clone(), wanted, partition, preferred }
+/// Authorizes every request anew, also for the partitions that only its session names. `as_follower` is the decision for a
+/// request with a replica id, which holds for all topics.
+fn find_partitions(
+    call: &Call<'_>,
+    snapshot: &MetadataCache,
+    wanted: &[PartitionFetch],
+    as_follower: Option<Result<(), ErrorCode>>,
+    rack: Option<&str>,
+) -> Vec<Item> {
+    let mut items = Vec::with_capacity(wanted.len());
+    for of_topic in wanted.chunk_by(|a, b| a.topic_id == b.topic_id && a.name == b.name) {
+        let (name, id) = (&of_topic[0].name, (call.version >= TOPIC_IDS_FROM).then_some(of_topic[0].topic_id));
+        let entry = match as_follower {
+            None => snapshot.authorized_topic(name, id, &call.permissions, Operation::Read),
+            Some(Ok(())) => snapshot.authorized_topic(name, id, &Permissions::ALL, Operation::Read),
+            Some(Err(_)) => Err(ErrorCode::TopicAuthorizationFailed),
+        };
+
+        items.extend(of_topic.iter().cloned().map(|wanted| {
+            let partition = entry.and_then(|entry| entry.served(wanted.partition).cloned());
+            let preferred =
+                rack.and_then(|rack| follower_in_rack(&snapshot.image, partition.as_ref().ok()?, rack, wanted.offset));
+            Item { name: name.clone(), wanted, partition, preferred }
+        }));
+    }
+    items
 }

@@ -10,7 +10,7 @@ use andiron_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinat
 use andiron_protocol::topic::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 
 use super::{Call, Responder};
-use crate::authorize::{Operation, Resource, authorize};
+use crate::authorize::{Operation, Resource};
 use crate::errors::error_code;
 use crate::{auto_topics, coordinators};
 
@@ -21,25 +21,25 @@ const SHARE: i8 = 2;
 pub(super) fn handle(call: &Call<'_>, request: FindCoordinatorRequest, responder: Responder) {
     let keys = if call.version >= 4 { request.coordinator_keys } else { vec![request.key] };
     let key_type = request.key_type;
+    let check = |key: &str| match key_type {
+        GROUP => call.permissions.check(Operation::Describe, Resource::Group(key)),
+        TRANSACTION => call.permissions.check(Operation::Describe, Resource::TransactionalId(key)),
+        _ => Err(ErrorCode::InvalidRequest),
+    };
+    let keys: Vec<_> = keys.into_iter().map(|key| (check(&key), key)).collect();
+    let any_allowed = keys.iter().any(|(allowed, _)| allowed.is_ok());
+
     let listener = call.session.listener.clone();
-    let principal = call.session.principal.clone();
     let node = Arc::clone(call.node);
     let topic = if key_type == TRANSACTION { TRANSACTION_STATE_TOPIC } else { OFFSETS_TOPIC };
-    auto_topics::ensure_internal(call.node, topic, call.now, move |_| {
+    let respond = move || {
         let snapshot = node.snapshot();
         let locate = |key: &str| {
             let broker = coordinators::find(&snapshot.image, topic, key)?;
             Some((broker.id, broker.endpoint(&listener)?))
         };
-        let allowed = |key: &str| match key_type {
-            GROUP if authorize(&principal, Operation::Describe, Resource::Group(key)) => Ok(()),
-            GROUP => Err(ErrorCode::GroupAuthorizationFailed),
-            TRANSACTION if authorize(&principal, Operation::Describe, Resource::TransactionalId(key)) => Ok(()),
-            TRANSACTION => Err(ErrorCode::TransactionalIdAuthorizationFailed),
-            _ => Err(ErrorCode::InvalidRequest),
-        };
-        let found = |key: StrBytes| {
-            let located = allowed(&key).and(locate(&key).ok_or(ErrorCode::CoordinatorNotAvailable));
+        let found = |(allowed, key): (Result<(), ErrorCode>, StrBytes)| {
+            let located = allowed.and(locate(&key).ok_or(ErrorCode::CoordinatorNotAvailable));
             let error = located.err().unwrap_or(ErrorCode::None);
             let message = if (GROUP..=SHARE).contains(&key_type) { String::new() } else { error.message() };
             let mut coordinator = Coordinator::default()
@@ -75,5 +75,11 @@ pub(super) fn handle(call: &Call<'_>, request: FindCoordinatorRequest, responder
             }
             responder.send(&answer);
         }
-    });
+    };
+
+    if any_allowed {
+        auto_topics::ensure_internal(call.node, topic, call.now, |_| respond());
+    } else {
+        respond();
+    }
 }

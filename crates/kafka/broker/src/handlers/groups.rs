@@ -22,7 +22,7 @@ use andiron_storage::TransactionProof;
 
 use super::named::Order;
 use super::{Call, Responder};
-use crate::authorize::{NO_OPERATIONS, Operation, Resource, authorize};
+use crate::authorize::{NO_OPERATIONS, Operation, Permissions, Resource};
 use crate::gather::Gather;
 use crate::groups::{self, CoordinatorResult};
 
@@ -30,11 +30,9 @@ use crate::groups::{self, CoordinatorResult};
 const NULLABLE_PROTOCOL_NAME_FROM: i16 = 7;
 /// The first version of SyncGroup that must name the protocol.
 const SYNC_NAMES_PROTOCOL_FROM: i16 = 5;
-/// All operations on a group, as bits: read, delete, describe, describe configs, alter configs.
-const GROUP_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
 
-fn authorized_operations(requested: bool, error_code: i16) -> i32 {
-    if requested && error_code == 0 { GROUP_OPERATIONS } else { NO_OPERATIONS }
+fn authorized_operations(permissions: &Permissions, group: &str, requested: bool, error_code: i16) -> i32 {
+    if requested && error_code == 0 { permissions.operations(Resource::Group(group)) } else { NO_OPERATIONS }
 }
 
 /// Hands a request about one group to its coordinator; `refuse` makes the answer when there is none.
@@ -48,14 +46,8 @@ fn forward<A>(
 ) where
     A: andiron_protocol::kafka::protocol::Encodable + andiron_protocol::kafka::protocol::HeaderVersion + 'static,
 {
-    if !authorize(&call.session.principal, Operation::Read, Resource::Group(group)) {
-        responder.send(&refuse(ErrorCode::GroupAuthorizationFailed));
-        return;
-    }
-    if group.is_empty() && !matches!(request, Request::ConsumerGroupHeartbeat(_)) {
-        // No coordinator has to be there to say so.
-        responder.send(&refuse(ErrorCode::InvalidGroupId));
-        return;
+    if let Err(error) = check_member_request(call, group, &request) {
+        return responder.send(&refuse(error));
     }
     let answer = move |asked: CoordinatorResult| match asked {
         Ok(response) => match pick(response) {
@@ -65,6 +57,24 @@ fn forward<A>(
         Err(error) => responder.send(&refuse(error)),
     };
     groups::submit(call, group, request, Box::new(answer));
+}
+
+/// The checks that need no coordinator, in Apache Kafka's order.
+fn check_member_request(call: &Call<'_>, group: &str, request: &Request) -> Result<(), ErrorCode> {
+    call.permissions.check(Operation::Read, Resource::Group(group))?;
+    match request {
+        Request::ConsumerGroupHeartbeat(heartbeat) => {
+            let mut topics = heartbeat.subscribed_topic_names.iter().flatten();
+            topics.try_for_each(|topic| call.permissions.check(Operation::Describe, Resource::Topic(topic)))
+        }
+        _ if group.is_empty() => Err(ErrorCode::InvalidGroupId),
+        Request::JoinGroup(join) => {
+            let config = call.node.config().group_config();
+            let timeouts = config.min_session_timeout_ms..=config.max_session_timeout_ms;
+            if timeouts.contains(&join.session_timeout_ms) { Ok(()) } else { Err(ErrorCode::InvalidSessionTimeout) }
+        }
+        _ => Ok(()),
+    }
 }
 
 macro_rules! picked {
@@ -88,12 +98,6 @@ pub(super) fn join(call: &Call<'_>, request: JoinGroupRequest, responder: Respon
         let is_invalid = matches!(error, ErrorCode::InvalidGroupId | ErrorCode::InvalidSessionTimeout);
         if is_invalid { answer.with_member_id(member.clone()) } else { answer }
     };
-    let config = call.node.config().group_config();
-    let timeouts = config.min_session_timeout_ms..=config.max_session_timeout_ms;
-    if !group.is_empty() && !timeouts.contains(&request.session_timeout_ms) {
-        responder.send(&refuse(ErrorCode::InvalidSessionTimeout));
-        return;
-    }
     forward(call, &group, Request::JoinGroup(request), responder, picked!(JoinGroup), refuse);
 }
 
@@ -133,8 +137,8 @@ pub(super) fn offset_commit(call: &Call<'_>, mut request: OffsetCommitRequest, r
     let mut order = Order::of(&request.topics);
     let answer = |topics| OffsetCommitResponse::default().with_topics(topics);
     let group = request.group_id.clone();
-    if !authorize(&call.session.principal, Operation::Read, Resource::Group(&group)) {
-        responder.send(&answer(order.all(ErrorCode::GroupAuthorizationFailed)));
+    if let Err(error) = call.permissions.check(Operation::Read, Resource::Group(&group)) {
+        responder.send(&answer(order.all(error)));
         return;
     }
     order.sort(call, &snapshot, &mut request.topics);
@@ -157,24 +161,40 @@ pub(super) fn offset_fetch(call: &Call<'_>, request: OffsetFetchRequest, respond
         Gather::new(requests.len(), move |groups| responder.send(&routing::offset_fetch_response(version, groups)));
     for (slot, offsets) in requests.into_iter().enumerate() {
         let (id, gather) = (offsets.group.group_id.clone(), gather.clone());
-        let request = Request::OffsetFetch(offsets.clone());
+        let mut allowed = offsets.clone();
         let refused = move |error| routing::offset_fetch_error(version, &offsets, error);
-        if !authorize(&call.session.principal, Operation::Describe, Resource::Group(&id)) {
-            gather.put(slot, refused(ErrorCode::GroupAuthorizationFailed));
+        if let Err(error) = call.permissions.check(Operation::Describe, Resource::Group(&id)) {
+            gather.put(slot, refused(error));
             continue;
         }
+
+        let permissions = call.permissions.clone();
+        let denied = allowed.group.topics.iter_mut().flat_map(|topics| {
+            topics.extract_if(.., |topic| permissions.check(Operation::Describe, Resource::Topic(&topic.name)).is_err())
+        });
+        let denied: Vec<_> = denied
+            .map(|topic| routing::offset_fetch_topic_error(&topic, ErrorCode::TopicAuthorizationFailed))
+            .collect();
+
         let respond = move |result: CoordinatorResult| {
             let response = match result {
-                Ok(Response::OffsetFetch(response)) => match ErrorCode::from_code(response.error_code) {
+                Ok(Response::OffsetFetch(mut response)) => match ErrorCode::from_code(response.error_code) {
                     Some(error) if !error.is_none() => refused(error),
-                    _ => response,
+                    _ => {
+                        // A request without topics asks for all.
+                        response
+                            .topics
+                            .retain(|topic| permissions.allows(Operation::Describe, Resource::Topic(&topic.name)));
+                        response.topics.extend(denied);
+                        response
+                    }
                 },
                 Ok(_) => refused(ErrorCode::UnknownServerError),
                 Err(error) => refused(error),
             };
             gather.put(slot, response);
         };
-        groups::submit(call, &id, request, Box::new(respond));
+        groups::submit(call, &id, Request::OffsetFetch(allowed), Box::new(respond));
     }
 }
 
@@ -188,14 +208,16 @@ pub(super) fn describe(call: &Call<'_>, request: DescribeGroupsRequest, responde
         let refused = move |error: ErrorCode| {
             describe_groups_response::DescribedGroup::default().with_group_id(name).with_error_code(error.code())
         };
-        if !authorize(&call.session.principal, Operation::Describe, Resource::Group(&group)) {
-            gather.put(place, refused(ErrorCode::GroupAuthorizationFailed));
+        if let Err(error) = call.permissions.check(Operation::Describe, Resource::Group(&group)) {
+            gather.put(place, refused(error));
             continue;
         }
+        let permissions = call.permissions.clone();
         let answer = move |asked: CoordinatorResult| match asked {
             Ok(Response::DescribeGroups(mut answer)) => {
                 let described = answer.groups.pop().unwrap_or_else(|| refused(ErrorCode::UnknownServerError));
-                let operations = authorized_operations(operations, described.error_code);
+                let operations =
+                    authorized_operations(&permissions, &described.group_id, operations, described.error_code);
                 gather.put(place, described.with_authorized_operations(operations));
             }
             Ok(_) => gather.put(place, refused(ErrorCode::UnknownServerError)),
@@ -220,8 +242,8 @@ pub(super) fn delete(call: &Call<'_>, mut request: DeleteGroupsRequest, responde
         let refused = move |error: ErrorCode| {
             delete_groups_response::DeletableGroupResult::default().with_group_id(name).with_error_code(error.code())
         };
-        if !authorize(&call.session.principal, Operation::Delete, Resource::Group(&group)) {
-            gather.put(place, refused(ErrorCode::GroupAuthorizationFailed));
+        if let Err(error) = call.permissions.check(Operation::Delete, Resource::Group(&group)) {
+            gather.put(place, refused(error));
             continue;
         }
         let answer = move |asked: CoordinatorResult| match asked {
@@ -250,12 +272,6 @@ pub(super) fn consumer_heartbeat(call: &Call<'_>, request: ConsumerGroupHeartbea
         responder.send(&refuse(ErrorCode::UnsupportedVersion));
         return;
     }
-    let topics = request.subscribed_topic_names.iter().flatten();
-    let mut topics = topics.map(|topic| Resource::Topic(topic));
-    if !topics.all(|topic| authorize(&call.session.principal, Operation::Describe, topic)) {
-        responder.send(&refuse(ErrorCode::TopicAuthorizationFailed));
-        return;
-    }
     let group = request.group_id.clone();
     forward(call, &group, Request::ConsumerGroupHeartbeat(request), responder, picked!(ConsumerGroupHeartbeat), refuse);
 }
@@ -271,18 +287,27 @@ pub(super) fn consumer_describe(call: &Call<'_>, request: ConsumerGroupDescribeR
         let refused = move |error: ErrorCode| {
             ConsumerGroupDescription::default().with_group_id(name).with_error_code(error.code())
         };
-        if !on || group.is_empty() {
-            gather.put(place, refused(if on { ErrorCode::InvalidGroupId } else { ErrorCode::UnsupportedVersion }));
+        let checked = if on {
+            call.permissions.check(Operation::Describe, Resource::Group(&group))
+        } else {
+            Err(ErrorCode::UnsupportedVersion)
+        };
+        if let Some(error) = checked.err().or(group.is_empty().then_some(ErrorCode::InvalidGroupId)) {
+            gather.put(place, refused(error));
             continue;
         }
-        if !authorize(&call.session.principal, Operation::Describe, Resource::Group(&group)) {
-            gather.put(place, refused(ErrorCode::GroupAuthorizationFailed));
-            continue;
-        }
+
+        let permissions = call.permissions.clone();
         let answer = move |asked: CoordinatorResult| match asked {
+            Ok(Response::ConsumerGroupDescribe(answer)) if has_denied_topic(&answer, &permissions) => {
+                let message = "The group has described topic(s) that the client is not authorized to describe.";
+                gather
+                    .put(place, refused(ErrorCode::TopicAuthorizationFailed).with_error_message(Some(message.into())));
+            }
             Ok(Response::ConsumerGroupDescribe(mut answer)) => {
                 let described = answer.groups.pop().unwrap_or_else(|| refused(ErrorCode::UnknownServerError));
-                let operations = authorized_operations(operations, described.error_code);
+                let operations =
+                    authorized_operations(&permissions, &described.group_id, operations, described.error_code);
                 gather.put(place, described.with_authorized_operations(operations));
             }
             Ok(_) => gather.put(place, refused(ErrorCode::UnknownServerError)),
@@ -293,11 +318,18 @@ pub(super) fn consumer_describe(call: &Call<'_>, request: ConsumerGroupDescribeR
     }
 }
 
+fn has_denied_topic(response: &ConsumerGroupDescribeResponse, permissions: &Permissions) -> bool {
+    let members = response.groups.iter().flat_map(|group| &group.members);
+    let assignments = members.flat_map(|member| [&member.assignment, &member.target_assignment]);
+    let mut topics = assignments.flat_map(|assignment| &assignment.topic_partitions);
+    topics.any(|topic| permissions.check(Operation::Describe, Resource::Topic(&topic.topic_name)).is_err())
+}
+
 pub(super) fn offset_delete(call: &Call<'_>, mut request: OffsetDeleteRequest, responder: Responder) {
     let refuse = |error: ErrorCode| OffsetDeleteResponse::default().with_error_code(error.code());
     let group = request.group_id.clone();
-    if !authorize(&call.session.principal, Operation::Delete, Resource::Group(&group)) {
-        responder.send(&refuse(ErrorCode::GroupAuthorizationFailed));
+    if let Err(error) = call.permissions.check(Operation::Delete, Resource::Group(&group)) {
+        responder.send(&refuse(error));
         return;
     }
     let mut order = Order::of(&request.topics);
@@ -319,10 +351,13 @@ pub(super) fn list(call: &Call<'_>, request: ListGroupsRequest, responder: Respo
         return responder
             .send(&ListGroupsResponse::default().with_error_code(ErrorCode::CoordinatorLoadInProgress.code()));
     }
-    let coordinators = call.node.coordinators().all();
+    let (coordinators, permissions) = (call.node.coordinators().all(), call.permissions.clone());
     let gather = Gather::new(coordinators.len(), move |answers: Vec<ListGroupsResponse>| {
         let error = answers.iter().map(|a| a.error_code).find(|code| *code != 0).unwrap_or(0);
         let mut groups: Vec<_> = answers.into_iter().flat_map(|a| a.groups).collect();
+        if !permissions.allows(Operation::Describe, Resource::Cluster) {
+            groups.retain(|group| permissions.allows(Operation::Describe, Resource::Group(&group.group_id)));
+        }
         groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
         responder.send(&ListGroupsResponse::default().with_error_code(error).with_groups(groups));
     });

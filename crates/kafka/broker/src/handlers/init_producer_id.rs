@@ -8,7 +8,7 @@ use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 
 use super::{Call, Responder};
-use crate::authorize::{Operation, Resource, authorize};
+use crate::authorize::{Operation, Resource};
 use crate::transactions;
 
 /// The first version whose clients know PRODUCER_FENCED.
@@ -24,6 +24,16 @@ pub(super) fn handle(call: &Call<'_>, request: InitProducerIdRequest, responder:
     let given = |id: i64, epoch: i16| {
         InitProducerIdResponse::default().with_producer_id(ProducerId(id)).with_producer_epoch(epoch)
     };
+
+    let authorized = match &request.transactional_id {
+        Some(id) => call.permissions.check(Operation::Write, Resource::TransactionalId(id)),
+        None if call.permissions.may_write_some_topic() => Ok(()),
+        None => call.permissions.check(Operation::IdempotentWrite, Resource::Cluster),
+    };
+    if let Err(error) = authorized {
+        return responder.send(&refused(error));
+    }
+
     let expected = match (request.producer_id.0, request.producer_epoch) {
         (-1, -1) => None,
         (-1, _) | (_, -1) => {
@@ -33,10 +43,6 @@ pub(super) fn handle(call: &Call<'_>, request: InitProducerIdRequest, responder:
         (id, epoch) => Some(Producer { id, epoch }),
     };
     let Some(transactional_id) = request.transactional_id else {
-        if !authorize(&call.session.principal, Operation::IdempotentWrite, Resource::Cluster) {
-            responder.send(&refused(ErrorCode::ClusterAuthorizationFailed));
-            return;
-        }
         call.node.producer_ids().next(
             call.node,
             call.now,
@@ -47,10 +53,6 @@ pub(super) fn handle(call: &Call<'_>, request: InitProducerIdRequest, responder:
         );
         return;
     };
-    if !authorize(&call.session.principal, Operation::Write, Resource::TransactionalId(&transactional_id)) {
-        responder.send(&refused(ErrorCode::TransactionalIdAuthorizationFailed));
-        return;
-    }
     let (version, timeout_ms) = (call.version, request.transaction_timeout_ms);
     let transactional_id: Arc<str> = Arc::from(transactional_id.as_str());
     let id = transactional_id.clone();

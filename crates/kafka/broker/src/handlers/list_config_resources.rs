@@ -9,7 +9,6 @@ use andiron_protocol::messages::list_config_resources_response::ConfigResource;
 use andiron_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 
 use super::{Call, Responder};
-use crate::authorize::{Operation, Resource, authorize};
 
 const ALL: [ResourceKind; 5] = [
     ResourceKind::TOPIC,
@@ -21,10 +20,6 @@ const ALL: [ResourceKind; 5] = [
 
 pub(super) fn handle(call: &Call<'_>, request: ListConfigResourcesRequest, responder: Responder) {
     let answer = ListConfigResourcesResponse::default();
-    if !authorize(&call.session.principal, Operation::DescribeConfigs, Resource::Cluster) {
-        responder.send(&answer.with_error_code(ErrorCode::ClusterAuthorizationFailed.code()));
-        return;
-    }
     // Version 0 knew client metrics only; later none named is all.
     let kinds: BTreeSet<ResourceKind> = match call.version {
         0 => BTreeSet::from([ResourceKind::CLIENT_METRICS]),

@@ -11,7 +11,7 @@ use andiron_protocol::messages::list_offsets_response::{ListOffsetsPartitionResp
 use andiron_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
 use super::{Call, Responder, duplicates};
-use crate::authorize::{Operation, Resource, authorize};
+use crate::authorize::{Operation, Resource};
 use crate::errors;
 use crate::gather::Gather;
 use crate::partition::{CommitListener, LogOffsetSnapshot, Partition, PendingAppend, check_epoch};
@@ -57,7 +57,7 @@ pub(super) fn handle(call: &Call<'_>, mut request: ListOffsetsRequest, responder
     duplicates::keep_last(&mut request.topics, |t| (t.name.clone(), &mut t.partitions), |p| p.partition_index);
     let topics = request.topics.iter().map(|topic| {
         let entry = snapshot.topic(&topic.name);
-        let allowed = authorize(&call.session.principal, Operation::Describe, Resource::Topic(&topic.name));
+        let allowed = call.permissions.check(Operation::Describe, Resource::Topic(&topic.name)).is_ok();
         let partitions = topic.partitions.iter().map(|asked| {
             let found = if !allowed {
                 Err(ErrorCode::TopicAuthorizationFailed)

@@ -7,7 +7,7 @@ use andiron_protocol::messages::list_transactions_response::TransactionState;
 use andiron_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse, ProducerId, TransactionalId};
 
 use super::{Call, Responder};
-use crate::authorize::{Operation, Resource, authorize};
+use crate::authorize::{Operation, Resource};
 use crate::gather::Gather;
 use crate::transactions;
 
@@ -31,14 +31,14 @@ pub(super) fn handle(call: &Call<'_>, request: ListTransactionsRequest, responde
         pattern: request.transactional_id_pattern.map(|pattern| pattern.to_string()),
     };
     let coordinators = call.node.transactions().all();
-    let principal = call.session.principal.clone();
+    let permissions = call.permissions.clone();
     let gather = Gather::new(coordinators.len(), move |answers: Vec<Result<Vec<TransactionListing>, ErrorCode>>| {
         let mut answer = ListTransactionsResponse::default().with_unknown_state_filters(unknown);
         let mut states = Vec::new();
         for listed in answers {
             match listed {
                 Ok(listed) => states.extend(listed.into_iter().filter(|one| {
-                    authorize(&principal, Operation::Describe, Resource::TransactionalId(&one.transactional_id))
+                    permissions.allows(Operation::Describe, Resource::TransactionalId(&one.transactional_id))
                 })),
                 Err(error) => answer.error_code = error.code(),
             }

@@ -15,18 +15,13 @@ use andiron_protocol::messages::{
 };
 
 use super::{Call, Responder};
-use crate::authorize::{Operation, Resource, authorize};
+use crate::authorize::{Operation, Resource};
 
 /// A file name has at most 255 bytes, and the copy's directory ends in a dot, 32 digits and `-future`.
 const MOVABLE_NAME_BYTES_MAX: usize = 255 - 40;
 
 pub(super) fn describe(call: &Call<'_>, request: DescribeLogDirsRequest, responder: Responder) {
     let answer = DescribeLogDirsResponse::default();
-    if !authorize(&call.session.principal, Operation::Describe, Resource::Cluster) {
-        let error = ErrorCode::ClusterAuthorizationFailed.code();
-        responder.send(&if call.version >= 3 { answer.with_error_code(error) } else { answer });
-        return;
-    }
     let wanted: Option<HashSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
         let of = topics.iter().flat_map(|topic| topic.partitions.iter().map(|number| (topic.topic.as_str(), *number)));
         of.collect()
@@ -72,7 +67,7 @@ pub(super) fn describe(call: &Call<'_>, request: DescribeLogDirsRequest, respond
 }
 
 pub(super) fn alter(call: &Call<'_>, request: AlterReplicaLogDirsRequest, responder: Responder) {
-    let allowed = authorize(&call.session.principal, Operation::Alter, Resource::Cluster);
+    let allowed = call.permissions.check(Operation::Alter, Resource::Cluster).is_ok();
     // Of several destinations for a partition the last one counts.
     let mut destinations = BTreeMap::new();
     for dir in &request.dirs {

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use andiron_metadata::controller::invalid_topic_name;
-use andiron_metadata::image::{Image, NO_LEADER, Partition};
+use andiron_metadata::image::{Image, NO_LEADER, Partition, Topic};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -15,18 +15,24 @@ use andiron_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, To
 use andiron_protocol::topic::is_internal;
 
 use super::{Call, Responder};
-use crate::authorize::{self, NO_OPERATIONS, Operation, Resource, authorize};
+use crate::authorize::{NO_OPERATIONS, Operation, Permissions, Resource};
 use crate::auto_topics;
 use crate::node::METADATA_TOPIC;
-use crate::session::Principal;
 use crate::topics::MetadataCache;
 
 /// What is left of a call when its answer has to wait.
 struct MetadataQuery {
     request: MetadataRequest,
     listener: String,
-    principal: Principal,
+    permissions: Permissions,
     version: i16,
+}
+
+impl MetadataQuery {
+    fn operations(&self, topic: &str) -> i32 {
+        let is_requested = self.request.include_topic_authorized_operations;
+        if is_requested { self.permissions.operations(Resource::Topic(topic)) } else { NO_OPERATIONS }
+    }
 }
 
 /// The first version that may name a topic by its id alone.
@@ -53,12 +59,15 @@ pub(super) fn handle(call: &Call<'_>, mut request: MetadataRequest, responder: R
     }
     let create =
         call.node.config().auto_create_topics_enable && (call.version < 4 || request.allow_auto_topic_creation);
-    let mut missing = BTreeSet::new();
+    let (mut missing, mut refused) = (BTreeSet::new(), BTreeMap::new());
     if create && !asks_for_all(&request, call.version) {
         for name in request.topics.iter().flatten().filter_map(|topic| topic.name.as_ref()) {
-            let is_valid = invalid_topic_name(name).is_none() && name.as_str() != METADATA_TOPIC;
-            let wanted = snapshot.topic(name).is_none() && is_valid;
-            if wanted && authorize(&call.session.principal, Operation::Create, Resource::Topic(name)) {
+            if snapshot.topic(name).is_some() || !call.permissions.allows(Operation::Describe, Resource::Topic(name)) {
+                continue;
+            }
+            if let Err(error) = call.permissions.check_cluster_or_topic(Operation::Create, name) {
+                refused.insert(name.to_string(), error);
+            } else if invalid_topic_name(name).is_none() && name.as_str() != METADATA_TOPIC {
                 missing.insert(name.to_string());
             }
         }
@@ -66,18 +75,22 @@ pub(super) fn handle(call: &Call<'_>, mut request: MetadataRequest, responder: R
     let question = MetadataQuery {
         request,
         listener: call.session.listener.clone(),
-        principal: call.session.principal.clone(),
+        permissions: call.permissions.clone(),
         version: call.version,
     };
     if missing.is_empty() {
-        responder.send(&answer(&snapshot, &question, &BTreeMap::new()));
+        responder.send(&answer(&snapshot, &question, &refused));
         return;
     }
     auto_topics::create(
         call.node,
+        Some(call.client()),
         missing.into_iter().collect(),
         call.now,
-        Box::new(move |errors| responder.send(&answer(&snapshot, &question, &errors))),
+        Box::new(move |errors| {
+            refused.extend(errors);
+            responder.send(&answer(&snapshot, &question, &refused));
+        }),
     );
 }
 
@@ -105,7 +118,7 @@ fn answer(
     question: &MetadataQuery,
     refused: &BTreeMap<String, ErrorCode>,
 ) -> MetadataResponse {
-    let MetadataQuery { request, listener, principal, version } = question;
+    let MetadataQuery { request, listener, permissions, version } = question;
     let image = &snapshot.image;
     let brokers = image.live_brokers().filter_map(|broker| {
         let endpoint = broker.endpoint(listener)?;
@@ -119,15 +132,12 @@ fn answer(
         Some(answer)
     });
     let brokers: Vec<MetadataResponseBroker> = brokers.collect();
-    let described = |name: &str| {
-        authorize(principal, Operation::Describe, Resource::Topic(name))
-            .then(|| topic(snapshot, name, question))
-            .flatten()
-    };
     let topics: Vec<MetadataResponseTopic> = if asks_for_all(request, *version) {
-        image.topics().filter_map(|topic| described(&topic.name)).collect()
+        let visible =
+            image.topics().filter(|topic| permissions.allows(Operation::Describe, Resource::Topic(&topic.name)));
+        visible.map(|topic| described_topic(image, topic, question)).collect()
     } else {
-        request.topics.iter().flatten().map(|asked| one(snapshot, asked, &described, refused)).collect()
+        request.topics.iter().flatten().map(|asked| one(image, asked, question, refused)).collect()
     };
     let mut answer = MetadataResponse::default().with_brokers(brokers).with_topics(topics);
     if *version >= 1 {
@@ -137,45 +147,52 @@ fn answer(
         answer = answer.with_cluster_id(Some(StrBytes::from_string(image.cluster_id().to_owned())));
     }
     if (8..=10).contains(version) && request.include_cluster_authorized_operations {
-        answer = answer.with_cluster_authorized_operations(authorize::CLUSTER_OPERATIONS);
+        answer = answer.with_cluster_authorized_operations(permissions.operations(Resource::Cluster));
     }
     answer
 }
 
 fn one(
-    snapshot: &MetadataCache,
+    image: &Image,
     asked: &MetadataRequestTopic,
-    described: &dyn Fn(&str) -> Option<MetadataResponseTopic>,
+    question: &MetadataQuery,
     refused: &BTreeMap<String, ErrorCode>,
 ) -> MetadataResponseTopic {
-    let blank = |error: ErrorCode| MetadataResponseTopic::default().with_error_code(error.code());
-    let Some(name) = &asked.name else {
-        let found = snapshot.topic_by_id(asked.topic_id).and_then(|entry| described(&entry.name));
-        return found.unwrap_or_else(|| blank(ErrorCode::UnknownTopicId).with_name(None).with_topic_id(asked.topic_id));
+    let blank = |error: ErrorCode| {
+        MetadataResponseTopic::default()
+            .with_error_code(error.code())
+            .with_name(asked.name.clone())
+            .with_topic_id(asked.topic_id)
     };
-    described(name).unwrap_or_else(|| {
-        let error = if invalid_topic_name(name).is_none() {
-            refused.get(name.as_str()).copied().unwrap_or(ErrorCode::UnknownTopicOrPartition)
-        } else {
-            ErrorCode::InvalidTopicException
-        };
-        blank(error).with_name(Some(name.clone())).with_is_internal(is_internal(name))
-    })
+    let name = match (&asked.name, image.topic_by_id(asked.topic_id)) {
+        (Some(name), _) => name.as_str(),
+        (None, Some(topic)) => &topic.name,
+        (None, None) => return blank(ErrorCode::UnknownTopicId),
+    };
+    if let Err(error) = question.permissions.check(Operation::Describe, Resource::Topic(name)) {
+        return blank(error);
+    }
+    if let Some(topic) = image.topic(name) {
+        return described_topic(image, topic, question);
+    }
+
+    let unknown =
+        invalid_topic_name(name).map_or(ErrorCode::UnknownTopicOrPartition, |_| ErrorCode::InvalidTopicException);
+    let error = refused.get(name).copied().unwrap_or(unknown);
+    let operations =
+        if error == ErrorCode::TopicAuthorizationFailed { NO_OPERATIONS } else { question.operations(name) };
+    blank(error).with_is_internal(is_internal(name)).with_topic_authorized_operations(operations)
 }
 
-fn topic(snapshot: &MetadataCache, name: &str, question: &MetadataQuery) -> Option<MetadataResponseTopic> {
-    let operations = question.request.include_topic_authorized_operations;
-    let topic = snapshot.image.topic(name)?;
-    let partitions = (0..)
-        .zip(&topic.partitions)
-        .map(|(index, partition)| described_partition(&snapshot.image, index, partition, question));
-    let answer = MetadataResponseTopic::default()
+fn described_topic(image: &Image, topic: &Topic, question: &MetadataQuery) -> MetadataResponseTopic {
+    let partitions =
+        (0..).zip(&topic.partitions).map(|(index, partition)| described_partition(image, index, partition, question));
+    MetadataResponseTopic::default()
         .with_name(Some(TopicName(StrBytes::from_string(topic.name.to_string()))))
         .with_topic_id(topic.id)
-        .with_is_internal(is_internal(name))
+        .with_is_internal(is_internal(&topic.name))
         .with_partitions(partitions.collect())
-        .with_topic_authorized_operations(if operations { authorize::TOPIC_OPERATIONS } else { NO_OPERATIONS });
-    Some(answer)
+        .with_topic_authorized_operations(question.operations(&topic.name))
 }
 
 fn described_partition(

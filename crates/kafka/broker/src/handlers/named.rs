@@ -14,7 +14,7 @@ use andiron_protocol::messages::txn_offset_commit_response::{
 };
 
 use super::Call;
-use crate::authorize::{Operation, Resource, authorize};
+use crate::authorize::{Operation, Resource};
 use crate::topics::MetadataCache;
 
 /// A topic of such a request.
@@ -85,7 +85,7 @@ impl<T: RequestTopic> Order<T> {
     pub(super) fn sort(&mut self, call: &Call<'_>, snapshot: &MetadataCache, topics: &mut Vec<T>) {
         for topic in &mut *topics {
             let name = topic.name().to_owned();
-            let allowed = authorize(&call.session.principal, Operation::Read, Resource::Topic(&name));
+            let allowed = call.permissions.check(Operation::Read, Resource::Topic(&name)).is_ok();
             topic.retain(&mut |partition| {
                 let error = if !allowed {
                     ErrorCode::TopicAuthorizationFailed

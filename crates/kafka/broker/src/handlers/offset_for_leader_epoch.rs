@@ -6,7 +6,7 @@ use andiron_protocol::messages::offset_for_leader_epoch_response::{EpochEndOffse
 use andiron_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
 use super::{Call, Responder};
-use crate::authorize::{Operation, Resource, authorize};
+use crate::authorize::{Operation, Resource};
 use crate::partition::{Partition, check_epoch};
 use crate::topics::TopicEntry;
 
@@ -15,9 +15,10 @@ const UNDEFINED: (i32, i64) = (-1, -1);
 
 pub(super) fn handle(call: &Call<'_>, request: OffsetForLeaderEpochRequest, responder: Responder) {
     let snapshot = call.node.snapshot();
+    let is_broker = call.permissions.allows(Operation::ClusterAction, Resource::Cluster);
     let topics = request.topics.into_iter().map(|topic| {
         let entry = snapshot.topic(&topic.topic);
-        let allowed = authorize(&call.session.principal, Operation::Describe, Resource::Topic(&topic.topic));
+        let allowed = is_broker || call.permissions.check(Operation::Describe, Resource::Topic(&topic.topic)).is_ok();
         let partitions = topic.partitions.iter().map(|asked| {
             let found = if allowed {
                 end_of(entry.map(AsRef::as_ref), asked)

@@ -2,7 +2,6 @@
 
 use andiron_metadata::controller::{Request, Response};
 use andiron_metadata::image::Topic;
-use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::list_partition_reassignments_response::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
@@ -12,19 +11,9 @@ use andiron_protocol::messages::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, TopicName,
 };
 
-use super::{Call, Responder, forward};
-use crate::authorize::{Operation, Resource, authorize};
+use super::{Call, Responder, forward_whole};
 
 pub(super) fn alter(call: &Call<'_>, request: AlterPartitionReassignmentsRequest, responder: Responder) {
-    let failed = |error: ErrorCode| {
-        AlterPartitionReassignmentsResponse::default()
-            .with_error_code(error.code())
-            .with_error_message(Some(StrBytes::from_string(error.message())))
-    };
-    if !authorize(&call.session.principal, Operation::Alter, Resource::Cluster) {
-        responder.send(&failed(ErrorCode::ClusterAuthorizationFailed));
-        return;
-    }
     if request.topics.is_empty() {
         return responder.send(&AlterPartitionReassignmentsResponse::default());
     }
@@ -37,15 +26,11 @@ pub(super) fn alter(call: &Call<'_>, request: AlterPartitionReassignmentsRequest
         }),
         _ => None,
     };
-    forward(call, Request::AlterPartitionReassignments(request), responder, answer, failed);
+    forward_whole(call, request, Request::AlterPartitionReassignments, responder, answer);
 }
 
 pub(super) fn list(call: &Call<'_>, request: ListPartitionReassignmentsRequest, responder: Responder) {
     let answer = ListPartitionReassignmentsResponse::default();
-    if !authorize(&call.session.principal, Operation::Describe, Resource::Cluster) {
-        responder.send(&answer.with_error_code(ErrorCode::ClusterAuthorizationFailed.code()));
-        return;
-    }
     let snapshot = call.node.snapshot();
     let topics: Vec<OngoingTopicReassignment> = match &request.topics {
         Some(asked) => {

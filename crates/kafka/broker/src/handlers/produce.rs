@@ -20,7 +20,7 @@ use andiron_protocol::topic::is_internal;
 use andiron_storage::{AppendData, AppendOrigin, RecordError, TransactionProof};
 
 use super::{Call, Responder, replica_choice};
-use crate::authorize::{Operation, Resource, authorize};
+use crate::authorize::{Operation, Resource};
 use crate::errors;
 use crate::node::Node;
 use crate::partition::{CommitListener, Partition, PartitionAppendError, PendingAppend};
@@ -205,7 +205,7 @@ fn check(call: &Call<'_>, request: &ProduceRequest) -> Result<Option<Producer>, 
     let allowed = request
         .transactional_id
         .as_ref()
-        .is_some_and(|id| authorize(&call.session.principal, Operation::Write, Resource::TransactionalId(id)));
+        .is_some_and(|id| call.permissions.check(Operation::Write, Resource::TransactionalId(id)).is_ok());
     if !allowed {
         return Err(ErrorCode::TransactionalIdAuthorizationFailed);
     }
@@ -236,15 +236,8 @@ pub(super) fn handle(call: &Call<'_>, mut request: ProduceRequest, responder: Re
     let snapshot = call.node.snapshot();
     let (mut in_transaction, mut replicated) = (Vec::new(), Vec::new());
     for (t, topic) in request.topic_data.into_iter().enumerate() {
-        let found = if call.version >= TOPIC_IDS_FROM {
-            snapshot.topic_by_id(topic.topic_id).ok_or(ErrorCode::UnknownTopicId)
-        } else {
-            snapshot.topic(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)
-        };
-        let found = found.and_then(|entry| {
-            let allowed = authorize(&call.session.principal, Operation::Write, Resource::Topic(&entry.name));
-            if allowed { Ok(entry) } else { Err(ErrorCode::TopicAuthorizationFailed) }
-        });
+        let id = (call.version >= TOPIC_IDS_FROM).then_some(topic.topic_id);
+        let found = snapshot.authorized_topic(&topic.name, id, &call.permissions, Operation::Write);
         for (p, data) in topic.partition_data.into_iter().enumerate() {
             let at = ResponseIndex { topic: t, partition: p };
             let prepared = checked.and(found).and_then(|entry| Ok((entry, prepare(call, entry, &data, acks, at)?)));

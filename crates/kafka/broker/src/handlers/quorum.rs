@@ -5,18 +5,14 @@ use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::{
     AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
 };
+use andiron_replication::quorum::Request;
 use andiron_replication::quorum::wire::QuorumRpc;
-use andiron_replication::quorum::{Request, Response};
 
 use super::{Call, Responder};
-use crate::authorize::{Operation, Resource, authorize};
 use crate::node::{LeaderRequest, LeaderResponse};
 
 pub(super) fn handle<R: QuorumRpc>(call: &Call<'_>, rpc: R, responder: Responder) {
     let respond = move |response| responder.send(&R::write_response(response));
-    if !authorize(&call.session.principal, Operation::ClusterAction, Resource::Cluster) {
-        return respond(Response::refusal(ErrorCode::ClusterAuthorizationFailed));
-    }
     let request = rpc.read_request();
     if let Some(Request::Fetch(fetch)) = &request {
         call.session.set_peer_node(fetch.replica.id);
@@ -46,13 +42,11 @@ fn change_voters(
         Ok(LeaderResponse::VotersChanged(error, message)) => respond(error.code(), message.map(StrBytes::from_string)),
         other => respond(other.err().unwrap_or(ErrorCode::UnknownServerError).code(), None),
     };
-    if !authorize(&call.session.principal, Operation::Alter, Resource::Cluster) {
-        waiter(Err(ErrorCode::ClusterAuthorizationFailed));
-    } else if call.node.is_foreign(cluster_id.as_deref()) {
+    if call.node.is_foreign(cluster_id.as_deref()) {
         let (given, own) = (cluster_id.unwrap_or_default(), call.node.cluster_id());
         let message = format!("The given id \"{given}\" doesn't match the cluster id \"{own}\"");
         waiter(Ok(LeaderResponse::VotersChanged(ErrorCode::InconsistentClusterId, Some(message))));
     } else {
-        call.node.submit_to_leader(request, Box::new(waiter));
+        call.node.submit_to_leader(request.of(call.client()), Box::new(waiter));
     }
 }

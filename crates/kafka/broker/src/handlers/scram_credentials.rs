@@ -6,24 +6,17 @@ use andiron_metadata::controller::{Request, Response};
 use andiron_metadata::image::Image;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
-use andiron_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use andiron_protocol::messages::describe_user_scram_credentials_response::{
     CredentialInfo, DescribeUserScramCredentialsResult,
 };
 use andiron_protocol::messages::{
-    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, DescribeUserScramCredentialsRequest,
-    DescribeUserScramCredentialsResponse,
+    AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
 };
 
-use super::{Call, Responder, forward};
-use crate::authorize::{Operation, Resource, authorize};
+use super::{Call, Responder, forward_whole};
 
 pub(super) fn describe(call: &Call<'_>, request: DescribeUserScramCredentialsRequest, responder: Responder) {
     let answer = DescribeUserScramCredentialsResponse::default();
-    if !authorize(&call.session.principal, Operation::Describe, Resource::Cluster) {
-        responder.send(&answer.with_error_code(ErrorCode::ClusterAuthorizationFailed.code()));
-        return;
-    }
     let snapshot = call.node.snapshot();
     let mut asked: BTreeMap<String, usize> = BTreeMap::new();
     match request.users.as_deref() {
@@ -65,26 +58,9 @@ fn infos(image: &Image, user: &str) -> Vec<CredentialInfo> {
 }
 
 pub(super) fn alter(call: &Call<'_>, request: AlterUserScramCredentialsRequest, responder: Responder) {
-    let users = request.deletions.iter().map(|deletion| deletion.name.clone());
-    let mut users: Vec<StrBytes> = users.chain(request.upsertions.iter().map(|u| u.name.clone())).collect();
-    users.sort_by(|a, b| a.as_bytes().cmp(b.as_bytes()));
-    users.dedup();
-    let failed = move |error: ErrorCode| {
-        let one = |user| {
-            AlterUserScramCredentialsResult::default()
-                .with_user(user)
-                .with_error_code(error.code())
-                .with_error_message(None)
-        };
-        AlterUserScramCredentialsResponse::default().with_results(users.into_iter().map(one).collect())
-    };
-    if !authorize(&call.session.principal, Operation::Alter, Resource::Cluster) {
-        responder.send(&failed(ErrorCode::ClusterAuthorizationFailed));
-        return;
-    }
     let answer = |answered| match answered {
         Response::AlterUserScramCredentials(answer) => Some(answer),
         _ => None,
     };
-    forward(call, Request::AlterUserScramCredentials(request), responder, answer, failed);
+    forward_whole(call, request, Request::AlterUserScramCredentials, responder, answer);
 }

@@ -1,23 +1,23 @@
 //! What other nodes ask of the active controller: their own requests, and those of their clients in an Envelope.
 
 use andiron_metadata::controller::{Request, Response};
-use andiron_protocol::messages::{
-    AllocateProducerIdsResponse, AlterPartitionResponse, ApiKey, AssignReplicasToDirsResponse, BrokerHeartbeatResponse,
-    BrokerRegistrationResponse, ControllerRegistrationResponse, EnvelopeRequest, EnvelopeResponse,
-};
+use andiron_protocol::messages::{ApiKey, EnvelopeRequest, EnvelopeResponse};
 use andiron_protocol::{ErrorCode, api};
 
-use super::{Call, Refusal, Responder};
-use crate::authorize::{Operation, Resource, authorize};
+use super::error_response::ErrorResponse;
+use super::{Call, Responder, permissions};
 use crate::response::{FramePart, Reply, ResponseFrame};
+use crate::session::Session;
 
-pub(super) fn handle(call: &Call<'_>, key: ApiKey, request: Request, responder: Responder) {
-    if !authorize(&call.session.principal, Operation::ClusterAction, Resource::Cluster) {
-        return refuse(key, ErrorCode::ClusterAuthorizationFailed, responder);
-    }
+/// Returns the handler of a node's own request.
+pub(super) fn decide<R: ErrorResponse + Default>(wrap: fn(R) -> Request) -> impl FnOnce(&Call<'_>, R, Responder) {
+    move |call, request, responder| submit(call, wrap(request), responder, refuse::<R>)
+}
+
+fn submit(call: &Call<'_>, request: Request, responder: Responder, refuse: fn(ErrorCode, Responder)) {
     // This node's own broker registers in process.
     if matches!(&request, Request::RegisterBroker(other) if other.broker_id.0 == call.node.config().node_id) {
-        return refuse(key, ErrorCode::DuplicateBrokerRegistration, responder);
+        return refuse(ErrorCode::DuplicateBrokerRegistration, responder);
     }
     let waiter = move |answer: Result<Response, ErrorCode>| match answer {
         Ok(Response::RegisterController(response)) => responder.send(&response),
@@ -26,32 +26,24 @@ pub(super) fn handle(call: &Call<'_>, key: ApiKey, request: Request, responder: 
         Ok(Response::AlterPartition(response)) => responder.send(&response),
         Ok(Response::AllocateProducerIds(response)) => responder.send(&response),
         Ok(Response::AssignReplicasToDirs(response)) => responder.send(&response),
-        other => refuse(key, other.err().unwrap_or(ErrorCode::UnknownServerError), responder),
+        other => refuse(other.err().unwrap_or(ErrorCode::UnknownServerError), responder),
     };
     call.node.submit_to_own_controller(request, Box::new(waiter));
 }
 
-fn refuse(key: ApiKey, error: ErrorCode, responder: Responder) {
-    let code = error.code();
-    match key {
-        ApiKey::ControllerRegistration => {
-            responder.send(&ControllerRegistrationResponse::default().with_error_code(code))
-        }
-        ApiKey::BrokerRegistration => responder.send(&BrokerRegistrationResponse::default().with_error_code(code)),
-        ApiKey::BrokerHeartbeat => responder.send(&BrokerHeartbeatResponse::default().with_error_code(code)),
-        ApiKey::AlterPartition => responder.send(&AlterPartitionResponse::default().with_error_code(code)),
-        ApiKey::AllocateProducerIds => responder.send(&AllocateProducerIdsResponse::default().with_error_code(code)),
-        ApiKey::AssignReplicasToDirs => responder.send(&AssignReplicasToDirsResponse::default().with_error_code(code)),
-        _ => responder.send(&EnvelopeResponse::default().with_error_code(code)),
-    }
+/// The error responses of these APIs repeat nothing of the request.
+fn refuse<R: ErrorResponse + Default>(error: ErrorCode, responder: Responder) {
+    let response = R::default().error_response(responder.version, error, None);
+    responder.send(&response);
 }
 
-/// Handles the enclosed request as if it had come by this connection, and wraps its response.
-pub(super) fn envelope(call: &Call<'_>, request: EnvelopeRequest, responder: Responder) -> Result<(), Refusal> {
-    if let Err(error) = check_envelope(call, &request.request_data) {
-        refuse(ApiKey::Envelope, error, responder);
-        return Ok(());
-    }
+/// Handles the enclosed request with the rights and quotas of its client, and wraps the response.
+pub(super) fn envelope(call: &Call<'_>, request: EnvelopeRequest, responder: Responder) {
+    let client = match check_envelope(call, &request) {
+        Ok(client) => client,
+        Err(error) => return refuse::<EnvelopeRequest>(error, responder),
+    };
+
     let reply = Reply::new(move |response| {
         if let ResponseFrame::Frame(parts) = &response
             && let [FramePart::Bytes(frame)] = parts.as_slice()
@@ -59,20 +51,21 @@ pub(super) fn envelope(call: &Call<'_>, request: EnvelopeRequest, responder: Res
             responder.send(&EnvelopeResponse::default().with_response_data(Some(frame.slice(size_of::<i32>()..))));
         }
     });
-    super::handle(call.node, call.session, request.request_data, call.now, reply)
+    if let Err(refusal) = super::handle(call.node, &client, request.request_data, call.now, reply) {
+        tracing::info!(peer = %call.session.peer, %refusal, "closing the connection: an Envelope has an invalid request");
+    }
 }
 
-fn check_envelope(call: &Call<'_>, frame: &[u8]) -> Result<(), ErrorCode> {
-    if !authorize(&call.session.principal, Operation::ClusterAction, Resource::Cluster) {
-        return Err(ErrorCode::ClusterAuthorizationFailed);
-    }
-    let &[k0, k1, v0, v1, ..] = frame else { return Err(ErrorCode::InvalidRequest) };
+fn check_envelope(call: &Call<'_>, request: &EnvelopeRequest) -> Result<Session, ErrorCode> {
+    let client = call.session.of_envelope(request)?;
+    let [k0, k1, v0, v1, ..] = request.request_data[..] else { return Err(ErrorCode::InvalidRequest) };
     let key = i16::from_be_bytes([k0, k1]);
     let offered = api::find(api::BROKER, key).and(api::find(api::CONTROLLER, key));
     match offered.filter(|api| api.key != ApiKey::Fetch) {
         None => Err(ErrorCode::InvalidRequest),
         Some(api) if !api.has(i16::from_be_bytes([v0, v1])) => Err(ErrorCode::UnsupportedVersion),
         Some(_) if !call.node.quorum_status().is_leader => Err(ErrorCode::NotController),
-        Some(_) => Ok(()),
+        Some(_) if permissions(call.node, &client, key, call.now).are_pending() => Err(ErrorCode::NotController),
+        Some(_) => Ok(client),
     }
 }

@@ -13,7 +13,7 @@ use andiron_protocol::topic::is_internal;
 
 use super::metadata::{ids, offline, reachable_leader};
 use super::{Call, Responder};
-use crate::authorize::{Operation, Resource, TOPIC_OPERATIONS, authorize};
+use crate::authorize::{Operation, Resource};
 use crate::topics::MetadataCache;
 
 pub(super) fn handle(call: &Call<'_>, request: DescribeTopicPartitionsRequest, responder: Responder) {
@@ -31,13 +31,19 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeTopicPartitionsRequest, r
         return responder.send(&DescribeTopicPartitionsResponse::default().with_topics(topics.collect()));
     }
     let mut names: Vec<String> = if request.topics.is_empty() {
-        snapshot.image.topics().map(|topic| topic.name.to_string()).collect()
+        let all = snapshot.image.topics().map(|topic| topic.name.to_string());
+        all.filter(|name| call.permissions.allows(Operation::Describe, Resource::Topic(name))).collect()
     } else {
         request.topics.iter().map(|topic| topic.name.to_string()).collect()
     };
     names.sort_unstable();
     names.dedup();
     names.retain(|name| *name >= first_name);
+    // Removed before paging, so that no cursor names them.
+    let denied =
+        names.extract_if(.., |name| call.permissions.check(Operation::Describe, Resource::Topic(name)).is_err());
+    let denied: Vec<_> = denied.map(|name| refused(&name, ErrorCode::TopicAuthorizationFailed)).collect();
+
     let mut answer = DescribeTopicPartitionsResponse::default();
     let mut left = limit;
     for name in names {
@@ -45,24 +51,22 @@ pub(super) fn handle(call: &Call<'_>, request: DescribeTopicPartitionsRequest, r
             answer.next_cursor = Some(cursor(&name, 0));
             break;
         }
-        if !authorize(&call.session.principal, Operation::Describe, Resource::Topic(&name)) {
-            answer.topics.push(refused(&name, ErrorCode::TopicAuthorizationFailed));
-            continue;
-        }
+        let operations = call.permissions.operations(Resource::Topic(&name));
         let from = if name == first_name { first_partition } else { 0 };
         let Some((topic, rest)) = described(&snapshot, &call.session.listener, &name, from, left) else {
             let error = invalid_topic_name(&name)
                 .map_or(ErrorCode::UnknownTopicOrPartition, |_| ErrorCode::InvalidTopicException);
-            answer.topics.push(refused(&name, error).with_topic_authorized_operations(TOPIC_OPERATIONS));
+            answer.topics.push(refused(&name, error).with_topic_authorized_operations(operations));
             continue;
         };
         left -= topic.partitions.len();
-        answer.topics.push(topic);
+        answer.topics.push(topic.with_topic_authorized_operations(operations));
         if let Some(next) = rest {
             answer.next_cursor = Some(cursor(&name, next));
             break;
         }
     }
+    answer.topics.extend(denied);
     responder.send(&answer);
 }
 
@@ -109,7 +113,6 @@ fn described(
         .with_name(Some(TopicName(StrBytes::from_string(topic.name.to_string()))))
         .with_topic_id(topic.id)
         .with_is_internal(is_internal(name))
-        .with_partitions(partitions)
-        .with_topic_authorized_operations(TOPIC_OPERATIONS);
+        .with_partitions(partitions);
     Some((answer, rest))
 }

@@ -12,22 +12,17 @@ use andiron_protocol::topic::OFFSETS_TOPIC;
 
 use super::named::Order;
 use super::{Call, Responder};
-use crate::authorize::{Operation, Resource, authorize};
+use crate::authorize::{Operation, Resource};
 use crate::groups::{self, CoordinatorResult};
 use crate::transactions::verify::{TransactionSupportedOperation, VerificationRequest, verify_partitions};
 
 pub(super) fn handle(call: &Call<'_>, mut request: TxnOffsetCommitRequest, responder: Responder) {
     let mut order = Order::of(&request.topics);
     let answer = |topics| TxnOffsetCommitResponse::default().with_topics(topics);
-    let principal = &call.session.principal;
-    let whole = if !authorize(principal, Operation::Write, Resource::TransactionalId(&request.transactional_id)) {
-        Some(ErrorCode::TransactionalIdAuthorizationFailed)
-    } else if !authorize(principal, Operation::Read, Resource::Group(&request.group_id)) {
-        Some(ErrorCode::GroupAuthorizationFailed)
-    } else {
-        None
-    };
-    if let Some(error) = whole {
+    let authorized = call.permissions.check(Operation::Write, Resource::TransactionalId(&request.transactional_id));
+    if let Err(error) =
+        authorized.and_then(|()| call.permissions.check(Operation::Read, Resource::Group(&request.group_id)))
+    {
         responder.send(&answer(order.all(error)));
         return;
     }

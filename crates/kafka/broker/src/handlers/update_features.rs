@@ -1,23 +1,11 @@
 //! UpdateFeatures: the controller's matter.
 
 use andiron_metadata::controller::{Request, Response};
-use andiron_protocol::ErrorCode;
-use andiron_protocol::kafka::protocol::StrBytes;
-use andiron_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
+use andiron_protocol::messages::UpdateFeaturesRequest;
 
-use super::{Call, Responder, forward};
-use crate::authorize::{Operation, Resource, authorize};
+use super::{Call, Responder, forward_whole};
 
 pub(super) fn handle(call: &Call<'_>, request: UpdateFeaturesRequest, responder: Responder) {
-    let failed = |error: ErrorCode| {
-        UpdateFeaturesResponse::default()
-            .with_error_code(error.code())
-            .with_error_message(Some(StrBytes::from_string(error.message())))
-    };
-    if !authorize(&call.session.principal, Operation::Alter, Resource::Cluster) {
-        responder.send(&failed(ErrorCode::ClusterAuthorizationFailed));
-        return;
-    }
     let version = call.version;
     let answer = move |answered| match answered {
         // It is all or nothing; from version 2 on nothing more is said of each feature.
@@ -25,5 +13,5 @@ pub(super) fn handle(call: &Call<'_>, request: UpdateFeaturesRequest, responder:
         Response::UpdateFeatures(answer) => Some(answer),
         _ => None,
     };
-    forward(call, Request::UpdateFeatures(request), responder, answer, failed);
+    forward_whole(call, request, Request::UpdateFeatures, responder, answer);
 }

@@ -12,7 +12,7 @@ use andiron_protocol::messages::write_txn_markers_response::{
 use andiron_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
 use super::{Call, Responder, duplicates};
-use crate::authorize::{Operation, Resource, authorize};
+use crate::authorize::{Operation, Resource};
 use crate::gather::Gather;
 use crate::transactions::markers::{self, Marker};
 
@@ -21,9 +21,8 @@ pub(super) fn handle(call: &Call<'_>, mut request: WriteTxnMarkersRequest, respo
         duplicates::keep_last(&mut marker.topics, |t| (t.name.clone(), &mut t.partition_indexes), |index| *index);
         !marker.topics.is_empty()
     });
-    let allowed = [Operation::ClusterAction, Operation::Alter]
-        .into_iter()
-        .any(|operation| authorize(&call.session.principal, operation, Resource::Cluster));
+    let allowed = call.permissions.allows(Operation::Alter, Resource::Cluster)
+        || call.permissions.check(Operation::ClusterAction, Resource::Cluster).is_ok();
     let gather = Gather::new(request.markers.len(), move |results| {
         responder.send(&WriteTxnMarkersResponse::default().with_markers(results));
     });

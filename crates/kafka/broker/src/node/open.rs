@@ -18,6 +18,7 @@ use super::maintenance::Maintenance;
 use super::quorum::{Driver, QuorumRuntime};
 use super::strays::FoundLog;
 use super::{METADATA_TOPIC, Node};
+use crate::authorize::Authorizer;
 use crate::cleaner::Cleaners;
 use crate::config::BrokerConfig;
 use crate::connections::Connections;
@@ -170,6 +171,7 @@ impl Node {
             timers: Default::default(),
             dirs,
             unopened_dirs,
+            authorizer: Authorizer::new(&config.settings, config.is_broker),
             snapshot: ArcSwap::from_pointee(empty),
             applying: Mutex::new(()),
             syncs: Arc::new(SyncQueue::new()),

@@ -13,8 +13,8 @@ use andiron_registry::rest::{self, HttpAnswer, HttpRequest, Media, Next};
 use andiron_registry::{RegistryError, TOPIC};
 
 use super::{Location, refused, unknown_leader};
-use crate::authorize::{Operation, Resource, authorize};
-use crate::handlers::Refusal;
+use crate::authorize::{Operation, Resource};
+use crate::handlers::{Refusal, permissions};
 use crate::limits::REGISTRY_FORWARD_MS_MAX;
 use crate::network::NetworkError;
 use crate::node::Node;
@@ -103,10 +103,10 @@ impl Node {
 }
 
 /// Whether a frame is a forwarded request that this connection may send.
-pub(crate) fn accepts(session: &Session, frame: &[u8]) -> bool {
+pub(crate) fn accepts(node: &Node, session: &Session, frame: &[u8], now: i64) -> bool {
     frame.starts_with(&API_KEY.to_be_bytes())
         && session.listener_type == ListenerType::Broker
-        && authorize(&session.principal, Operation::ClusterAction, Resource::Cluster)
+        && permissions(node, session, API_KEY, now).check(Operation::ClusterAction, Resource::Cluster).is_ok()
 }
 
 /// Handles a forwarded request. It is never forwarded again.

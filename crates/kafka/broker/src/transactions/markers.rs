@@ -8,11 +8,11 @@ use parking_lot::Mutex;
 
 use andiron_coordinator::transactions::effects::TopicPartition;
 use andiron_coordinator::{Call as GroupCall, EndOfTransaction, Request as GroupRequest, RequestContext};
+use andiron_protocol::ErrorCode;
 use andiron_protocol::batch::{BatchBuilder, BatchOptions, ControlType, EndTxnMarker, control_key};
 use andiron_protocol::messages::ProducerId;
 use andiron_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use andiron_protocol::topic::OFFSETS_TOPIC;
-use andiron_protocol::{ErrorCode, Uuid};
 use andiron_storage::{AppendOrigin, TransactionProof};
 
 use super::channel::by_topic;
@@ -87,8 +87,7 @@ fn end_in_group_coordinator(
     partition: i32,
     written: impl FnOnce(ErrorCode) + Send + 'static,
 ) {
-    let context = RequestContext { api_version: 0, client_id: "".into(), client_host: "".into(), random: Uuid::nil() };
-    let call = GroupCall { context, request: GroupRequest::EndOfTransaction(marker.end) };
+    let call = GroupCall { context: RequestContext::default(), request: GroupRequest::EndOfTransaction(marker.end) };
     let proof = TransactionProof::Marker(marker.transaction_version);
     let answered = move |answer: groups::CoordinatorResult| match answer {
         Ok(_) => written(ErrorCode::None),

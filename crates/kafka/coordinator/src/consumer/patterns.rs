@@ -86,6 +86,7 @@ impl Group {
         let interval_ms = i64::from(cx.config.consumer_regex_refresh_interval_ms);
         look_up |= found.len() != self.patterns.len() || last_version < cx.topics.grown_at || age_ms > interval_ms;
         if look_up && !found.is_empty() {
+            cx.timers.topic_filters.insert(timer.clone(), cx.visible_topics.clone());
             cx.timers.set(timer, cx.now);
         }
         Ok(outcome)
@@ -96,7 +97,8 @@ impl Group {
         let mut found = self.subscriptions(&[], None);
         let mut moves_on = false;
         for pattern in self.pattern_members.keys() {
-            let topics = pattern::matching(pattern, cx.topics);
+            let mut topics = pattern::matching(pattern, cx.topics);
+            topics.retain(|topic| cx.visible_topics.accepts(topic));
             let before = self.patterns.get(pattern).map(|resolved| &resolved.topics);
             if before.map_or(!topics.is_empty(), |before| *before != topics) {
                 moves_on = true;

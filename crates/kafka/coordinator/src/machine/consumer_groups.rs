@@ -60,6 +60,7 @@ impl GroupCoordinator {
     ) -> Result<ConsumerGroupHeartbeatResponse, ConsumerGroupError> {
         let Self { groups, consumer_groups, config, topics, timers, .. } = self;
         let mut cx = ConsumerContext::new(now, config, topics, timers);
+        cx.visible_topics = context.visible_topics.clone();
         let id = request.group_id.as_str();
         let joins = request.member_epoch == JOINING;
         if let Some(group) = consumer_groups.get_mut(id) {
@@ -126,6 +127,7 @@ impl GroupCoordinator {
         let Self { consumer_groups, config, topics, timers, converted, .. } = self;
         let group = consumer_groups.get_mut(group).filter(|group| !group.is_empty())?;
         let mut cx = ConsumerContext::new(now, config, topics, timers);
+        cx.visible_topics = context.visible_topics.clone();
         let joined = match group.join_classic(joiner, context.random, &mut cx) {
             Ok(joined) => joined,
             Err(error) => return Some(Err(error)),
@@ -254,8 +256,9 @@ impl GroupCoordinator {
     /// The topics of a group's patterns are to be looked up.
     pub(super) fn patterns_due(&mut self, group: &str, now: i64, out: &mut Effects) {
         let Self { consumer_groups, config, topics, timers, .. } = self;
+        let Some(visible_topics) = timers.topic_filters.remove(&Timer::Patterns(group.into())) else { return };
         let Some(group) = consumer_groups.get_mut(group) else { return };
-        let mut cx = ConsumerContext::new(now, config, topics, timers);
+        let mut cx = ConsumerContext { visible_topics, ..ConsumerContext::new(now, config, topics, timers) };
         group.resolve_patterns(&mut cx);
         cx.finish(out);
     }

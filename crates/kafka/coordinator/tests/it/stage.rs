@@ -394,6 +394,7 @@ impl Stage {
             client_id: who.into(),
             client_host: "/127.0.0.1".into(),
             random: Uuid::from_u128(self.ids),
+            ..RequestContext::default()
         };
         let now = self.now;
         let call = Call { context, request };

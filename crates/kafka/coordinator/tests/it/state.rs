@@ -7,8 +7,7 @@ use andiron_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsReq
 
 /// The answer to a question that changes nothing.
 pub fn ask(machine: &mut GroupCoordinator, request: Request) -> Response {
-    let context =
-        RequestContext { api_version: 5, client_id: "".into(), client_host: "".into(), random: uuid::Uuid::nil() };
+    let context = RequestContext { api_version: 5, ..RequestContext::default() };
     machine.handle(0, Ticket(0), Call { context, request }).parked.remove(0).1
 }
 

@@ -86,12 +86,8 @@ impl Image {
             Record::RemoveUserScramCredential(record) => {
                 self.scram.remove_mut(&(record.mechanism, record.name.clone()));
             }
-            Record::AccessControlEntry(record) => {
-                self.acls.insert_mut(record.id, Arc::new(record.clone()));
-            }
-            Record::RemoveAccessControlEntry(record) => {
-                self.acls.remove_mut(&record.id);
-            }
+            Record::AccessControlEntry(record) => Arc::make_mut(&mut self.acls).insert(record.clone()),
+            Record::RemoveAccessControlEntry(record) => Arc::make_mut(&mut self.acls).remove(record.id),
             Record::DelegationToken(record) => {
                 self.tokens.insert_mut(record.token_id.clone(), Arc::new(record.clone()));
             }

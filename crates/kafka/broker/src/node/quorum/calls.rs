@@ -15,6 +15,7 @@ use super::{Driver, NEVER};
 use crate::limits::{CONTROLLER_CALLS_MAX, OWN_IMAGE_WAIT_MS_MAX};
 use crate::machine_runtime::Waiter;
 use crate::node::Node;
+use crate::session::Client;
 
 /// The pause before a request is sent again.
 const RETRY_MS: i64 = 50;
@@ -26,6 +27,14 @@ pub(crate) enum LeaderRequest {
     DescribeQuorum,
     AddVoter(AddRaftVoterRequest),
     RemoveVoter(RemoveRaftVoterRequest),
+    /// A client's request. The leader authorizes all others as this node's own.
+    OfClient(Client, Box<LeaderRequest>),
+}
+
+impl LeaderRequest {
+    pub(crate) fn of(self, client: Client) -> LeaderRequest {
+        LeaderRequest::OfClient(client, Box::new(self))
+    }
 }
 
 /// The response to a [`LeaderRequest`].
@@ -62,6 +71,13 @@ fn of_controller(answer: Answer) -> Result<Response, ErrorCode> {
     }
 }
 
+impl Node {
+    /// Like [`Node::submit_to_controller`], for a client's request that this node has authorized.
+    pub(crate) fn forward_to_controller(&self, client: Client, request: Request, waiter: Waiter<Response>) {
+        self.post(|driver, node| driver.call_controller(node, LeaderRequest::Controller(request).of(client), waiter));
+    }
+}
+
 impl Driver {
     pub(super) fn call(
         &mut self,
@@ -92,8 +108,12 @@ impl Driver {
 
     /// See [`Node::submit_to_controller`].
     pub(super) fn submit(&mut self, node: &Node, request: Request, waiter: Waiter<Response>) {
+        self.call_controller(node, LeaderRequest::Controller(request), waiter);
+    }
+
+    fn call_controller(&mut self, node: &Node, request: LeaderRequest, waiter: Waiter<Response>) {
         let is_admin = forwarding::is_admin(&request);
-        self.call(node, LeaderRequest::Controller(request), self.call_timeout_ms, move |driver, node, answer| {
+        self.call(node, request, self.call_timeout_ms, move |driver, node, answer| {
             let awaits_image = is_admin && answer.is_ok() && !driver.replica.is_leader();
             let callback = move || waiter(of_controller(answer));
             if !awaits_image {
@@ -130,7 +150,7 @@ impl Driver {
             } else if let Some(leader) = self.replica.leader_address() {
                 let (epoch, timeout_ms) = (self.replica.epoch(), call.deadline - self.now);
                 call.state = CallState::Sent { epoch };
-                Attempt { node, to: leader.into(), ticket, epoch, timeout_ms }.send(&call.request);
+                Attempt { node, to: leader.into(), ticket, epoch, timeout_ms, client: None }.send(&call.request);
             }
         }
     }
@@ -185,6 +205,7 @@ impl Driver {
 
     fn handle_as_leader(&mut self, node: &Node, ticket: Ticket, request: LeaderRequest) {
         match request {
+            LeaderRequest::OfClient(_, request) => self.handle_as_leader(node, ticket, *request),
             LeaderRequest::Controller(request) => self.decide(node, ticket, request),
             LeaderRequest::DescribeQuorum => self.on_answer(node, ticket, self.describe_quorum()),
             LeaderRequest::AddVoter(request) => {

@@ -1,15 +1,11 @@
-//! Sends a request to a leader on another node: a node's own requests as they are, admin requests in an Envelope (KIP-590).
-
-use bytes::Bytes;
+//! Sends a request to a leader on another node: a node's own requests as they are, its clients' in an Envelope (KIP-590).
 
 use andiron_metadata::controller::{Request, Response};
 use andiron_metadata::cordoning;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::{Request as Rpc, StrBytes};
 use andiron_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use andiron_protocol::messages::{
-    DescribeQuorumRequest, DescribeQuorumResponse, EnvelopeRequest, UpdateFeaturesRequest,
-};
+use andiron_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, UpdateFeaturesRequest};
 use andiron_replication::machine::Ticket;
 use andiron_replication::quorum::wire;
 
@@ -17,16 +13,15 @@ use super::calls::{Answer, LeaderRequest, LeaderResponse};
 use crate::errors::error_code;
 use crate::network::{Endpoint, NetworkError, decode_response, encode_request};
 use crate::node::Node;
-
-/// `User:ANONYMOUS`, the principal of every PLAINTEXT connection, as version 0 of Kafka's `DefaultPrincipalData`.
-const ANONYMOUS: &[u8] = b"\0\0\x05User\x0aANONYMOUS\0\0";
+use crate::session::Client;
 
 /// A request that does no harm when it is repeated is sent again if it has no response after so long.
 const RESEND_MS: i64 = 5_000;
 
-/// Whether a request comes from a client and not from the node itself.
-pub(super) fn is_admin(request: &Request) -> bool {
-    !matches!(request, Request::AlterPartition(_) | Request::AllocateProducerIds(_) | Request::AssignReplicasToDirs(_))
+/// Whether the sender expects to find the request's result in this node's image.
+pub(super) fn is_admin(request: &LeaderRequest) -> bool {
+    use Request::{AllocateProducerIds, AlterPartition, AssignReplicasToDirs};
+    !matches!(request, LeaderRequest::Controller(AlterPartition(_) | AllocateProducerIds(_) | AssignReplicasToDirs(_)))
 }
 
 /// One try of a call.
@@ -36,6 +31,7 @@ pub(super) struct Attempt<'a> {
     pub(super) ticket: Ticket,
     pub(super) epoch: i32,
     pub(super) timeout_ms: i64,
+    pub(super) client: Option<Client>,
 }
 
 impl Attempt<'_> {
@@ -44,6 +40,7 @@ impl Attempt<'_> {
             Ok(LeaderResponse::VotersChanged(error_code(code), message.map(|text| text.to_string())))
         };
         match request {
+            LeaderRequest::OfClient(client, request) => Attempt { client: Some(client.clone()), ..self }.send(request),
             LeaderRequest::Controller(request) => self.send_to_controller(request),
             LeaderRequest::DescribeQuorum => {
                 let topic = TopicData::default()
@@ -78,21 +75,21 @@ impl Attempt<'_> {
             Request::AssignReplicasToDirs(request) => {
                 self.direct(0, request, |r| (r.error_code, Response::AssignReplicasToDirs(r)))
             }
-            Request::CreateTopics { request, .. } => self.envelope(7, request, Response::CreateTopics),
-            Request::DeleteTopics(request) => self.envelope(6, request, Response::DeleteTopics),
-            Request::CreatePartitions(request) => self.envelope(3, request, Response::CreatePartitions),
-            Request::AlterConfigs(request) => self.envelope(2, request, Response::AlterConfigs),
-            Request::IncrementalAlterConfigs(request) => self.envelope(1, request, Response::IncrementalAlterConfigs),
-            Request::UpdateFeatures(request) => self.envelope(version_of(request), request, Response::UpdateFeatures),
-            Request::ElectLeaders(request) => self.envelope(2, request, Response::ElectLeaders),
+            Request::CreateTopics { request, .. } => self.admin(7, request, Response::CreateTopics),
+            Request::DeleteTopics(request) => self.admin(6, request, Response::DeleteTopics),
+            Request::CreatePartitions(request) => self.admin(3, request, Response::CreatePartitions),
+            Request::AlterConfigs(request) => self.admin(2, request, Response::AlterConfigs),
+            Request::IncrementalAlterConfigs(request) => self.admin(1, request, Response::IncrementalAlterConfigs),
+            Request::UpdateFeatures(request) => self.admin(version_of(request), request, Response::UpdateFeatures),
+            Request::ElectLeaders(request) => self.admin(2, request, Response::ElectLeaders),
             Request::AlterPartitionReassignments(request) => {
-                self.envelope(1, request, Response::AlterPartitionReassignments)
+                self.admin(1, request, Response::AlterPartitionReassignments)
             }
-            Request::AlterClientQuotas(request) => self.envelope(1, request, Response::AlterClientQuotas),
-            Request::AlterUserScramCredentials(request) => {
-                self.envelope(0, request, Response::AlterUserScramCredentials)
-            }
-            Request::UnregisterBroker(request) => self.envelope(0, request, Response::UnregisterBroker),
+            Request::AlterClientQuotas(request) => self.admin(1, request, Response::AlterClientQuotas),
+            Request::AlterUserScramCredentials(request) => self.admin(0, request, Response::AlterUserScramCredentials),
+            Request::CreateAcls { request, .. } => self.admin(3, request, Response::CreateAcls),
+            Request::DeleteAcls(request) => self.admin(3, request, Response::DeleteAcls),
+            Request::UnregisterBroker(request) => self.admin(0, request, Response::UnregisterBroker),
             Request::Activate { .. }
             | Request::BrokerUnreachable { .. }
             | Request::ElectLongestLogs(_)
@@ -116,42 +113,59 @@ impl Attempt<'_> {
         });
     }
 
-    fn envelope<R: Rpc + Clone + Send + 'static>(self, newest: i16, request: &R, wrap: fn(R::Response) -> Response) {
+    fn admin<R: Rpc + Clone + Send + 'static>(self, newest: i16, request: &R, wrap: fn(R::Response) -> Response) {
+        self.rpc(newest, request, move |response| Ok(LeaderResponse::Controller(wrap(response))));
+    }
+
+    fn rpc<R: Rpc + Clone + Send + 'static>(
+        mut self,
+        newest: i16,
+        request: &R,
+        read: impl FnOnce(R::Response) -> Answer + Send + 'static,
+    ) {
+        let Some(client) = self.client.take() else { return self.transmit(newest, request, read) };
         if let Some(version) = self.node.peer_versions().choose(&self.to, R::KEY, newest) {
-            return self.envelope_exactly(version, request, wrap);
+            return self.envelope(&client, version, request, read);
         }
-        let (Attempt { node, to, ticket, epoch, timeout_ms }, request) = (self, request.clone());
+
+        let (Attempt { node, to, ticket, epoch, timeout_ms, .. }, request) = (self, request.clone());
         node.negotiate(&to.clone(), (R::KEY, newest), timeout_ms, move |node, version, _| match version {
-            Ok(version) => Attempt { node, to, ticket, epoch, timeout_ms }.envelope_exactly(version, &request, wrap),
+            Ok(version) => {
+                Attempt { node, to, ticket, epoch, timeout_ms, client: None }.envelope(&client, version, &request, read)
+            }
             Err(error) => node.post(move |driver, node| driver.on_remote_answer(node, ticket, epoch, failed(error))),
         });
     }
 
-    fn envelope_exactly<R: Rpc + 'static>(self, version: i16, request: &R, wrap: fn(R::Response) -> Response) {
-        let client_id = StrBytes::from_string(format!("node-{}", self.node.config.node_id));
-        let Ok(frame) = encode_request(client_id, version, request) else {
-            return self.refuse(ErrorCode::UnsupportedVersion);
+    fn envelope<R: Rpc + 'static>(
+        self,
+        client: &Client,
+        version: i16,
+        request: &R,
+        read: impl FnOnce(R::Response) -> Answer + Send + 'static,
+    ) {
+        let frame = encode_request(client.id.clone(), version, request).map_err(|_| ErrorCode::UnsupportedVersion);
+        let envelope = match frame.and_then(|frame| client.envelope(frame)) {
+            Ok(envelope) => envelope,
+            Err(error) => return self.refuse(error),
         };
-        let envelope = EnvelopeRequest::default()
-            .with_request_data(frame)
-            .with_request_principal(Some(Bytes::from_static(ANONYMOUS)))
-            .with_client_host_address(Bytes::from_static(&[0; 4]));
-        self.rpc(0, &envelope, move |response| {
+
+        self.transmit(0, &envelope, move |response| {
             if response.error_code != 0 {
                 return Err(error_code(response.error_code));
             }
             let inner = decode_response::<R>(version, response.response_data.unwrap_or_default());
-            inner.map(|inner| LeaderResponse::Controller(wrap(inner))).map_err(|_| ErrorCode::UnknownServerError)
+            read(inner.map_err(|_| ErrorCode::UnknownServerError)?)
         });
     }
 
-    fn rpc<R: Rpc + Clone + Send + 'static>(
+    fn transmit<R: Rpc + Clone + Send + 'static>(
         self,
         version: i16,
         request: &R,
         read: impl FnOnce(R::Response) -> Answer + Send + 'static,
     ) {
-        let Attempt { node, to, ticket, epoch, timeout_ms } = self;
+        let Attempt { node, to, ticket, epoch, timeout_ms, .. } = self;
         node.send(&to, version, request, timeout_ms, move |node, result, _| {
             let answer = result.map_or_else(failed, read);
             node.post(move |driver, node| driver.on_remote_answer(node, ticket, epoch, answer));
@@ -178,6 +192,9 @@ fn version_of(request: &UpdateFeaturesRequest) -> i16 {
 }
 
 fn described(response: DescribeQuorumResponse) -> Answer {
+    if response.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
+        return Err(ErrorCode::ClusterAuthorizationFailed);
+    }
     let partition = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
     let partition = partition.filter(|partition| partition.error_code == 0 && partition.high_watermark >= 0);
     Ok(LeaderResponse::Quorum(partition.ok_or(ErrorCode::NotController)?, response.nodes))

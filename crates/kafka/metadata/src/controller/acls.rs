@@ -1,0 +1,145 @@
+//! CreateAcls and DeleteAcls.
+
+use std::collections::BTreeSet;
+
+use andiron_protocol::messages::create_acls_request::AclCreation;
+use andiron_protocol::messages::create_acls_response::AclCreationResult;
+use andiron_protocol::messages::delete_acls_request::DeleteAclsFilter;
+use andiron_protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
+use andiron_protocol::messages::{CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse};
+use andiron_protocol::{ErrorCode, Uuid};
+
+use super::words;
+use crate::acl::code::{ANY, MATCH, OPERATIONS, PATTERN_TYPES, PERMISSIONS, RESOURCE_TYPES};
+use crate::acl::{Acl, AclFilter, AclIndex, CLUSTER_NAME, ResourceType};
+use crate::image::Image;
+use crate::limits::ACLS_PER_REQUEST_MAX;
+use crate::records::{Record, RemoveAccessControlEntryRecord};
+
+pub(super) fn create(image: &Image, request: &CreateAclsRequest, ids: &[Uuid]) -> (Vec<Record>, CreateAclsResponse) {
+    let failed = |error: ErrorCode, message| {
+        AclCreationResult::default().with_error_code(error.code()).with_error_message(words(message))
+    };
+    let for_all =
+        |result| (Vec::new(), CreateAclsResponse::default().with_results(vec![result; request.creations.len()]));
+    if request.creations.iter().any(is_filter) {
+        return for_all(failed(ErrorCode::UnknownServerError, None));
+    }
+
+    let (mut known, mut records, mut results) = (AclIndex::clone(image.acl_index()), Vec::new(), Vec::new());
+    for (creation, id) in request.creations.iter().zip(ids) {
+        if let Some(defect) = defect(creation) {
+            results.push(failed(ErrorCode::InvalidRequest, Some(defect)));
+            continue;
+        }
+
+        // Apache Kafka fails to replay a log with two equal ACLs.
+        let acl = record(creation, *id);
+        if !known.has_equal(&acl) {
+            known.insert(acl.clone());
+            records.push(acl.into());
+        }
+        if records.len() > ACLS_PER_REQUEST_MAX {
+            let message = "Unable to perform excessively large batch operation.".to_owned();
+            return for_all(failed(ErrorCode::PolicyViolation, Some(message)));
+        }
+        results.push(AclCreationResult::default());
+    }
+    (records, CreateAclsResponse::default().with_results(results))
+}
+
+/// Whether a field has a value that only filters may have.
+fn is_filter(acl: &AclCreation) -> bool {
+    [acl.resource_type, acl.resource_pattern_type, acl.operation, acl.permission_type].contains(&ANY)
+        || acl.resource_pattern_type == MATCH
+}
+
+fn defect(acl: &AclCreation) -> Option<String> {
+    let numbers = [
+        ("resourceType", RESOURCE_TYPES, acl.resource_type),
+        ("patternType", PATTERN_TYPES, acl.resource_pattern_type),
+        ("operation", OPERATIONS, acl.operation),
+        ("permissionType", PERMISSIONS, acl.permission_type),
+    ];
+
+    if acl.resource_type == ResourceType::Cluster as i8 && acl.resource_name.as_str() != CLUSTER_NAME {
+        Some(format!("The only valid name for the CLUSTER resource is {CLUSTER_NAME}"))
+    } else if acl.resource_name.is_empty() {
+        Some("Invalid empty resource name".to_owned())
+    } else if let Some((field, ..)) = numbers.iter().find(|(_, known, number)| !known.contains(number)) {
+        Some(format!("Invalid {field} UNKNOWN"))
+    } else if !acl.principal.contains(':') {
+        let reason = "no colon is present separating the principal type from the principal name";
+        Some(format!("Could not parse principal from `{}` ({reason})", acl.principal))
+    } else {
+        None
+    }
+}
+
+fn record(creation: &AclCreation, id: Uuid) -> Acl {
+    Acl {
+        id,
+        resource_type: creation.resource_type,
+        resource_name: creation.resource_name.to_string(),
+        pattern_type: creation.resource_pattern_type,
+        principal: creation.principal.to_string(),
+        host: creation.host.to_string(),
+        operation: creation.operation,
+        permission_type: creation.permission_type,
+    }
+}
+
+pub(super) fn delete(image: &Image, request: &DeleteAclsRequest) -> (Vec<Record>, DeleteAclsResponse) {
+    let invalid = |message: &str| {
+        let result = DeleteAclsFilterResult::default().with_error_code(ErrorCode::InvalidRequest.code());
+        result.with_error_message(Some(message.to_owned().into()))
+    };
+
+    let (mut ids, mut results) = (BTreeSet::new(), Vec::new());
+    for filter in &request.filters {
+        results.push(read_filter(filter).map_or_else(invalid, |filter| {
+            let matching = image.acls().filter(|acl| filter.matches(acl)).inspect(|acl| _ = ids.insert(acl.id));
+            let matching = matching.map(|acl| deleted(acl)).collect();
+            DeleteAclsFilterResult::default().with_error_message(None).with_matching_acls(matching)
+        }));
+        if ids.len() > ACLS_PER_REQUEST_MAX {
+            let message = format!("Cannot remove more than {ACLS_PER_REQUEST_MAX} acls in a single delete operation.");
+            (ids, results) = (BTreeSet::new(), vec![invalid(&message); request.filters.len()]);
+            break;
+        }
+    }
+
+    let records = ids.into_iter().map(|id| RemoveAccessControlEntryRecord { id }.into());
+    (records.collect(), DeleteAclsResponse::default().with_filter_results(results))
+}
+
+fn read_filter(filter: &DeleteAclsFilter) -> Result<AclFilter<'_>, &'static str> {
+    if !RESOURCE_TYPES.contains(&filter.resource_type_filter) || !PATTERN_TYPES.contains(&filter.pattern_type_filter) {
+        return Err("Unknown patternFilter.");
+    }
+    if !OPERATIONS.contains(&filter.operation) || !PERMISSIONS.contains(&filter.permission_type) {
+        return Err("Unknown entryFilter.");
+    }
+
+    Ok(AclFilter {
+        resource_type: filter.resource_type_filter,
+        resource_name: filter.resource_name_filter.as_deref(),
+        pattern_type: filter.pattern_type_filter,
+        principal: filter.principal_filter.as_deref(),
+        host: filter.host_filter.as_deref(),
+        operation: filter.operation,
+        permission_type: filter.permission_type,
+    })
+}
+
+fn deleted(acl: &Acl) -> DeleteAclsMatchingAcl {
+    DeleteAclsMatchingAcl::default()
+        .with_error_message(None)
+        .with_resource_type(acl.resource_type)
+        .with_resource_name(acl.resource_name.clone().into())
+        .with_pattern_type(acl.pattern_type)
+        .with_principal(acl.principal.clone().into())
+        .with_host(acl.host.clone().into())
+        .with_operation(acl.operation)
+        .with_permission_type(acl.permission_type)
+}
