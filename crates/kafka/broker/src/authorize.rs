@@ -34,11 +34,11 @@ pub(crate) struct Authorizer {
 impl Authorizer {
     /// Returns `None` unless `authorizer.class.name` is set.
     pub(crate) fn new(settings: &BrokerConfig, is_broker: bool) -> Option<Arc<Authorizer>> {
-        let setting = |key| settings.given(key).unwrap_or_default().trim();
-        if setting("authorizer.class.name").is_empty() {
+        if !settings.has_authorizer() {
             return None;
         }
 
+        let setting = |key| settings.given(key).unwrap_or_default().trim();
         let super_users = setting("super.users").split(';').filter_map(|user| user.trim().strip_prefix(USER_PREFIX));
         Some(Arc::new(Authorizer {
             super_users: super_users.map(str::to_owned).collect(),

@@ -119,8 +119,24 @@ pub(crate) fn create(node: &Node, client: Option<Client>, mut names: Vec<String>
     }
     let then =
         if is_single_node(node) { then } else { Box::new(node.with_deadline(now + AUTO_CREATION_WAIT_MS, then)) };
-    let ids = names.iter().map(|_| node.random().uuid()).collect();
     let topics = names.iter().map(|name| definition(node, name)).collect();
+    let without_transient: CreationCallback = Box::new(move |mut errors| {
+        errors.retain(|_, error| ![ErrorCode::NotController, ErrorCode::RequestTimedOut].contains(error));
+        then(errors);
+    });
+    submit(node, client, topics, now, without_transient);
+}
+
+impl Node {
+    /// Creates the missing ones of these topics in the node's own name, then calls `then` with the errors by topic.
+    pub fn create_topics(&self, topics: Vec<CreatableTopic>, now: i64, then: CreationCallback) {
+        submit(self, None, topics, now, then);
+    }
+}
+
+fn submit(node: &Node, client: Option<Client>, topics: Vec<CreatableTopic>, now: i64, then: CreationCallback) {
+    let names: Vec<String> = topics.iter().map(|topic| topic.name.to_string()).collect();
+    let ids = names.iter().map(|_| node.random().uuid()).collect();
     let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(30_000);
     let waiter: Waiter<controller::Response> = Box::new(move |answered| {
         let mut errors = BTreeMap::new();
@@ -131,9 +147,7 @@ pub(crate) fn create(node: &Node, client: Option<Client>, mut names: Vec<String>
             Ok(_) => tracing::error!("unexpected response type from the controller"),
             Err(error) => errors.extend(names.into_iter().map(|name| (name, error))),
         }
-        let harmless =
-            [ErrorCode::None, ErrorCode::TopicAlreadyExists, ErrorCode::NotController, ErrorCode::RequestTimedOut];
-        errors.retain(|_, error| !harmless.contains(error));
+        errors.retain(|_, error| ![ErrorCode::None, ErrorCode::TopicAlreadyExists].contains(error));
         then(errors);
     });
     let request = controller::Request::CreateTopics { request, ids };

@@ -115,7 +115,7 @@ impl Client {
         let received = Arc::clone(&response);
         let _ = self.shared.outbox.send(Outgoing::Request {
             from: self.host,
-            to: Endpoint { host: host_name(broker).into(), port },
+            to: Endpoint::new(&host_name(broker), port),
             frame,
             timeout_ms: i64::from(TIMEOUT_MS) + 1_000,
             done: Box::new(move |result, _| _ = received.set(result.ok())),

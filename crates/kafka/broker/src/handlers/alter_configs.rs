@@ -24,13 +24,24 @@ const APPEND: i8 = 2;
 type ApiError = (ErrorCode, Option<String>);
 
 /// What this node has against a change of such a resource.
-fn objection(call: &Call<'_>, kind: i8, name: &str) -> Option<ApiError> {
+fn objection<'a>(
+    call: &Call<'_>,
+    kind: i8,
+    name: &str,
+    changes: impl Iterator<Item = (&'a str, Option<&'a str>)>,
+) -> Option<ApiError> {
     let invalid = |message: String| Some((ErrorCode::InvalidRequest, Some(message)));
     let is_logger = ResourceKind(kind) == ResourceKind::BROKER_LOGGER;
     let on_controller = call.session.listener_type == ListenerType::Controller;
     let operation = if is_logger && on_controller { Operation::ClusterAction } else { Operation::AlterConfigs };
     if let Err(error) = call.permissions.check(operation, acl_resource(ResourceKind(kind), name)) {
         return Some((error, (on_controller || !is_logger).then(|| error.message())));
+    }
+
+    if ResourceKind(kind) == ResourceKind::BROKER
+        && let Err(message) = call.node.check_listener_configs(name, changes)
+    {
+        return invalid(message);
     }
 
     let node = call.node.config().node_id;
@@ -64,7 +75,8 @@ pub(super) fn replace(call: &Call<'_>, mut request: AlterConfigsRequest, respond
             };
             Some((ErrorCode::InvalidRequest, Some(message)))
         } else {
-            objection(call, kind, &resource.resource_name)
+            let changes = resource.configs.iter().map(|config| (config.name.as_str(), config.value.as_deref()));
+            objection(call, kind, &resource.resource_name, changes)
         };
         match objection {
             None => true,
@@ -102,7 +114,10 @@ pub(super) fn incremental(call: &Call<'_>, mut request: IncrementalAlterConfigsR
     let validate_only = request.validate_only;
     request.resources.retain(|resource| {
         let kind = resource.resource_type;
-        let outcome = match objection(call, kind, &resource.resource_name) {
+        let changes = resource.configs.iter();
+        let changes =
+            changes.map(|it| (it.name.as_str(), it.value.as_deref().filter(|_| it.config_operation != DELETE)));
+        let outcome = match objection(call, kind, &resource.resource_name, changes) {
             Some(objection) => objection,
             None if ResourceKind(kind) == ResourceKind::BROKER_LOGGER => {
                 set_levels(call, resource, validate_only).err().unwrap_or((ErrorCode::None, None))

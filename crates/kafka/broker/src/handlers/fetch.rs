@@ -171,6 +171,7 @@ impl DelayedFetch {
         let mut topics: Vec<Topic> = Vec::new();
         let (snapshot, mut hints) = (self.node.snapshot(), LeaderHints::default());
         for (index, (item, mut response)) in self.items.iter().zip(pass.partitions).enumerate() {
+            item.partition.iter().for_each(|partition| partition.traffic.record_fetch(&response));
             if !wanted.get(index).copied().unwrap_or(true) {
                 continue;
             }

@@ -14,6 +14,7 @@ use super::{Call, Responder, duplicates};
 use crate::authorize::{Operation, Resource};
 use crate::errors;
 use crate::gather::Gather;
+use crate::metrics::lag;
 use crate::partition::{CommitListener, LogOffsetSnapshot, Partition, PendingAppend, check_epoch};
 use crate::replication::DEBUGGING_REPLICA;
 use crate::topics::TopicEntry;
@@ -44,6 +45,12 @@ type OffsetResult = (i64, i64, i32);
 const UNKNOWN: OffsetResult = (-1, -1, -1);
 
 pub(super) fn handle(call: &Call<'_>, mut request: ListOffsetsRequest, responder: Responder) {
+    if let Some(positions) = lag::requested_positions(&request)
+        && call.permissions.allows(Operation::ClusterAction, Resource::Cluster)
+    {
+        return lag::respond(call.node, positions, responder);
+    }
+
     let snapshot = call.node.snapshot();
     let end = match (request.replica_id.0, request.isolation_level) {
         (DEBUGGING_REPLICA, _) => End::Local,

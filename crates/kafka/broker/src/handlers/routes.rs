@@ -26,7 +26,9 @@ pub(super) fn broker(key: ApiKey, request: Incoming<'_, '_>) -> Result<(), Refus
     match key {
         ApiKey::Produce => request.per_resource(&[(Write, Topic), (Write, TransactionalId)], produce::handle),
         ApiKey::Fetch => request.per_resource(&[(Read, Topic), (ClusterAction, Cluster)], fetch::handle),
-        ApiKey::ListOffsets => request.per_resource(&[(Describe, Topic)], list_offsets::handle),
+        ApiKey::ListOffsets => {
+            request.per_resource(&[(Describe, Topic), (ClusterAction, Cluster)], list_offsets::handle)
+        }
         ApiKey::Metadata => {
             request.per_resource(&[(Describe, Topic), (Create, Topic), (Create, Cluster)], metadata::handle)
         }

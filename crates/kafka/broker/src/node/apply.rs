@@ -48,6 +48,7 @@ impl Node {
         if image.offset() <= before.image.offset() && before.image.offset() >= 0 {
             return;
         }
+        self.network.apply(image);
         for warning in self.config.settings.stored_warnings(&before.image, image) {
             tracing::warn!("{warning}");
         }

@@ -5,7 +5,9 @@ use andiron_metadata::cordoning;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::{Request as Rpc, StrBytes};
 use andiron_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use andiron_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, UpdateFeaturesRequest};
+use andiron_protocol::messages::{
+    CreateTopicsResponse, DescribeQuorumRequest, DescribeQuorumResponse, UpdateFeaturesRequest,
+};
 use andiron_replication::machine::Ticket;
 use andiron_replication::quorum::wire;
 
@@ -75,7 +77,7 @@ impl Attempt<'_> {
             Request::AssignReplicasToDirs(request) => {
                 self.direct(0, request, |r| (r.error_code, Response::AssignReplicasToDirs(r)))
             }
-            Request::CreateTopics { request, .. } => self.admin(7, request, Response::CreateTopics),
+            Request::CreateTopics { request, .. } => self.rpc(7, request, created),
             Request::DeleteTopics(request) => self.admin(6, request, Response::DeleteTopics),
             Request::CreatePartitions(request) => self.admin(3, request, Response::CreatePartitions),
             Request::AlterConfigs(request) => self.admin(2, request, Response::AlterConfigs),
@@ -189,6 +191,14 @@ fn failed(error: NetworkError) -> Answer {
 /// Only version 0 has `allow_downgrade`, and version 2 lacks the results that older clients expect.
 fn version_of(request: &UpdateFeaturesRequest) -> i16 {
     i16::from(!request.feature_updates.iter().any(|update| update.allow_downgrade))
+}
+
+/// Without an Envelope, a controller of Apache Kafka that is not active says so for each topic.
+fn created(response: CreateTopicsResponse) -> Answer {
+    if response.topics.iter().any(|topic| topic.error_code == ErrorCode::NotController.code()) {
+        return Err(ErrorCode::NotController);
+    }
+    Ok(LeaderResponse::Controller(Response::CreateTopics(response)))
 }
 
 fn described(response: DescribeQuorumResponse) -> Answer {
