@@ -19,6 +19,7 @@ mod ports;
 #[cfg(feature = "spark")]
 pub mod queries;
 mod registry;
+mod security;
 #[cfg(feature = "spark")]
 mod spark_listener;
 mod status;

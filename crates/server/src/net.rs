@@ -3,29 +3,37 @@
 //! Whatever a stranger sends, only that stranger's connection ends.
 
 mod listen;
+mod login;
 mod send;
 #[cfg(target_os = "linux")]
 mod sendfile;
+mod transport;
 
 pub(crate) use listen::{ListenerSockets, bind};
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use bytes::BytesMut;
-use tokio::io::Interest;
+use bytes::{Buf as _, Bytes, BytesMut};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::time::Instant;
 
-use andiron_broker::{Admission, ListenerType, Node, Reply, ResponseFrame, Session};
+use andiron_broker::{Admission, ListenerType, Node, Principal, Reply, ResponseFrame, Session};
 use andiron_protocol::frame;
 use andiron_protocol::messages::ApiKey;
+use andiron_security::limits::LOGIN_TIME_MAX;
 
 use crate::limits::{JOIN_WAIT_MAX, READ_STEP_BYTES, REQUESTS_IN_FLIGHT_MAX, ROOM_CHECK_MS};
+use crate::security::{ListenerSecurity, NodeSecurity};
 use crate::status::StatusWatch;
 use crate::{clock, descriptors};
+use login::Login;
+use transport::{Reader, Writer};
 
 /// What every connection of a listener shares.
 #[derive(Clone)]
@@ -34,6 +42,8 @@ pub(crate) struct Context {
     pub(crate) status: StatusWatch,
     pub(crate) listener: Arc<str>,
     pub(crate) listener_type: ListenerType,
+    pub(crate) security: Arc<ListenerSecurity>,
+    pub(crate) users: Arc<NodeSecurity>,
     pub(crate) request_bytes_max: usize,
     /// Sizes of a socket's buffers; none leaves it to the system.
     pub(crate) send_buffer_bytes: Option<usize>,
@@ -118,32 +128,78 @@ async fn connection(stream: TcpStream, peer: SocketAddr, context: Context) {
     if let Err(error) = size_buffers(&stream, &context) {
         tracing::debug!(%peer, %error, "cannot size the socket's buffers");
     }
-    let stream = Arc::new(stream);
-    let (slots, waiting) = mpsc::channel::<Slot>(REQUESTS_IN_FLIGHT_MAX);
-    let used = Arc::new(AtomicI64::new(crate::now_ms()));
-    let writer = tokio::spawn(write(Arc::clone(&stream), waiting, Arc::clone(&used)));
-    let session = Session::new(peer, &context.listener, context.listener_type);
+
+    let mut session = Session::new(peer, &context.listener, context.listener_type);
     let serves = context.listener_type == ListenerType::Controller
         || tokio::time::timeout(JOIN_WAIT_MAX, context.status.serves()).await == Ok(true);
-    let ended = if serves { read(&stream, &session, &context, &slots, &used).await } else { CloseReason::NotJoined };
-    drop(slots);
+    let ended = if serves { serve(stream, &mut session, &context).await } else { CloseReason::NotJoined };
+
+    let listener = &context.listener;
     match ended {
-        // What was asked before the end is still answered; the writer ends with the last of it.
-        CloseReason::Draining => {
-            let _ = writer.await;
-        }
-        CloseReason::ByPeer | CloseReason::NotJoined => writer.abort(),
-        CloseReason::Idle => {
-            tracing::debug!(%peer, listener = %context.listener, "closing an idle connection");
-            writer.abort();
-        }
-        CloseReason::Broken(reason) => {
-            tracing::warn!(%peer, listener = %context.listener, "closing the connection: {reason}");
-            writer.abort();
+        CloseReason::ByPeer | CloseReason::NotJoined | CloseReason::Draining => {}
+        CloseReason::Idle => tracing::debug!(%peer, %listener, "closing an idle connection"),
+        CloseReason::Broken(reason) => tracing::warn!(%peer, %listener, "closing the connection: {reason}"),
+        CloseReason::Unauthenticated(reason) => {
+            context.node.metrics().record_authentication(listener, false);
+            tracing::info!(%peer, %listener, "failed authentication: {reason}");
         }
     }
     context.node.disconnected(&session);
     context.connection_closed.notify_waiters();
+}
+
+async fn serve(stream: TcpStream, session: &mut Session, context: &Context) -> CloseReason {
+    let login_deadline = Instant::now() + LOGIN_TIME_MAX;
+    let (reader, writer) = match Box::pin(handshake(stream, session, context, login_deadline)).await {
+        Ok(halves) => halves,
+        Err(reason) => return reason,
+    };
+    let (slots, waiting) = mpsc::channel::<Slot>(REQUESTS_IN_FLIGHT_MAX);
+    let used = Arc::new(AtomicI64::new(crate::now_ms()));
+    let mut writer = tokio::spawn(write(writer, waiting, Arc::clone(&used)));
+
+    let (login, draining) = (Login::new(context), context.draining.clone());
+    let requests = Requests { context, session, login, slots, pending_fetch: None, draining };
+    let Err(ended) = requests.read(reader, &used, login_deadline).await;
+
+    // What was asked before the end is still answered; the writer ends with the last of it.
+    match ended {
+        CloseReason::Draining => _ = (&mut writer).await,
+        CloseReason::Unauthenticated(_) => _ = tokio::time::timeout(LOGIN_TIME_MAX, &mut writer).await,
+        _ => {}
+    }
+    writer.abort();
+    ended
+}
+
+async fn handshake(
+    stream: TcpStream,
+    session: &mut Session,
+    context: &Context,
+    deadline: Instant,
+) -> Result<(Reader, Writer), CloseReason> {
+    let (security, mut draining) = (&context.security, context.draining.clone());
+    let opened = tokio::select! {
+        biased;
+        opened = transport::open(stream, security) => opened,
+        () = tokio::time::sleep_until(deadline) => return Err(CloseReason::login_timeout()),
+        _ = draining.wait_for(|draining| *draining) => return Err(CloseReason::Draining),
+    };
+    let (reader, writer, user) = opened.map_err(|error| match error.kind() {
+        std::io::ErrorKind::InvalidData => CloseReason::Unauthenticated(format!(
+            "SSL handshake failed: {}",
+            andiron_security::tls::describe_refusal(&error)
+        )),
+        _ => CloseReason::ByPeer,
+    })?;
+
+    if let Some(user) = user {
+        session.principal = Principal::user(&user);
+    }
+    if security.tls.is_some() && security.sasl.is_none() {
+        context.node.metrics().record_authentication(&session.listener, true);
+    }
+    Ok((reader, writer))
 }
 
 fn size_buffers(stream: &TcpStream, context: &Context) -> rustix::io::Result<()> {
@@ -162,81 +218,104 @@ enum CloseReason {
     Idle,
     Draining,
     Broken(String),
+    Unauthenticated(String),
 }
 
-async fn read(
-    stream: &TcpStream,
-    session: &Session,
-    context: &Context,
-    slots: &mpsc::Sender<Slot>,
-    used: &AtomicI64,
-) -> CloseReason {
-    let mut draining = context.draining.clone();
-    // The timer is reset only when it fires, so that it costs a busy connection nothing.
-    let idle = tokio::time::sleep(context.idle_max.unwrap_or_default());
-    tokio::pin!(idle);
-    let mut buffer = BytesMut::new();
-    let mut pending_fetch = None;
-    loop {
-        while let Some(prefix) = buffer.first_chunk::<4>() {
-            let length = match frame::length(*prefix, context.request_bytes_max) {
-                Ok(length) => length,
-                Err(error) => return CloseReason::Broken(error.to_string()),
-            };
-            if buffer.len() < 4 + length {
-                // Grows by what has come, not by what was promised.
-                buffer.reserve((4 + length - buffer.len()).min(READ_STEP_BYTES.max(buffer.len())));
-                break;
+impl CloseReason {
+    fn login_timeout() -> CloseReason {
+        CloseReason::Unauthenticated(format!("no login within {} seconds", LOGIN_TIME_MAX.as_secs()))
+    }
+}
+
+/// The reading side of a connection.
+struct Requests<'a> {
+    context: &'a Context,
+    session: &'a mut Session,
+    login: Option<Login<'a>>,
+    slots: mpsc::Sender<Slot>,
+    pending_fetch: Option<oneshot::Receiver<()>>,
+    draining: watch::Receiver<bool>,
+}
+
+impl Requests<'_> {
+    async fn read(
+        mut self,
+        mut reader: Reader,
+        used: &AtomicI64,
+        login_deadline: Instant,
+    ) -> Result<Infallible, CloseReason> {
+        let idle_max = self.context.idle_max;
+        // The timer is reset only when it fires, so that it costs a busy connection nothing.
+        let mut idle = pin!(tokio::time::sleep(idle_max.unwrap_or_default()));
+        let mut login_timeout = pin!(tokio::time::sleep_until(login_deadline));
+        let mut buffer = BytesMut::new();
+        loop {
+            while let Some(frame) = self.next_frame(&mut buffer)? {
+                self.handle(frame).await?;
             }
-            let mut whole = buffer.split_to(4 + length).freeze();
-            let _ = whole.split_to(4);
-            let reply = tokio::select! {
-                biased;
-                reply = reserve_reply(&whole, slots, &mut pending_fetch) => reply,
-                _ = draining.wait_for(|draining| *draining) => return CloseReason::Draining,
-            };
-            let Some(reply) = reply else { return CloseReason::ByPeer };
-            let now = clock::synchronize(context.node.wall_clock());
-            if let Err(refused) = context.node.handle(session, whole, now, reply) {
-                return CloseReason::Broken(refused.to_string());
-            }
-            let muted = u64::try_from(session.muted_until() - crate::now_ms()).unwrap_or(0);
-            if muted > 0 {
-                // What was asked is answered meanwhile; nothing more is taken.
-                tokio::select! {
-                    () = tokio::time::sleep(Duration::from_millis(muted)) => {}
-                    _ = slots.closed() => return CloseReason::ByPeer,
-                    _ = draining.wait_for(|draining| *draining) => return CloseReason::Draining,
+
+            tokio::select! {
+                is_open = reader.fill(&mut buffer) => match is_open {
+                    true => used.store(crate::now_ms(), Ordering::Relaxed),
+                    false => return Err(CloseReason::ByPeer),
+                },
+                _ = self.slots.closed() => return Err(CloseReason::ByPeer),
+                () = &mut login_timeout, if self.login.as_ref().is_some_and(|login| !login.has_user) => {
+                    return Err(CloseReason::login_timeout());
                 }
-            }
-        }
-        if buffer.is_empty() {
-            // An idle connection holds no buffer.
-            buffer = BytesMut::new();
-        }
-        tokio::select! {
-            ready = stream.ready(Interest::READABLE) => if ready.is_err() { return CloseReason::ByPeer },
-            _ = slots.closed() => return CloseReason::ByPeer,
-            () = &mut idle, if context.idle_max.is_some() => {
-                let since = u64::try_from(crate::now_ms() - used.load(Ordering::Relaxed)).unwrap_or(0);
-                let left = context.idle_max.unwrap_or_default().saturating_sub(Duration::from_millis(since));
-                if left.is_zero() {
-                    return CloseReason::Idle;
+                () = &mut idle, if idle_max.is_some() => {
+                    let since = u64::try_from(crate::now_ms() - used.load(Ordering::Relaxed)).unwrap_or(0);
+                    let left = idle_max.unwrap_or_default().saturating_sub(Duration::from_millis(since));
+                    if left.is_zero() {
+                        return Err(CloseReason::Idle);
+                    }
+                    idle.as_mut().reset(Instant::now() + left);
                 }
-                idle.as_mut().reset(tokio::time::Instant::now() + left);
-                continue;
+                _ = self.draining.wait_for(|draining| *draining) => return Err(CloseReason::Draining),
             }
-            _ = draining.wait_for(|draining| *draining) => return CloseReason::Draining,
         }
-        if buffer.capacity() == buffer.len() {
-            buffer.reserve(READ_STEP_BYTES);
+    }
+
+    /// Takes a whole frame from the buffer, without its size prefix.
+    fn next_frame(&self, buffer: &mut BytesMut) -> Result<Option<Bytes>, CloseReason> {
+        let Some(&prefix) = buffer.first_chunk::<4>() else { return Ok(None) };
+        let length = self.login.as_ref().and_then(|login| login.frame_length(prefix)).unwrap_or_else(|| {
+            frame::length(prefix, self.context.request_bytes_max)
+                .map_err(|error| CloseReason::Broken(error.to_string()))
+        })?;
+        if buffer.len() < 4 + length {
+            // Grows by what has come, not by what was promised.
+            buffer.reserve((4 + length - buffer.len()).min(READ_STEP_BYTES.max(buffer.len())));
+            return Ok(None);
         }
-        match stream.try_read_buf(&mut buffer) {
-            Ok(0) => return CloseReason::ByPeer,
-            Ok(_) => used.store(crate::now_ms(), Ordering::Relaxed),
-            Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {}
-            Err(_) => return CloseReason::ByPeer,
+        buffer.advance(4);
+        Ok(Some(buffer.split_to(length).freeze()))
+    }
+
+    async fn handle(&mut self, frame: Bytes) -> Result<(), CloseReason> {
+        let node = &self.context.node;
+        let mut reply = tokio::select! {
+            biased;
+            reply = reserve_reply(&frame, &self.slots, &mut self.pending_fetch) => reply.ok_or(CloseReason::ByPeer)?,
+            _ = self.draining.wait_for(|draining| *draining) => return Err(CloseReason::Draining),
+        };
+        let now = clock::synchronize(node.wall_clock());
+        if let Some(login) = &mut self.login {
+            let Some(passed) = login.intercept(&frame, reply, self.session, now).await? else { return Ok(()) };
+            reply = passed;
         }
+        node.handle(self.session, frame, now, reply).map_err(|refused| CloseReason::Broken(refused.to_string()))?;
+
+        let muted = u64::try_from(self.session.muted_until() - crate::now_ms()).unwrap_or(0);
+        if muted > 0 {
+            // What was asked is answered meanwhile; nothing more is taken.
+            tokio::select! {
+                () = tokio::time::sleep(Duration::from_millis(muted)) => {}
+                _ = self.slots.closed() => return Err(CloseReason::ByPeer),
+                _ = self.draining.wait_for(|draining| *draining) => return Err(CloseReason::Draining),
+            }
+        }
+        Ok(())
     }
 }
 
@@ -262,11 +341,11 @@ async fn reserve_reply(
 }
 
 /// Sends the answers in the order of their requests.
-async fn write(stream: Arc<TcpStream>, mut waiting: mpsc::Receiver<Slot>, used: Arc<AtomicI64>) {
+async fn write(mut writer: Writer, mut waiting: mpsc::Receiver<Slot>, used: Arc<AtomicI64>) {
     while let Some(slot) = waiting.recv().await {
         match slot.await {
             Ok(ResponseFrame::Frame(parts)) => {
-                if let Err(error) = send::parts(&stream, parts).await {
+                if let Err(error) = writer.send(parts).await {
                     tracing::debug!(%error, "cannot send an answer");
                     return;
                 }
@@ -276,4 +355,5 @@ async fn write(stream: Arc<TcpStream>, mut waiting: mpsc::Receiver<Slot>, used: 
             Ok(ResponseFrame::Close) | Err(_) => return,
         }
     }
+    writer.close().await;
 }

@@ -17,6 +17,7 @@ use crate::limits::{DRAIN_MS_MAX, SYNC_THREADS, TIMER_SLEEP_MS_MAX};
 use crate::net::{self, Context, ListenerSockets};
 use crate::peers::TcpNetwork;
 use crate::registry::RegistryListeners;
+use crate::security::{ListenerSecurity, NodeSecurity};
 use crate::status::StatusWatch;
 use crate::threads::run_blocking;
 use crate::{StartError, clock, now_ms};
@@ -177,12 +178,16 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
     let ports: Vec<(String, u16)> = addresses.iter().map(|a| (a.listener.clone(), a.port)).collect();
     config.resolve(&ports, &host_name());
     log_starting(&config);
-    let environment = Environment { disk: Arc::new(disk), network: Arc::new(TcpNetwork::new()), seed: None };
+    let security = NodeSecurity::new(&config).map_err(StartError::Protection)?;
+    let secured = endpoints.into_iter().map(|(listener, at)| Ok((security.listener(&listener.name)?, listener, at)));
+    let endpoints = secured.collect::<Result<_, _>>().map_err(StartError::Protection)?;
+    let network = Arc::new(TcpNetwork::new(Arc::clone(&security)));
+    let environment = Environment { disk: Arc::new(disk), network, seed: None };
     let node = Node::open_in(config, environment, now_ms())?;
     let status = StatusWatch::new(&node);
     let (draining, drained) = watch::channel(false);
     let helpers = helpers(&node)?;
-    let mut accepting = accept_kafka(&node, endpoints, &status, &drained)?;
+    let mut accepting = accept_kafka(&node, &security, endpoints, &status, &drained)?;
     addresses.extend(registry.addresses());
     accepting.extend(registry.serve(&node, &status, &drained)?);
     #[cfg(feature = "spark")]
@@ -210,20 +215,23 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
 /// Starts a task that accepts connections for each socket of the Kafka listeners.
 fn accept_kafka(
     node: &Arc<Node>,
-    endpoints: Vec<(Listener, ListenerSockets)>,
+    users: &Arc<NodeSecurity>,
+    endpoints: Vec<(ListenerSecurity, Listener, ListenerSockets)>,
     status: &StatusWatch,
     draining: &watch::Receiver<bool>,
 ) -> Result<Vec<tokio::task::JoinHandle<()>>, StartError> {
     let config = node.config();
     let mut accepting = Vec::new();
     let connection_closed = [Arc::new(Notify::new()), Arc::new(Notify::new())];
-    for (listener, at) in endpoints {
+    for (security, listener, at) in endpoints {
         let is_controller = config.is_controller_listener(&listener.name);
         let context = Context {
             node: Arc::clone(node),
             status: status.clone(),
             listener: Arc::from(listener.name.as_str()),
             listener_type: if is_controller { ListenerType::Controller } else { ListenerType::Broker },
+            security: Arc::new(security),
+            users: Arc::clone(users),
             request_bytes_max: config.socket_request_max_bytes,
             send_buffer_bytes: config.send_buffer_bytes(),
             receive_buffer_bytes: config.receive_buffer_bytes(),

@@ -1,44 +1,50 @@
 //! TCP connections to the other nodes. Each request in flight has a connection of its own, so that a long poll delays no other
 //! request; connections are reused.
 
+mod connection;
+
 use std::collections::HashMap;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use bytes::{Buf as _, Bytes, BytesMut};
+use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use andiron_broker::{Endpoint, Network, NetworkError, ResponseCallback};
+use andiron_metadata::image::Image;
 
-use crate::limits::{
-    PEER_CONNECT_MAX, PEER_CONNECTIONS_MAX, PEER_IDLE_MAX, PEER_READ_BYTES_FIRST, PEER_READ_BYTES_MAX,
-    PEER_RESPONSE_BYTES_MAX,
-};
+use crate::limits::{PEER_CONNECT_MAX, PEER_CONNECTIONS_MAX};
+use crate::security::NodeSecurity;
 use crate::threads::run_blocking;
+use connection::Connection;
 
 /// The [`Network`] of a running node.
 pub(crate) struct TcpNetwork {
     runtime: Handle,
+    security: Arc<NodeSecurity>,
     peers: Mutex<HashMap<Endpoint, Arc<Peer>>>,
 }
 
 struct Peer {
     endpoint: Endpoint,
     connections: Semaphore,
-    /// Unused connections and when each was last used, the oldest first.
-    idle: Mutex<Vec<(TcpStream, Instant)>>,
+    security: Arc<NodeSecurity>,
+    /// Unused connections, the oldest first.
+    idle: Mutex<Vec<Connection>>,
+    /// The failure of TLS or SASL that was logged last.
+    refusal: Mutex<Option<String>>,
 }
 
 impl TcpNetwork {
     /// Must be called within a runtime.
-    pub(crate) fn new() -> TcpNetwork {
-        TcpNetwork { runtime: Handle::current(), peers: Mutex::default() }
+    pub(crate) fn new(security: Arc<NodeSecurity>) -> TcpNetwork {
+        TcpNetwork { runtime: Handle::current(), security, peers: Mutex::default() }
     }
 }
 
@@ -48,12 +54,14 @@ impl Network for TcpNetwork {
             Arc::new(Peer {
                 endpoint: to.clone(),
                 connections: Semaphore::new(PEER_CONNECTIONS_MAX),
+                security: Arc::clone(&self.security),
                 idle: Mutex::default(),
+                refusal: Mutex::default(),
             })
         }));
         let timeout = Duration::from_millis(timeout_ms.max(0).unsigned_abs());
         self.runtime.spawn(async move {
-            let response = tokio::time::timeout(timeout, peer.call(request)).await.unwrap_or_else(|_| {
+            let response = tokio::time::timeout(timeout, peer.call(request, timeout)).await.unwrap_or_else(|_| {
                 // A host that lost power closes none of its connections.
                 peer.idle.lock().clear();
                 Err(NetworkError::TimedOut)
@@ -61,40 +69,55 @@ impl Network for TcpNetwork {
             done(response, crate::now_ms());
         });
     }
+
+    fn apply(&self, image: &Image) {
+        self.security.apply(image);
+    }
+
+    fn check_stores(&self, proposed: &Image, changed_keys: &[&str]) -> Result<(), String> {
+        self.security.check_stores(proposed, changed_keys)
+    }
 }
 
 impl Peer {
-    async fn call(&self, request: Bytes) -> Result<Bytes, NetworkError> {
-        let _connection = self.connections.acquire().await;
-        let mut stream = match self.take_idle() {
-            Some(stream) => stream,
-            None => self.connect().await?,
+    async fn call(&self, request: Bytes, timeout: Duration) -> Result<Bytes, NetworkError> {
+        let _permit = self.connections.acquire().await;
+        let mut connection = match self.take_idle() {
+            Some(connection) => connection,
+            None => Box::pin(self.open(timeout)).await?,
         };
-        match exchange(&mut stream, request).await {
-            Ok(response) => {
-                self.idle.lock().push((stream, Instant::now()));
-                Ok(response)
-            }
-            Err(error) => {
-                // The next request then connects, and learns whether the process is gone.
-                self.idle.lock().clear();
-                Err(NetworkError::Disconnected(error.to_string()))
-            }
+        let response = connection.exchange(request).await.map_err(|error| self.failed(&error))?;
+        self.idle.lock().push(connection);
+        *self.refusal.lock() = None;
+        Ok(response)
+    }
+
+    async fn open(&self, timeout: Duration) -> Result<Connection, NetworkError> {
+        let socket = self.connect().await?;
+        let connector =
+            self.security.towards(&self.endpoint).map_err(|reason| self.failed(&connection::refused(reason)))?;
+        Connection::open(socket, &self.endpoint.host, connector, timeout).await.map_err(|error| self.failed(&error))
+    }
+
+    /// Drops the idle connections, so that the next request connects and learns whether the process is gone.
+    fn failed(&self, error: &io::Error) -> NetworkError {
+        self.idle.lock().clear();
+        let reason = error.to_string();
+        if error.kind() == io::ErrorKind::PermissionDenied && self.refusal.lock().replace(reason.clone()).is_none() {
+            tracing::warn!(peer = %self.endpoint, "authentication with another node failed: {reason}");
         }
+        NetworkError::Disconnected(reason)
     }
 
     /// The most recently used connection that the peer has not closed.
-    fn take_idle(&self) -> Option<TcpStream> {
-        let mut idle = self.idle.lock();
-        idle.retain(|(_, used)| used.elapsed() < PEER_IDLE_MAX);
-        let is_open = |stream: &TcpStream| {
-            stream.try_read(&mut [0]).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
-        };
-        std::iter::from_fn(|| idle.pop()).map(|(stream, _)| stream).find(is_open)
+    fn take_idle(&self) -> Option<Connection> {
+        let (mut idle, now) = (self.idle.lock(), Instant::now());
+        idle.retain(|connection| !connection.has_expired(now));
+        std::iter::from_fn(|| idle.pop()).find_map(|mut connection| connection.is_open().then_some(connection))
     }
 
     async fn resolve(&self) -> io::Result<Vec<SocketAddr>> {
-        let Endpoint { host, port } = self.endpoint.clone();
+        let Endpoint { host, port, .. } = self.endpoint.clone();
         match host.parse() {
             Ok(ip) => Ok(vec![SocketAddr::new(ip, port)]),
             Err(_) => run_blocking(move || (&*host, port).to_socket_addrs().map(Iterator::collect)).await?,
@@ -129,29 +152,9 @@ fn configure(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)
 }
 
-/// Writes a request and reads its response.
-async fn exchange(stream: &mut TcpStream, request: Bytes) -> io::Result<Bytes> {
-    let prefix = i32::try_from(request.len()).map_err(io::Error::other)?.to_be_bytes();
-    stream.write_all_buf(&mut bytes::Buf::chain(&prefix[..], request)).await?;
-    let mut buffer = BytesMut::with_capacity(PEER_READ_BYTES_FIRST);
-    loop {
-        if stream.read_buf(&mut buffer).await? == 0 {
-            return Err(io::Error::other("connection closed by the peer"));
-        }
-        let Some(prefix) = buffer.first_chunk() else { continue };
-        let size = u32::from_be_bytes(*prefix) as usize;
-        match size.checked_sub(buffer.len() - 4).filter(|_| size <= PEER_RESPONSE_BYTES_MAX) {
-            Some(0) => break,
-            Some(missing) => buffer.reserve(missing.min(PEER_READ_BYTES_MAX)),
-            None => return Err(io::Error::other("the peer does not speak the Kafka protocol")),
-        }
-    }
-    buffer.advance(4);
-    Ok(buffer.freeze())
-}
-
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpListener;
     use tokio::sync::oneshot;
 
@@ -159,7 +162,7 @@ mod tests {
 
     fn send(network: &TcpNetwork, port: u16, timeout_ms: i64) -> oneshot::Receiver<Result<Bytes, NetworkError>> {
         let (done, response) = oneshot::channel();
-        let to = Endpoint { host: "127.0.0.1".into(), port };
+        let to = Endpoint::new("127.0.0.1", port);
         network.send(&to, Bytes::from_static(b"ping"), timeout_ms, Box::new(|response, _| drop(done.send(response))));
         response
     }
@@ -173,7 +176,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_waiting_request_delays_no_other_and_each_failure_has_its_error() {
-        let (network, listener) = (TcpNetwork::new(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+        let security = NodeSecurity::new(&crate::BrokerConfig::from_properties(None, Vec::new()).unwrap()).unwrap();
+        let (network, listener) = (TcpNetwork::new(security), TcpListener::bind("127.0.0.1:0").await.unwrap());
         let port = listener.local_addr().unwrap().port();
         let waiting = send(&network, port, 60_000);
         let (first, _) = listener.accept().await.unwrap();

@@ -35,16 +35,6 @@ pub enum ConfigError {
     /// A listener that cannot be understood.
     #[error("Invalid value {0} for configuration {1}: expected NAME://host:port")]
     Listener(String, &'static str),
-    /// A listener that asks for what is not there yet.
-    #[error(
-        "listener {listener} is to speak {protocol}, but only PLAINTEXT is supported yet (listener.security.protocol.map)"
-    )]
-    Protocol {
-        /// The listener.
-        listener: String,
-        /// What it is to speak.
-        protocol: String,
-    },
     /// A bootstrap server that is no address.
     #[error("Invalid value {0} for configuration controller.quorum.bootstrap.servers: expected host:port")]
     BootstrapServer(String),
@@ -88,6 +78,8 @@ pub struct BrokerConfig {
     pub is_controller: bool,
     /// The cluster id with which empty directories are formatted. Without one, only a node that has no peers formats them.
     pub cluster_id: Option<String>,
+    /// Added to the ports of `andiron.http.listeners`, so that the nodes of one process each have their own.
+    pub http_port_offset: u16,
     /// `listeners`
     pub listeners: Vec<Listener>,
     /// `log.dirs`
@@ -165,15 +157,6 @@ impl BrokerConfig {
             urls.iter().map(|url| Listener::parse(url, key)).collect()
         };
         let bytes = |key: &str| usize::try_from(settings.long(key)).unwrap_or(usize::MAX);
-        // A broker without a controller listener of its own connects to the first one that is named.
-        let to_controllers = settings.list("controller.listener.names").into_iter().take(1);
-        let own = parsed(settings.list("listeners"), "listeners")?.into_iter().map(|listener| listener.name);
-        for listener in own.chain(to_controllers) {
-            let protocol = protocol(&settings, &listener);
-            if !protocol.eq_ignore_ascii_case("PLAINTEXT") {
-                return Err(ConfigError::Protocol { listener, protocol });
-            }
-        }
 
         let unknown = settings.list("group.consumer.assignors").into_iter().filter(|name| assignor(name).is_none());
         warnings.extend(unknown.map(|name| {
@@ -186,6 +169,7 @@ impl BrokerConfig {
             is_controller: settings.has_role("controller"),
             providers: Providers::default(),
             cluster_id: None,
+            http_port_offset: 0,
             host_name: "localhost".to_owned(),
             keeps_sample_server: false,
             listeners: parsed(settings.list("listeners"), "listeners")?,
@@ -244,7 +228,7 @@ impl BrokerConfig {
     }
 
     /// The name of the listener for requests between brokers. If a broker has none of the configured name, it is its first.
-    pub(crate) fn inter_broker_listener(&self) -> String {
+    pub fn inter_broker_listener(&self) -> String {
         let configured = self.settings.get("inter.broker.listener.name");
         let name = configured.or_else(|| self.settings.get("security.inter.broker.protocol")).unwrap_or_default();
         let own = self.broker_listeners().find(|own| own.name.eq_ignore_ascii_case(&name));
@@ -419,22 +403,6 @@ fn assignor(name: &str) -> Option<Assignor> {
 /// Whether a host stands for all addresses.
 fn is_wildcard(host: &str) -> bool {
     matches!(host, "" | "0.0.0.0" | "::")
-}
-
-/// What a listener speaks. A name that the map does not have is a protocol itself, or the controller's, which is plain
-/// unless the map says otherwise. Letter case does not count in names.
-fn protocol(settings: &config::BrokerConfig, listener: &str) -> String {
-    let map = settings.list("listener.security.protocol.map");
-    let mapped = map
-        .iter()
-        .filter_map(|pair| pair.split_once(':'))
-        .rfind(|(name, _)| name.trim().eq_ignore_ascii_case(listener));
-    let controllers = settings.list("controller.listener.names");
-    match mapped {
-        Some((_, protocol)) => protocol.trim().to_owned(),
-        None if controllers.iter().any(|name| name.eq_ignore_ascii_case(listener)) => "PLAINTEXT".to_owned(),
-        None => listener.to_owned(),
-    }
 }
 
 fn compression(effective: &Effective<'_>, topic: &str) -> CompressionType {

@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 
 use andiron_metadata::config::STORE_KEYS;
 use andiron_metadata::image::{Broker, Image, ResourceKind};
-use andiron_metadata::records::ConfigRecord;
+use andiron_metadata::records::{self, ConfigRecord};
 use andiron_protocol::guard;
 use andiron_protocol::kafka::protocol::{Decodable as _, Encodable as _, HeaderVersion as _, Request, StrBytes};
 use andiron_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
@@ -24,18 +24,24 @@ pub struct Endpoint {
     pub host: Arc<str>,
     /// The port.
     pub port: u16,
+    /// The name and the registered security protocol of a broker's listener; `None` for the controller listener.
+    pub listener: Option<(Arc<str>, i16)>,
 }
 
 impl Endpoint {
     /// An address that is reached with the settings of the controller listener.
     pub fn new(host: &str, port: u16) -> Endpoint {
-        Endpoint { host: host.into(), port }
+        Endpoint { host: host.into(), port, listener: None }
+    }
+
+    fn of_broker(at: &records::Endpoint) -> Endpoint {
+        Endpoint { listener: Some((at.name.as_str().into(), at.security_protocol)), ..Endpoint::new(&at.host, at.port) }
     }
 }
 
 impl std::fmt::Display for Endpoint {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Endpoint { host, port } = self;
+        let Endpoint { host, port, .. } = self;
         if host.contains(':') { write!(f, "[{host}]:{port}") } else { write!(f, "{host}:{port}") }
     }
 }
@@ -213,18 +219,19 @@ impl Node {
     /// The inter-broker listener of a registration.
     pub(crate) fn endpoint_of(&self, broker: &Broker) -> Option<Endpoint> {
         let found = broker.endpoint(&self.config().inter_broker_listener()).or(broker.endpoints.first())?;
-        Some(Endpoint { host: Arc::from(found.host.as_str()), port: found.port })
+        Some(Endpoint::of_broker(found))
     }
 
     /// The addresses at which a controller may reach a broker, in the order in which to try them. A controller of its own need
     /// not know the name of the inter-broker listener. An address that another live broker has too, as `localhost:9092` on
-    /// several machines, is left out: the answer could be that broker's.
+    /// several machines, is left out: the answer could be that broker's. So is a secure listener for clients.
     pub(crate) fn endpoints_to_try(&self, image: &Image, broker: &Broker) -> Vec<Endpoint> {
         let others = || image.live_brokers().filter(|other| other.id != broker.id).flat_map(|other| &other.endpoints);
         let mut own: Vec<_> = broker.endpoints.iter().collect();
         own.retain(|own| !others().any(|other| other.host == own.host && other.port == own.port));
         let preferred = self.config().inter_broker_listener();
+        own.retain(|own| own.security_protocol == 0 || own.name.eq_ignore_ascii_case(&preferred));
         own.sort_by_key(|own| !own.name.eq_ignore_ascii_case(&preferred));
-        own.into_iter().map(|own| Endpoint { host: Arc::from(own.host.as_str()), port: own.port }).collect()
+        own.into_iter().map(Endpoint::of_broker).collect()
     }
 }

@@ -1,5 +1,7 @@
 //! Validates the tokens of OAUTHBEARER: signed ones (RFC 7515, RFC 7519) by a key set (RFC 7517), or unsecured ones.
 
+use std::sync::Arc;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use parking_lot::RwLock;
@@ -37,7 +39,7 @@ pub struct Validator {
 #[derive(Debug)]
 pub enum Trust {
     /// It has a signature. Without `audiences` it must name none.
-    Signed { keys: RwLock<KeySet>, issuer: Option<String>, audiences: Vec<String> },
+    Signed { keys: Arc<RwLock<KeySet>>, issuer: Option<String>, audiences: Vec<String> },
     /// Any client can name any user: Kafka's validator for tests.
     Unsecured { scope_claim: String, required_scopes: Vec<String> },
 }

@@ -14,3 +14,6 @@ pub const REAUTHENTICATION_INTERVAL_MS_MIN: i64 = 1_000;
 
 /// Characters of a user's or mechanism's name in the log line of a failed login.
 pub const LOGGED_NAME_CHARS_MAX: usize = 100;
+
+/// The time from a new connection to the end of its TLS handshake and SASL login.
+pub const LOGIN_TIME_MAX: std::time::Duration = std::time::Duration::from_secs(10);

@@ -2,18 +2,16 @@
 
 use std::sync::Arc;
 
-use rustls::RootCertStore;
 use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::WebPkiClientVerifier;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::TlsConnector;
 
 use crate::secret::Secret;
 use crate::store;
-use crate::tls::{Tls, TlsFailure, TlsSettings};
+use crate::tls::{ClientAuth, ServerTls, Tls, TlsFailure, TlsSettings};
 
 fn path(name: &str) -> String {
     format!("{}/testdata/stores/{name}", env!("CARGO_MANIFEST_DIR"))
@@ -28,11 +26,15 @@ fn certificate(name: &str) -> Vec<u8> {
 }
 
 fn tls(properties: &[(&str, &str)]) -> Result<Tls, String> {
+    Tls::new(&settings(properties)?)
+}
+
+fn settings(properties: &[(&str, &str)]) -> Result<TlsSettings, String> {
     let property = |name: &'static str| {
         let (_, value) = properties.iter().find(|(known, _)| *known == name)?;
         Some(if name.ends_with(".location") && !value.is_empty() { path(value) } else { (*value).to_owned() })
     };
-    Tls::new(&TlsSettings::read(property)?)
+    TlsSettings::read(property)
 }
 
 fn error(properties: &[(&str, &str)]) -> String {
@@ -230,26 +232,41 @@ fn damaged_certificates_are_errors_or_those_of_others() {
     }
 }
 
+fn with_key(pem: &str) -> Vec<(&str, &str)> {
+    with_trust(&[("ssl.keystore.type", "PEM"), ("ssl.keystore.location", pem)])
+}
+
+fn server_tls(pem: &str, client_auth: ClientAuth) -> ServerTls {
+    ServerTls::new(&settings(&with_key(pem)).unwrap(), client_auth).unwrap()
+}
+
+#[tokio::test]
+async fn a_client_must_have_the_key_of_its_certificate() {
+    for (pem, protocol) in [
+        ("client.pem", "TLSv1.2"),
+        ("client.pem", "TLSv1.3"),
+        ("version-1.pem", "TLSv1.2"),
+        ("version-1.pem", "TLSv1.3"),
+    ] {
+        for key_of in [pem, "broker.pem"] {
+            let key = PrivateKeyDer::try_from(store::pem_key(&Secret::new(&text(key_of)), None, "").unwrap()).unwrap();
+            let key = ring::default_provider().key_provider.load_private_key(key).unwrap();
+            let mut config =
+                Arc::unwrap_or_clone(tls(&with_trust(&[("ssl.enabled.protocols", protocol)])).unwrap().client_config());
+            config.client_auth_cert_resolver =
+                Arc::new(SingleCertAndKey::from(CertifiedKey::new(vec![CertificateDer::from(certificate(pem))], key)));
+
+            let (server, (near, far)) = (server_tls("broker.pem", ClientAuth::Requested), tokio::io::duplex(1 << 16));
+            let connect = TlsConnector::from(Arc::new(config)).connect("localhost".try_into().unwrap(), near);
+            let (_, accepted) = tokio::join!(connect, server.accept(far));
+            assert_eq!(accepted.is_ok(), key_of == pem, "{pem} {protocol}");
+        }
+    }
+}
+
 /// A server with a certificate, which may ask for the client's; what it read, or why there was no connection.
 async fn server(pem: &str, asks: bool) -> (u16, tokio::task::JoinHandle<Result<Vec<u8>, String>>) {
-    let text = Secret::new(&text(pem));
-    let chain = store::pem_certificates(&text, pem).unwrap().into_iter().map(CertificateDer::from).collect();
-    let key = PrivateKeyDer::try_from(store::pem_key(&text, None, pem).unwrap()).unwrap();
-    let provider = Arc::new(ring::default_provider());
-    let builder =
-        rustls::ServerConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions().unwrap();
-    let mut roots = RootCertStore::empty();
-    let ca = store::pem_certificates(&Secret::new(&crate::tests::text("ca.pem")), "ca").unwrap().remove(0);
-    roots.add(CertificateDer::from(ca)).unwrap();
-    let builder = if asks {
-        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build().unwrap();
-        builder.with_client_cert_verifier(verifier)
-    } else {
-        builder.with_no_client_auth()
-    };
-    // Not `with_single_cert`, which refuses certificates of version 1 for the server as well.
-    let own = CertifiedKey::new(chain, ring::default_provider().key_provider.load_private_key(key).unwrap());
-    let acceptor = TlsAcceptor::from(Arc::new(builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(own)))));
+    let acceptor = server_tls(pem, if asks { ClientAuth::Required } else { ClientAuth::None });
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let served = tokio::spawn(async move {

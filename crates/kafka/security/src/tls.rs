@@ -20,7 +20,7 @@ use crate::store::{self, KeyPair, StoreSettings};
 use crate::verifier::{Refusal, Verifier};
 use crate::x509::Certificate;
 
-pub use server::{ClientAuth, ServerTls};
+pub use server::{ClientAuth, ServerTls, describe_refusal};
 
 /// The unvalidated properties `ssl.*`.
 #[derive(Debug, Clone)]

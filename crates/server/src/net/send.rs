@@ -1,9 +1,10 @@
 //! Parts to a socket: bytes by send, ranges of files by sendfile where the system has it and the disk lends a descriptor.
+//! TLS needs them in memory.
 
 use std::io;
 
 use rustix::net::SendFlags;
-use tokio::io::Interest;
+use tokio::io::{AsyncWrite, AsyncWriteExt as _, Interest};
 use tokio::net::TcpStream;
 
 use andiron_broker::FramePart;
@@ -33,6 +34,42 @@ pub(super) async fn parts(stream: &TcpStream, parts: Vec<FramePart>) -> io::Resu
                     copied(stream, &*file, position, len, more).await?;
                 }
             },
+        }
+    }
+    Ok(())
+}
+
+/// Sends all parts through one buffer, so that small ones share a TLS record and a system call.
+pub(super) async fn buffered(stream: &mut (impl AsyncWrite + Unpin), parts: Vec<FramePart>) -> io::Result<()> {
+    let mut buffer = vec![0; parts.iter().map(FramePart::len).sum::<usize>().min(COPY_STEP_BYTES)];
+    let mut filled = 0;
+    for part in &parts {
+        let mut done = 0;
+        while done < part.len() {
+            let step = (part.len() - done).min(buffer.len() - filled);
+            read_part(part, done, &mut buffer[filled..filled + step]).await?;
+            (done, filled) = (done + step, filled + step);
+            if filled == buffer.len() {
+                stream.write_all(&buffer[..std::mem::take(&mut filled)]).await?;
+            }
+        }
+    }
+    stream.write_all(&buffer[..filled]).await?;
+    stream.flush().await
+}
+
+async fn read_part(part: &FramePart, from: usize, into: &mut [u8]) -> io::Result<()> {
+    match part {
+        FramePart::Bytes(data) => into.copy_from_slice(&data[from..from + into.len()]),
+        FramePart::File { file, position, .. } => {
+            let at = position + from as u64;
+            #[cfg(target_os = "linux")]
+            if let Some(_permit) = descriptors::for_sendfile()
+                && let Some(descriptor) = file.lend()?
+            {
+                super::sendfile::load(&descriptor, at, into.len()).await?;
+            }
+            file.read_exact_at(into, at)?;
         }
     }
     Ok(())

@@ -20,10 +20,7 @@ pub(super) async fn range(stream: &TcpStream, file: &Arc<File>, position: u64, l
     while left > 0 {
         if at >= warm_until {
             let step = left.min(SENDFILE_STEP_BYTES);
-            if !is_cached(file, at) {
-                let file = Arc::clone(file);
-                run_blocking(move || warm(&file, at, step)).await??;
-            }
+            load(file, at, step).await?;
             warm_until = at + step as u64;
         }
         let sent = stream
@@ -38,6 +35,15 @@ pub(super) async fn range(stream: &TcpStream, file: &Arc<File>, position: u64, l
         left -= sent;
     }
     Ok(())
+}
+
+/// Waits until a range is in the page cache.
+pub(super) async fn load(file: &Arc<File>, at: u64, len: usize) -> io::Result<()> {
+    if is_cached(file, at) {
+        return Ok(());
+    }
+    let file = Arc::clone(file);
+    run_blocking(move || warm(&file, at, len)).await?
 }
 
 /// Whether a read there would be answered without the disk. Where the system cannot say, it is taken for yes.

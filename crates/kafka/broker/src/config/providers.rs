@@ -15,7 +15,8 @@ pub struct Providers {
 }
 
 impl Providers {
-    pub(super) fn new<'a>(settings: impl Iterator<Item = &'a (String, String)>) -> Providers {
+    /// Takes `config.providers` and the keys below it.
+    pub fn new<'a>(settings: impl Iterator<Item = &'a (String, String)>) -> Providers {
         let settings = settings.filter(|(key, _)| key.starts_with("config.providers")).cloned().collect();
         Providers { settings, variables: Vec::new() }
     }

@@ -28,7 +28,7 @@ impl BrokerConfig {
     }
 
     /// The name of the listener at which controllers are reached.
-    fn quorum_listener(&self) -> String {
+    pub fn quorum_listener(&self) -> String {
         self.controller_listeners.first().cloned().unwrap_or_default()
     }
 

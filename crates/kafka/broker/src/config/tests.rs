@@ -8,12 +8,23 @@ fn config(overrides: &[(&str, &str)]) -> Result<BrokerConfig, String> {
 }
 
 #[test]
-fn what_is_not_there_yet_is_refused_by_name() {
+fn invalid_settings_are_refused_by_name() {
     for (key, value, word) in [
-        ("listeners", "SSL://localhost:0,CONTROLLER://localhost:0", "listener SSL is to speak SSL"),
-        ("listener.security.protocol.map", "PLAINTEXT:SASL_SSL,CONTROLLER:PLAINTEXT", "PLAINTEXT is to speak SASL_SSL"),
-        ("listener.security.protocol.map", "plaintext:ssl,CONTROLLER:PLAINTEXT", "PLAINTEXT is to speak ssl"),
-        ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,Controller : SSL", "CONTROLLER is to speak SSL"),
+        (
+            "listeners",
+            "SSL://localhost:0,CONTROLLER://localhost:0",
+            "No security protocol defined for listener CONTROLLER",
+        ),
+        (
+            "listeners",
+            "OUTSIDE://localhost:0,CONTROLLER://localhost:0",
+            "No security protocol defined for listener OUTSIDE",
+        ),
+        (
+            "listener.security.protocol.map",
+            "PLAINTEXT:TLS,CONTROLLER:SSL",
+            "No security protocol defined for listener PLAINTEXT",
+        ),
         ("controller.quorum.bootstrap.servers", "c1", "expected host:port"),
         ("listeners", "nonsense", "nonsense"),
         ("num.partitions", "many", "num.partitions"),
@@ -25,9 +36,9 @@ fn what_is_not_there_yet_is_refused_by_name() {
 
 #[test]
 fn a_broker_does_not_speak_plaintext_to_a_controller_listener_that_is_mapped_otherwise() {
-    let map = ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_SSL");
-    let refused = config(&[("process.roles", "broker"), ("listeners", "PLAINTEXT://localhost:0"), map]).unwrap_err();
-    assert!(refused.contains("CONTROLLER is to speak SASL_SSL"), "{refused}");
+    let map = ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,Controller : sasl_ssl");
+    let config = config(&[("process.roles", "broker"), ("listeners", "PLAINTEXT://localhost:0"), map]).unwrap();
+    assert_eq!(config.protocol(&config.quorum_listener()), super::SecurityProtocol::SaslSsl);
 }
 
 #[test]

@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn the_newest_common_version_is_chosen_until_the_peer_is_forgotten() {
-        let (versions, peer) = (PeerVersions::default(), Endpoint { host: "peer".into(), port: 1 });
+        let (versions, peer) = (PeerVersions::default(), Endpoint::new("peer", 1));
         let fetch = ApiKey::Fetch as i16;
         for (min, max, chosen) in [(4, 20, Some(18)), (4, 17, Some(17)), (4, 14, None), (19, 20, None)] {
             let offered = ApiVersion::default().with_api_key(fetch).with_min_version(min).with_max_version(max);

@@ -132,6 +132,15 @@ pub(super) fn check_metadata_exists(
     Ok(())
 }
 
+/// The users and dynamic configs with which a node reaches its quorum: those of its log, or those that it was formatted with.
+pub(super) fn provisional_image(config: &BrokerConfig, stored: &mut StoredMetadata) -> Image {
+    let mut image = latest_image(config, stored);
+    if image.metadata_version() == 0 {
+        stored.bootstrap.iter().for_each(|record| _ = image.apply(0, record));
+    }
+    image
+}
+
 /// The stored metadata up to the first record that cannot be read, committed or not.
 fn latest_image(config: &BrokerConfig, stored: &mut StoredMetadata) -> Image {
     let mut controller = Controller::new(stored.image.clone(), Arc::clone(&config.settings));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use rustls::pki_types::ServerName;
 use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
-use rustls::{ClientConnection, Connection, ServerConfig, ServerConnection};
+use rustls::{CertificateError, ClientConnection, Connection, Error, ServerConfig, ServerConnection};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -126,6 +126,24 @@ impl ServerTls {
             Ok(())
         };
         handshake().map_err(|error| client.refusal(&error).unwrap_or_else(|| error.to_string()))
+    }
+}
+
+/// Why a client's handshake has failed, with the setting to look at.
+pub fn describe_refusal(error: &io::Error) -> String {
+    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(Error::InvalidMessage(_)) => "the client does not speak TLS (security.protocol)".to_owned(),
+        Some(Error::NoCertificatesPresented) => {
+            "the client has no certificate of a trusted issuer (ssl.client.auth)".to_owned()
+        }
+        Some(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
+            "the issuer of the client's certificate is not trusted (ssl.truststore.location)".to_owned()
+        }
+        // It may repeat a name from the certificate.
+        Some(Error::InvalidCertificate(CertificateError::Other(reason))) => {
+            reason.to_string().escape_debug().to_string()
+        }
+        _ => error.to_string(),
     }
 }
 

@@ -201,7 +201,15 @@ impl Driver {
             Ok(LeaderResponse::Quorum(quorum, _)) => {
                 self.lifecycle.voters_checked = true;
                 self.check_voter_list(node, &quorum);
+                if let Some(authorizer) = node.authorizer() {
+                    authorizer.load_up_to(quorum.high_watermark);
+                }
                 0
+            }
+            // DescribeQuorum needs a right that the brokers of Apache Kafka can do without.
+            Err(ErrorCode::ClusterAuthorizationFailed) if node.config.is_broker => {
+                self.lifecycle.voters_checked = true;
+                RETRY_MS
             }
             Ok(LeaderResponse::Controller(Response::RegisterController(response))) => {
                 // Old metadata versions have no controller registrations.
@@ -318,8 +326,13 @@ impl Driver {
     fn broker_registration(&self, node: &Node) -> BrokerRegistrationRequest {
         use broker_registration_request::{Feature, Listener};
         let listeners = node.config.endpoints(false).into_iter();
-        let listeners = listeners
-            .map(|at| Listener::default().with_name(text(&at.name)).with_host(text(&at.host)).with_port(at.port));
+        let listeners = listeners.map(|at| {
+            Listener::default()
+                .with_name(text(&at.name))
+                .with_host(text(&at.host))
+                .with_port(at.port)
+                .with_security_protocol(node.config.protocol(&at.name) as i16)
+        });
         let features = features::SUPPORTED.iter().map(|feature| {
             Feature::default()
                 .with_name(text(feature.name))
@@ -343,8 +356,13 @@ impl Driver {
     fn controller_registration(&self, node: &Node) -> ControllerRegistrationRequest {
         use controller_registration_request::{Feature, Listener};
         let listeners = self.replica.config().endpoints.iter();
-        let listeners = listeners
-            .map(|at| Listener::default().with_name(text(&at.name)).with_host(text(&at.host)).with_port(at.port));
+        let listeners = listeners.map(|at| {
+            Listener::default()
+                .with_name(text(&at.name))
+                .with_host(text(&at.host))
+                .with_port(at.port)
+                .with_security_protocol(node.config.protocol(&at.name) as i16)
+        });
         let features = features::SUPPORTED.iter().map(|feature| {
             Feature::default()
                 .with_name(text(feature.name))

@@ -1,0 +1,114 @@
+//! The two directions of an accepted connection, plain or with TLS.
+
+use std::future::poll_fn;
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use bytes::BytesMut;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader, Interest, ReadHalf, WriteHalf};
+use tokio::net::TcpStream;
+
+use andiron_broker::FramePart;
+
+use super::send;
+use crate::limits::{COPY_STEP_BYTES, READ_STEP_BYTES};
+use crate::security::ListenerSecurity;
+
+/// Without the buffer rustls would read 4 KiB with each system call.
+type TlsStream = tokio_rustls::server::TlsStream<BufReader<TcpStream>>;
+
+pub(super) enum Reader {
+    Plain(Arc<TcpStream>),
+    Tls(ReadHalf<TlsStream>),
+}
+
+pub(super) enum Writer {
+    Plain(Arc<TcpStream>),
+    Tls(WriteHalf<TlsStream>),
+}
+
+/// Runs the TLS handshake if the listener has one. Also returns the user of the client's certificate.
+pub(super) async fn open(
+    stream: TcpStream,
+    security: &ListenerSecurity,
+) -> io::Result<(Reader, Writer, Option<String>)> {
+    let Some(tls) = &security.tls else {
+        let stream = Arc::new(stream);
+        return Ok((Reader::Plain(Arc::clone(&stream)), Writer::Plain(stream), None));
+    };
+    stream.readable().await?;
+    let (mut stream, user) = tls.accept(BufReader::with_capacity(READ_STEP_BYTES, stream)).await?;
+    stream.get_mut().1.set_buffer_limit(Some(COPY_STEP_BYTES));
+    let (reader, writer) = tokio::io::split(stream);
+    Ok((Reader::Tls(reader), Writer::Tls(writer), user))
+}
+
+impl Reader {
+    /// Appends what has arrived; false at the end of the connection. It can be cancelled without a loss. An empty buffer
+    /// holds no memory while it waits.
+    pub(super) async fn fill(&mut self, buffer: &mut BytesMut) -> bool {
+        match self {
+            Reader::Tls(stream) => poll_fn(|context| poll_records(stream, buffer, context)).await,
+            Reader::Plain(stream) => loop {
+                release_if_empty(buffer);
+                if stream.ready(Interest::READABLE).await.is_err() {
+                    return false;
+                }
+                reserve_if_full(buffer);
+                match stream.try_read_buf(buffer) {
+                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                    read => return matches!(read, Ok(1..)),
+                }
+            },
+        }
+    }
+}
+
+/// Decrypts records until the buffer is full or none is left.
+fn poll_records(stream: &mut ReadHalf<TlsStream>, buffer: &mut BytesMut, context: &mut Context<'_>) -> Poll<bool> {
+    let before = buffer.len();
+    release_if_empty(buffer);
+    reserve_if_full(buffer);
+    while buffer.len() < buffer.capacity() {
+        let read = pin!(stream.read_buf(buffer)).poll(context);
+        match read {
+            Poll::Ready(Ok(1..)) => {}
+            _ if buffer.len() > before => break,
+            _ => {
+                release_if_empty(buffer);
+                return read.map(|_| false);
+            }
+        }
+    }
+    Poll::Ready(true)
+}
+
+fn release_if_empty(buffer: &mut BytesMut) {
+    if buffer.is_empty() {
+        *buffer = BytesMut::new();
+    }
+}
+
+fn reserve_if_full(buffer: &mut BytesMut) {
+    if buffer.capacity() == buffer.len() {
+        buffer.reserve(READ_STEP_BYTES);
+    }
+}
+
+impl Writer {
+    pub(super) async fn send(&mut self, parts: Vec<FramePart>) -> io::Result<()> {
+        match self {
+            Writer::Plain(stream) => send::parts(stream, parts).await,
+            Writer::Tls(stream) => send::buffered(stream, parts).await,
+        }
+    }
+
+    /// Tells a TLS client that the end is no truncation.
+    pub(super) async fn close(self) {
+        if let Writer::Tls(mut stream) = self {
+            let _ = stream.shutdown().await;
+        }
+    }
+}
