@@ -145,6 +145,16 @@ fn schemas() {
     replay("schemas", crate::schemas::schemas);
 }
 
+#[test]
+fn login() {
+    replay("login", crate::login::login);
+}
+
+#[test]
+fn security() {
+    replay("security", crate::security::security);
+}
+
 /// How many scenarios are told to find those that say something new, and how many bytes each is made of.
 const SCENARIOS: u64 = 400;
 const SCENARIO_BYTES: usize = 260;

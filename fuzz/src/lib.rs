@@ -4,10 +4,12 @@ pub mod batches;
 pub mod compaction;
 pub mod frame;
 pub mod groups;
+pub mod login;
 mod memory;
 pub mod records;
 pub mod recovery;
 pub mod schemas;
+pub mod security;
 pub mod transactions;
 
 #[cfg(test)]
