@@ -5,7 +5,8 @@ use std::net::{TcpStream, ToSocketAddrs as _};
 use std::time::Duration;
 
 use andiron_client::admin::{PartitionDescription, Quorum};
-use andiron_client::{Admin, Client, ClientConfig, OffsetSpec, TopicPartition};
+use andiron_client::{Admin, AdminError, Client, ClientConfig, OffsetSpec, TopicPartition};
+use andiron_protocol::ErrorCode;
 use anyhow::{Context as _, bail};
 
 use super::Server;
@@ -27,6 +28,8 @@ pub(super) struct Kafka {
     pub(super) unreachable: Vec<i32>,
     /// `None` if no leader of the controller quorum answers.
     pub(super) quorum: Option<Quorum>,
+    /// Whether the user may describe the cluster. Otherwise the quorum, the directories and all sizes are unknown.
+    pub(super) is_authorized: bool,
     pub(super) dirs: Vec<Dir>,
     pub(super) topics: Vec<Topic>,
     pub(super) groups: Vec<Group>,
@@ -56,8 +59,10 @@ pub(super) struct Partition {
     pub(super) number: i32,
     pub(super) start: Option<i64>,
     pub(super) end: Option<i64>,
-    pub(super) is_offline: bool,
-    pub(super) is_under_replicated: bool,
+    /// `None` if there is none, or it is unreachable.
+    pub(super) leader: Option<i32>,
+    pub(super) replicas: Vec<i32>,
+    pub(super) isr: Vec<i32>,
 }
 
 pub(super) struct Group {
@@ -66,6 +71,12 @@ pub(super) struct Group {
     /// Records behind the committed offsets; none without any.
     pub(super) lag: Option<i64>,
     pub(super) topics: Vec<String>,
+}
+
+impl Partition {
+    fn is_under_replicated(&self) -> bool {
+        self.isr.len() < self.replicas.len()
+    }
 }
 
 impl Topic {
@@ -99,30 +110,41 @@ fn listens(address: &andiron_client::Address) -> bool {
 }
 
 impl Kafka {
+    /// The partitions that are offline or under-replicated.
+    pub(super) fn unhealthy(&self) -> impl Iterator<Item = (&Topic, &Partition)> {
+        let all = self.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)));
+        all.filter(|(_, partition)| partition.leader.is_none() || partition.is_under_replicated())
+    }
+
     /// The numbers of under-replicated and of offline partitions, including those of internal topics.
-    pub(super) fn unhealthy_partitions(&self) -> (usize, usize) {
+    pub(super) fn unhealthy_counts(&self) -> (usize, usize) {
         let all = || self.topics.iter().flat_map(|topic| &topic.partitions);
-        (all().filter(|p| p.is_under_replicated).count(), all().filter(|p| p.is_offline).count())
+        (all().filter(|p| p.is_under_replicated()).count(), all().filter(|p| p.leader.is_none()).count())
     }
 
     pub(super) async fn ask(admin: &Admin) -> anyhow::Result<Kafka> {
-        let cluster = admin.describe_cluster(false).await.context("the server does not answer as a Kafka broker")?;
+        let cluster = admin.describe_cluster(false).await.context(
+            "the server does not answer as a Kafka broker; for TLS or SASL, check the settings of --command-config",
+        )?;
         let (mut reachable, mut unreachable) = (Vec::new(), Vec::new());
         for (broker, _) in &cluster.brokers {
             let is_reachable = cluster.brokers.len() == 1 || listens(&broker.address);
             if is_reachable { reachable.push(broker.id) } else { unreachable.push(broker.id) }
         }
         let quorum = tokio::time::timeout(QUORUM_WAIT_MAX, admin.describe_quorum()).await.ok().and_then(Result::ok);
-        let (dirs, sizes) = dirs(admin, &reachable).await?;
+        let (is_authorized, (dirs, sizes)) = match dirs(admin, &reachable).await {
+            Err(AdminError::Refused { code: ErrorCode::ClusterAuthorizationFailed, .. }) => (false, Default::default()),
+            described => (true, described?),
+        };
         let topics = topics(admin, &sizes, &unreachable).await?;
         let groups = if unreachable.is_empty() { groups(admin, &topics).await? } else { Vec::new() };
         let brokers = cluster.brokers.iter().map(|(broker, _)| (broker.id, broker.address.to_string())).collect();
-        Ok(Kafka { cluster_id: cluster.cluster_id, brokers, unreachable, quorum, dirs, topics, groups })
+        Ok(Kafka { cluster_id: cluster.cluster_id, brokers, unreachable, quorum, is_authorized, dirs, topics, groups })
     }
 }
 
 /// The log directories, and the bytes of each topic in all of them.
-async fn dirs(admin: &Admin, brokers: &[i32]) -> anyhow::Result<(Vec<Dir>, HashMap<String, i64>)> {
+async fn dirs(admin: &Admin, brokers: &[i32]) -> Result<(Vec<Dir>, HashMap<String, i64>), AdminError> {
     let (mut dirs, mut sizes) = (Vec::new(), HashMap::new());
     for &broker in brokers {
         let space = admin.log_dir_space(broker).await?;
@@ -160,8 +182,9 @@ async fn topics(admin: &Admin, sizes: &HashMap<String, i64>, unreachable: &[i32]
                 number,
                 start: starts.get(&at).copied(),
                 end: ends.get(&at).copied(),
-                is_offline: !is_led(described),
-                is_under_replicated: described.isr.len() < described.replicas.len(),
+                leader: described.leader.filter(|_| is_led(described)),
+                replicas: described.replicas.clone(),
+                isr: described.isr.clone(),
             }
         };
         Topic {
