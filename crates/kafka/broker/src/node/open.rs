@@ -27,7 +27,7 @@ use crate::fetch_session::FetchSessions;
 use crate::journal::Journals;
 use crate::loggers::Loggers;
 use crate::metrics::Metrics;
-use crate::network::NoNetwork;
+use crate::network::{Network, NoNetwork};
 use crate::node::metadata_log;
 use crate::partition::Partition;
 use crate::purgatory::Purgatory;
@@ -145,7 +145,7 @@ impl Node {
         let random = Random::new(seed);
         let mut opened = Directories::default();
         let (identity, Contents { journals, mut maintenance, cleaned }, quorum) =
-            opened.load(&mut config, &disk, &random, now).inspect_err(|_| opened.restore_clean_marks())?;
+            opened.load(&mut config, &disk, &*network, &random, now).inspect_err(|_| opened.restore_clean_marks())?;
         let Directories { dirs, failed: unopened_dirs } = opened;
         let wall_clock = quorum.wall_clock();
         maintenance.schedule(&config, now);
@@ -234,6 +234,7 @@ impl Directories {
         &mut self,
         config: &mut BrokerConfig,
         disk: &Arc<dyn Disk>,
+        network: &dyn Network,
         random: &Random,
         now: i64,
     ) -> Result<(Identity, Contents, QuorumRuntime), NodeError> {
@@ -258,7 +259,7 @@ impl Directories {
             }
         };
 
-        let quorum = open_quorum(config, self, &identity, random, now)?;
+        let quorum = open_quorum(config, self, &identity, network, random, now)?;
         Ok((identity, contents, quorum))
     }
 
@@ -295,6 +296,7 @@ fn open_quorum(
     config: &BrokerConfig,
     Directories { dirs, failed }: &Directories,
     identity: &Identity,
+    network: &dyn Network,
     random: &Random,
     now: i64,
 ) -> Result<QuorumRuntime, NodeError> {
@@ -306,6 +308,9 @@ fn open_quorum(
     identity::check_metadata_exists(config, dirs, &stored)?;
     identity.check_added_dirs(config, dirs, &mut stored)?;
     identity.write(config, dirs)?;
+    if config.is_secured() {
+        network.apply(&identity::provisional_image(config, &mut stored));
+    }
 
     let log_dirs = &dirs[..config.log_dirs.len()];
     let ids = log_dirs.iter().map(|dir| dir.id()).collect();
