@@ -11,7 +11,7 @@ mod error;
 mod http;
 mod instance;
 mod limits;
-pub mod monitoring;
+mod monitoring;
 mod net;
 mod node;
 mod peers;
@@ -37,6 +37,7 @@ pub use engine_process::{
 };
 pub use error::StartError;
 pub use instance::{Instance, Starter};
+pub use monitoring::Monitoring;
 pub use node::{Address, Running, SPARK_CONNECT, SPARK_CONNECT_PORT, SPARK_CONNECT_TLS, start, start_for_script};
 pub use registry::{SCHEMA_REGISTRY, SCHEMA_REGISTRY_LISTENERS};
 pub use threads::runtime;

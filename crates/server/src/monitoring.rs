@@ -1,1 +1,182 @@
-//! The HTTP port of a node: `/metrics`, `/livez` and `/readyz`.
+//! The HTTP port of a node: `/metrics`, `/livez` and `/readyz`. It answers from before the logs are opened until after they
+//! are closed.
+
+mod process;
+
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use futures::future::{BoxFuture, join_all};
+use hyper::body::Incoming;
+use hyper::header::{ALLOW, HeaderValue};
+use hyper::{Method, Request};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+use andiron_broker::Node;
+use andiron_broker::config::BrokerConfig;
+use andiron_broker::metrics::{BrokerState, Exposition, Labels};
+use andiron_security::tls::ClientAuth;
+
+use crate::http::{self, Answer, HttpServer};
+use crate::ports::PortTls;
+use crate::threads::run_blocking;
+use crate::{Address, StartError, net, now_ms};
+use process::Process;
+
+/// The setting of where the port listens.
+pub(crate) const HTTP_LISTENERS: &str = "andiron.http.listeners";
+
+const NAME: &str = "HTTP";
+const CONNECTIONS_MAX: usize = 64;
+/// A scrape goes on without a source that takes longer.
+const SOURCE_WAIT_MAX: Duration = Duration::from_secs(2);
+
+const TEXT: &str = "text/plain; charset=utf-8";
+const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+type Source = Box<dyn Fn() -> BoxFuture<'static, String> + Send>;
+
+/// The open port. Dropping this closes it.
+pub struct Monitoring {
+    /// Where it listens.
+    pub addresses: Vec<Address>,
+    routes: Arc<Routes>,
+    closing: watch::Sender<bool>,
+    accepting: Vec<JoinHandle<()>>,
+}
+
+struct Routes {
+    /// Weak, so that an open connection does not keep the log directories locked.
+    node: OnceLock<Weak<Node>>,
+    sources: Mutex<Vec<Source>>,
+    /// Locked during a scrape, so that any number of clients occupy one thread.
+    process: Arc<tokio::sync::Mutex<Process>>,
+}
+
+impl Monitoring {
+    /// Starts to answer. A default port that is in use is no error, because several nodes may share a machine.
+    pub(crate) fn open(config: &BrokerConfig) -> Result<Monitoring, StartError> {
+        let process = Arc::new(Process::new().into());
+        let routes = Arc::new(Routes { node: OnceLock::new(), sources: Mutex::default(), process });
+        let (server, closing) = (HttpServer::new(NAME, config, CONNECTIONS_MAX), watch::Sender::new(false));
+        let (mut addresses, mut accepting) = (Vec::new(), Vec::new());
+
+        for url in config.settings.list(HTTP_LISTENERS) {
+            let (mut listener, is_https) = http::listener(NAME, &url)?;
+            if listener.port != 0 {
+                listener.port = listener.port.saturating_add(config.http_port_offset);
+            }
+            let tls = is_https.then(|| tls(config)).transpose()?;
+            let bound = match net::bind(&listener) {
+                Err(StartError::PortInUse { address, .. }) if config.settings.given(HTTP_LISTENERS).is_none() => {
+                    tracing::info!(%address, "the port is in use; this node serves no metrics ({HTTP_LISTENERS})");
+                    continue;
+                }
+                bound => bound?,
+            };
+
+            addresses.push(crate::node::address(&listener, &bound));
+            for socket in bound.sockets {
+                let socket = tokio::net::TcpListener::from_std(socket).map_err(StartError::Socket)?;
+                let (server, routes) = (Arc::clone(&server), Arc::clone(&routes));
+                let handler = move |request| Arc::clone(&routes).answer(request);
+                accepting.push(tokio::spawn(server.accept(socket, tls.clone(), handler, closing.subscribe())));
+            }
+        }
+        Ok(Monitoring { addresses, routes, closing, accepting })
+    }
+
+    /// Reports on this node from now on.
+    pub(crate) fn attach(&self, node: &Arc<Node>) {
+        self.routes.node.get_or_init(|| Arc::downgrade(node));
+    }
+
+    /// Appends the text of `source`, which must be in Prometheus' format, to every scrape.
+    pub fn add_source<F: Future<Output = String> + Send + 'static>(&self, source: impl Fn() -> F + Send + 'static) {
+        self.routes.sources.lock().push(Box::new(move || Box::pin(source())));
+    }
+
+    /// Returns when the port is free and no scrape holds the node.
+    pub(crate) async fn close(self) {
+        self.closing.send_replace(true);
+        join_all(self.accepting).await;
+        drop(self.routes.process.lock().await);
+    }
+}
+
+fn tls(config: &BrokerConfig) -> Result<PortTls, StartError> {
+    const CLIENT_AUTH: &str = "andiron.http.ssl.client.auth";
+    let client_auth = match config.settings.given(CLIENT_AUTH).map(|value| value.trim().to_lowercase()).as_deref() {
+        None | Some("none") => ClientAuth::None,
+        Some("required") => ClientAuth::Required,
+        Some(_) => return Err(StartError::Protection(format!("{CLIENT_AUTH} must be none or required"))),
+    };
+    PortTls::new(config, "andiron.http.", client_auth, &[])
+}
+
+impl Routes {
+    async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Answer {
+        if ![Method::GET, Method::HEAD].contains(request.method()) {
+            let mut answer = http::answer(405, TEXT, "only GET and HEAD are supported\n");
+            answer.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+            return answer;
+        }
+
+        let state = self.state();
+        let health = |is_good| http::answer(if is_good { 200 } else { 503 }, TEXT, describe(state));
+        match request.uri().path() {
+            "/livez" => health(state != BrokerState::NotRunning),
+            "/readyz" => health(state == BrokerState::Running),
+            "/metrics" => self.scrape().await,
+            _ => http::answer(404, TEXT, "not found; this port serves /metrics, /livez and /readyz\n"),
+        }
+    }
+
+    fn state(&self) -> BrokerState {
+        match self.node.get().map(Weak::upgrade) {
+            None => BrokerState::Recovery,
+            Some(None) => BrokerState::ShuttingDown,
+            Some(Some(node)) => node.broker_state(),
+        }
+    }
+
+    async fn scrape(self: Arc<Self>) -> Answer {
+        let mut process = Arc::clone(&self.process).lock_owned().await;
+        let others = join_all(self.sources.lock().iter().map(|source| tokio::time::timeout(SOURCE_WAIT_MAX, source())));
+        let own = run_blocking(move || self.collect(&mut process));
+
+        match tokio::join!(own, others) {
+            (Ok(mut text), others) => {
+                text.extend(others.into_iter().flatten());
+                http::answer(200, PROMETHEUS_TEXT, text)
+            }
+            (Err(_), _) => http::answer(500, TEXT, "the metrics could not be collected\n"),
+        }
+    }
+
+    fn collect(&self, process: &mut Process) -> String {
+        let mut out = Exposition::default();
+        out.gauge("andiron_ready", "1 if /readyz answers 200.").value(u8::from(self.state() == BrokerState::Running));
+        process.write(&mut out);
+
+        if let Some(node) = self.node.get().and_then(Weak::upgrade) {
+            let labels = Labels::of("cluster_id", node.cluster_id()).and("node_id", node.config().node_id);
+            out.gauge("andiron_node_info", "Identifies the node.")
+                .series([(labels.and("version", env!("CARGO_PKG_VERSION")), 1)]);
+            node.write_metrics(&mut out, now_ms());
+        }
+        out.into_text()
+    }
+}
+
+fn describe(state: BrokerState) -> &'static str {
+    match state {
+        BrokerState::NotRunning => "failed\n",
+        BrokerState::Starting => "waiting for the controller quorum\n",
+        BrokerState::Recovery => "loading logs\n",
+        BrokerState::Running => "running\n",
+        BrokerState::PendingControlledShutdown | BrokerState::ShuttingDown => "stopping\n",
+    }
+}

@@ -14,6 +14,7 @@ use andiron_broker::{Environment, ListenerType, Node, NodeStatus};
 use crate::descriptors::{self, Permit};
 use crate::instance::{self, Instance, Starter};
 use crate::limits::{DRAIN_MS_MAX, SYNC_THREADS, TIMER_SLEEP_MS_MAX};
+use crate::monitoring::{HTTP_LISTENERS, Monitoring};
 use crate::net::{self, Context, ListenerSockets};
 use crate::peers::TcpNetwork;
 use crate::registry::RegistryListeners;
@@ -64,6 +65,8 @@ impl Address {
 pub struct Running {
     /// The addresses of its listeners.
     pub addresses: Vec<Address>,
+    /// Its port for metrics and health checks.
+    pub monitoring: Monitoring,
     node: Arc<Node>,
     status: StatusWatch,
     draining: watch::Sender<bool>,
@@ -105,7 +108,7 @@ impl Running {
         if let Some(spark) = self.spark {
             spark.shutdown().await;
         }
-        let Running { node, status, draining, accepting, helpers, registrations, .. } = self;
+        let Running { monitoring, node, status, draining, accepting, helpers, registrations, .. } = self;
         node.begin_shutdown(now_ms());
         status.wait(|status| matches!(status, NodeStatus::ShutDown | NodeStatus::Failed(_)).then_some(())).await;
         // It holds the node, and with it the locks of the log directories.
@@ -129,6 +132,7 @@ impl Running {
         if closed.await.is_err() {
             tracing::error!("the node was not closed cleanly");
         }
+        monitoring.close().await;
         tracing::info!("stopped");
         // Last of all: a process that waits for this may open the folder at once.
         drop(registrations);
@@ -144,6 +148,7 @@ pub fn start(config: BrokerConfig) -> Result<Running, StartError> {
 /// the node opens none of its own.
 pub fn start_for_script(mut config: BrokerConfig, spark_connect: Option<u16>) -> Result<Running, StartError> {
     Arc::make_mut(&mut config.settings).found(SPARK_CONNECT_PORT, String::new());
+    Arc::make_mut(&mut config.settings).found(HTTP_LISTENERS, String::new());
     start_by(Starter::Run, config, spark_connect)
 }
 
@@ -174,16 +179,20 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
         // `andiron status` asks the broker for it.
         Arc::make_mut(&mut config.settings).found(SPARK_CONNECT_PORT, port.to_string());
     }
+
     let mut addresses: Vec<Address> = endpoints.iter().map(|(listener, at)| address(listener, at)).collect();
     let ports: Vec<(String, u16)> = addresses.iter().map(|a| (a.listener.clone(), a.port)).collect();
     config.resolve(&ports, &host_name());
     log_starting(&config);
+    let monitoring = Monitoring::open(&config)?;
+
     let security = NodeSecurity::new(&config).map_err(StartError::Protection)?;
     let secured = endpoints.into_iter().map(|(listener, at)| Ok((security.listener(&listener.name)?, listener, at)));
     let endpoints = secured.collect::<Result<_, _>>().map_err(StartError::Protection)?;
     let network = Arc::new(TcpNetwork::new(Arc::clone(&security)));
     let environment = Environment { disk: Arc::new(disk), network, seed: None };
     let node = Node::open_in(config, environment, now_ms())?;
+
     let status = StatusWatch::new(&node);
     let (draining, drained) = watch::channel(false);
     let helpers = helpers(&node)?;
@@ -195,11 +204,21 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
         addresses.extend(spark.as_ref().map(|spark| spark.address.clone()));
         spark.map(|spark| spark.serve(node.config())).transpose()?
     };
+    #[cfg(feature = "spark")]
+    if let Some(queries) = spark.as_ref().map(crate::EngineProcess::metrics) {
+        monitoring.add_source(move || {
+            let queries = queries.clone();
+            async move { queries.text().await }
+        });
+    }
+
+    monitoring.attach(&node);
     log_started(&node, &addresses);
     let instance = Instance { starter, pid: std::process::id(), addresses: addresses.clone() };
     let registrations = node.config().log_dirs.iter().filter_map(|dir| instance.register(dir).ok()).collect();
     Ok(Running {
         addresses,
+        monitoring,
         node,
         status,
         draining,

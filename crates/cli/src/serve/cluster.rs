@@ -48,7 +48,10 @@ pub(super) fn configs(
     }
     check_metadata_survives(&configs)?;
     let cluster_id = configs.iter().find_map(stored_cluster_id).unwrap_or_else(|| Uuid::random().to_kafka());
-    configs.iter_mut().for_each(|config| config.cluster_id = Some(cluster_id.clone()));
+    for (index, config) in (0..).zip(&mut configs) {
+        config.cluster_id = Some(cluster_id.clone());
+        config.http_port_offset = index;
+    }
     Ok(configs)
 }
 
