@@ -7,11 +7,12 @@ use andiron_broker::config::BrokerConfig;
 use andiron_metadata::config::properties;
 use andiron_registry::RegistryError;
 use andiron_registry::users::{Users, latin1};
-use andiron_security::jaas::{self, FILE_PROPERTY, JaasFile};
+use andiron_security::jaas::{self, FILE_PROPERTY};
 
 use super::{failed, respond};
 use crate::http::Answer;
 use crate::ports::Reloading;
+use crate::security::{jaas_path, read_jaas};
 
 pub(super) const METHOD: &str = "schema.registry.authentication.method";
 pub(super) const REALM: &str = "schema.registry.authentication.realm";
@@ -110,10 +111,9 @@ fn matches(pattern: &str, path: &str) -> bool {
 /// The option `file` of the realm's login module.
 fn password_file(config: &BrokerConfig, realm: &str) -> Result<String, String> {
     let options = std::env::var("SCHEMA_REGISTRY_OPTS").unwrap_or_default();
-    let path = jaas::file_of_java_options(&options).or(config.settings.given(FILE_PROPERTY));
-    let path = path.ok_or_else(|| format!("{METHOD}=BASIC needs a JAAS file ({FILE_PROPERTY})"))?.trim();
-    let file = std::fs::read_to_string(path).map_err(|error| error.to_string()).and_then(|text| JaasFile::parse(&text));
-    let file = file.map_err(|reason| format!("cannot read the JAAS file {path}: {reason}"))?;
+    let path = jaas::file_of_java_options(&options).map(str::to_owned).or_else(|| jaas_path(config));
+    let path = path.ok_or_else(|| format!("{METHOD}=BASIC needs a JAAS file ({FILE_PROPERTY})"))?;
+    let file = read_jaas(&path)?;
 
     match file.entry(realm).ok_or_else(|| format!("the JAAS file {path} has no entry {realm} ({REALM})"))? {
         [module] if module.class.starts_with("org.eclipse.jetty.") && module.simple_name() == MODULE => {

@@ -9,6 +9,7 @@ use andiron_plan::spec::QueryInstanceId;
 use andiron_streaming::events;
 use andiron_streaming::limits::RECENT_PROGRESS_UPDATES;
 use andiron_streaming::progress::{Progress, QueryStatus};
+use andiron_values::datetime::now_ms;
 use andiron_values::{Exception, SparkError};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -66,7 +67,7 @@ impl StreamingQuery {
             id,
             run_id: uuid::Uuid::new_v4().to_string(),
             name,
-            started_ms: chrono::Utc::now().timestamp_millis(),
+            started_ms: now_ms(),
             state: Mutex::new(QueryState {
                 status: QueryStatus::initializing(),
                 recent: VecDeque::new(),
