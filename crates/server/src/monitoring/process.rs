@@ -81,5 +81,5 @@ fn cpu_seconds() -> Option<f64> {
     let stat = fs::read_to_string("/proc/self/stat").ok()?;
     // `utime` and `stime` are the 12th and 13th fields after the program's name, which may have spaces.
     let ticks = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
-    ticks.map(|ticks| Some(ticks.parse::<f64>().ok()? / TICKS_PER_SECOND)).sum()
+    Some(ticks.map(|ticks| ticks.parse::<f64>().ok()).sum::<Option<f64>>()? / TICKS_PER_SECOND)
 }

@@ -15,9 +15,8 @@ impl Labels {
     /// These labels and one more.
     pub fn and(&self, name: &str, value: impl Display) -> Labels {
         let mut value = value.to_string();
-        if value.contains(['\\', '"', '\n', '\0']) {
-            // Prometheus takes a NUL for the end of the text. It has no escape, so it is shown as a symbol.
-            value = value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n").replace('\0', "\u{2400}");
+        if value.contains(['\\', '"', '\n']) {
+            value = value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
         }
         let separator = if self.0.is_empty() { "" } else { "," };
         Labels([&self.0, separator, name, "=\"", &value, "\""].concat())

@@ -323,7 +323,7 @@ impl<S: QuorumStorage> Replica<S> {
 
     /// The node that this replica has voted for in the current epoch.
     pub fn vote(&self) -> Option<i32> {
-        self.election.voted.map(|key| key.id)
+        if self.is_leader() { self.leader() } else { self.election.voted.map(|key| key.id) }
     }
 
     /// The address of [`Replica::leader`].
