@@ -27,4 +27,5 @@ scrape_configs:
         replacement: ${1}-kafka
       - target_label: kubernetes_pod_name
         source_labels: [cluster, __address__]
-        separator: "-"
+        regex: (.*);(.*):(.*)
+        replacement: ${1}-${2}-kafka-${3}
