@@ -10,7 +10,7 @@
 mod layouts;
 mod responses;
 
-use crate::limits::{REQUEST_ELEMENTS_MAX, REQUEST_TAGGED_FIELDS_MAX};
+use crate::limits::{REQUEST_ELEMENTS_MAX, REQUEST_TAGGED_FIELDS_MAX, STRING_BYTES_MAX};
 use crate::messages::ApiKey;
 
 /// Why a message was not decoded.
@@ -27,6 +27,9 @@ pub enum GuardError {
     /// A length below -1.
     #[error("a negative length: {0}")]
     Negative(i64),
+    /// A string longer than [`STRING_BYTES_MAX`].
+    #[error("a string of more than {STRING_BYTES_MAX} bytes")]
+    StringTooLong,
     /// A variable-length integer of more than five bytes.
     #[error("an unsigned varint longer than five bytes")]
     Varint,
@@ -136,8 +139,9 @@ impl Walk<'_> {
         match kind {
             Kind::Fixed(size) => self.skip(*size as u64),
             Kind::Text => {
-                let length = self.length(2)?;
-                self.skip(length.unwrap_or(0))
+                let length = self.length(2)?.unwrap_or(0);
+                self.skip(length)?;
+                if length > STRING_BYTES_MAX { Err(GuardError::StringTooLong) } else { Ok(()) }
             }
             Kind::Bytes => {
                 let length = self.length(4)?;

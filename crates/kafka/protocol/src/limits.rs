@@ -8,3 +8,6 @@ pub const REQUEST_TAGGED_FIELDS_MAX: usize = 10_000;
 
 /// The shortest frame that can be a request: API key, version and correlation id.
 pub const REQUEST_BYTES_MIN: usize = 8;
+
+/// Bytes of a string in a message. Flexible versions could encode more, but Apache Kafka reads no longer one.
+pub const STRING_BYTES_MAX: u64 = 32_767;

@@ -143,3 +143,49 @@ fn deleted(acl: &Acl) -> DeleteAclsMatchingAcl {
         .with_operation(acl.operation)
         .with_permission_type(acl.permission_type)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::acl::code::{ALLOW, LITERAL};
+    use crate::acl::{Operation, Resource, Rule};
+
+    fn read(topic: &str, principal: &'static str, host: &'static str) -> AclCreation {
+        AclCreation::default()
+            .with_resource_type(ResourceType::Topic as i8)
+            .with_resource_name(topic.to_owned().into())
+            .with_resource_pattern_type(LITERAL)
+            .with_principal(principal.into())
+            .with_host(host.into())
+            .with_operation(Operation::Read as i8)
+            .with_permission_type(ALLOW)
+    }
+
+    fn created(creations: Vec<AclCreation>) -> (Image, CreateAclsResponse) {
+        let ids: Vec<_> = (1..).map(Uuid::from_u128).take(creations.len()).collect();
+        let mut image = Image::new("");
+        let (records, response) = create(&image, &CreateAclsRequest::default().with_creations(creations), &ids);
+        (0..).zip(&records).for_each(|(offset, record)| image.apply(offset, record).unwrap());
+        (image, response)
+    }
+
+    #[test]
+    fn a_request_over_the_limit_creates_nothing() {
+        let (image, response) =
+            created((0..=ACLS_PER_REQUEST_MAX).map(|n| read(&n.to_string(), "User:a", "*")).collect());
+        assert_eq!(image.acls().count(), 0);
+        assert_eq!(response.results[0].error_code, ErrorCode::PolicyViolation.code());
+    }
+
+    #[test]
+    fn hosts_and_principals_match_only_as_java_prints_them() {
+        let acls = [("User:long", "0:0:0:0:0:0:0:1"), ("User:short", "::1"), ("Group:a", "*")];
+        let (image, _) = created(acls.map(|(principal, host)| read("t", principal, host)).to_vec());
+        let rule = |user| image.acl_index().rule(user, "::1".parse().unwrap(), Operation::Read, Resource::Topic("t"));
+
+        assert_eq!(rule("long"), Rule::Allow);
+        for user in ["short", "a", "Group:a"] {
+            assert_eq!(rule(user), Rule::NoMatch, "{user}");
+        }
+    }
+}

@@ -37,6 +37,8 @@ pub(super) fn layout(key: ApiKey) -> Option<&'static Layout> {
         ApiKey::AlterPartitionReassignments => &ALTER_PARTITION_REASSIGNMENTS,
         ApiKey::AlterClientQuotas => &ALTER_CLIENT_QUOTAS,
         ApiKey::AlterUserScramCredentials => &ALTER_USER_SCRAM_CREDENTIALS,
+        ApiKey::CreateAcls => &CREATE_ACLS,
+        ApiKey::DeleteAcls => &DELETE_ACLS,
         ApiKey::UnregisterBroker => &UNREGISTER_BROKER,
         _ => return None,
     })
@@ -455,6 +457,31 @@ const ALTER_CLIENT_QUOTAS: Layout = Layout {
 const ALTER_USER_SCRAM_CREDENTIALS: Layout = Layout {
     flexible_from: 0,
     fields: &[field(0, Fixed(4)), field(0, Array(&Struct(&[field(0, Text), field(0, Fixed(2)), field(0, Text)])))],
+};
+
+const CREATE_ACLS: Layout = Layout {
+    flexible_from: 2,
+    fields: &[field(0, Fixed(4)), field(0, Array(&Struct(&[field(0, Fixed(2)), field(0, Text)])))],
+};
+
+const DELETED_ACL: Kind = Struct(&[
+    field(0, Fixed(2)),
+    field(0, Text),
+    field(0, Fixed(1)),
+    field(0, Text),
+    field(1, Fixed(1)),
+    field(0, Text),
+    field(0, Text),
+    field(0, Fixed(1)),
+    field(0, Fixed(1)),
+]);
+
+const DELETE_ACLS: Layout = Layout {
+    flexible_from: 2,
+    fields: &[
+        field(0, Fixed(4)),
+        field(0, Array(&Struct(&[field(0, Fixed(2)), field(0, Text), field(0, Array(&DELETED_ACL))]))),
+    ],
 };
 
 const UNREGISTER_BROKER: Layout = ADD_RAFT_VOTER;
