@@ -94,8 +94,8 @@ impl Quotas {
         find(image, Flow::Time, user, client).is_some()
     }
 
-    /// Takes `count` tokens from the client's partition mutation bucket and returns the throttle time (ms). If `strict`
-    /// and the balance is negative, takes none and returns the throttle time as the error.
+    /// Takes `count` tokens from the client's partition mutation bucket and returns the throttle time (ms). A `strict`
+    /// request is throttled only if the balance was negative before; it then takes none, and the time is the error.
     pub(crate) fn change(
         &self,
         image: &Image,
@@ -117,7 +117,7 @@ impl Quotas {
             return Err(bucket.wait(quota));
         }
         bucket.tokens -= count as f64;
-        Ok(bucket.wait(quota))
+        Ok(if strict { 0 } else { bucket.wait(quota) })
     }
 }
 

@@ -74,24 +74,7 @@ fn one(
     if of_client && call.permissions.check(Operation::Write, Resource::TransactionalId(&transactional_id)).is_err() {
         return then(result(&|_, _| ErrorCode::TransactionalIdAuthorizationFailed));
     }
-    let (mut partitions, mut refused) = (BTreeSet::new(), BTreeSet::<(TopicPartition, ErrorCode)>::new());
-    let snapshot = call.node.snapshot();
-    for topic in &topics {
-        let name: Arc<str> = Arc::from(topic.name.as_str());
-        // Clients write to no topic of a coordinator; a broker adds those of groups for them.
-        let allowed = !of_client
-            || (!is_internal(&name) && call.permissions.check(Operation::Write, Resource::Topic(&name)).is_ok());
-        for &index in &topic.partitions {
-            let partition = (name.clone(), index);
-            if !allowed {
-                refused.insert((partition, ErrorCode::TopicAuthorizationFailed));
-            } else if !call.node.partition_exists(&snapshot, &name, index) {
-                refused.insert((partition, ErrorCode::UnknownTopicOrPartition));
-            } else {
-                partitions.insert(partition);
-            }
-        }
-    }
+    let (partitions, refused) = check_partitions(call, &topics, of_client);
     if !refused.is_empty() {
         // All or none.
         return then(result(&|topic, index| {
@@ -128,6 +111,33 @@ fn one(
         Ok(found) => transactions::submit_to(call.node, &found, call.now, request, Box::new(answered)),
         Err(error) => answered(Err(error)),
     }
+}
+
+/// Returns the partitions that may be added, and the others with their errors.
+fn check_partitions(
+    call: &Call<'_>,
+    topics: &[AddPartitionsToTxnTopic],
+    of_client: bool,
+) -> (BTreeSet<TopicPartition>, BTreeSet<(TopicPartition, ErrorCode)>) {
+    let (mut partitions, mut refused) = (BTreeSet::new(), BTreeSet::new());
+    let snapshot = call.node.snapshot();
+    for topic in topics {
+        let name: Arc<str> = Arc::from(topic.name.as_str());
+        // Clients write to no topic of a coordinator; a broker adds those of groups for them.
+        let allowed = !of_client
+            || (!is_internal(&name) && call.permissions.check(Operation::Write, Resource::Topic(&name)).is_ok());
+        for &index in &topic.partitions {
+            let partition = (name.clone(), index);
+            if !allowed {
+                refused.insert((partition, ErrorCode::TopicAuthorizationFailed));
+            } else if !call.node.partition_exists(&snapshot, &name, index) {
+                refused.insert((partition, ErrorCode::UnknownTopicOrPartition));
+            } else {
+                partitions.insert(partition);
+            }
+        }
+    }
+    (partitions, refused)
 }
 
 fn topic_result(

@@ -69,10 +69,10 @@ fn partition_mutations_may_exceed_the_quota_once_and_are_refused_until_it_refill
     let quotas = Quotas::new(TEN_AND_ONE, TEN_AND_ONE);
     let change = |count: usize, now: i64| quotas.change(&image, ("a", "x"), count, true, now);
     assert_eq!(change(22, 0), Ok(0), "eleven seconds' worth is in the bucket");
-    assert_eq!(change(10, 0), Ok(5_000), "the bucket is empty, not overdrawn: it may be overdrawn once");
+    assert_eq!(change(10, 0), Ok(0), "the bucket is empty, not overdrawn: it may be overdrawn once");
     assert_eq!(change(1, 1_000), Err(4_000));
     assert_eq!(change(1, 4_999), Err(1));
-    assert_eq!(change(1, 5_000), Ok(500));
+    assert_eq!(change(1, 5_000), Ok(0));
     assert_eq!(quotas.change(&image, ("a", "x"), 1, false, 5_000), Ok(1_000), "old clients cannot be refused");
     assert_eq!(
         quotas.change(&Image::new("c"), ("a", "x"), 1_000_000, true, 0),

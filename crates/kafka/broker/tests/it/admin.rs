@@ -317,9 +317,9 @@ fn partition_creation_over_the_quota_is_refused_until_it_refills() {
         (codes, answer.throttle_time_ms)
     };
     let over = ErrorCode::ThrottlingQuotaExceeded.code();
-    assert_eq!(create(7, &["a"], 12), (vec![("a".into(), 0)], 1_000), "eleven are in the bucket");
-    assert_eq!(f.session.muted_until(), f.now + 1_000);
+    assert_eq!(create(7, &["a"], 12), (vec![("a".into(), 0)], 0), "eleven are in the bucket");
     assert_eq!(create(7, &["b", "c"], 1), (vec![("b".into(), over), ("c".into(), over)], 1_000));
+    assert_eq!(f.session.muted_until(), f.now + 1_000);
     assert_eq!(create(5, &["b"], 1), (vec![("b".into(), 0)], 2_000), "old clients are late, not refused");
     let more = create_partitions_request::CreatePartitionsTopic::default().with_name(name_of("b")).with_count(2);
     let answer = f.ask(3, &CreatePartitionsRequest::default().with_topics(vec![more]).with_timeout_ms(1_000));
