@@ -7,6 +7,7 @@ import argparse
 import csv
 import importlib.util
 import io
+import itertools
 import json
 import os
 import pathlib
@@ -43,8 +44,8 @@ def flights():
                 yield row[tail] if row[tail] not in ("", "NA") else None, json.dumps(values)
 
 
-def send(bootstrap, topic):
-    """Every flight to the topic, keyed by its tail number; returns how many were acknowledged."""
+def send(bootstrap, topic, count=None):
+    """Every flight, or the first `count`, to the topic, keyed by its tail number; returns how many were acknowledged."""
     failures, sent = [], 0
     producer = Producer({"bootstrap.servers": bootstrap, "acks": "all", "linger.ms": 20, "compression.type": "lz4",
                          "queue.buffering.max.messages": 400_000})
@@ -53,7 +54,7 @@ def send(bootstrap, topic):
         if error:
             failures.append(error)
 
-    for key, value in flights():
+    for key, value in itertools.islice(flights(), count):
         while True:
             try:
                 producer.produce(topic, key=key, value=value, on_delivery=delivered)

@@ -42,7 +42,7 @@ def everything(bootstrap, topic):
     consumer.assign([TopicPartition(topic, p, low) for p, (low, _) in ends.items()])
     left, out = sum(high - low for low, high in ends.values()), []
     while len(out) < left:
-        got = consumer.consume(1_000, timeout=15)
+        got = consumer.consume(min(1_000, left - len(out)), timeout=15)
         assert got, f"{topic}: {len(out)} of {left}"
         out += [(m.partition(), m.offset(), m.key(), m.value()) for m in got]
     consumer.close()
@@ -120,6 +120,25 @@ def test_dump_log_finds_every_batch_valid(start):
     assert "producerId: " in out, out
 
 
+def test_a_folder_of_andiron_opens_in_apache_kafka_and_comes_back(kafka, start, tmp_path):
+    """Starts Apache Kafka only once."""
+    andiron = start(folder=tmp_path / "data", overrides=["offsets.topic.num.partitions=1"])
+    fill(andiron.bootstrap, "moved", 100)
+    commit(andiron.bootstrap, "movers", "moved")
+    want, offsets = everything(andiron.bootstrap, "moved"), committed(andiron.bootstrap, "movers", "moved")
+    andiron.stop()
+
+    kafka.start()
+    assert everything(kafka.bootstrap, "moved") == want
+    assert committed(kafka.bootstrap, "movers", "moved") == offsets
+    fill(kafka.bootstrap, "made-there", 100)
+    made = everything(kafka.bootstrap, "made-there")
+    kafka.stop()
+
+    assert everything(andiron.start().bootstrap, "made-there") == made
+
+
+@pytest.mark.wide
 def test_a_folder_of_apache_kafka_opens_here_and_goes_back(kafka, start, tmp_path):
     """Every record, every committed offset; the original finds neither a stray partition nor anything to recover."""
     kafka.start()

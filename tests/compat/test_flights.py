@@ -17,7 +17,6 @@ from server import free_port
 
 pytestmark = pytest.mark.spark
 
-KILLS = 10
 ROWS_PER_BATCH = 10_000
 
 
@@ -37,14 +36,15 @@ def read_all(bootstrap, topic):
     left = sum(consumer.get_watermark_offsets(TopicPartition(topic, p), timeout=10)[1] for p in partitions)
     values = []
     while len(values) < left:
-        batch = consumer.consume(10_000, timeout=20)
+        batch = consumer.consume(min(10_000, left - len(values)), timeout=20)
         assert batch, f"{topic}: only {len(values)} of {left} records could be read"
         values += [json.loads(m.value()) for m in batch]
     consumer.close()
     return values
 
 
-def test_every_row_once_after_ten_kills(start, tmp_path):
+@pytest.mark.parametrize("kills, flights, cancelled", [(2, 80_000, 952), pytest.param(10, 336_776, 8_255, marks=pytest.mark.wide)])
+def test_every_row_once_after_kills(start, tmp_path, kills, flights, cancelled):
     seed = int(os.environ.get("SEED", random.randrange(2**32)))
     print(f"SEED={seed}")
     draw = random.Random(seed)
@@ -52,7 +52,7 @@ def test_every_row_once_after_ten_kills(start, tmp_path):
     admin = AdminClient({"bootstrap.servers": andiron.bootstrap})
     for future in admin.create_topics([NewTopic("flights", 3), NewTopic("flights.DLT", 1)]).values():
         future.result()
-    assert send(andiron.bootstrap, "flights") == 336_776
+    assert send(andiron.bootstrap, "flights", flights) == flights
 
     checkpoint, table = tmp_path / "checkpoint", tmp_path / "delta"
     command = [sys.executable, str(HERE / "flights.py"), "--bootstrap", andiron.bootstrap, "--available-now",
@@ -63,14 +63,14 @@ def test_every_row_once_after_ten_kills(start, tmp_path):
                                 stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
     cut = set()
-    for number, target in enumerate(sorted(draw.sample(range(1, 33), KILLS))):
+    for number, target in enumerate(sorted(draw.sample(range(1, flights // ROWS_PER_BATCH), kills))):
         client = pipeline()
         deadline = time.monotonic() + 60
         while newest(checkpoint / "offsets") < target and client.poll() is None:
             assert time.monotonic() < deadline, f"batch {target} did not begin: {andiron.said()[-2000:]}"
             time.sleep(0.0005)
         # Two of three kills fall as soon as the offsets are there, the others somewhere in what follows.
-        time.sleep(draw.uniform(0, 0.005) if number % 3 else draw.uniform(0, 0.1))
+        time.sleep(draw.uniform(0, 0.005) if number % 3 != 2 else draw.uniform(0, 0.1))
         andiron.kill()
         began, committed = newest(checkpoint / "offsets"), newest(checkpoint / "commits")
         if began > committed:
@@ -79,7 +79,7 @@ def test_every_row_once_after_ten_kills(start, tmp_path):
         client.communicate()
         andiron.start()
     print(f"batches cut between their offsets and their commit: {sorted(cut)}")
-    assert len(cut) >= 5, f"only {sorted(cut)} were cut between offsets and commit"
+    assert len(cut) >= kills // 2, f"only {sorted(cut)} were cut between offsets and commit"
 
     for _ in range(2):  # the second run finds nothing left to do
         client = pipeline()
@@ -90,7 +90,7 @@ def test_every_row_once_after_ten_kills(start, tmp_path):
     from deltalake import DeltaTable
     rows = DeltaTable(str(table)).to_pyarrow_table(columns=["partition", "offset", "dep_time"])
     places = collections.Counter(zip(rows["partition"].to_pylist(), rows["offset"].to_pylist()))
-    assert rows.num_rows == 328_521 and max(places.values()) == 1, f"{rows.num_rows} rows, {max(places.values())} of one"
+    assert rows.num_rows == flights - cancelled and max(places.values()) == 1, f"{rows.num_rows} rows, {max(places.values())} of one"
     assert rows["dep_time"].null_count == 0
 
     dead = collections.defaultdict(list)
@@ -98,7 +98,7 @@ def test_every_row_once_after_ten_kills(start, tmp_path):
         assert json.loads(value["original_value"])["dep_time"] is None and value["error_reason"] == "never_departed"
         assert {"timestamp", "batch_id"} <= value.keys(), value
         dead[value["partition"], value["offset"]].append(value["batch_id"])
-    assert len(dead) == 8_255 and not dead.keys() & places.keys()
+    assert len(dead) == cancelled and not dead.keys() & places.keys()
     repeated = {batch for batches in dead.values() if len(batches) > 1 for batch in batches}
     assert repeated <= cut, f"batches {sorted(repeated - cut)} repeated without having been cut"
 
