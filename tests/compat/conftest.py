@@ -16,6 +16,7 @@ from nodes import Cluster  # noqa: E402
 from peers import Missing, jars  # noqa: E402
 from server import Andiron, free_port  # noqa: E402
 from stores import Minio  # noqa: E402
+from tokens import TokenIssuer  # noqa: E402
 from tools_table import DIFFERENT  # noqa: E402
 
 # PySpark 4 takes a main module without a file, as a worker of pytest has, for a run of its own doctests.
@@ -94,6 +95,20 @@ def java():
     jars("kafka")
 
 
+@pytest.fixture(scope="module", params=["andiron", pytest.param("apache", marks=pytest.mark.wide)])
+def apache(request):
+    """Whether the broker under test is Apache Kafka, which shows that the test expects what Kafka does."""
+    return request.param == "apache"
+
+
+@pytest.fixture(scope="module")
+def issuer(tmp_path_factory):
+    """One OAuth server for the cases of a file."""
+    with TokenIssuer(tmp_path_factory.mktemp("issuer")) as server:
+        yield server
+        server.shutdown()
+
+
 @pytest.fixture(scope="module")
 def minio(tmp_path_factory):
     """One S3 server for the cases of a file."""
@@ -139,8 +154,8 @@ def new_cluster(binary, tmp_path):
     """new_cluster(**options) -> a Cluster whose nodes are not started yet. They are killed when the case ends, and must not have panicked."""
     clusters = []
 
-    def create(**options):
-        clusters.append(Cluster(binary, tmp_path / f"cluster-{len(clusters)}", **options))
+    def create(kind=Cluster, **options):
+        clusters.append(kind(binary, tmp_path / f"cluster-{len(clusters)}", **options))
         return clusters[-1]
 
     yield create

@@ -78,13 +78,13 @@ class Client:
 class Idempotent(Client):
     """Numbers, one after the other, to the partitions in turn; keys of `weight` bytes weigh the records down."""
 
-    def __init__(self, bootstrap, name, codec="none", weight=0, pause=0, in_flight=5):
+    def __init__(self, bootstrap, name, codec="none", weight=0, pause=0, in_flight=5, config=()):
         super().__init__(name)
         self.pause, self.slowest = pause, 0
         self.acknowledged, self.refused, self.sent, self.weight = [], [], 0, weight
         self.producer = Producer({**EAGER, "bootstrap.servers": bootstrap, "enable.idempotence": True, "acks": "all",
                                   "linger.ms": 2, "message.timeout.ms": 300_000, "queue.buffering.max.messages": 2_000,
-                                  "compression.type": codec, "max.in.flight": in_flight})
+                                  "compression.type": codec, "max.in.flight": in_flight, **dict(config)})
 
     def work(self):
         def told(error, message):
@@ -110,14 +110,14 @@ class Idempotent(Client):
 class Transactional(Client):
     """Transactions of a few records; one in four is aborted. What became of each is kept by its number."""
 
-    def __init__(self, bootstrap, name, draw, codec="none"):
+    def __init__(self, bootstrap, name, draw, codec="none", config=()):
         super().__init__(name)
-        self.bootstrap, self.draw, self.codec = bootstrap, draw, codec
+        self.bootstrap, self.draw, self.codec, self.config = bootstrap, draw, codec, dict(config)
         self.outcome, self.size, self.producer = {}, {}, None
 
     def introduced(self):
         producer = Producer({**EAGER, "bootstrap.servers": self.bootstrap, "transactional.id": self.name, "linger.ms": 1,
-                             "transaction.timeout.ms": 60_000, "message.timeout.ms": 60_000, "compression.type": self.codec})
+                             "transaction.timeout.ms": 60_000, "message.timeout.ms": 60_000, "compression.type": self.codec, **self.config})
         self.until_done(lambda: producer.init_transactions(60))
         return producer
 
@@ -183,11 +183,11 @@ def at_work(clients):
 class Reader(threading.Thread):
     """What a reader of committed records sees while all this happens, by partition."""
 
-    def __init__(self, bootstrap):
+    def __init__(self, bootstrap, config=()):
         super().__init__(daemon=True)
         self.stop, self.seen, self.wrong = threading.Event(), collections.defaultdict(list), []
         self.consumer = Consumer({**EAGER, "bootstrap.servers": bootstrap, "group.id": "judge", "enable.auto.commit": False,
-                                  "isolation.level": "read_committed", "auto.offset.reset": "error"})
+                                  "isolation.level": "read_committed", "auto.offset.reset": "error", **dict(config)})
         self.consumer.assign([TopicPartition(t, p, 0) for t in ("plain", "txn") for p in range(PARTITIONS)])
 
     def run(self):

@@ -11,10 +11,12 @@ import time
 
 import pytest
 from load import PARTITIONS, Idempotent, Reader, Transactional, at_work, nothing_is_lost
-from nodes import wait_for
+from nodes import Cluster, wait_for
+from secured import SecuredCluster
 
 pytestmark = pytest.mark.kafka
 wide = pytest.mark.wide
+also_secured = pytest.mark.parametrize("kind", [Cluster, pytest.param(SecuredCluster, marks=wide)])
 
 
 @contextlib.contextmanager
@@ -24,9 +26,9 @@ def checked_load(cluster, what, weight=0):
     for topic in "plain", "txn":
         cluster.create(topic, PARTITIONS)
     # With several batches in flight, librdkafka can write one twice when Apache Kafka becomes the leader (docs/cluster.md).
-    plain = Idempotent(cluster.bootstrap, "i", weight=weight, pause=0.002, in_flight=1 if cluster.apache else 5)
-    transactional = Transactional(cluster.bootstrap, "t", random.Random(0))
-    reader = Reader(cluster.bootstrap)
+    plain = Idempotent(cluster.bootstrap, "i", weight=weight, pause=0.002, in_flight=1 if cluster.apache else 5, config=cluster.client)
+    transactional = Transactional(cluster.bootstrap, "t", random.Random(0), config=cluster.client)
+    reader = Reader(cluster.bootstrap, cluster.client)
     reader.start()
 
     def progress():
@@ -58,9 +60,10 @@ def victims(cluster, count):
         cluster.start()
 
 
+@also_secured
 @pytest.mark.parametrize("kills", [4, pytest.param(30, marks=wide)])
-def test_clients_go_on_when_a_broker_is_killed(new_cluster, kills):
-    cluster = new_cluster().start()
+def test_clients_go_on_when_a_broker_is_killed(new_cluster, kind, kills):
+    cluster = new_cluster(kind).start()
     with checked_load(cluster, f"kill -9, {kills} times") as progress:
         for number, node in enumerate(victims(cluster, kills)):
             node.kill()
@@ -69,8 +72,9 @@ def test_clients_go_on_when_a_broker_is_killed(new_cluster, kills):
                 progress()
 
 
-def test_a_rolling_restart_fails_no_record(new_cluster):
-    cluster = new_cluster().start()
+@also_secured
+def test_a_rolling_restart_fails_no_record(new_cluster, kind):
+    cluster = new_cluster(kind).start()
     with checked_load(cluster, "rolling restart") as progress:
         for node in cluster.nodes.values():
             assert node.stop() == 0
@@ -78,16 +82,18 @@ def test_a_rolling_restart_fails_no_record(new_cluster):
             cluster.start()
 
 
-def test_the_cluster_recovers_when_all_nodes_are_killed(new_cluster):
-    cluster = new_cluster().start()
+@also_secured
+def test_the_cluster_recovers_when_all_nodes_are_killed(new_cluster, kind):
+    cluster = new_cluster(kind).start()
     with checked_load(cluster, "kill -9 of all nodes"):
         cluster.kill()
         cluster.start()
 
 
+@also_secured
 @pytest.mark.parametrize("victim", [2, 3])
-def test_the_longest_log_leads_after_all_replicas_crashed_and_one_lost_its_tail(new_cluster, victim):
-    cluster = new_cluster(roles=["controller", "broker", "broker"]).start()
+def test_the_longest_log_leads_after_all_replicas_crashed_and_one_lost_its_tail(new_cluster, kind, victim):
+    cluster = new_cluster(kind, roles=["controller", "broker", "broker"]).start()
     cluster.create("orders", replica_assignment=[[2, 3]])
     values = "".join(f"{number}\n" for number in range(100))
     cluster.tool("kafka-console-producer", "--topic", "orders", stdin=values)
@@ -102,8 +108,9 @@ def test_the_longest_log_leads_after_all_replicas_crashed_and_one_lost_its_tail(
 
 
 @wide
-def test_a_paused_broker_does_no_harm_when_it_continues(new_cluster):
-    cluster = new_cluster().start()
+@also_secured
+def test_a_paused_broker_does_no_harm_when_it_continues(new_cluster, kind):
+    cluster = new_cluster(kind).start()
     with checked_load(cluster, "SIGSTOP for 10 s, 4 times") as progress:
         for node in victims(cluster, 4):
             node.process.send_signal(signal.SIGSTOP)

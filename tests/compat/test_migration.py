@@ -4,7 +4,9 @@ import re
 import pytest
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, TopicPartition
 from nodes import wait_for
+from secured import SecuredCluster
 from test_cluster_faults import checked_load
+from test_cluster_security import Users
 
 pytestmark = [pytest.mark.kafka, pytest.mark.wide, pytest.mark.usefixtures("java")]
 
@@ -72,3 +74,20 @@ def test_a_cluster_moves_to_andiron_and_back(new_cluster, release, metadata_vers
     assert committed(cluster) == [2, 2]
     assert len(cluster.partitions("later")) == 20
     assert finalized_levels(cluster) == levels
+
+
+def test_users_and_acls_hold_while_a_secured_cluster_moves(new_cluster):
+    cluster = new_cluster(SecuredCluster, apache=(1, 2, 3), settings=SNAPSHOTS).start()
+    users = Users(cluster)
+
+    with checked_load(cluster, "with TLS, SCRAM and ACLs to Andiron and back") as progress:
+        def change_and_check():
+            users.add()
+            users.add()
+            users.delete(users.names.pop())
+            users.check()
+            progress()
+
+        change_and_check()
+        replace_each_node(cluster, cluster.binary, change_and_check)
+        replace_each_node(cluster, None, change_and_check)

@@ -1,6 +1,7 @@
 """A cluster of processes, each started from its own server.properties as an operator would: Andiron, Apache Kafka, or both."""
 from __future__ import annotations
 
+import os
 import pathlib
 import re
 import subprocess
@@ -32,6 +33,11 @@ def wait_for(what: str, get: Callable[[], T], seconds: float = 120) -> T:
     raise TimeoutError(f"waited {seconds} s for {what}") from error
 
 
+def write_properties(path: pathlib.Path, properties: Mapping[str, object]) -> str:
+    path.write_text("".join(f"{key}={value}\n" for key, value in properties.items()))
+    return str(path)
+
+
 class Node:
     """One process. Without a `binary` it is the Apache Kafka whose pom `release` names. `properties` may be changed between starts."""
 
@@ -43,6 +49,7 @@ class Node:
         self.bootstrap, self.controller, registry = (f"{host}:{port}" for port in free_ports(3))
         self.registry, self.log_dir = f"http://{registry}", folder / "log"
         self.prefix: list[str] = []
+        self.environment: dict[str, str] = {}
         listeners = {"broker": f"PLAINTEXT://{self.bootstrap}", "controller": f"CONTROLLER://{self.controller}"}
         self.properties: dict[str, object] = {
             "node.id": node_id, "process.roles": roles, "log.dirs": self.log_dir, "controller.listener.names": "CONTROLLER",
@@ -52,9 +59,7 @@ class Node:
         (folder / "output").touch()
 
     def config(self) -> str:
-        path = self.folder / "server.properties"
-        path.write_text("".join(f"{key}={value}\n" for key, value in self.properties.items()))
-        return str(path)
+        return write_properties(self.folder / "server.properties", self.properties)
 
     def format(self, *options: str, cluster_id: str = CLUSTER_ID) -> None:
         words = ["format", "-t", cluster_id, "-c", self.config(), *options]
@@ -69,9 +74,10 @@ class Node:
         else:
             kafka = jars(self.release)
             command = ["java", "-Xms512m", "-Xmx1g", "-XX:+UseG1GC", f"-Dlog4j2.configurationFile={kafka / 'tools.properties'}",
-                       "-cp", f"{kafka / 'jars'}/*", "kafka.Kafka"]
+                       *self.environment.get("KAFKA_OPTS", "").split(), "-cp", f"{kafka / 'jars'}/*", "kafka.Kafka"]
         with open(self.folder / "output", "a") as output:
-            self.process = subprocess.Popen([*self.prefix, *command, self.config()], stdout=output, stderr=output, cwd=self.folder)
+            self.process = subprocess.Popen([*self.prefix, *command, self.config()], stdout=output, stderr=output, cwd=self.folder,
+                                            env={**os.environ, **self.environment})
 
     def is_running(self) -> bool:
         return hasattr(self, "process") and self.process.poll() is None
@@ -99,6 +105,10 @@ class Cluster:
         self.binary, self.folder, self.apache, self.host = binary, folder, apache, host
         self.settings: dict[str, object] = {**SETTINGS, **(settings or {})}
         self.nodes: dict[int, Node] = {}
+        # Credentials: for `kafka-storage format`, for the shell tools, and for librdkafka.
+        self.format_options: list[str] = []
+        self.tool_options: list[str] = []
+        self.client: dict[str, object] = {}
         voters = [node for role in roles if (node := self.add(role)) and "controller" in role]
         self.set("controller.quorum.voters", ",".join(f"{node.id}@{node.controller}" for node in voters))
 
@@ -118,7 +128,7 @@ class Cluster:
         """Formats new nodes, starts those that are down, and waits until the cluster is whole."""
         for node in self.nodes.values():
             if not (node.log_dir / "meta.properties").exists():
-                node.format()
+                node.format(*self.format_options)
             if not node.is_running():
                 node.start()
         self.wait_until_in_sync()
@@ -136,7 +146,7 @@ class Cluster:
         return ",".join(node.bootstrap for node in self.running() if node.is_broker)
 
     def admin(self, node: Node | None = None) -> AdminClient:
-        return AdminClient({"bootstrap.servers": (node or self).bootstrap, "log_level": 0, "reconnect.backoff.max.ms": 100})
+        return AdminClient({**self.client, "bootstrap.servers": (node or self).bootstrap, "log_level": 0, "reconnect.backoff.max.ms": 100})
 
     def partitions(self, topic: str) -> dict[int, Any]:
         return self.admin().list_topics(timeout=60).topics[topic].partitions
@@ -161,7 +171,7 @@ class Cluster:
 
     def tool(self, name: str, *words: object, stdin: str | None = None) -> str:
         """The output of one of Andiron's shell tools."""
-        command = [self.binary, name, "--bootstrap-server", self.bootstrap, *map(str, words)]
+        command = [self.binary, name, "--bootstrap-server", self.bootstrap, *self.tool_options, *map(str, words)]
         done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=120)
         assert done.returncode == 0, f"{command}: {done.stdout}{done.stderr}"
         return done.stdout

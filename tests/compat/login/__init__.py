@@ -1,0 +1,1 @@
+"""The cases and clients of test_login.py and test_login_clients.py."""
