@@ -17,9 +17,9 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
-from peers import CACHE, jars, needs
+from peers import CACHE, jars
 from server import free_port
-from stores import conda_package, fetched
+from stores import conda_package, debian_packages
 
 POSTGRESQL_VERSION, MYSQL_VERSION = "18.6", "9.6.0"
 USER, PASSWORD = "andiron", "hunter2-of-the-tests"
@@ -122,21 +122,11 @@ class MySql(SqlServer):
         self.client = [client, "--no-defaults", socket, "-uroot", "-BN", "--binary-as-hex", "--default-character-set=utf8mb4", "shop"]
 
 
-def unpack_mariadb(folder: pathlib.Path) -> list[list[Any]]:
-    """Downloads the packages and the libraries that the machine lacks, without installing them."""
-    apt = ["apt-get", "-qy", f"-oDir::State::lists={folder}/lists", f"-oDir::Cache={folder}", "-oDebug::NoLocking=1"]
-    return [["mkdir", "-p", "lists/partial", "archives/partial"],
-            [*apt, "update"],
-            [*apt, "install", "--download-only", "--reinstall", "--no-install-recommends", "mariadb-server-core", "mariadb-client-core"],
-            ["find", "archives", "-name", "*.deb", "-exec", "dpkg", "--extract", "{}", ".", ";"]]
-
-
 class MariaDb(MySql):
     name = "mariadb"
 
     def initialize(self) -> None:
-        needs("MariaDB", "apt-get", "dpkg")
-        root = fetched("mariadb", unpack_mariadb)
+        root = debian_packages("mariadb", "mariadb-server-core", "mariadb-client-core")
         self.process_options["env"]["LD_LIBRARY_PATH"] = ":".join(map(str, root.glob("**/lib/*-linux-gnu")))
         self.set_commands(root / "usr/sbin/mariadbd", root / "usr/bin/mariadb")
         self.run([root / "usr/bin/mariadb-install-db", "--no-defaults", f"--basedir={root}/usr", f"--datadir={self.folder}/data",

@@ -70,6 +70,20 @@ def conda_package(name, version, cache=CACHE):
     return fetched(f"{name}-{version}", commands, cache) / "prefix"
 
 
+def debian_packages(name, *packages):
+    """The root in which these packages, and the libraries that the machine lacks, are unpacked. Nothing is installed."""
+
+    def commands(folder):
+        apt = ["apt-get", "-qy", f"-oDir::State::lists={folder}/lists", f"-oDir::Cache={folder}", "-oDebug::NoLocking=1"]
+        return [["mkdir", "-p", "lists/partial", "archives/partial"],
+                [*apt, "update"],
+                [*apt, "install", "--download-only", "--reinstall", "--no-install-recommends", *packages],
+                ["find", "archives", "-name", "*.deb", "-exec", "dpkg", "--extract", "{}", ".", ";"]]
+
+    needs(name, "apt-get", "dpkg")
+    return fetched(name, commands)
+
+
 def install_azurite(folder):
     return [["npm", "install", "--no-save", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix", folder, f"azurite@{AZURITE_VERSION}"]]
 
