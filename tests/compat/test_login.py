@@ -15,6 +15,9 @@ RECORDING = pathlib.Path(__file__).parent / "login/kafka-4.3.1.json"
 # (group, case) -> the case whose recorded responses Andiron gives instead. COMPAT.md lists these differences.
 ANSWERED_AS = {("SCRAM", "unknown user"): "wrong password", ("SCRAM", "final message c=biws,r=nonce{nonce}"): "SHA-512",
                ("SCRAM", "final message c=biws,r={nonce},x=1"): "SHA-512", ("OAUTHBEARER", "scope=''"): "scope='a b'"}
+# Case -> Andiron's responses, where no other case has them.
+OWN_ANSWERS = {"ApiVersions with an invalid name, then with a valid one": ["ApiVersions: ErrorCode=42", "ApiVersions: connection closed"],
+               "EXTERNAL | no key": [42], "INTERNAL | no key": [42]}
 # Both brokers close the connection at the same step, but only one of them sends an error first.
 CLOSED_DIFFERENTLY = {"handshake, Metadata", "Metadata after the handshake", "with an unknown mechanism", "proof ',p='", "proof ',p=AAAA'",
                       repr("n,,\1auth=Basic {}\1\1")}
@@ -34,7 +37,7 @@ def assert_as_recorded(group, actual, apache):
 
     results = recorded()[group]
     assert results.keys() == actual.keys(), "the cases have changed: record Apache Kafka's responses again"
-    expected = {case: results[case if apache else ANSWERED_AS.get((group, case), case)] for case in results}
+    expected = results if apache else {case: OWN_ANSWERS.get(case, results[ANSWERED_AS.get((group, case), case)]) for case in results}
     for case in CLOSED_DIFFERENTLY & results.keys():
         expected[case], actual[case] = without_error(expected[case]), without_error(actual[case])
     different = [f"{case}\n  recorded: {expected[case]}\n  now:      {actual[case]}" for case in actual if actual[case] != expected[case]]

@@ -12,13 +12,14 @@ from typing import Any
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.hashes import SHA256
-from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, Encoding, NoEncryption, PrivateFormat, pkcs12
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, pkcs12
 from peers import needs
 
 STORE_PASSWORD = "store-secret"
 STORE_TYPES = "PEM", "PKCS12", "JKS"
 LOOPBACK = "localhost", "127.0.0.1"
-ENCRYPTION = BestAvailableEncryption(STORE_PASSWORD.encode())
+# With the default number of rounds, a broker on a busy machine needs seconds to open a store.
+ENCRYPTION = PrivateFormat.PKCS12.encryption_builder().kdf_rounds(2048).build(STORE_PASSWORD.encode())
 
 
 def alternative_name(host: str) -> Any:
