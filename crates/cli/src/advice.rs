@@ -19,16 +19,28 @@ pub(crate) fn unreadable(file: &Path, error: &std::io::Error) -> anyhow::Error {
 }
 
 /// A node that does not start; where a port is taken, how to find the one that has it and how to take another.
-pub(crate) fn not_started(error: StartError) -> anyhow::Error {
+pub(crate) fn not_started(error: StartError, config: &BrokerConfig) -> anyhow::Error {
     let StartError::PortInUse { listener, .. } = &error else { return error.into() };
     let other = if listener == SPARK_CONNECT {
         format!("--override {SPARK_CONNECT_PORT}=0")
     } else if listener == SCHEMA_REGISTRY {
-        format!("--override {SCHEMA_REGISTRY_LISTENERS}=http://localhost:0")
+        with_other_ports(config, SCHEMA_REGISTRY_LISTENERS, |_| 0)
+    } else if config.listeners.iter().any(|known| known.name == *listener) {
+        with_other_ports(config, "listeners", |port| port.checked_add(100).filter(|_| port > 0).unwrap_or(0))
     } else {
-        "--override listeners=PLAINTEXT://localhost:9192,CONTROLLER://localhost:9193".to_owned()
+        with_other_ports(config, crate::health::HTTP_LISTENERS, |_| 0)
     };
     anyhow::anyhow!("{error}; `andiron status` shows a server that runs already, {other} takes another port")
+}
+
+/// The option that moves the listeners of `key`. They keep their names and hosts, and so their protection.
+fn with_other_ports(config: &BrokerConfig, key: &str, other: fn(u16) -> u16) -> String {
+    let moved = |url: String| match url.rsplit_once(':').map(|(rest, port)| (rest, port.parse())) {
+        Some((rest, Ok(port))) => format!("{rest}:{}", other(port)),
+        _ => url,
+    };
+    let urls: Vec<String> = config.settings.list(key).into_iter().map(moved).collect();
+    format!("--override {key}={}", urls.join(","))
 }
 
 /// The lines that turn a file for a broker with ZooKeeper, which has no `process.roles`, into one for a broker without; none
@@ -58,6 +70,18 @@ pub(crate) fn of_zookeeper(text: &str, overrides: &[(String, String)]) -> Option
     }
     if value("controller.listener.names").is_none() {
         lines.push(format!("controller.listener.names={name}"));
+    }
+
+    // Beside a secured listener, the controller's protocol must be stated.
+    let names = listeners.split(',').filter_map(|url| url.trim().split("://").next()).filter(|known| *known != name);
+    let implied: Vec<String> = names.map(|known| format!("{known}:{known}")).collect();
+    let map = value("listener.security.protocol.map").map_or_else(|| implied.join(","), str::to_owned);
+    if (map.contains(":SSL") || map.contains(":SASL_")) && !map.contains(&format!("{name}:")) {
+        lines.push(
+            "# PLAINTEXT lets every program that reaches the controller administer the cluster; see docs/security.md"
+                .to_owned(),
+        );
+        lines.push(format!("listener.security.protocol.map={map},{name}:PLAINTEXT"));
     }
     Some(format!("{why} For a single node, these lines are missing:\n  {}", lines.join("\n  ")))
 }
@@ -97,6 +121,7 @@ mod tests {
             "broker.id=0\nlog.dirs=/tmp/kafka-logs\nnum.partitions=1\nzookeeper.connect=localhost:2181\n",
             "broker.id=0\nlisteners=PLAINTEXT://:9092\nzookeeper.connect=localhost:2181\n",
             "log.dirs=/tmp/kafka-logs\n",
+            "listeners=SASL_SSL://:9092\nzookeeper.connect=localhost:2181\n",
             "controller.listener.names=C\nlisteners=PLAINTEXT://:9092,C://:9093\nnode.id=3\n",
         ];
         for file in files {
@@ -109,6 +134,18 @@ mod tests {
         }
         assert_eq!(of_zookeeper("process.roles=broker", &[]), None);
         assert_eq!(of_zookeeper("", &[("process.roles".to_owned(), "broker".to_owned())]), None);
+    }
+
+    #[test]
+    fn the_advice_for_a_port_in_use_keeps_the_protocols() {
+        let overrides = [
+            ("listeners", "SSL://:9092,CONTROLLER://localhost:0"),
+            ("listener.security.protocol.map", "SSL:SSL,CONTROLLER:SSL"),
+        ];
+        let overrides = overrides.map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let config = BrokerConfig::from_properties(None, overrides.into()).unwrap();
+        let advice = not_started(StartError::PortInUse { listener: "SSL".into(), address: ":9092".into() }, &config);
+        assert!(advice.to_string().contains("listeners=SSL://:9192,CONTROLLER://localhost:0 "), "{advice}");
     }
 
     #[test]

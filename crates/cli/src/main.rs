@@ -2,6 +2,8 @@
 
 mod advice;
 mod data_folder;
+mod from_env;
+mod health;
 mod logging;
 #[cfg(feature = "spark")]
 mod queries;
@@ -30,6 +32,7 @@ enum Command {
     Run(Box<run::Run>),
     Serve(serve::Serve),
     Status(status::Status),
+    Health(health::Health),
     #[cfg(feature = "spark")]
     Queries(queries::Queries),
     Schema(schema::SchemaTool),
@@ -67,8 +70,9 @@ fn main() -> std::process::ExitCode {
             }
             run.run()
         }
-        Command::Serve(serve) => serve.run(log, || {}).map(|()| std::process::ExitCode::SUCCESS),
+        Command::Serve(serve) => serve.with_image_defaults().run(log, || {}).map(|()| std::process::ExitCode::SUCCESS),
         Command::Status(status) => status.run(),
+        Command::Health(health) => health.run(),
         #[cfg(feature = "spark")]
         Command::Queries(queries) => queries.run(),
         Command::Schema(schema) => Ok(schema.run()),

@@ -1,6 +1,8 @@
 //! `andiron serve`: one node from a properties file, or a cluster for development, until it is told to stop.
 
+mod banner;
 mod cluster;
+mod systemd;
 
 use std::path::{Path, PathBuf};
 
@@ -9,10 +11,10 @@ use clap::Args;
 use futures::future::{join_all, select_all};
 
 use andiron_metadata::config;
-use andiron_server::{BrokerConfig, Running, SPARK_CONNECT};
+use andiron_server::{BrokerConfig, Running};
 
 use crate::data_folder;
-use crate::tools::print::say;
+use crate::from_env::{self, Deployment};
 
 /// Start a Kafka-compatible broker with Spark Connect beside it
 #[derive(Debug, Args)]
@@ -26,15 +28,46 @@ pub(crate) struct Serve {
     /// Start a cluster of N brokers in this process, for development: ports 9092, 9094, 9096, ..., data in ./andiron-data/log-1, ...
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=64))]
     pub(crate) brokers: u16,
+    /// Take settings from KAFKA_* variables and format new storage, as Kafka's container images do (docs/deployment.md)
+    #[arg(long, conflicts_with = "brokers")]
+    pub(crate) from_env: bool,
+    /// Write the settings of --from-env to a properties file, and exit
+    #[arg(long, value_name = "FILE", requires = "from_env")]
+    pub(crate) write_config: Option<PathBuf>,
     /// Format of the log on standard error; json is one object per line
     #[arg(long, value_enum, default_value_t, value_name = "FORMAT")]
     pub(crate) log_format: crate::logging::Format,
 }
 
 impl Serve {
+    /// In the container image, one node reads the variables without `--from-env` too.
+    pub(crate) fn with_image_defaults(self) -> Serve {
+        Serve { from_env: self.from_env || (from_env::is_in_image() && self.brokers == 1), ..self }
+    }
+
     /// Runs until SIGTERM or Ctrl-C. `ready` is called once all listeners are open.
     pub(crate) fn run(self, log: crate::logging::Control, ready: impl FnOnce()) -> anyhow::Result<()> {
-        let configs = self.configs()?;
+        if !self.from_env {
+            if let Some(warning) = from_env::ignored() {
+                tracing::warn!("{warning}");
+            }
+            return self.serve(self.configs()?, None, log, ready);
+        }
+
+        let deployment = Deployment::read(self.file.as_deref(), self.parsed_overrides()?)?;
+        match &self.write_config {
+            Some(path) => deployment.write(path),
+            None => self.serve(vec![deployment.config.clone()], Some(&deployment), log, ready),
+        }
+    }
+
+    fn serve(
+        &self,
+        configs: Vec<BrokerConfig>,
+        deployment: Option<&Deployment>,
+        log: crate::logging::Control,
+        ready: impl FnOnce(),
+    ) -> anyhow::Result<()> {
         let config = configs.first().context("no node to start")?;
         for warning in config.warnings.iter().cloned().chain(crate::advice::replication(config)) {
             tracing::warn!("{warning}");
@@ -46,11 +79,14 @@ impl Serve {
         for warning in data.elsewhere().into_iter().chain(data.of_other_mode(self.brokers)) {
             tracing::warn!("{warning}");
         }
-        let address = config.settings.get("spark.connect.grpc.binding.address").unwrap_or_default();
+        let first = config.clone();
+
         let takeover = crate::takeover::request(&data.dirs);
         let runtime = andiron_server::runtime()?;
         runtime.block_on(async {
             let mut stop = Signals::listen()?;
+            deployment.map(Deployment::format).transpose()?;
+
             let mut nodes = Vec::new();
             let started = configs.into_iter().try_for_each(|config| andiron_server::start(config).map(|node| nodes.push(node)));
             drop(takeover);
@@ -60,14 +96,18 @@ impl Serve {
                 if nodes.len() > 1 {
                     join_all(nodes.iter().map(Running::joined)).await;
                 }
-                tell(&nodes, &data, &address);
+                banner::print(&nodes, &data);
                 ready();
+                systemd::notify_ready();
+                if let Some(deployment) = deployment {
+                    deployment.announce(&nodes[0]).await;
+                }
                 std::future::pending().await
             };
             let served = match started {
                 Err(error) => {
                     drop(announce);
-                    Err(crate::advice::not_started(error))
+                    Err(crate::advice::not_started(error, &first))
                 }
                 Ok(()) => tokio::select! {
                     biased;
@@ -81,20 +121,18 @@ impl Serve {
         })
     }
 
-    fn configs(&self) -> anyhow::Result<Vec<BrokerConfig>> {
-        let text = match &self.file {
-            Some(file) => {
-                let bytes = std::fs::read(file).map_err(|error| crate::advice::unreadable(file, &error))?;
-                Some(config::text::decode(&bytes).with_context(|| format!("cannot read {}", file.display()))?)
-            }
-            None => None,
-        };
-        let mut overrides = Vec::new();
-        for pair in &self.overrides {
+    fn parsed_overrides(&self) -> anyhow::Result<Vec<(String, String)>> {
+        let parse = |pair: &String| {
             let (key, value) =
                 pair.split_once('=').with_context(|| format!("--override {pair}: expected key=value"))?;
-            overrides.push((key.trim().to_owned(), value.trim().to_owned()));
-        }
+            Ok((key.trim().to_owned(), value.trim().to_owned()))
+        };
+        self.overrides.iter().map(parse).collect()
+    }
+
+    fn configs(&self) -> anyhow::Result<Vec<BrokerConfig>> {
+        let text = self.file.as_deref().map(read_properties).transpose()?;
+        let overrides = self.parsed_overrides()?;
         let remedy = text.as_deref().and_then(|text| crate::advice::of_zookeeper(text, &overrides));
         match (BrokerConfig::from_properties(text.as_deref(), overrides.clone()), remedy, &self.file) {
             (Ok(config), _, _) if self.brokers == 1 => Ok(vec![config]),
@@ -104,6 +142,12 @@ impl Serve {
             (Err(error), _, None) => Err(error.into()),
         }
     }
+}
+
+/// The text of a properties file.
+pub(crate) fn read_properties(file: &Path) -> anyhow::Result<String> {
+    let bytes = std::fs::read(file).map_err(|error| crate::advice::unreadable(file, &error))?;
+    config::text::decode(&bytes).with_context(|| format!("cannot read {}", file.display()))
 }
 
 /// Stops one node after the other: first the one whose queries may still write, then brokers before controllers.
@@ -171,25 +215,6 @@ impl Data {
 /// The path from the root, without the `.` components that `./andiron-data/log` would leave in it.
 fn absolute(dir: &Path) -> std::io::Result<PathBuf> {
     std::path::absolute(dir).map(|dir| dir.components().collect())
-}
-
-/// Says where everything is. Scripts read the lines `NAME listens on HOST:PORT`.
-fn tell(nodes: &[Running], data: &Data, address: &str) {
-    let addresses = || nodes.iter().flat_map(|node| &node.addresses);
-    for address in addresses() {
-        say(format_args!("{} listens on {}:{}", address.listener, address.host, address.port));
-    }
-    let dirs: Vec<String> = data.dirs.iter().map(|dir| dir.display().to_string()).collect();
-    say(format_args!("Data folder: {}{}", dirs.join(", "), if data.is_new { " (new)" } else { "" }));
-    if let Some(spark) = addresses().find(|address| address.listener == SPARK_CONNECT) {
-        let reach = if spark.is_loopback() {
-            "programs of this machine only"
-        } else {
-            "everyone who reaches this address, and lets them run Python on this machine"
-        };
-        say(format_args!("Spark Connect serves {reach} (spark.connect.grpc.binding.address={address})"));
-        say(format_args!("export SPARK_REMOTE={}", spark.spark_remote()));
-    }
 }
 
 /// The settings that Kafka does not have, for the help.

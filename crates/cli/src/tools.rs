@@ -66,6 +66,7 @@ use options::ToolSpec;
 pub(crate) use overview::{help, overview};
 pub(crate) use properties::parse as parse_properties;
 pub(crate) use session::load_properties;
+pub(crate) use storage::{InitialVoters, ScramUser, format_new};
 
 /// The release of Apache Kafka whose tools these are like; what `--version` prints.
 const KAFKA_VERSION: &str = "4.3.1";

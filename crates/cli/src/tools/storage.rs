@@ -16,6 +16,7 @@ use super::failure::JavaException;
 use super::print::{complain, say};
 use super::session::load_properties;
 use format::{Format, FormatError, unknown_release};
+pub(crate) use scram::ScramUser;
 
 const CONFIG: Arg = arg(&["--config", "-c"], "The properties file of the server.").required();
 const RELEASE: Arg = arg(&["--release-version", "-r"], "The release, from 3.3-IV3 on; 4.3-IV0 if not given.");
@@ -114,7 +115,40 @@ fn asked(arguments: &Arguments) -> Format {
         no_initial_controllers: arguments.has("--no-initial-controllers"),
         initial_controllers: arguments.text("--initial-controllers").map(str::to_owned),
         add_scram: arguments.all("--add-scram").to_vec(),
+        ..Format::default()
     }
+}
+
+/// The voters with which a dynamic quorum begins.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum InitialVoters<'a> {
+    /// The quorum is static, or exists already.
+    None,
+    Standalone,
+    /// As after `--initial-controllers`.
+    List(&'a str),
+}
+
+/// Formats a node's directories without printing anything.
+pub(crate) fn format_new(
+    config: &BrokerConfig,
+    cluster_id: &str,
+    voters: InitialVoters<'_>,
+    users: &[ScramUser],
+) -> anyhow::Result<()> {
+    let format = Format {
+        cluster_id: cluster_id.to_owned(),
+        standalone: voters == InitialVoters::Standalone,
+        no_initial_controllers: voters == InitialVoters::None,
+        initial_controllers: if let InitialVoters::List(list) = voters { Some(list.to_owned()) } else { None },
+        credentials: users.iter().map(|user| user.credential().into()).collect(),
+        quiet: true,
+        ..Format::default()
+    };
+    format.run(config, &directories_of(config)).map_err(|error| match error {
+        FormatError::Terse(reason) => anyhow::anyhow!("cannot format the storage: {reason}"),
+        FormatError::Exception(thrown) => anyhow::anyhow!("cannot format the storage: {}", thrown.text()),
+    })
 }
 
 fn config(arguments: &Arguments) -> Result<BrokerConfig, JavaException> {

@@ -33,6 +33,10 @@ pub(super) struct Format {
     pub(super) no_initial_controllers: bool,
     pub(super) initial_controllers: Option<String>,
     pub(super) add_scram: Vec<String>,
+    /// SCRAM credentials beside those of `add_scram`.
+    pub(super) credentials: Vec<Record>,
+    /// Omits the progress, which shows the keys of SCRAM credentials.
+    pub(super) quiet: bool,
 }
 
 /// Why it is not done.
@@ -77,6 +81,7 @@ impl Format {
         for text in &self.add_scram {
             records.push(scram::credential(text)?.into());
         }
+        records.extend(self.credentials.iter().cloned());
         let plan = Plan {
             release,
             records,
@@ -139,12 +144,14 @@ impl Format {
             say("All of the log directories are already formatted.");
             return Ok(());
         }
-        say(format_args!("Bootstrap metadata: {}", plan.shown()));
+        if !self.quiet {
+            say(format_args!("Bootstrap metadata: {}", plan.shown()));
+        }
         let mut taken: Vec<Uuid> = found.formatted.values().filter_map(|meta| meta.directory_id).collect();
         for dir in java::in_hash_order(found.empty) {
             let id = plan.voter_at(&dir).map_or_else(|| new_id(&taken), |voter| voter.directory);
             taken.push(id);
-            plan.format(&dir, id)?;
+            plan.format(&dir, id, self.quiet)?;
         }
         Ok(())
     }
@@ -337,7 +344,7 @@ impl Plan {
         self.voters.as_ref().filter(|_| dir == self.metadata_dir)?.get(&self.node_id)
     }
 
-    fn format(&self, dir: &str, id: Uuid) -> Result<(), FormatError> {
+    fn format(&self, dir: &str, id: Uuid, quiet: bool) -> Result<(), FormatError> {
         let dynamic = self.voters.as_ref().filter(|_| dir == self.metadata_dir);
         let kind = match dynamic {
             _ if dir != self.metadata_dir => "data directory",
@@ -345,7 +352,9 @@ impl Plan {
             Some(voters) if voters.contains_key(&self.node_id) => "dynamic metadata voter directory",
             Some(_) => "dynamic metadata directory",
         };
-        say(format_args!("Formatting {kind} {dir} with {METADATA_VERSION} {}.", self.release.name));
+        if !quiet {
+            say(format_args!("Formatting {kind} {dir} with {METADATA_VERSION} {}.", self.release.name));
+        }
         self.fill(dir, dynamic, id).map_err(|error| {
             FormatError::Terse(format!("Error while writing meta.properties file {dir}: java.io.IOException: {error}"))
         })

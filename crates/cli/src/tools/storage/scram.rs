@@ -57,7 +57,7 @@ pub(super) fn credential(text: &str) -> Result<UserScramCredentialRecord, Format
     if iterations > ITERATIONS_MAX {
         return terse(format!("The 'iterations' value must be <= {ITERATIONS_MAX} for add-scram using {using}"));
     }
-    let salt = salt.unwrap_or_else(|| Uuid::new_v4().into_bytes().to_vec());
+    let salt = salt.unwrap_or_else(random_salt);
     let salted = match secret {
         Secret::Salted(salted) => salted,
         Secret::Password(password) => mechanism.salted_password(password.as_bytes(), &salt, iterations),
@@ -65,15 +65,44 @@ pub(super) fn credential(text: &str) -> Result<UserScramCredentialRecord, Format
     if salted.is_empty() {
         return Err(JavaException::illegal("Empty key").into());
     }
-    let keys = mechanism.keys(&salted);
-    Ok(UserScramCredentialRecord {
-        name: user,
+    Ok(record(user, mechanism, salt, &salted, iterations))
+}
+
+/// A user with which storage is formatted.
+pub(crate) struct ScramUser {
+    pub(crate) mechanism: Mechanism,
+    pub(crate) name: String,
+    pub(crate) password: String,
+}
+
+impl ScramUser {
+    pub(super) fn credential(&self) -> UserScramCredentialRecord {
+        let salt = random_salt();
+        let salted = self.mechanism.salted_password(self.password.as_bytes(), &salt, ITERATIONS_DEFAULT);
+        record(self.name.clone(), self.mechanism, salt, &salted, ITERATIONS_DEFAULT)
+    }
+}
+
+fn random_salt() -> Vec<u8> {
+    Uuid::new_v4().into_bytes().to_vec()
+}
+
+fn record(
+    name: String,
+    mechanism: Mechanism,
+    salt: Vec<u8>,
+    salted: &[u8],
+    iterations: i32,
+) -> UserScramCredentialRecord {
+    let keys = mechanism.keys(salted);
+    UserScramCredentialRecord {
+        name,
         mechanism: mechanism.number(),
         salt: salt.into(),
         stored_key: keys.stored.into(),
         server_key: keys.server.into(),
         iterations,
-    })
+    }
 }
 
 enum Secret {

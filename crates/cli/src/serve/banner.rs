@@ -1,0 +1,52 @@
+//! What `serve` prints once its listeners are open. Scripts read the lines `NAME listens on HOST:PORT`.
+
+use andiron_metadata::config::{BrokerConfig, SecurityProtocol};
+use andiron_server::{Address, Running, SPARK_CONNECT, SPARK_CONNECT_TLS, SPARK_CONNECT_TOKEN, Token};
+
+use super::Data;
+use crate::tools::print::say;
+
+pub(super) fn print(nodes: &[Running], data: &Data) {
+    let addresses = || nodes.iter().flat_map(|node| &node.addresses);
+    for address in addresses() {
+        say(format_args!("{} listens on {}:{}", address.listener, address.host, address.port));
+    }
+    let dirs: Vec<String> = data.dirs.iter().map(|dir| dir.display().to_string()).collect();
+    say(format_args!("Data folder: {}{}", dirs.join(", "), if data.is_new { " (new)" } else { "" }));
+
+    let settings = &nodes[0].node().config().settings;
+    if settings.has_secure_listener() || settings.has_authorizer() {
+        print_security(settings);
+    }
+    if let Some(spark) = addresses().find(|address| address.listener == SPARK_CONNECT) {
+        print_spark_connect(spark, settings);
+    }
+}
+
+/// A listener's name says nothing about its protocol.
+fn print_security(settings: &BrokerConfig) {
+    let describe = |name: &String| {
+        format!("{name} uses {}", settings.protocol(name).unwrap_or(SecurityProtocol::Plaintext).name())
+    };
+    let listeners: Vec<String> = settings.listeners_in_use().iter().map(describe).collect();
+    let acls = if settings.has_authorizer() { "enforced" } else { "not enforced" };
+    say(format_args!("Security: {}; ACLs are {acls}", listeners.join(", ")));
+}
+
+fn print_spark_connect(spark: &Address, settings: &BrokerConfig) {
+    let reach = if Token::configured(settings.given(SPARK_CONNECT_TOKEN)).is_ok_and(|token| token.is_some()) {
+        "clients with the token, and lets them run Python on this machine"
+    } else if spark.is_loopback() {
+        "programs of this machine only"
+    } else {
+        "everyone who reaches this address, and lets them run Python on this machine"
+    };
+    let address = settings.get("spark.connect.grpc.binding.address").unwrap_or_default();
+    say(format_args!("Spark Connect serves {reach} (spark.connect.grpc.binding.address={address})"));
+
+    if settings.bool(SPARK_CONNECT_TLS) {
+        say(format_args!("export SPARK_REMOTE='{}/;use_ssl=true'", spark.spark_remote()));
+    } else {
+        say(format_args!("export SPARK_REMOTE={}", spark.spark_remote()));
+    }
+}
