@@ -152,6 +152,14 @@ def test_a_dynamic_quorum_is_formatted(serve, is_listed):
     assert AdminClient(server.client()).list_topics(timeout=60).cluster_id == "q1Sh9_ISQia_zwGINzRvyQ"
 
 
+def test_kafka_storage_resolves_the_references_of_a_written_file(serve, binary, tmp_path):
+    variables = {**ZOOKEEPER, "KAFKA_LOG_DIRS": "${env:DATA}", "DATA": "data", "KAFKA_CONFIG_PROVIDERS": "env",
+                 "KAFKA_CONFIG_PROVIDERS_ENV_CLASS": "org.apache.kafka.common.config.provider.EnvVarConfigProvider"}
+    serve(variables, "--write-config", "file")
+    subprocess.run([binary, "kafka-storage", "format", "-t", "mine", "-c", "file"], cwd=tmp_path, env=variables, check=True)
+    assert AdminClient(serve(variables, "file").client()).list_topics(timeout=60).cluster_id == "mine"
+
+
 def test_without_the_option_the_variables_are_named_and_ignored(serve):
     overrides = ["listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "spark.connect.grpc.binding.port=", "schema.registry.listeners=",
                  "andiron.http.listeners="]

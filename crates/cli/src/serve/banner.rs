@@ -8,7 +8,7 @@ use crate::tools::print::say;
 
 pub(super) fn print(nodes: &[Running], data: &Data) {
     let addresses = || nodes.iter().flat_map(|node| &node.addresses);
-    for address in addresses() {
+    for address in addresses().chain(nodes.iter().flat_map(|node| &node.monitoring.addresses)) {
         say(format_args!("{} listens on {}:{}", address.listener, address.host, address.port));
     }
     let dirs: Vec<String> = data.dirs.iter().map(|dir| dir.display().to_string()).collect();

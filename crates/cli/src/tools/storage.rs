@@ -18,6 +18,8 @@ use super::session::load_properties;
 use format::{Format, FormatError, unknown_release};
 pub(crate) use scram::ScramUser;
 
+const CONFIG_EXCEPTION: &str = "org.apache.kafka.common.config.ConfigException";
+
 const CONFIG: Arg = arg(&["--config", "-c"], "The properties file of the server.").required();
 const RELEASE: Arg = arg(&["--release-version", "-r"], "The release, from 3.3-IV3 on; 4.3-IV0 if not given.");
 const FEATURE: Arg = arg(&["--feature", "-f"], "A feature and its level, as in kraft.version=1.").takes(Arity::Each);
@@ -153,10 +155,17 @@ pub(crate) fn format_new(
 
 fn config(arguments: &Arguments) -> Result<BrokerConfig, JavaException> {
     let properties = load_properties(arguments.text("--config").unwrap_or_default())?;
+    if properties.iter().any(|(key, _)| key == "config.providers") {
+        // The directories and the node's id may be references, which a node resolves.
+        let resolved = andiron_server::BrokerConfig::from_properties(Some(""), properties);
+        let resolved = resolved.map_err(|error| JavaException::new(CONFIG_EXCEPTION, error.to_string()))?;
+        return Ok(BrokerConfig::clone(&resolved.settings));
+    }
+
     let refused = |error: andiron_metadata::config::ConfigError| {
         let class = match error {
             andiron_metadata::config::ConfigError::Conflict(_) => super::failure::ILLEGAL_ARGUMENT,
-            _ => "org.apache.kafka.common.config.ConfigException",
+            _ => CONFIG_EXCEPTION,
         };
         JavaException::new(class, error.to_string())
     };
