@@ -1,0 +1,49 @@
+# docker build --tag andiron .
+# With --build-arg FEATURES= the image has no Spark engine and builds in minutes. See docs/deployment.md.
+FROM rust:1.95.0-bookworm AS build
+ARG FEATURES=spark
+ARG PROFILE=release
+WORKDIR /source
+COPY . .
+RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
+    cargo build --locked --package andiron --profile "$PROFILE" --no-default-features --features "$FEATURES" \
+    && cp "target/$PROFILE/andiron" /andiron
+
+FROM debian:bookworm-slim
+
+# Health checks of existing compose files call nc and netstat, and expect sh to be bash.
+# Debian removes a package's version once it is superseded, so none is pinned.
+# hadolint ignore=DL3008,DL4005
+RUN apt-get update \
+    && apt-get install --yes --no-install-recommends ca-certificates net-tools netcat-openbsd tini \
+    && rm -rf /var/lib/apt/lists/* \
+    && ln -sf bash /bin/sh \
+    && useradd --uid 1000 --create-home appuser
+
+COPY --from=build /andiron /usr/bin/andiron
+COPY LICENSE /usr/share/doc/andiron/LICENSE
+COPY deploy/image/bin/ /usr/bin/
+COPY deploy/image/scripts/ /etc/confluent/docker/
+
+# The paths of Kafka's images. Group 0 may write where the user may, for containers that run under another user id.
+RUN for tools in /usr/bin /opt/kafka/bin /opt/bitnami/kafka/bin; do andiron tools "$tools" > /dev/null || exit; done \
+    && mkdir -p /etc/kafka/docker /etc/kafka/secrets /opt/bitnami/scripts/kafka \
+    && for script in /etc/kafka/docker/run /opt/bitnami/scripts/kafka/run.sh /usr/bin/start-kafka.sh; do \
+        ln -s /usr/bin/andiron-start "$script" || exit; \
+    done \
+    && ln -s /usr/bin/env /opt/bitnami/scripts/kafka/entrypoint.sh \
+    && mkdir -p /var/lib/kafka/data /bitnami/kafka/data /kafka /tmp/kraft-combined-logs /tmp/kafka-logs /opt/kafka/config \
+        /opt/bitnami/kafka/config \
+    && set -- /var/lib/kafka /bitnami /kafka /tmp/kraft-combined-logs /tmp/kafka-logs /opt/kafka/config \
+        /opt/bitnami/kafka/config /etc/kafka /etc/confluent/docker /home/appuser \
+    && chown -R 1000:0 "$@" \
+    && chmod -R g=u "$@"
+
+ENV ANDIRON_IMAGE=true KAFKA_HOME=/opt/kafka
+USER 1000
+WORKDIR /home/appuser
+VOLUME /var/lib/kafka/data
+EXPOSE 9092
+HEALTHCHECK --interval=5s --timeout=5s --start-period=5m CMD ["andiron", "health"]
+ENTRYPOINT ["tini", "-s", "--"]
+CMD ["andiron-start"]
