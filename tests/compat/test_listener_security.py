@@ -40,6 +40,7 @@ def test_the_commands_of_the_manual_secure_a_node(binary, tmp_path):
     ({**sasl_settings("file:/missing.json")}, "sasl.oauthbearer.jwks.endpoint.url"),
     ({**sasl_settings("x"), "sasl.oauthbearer.jwks.endpoint.url": ""}, "sasl.oauthbearer.jwks.endpoint.url"),
     ({"ssl.keystore.location": ""}, "TLS needs a key and a certificate"),
+    ({"ssl.keystore.location": "/dev/null"}, "it is no file of at most"),
     ({"ssl.keystore.type": "JKS", "ssl.keystore.password": "a-secret"}, "the file is in PEM"),
     ({"ssl.client.auth": "true"}, "ssl.client.auth"),
     ({"ssl.client.auth": "required", "ssl.truststore.location": "/missing.pem"}, "there is no such file"),

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -37,8 +38,8 @@ struct Peer {
     security: Arc<NodeSecurity>,
     /// Unused connections, the oldest first.
     idle: Mutex<Vec<Connection>>,
-    /// The failure of TLS or SASL that was logged last.
-    refusal: Mutex<Option<String>>,
+    /// Whether a failure of TLS or SASL was logged since the last response.
+    is_refused: AtomicBool,
 }
 
 impl TcpNetwork {
@@ -56,7 +57,7 @@ impl Network for TcpNetwork {
                 connections: Semaphore::new(PEER_CONNECTIONS_MAX),
                 security: Arc::clone(&self.security),
                 idle: Mutex::default(),
-                refusal: Mutex::default(),
+                is_refused: AtomicBool::new(false),
             })
         }));
         let timeout = Duration::from_millis(timeout_ms.max(0).unsigned_abs());
@@ -88,7 +89,7 @@ impl Peer {
         };
         let response = connection.exchange(request).await.map_err(|error| self.failed(&error))?;
         self.idle.lock().push(connection);
-        *self.refusal.lock() = None;
+        self.is_refused.store(false, Ordering::Relaxed);
         Ok(response)
     }
 
@@ -103,7 +104,7 @@ impl Peer {
     fn failed(&self, error: &io::Error) -> NetworkError {
         self.idle.lock().clear();
         let reason = error.to_string();
-        if error.kind() == io::ErrorKind::PermissionDenied && self.refusal.lock().replace(reason.clone()).is_none() {
+        if error.kind() == io::ErrorKind::PermissionDenied && !self.is_refused.swap(true, Ordering::Relaxed) {
             tracing::warn!(peer = %self.endpoint, "authentication with another node failed: {reason}");
         }
         NetworkError::Disconnected(reason)

@@ -14,6 +14,8 @@ use andiron_security::tls::{ClientAuth, ServerTls, Tls, TlsSettings};
 
 use super::Scope;
 
+const STORE_BYTES_MAX: u64 = 16 << 20;
+
 pub(crate) struct Stores {
     /// None where SASL names the user.
     rules: Option<MappingRules>,
@@ -124,8 +126,16 @@ impl Sources {
         }
 
         let locations = values.iter().filter(|(key, _)| key.ends_with(".location"));
-        Ok(Sources { files: locations.map(|(_, path)| std::fs::read(path).ok()).collect(), values })
+        Ok(Sources { files: locations.map(|(_, path)| read_store(path)).collect::<Result<_, _>>()?, values })
     }
+}
+
+/// A missing file is reported when the store is loaded. A pipe or a device would block the node's metadata.
+fn read_store(path: &str) -> Result<Option<Vec<u8>>, String> {
+    if std::fs::metadata(path).is_ok_and(|file| !file.is_file() || file.len() > STORE_BYTES_MAX) {
+        return Err(format!("Failed to load SSL keystore {path}: it is no file of at most {STORE_BYTES_MAX} bytes"));
+    }
+    Ok(std::fs::read(path).ok())
 }
 
 impl Loaded {

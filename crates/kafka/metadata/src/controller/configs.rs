@@ -378,6 +378,15 @@ fn of_broker(name: &str) -> Option<&'static Definition> {
     config::broker().get(name).or_else(|| config::throttle().get(name))
 }
 
+/// The keys of a listener are set for each broker, except for its limits.
+fn update_of(name: &str) -> Option<Update> {
+    let is_limit = [".max.connections", ".max.connection.creation.rate", ".num.network.threads"]
+        .iter()
+        .any(|key| name.ends_with(key));
+    let of_listener = (name.starts_with("listener.name.") && !is_limit).then_some(Update::PerBroker);
+    of_listener.or(of_broker(name).map(|definition| definition.update))
+}
+
 fn check_broker(
     effective: &Effective<'_>,
     resource: &Resource,
@@ -388,7 +397,7 @@ fn check_broker(
     // What goes does no harm.
     let set = || wanted.iter().filter(|(_, value)| value.is_some()).map(|(name, _)| name.as_str());
     let names = |update: Update| {
-        let these = set().filter(|name| of_broker(name).is_some_and(|d| d.update == update));
+        let these = set().filter(|name| update_of(name) == Some(update));
         these.collect::<Vec<_>>().join(", ")
     };
     let invalid = |message: String| Err((ErrorCode::InvalidRequest, Some(message)));
