@@ -3,6 +3,7 @@
 mod browser;
 
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -68,7 +69,8 @@ impl HttpServer {
         Arc::new(HttpServer { name, guard: BrowserGuard::new(config), connections })
     }
 
-    /// Accepts connections until the node drains, and passes their requests to `handler`.
+    /// Accepts connections until the node drains, and passes their requests to `handler`. Their extensions hold the
+    /// client's `SocketAddr`.
     pub(crate) async fn accept<F: Future<Output = Answer> + Send + 'static>(
         self: Arc<Self>,
         socket: TcpListener,
@@ -81,7 +83,7 @@ impl HttpServer {
                 let room = Arc::clone(&self.connections).acquire_owned().await.ok();
                 (descriptors::accept(&socket, self.name, false).await, room)
             };
-            let ((stream, _, permit), room) = tokio::select! {
+            let ((stream, peer, permit), room) = tokio::select! {
                 accepted = accepted => accepted,
                 () = drained(&mut draining) => return,
             };
@@ -91,13 +93,13 @@ impl HttpServer {
                 (Arc::clone(&self), tls.clone(), handler.clone(), draining.clone());
             tokio::spawn(async move {
                 let _held = (room, permit);
-                let Some(tls) = tls else { return server.serve(stream, false, handler, draining).await };
+                let Some(tls) = tls else { return server.serve(stream, peer, false, handler, draining).await };
                 let secured = tokio::select! {
                     secured = tls.accept(stream) => secured,
                     () = drained(&mut draining) => None,
                 };
                 if let Some(stream) = secured {
-                    server.serve(stream, true, handler, draining).await;
+                    server.serve(stream, peer, true, handler, draining).await;
                 }
             });
         }
@@ -106,11 +108,13 @@ impl HttpServer {
     async fn serve<F: Future<Output = Answer>>(
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin,
+        peer: SocketAddr,
         is_https: bool,
         handler: impl Fn(Request<Incoming>) -> F,
         mut draining: watch::Receiver<bool>,
     ) {
-        let service = hyper::service::service_fn(|request: Request<Incoming>| {
+        let service = hyper::service::service_fn(|mut request: Request<Incoming>| {
+            request.extensions_mut().insert(peer);
             let handling = self.guard.check(&request, is_https).map(|()| handler(request));
             async move {
                 Ok::<_, Infallible>(match handling {

@@ -144,9 +144,10 @@ impl QueriesClient {
     fn failure(&self, status: &Status) -> QueriesError {
         let url = self.url.clone();
         match status.code() {
-            // Unknown is what tonic makes of an answer in another protocol.
-            Code::Unimplemented | Code::Unknown => QueriesError::Unsupported { url },
             Code::Unavailable => QueriesError::Unreachable { url },
+            Code::Unimplemented | Code::Unknown => QueriesError::Unsupported { url },
+            // An error of the transport: the server answered in another protocol.
+            _ if std::error::Error::source(status).is_some() => QueriesError::Unsupported { url },
             Code::Unauthenticated => {
                 QueriesError::Refused { url, reason: format!("{} ({TOKEN_VARIABLE})", status.message()) }
             }

@@ -43,10 +43,10 @@ impl RegistryListeners {
             return Ok(RegistryListeners::default());
         }
 
-        ports::refuse_unsupported(config, lack)?;
         let login = Login::new(config).map_err(StartError::Protection)?;
         let has_https = listeners.iter().any(|(_, is_https)| *is_https);
-        let client_auth = client_auth(config, has_https).map_err(StartError::Protection)?;
+        ports::refuse_unsupported(config, |key| lack(key, has_https))?;
+        let client_auth = client_auth(config).map_err(StartError::Protection)?;
         let tls = has_https.then(|| PortTls::new(config, PREFIX, client_auth, &[])).transpose()?;
 
         let mut bound = Vec::new();
@@ -104,7 +104,7 @@ impl RegistryListeners {
 }
 
 /// Why a setting that protects Confluent's registry is refused, if it is.
-fn lack(key: &str) -> Option<&'static str> {
+fn lack(key: &str, has_https: bool) -> Option<&'static str> {
     let name = key.trim_start_matches("confluent.").strip_prefix(PREFIX)?;
     let has = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
 
@@ -114,6 +114,8 @@ fn lack(key: &str) -> Option<&'static str> {
         Some("Java classes cannot be loaded")
     } else if has(&["authentication.", "auth.mechanism", "oauthbearer.", "ssl.spire."]) {
         Some("clients of the registry authenticate with a password or a certificate")
+    } else if !has_https && ["schema.registry.ssl.keystore.", CLIENT_AUTH].iter().any(|ssl| key.starts_with(ssl)) {
+        Some("schema.registry.listeners has no https:// URL")
     } else if name.starts_with("listener.name.") {
         Some("all listeners of the registry share the settings schema.registry.ssl.*")
     } else if has(&["csrf.prevention.enable", "sni.check.enabled", "sni.host.check.enabled", "response.http.headers"]) {
@@ -125,13 +127,12 @@ fn lack(key: &str) -> Option<&'static str> {
     }
 }
 
-fn client_auth(config: &BrokerConfig, has_https: bool) -> Result<ClientAuth, String> {
+fn client_auth(config: &BrokerConfig) -> Result<ClientAuth, String> {
     let given = |key| Some((key, config.settings.given(key)?.trim()));
     let Some((key, value)) = given(CLIENT_AUTHENTICATION).or(given(CLIENT_AUTH)) else { return Ok(ClientAuth::None) };
 
     match value.to_ascii_uppercase().as_str() {
         "NONE" | "FALSE" => Ok(ClientAuth::None),
-        _ if !has_https => Err(format!("{key}={value} needs an https:// URL in {SCHEMA_REGISTRY_LISTENERS}")),
         "REQUESTED" => Ok(ClientAuth::Requested),
         "REQUIRED" | "TRUE" => Ok(ClientAuth::Required),
         _ => Err(format!(

@@ -1,5 +1,7 @@
 //! Basic authentication for the registry, from Confluent's settings `authentication.*`.
 
+use std::net::SocketAddr;
+
 use hyper::Request;
 use hyper::header::{AUTHORIZATION, HeaderValue, WWW_AUTHENTICATE};
 
@@ -76,17 +78,18 @@ impl Login {
         }
 
         let users = self.users.get();
+        let peer = request.extensions().get::<SocketAddr>().map(tracing::field::display);
         let authorization = request.headers().get(AUTHORIZATION).and_then(|value| value.to_str().ok());
         match authorization.and_then(|authorization| users.authenticate(authorization)) {
             Some((_, roles)) if self.permits(roles) => None,
             Some((user, _)) => {
-                tracing::info!(user, "schema registry request denied: the user has no role in {ROLES}");
+                tracing::info!(peer, user, "schema registry request denied: the user has no role in {ROLES}");
                 Some(respond(failed(RegistryError::Forbidden)))
             }
             None => {
                 // Some clients send credentials only after the challenge.
                 if authorization.is_some() {
-                    tracing::info!("schema registry login failed: invalid user or password");
+                    tracing::info!(peer, "schema registry login failed: invalid user or password");
                 }
                 let mut response = respond(failed(RegistryError::Unauthorized));
                 response.headers_mut().insert(WWW_AUTHENTICATE, self.challenge.clone());
