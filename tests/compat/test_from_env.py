@@ -5,7 +5,7 @@ import socket
 import subprocess
 
 import pytest
-from confluent_kafka import KafkaException
+from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import AdminClient, ConfigResource
 from image.round_trip import round_trip
 from nodes import wait_for
@@ -129,6 +129,26 @@ def test_only_bitnamis_users_log_in(serve, tmp_path):
         assert round_trip(server.login(mechanism, "alice", SECRET)) == records
     with pytest.raises(KafkaException):
         AdminClient(server.login("PLAIN", "user", "bitnami")).list_topics(timeout=1)
+
+
+def test_an_empty_password_does_not_become_the_default(serve):
+    server = serve({**SASL, "KAFKA_CLIENT_PASSWORDS": ""})
+    assert server.stop() == 1 and "KAFKA_CLIENT_PASSWORDS is empty" in server.log()
+
+
+def test_a_single_node_needs_no_login_of_its_own_for_transactions(serve):
+    """Its account gets another random password at each start, while the stored SCRAM credential stays."""
+    variables = {**SASL, "KAFKA_CLIENT_USERS": "alice", "KAFKA_CLIENT_PASSWORDS": SECRET, "KAFKA_CFG_SASL_ENABLED_MECHANISMS": "SCRAM-SHA-256",
+                 "KAFKA_CFG_TRANSACTION_STATE_LOG_NUM_PARTITIONS": "1"}
+    assert serve(variables).stop() == 0
+    client = serve(variables).login("SCRAM-SHA-256", "alice", SECRET)
+
+    producer = Producer({**client, "transactional.id": "a"})
+    producer.init_transactions(60)
+    producer.begin_transaction()
+    producer.produce("round-trip", "first")
+    producer.commit_transaction(60)
+    assert round_trip(client) == 2
 
 
 def test_a_jaas_file_and_the_authorizer_of_zookeeper_apply(serve, tmp_path):

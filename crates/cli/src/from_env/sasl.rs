@@ -34,6 +34,10 @@ pub(super) fn configure(settings: &mut Settings, variables: &Variables) -> anyho
         return Ok(Vec::new());
     }
     if !listeners.is_empty() {
+        // A secret that was not filled in must not become the default password.
+        for name in CLIENT_PASSWORDS.into_iter().chain(["KAFKA_INTER_BROKER_PASSWORD", "KAFKA_CONTROLLER_PASSWORD"]) {
+            ensure!(!variables.is_empty(name), "{name} is empty; give a password, or remove the variable");
+        }
         settings.set_default(MECHANISMS, "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512");
     }
 

@@ -111,6 +111,11 @@ impl Variables {
         self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
+    /// Whether a variable is set, but has no value.
+    pub(super) fn is_empty(&self, name: &str) -> bool {
+        self.0.get(name).is_some_and(String::is_empty)
+    }
+
     pub(super) fn flag(&self, name: &str) -> Option<bool> {
         self.get(name).map(|value| matches!(&*value.to_ascii_lowercase(), "1" | "true" | "yes"))
     }
