@@ -1,6 +1,7 @@
-//! Checks the crash tests and the simulation: applies each mutation to a copy of the source tree, runs the test meant to
+//! Checks the tests themselves: applies each mutation to a copy of the source tree, runs the test meant to
 //! catch it, and fails if that test still passes. See docs/development/crashes.md and docs/development/simulation.md.
 
+mod authorization;
 mod cluster;
 mod state;
 
@@ -37,6 +38,8 @@ enum Check {
     State(&'static str),
     /// The cluster simulation with this seed. A change of the broker changes what a seed does, so later ones are tried too.
     Seed(u64),
+    /// This suite of the comparison with Apache Kafka's authorizer.
+    Acls(&'static str),
 }
 
 impl Check {
@@ -45,6 +48,7 @@ impl Check {
             Check::Tests(name) => name,
             Check::State(_) => "stateful",
             Check::Seed(_) => "cluster",
+            Check::Acls(_) => "acls",
         }
     }
 }
@@ -276,13 +280,13 @@ const MUTANTS: [Mutant; 31] = [
 ];
 
 fn all() -> impl Iterator<Item = &'static Mutant> {
-    MUTANTS.iter().chain(cluster::MUTANTS).chain(state::MUTANTS)
+    MUTANTS.iter().chain(cluster::MUTANTS).chain(state::MUTANTS).chain(authorization::MUTANTS)
 }
 
 /// Which mutants to try.
 #[derive(Args)]
 pub struct Mutants {
-    /// Those whose names contain this, `cluster` for those of the cluster simulation, or `stateful` (default: all)
+    /// Those whose names contain this, `cluster` for those of the cluster simulation, `stateful` or `acls` (default: all)
     only: Option<String>,
 }
 
@@ -340,6 +344,9 @@ fn make(mutant: &Mutant, tree: &Path, folder: &Path) -> anyhow::Result<Option<St
         ensure!(original.status.success(), "seed {seed} fails without the mutant too");
         return Ok(Some(format!("seed {seed}: {reason}")));
     }
+    if let Some(difference) = words.lines().find(|line| line.contains("differences (recorded -> now)")) {
+        return Ok(Some(difference.to_owned()));
+    }
     let said = words.lines().skip_while(|line| !line.contains("panicked at")).nth(1);
     let said = said.with_context(|| format!("{}: the tests did not run:\n{words}", mutant.name))?;
     let at = words.lines().find(|line| line.contains("failed after"));
@@ -365,6 +372,9 @@ fn test(tree: &Path, folder: &Path, check: Check, minutes: u32) -> anyhow::Resul
             cargo.args(["--", "--nocapture", &format!("state::crashes::{name}")]);
             cargo
         }
+        Check::Acls(_) => {
+            crate::verify::command(&["build", "--quiet", "--package", "andiron", "--no-default-features"])?
+        }
         Check::Seed(seed) => {
             let mut cargo = crate::simulate::command()?;
             cargo.args(["--jobs", "1"]);
@@ -374,7 +384,21 @@ fn test(tree: &Path, folder: &Path, check: Check, minutes: u32) -> anyhow::Resul
     };
     cargo.current_dir(tree).env("CARGO_TARGET_DIR", folder.join("target"));
     cargo.env("ANDIRON_SEED", SEED).env("RUST_BACKTRACE", "0").env("RUSTFLAGS", "--cap-lints warn");
-    cargo.output().context("starting cargo")
+    let output = cargo.output().context("starting cargo")?;
+    match check {
+        Check::Acls(suite) if output.status.success() => {
+            compare_acls(tree, &folder.join("target/debug/andiron"), suite)
+        }
+        _ => Ok(output),
+    }
+}
+
+fn compare_acls(tree: &Path, binary: &Path, suite: &str) -> anyhow::Result<Output> {
+    let mut pytest = Command::new(crate::python::environment("spark-3.5")?);
+    pytest.args(["-m", "pytest", "-q", "--tb=line", "-p", "no:cacheprovider"]);
+    pytest.arg(format!("tests/compat/test_acls.py::test_andiron_authorizes_as_apache_kafka[{suite}]"));
+    pytest.current_dir(tree).env("ANDIRON", binary).env("ANDIRON_CACHE", crate::python::cache()?);
+    pytest.output().context("starting pytest")
 }
 
 fn words(output: &Output) -> String {
