@@ -1,17 +1,17 @@
 """One broker beside Apache Kafka 4.3, in turns in one run: records of three sizes by Apache Kafka's own perf tools, memory,
 and how long a start takes that must recover a log after kill -9."""
+import argparse
 import os
 import pathlib
 import shutil
-import statistics
-import sys
 import tempfile
 import time
 
 import measure
+import security
 from confluent_kafka import KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
-from perf import Topic, consume, needs_kafka, produce
+from perf import Topic, median_rows, needs_kafka, produce
 
 from peers import ApacheKafka
 from server import Andiron, free_port
@@ -50,16 +50,8 @@ def recover(server):
     return took
 
 
-def turn(server, topic):
-    """A topic for one server's turn, which begins when nothing that was written in another's still waits for the disk: an
-    fdatasync would wait for that too."""
-    os.sync()
-    return Topic(server, topic)
-
-
-def main():
-    binary, folder = sys.argv[1], pathlib.Path(tempfile.mkdtemp(prefix="andiron-bench-"))
-    needs_kafka("broker")
+def plain(binary, scale, rounds):
+    folder = pathlib.Path(tempfile.mkdtemp(prefix="andiron-bench-"))
     overrides = [f"{name}={value}" for name, value in SAME.items()]
     # Apache Kafka's acks=all waits for no disk. Without fdatasync Andiron promises as little.
     unsynced = [*overrides, "andiron.fsync=false"]
@@ -74,24 +66,34 @@ def main():
 
     try:
         for size, records in SIZES.items():
-            rounds = {name: [] for name in servers}
-            for n in range(ROUNDS + 1):
-                for name, server in servers.items():
-                    with turn(server, f"size-{size}-{n}") as topic:
-                        figures = *produce(server, topic, records, size), *consume(server, topic, records)
-                    if n:
-                        rounds[name].append(figures)
-            best = {name: [statistics.median(column) for column in zip(*figures)] for name, figures in rounds.items()}
-            for at, what, form in [(0, "produced, records/s", "{:,.0f}"), (2, "broker CPU per produced record, us", "{:.2f}"),
-                                   (3, "consumed, records/s", "{:,.0f}"), (4, "broker CPU per consumed record, us", "{:.2f}")]:
-                row(f"{size} B: {what}", {name: figures[at] for name, figures in best.items()}, form)
+            for figures in median_rows(servers, size, round(records * scale), rounds):
+                row(*figures)
         row("peak resident, MB", {n: measure.memory_mb(s.process.pid, "VmHWM") for n, s in servers.items()}, "{:.0f}")
         row("recovery of 5 GB after kill -9, s", {name: recover(server) for name, server in servers.items()}, "{:.1f}")
     finally:
         for server in servers.values():
             server.stop()
         shutil.rmtree(folder, ignore_errors=True)
-    measure.table(f"bench broker: acks=all, three partitions, median of {ROUNDS} rounds in turns after a warm-up", list(servers), rows)
+    measure.table(f"bench broker: acks=all, three partitions, median of {rounds} rounds in turns after a warm-up", list(servers), rows)
+
+
+def main():
+    variants = ["plain", *security.VARIANTS]
+    parser = argparse.ArgumentParser(prog="cargo xtask bench broker", description=__doc__)
+    parser.add_argument("binary", type=os.path.abspath, help=argparse.SUPPRESS)
+    parser.add_argument("--variants", nargs="+", choices=variants, default=variants, help="default: all")
+    parser.add_argument("--rounds", type=int, default=ROUNDS, help="rounds after the warm-up (default: %(default)s)")
+    parser.add_argument("--scale", type=float, default=1, help="factor for the number of records in a round (default: 1)")
+    options = parser.parse_args()
+    if options.rounds < 1 or options.scale < 0.001:
+        parser.error("--rounds must be at least 1, and --scale at least 0.001")
+
+    needs_kafka("broker")
+    for variant in options.variants:
+        if variant == "plain":
+            plain(options.binary, options.scale, options.rounds)
+        else:
+            security.run(options.binary, variant, round(SIZES[security.RECORD_BYTES] * options.scale), options.rounds)
 
 
 main()

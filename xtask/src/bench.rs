@@ -14,7 +14,8 @@ pub struct Bench {
     /// Another build of andiron: runs both in turns instead of the peer, and fails if this one takes more CPU per record
     #[arg(long, value_name = "BINARY")]
     against: Option<PathBuf>,
-    /// Options of the benchmark stateful: [--queries NAME...] [--systems NAME...] [--rows N]
+    /// Options of the benchmark stateful: [--queries NAME...] [--systems NAME...] [--rows N];
+    /// of broker: [--variants NAME...] [--rounds N] [--scale FACTOR]
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     options: Vec<String>,
 }
@@ -27,7 +28,7 @@ enum Benchmark {
     Flights,
     /// producer-perf-test and consumer-perf-test, in turns with Apache Kafka
     Produce,
-    /// Records of three sizes, memory and recovery, in turns with Apache Kafka
+    /// Records of three sizes, memory and recovery; TLS; SASL with 10,000 ACLs; in turns with Apache Kafka
     Broker,
     /// From sending a record to reading it and to its acknowledgement, at steady rates, in turns with Apache Kafka
     Latency,
@@ -63,7 +64,8 @@ pub fn run(bench: &Bench) -> anyhow::Result<()> {
     if bench.against.is_some() && !matches!(bench.what, Benchmark::Flights | Benchmark::Broker) {
         bail!("--against measures flights and broker, not {what}");
     }
-    if !bench.options.is_empty() && !matches!(bench.what, Benchmark::Stateful) {
+    let has_options = bench.against.is_none() && matches!(bench.what, Benchmark::Stateful | Benchmark::Broker);
+    if !bench.options.is_empty() && !has_options {
         bail!("{what} has no option {}", bench.options.join(" "));
     }
     let against = match &bench.against {
@@ -83,7 +85,7 @@ pub fn run(bench: &Bench) -> anyhow::Result<()> {
         command.env("ANDIRON_LATENCY", crate::python::latency()?);
     }
     if matches!(bench.what, Benchmark::Stateful) {
-        command.args(&bench.options).env("ANDIRON_FLINK_PYTHON", crate::python::environment("flink")?);
+        command.env("ANDIRON_FLINK_PYTHON", crate::python::environment("flink")?);
     }
-    crate::python::run(command.env("ANDIRON_CACHE", crate::python::cache()?))
+    crate::python::run(command.args(&bench.options).env("ANDIRON_CACHE", crate::python::cache()?))
 }
