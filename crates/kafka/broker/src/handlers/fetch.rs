@@ -363,7 +363,7 @@ fn wait(call: &Call<'_>, fetch: &Arc<DelayedFetch>, max_wait_ms: i64) {
     }
 }
 
-/// Authorizes every request anew, also for the partitions that only its session names. `as_follower` is the decision for a
+/// Authorizes every request again, also for the partitions that only its session names. `as_follower` is the decision for a
 /// request with a replica id, which holds for all topics.
 fn find_partitions(
     call: &Call<'_>,
