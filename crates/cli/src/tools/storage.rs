@@ -154,9 +154,10 @@ pub(crate) fn format_new(
 }
 
 fn config(arguments: &Arguments) -> Result<BrokerConfig, JavaException> {
-    let properties = load_properties(arguments.text("--config").unwrap_or_default())?;
+    let mut properties = load_properties(arguments.text("--config").unwrap_or_default())?;
     if properties.iter().any(|(key, _)| key == "config.providers") {
-        // The directories and the node's id may be references, which a node resolves.
+        // The directories and the node's id may be references, which a node resolves. Only the node needs its secrets.
+        properties.retain(|(key, _)| key.starts_with("config.providers") || !andiron_client::secret::is_secret(key));
         let resolved = andiron_server::BrokerConfig::from_properties(Some(""), properties);
         let resolved = resolved.map_err(|error| JavaException::new(CONFIG_EXCEPTION, error.to_string()))?;
         return Ok(BrokerConfig::clone(&resolved.settings));
