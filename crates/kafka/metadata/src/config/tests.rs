@@ -370,7 +370,8 @@ fn listeners_and_voters_must_fit_the_roles() {
         ("controller", "C://:2", "1@h:2,1@h:3", Some("each voter must have a different id")),
     ];
     for (roles, listeners, voters, expected) in table {
-        let common = "node.id=1\ncontroller.listener.names=C\ninter.broker.listener.name=B";
+        let common = "node.id=1\ncontroller.listener.names=C\ninter.broker.listener.name=B\n\
+                      listener.security.protocol.map=B:PLAINTEXT,X:PLAINTEXT";
         let file = format!("{common}\nprocess.roles={roles}\nlisteners={listeners}\ncontroller.quorum.voters={voters}");
         let error = BrokerConfig::new(Some(properties::parse(&file).unwrap()), vec![]).err().map(|e| e.to_string());
         assert_eq!(error.is_some(), expected.is_some(), "{file}: {error:?}");
