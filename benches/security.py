@@ -2,9 +2,11 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import pathlib
 import tempfile
 from typing import Any
+from unittest import mock
 
 import measure
 from confluent_kafka.admin import AclBinding, AclOperation, AclPermissionType, ResourcePatternType, ResourceType
@@ -50,6 +52,9 @@ def start(broker: Any, protocol: str) -> None:
 def run(binary: str, variant: str, records: int, rounds: int) -> None:
     title, protocol = VARIANTS[variant]
     with tempfile.TemporaryDirectory(prefix="andiron-bench-") as folder, contextlib.ExitStack() as stack:
+        if protocol == "SSL":
+            # The tools run without the optimizing compiler, and only that uses the processor's AES instructions.
+            stack.enter_context(mock.patch.dict(os.environ, _JAVA_OPTIONS="-XX:TieredStopAtLevel=4"))
         brokers = {name: stack.enter_context(Broker(binary, pathlib.Path(folder, str(number)), *options))
                    for number, (name, options) in enumerate(SERVERS.items())}
         for broker in brokers.values():
