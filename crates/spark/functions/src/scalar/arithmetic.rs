@@ -1,6 +1,8 @@
 //! Arithmetic with Spark's semantics. Decimals are rounded to the result type. The mode decides whether overflow and
 //! division by zero give an error, null or a wrapped value.
 
+mod decimal;
+
 use std::sync::Arc;
 
 pub use andiron_kernel::modes::Mode;
@@ -8,8 +10,7 @@ use andiron_values::{Exception, SparkError};
 use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, PrimitiveArray};
 use arrow::compute::kernels::numeric;
 use arrow::datatypes::{
-    ArrowNativeTypeOp, DataType, Decimal128Type, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type,
-    i256,
+    ArrowNativeTypeOp, DataType, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type,
 };
 use serde::{Deserialize, Serialize};
 
@@ -48,12 +49,15 @@ impl Operator {
         right: &ArrayRef,
         returns: &DataType,
     ) -> Result<ArrayRef, SparkError> {
-        // Arrow's kernels are faster, and give the same result unless they overflow.
+        // Arrow's kernels are faster, and give the same result unless they overflow or divide by zero.
         let vectorized = match self {
             _ if matches!(returns, DataType::Decimal128(..)) => None,
             Self::Add => numeric::add(left, right).ok(),
             Self::Subtract => numeric::sub(left, right).ok(),
             Self::Multiply => numeric::mul(left, right).ok(),
+            Self::Divide if right.as_primitive_opt::<Float64Type>().is_some_and(|it| !it.values().contains(&0.0)) => {
+                numeric::div(left, right).ok()
+            }
             _ => None,
         };
         if let Some(result) = vectorized {
@@ -154,76 +158,6 @@ impl Operator {
         })
     }
 
-    fn decimal(
-        self,
-        mode: Mode,
-        left: &ArrayRef,
-        right: &ArrayRef,
-        returns: &DataType,
-    ) -> Result<ArrayRef, SparkError> {
-        let scale_of = |array: &ArrayRef| match array.data_type() {
-            DataType::Decimal128(_, scale) => i32::from(*scale),
-            _ => 0,
-        };
-        let (s1, s2) = (scale_of(left), scale_of(right));
-
-        if self == Self::Whole {
-            let quotient = Self::map_pairs::<Decimal128Type, Int64Type>(left, right, |a, b| {
-                if b == 0 {
-                    return self.zero_divisor(mode);
-                }
-                let quotient = self.exact((a, s1), (b, s2), 0).and_then(i256::to_i128);
-                if quotient.is_none() && mode == Mode::Ansi {
-                    return Err(out_of_range(38, 0));
-                }
-                #[allow(clippy::cast_possible_truncation, reason = "Java discards the upper bits")]
-                Ok(quotient.map(|quotient| quotient as i64))
-            })?;
-            return Ok(Arc::new(quotient));
-        }
-
-        let DataType::Decimal128(precision, scale) = returns else {
-            return Err(SparkError::internal("decimal arithmetic must return a decimal"));
-        };
-        let limit = 10i128.pow(u32::from(*precision));
-        let values = Self::map_pairs::<Decimal128Type, Decimal128Type>(left, right, |a, b| {
-            if !matches!(self, Self::Add | Self::Subtract | Self::Multiply) && b == 0 {
-                return self.zero_divisor(mode);
-            }
-            let value = self.exact((a, s1), (b, s2), i32::from(*scale)).and_then(i256::to_i128);
-            match value.filter(|value| value.abs() < limit) {
-                None if mode == Mode::Ansi => Err(out_of_range(*precision, *scale)),
-                value => Ok(value),
-            }
-        })?;
-        Ok(Arc::new(values.with_data_type(returns.clone())))
-    }
-
-    /// Computes the result at `scale`, rounded half up. Returns `None` if it overflows 256 bits.
-    fn exact(self, (a, s1): (i128, i32), (b, s2): (i128, i32), scale: i32) -> Option<i256> {
-        let (a, b) = (i256::from_i128(a), i256::from_i128(b));
-        let common = s1.max(s2);
-        let scale_up = |value: i256, digits: i32| value.checked_mul(power_of_ten(digits)?);
-        match self {
-            Self::Multiply => round_half_up(a.checked_mul(b)?, s1 + s2 - scale),
-            Self::Divide => divide_half_up(a, b, scale - s1 + s2),
-            Self::Whole => scale_up(a, common - s1)?.checked_div(scale_up(b, common - s2)?),
-            _ => {
-                let (a, b) = (scale_up(a, common - s1)?, scale_up(b, common - s2)?);
-                let value = match self {
-                    Self::Add => a.checked_add(b)?,
-                    Self::Subtract => a.checked_sub(b)?,
-                    Self::Remainder => a.checked_rem(b)?,
-                    _ => {
-                        let remainder = a.checked_rem(b)?;
-                        if remainder.is_negative() { remainder.checked_add(b)?.checked_rem(b)? } else { remainder }
-                    }
-                };
-                round_half_up(value, common - scale)
-            }
-        }
-    }
-
     fn overflow(self, data_type: &DataType) -> SparkError {
         let kind = match data_type {
             DataType::Int8 => "byte",
@@ -246,44 +180,6 @@ impl Operator {
             _ => error,
         }
     }
-}
-
-fn power_of_ten(digits: i32) -> Option<i256> {
-    i256::from_i128(10).checked_pow(u32::try_from(digits).ok()?)
-}
-
-/// Removes the last `digits` digits, rounding half up. A negative count appends zeros.
-fn round_half_up(value: i256, digits: i32) -> Option<i256> {
-    if digits <= 0 {
-        return value.checked_mul(power_of_ten(-digits)?);
-    }
-    let Some(unit) = power_of_ten(digits) else { return Some(i256::ZERO) };
-    divide_half_up(value, unit, 0)
-}
-
-/// Returns `a / b` with `digits` additional fractional digits, rounded half up.
-fn divide_half_up(a: i256, b: i256, digits: i32) -> Option<i256> {
-    let negative = a.is_negative() != b.is_negative();
-    let (mut a, mut b) = (a.wrapping_abs(), b.wrapping_abs());
-    if digits < 0 {
-        b = b.checked_mul(power_of_ten(-digits)?)?;
-    }
-
-    let mut quotient = a.checked_div(b)?;
-    a = a.checked_rem(b)?;
-
-    // Use long division, because the scaled dividend might overflow.
-    let ten = i256::from_i128(10);
-    for _ in 0..digits.max(0) {
-        a = a.checked_mul(ten)?;
-        quotient = quotient.checked_mul(ten)?.checked_add(a.checked_div(b)?)?;
-        a = a.checked_rem(b)?;
-    }
-
-    if a.checked_sub(b.checked_sub(a)?)? >= i256::ZERO {
-        quotient = quotient.checked_add(i256::ONE)?;
-    }
-    Some(if negative { quotient.wrapping_neg() } else { quotient })
 }
 
 /// The ANSI error for a decimal that exceeds its precision.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use andiron_values::{Exception, SparkError, keys};
 use arrow::array::{ArrayRef, AsArray as _, Int32Array};
-use arrow::datatypes::{Float64Type, Int64Type};
+use arrow::datatypes::{DataType, Decimal128Type, Decimal256Type, Float64Type, Int64Type, i256};
 
 use super::table::{ArrayResult, Call, numbers};
 
@@ -21,7 +21,13 @@ pub(super) fn sortable(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 pub(super) fn reinterpret(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    keys::reinterpreted(&args[0], call.returns)
+    match (args[0].as_primitive_opt::<Decimal128Type>(), call.returns) {
+        // The input of a wide sum. Arrow's cast would multiply each value by one.
+        (Some(values), DataType::Decimal256(_, scale)) if values.scale() == *scale => {
+            Ok(Arc::new(values.unary::<_, Decimal256Type>(i256::from_i128).with_data_type(call.returns.clone())))
+        }
+        _ => keys::reinterpreted(&args[0], call.returns),
+    }
 }
 
 /// Returns the first argument, or fails if the row count in the second exceeds one.
