@@ -21,12 +21,19 @@ pub(super) fn entry(folder: &str, batch: i64) -> String {
     key(folder, batch, is_compacted(batch))
 }
 
-fn key(folder: &str, batch: i64, is_compact: bool) -> String {
+pub(super) fn key(folder: &str, batch: i64, is_compact: bool) -> String {
     format!("{folder}/{batch}{}", if is_compact { ".compact" } else { "" })
 }
 
+/// The first line of an entry.
+const VERSION: &str = "v1";
+
 pub(super) fn encode<T: Serialize>(files: &[T]) -> String {
-    let mut out = String::from("v1");
+    extended(VERSION.to_owned(), files)
+}
+
+/// Adds files to the text of an entry.
+pub(super) fn extended<T: Serialize>(mut out: String, files: &[T]) -> String {
     for file in files {
         out.push('\n');
         // Serializing strings and numbers cannot fail.
@@ -35,43 +42,49 @@ pub(super) fn encode<T: Serialize>(files: &[T]) -> String {
     out
 }
 
-pub(super) fn decode<T: DeserializeOwned>(text: &str) -> Result<Vec<T>, SparkError> {
-    let malformed =
-        |reason: String| SparkError::plain(Exception::Spark, format!("java.lang.IllegalStateException: {reason}"));
-    let mut lines = text.lines();
-    if lines.next() != Some("v1") {
-        return Err(malformed(format!("Log file was malformed: failed to read correct log version from {text}.")));
-    }
-    lines
-        .map(|line| serde_json::from_str(line).map_err(|e| malformed(format!("Log file was malformed: {e}"))))
-        .collect()
+fn malformed(reason: impl std::fmt::Display) -> SparkError {
+    SparkError::plain(Exception::Spark, format!("java.lang.IllegalStateException: Log file was malformed: {reason}"))
 }
 
-/// Selects from the names in the log the keys of the entries that list all files up to and including the batch `last`.
-pub(super) fn entries_to_read(folder: &str, names: impl Iterator<Item = String>, last: Option<i64>) -> Vec<String> {
+/// The lines of an entry after its version, each after a line break.
+fn body(text: &str) -> Result<&str, SparkError> {
+    let rest = text.strip_prefix(VERSION).filter(|_| text.lines().next() == Some(VERSION));
+    rest.map(str::trim_end).ok_or_else(|| malformed(format!("failed to read correct log version from {text}.")))
+}
+
+pub(super) fn decode<T: DeserializeOwned>(text: &str) -> Result<Vec<T>, SparkError> {
+    body(text)?.lines().skip(1).map(|line| serde_json::from_str(line).map_err(malformed)).collect()
+}
+
+/// The batches that have these names in the log, ascending, and whether each is compacted.
+pub(super) fn batches(names: impl IntoIterator<Item = String>) -> Vec<(i64, bool)> {
     let parse = |name: String| match name.strip_suffix(".compact") {
         Some(batch) => Some((batch.parse().ok()?, true)),
         None => Some((name.parse().ok()?, false)),
     };
-    let mut found: Vec<(i64, bool)> =
-        names.filter_map(parse).filter(|(batch, _)| last.is_none_or(|last| *batch <= last)).collect();
+    let mut found: Vec<_> = names.into_iter().filter_map(parse).collect();
     found.sort_unstable();
-
-    let from = found.iter().rposition(|(_, compact)| *compact).unwrap_or(0);
-    found.into_iter().skip(from).map(|(batch, compact)| key(folder, batch, compact)).collect()
+    found
 }
 
-/// All files of the log up to and including the batch `last`.
-pub(super) async fn read<T: DeserializeOwned>(
-    store: &Store,
-    folder: &str,
-    last: Option<i64>,
-) -> Result<Vec<T>, SparkError> {
+/// The keys of the entries that list all files of these batches.
+pub(super) fn entries_to_read(folder: &str, batches: &[(i64, bool)]) -> Vec<String> {
+    let from = batches.iter().rposition(|(_, compact)| *compact).unwrap_or(0);
+    batches[from..].iter().map(|&(batch, compact)| key(folder, batch, compact)).collect()
+}
+
+/// The text of one entry with all files of these batches. Their lines are copied without being parsed.
+pub(super) async fn merged(store: &Store, folder: &str, batches: &[(i64, bool)]) -> Result<String, SparkError> {
     let read = |key: String| async move {
         let missing = || format!("java.io.FileNotFoundException: {} does not exist", store.root().join(&key));
         let content = store.get(&key).await?.ok_or_else(|| SparkError::plain(Exception::Spark, missing()))?;
-        decode(&String::from_utf8_lossy(&content))
+        String::from_utf8(content).map_err(malformed)
     };
-    let keys = entries_to_read(folder, store.list(folder).await?.into_iter(), last);
-    futures::stream::iter(keys).map(read).buffered(REQUESTS_AT_ONCE).try_concat().await
+    let entries = futures::stream::iter(entries_to_read(folder, batches)).map(read).buffered(REQUESTS_AT_ONCE);
+    entries.try_fold(VERSION.to_owned(), |all, text| std::future::ready(body(&text).map(|lines| all + lines))).await
+}
+
+/// The text of one entry with all files of the log.
+pub(super) async fn read(store: &Store, folder: &str) -> Result<String, SparkError> {
+    merged(store, folder, &batches(store.list(folder).await?)).await
 }

@@ -1,20 +1,23 @@
 //! The file formats as sinks: files, and beside them Spark's log `_spark_metadata` that lists the files of each
 //! batch. A reader that follows the log sees every batch once, and no file that a crashed run left behind.
 
+mod log;
+
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-use andiron_store::{Location, Remote, Store, blocking, catalog, durable, local};
+use andiron_store::{Location, Remote, Store, local};
 use andiron_values::conf::Conf;
 use andiron_values::{Exception, SparkError};
 use serde::{Deserialize, Serialize};
 
+use self::log::SinkLog;
 use super::FileFormat;
-use super::compact_log::{self, decode, encode, entries_to_read, entry, is_compacted};
+use super::compact_log::{self, decode, entries_to_read};
 use super::partitions::unescaped;
 use super::paths::FoundFile;
 use super::write::{FolderWriter, WrittenFile};
-use crate::connector::{Batch, ConnectorSession, MicroBatchSink, Pending, StreamWrite, path_missing};
+use crate::connector::{Batch, ConnectorSession, MicroBatchSink, Pending, StreamWrite, WriteInput, path_missing};
 
 /// The folder of the log, in the output folder.
 pub const METADATA_FOLDER: &str = "_spark_metadata";
@@ -35,8 +38,7 @@ struct SinkFile {
 pub(super) struct FileSink {
     store: Store,
     writer: FolderWriter,
-    /// Whether this run has synced the log, which a killed run may have left unsynced.
-    is_log_synced: bool,
+    log: SinkLog,
 }
 
 impl FileSink {
@@ -57,27 +59,19 @@ impl FileSink {
             &request.partition_by,
         )?;
 
+        let store = Store::new(location.clone());
+        let log = SinkLog::new(store.clone(), session.conf(), &request.options)?;
         if let Some(folder) = location.local() {
             local::create_directory(folder)?;
         }
-        Ok(Self { store: Store::new(location), writer, is_log_synced: false })
+        Ok(Self { store, writer, log })
     }
 
-    /// Adds a batch's files to the log. They are synced first: the log must never name a file that a power loss could
-    /// destroy.
     async fn commit(&self, batch: i64, written: Vec<WrittenFile>) -> Result<(), SparkError> {
-        let mut listed = match self.store.root().clone() {
-            _ if !is_compacted(batch) => Vec::new(),
-            Location::Local(folder) => {
-                blocking(move || logged_files(&folder, Some(batch - 1))).await?.unwrap_or_default()
-            }
-            Location::Remote(_) => compact_log::read(&self.store, METADATA_FOLDER, Some(batch - 1)).await?,
-        };
-        listed.extend(written.iter().map(|file| sink_file(&self.store.root().join(&file.name), file.size)));
-        let content = blocking(move || Ok(encode(&listed).into_bytes())).await?;
-
+        let listed: Vec<_> =
+            written.iter().map(|file| sink_file(&self.store.root().join(&file.name), file.size)).collect();
         let files: Vec<String> = written.into_iter().map(|file| file.name).collect();
-        if self.store.put_if_absent(&entry(METADATA_FOLDER, batch), content, &files).await? {
+        if self.log.add(batch, &listed, &files).await? {
             return Ok(());
         }
 
@@ -112,13 +106,13 @@ fn sink_file(file: &Location, size: u64) -> SinkFile {
     }
 }
 
-/// The files of the log below a folder, up to and including `last`; `None` if there is no log.
-fn logged_files(folder: &Path, last: Option<i64>) -> Result<Option<Vec<SinkFile>>, SparkError> {
+/// The files of the log below a folder; `None` if there is no log.
+fn logged_files(folder: &Path) -> Result<Option<Vec<SinkFile>>, SparkError> {
     let Ok(names) = local::names(&folder.join(METADATA_FOLDER)) else { return Ok(None) };
     let names = names.filter_map(|name| name.ok()?.into_string().ok());
 
     let mut files = Vec::new();
-    for key in entries_to_read(METADATA_FOLDER, names, last) {
+    for key in entries_to_read(METADATA_FOLDER, &compact_log::batches(names)) {
         files.extend(decode(&std::io::read_to_string(local::open(&folder.join(key))?)?)?);
     }
     Ok(Some(files))
@@ -142,13 +136,13 @@ pub(super) async fn committed_objects(folder: &Remote, conf: &Conf) -> Result<Ve
         Ok(FoundFile { location, size: file.size, modified, e_tag: None, folders: Vec::new() })
     };
 
-    let files: Vec<SinkFile> = compact_log::read(&Store::new(folder.clone().into()), METADATA_FOLDER, None).await?;
+    let files: Vec<SinkFile> = decode(&compact_log::read(&Store::new(folder.clone().into()), METADATA_FOLDER).await?)?;
     files.iter().filter(|file| file.action == "add").map(found).collect()
 }
 
 /// The files that a reader of a streaming sink's folder sees; `None` if no stream has written there.
 pub fn committed_files(folder: &Path) -> Result<Option<Vec<PathBuf>>, SparkError> {
-    let Some(files) = logged_files(folder, None)? else { return Ok(None) };
+    let Some(files) = logged_files(folder)? else { return Ok(None) };
     files.iter().filter(|f| f.action == "add").map(path_of).collect::<Result<_, _>>().map(Some)
 }
 
@@ -159,17 +153,7 @@ impl MicroBatchSink for FileSink {
 
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
         Box::pin(async move {
-            let is_written = self.store.try_exists(&entry(METADATA_FOLDER, batch.id)).await?;
-            if is_written || !self.is_log_synced {
-                // Without the folder of the log, readers would see the files of the first batch before its commit.
-                match self.store.root().join(METADATA_FOLDER) {
-                    Location::Local(log) => durable::open_directory(&log).await?,
-                    log => catalog::create_directory(&log).await?,
-                }
-                self.is_log_synced = true;
-            }
-
-            if is_written {
+            if self.log.has(batch.id).await? {
                 tracing::info!(
                     "batch {} of query {} is in {} already",
                     batch.id,
@@ -179,7 +163,7 @@ impl MicroBatchSink for FileSink {
                 return Ok(None);
             }
 
-            let files = self.writer.write(batch.session, batch.rows).await?;
+            let files = self.writer.write(WriteInput::new(batch.session, batch.rows).await?).await?;
             self.commit(batch.id, files).await?;
             // Spark's file sink does not count its rows.
             Ok(None)

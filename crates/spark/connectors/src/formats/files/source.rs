@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 
 use self::seen::SeenFiles;
 use super::Files;
-use super::compact_log::{self, COMPACT_INTERVAL, entry, is_compacted};
+use super::compact_log::{self, COMPACT_INTERVAL, decode, entry, is_compacted};
 use super::listing::Listing;
 use super::partitions::unescaped;
 use super::paths::{FoundFile, files_of, is_pattern};
@@ -228,10 +228,11 @@ impl FileSource {
 
     async fn append(&self, batch: i64, added: Vec<LoggedFile>) -> Result<(), SparkError> {
         let (store, folder) = self.log()?;
-        let mut listed =
-            if is_compacted(batch) { compact_log::read(store, folder, Some(batch - 1)).await? } else { Vec::new() };
-        listed.extend(added);
-        if !store.put_if_absent(&entry(folder, batch), compact_log::encode(&listed).into_bytes(), &[]).await? {
+        let text = match is_compacted(batch) {
+            true => compact_log::extended(compact_log::read(store, folder).await?, &added),
+            false => compact_log::encode(&added),
+        };
+        if !store.put_if_absent(&entry(folder, batch), text.into_bytes(), &[]).await? {
             return Err(concurrent(batch));
         }
 
@@ -246,7 +247,7 @@ impl FileSource {
     /// The files of entries that an earlier run wrote. As in Spark, one that was deleted since has no rows.
     async fn logged_files(&self, after: i64, last: i64) -> Result<Vec<FoundFile>, SparkError> {
         let (store, folder) = self.log()?;
-        let logged: Vec<LoggedFile> = compact_log::read(store, folder, None).await?;
+        let logged: Vec<LoggedFile> = decode(&compact_log::read(store, folder).await?)?;
         let present = self.folder.list().await?.into_iter();
         let mut present: HashMap<_, _> = present.map(|file| (unescaped(&file.location.uri()), file)).collect();
 
@@ -269,7 +270,7 @@ impl MicroBatchSource for FileSource {
 
     async fn initialize(&mut self, checkpoint: &CheckpointStore, index: usize) -> Result<(), SparkError> {
         let (store, folder) = self.log.insert(checkpoint.source_folder(index));
-        for file in compact_log::read::<LoggedFile>(store, folder, None).await? {
+        for file in decode::<LoggedFile>(&compact_log::read(store, folder).await?)? {
             self.seen.add(&file.path, file.timestamp);
             self.last = self.last.max(file.batch_id);
         }

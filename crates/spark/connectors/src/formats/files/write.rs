@@ -72,12 +72,8 @@ impl DataWriter for Job {
 
 impl Job {
     /// Writes all partitions and returns the files in the order of their paths.
-    async fn run(
-        self: Arc<Self>,
-        session: &dyn ConnectorSession,
-        rows: &Resolved,
-    ) -> Result<Vec<WrittenFile>, SparkError> {
-        let messages = WriteInput::new(session, rows).await?.write(self).await?;
+    async fn run(self: Arc<Self>, rows: WriteInput) -> Result<Vec<WrittenFile>, SparkError> {
+        let messages = rows.write(self).await?;
         let mut files: Vec<_> = messages.into_iter().flatten().collect();
         files.sort_unstable_by(|a, b| Path::new(&a.name).cmp(Path::new(&b.name)));
         Ok(files)
@@ -151,22 +147,22 @@ impl FolderWriter {
         Ok(Self { folder, encoder, partitions, schema: rows.arrow_schema(), zone })
     }
 
-    /// Runs the relation and returns the new files. If a task fails, no file appears in a local folder, and those that
+    /// Writes the rows and returns the new files. If a task fails, no file appears in a local folder, and those that
     /// have appeared in an object store are deleted.
-    pub async fn write(&self, session: &dyn ConnectorSession, rows: &Resolved) -> Result<Vec<WrittenFile>, SparkError> {
+    pub async fn write(&self, rows: WriteInput) -> Result<Vec<WrittenFile>, SparkError> {
         let id = uuid::Uuid::new_v4();
         let job = |destination| Arc::new(Job { id, target: self.clone(), destination });
         let folder = match &self.folder {
             Location::Local(folder) => folder,
             Location::Remote(folder) => {
                 let (uploads, rollback) = Uploads::new(folder.client());
-                let files = job(Destination::Objects(folder.clone(), uploads)).run(session, rows).await;
+                let files = job(Destination::Objects(folder.clone(), uploads)).run(rows).await;
                 return rollback.unless_ok(files).await;
             }
         };
 
         let staging = Arc::new(StagingDirectory::create(folder, &format!("_temporary-{id}")).await?);
-        let files = job(Destination::Staging(Arc::clone(&staging))).run(session, rows).await?;
+        let files = job(Destination::Staging(Arc::clone(&staging))).run(rows).await?;
         for file in &files {
             staging.publish(&file.name)?;
         }
@@ -240,7 +236,7 @@ pub async fn write(
     let dynamic = overwrite.eq_ignore_ascii_case("dynamic") && !request.partition_by.is_empty();
     let mut old = if request.mode == SaveMode::Overwrite { old_files(&location, dynamic).await? } else { Vec::new() };
 
-    let files = writer.write(session, rows).await?;
+    let files = writer.write(WriteInput::new(session, rows).await?).await?;
     if dynamic {
         let written: BTreeSet<&Path> = files.iter().filter_map(|file| Path::new(&file.name).parent()).collect();
         old.retain(|file| file.parent().is_some_and(|parent| written.contains(parent)));

@@ -1,5 +1,6 @@
 //! The format of the file sink's log, and the files that a reader finds through it.
 
+use super::compact_log::encode;
 use super::*;
 
 #[test]
