@@ -178,4 +178,4 @@ def test_requests_per_micro_batch(behind_proxy, minio):
     assert len(starts) == 8
     for first, end in zip(starts[2:], starts[3:]):
         batch = proxy.requests[first:end]
-        assert collections.Counter(method for method, _ in batch) == {"PUT": 6, "GET": 3, "LIST": 1}, batch
+        assert collections.Counter(method for method, _ in batch) == {"PUT": 6, "GET": 4}, batch

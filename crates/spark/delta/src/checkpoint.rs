@@ -5,6 +5,7 @@ use std::sync::Arc;
 use andiron_store::blocking;
 use andiron_values::SparkError;
 use andiron_values::datetime::now_ms;
+use andiron_values::limits::DELTA_CHECKPOINT_INTERVAL_DEFAULT;
 use delta_kernel::table_configuration::TableConfiguration;
 use delta_kernel::{Engine, Snapshot};
 use deltalake::kernel::MetadataExt;
@@ -12,37 +13,62 @@ use deltalake::{DeltaResult, checkpoints};
 
 use super::commit::TableState;
 use super::failed;
-use super::log::{Log, Table};
+use super::log::Table;
 use super::properties::{DELETED_FILE_RETENTION, Properties, TRANSACTION_RETENTION};
 
 const DAY_MS: i64 = 86_400_000;
+/// A checkpoint is postponed while it would rewrite more actions than this for each new commit.
+const ACTIONS_PER_COMMIT_MAX: u64 = 50;
+const POSTPONED_COMMITS_MAX: u64 = 1000;
+const POSTPONED_MS_MAX: i64 = 600_000;
 
 /// Writes a checkpoint of a version that was just committed and removes expired log files, if that is due. A failure is
 /// only logged: the commit has succeeded.
 pub(super) async fn after_commit(table: &Table, state: &TableState, version: u64) {
     let properties = Properties::of(state);
-    if version == 0 || !version.is_multiple_of(properties.checkpoint_interval()) {
+    let interval = properties.checkpoint_interval();
+    if version == 0 || !version.is_multiple_of(interval.unwrap_or(DELTA_CHECKPOINT_INTERVAL_DEFAULT)) {
+        return;
+    }
+    // Replaying commits is too costly on an object store, and for writers and streams that load the table each time.
+    let may_postpone = interval.is_none() && table.is_cached() && table.log.remote().is_none() && !state.has_feed();
+    if may_postpone && is_postponed(table, version).await == Ok(true) {
         return;
     }
 
-    let written = with_snapshot(table, &properties, version, |snapshot, engine| {
-        Ok(snapshot.checkpoint(engine, None).map(drop)?)
-    });
-    if let Err(error) = written.await {
+    let mut written = write(table, &properties, version).await;
+    // Only loading the table finds a replacement for a damaged checkpoint.
+    if written.is_err()
+        && table.is_cached()
+        && let Ok(Some(loaded)) = table.log.open().await
+    {
+        written = write(&loaded, &properties, version).await;
+    }
+    if let Err(error) = written {
         tracing::warn!(%error, version, table = %table.table_url(), "checkpoint not written");
     } else if let Err(error) = remove_expired(table, &properties, version).await {
         tracing::warn!(%error, version, table = %table.table_url(), "expired log files not removed");
     }
 }
 
+/// A checkpoint lists all files, so at a fixed interval its share of a commit's cost would grow with the table.
+async fn is_postponed(table: &Table, version: u64) -> Result<bool, SparkError> {
+    let Some(last) = table.log.last_checkpoint().await? else { return Ok(false) };
+    let written_ms = table.log.commit_file(last.version).await?.map_or(0, |file| file.modified_ms);
+    let commits_min = (last.size / ACTIONS_PER_COMMIT_MAX).min(POSTPONED_COMMITS_MAX);
+    Ok(version.saturating_sub(last.version) < commits_min && now_ms().saturating_sub(written_ms) < POSTPONED_MS_MAX)
+}
+
+async fn write(table: &Table, properties: &Properties, version: u64) -> Result<(), SparkError> {
+    with_snapshot(table, properties, version, |snapshot, engine| Ok(snapshot.checkpoint(engine, None).map(drop)?)).await
+}
+
 async fn remove_expired(table: &Table, properties: &Properties, version: u64) -> Result<(), SparkError> {
     let Some(retention_ms) = properties.log_retention_ms()? else { return Ok(()) };
     // Delta's `MetadataCleanup` rounds down to midnight in UTC.
     let cutoff_ms = now_ms().saturating_sub(retention_ms).max(0) / DAY_MS * DAY_MS;
-    // deltalake lists the whole log, which takes one request for every thousand files.
-    if let Log::Remote(log) = &table.log
-        && !log.has_expired_files(cutoff_ms).await?
-    {
+    // deltalake reads the time of every file of the log.
+    if !table.log.has_expired_files(cutoff_ms).await? {
         return Ok(());
     }
 

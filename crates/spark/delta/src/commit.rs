@@ -32,6 +32,13 @@ impl TableState {
         })
     }
 
+    /// The text of a commit that creates a table of this definition with these lines of [`add_line`].
+    pub(super) fn with_files<'a>(&self, files: impl Iterator<Item = &'a str>) -> String {
+        let mut text = format!("{}\n{}\n", json!({"protocol": self.protocol}), json!({"metaData": self.metadata}));
+        text.extend(files);
+        text
+    }
+
     /// What tells the table from one that is later created at its path.
     pub(super) fn id(&self) -> &str {
         self.metadata["id"].as_str().unwrap_or_default()
@@ -55,6 +62,18 @@ impl TableState {
         let names = self.metadata["partitionColumns"].as_array().map(Vec::as_slice).unwrap_or_default();
         names.iter().filter_map(Value::as_str).map(str::to_owned).collect()
     }
+}
+
+/// Whether a commit leaves the protocol, the metadata and the clustering columns as they are.
+pub(super) fn keeps_definition(actions: &[Value]) -> bool {
+    actions.iter().all(|action| ["protocol", "metaData", "domainMetadata"].iter().all(|kind| action[kind].is_null()))
+}
+
+/// The line of the log for the fields of an `add`. It has statistics only where a deletion vector requires them.
+pub(super) fn add_line(add: &Value) -> String {
+    let is_needed = |(key, _): &(&String, &Value)| *key != "stats" || add["deletionVector"].is_object();
+    let fields: HashMap<_, _> = add.as_object().into_iter().flatten().filter(is_needed).collect();
+    format!("{}\n", json!({"add": fields}))
 }
 
 pub(super) fn without_nulls(mut value: Value) -> Value {

@@ -11,7 +11,8 @@ use serde_json::json;
 
 use super::clause::extended;
 use super::commit::{Operation, TableState};
-use super::files::{Written, write_files};
+use super::compaction::AutoCompaction;
+use super::files::{Written, in_one_task, write_files};
 use super::log::{self, Table};
 use super::plan::WritePlan;
 use super::properties::Properties;
@@ -84,6 +85,12 @@ impl<'a> DmlTransaction<'a> {
         self.plan.unchecked_target(self.transaction.files(), &Options::default())
     }
 
+    /// Applies `optimizeWrite` to the rows that the statement writes.
+    pub(super) fn optimized(&self, rows: WriteInput) -> Result<WriteInput, SparkError> {
+        let is_optimized = options::optimizes_write(self.session, &Options::default(), &self.plan.after)?;
+        Ok(if is_optimized { in_one_task(rows) } else { rows })
+    }
+
     /// Records that the statement has read the rows for which a condition is true, or all.
     pub(super) fn record_read(&mut self, condition: Option<&Expr>, files: ReadFiles) {
         let alias = Some(self.target.alias.clone());
@@ -128,8 +135,13 @@ impl<'a> DmlTransaction<'a> {
         if self.plan.after.has_feed() && updated + deleted + inserted == 0 {
             changes = changes.with_same_rows();
         }
+
+        let compaction = AutoCompaction::new(self.session, &self.plan.after)?;
         self.transaction.commit(&self.plan, &Operation { is_always_committed: false, ..operation }, &changes).await?;
         options::reset_txn_version(self.session, &Options::default());
+        if let Some(compaction) = compaction {
+            compaction.after_commit(self.session, &self.table.log, &self.plan, &changes.added, None).await;
+        }
         Ok(counts)
     }
 }
@@ -165,7 +177,7 @@ pub(super) async fn delete(
     if let Some(condition) = condition {
         let (rest, data) =
             (replace::remaining_rows(session, table, target, &removed, condition), dml.unchecked_target()?);
-        written = write_files(rest.await?, Arc::clone(&data)).await?;
+        written = write_files(dml.optimized(rest.await?)?, Arc::clone(&data)).await?;
         if !written.adds.is_empty() && dml.plan.after.has_feed() {
             let rows = replace::matching_rows(session, table, target, &removed, condition).await?;
             written.change_data = write_deletions(session, rows, &data).await?;

@@ -12,6 +12,7 @@ use andiron_values::limits::{DELTA_FILE_BYTES_TARGET, DELTA_PARTITIONS_OPEN_MAX}
 use andiron_values::{Exception, SparkError};
 use arrow::array::{RecordBatch, StringViewArray, UInt32Array};
 use arrow::datatypes::SchemaRef;
+use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use deltalake::kernel::Add;
 use futures::{StreamExt, TryStreamExt};
 use parquet::arrow::ArrowWriter;
@@ -40,6 +41,11 @@ impl Written {
     pub(super) fn bytes(&self) -> u64 {
         self.adds.iter().map(|add| add.size.unsigned_abs()).sum()
     }
+}
+
+/// Gives all rows to one task, which writes fewer files than several would. They are still computed in parallel.
+pub(super) fn in_one_task(rows: WriteInput) -> WriteInput {
+    WriteInput { plan: Arc::new(CoalescePartitionsExec::new(rows.plan)), ..rows }
 }
 
 /// Writes all rows. The commit syncs the files.
@@ -180,7 +186,7 @@ impl<'a> FileWriter<'a> {
 
 type Parts = Vec<(PartitionText, RecordBatch)>;
 
-/// Splits a batch by the values of the partition columns.
+/// Splits a batch by the values of the partition columns, in the order of their first rows.
 fn split(batch: &RecordBatch, columns: &[usize]) -> Result<Parts, SparkError> {
     if columns.is_empty() {
         return Ok(vec![(Vec::new(), batch.clone())]);
@@ -189,6 +195,9 @@ fn split(batch: &RecordBatch, columns: &[usize]) -> Result<Parts, SparkError> {
     for (row, key) in partition_texts(batch, columns)?.into_iter().enumerate() {
         rows.entry(key).or_default().push(u32::try_from(row).unwrap_or(u32::MAX));
     }
+    let mut rows = Vec::from_iter(rows);
+    rows.sort_unstable_by_key(|(_, rows)| rows.first().copied());
+
     let take = |(key, rows): (PartitionText, Vec<u32>)| {
         Ok((key, arrow::compute::take_record_batch(batch, &UInt32Array::from(rows))?))
     };

@@ -4,11 +4,13 @@
 //! protocol's requirements for writers. Reading is left to deltalake.
 
 mod assign;
+mod cached;
 mod change_feed;
 mod checkpoint;
 mod clause;
 mod clustering;
 mod commit;
+mod compaction;
 mod conflicts;
 mod conversion;
 mod dml;
@@ -201,7 +203,7 @@ impl Connector for Delta {
             let path = request.options.get("path").ok_or_else(path_missing)?;
             let write = options::write(session, path, request)?;
             if let Some(prepared) = write::prepare(session, &rows.schema()?.without_udts(), &write).await? {
-                prepared.run(WriteInput::new(session, rows).await?).await?;
+                prepared.write(rows, WriteInput::new(session, rows)).await?;
             }
             if write.txn.is_some() {
                 options::reset_txn_version(session, &request.options);

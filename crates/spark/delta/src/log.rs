@@ -5,6 +5,7 @@ mod remote;
 pub(super) mod store;
 
 use std::fmt;
+use std::hash::{DefaultHasher, Hasher};
 use std::io::{BufRead, BufReader, ErrorKind};
 use std::ops::{Deref, Range};
 use std::path::{Path, PathBuf};
@@ -16,19 +17,21 @@ use andiron_store::{Location, Remote, Store, blocking};
 use andiron_values::conf::Conf;
 use andiron_values::limits::{DELTA_DAMAGED_CHECKPOINTS_MAX, DELTA_REQUESTS_CONCURRENT_MAX};
 use andiron_values::{Exception, Options, SparkError};
-use bytes::Bytes;
 use deltalake::logstore::{StorageConfig, default_logstore};
 use deltalake::{DeltaTable, DeltaTableError, ensure_table_uri};
 use futures::{StreamExt, TryStreamExt};
 use object_store::ObjectStore;
 use object_store::local::LocalFileSystem;
 use object_store::prefix::PrefixStore;
+use serde::Deserialize;
 use serde_json::Value;
 
 pub(super) use self::file::{DIRECTORY, LogFile, checkpoints, commit_name};
 use self::remote::RemoteLog;
-use self::store::LogFileStore;
+use self::store::{LogFileStore, LogView};
 use super::failed;
+
+const INLINE_READ_BYTES_MAX: u64 = 64 * 1024;
 
 /// The log of a table, which need not exist.
 #[derive(Clone)]
@@ -41,14 +44,41 @@ pub(super) enum Log {
 /// Distinguishes a log from that of a table that was later created at the same path.
 pub(super) enum LogIdentity {
     Directory(DirectoryIdentity),
-    /// The version that was read and its commit, if the log has that.
-    Commit(u64, Option<Bytes>),
+    Commit(CommitDigest),
+}
+
+/// A version and the hash of its commit file, if the log has that.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct CommitDigest {
+    pub(super) version: u64,
+    hash: Option<u64>,
+}
+
+impl CommitDigest {
+    pub(super) fn new(version: u64, content: Option<&[u8]>) -> Self {
+        let hash = content.map(|content| {
+            let mut hasher = DefaultHasher::new();
+            hasher.write(content);
+            hasher.finish()
+        });
+        Self { version, hash }
+    }
+}
+
+/// The file `_last_checkpoint`.
+#[derive(Deserialize)]
+pub(super) struct LastCheckpoint {
+    pub(super) version: u64,
+    /// The number of its actions.
+    pub(super) size: u64,
 }
 
 /// A version of a table, or a table that has none yet.
 #[derive(Debug, Clone)]
 pub(super) struct Table {
     loaded: DeltaTable,
+    /// The version of a table that was not loaded from its log.
+    cached_version: Option<u64>,
     pub(super) log: Log,
 }
 
@@ -61,12 +91,20 @@ impl Deref for Table {
 }
 
 impl Table {
+    pub(super) fn version(&self) -> Option<u64> {
+        self.cached_version.or(self.loaded.version())
+    }
+
+    pub(super) fn is_cached(&self) -> bool {
+        self.cached_version.is_some()
+    }
+
     /// Another version of the table.
     pub(super) async fn at_version(&self, version: u64) -> Result<Self, SparkError> {
         if self.version() == Some(version) {
             return Ok(self.clone());
         }
-        self.log.load(Some(version)).await?.ok_or_else(|| super::not_a_table(&self.log.root().plain()))
+        self.log.open_at(version).await
     }
 }
 
@@ -146,16 +184,63 @@ impl Log {
 
     /// The actions of a commit; none if the log does not have it.
     pub(super) async fn read_commit(&self, version: u64) -> Result<Option<Vec<Value>>, SparkError> {
+        Ok(self.read_with_digest(version).await?.map(|(_, actions)| actions))
+    }
+
+    pub(super) async fn read_with_digest(
+        &self,
+        version: u64,
+    ) -> Result<Option<(CommitDigest, Vec<Value>)>, SparkError> {
         let (files, name) = (self.files(), commit_name(version));
-        let Some(content) = files.get(&name).await? else { return Ok(None) };
+        let Some(content) = self.get(&name).await? else { return Ok(None) };
         blocking(move || {
             let actions: Result<Vec<Value>, _> = serde_json::Deserializer::from_slice(&content).into_iter().collect();
-            actions.map(Some).map_err(|error| match files.root().join(&name) {
+            let digest = CommitDigest::new(version, Some(&content));
+            actions.map(|actions| Some((digest, actions))).map_err(|error| match files.root().join(&name) {
                 Location::Local(path) => io_error("read", &path, &error.into()),
                 remote => SparkError::plain(Exception::Spark, format!("cannot read {remote}: {error}")),
             })
         })
         .await
+    }
+
+    /// Reads a file. A small or missing local one costs less on this thread than a switch to another.
+    async fn get(&self, name: &str) -> Result<Option<Vec<u8>>, SparkError> {
+        if let Self::Local(root) = self {
+            let path = root.join(DIRECTORY).join(name);
+            let is_small = local::metadata(&path).map(|file| file.len() <= INLINE_READ_BYTES_MAX);
+            match is_small.and_then(|is_small| is_small.then(|| local::read(&path)).transpose()) {
+                Ok(None) => {}
+                Ok(content) => return Ok(content),
+                Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+                    return Ok(None);
+                }
+                Err(error) => return Err(io_error("read", &path, &error)),
+            }
+        }
+        self.files().get(name).await
+    }
+
+    /// Whether the commit file of a version is still the same.
+    pub(super) async fn has_commit(&self, commit: CommitDigest) -> Result<bool, SparkError> {
+        Ok(CommitDigest::new(commit.version, self.get(&commit_name(commit.version)).await?.as_deref()) == commit)
+    }
+
+    /// None also if the file is damaged.
+    pub(super) async fn last_checkpoint(&self) -> Result<Option<LastCheckpoint>, SparkError> {
+        Ok(self.get(file::LAST_CHECKPOINT).await?.and_then(|content| serde_json::from_slice(&content).ok()))
+    }
+
+    /// Whether a checkpoint makes files from before a time unnecessary.
+    pub(super) async fn has_expired_files(&self, cutoff_ms: i64) -> Result<bool, SparkError> {
+        let directory = match self {
+            Self::Local(root) => root.join(DIRECTORY),
+            Self::Remote(log) => return log.has_expired_files(cutoff_ms).await,
+        };
+        let Some(version) = blocking(move || Ok(first_covering_checkpoint(&directory)?)).await? else {
+            return Ok(false);
+        };
+        Ok(self.commit_file(version - 1).await?.is_none_or(|file| file.modified_ms < cutoff_ms))
     }
 
     /// The first action of each of these commits; null if it is not JSON.
@@ -188,7 +273,9 @@ impl Log {
     pub(super) async fn identity(&self, version: u64) -> Result<LogIdentity, SparkError> {
         Ok(match self {
             Self::Local(root) => LogIdentity::Directory(DirectoryIdentity::of(&root.join(DIRECTORY))?),
-            Self::Remote(log) => LogIdentity::Commit(version, log.listed_commit(version).await?),
+            Self::Remote(log) => {
+                LogIdentity::Commit(CommitDigest::new(version, log.listed_commit(version).await?.as_deref()))
+            }
         })
     }
 
@@ -198,19 +285,32 @@ impl Log {
             LogIdentity::Directory(opened) => {
                 Ok(files.root().local().map_or(Ok(false), |directory| opened.is_at(directory))?)
             }
-            LogIdentity::Commit(version, content) => {
-                Ok(files.get(&commit_name(*version)).await?.as_deref() == content.as_deref())
-            }
+            LogIdentity::Commit(commit) => self.has_commit(*commit).await,
         }
     }
 
     /// The table without a version. Creates a local directory.
     pub(super) fn unloaded(&self) -> Result<Table, SparkError> {
-        self.table(None)
+        self.table(LogView::All)
+    }
+
+    /// A version to append to. Asking it for its metadata or files is an error.
+    pub(super) fn unloaded_at(&self, version: u64) -> Result<Table, SparkError> {
+        Ok(Table { cached_version: Some(version), ..self.unloaded()? })
+    }
+
+    /// A version with only the definition and the files that these actions give it. The log is not read.
+    pub(super) async fn assemble(&self, version: u64, actions: String) -> Result<Table, SparkError> {
+        let mut assembled = self.table(LogView::OneCommit(actions.into()))?.loaded;
+        assembled.load().await.map_err(failed)?;
+
+        let mut table = self.unloaded_at(version)?;
+        table.loaded.state = assembled.state;
+        Ok(table)
     }
 
     /// Always passes stores to deltalake, whose own stores would take their credentials from the environment.
-    fn table(&self, checkpoints_below: Option<u64>) -> Result<Table, SparkError> {
+    fn table(&self, view: LogView) -> Result<Table, SparkError> {
         let config = StorageConfig::default();
         let (log, url, files): (_, _, Arc<dyn ObjectStore>) = match self {
             Self::Local(root) => {
@@ -222,8 +322,8 @@ impl Log {
                 (self.clone(), log.root.url(), Arc::new(PrefixStore::new(log.root.client(), log.root.key().clone())))
             }
         };
-        let store = Arc::new(LogFileStore::new(log.clone(), checkpoints_below));
-        Ok(Table { loaded: DeltaTable::new(default_logstore(files, store, &url, &config)), log })
+        let store = Arc::new(LogFileStore::new(log.clone(), view));
+        Ok(Table { loaded: DeltaTable::new(default_logstore(files, store, &url, &config)), cached_version: None, log })
     }
 
     /// The newest version; none if there is no table.
@@ -232,6 +332,10 @@ impl Log {
             Self::Local(root) if !local::is_directory(root) => Ok(None),
             _ => self.load(None).await,
         }
+    }
+
+    pub(super) async fn open_at(&self, version: u64) -> Result<Table, SparkError> {
+        self.load(Some(version)).await?.ok_or_else(|| super::not_a_table(&self.root().plain()))
     }
 
     /// Loads the table. If the checkpoint that `_last_checkpoint` names is missing or damaged, an earlier one or the
@@ -254,7 +358,7 @@ impl Log {
         // Without a checkpoint, a log that has lost its first commits would be mistaken for the whole history.
         let from_start = files.iter().any(|file| file.is_commit() && file.version == 0).then_some(0);
         for below in usable.map(|found| found + 1).chain(from_start).take(DELTA_DAMAGED_CHECKPOINTS_MAX + 1) {
-            let mut table = self.table(Some(below))?;
+            let mut table = self.table(LogView::CheckpointsBelow(below))?;
             if table.loaded.update_incremental(version).await.is_ok() {
                 let path = self.root().plain();
                 tracing::warn!(table = path, %error, "last checkpoint unusable; table loaded without it");
@@ -279,14 +383,26 @@ pub(super) async fn open(path: &str, conf: &Conf) -> Result<Option<Table>, Spark
 }
 
 fn list_directory(log: &Path, after: &str) -> Result<Vec<LogFile>, SparkError> {
-    let names = local::names(log).and_then(Iterator::collect);
+    let names = local::names(log)
+        .and_then(|names| names.filter(|name| !name.as_ref().is_ok_and(|name| *name <= *after)).collect());
     let names: Vec<std::ffi::OsString> = match names {
         Ok(names) => names,
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Vec::new(),
         Err(error) => return Err(io_error("list", log, &error)),
     };
-    let names = names.into_iter().filter_map(|name| name.into_string().ok()).filter(|name| name.as_str() > after);
+    let names = names.into_iter().filter_map(|name| name.into_string().ok());
     Ok(names.filter_map(|name| LogFile::read(log, name)).collect())
+}
+
+/// The oldest checkpoint that has an earlier file in the log.
+fn first_covering_checkpoint(log: &Path) -> std::io::Result<Option<u64>> {
+    let (mut oldest, mut checkpoints) = (u64::MAX, Vec::new());
+    for name in local::names(log)? {
+        let Some(file) = name?.into_string().ok().and_then(|name| LogFile::new(name, 0, 0)) else { continue };
+        oldest = oldest.min(file.version);
+        checkpoints.extend(file.is_checkpoint().then_some(file.version));
+    }
+    Ok(checkpoints.into_iter().filter(|&version| version > oldest).min())
 }
 
 /// The versions that are missing between the commits.

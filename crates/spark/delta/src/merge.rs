@@ -72,8 +72,8 @@ pub(super) async fn merge(
     writers.repeats_first = touched.repeated_matches > 0;
     let mut written = Written::default();
     if let Some(rows) = rows {
-        written =
-            write_changed(WriteInput::new(session, &rows).await?, Some(writers), target.clone(), with_feed).await?;
+        let rows = dml.optimized(WriteInput::new(session, &rows).await?)?;
+        written = write_changed(rows, Some(writers), target.clone(), with_feed).await?;
     }
     if with_feed && touched.repeated_matches > 0 {
         written.change_data.extend(write_deletions(session, queries.matched(&touched.files).await?, &target).await?);

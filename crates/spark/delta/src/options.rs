@@ -3,12 +3,14 @@
 use andiron_connectors::connector::{ConnectorSession, Replaced, SinkWrite};
 use andiron_plan::spec::SaveMode;
 use andiron_plan::spec::clustering;
-use andiron_values::limits::DELTA_COMMIT_RETRIES_DEFAULT;
+use andiron_values::limits::{DELTA_COMMIT_RETRIES_DEFAULT, DELTA_FILE_BYTES_TARGET};
 use andiron_values::options::OptionTable;
 use andiron_values::options::OptionUse::{Harmless, Honoured, Only, Refused};
 use andiron_values::{Options, SparkError};
 
 use super::assign::Assignment;
+use super::commit::TableState;
+use super::properties::Properties;
 use super::{DeltaWrite, Txn, properties};
 
 /// Options of reading a table.
@@ -48,7 +50,7 @@ const WRITE: &OptionTable = &[
     ("userMetadata", Honoured),
     ("compression", Honoured),
     ("maxRecordsPerFile", Harmless),
-    ("optimizeWrite", Harmless),
+    ("optimizeWrite", Honoured),
     ("parquet.writer.version", Harmless),
     ("dataChange", Only("true")),
     ("replaceOn", Refused),
@@ -73,6 +75,12 @@ const SETTINGS: &OptionTable = &[
     ("spark.databricks.delta.commitInfo.userMetadata", Honoured),
     (COMMIT_ATTEMPTS, Honoured),
     (SKIP_EMPTY_COMMITS, Honoured),
+    (OPTIMIZE_WRITE, Honoured),
+    ("spark.databricks.delta.optimizeWrite.binSize", Harmless),
+    (AUTO_COMPACT, Honoured),
+    ("spark.databricks.delta.autoCompact.minNumFiles", Honoured),
+    ("spark.databricks.delta.autoCompact.minFileSize", Honoured),
+    ("spark.databricks.delta.autoCompact.maxFileSize", Honoured),
     ("spark.databricks.delta.replaceWhere.dataColumns.enabled", Only("true")),
     ("spark.databricks.delta.replaceWhere.constraintCheck.enabled", Only("true")),
     ("spark.databricks.delta.dynamicPartitionOverwrite.enabled", Only("true")),
@@ -83,6 +91,8 @@ const SETTINGS: &OptionTable = &[
     ("spark.sql.storeAssignmentPolicy", Only("ANSI")),
 ];
 
+const AUTO_COMPACT: &str = "spark.databricks.delta.autoCompact.enabled";
+const OPTIMIZE_WRITE: &str = "spark.databricks.delta.optimizeWrite.enabled";
 const COMMIT_ATTEMPTS: &str = "spark.databricks.delta.maxCommitAttempts";
 const SKIP_EMPTY_COMMITS: &str = "spark.databricks.delta.skipRecordingEmptyCommits";
 const TXN_APP: &str = "spark.databricks.delta.write.txnAppId";
@@ -153,6 +163,51 @@ pub(super) fn commit_retries_max(session: &dyn ConnectorSession) -> Result<u32, 
 /// Whether a write that changes nothing makes no new version.
 pub(super) fn skips_empty_commits(session: &dyn ConnectorSession) -> bool {
     session.conf().bool(SKIP_EMPTY_COMMITS, true)
+}
+
+/// The setting `spark.databricks.delta.NAME`, which must not be negative.
+pub(super) fn count(session: &dyn ConnectorSession, name: &str, unit: &str) -> Result<Option<i64>, SparkError> {
+    let key = format!("spark.databricks.delta.{name}");
+    let Some(text) = session.conf().get(&key) else { return Ok(None) };
+    let invalid = |_| SparkError::illegal_argument(format!("{key} should be a number of {unit}, but was {text}"));
+    number(&key, &text).map(Some).map_err(invalid)
+}
+
+/// [`count`] for the size of a data file, limited to the largest that is written.
+pub(super) fn size(session: &dyn ConnectorSession, name: &str) -> Result<Option<i64>, SparkError> {
+    Ok(count(session, name, "bytes")?.map(|bytes| bytes.min(DELTA_FILE_BYTES_TARGET as i64)))
+}
+
+/// A setting of the session, or else whether one of the table's properties is true.
+fn is_enabled(
+    session: &dyn ConnectorSession,
+    key: &str,
+    state: &TableState,
+    properties: &[&str],
+) -> Result<bool, SparkError> {
+    if let Some(text) = session.conf().get(key) {
+        let invalid = |_| SparkError::illegal_argument(format!("{key} should be boolean, but was {text}"));
+        return text.trim().to_ascii_lowercase().parse().map_err(invalid);
+    }
+    let stored = Properties::of(state);
+    Ok(properties.iter().filter_map(|key| stored.get(key)).any(|value| value.eq_ignore_ascii_case("true")))
+}
+
+pub(super) fn compacts_automatically(session: &dyn ConnectorSession, state: &TableState) -> Result<bool, SparkError> {
+    is_enabled(session, AUTO_COMPACT, state, &["delta.autoOptimize", "delta.autoOptimize.autoCompact"])
+}
+
+/// Whether a write makes as few files as possible.
+pub(super) fn optimizes_write(
+    session: &dyn ConnectorSession,
+    options: &Options,
+    state: &TableState,
+) -> Result<bool, SparkError> {
+    let name = "optimizeWrite";
+    match options.get(name) {
+        Some(text) => text.to_ascii_lowercase().parse().map_err(|_| illegal(name, text, "must be 'true' or 'false'")),
+        None => is_enabled(session, OPTIMIZE_WRITE, state, &["delta.autoOptimize.optimizeWrite"]),
+    }
 }
 
 /// The properties of a table that the write creates: its options `delta.*`, then TBLPROPERTIES.

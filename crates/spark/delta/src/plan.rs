@@ -11,7 +11,6 @@ use arrow::datatypes::SchemaRef;
 use serde_json::{Map, Value, json};
 
 use super::commit::TableState;
-use super::log::Table;
 use super::properties::{self, IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION};
 use super::rules::{self, Rules};
 use super::target::{NewFiles, Target};
@@ -33,7 +32,7 @@ impl WritePlan {
     /// The plan of a write of rows with these columns.
     pub(super) fn new(
         session: &dyn ConnectorSession,
-        table: Option<&Table>,
+        table: Option<&TableState>,
         incoming: &StructType,
         write: &DeltaWrite,
     ) -> Result<Self, SparkError> {
@@ -44,7 +43,7 @@ impl WritePlan {
 
         let mut plan = match table {
             None => plan_new_table(session, &incoming, write)?,
-            Some(table) => plan_existing_table(session, TableState::of(table)?, &incoming, write)?,
+            Some(table) => plan_existing_table(session, table.clone(), &incoming, write)?,
         };
 
         schema::check_types(&plan.schema)?;

@@ -2,7 +2,6 @@
 
 use andiron_connectors::connector::ConnectorSession;
 use andiron_plan::spec::{DataType as SparkType, Expr, Literal, StructType, clustering};
-use andiron_values::limits::DELTA_CHECKPOINT_INTERVAL_DEFAULT;
 use andiron_values::{Exception, SparkError};
 use serde_json::{Map, Value};
 
@@ -393,9 +392,9 @@ impl Properties {
         self.get(ISOLATION_LEVEL).map_or(Ok(IsolationLevel::Serializable), IsolationLevel::parse)
     }
 
-    pub(super) fn checkpoint_interval(&self) -> u64 {
+    pub(super) fn checkpoint_interval(&self) -> Option<u64> {
         let stored = self.get(CHECKPOINT_INTERVAL).and_then(|value| value.parse().ok());
-        stored.filter(|&commits| commits > 0).unwrap_or(DELTA_CHECKPOINT_INTERVAL_DEFAULT)
+        stored.filter(|&commits| commits > 0)
     }
 
     /// How long removed files are kept.

@@ -75,13 +75,12 @@ impl MicroBatchSink for DeltaSink {
                 options: self.options.clone(),
             };
 
-            let rows = WriteInput::new(batch.session, batch.rows).await?;
             let Some(prepared) =
                 prepare_at(batch.session, &self.log, &batch.rows.schema()?.without_udts(), &write).await?
             else {
                 return Ok(None);
             };
-            match prepared.run(rows).await? {
+            match prepared.write(batch.rows, WriteInput::new(batch.session, batch.rows)).await? {
                 DeltaOutcome::Committed { rows, .. } => Ok(i64::try_from(rows).ok()),
                 DeltaOutcome::Skipped => Ok(None),
             }

@@ -23,7 +23,7 @@ use self::offset::{Offset, check_table};
 use self::options::{Limit, StreamOptions};
 use crate::commit::TableState;
 use crate::history::{History, parse_timestamp_ms};
-use crate::log::{Log, Table};
+use crate::log::{CommitDigest, Log, Table};
 use crate::{change_feed, failed, not_a_table, scan};
 
 /// The columns of a stream.
@@ -55,9 +55,16 @@ pub(super) struct DeltaSource {
     stream: StreamingSource,
     options: StreamOptions,
     expected: Expected,
-    /// The newest version when it was last loaded, and that time.
-    newest: Table,
-    loaded_ms: Option<i64>,
+    log: Log,
+    /// The newest version at the start of the query, until the stream has passed it.
+    initial: Option<Table>,
+    /// The newest commit when the table was last loaded, if the log had its file.
+    loaded_commit: Option<CommitDigest>,
+    /// A version that the table has reached, and when that was last checked.
+    known_version: u64,
+    checked_ms: Option<i64>,
+    /// The end of the last batch and the table's definition there, if it is known.
+    definition: Option<(Offset, TableState)>,
     /// Where a new query starts. An error counts only for such a query.
     start: Result<Offset, SparkError>,
     /// Until the first batch is planned: where to store a start that a restart would find elsewhere.
@@ -79,8 +86,12 @@ impl DeltaSource {
             options: StreamOptions::parse(&stream.read.options)?,
             expected: Expected { id: state.id().to_owned(), schema, partition_by: state.partition_by() },
             start: start(session, &newest, &stream.read.options).await,
-            newest,
-            loaded_ms: None,
+            log: newest.log.clone(),
+            loaded_commit: newest_commit(&newest).await?,
+            known_version: newest.version().unwrap_or(0),
+            initial: Some(newest),
+            checked_ms: None,
+            definition: None,
             start_log: None,
             is_available_now: false,
             end_version: None,
@@ -100,11 +111,11 @@ impl DeltaSource {
         }
         let changes = if is_snapshot {
             Changes::of_snapshot(&self.table_at(version).await?)?
-        } else if let Some(actions) = self.newest.log.read_commit(version).await? {
-            let table = self.newest.log.root().plain();
+        } else if let Some(actions) = self.log.read_commit(version).await? {
+            let table = self.log.root().plain();
             self.expected.check_commit(&actions, version, &table)?;
             Changes::of_commit(&actions, version, &table, &self.options)?
-        } else if Some(version) > self.newest.version() {
+        } else if version > self.known_version {
             return Ok(None);
         } else if self.options.fails_on_data_loss {
             let message = format!(
@@ -119,7 +130,10 @@ impl DeltaSource {
     }
 
     async fn table_at(&self, version: u64) -> Result<Table, SparkError> {
-        let table = self.newest.at_version(version).await?;
+        let table = match &self.initial {
+            Some(table) => table.at_version(version).await?,
+            None => self.log.open_at(version).await?,
+        };
         self.expected.check(&TableState::of(&table)?, version)?;
         Ok(table)
     }
@@ -155,13 +169,21 @@ impl DeltaSource {
 
     /// Polling for the next commit alone would miss that the table was replaced, or that this commit has expired.
     async fn reload(&mut self, now: i64) -> Result<(), SparkError> {
-        if now - *self.loaded_ms.get_or_insert(now) < DELTA_STREAM_RELOAD_MS {
+        if now - *self.checked_ms.get_or_insert(now) < DELTA_STREAM_RELOAD_MS {
             return Ok(());
         }
-        let log = &self.newest.log;
-        self.newest = log.open().await?.ok_or_else(|| not_a_table(&log.root().plain()))?;
-        self.loaded_ms = Some(now);
-        check_table(&self.expected.id, TableState::of(&self.newest)?.id())
+        self.checked_ms = Some(now);
+        if let Some(commit) = self.loaded_commit
+            && self.log.has_commit(commit).await?
+        {
+            let checkpoint = self.log.last_checkpoint().await?;
+            self.known_version = self.known_version.max(checkpoint.map_or(0, |last| last.version));
+            return Ok(());
+        }
+
+        let newest = self.log.open().await?.ok_or_else(|| not_a_table(&self.log.root().plain()))?;
+        (self.loaded_commit, self.known_version) = (newest_commit(&newest).await?, newest.version().unwrap_or(0));
+        check_table(&self.expected.id, TableState::of(&newest)?.id())
     }
 
     async fn batch(
@@ -187,10 +209,15 @@ impl DeltaSource {
             })
             .collect();
 
+        let keeps_definition = parts.iter().all(|part| part.changes.keeps_definition);
+        let mut definition =
+            self.definition.take().filter(|(at, _)| keeps_definition && *at == start).map(|(_, state)| state);
         let mut tables = match self.options.change_feed {
             true => self.changed_rows(session, &parts).await?,
-            false => self.added_rows(session, &parts).await?,
+            false => self.added_rows(session, &parts, &mut definition).await?,
         };
+        self.definition = definition.filter(|_| keeps_definition).map(|state| (end, state));
+
         for table in &mut tables {
             for (property, name) in self.stream.property_columns() {
                 *table = scan::with_named_property(table, property, name).await?;
@@ -200,29 +227,46 @@ impl DeltaSource {
     }
 
     /// Loading a version costs as much as its log, so files are read from the last version that still has them unchanged.
+    /// With the `definition` of all parts nothing is loaded; otherwise it is set to that of a loaded version.
     fn added_rows<'a>(
         &'a self,
         session: &'a dyn ConnectorSession,
         parts: &'a [Part<'a>],
+        definition: &'a mut Option<TableState>,
     ) -> Pending<'a, Vec<Arc<dyn TableProvider>>> {
-        let (mut groups, mut touched) = (Vec::<(u64, HashSet<&str>)>::new(), HashSet::new());
+        let (mut groups, mut touched) = (Vec::<(u64, Vec<&DataFile>)>::new(), HashSet::new());
         for part in parts.iter().rev() {
-            let paths: HashSet<&str> = part.files.iter().map(|file| &*file.path).collect();
             match groups.last_mut() {
-                Some((_, group)) if paths.is_disjoint(&touched) => group.extend(paths),
-                _ if paths.is_empty() => {}
+                Some((_, group)) if part.files.iter().all(|file| !touched.contains(&file.path)) => {
+                    group.extend(part.files)
+                }
+                _ if part.files.is_empty() => {}
                 _ => {
-                    groups.push((part.at.version, paths));
+                    groups.push((part.at.version, part.files.iter().collect()));
                     touched.clear();
                 }
             }
-            touched.extend(part.changes.touched.iter().map(String::as_str));
+            touched.extend(&part.changes.touched);
         }
 
         Box::pin(async move {
+            let is_known = match self.loaded_commit {
+                Some(commit) if definition.is_some() => self.log.has_commit(commit).await?,
+                _ => false,
+            };
+
             let mut tables = Vec::new();
-            for (version, paths) in groups.into_iter().rev() {
-                tables.push(rows_of(session, &self.table_at(version).await?, &paths).await?);
+            for (version, files) in groups.into_iter().rev() {
+                if let Some(state) = definition.as_ref().filter(|_| is_known) {
+                    let actions = state.with_files(files.iter().map(|file| &*file.line));
+                    let table = self.log.assemble(version, actions).await?;
+                    tables.push(scan::table(session, &table, scan::Scan::default()).await?);
+                } else {
+                    let paths = files.iter().map(|file| &*file.path).collect();
+                    let table = self.table_at(version).await?;
+                    *definition = Some(TableState::of(&table)?);
+                    tables.push(rows_of(session, &table, &paths).await?);
+                }
             }
             Ok(tables)
         })
@@ -258,6 +302,10 @@ impl DeltaSource {
         }
         Ok(tables)
     }
+}
+
+async fn newest_commit(table: &Table) -> Result<Option<CommitDigest>, SparkError> {
+    Ok(table.log.read_with_digest(table.version().unwrap_or(0)).await?.map(|(commit, _)| commit))
 }
 
 /// The rows of some files of a version.
@@ -306,7 +354,7 @@ async fn start(session: &dyn ConnectorSession, newest: &Table, options: &Options
 #[async_trait]
 impl MicroBatchSource for DeltaSource {
     fn description(&self) -> String {
-        format!("DeltaSource[{}]", self.newest.log.root().absolute())
+        format!("DeltaSource[{}]", self.log.root().absolute())
     }
 
     async fn initialize(&mut self, checkpoint: &CheckpointStore, index: usize) -> Result<(), SparkError> {
@@ -329,6 +377,7 @@ impl MicroBatchSource for DeltaSource {
     async fn latest(&mut self, from: Option<&str>, now: i64) -> Result<Option<String>, SparkError> {
         let start = from.map_or_else(|| self.start.clone(), |text| self.offset(text))?;
         self.versions = self.versions.split_off(&(start.version, false));
+        self.initial.take_if(|table| table.version() < Some(start.version));
         self.reload(now).await?;
         if self.is_available_now && self.end_version.is_none() {
             let end = self.end_of_batch(start, Limit::NONE).await?.unwrap_or(start);

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 use super::commit::{self, Operation};
 use super::conflicts::{ConflictChecker, WinningCommit, concurrent_write};
-use super::log::{self, Log, LogIdentity, Table};
+use super::log::{self, CommitDigest, Log, LogIdentity, Table};
 use super::plan::WritePlan;
 use super::properties::{
     IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION, IsolationLevel, Properties,
@@ -47,10 +47,17 @@ impl FileChanges {
 }
 
 /// A log entry that is ready to be committed.
-enum Entry {
-    /// A synced file with a temporary name, and the log's directory.
-    Local(StagedFile, PathBuf),
-    Remote(Vec<u8>),
+struct Entry {
+    content: Vec<u8>,
+    /// For a local table: a synced file with a temporary name, and the log's directory.
+    staged: Option<(StagedFile, PathBuf)>,
+}
+
+/// A version that a transaction has written.
+pub(super) struct Committed {
+    pub(super) commit: CommitDigest,
+    /// All but `commitInfo`.
+    pub(super) actions: Vec<Value>,
 }
 
 /// One change of a table.
@@ -108,7 +115,21 @@ impl<'a> Transaction<'a> {
             return Ok(None);
         }
 
-        Ok(Some(Self {
+        Ok(Some(Self::new(session, table, identity, txn)))
+    }
+
+    /// Begins at a version that an earlier write has kept, and that does not have `txn`.
+    pub(super) fn begin_cached(
+        session: &'a dyn ConnectorSession,
+        table: &Table,
+        commit: CommitDigest,
+        txn: Option<Txn>,
+    ) -> Self {
+        Self::new(session, table, Some(LogIdentity::Commit(commit)), txn)
+    }
+
+    fn new(session: &'a dyn ConnectorSession, table: &Table, identity: Option<LogIdentity>, txn: Option<Txn>) -> Self {
+        Self {
             session,
             table: table.clone(),
             identity,
@@ -117,7 +138,7 @@ impl<'a> Transaction<'a> {
             txn,
             reads: Vec::new(),
             files: Arc::new(NewFiles::new(table.log.root())),
-        }))
+        }
     }
 
     /// Begins without a transaction identifier.
@@ -143,13 +164,15 @@ impl<'a> Transaction<'a> {
         plan: &WritePlan,
         operation: &Operation,
         changes: &FileChanges,
-    ) -> Result<Option<u64>, SparkError> {
+    ) -> Result<Option<Committed>, SparkError> {
         super::test_hook::pause().await;
         if let Some(before) = plan.before.as_ref().filter(|_| changes.removed.iter().any(|file| file.data_change)) {
             Properties::of(before).check_removable()?;
         }
 
-        if clustering::is_supported(&plan.after) {
+        // The write that kept a version has checked the same definition.
+        let is_checked = self.table.is_cached() && plan.actions().is_empty();
+        if !is_checked && clustering::is_supported(&plan.after) {
             let columns = match &plan.clustering {
                 Some(columns) => columns.clone(),
                 None => clustering::stored(&self.table, &plan.after).await?,
@@ -157,7 +180,7 @@ impl<'a> Transaction<'a> {
             clustering::check(&columns, &plan.schema, &plan.partition_by)?;
         }
 
-        let actions = self.actions(changes)?;
+        let mut actions = self.actions(changes)?;
         let may_skip = !operation.is_always_committed && options::skips_empty_commits(self.session);
         if may_skip && actions.is_empty() && plan.actions().is_empty() {
             return Ok(None);
@@ -179,11 +202,12 @@ impl<'a> Transaction<'a> {
             must_create: operation.must_create,
         };
         self.check_earlier_commits(&checker).await?;
-        let version = self.write_commit(&mut checker, operation, &actions).await?;
+        let commit = self.write_commit(&mut checker, operation, &actions).await?;
 
         self.table.log.sync().await?;
-        checkpoint::after_commit(&self.table, &checker.plan.after, version).await;
-        Ok(Some(version))
+        checkpoint::after_commit(&self.table, &checker.plan.after, commit.version).await;
+        actions.extend(checker.plan.actions());
+        Ok(Some(Committed { commit, actions }))
     }
 
     /// The actions other than `commitInfo`, `protocol` and `metaData`.
@@ -215,7 +239,7 @@ impl<'a> Transaction<'a> {
         checker: &mut ConflictChecker<'_>,
         operation: &Operation,
         actions: &[Value],
-    ) -> Result<u64, SparkError> {
+    ) -> Result<CommitDigest, SparkError> {
         let (first, start_ms) = (self.table.version().map_or(0, |version| version + 1), now_ms());
         let retries_max = options::commit_retries_max(self.session)?;
         if let Log::Local(root) = &self.table.log {
@@ -231,7 +255,7 @@ impl<'a> Transaction<'a> {
         for attempt in 0..=retries_max {
             self.check_table_exists().await?;
             if self.publish(&entry, version).await? {
-                return Ok(version);
+                return Ok(CommitDigest::new(version, Some(&entry.content)));
             }
             if attempt == retries_max {
                 break;
@@ -243,7 +267,7 @@ impl<'a> Transaction<'a> {
                 // NFS, or an object store after a retry, can report a file as existing that it has just created.
                 if winner.info["txnId"] == self.id.as_str() {
                     self.files.keep();
-                    return Ok(version);
+                    return Ok(CommitDigest::new(version, Some(&entry.content)));
                 }
                 self.files.set_in_doubt(false);
                 checker.check(&winner).await?;
@@ -264,12 +288,12 @@ impl<'a> Transaction<'a> {
     /// have failed.
     async fn publish(&self, entry: &Entry, version: u64) -> Result<bool, SparkError> {
         let name = log::commit_name(version);
-        let published = match entry {
+        let published = match &entry.staged {
             // Nothing may be awaited before the files are kept, or a cancellation would remove committed files.
-            Entry::Local(staged, directory) => staged.publish(&directory.join(name)),
-            Entry::Remote(content) => {
+            Some((staged, directory)) => staged.publish(&directory.join(name)),
+            None => {
                 self.files.set_in_doubt(true);
-                self.table.log.files().put_if_absent(&name, content.clone(), &[]).await
+                self.table.log.files().put_if_absent(&name, entry.content.clone(), &[]).await
             }
         };
         if published != Ok(false) {
@@ -325,11 +349,12 @@ impl<'a> Transaction<'a> {
         // The protocol requires `commitInfo` to be first if it has an in-commit timestamp.
         let head: Vec<Value> = [json!({ "commitInfo": info })].into_iter().chain(plan.actions()).collect();
         let text: String = head.iter().chain(actions).map(|action| action.to_string() + "\n").collect();
-        let Log::Local(root) = &self.table.log else { return Ok(Entry::Remote(text.into_bytes())) };
+        let content = text.into_bytes();
+        let Log::Local(root) = &self.table.log else { return Ok(Entry { content, staged: None }) };
 
         let directory = root.join(log::DIRECTORY);
-        let staged = StagedFile::new(&directory.join(log::commit_name(version)), text.into_bytes(), referred).await?;
-        Ok(Entry::Local(staged, directory))
+        let staged = StagedFile::new(&directory.join(log::commit_name(version)), content.clone(), referred).await?;
+        Ok(Entry { content, staged: Some((staged, directory)) })
     }
 
     /// The in-commit timestamp of the version before this one, or else the time of its file.

@@ -51,7 +51,8 @@ pub(super) async fn update(
 
         let clauses = Clauses::new(&dml.plan, vec![clause])?;
         rewritten.written =
-            write_changed(rows, Some(clauses), dml.unchecked_target()?, dml.plan.after.has_feed()).await?;
+            write_changed(dml.optimized(rows)?, Some(clauses), dml.unchecked_target()?, dml.plan.after.has_feed())
+                .await?;
     }
 
     let metrics = vec![("numUpdatedRows", rewritten.written.counts.updated)];

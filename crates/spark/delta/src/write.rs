@@ -4,31 +4,40 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use andiron_connectors::connector::{ConnectorSession, WriteInput};
+use andiron_execution::Resolved;
 use andiron_plan::spec::{Expr, SaveMode, StructType};
 use andiron_values::SparkError;
 use andiron_values::datetime::Zone;
+use datafusion::logical_expr::{LogicalPlanBuilder, col};
 use deltalake::kernel::LogicalFileView;
 use serde_json::json;
 
+use super::cached::CachedSnapshot;
 use super::commit::{Operation, TableState};
+use super::compaction::AutoCompaction;
 use super::conflicts::PROTOCOL_CHANGED;
 use super::dml::write_deletions;
-use super::files::{Written, write_changed, write_files};
+use super::files::{Written, in_one_task, write_changed, write_files};
 use super::log::{Log, Table};
 use super::partition_values::partition_key;
 use super::plan::WritePlan;
 use super::properties::Properties;
 use super::reads::{Predicate, ReadFiles};
 use super::rules::Rules;
+use super::schema::same_name;
 use super::target::Target;
 use super::transaction::{FileChanges, Transaction};
-use super::{DeltaOutcome, DeltaWrite, replace};
+use super::{DeltaOutcome, DeltaWrite, options, replace};
 
 /// A write that has passed its checks and whose rows can now be computed.
 pub struct Prepared<'a> {
     session: &'a dyn ConnectorSession,
     write: &'a DeltaWrite,
+    log: Log,
     table: Table,
+    cached: Option<CachedSnapshot>,
+    is_optimized: bool,
+    compaction: Option<AutoCompaction>,
     transaction: Transaction<'a>,
     plan: WritePlan,
     target: Arc<Target>,
@@ -51,25 +60,19 @@ pub(super) async fn prepare_at<'a>(
     write: &'a DeltaWrite,
 ) -> Result<Option<Prepared<'a>>, SparkError> {
     super::test_hook::pause().await;
-    // A new table is checked before its directory is created.
-    let (table, new_table) = match log.open().await? {
-        Some(table) => (table, None),
-        None => {
-            let plan = WritePlan::new(session, None, incoming, write)?;
-            (log.unloaded()?, Some(plan))
-        }
-    };
-
-    let Some(transaction) = Transaction::begin(session, &table, write.txn.clone()).await? else { return Ok(None) };
-    let plan = match (new_table, write.mode) {
-        (Some(plan), _) => plan,
-        (None, SaveMode::Ignore) => return Ok(None),
-        (None, SaveMode::ErrorIfExists) => return Err(path_exists(&write.path)),
-        (None, SaveMode::Append) => WritePlan::new(session, Some(&table), incoming, write)?,
-        (None, SaveMode::Overwrite) => {
-            Properties::of(&TableState::of(&table)?).check_removable()?;
-            WritePlan::new(session, Some(&table), incoming, write)?
-        }
+    let txn = write.txn.clone();
+    let (transaction, plan, table, cached) = if let Some((cached, table)) = cached_table(log, write).await? {
+        let plan = plan_existing(session, &cached.state, incoming, write)?;
+        (Transaction::begin_cached(session, &table, cached.commit, txn), plan, table, Some(cached))
+    } else if let Some(table) = log.open().await? {
+        let transaction = Transaction::begin(session, &table, txn).await?;
+        let Some(transaction) = transaction.filter(|_| write.mode != SaveMode::Ignore) else { return Ok(None) };
+        (transaction, plan_existing(session, &TableState::of(&table)?, incoming, write)?, table, None)
+    } else {
+        // A new table is checked before its directory is created.
+        let (plan, table) = (WritePlan::new(session, None, incoming, write)?, log.unloaded()?);
+        let Some(transaction) = Transaction::begin(session, &table, txn).await? else { return Ok(None) };
+        (transaction, plan, table, None)
     };
 
     let conditions = write.replaced.iter().map(|replaced| (replaced.sql.clone(), replaced.condition.clone()));
@@ -78,7 +81,42 @@ pub(super) async fn prepare_at<'a>(
     let configuration = plan.after.configuration();
     let rules = Rules::new(session, &plan.schema, &arrow, &configuration, &provided, conditions.collect()).await?;
     let target = Arc::new(plan.target(transaction.files(), rules, &write.options)?);
-    Ok(Some(Prepared { session, write, table, transaction, plan, target }))
+
+    let is_optimized = options::optimizes_write(session, &write.options, &plan.after)?;
+    let (log, compaction) = (log.clone(), AutoCompaction::new(session, &plan.after)?);
+    Ok(Some(Prepared { session, write, log, table, cached, is_optimized, compaction, transaction, plan, target }))
+}
+
+/// Appends and the batches of a stream read no rows of the table, so they need no statistics of its files.
+fn uses_cache(write: &DeltaWrite) -> bool {
+    write.mode == SaveMode::Append || write.streaming.is_some()
+}
+
+/// The newest version, if an earlier write has kept enough of the table for this one.
+async fn cached_table(log: &Log, write: &DeltaWrite) -> Result<Option<(CachedSnapshot, Table)>, SparkError> {
+    if !uses_cache(write) {
+        return Ok(None);
+    }
+    let Some(cached) = CachedSnapshot::newest(log, write.txn.as_ref()).await? else { return Ok(None) };
+    let table = match write.mode {
+        SaveMode::Append => Some(log.unloaded_at(cached.commit.version)?),
+        _ => cached.with_files(log).await?,
+    };
+    Ok(table.map(|table| (cached, table)))
+}
+
+fn plan_existing(
+    session: &dyn ConnectorSession,
+    state: &TableState,
+    incoming: &StructType,
+    write: &DeltaWrite,
+) -> Result<WritePlan, SparkError> {
+    match write.mode {
+        SaveMode::ErrorIfExists => return Err(path_exists(&write.path)),
+        SaveMode::Overwrite => Properties::of(state).check_removable()?,
+        SaveMode::Append | SaveMode::Ignore => {}
+    }
+    WritePlan::new(session, Some(state), incoming, write)
 }
 
 fn path_exists(path: &str) -> SparkError {
@@ -91,25 +129,62 @@ fn removals(files: &[LogicalFileView]) -> FileChanges {
 }
 
 impl Prepared<'_> {
+    /// [`Prepared::run`] for a relation and its plan. An optimized write plans it again if it must be sorted.
+    pub(super) async fn write(
+        self,
+        rows: &Resolved,
+        planned: impl Future<Output = Result<WriteInput, SparkError>>,
+    ) -> Result<DeltaOutcome, SparkError> {
+        let input = match self.sorted_by_partition(rows)? {
+            Some(sorted) => WriteInput::new(self.session, &sorted).await?,
+            None => planned.await?,
+        };
+        self.run(input).await
+    }
+
+    /// The one task of an optimized write keeps only some files open, so it needs the rows of a partition together.
+    fn sorted_by_partition(&self, rows: &Resolved) -> Result<Option<Resolved>, SparkError> {
+        let columns = rows.columns.iter().zip(rows.plan.schema().columns());
+        let keys =
+            columns.filter(|(column, _)| self.plan.partition_by.iter().any(|name| same_name(name, &column.name)));
+        let keys: Vec<_> = keys.map(|(_, column)| col(column)).collect();
+        if !self.is_optimized || keys.is_empty() {
+            return Ok(None);
+        }
+        let plan = LogicalPlanBuilder::from(rows.plan.clone()).sort_by(keys)?.build()?;
+        Ok(Some(Resolved { plan, columns: rows.columns.clone() }))
+    }
+
+    fn optimized(&self, rows: WriteInput) -> WriteInput {
+        if self.is_optimized { in_one_task(rows) } else { rows }
+    }
+
     /// Writes the rows and commits them.
     pub async fn run(mut self, rows: WriteInput) -> Result<DeltaOutcome, SparkError> {
-        let written = write_changed(rows, None, Arc::clone(&self.target), self.has_change_data()).await?;
+        let written =
+            write_changed(self.optimized(rows), None, Arc::clone(&self.target), self.has_change_data()).await?;
         let operation = self.operation(&written);
         let mut changes = self.replaced_rows(&written).await?;
         changes.added.extend(written.adds);
         changes.change_data.extend(written.change_data);
 
-        match self.transaction.commit(&self.plan, &operation, &changes).await {
-            Ok(Some(version)) => {
-                Ok(DeltaOutcome::Committed { version: i64::try_from(version).unwrap_or(i64::MAX), rows: written.rows })
-            }
-            Ok(None) => Ok(DeltaOutcome::Skipped),
+        let committed = match self.transaction.commit(&self.plan, &operation, &changes).await {
             // Another writer has created the table.
-            Err(error) if self.write.mode == SaveMode::Ignore && error.class() == Some(PROTOCOL_CHANGED) => {
-                Ok(DeltaOutcome::Skipped)
-            }
-            Err(error) => Err(error),
+            Err(error) if self.write.mode == SaveMode::Ignore && error.class() == Some(PROTOCOL_CHANGED) => None,
+            committed => committed?,
+        };
+        let Some(committed) = committed else { return Ok(DeltaOutcome::Skipped) };
+
+        let loaded = || CachedSnapshot::of(&self.log, &self.table, self.write.txn.clone()).ok();
+        let kept = match uses_cache(self.write).then(|| self.cached.or_else(loaded)).flatten() {
+            Some(read) => read.keep(&self.log, &committed).await,
+            None => None,
+        };
+        if let Some(compaction) = &self.compaction {
+            compaction.after_commit(self.session, &self.log, &self.plan, &changes.added, kept.as_deref()).await;
         }
+        let version = i64::try_from(committed.commit.version).unwrap_or(i64::MAX);
+        Ok(DeltaOutcome::Committed { version, rows: written.rows })
     }
 
     /// The file changes that remove the overwritten rows.
@@ -160,7 +235,7 @@ impl Prepared<'_> {
             changes.change_data = write_deletions(session, rows, &target).await?;
         }
         let rest = replace::remaining_rows(session, table, None, &files, condition).await?;
-        changes.added = write_files(rest, target).await?.adds;
+        changes.added = write_files(self.optimized(rest), target).await?.adds;
         Ok(changes)
     }
 

@@ -4,6 +4,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 pub(crate) const DIRECTORY: &str = "_delta_log";
+pub(crate) const LAST_CHECKPOINT: &str = "_last_checkpoint";
 const VERSION_DIGITS: usize = 20;
 
 /// A file of the log whose name begins with a version.

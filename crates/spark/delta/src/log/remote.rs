@@ -1,7 +1,7 @@
 //! The log of a table on an object store.
 //!
-//! The kernel reads a file of the log several times while it loads a table, and a stream loads its table for
-//! every batch. So a file is fetched once, and kept for as long as each listing reports it unchanged.
+//! The kernel reads a file of the log several times while it loads a table, and most statements load their table.
+//! So a file is fetched once, and kept for as long as each listing reports it unchanged.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ const RECENT_TABLES_MAX: usize = 4;
 
 type Cache = HashMap<Path, Arc<CachedFile>>;
 
-/// The caches of the most recently listed tables, newest first. They keep a statement, such as the append of a
+/// The caches of the most recently listed tables, newest first. They keep a statement, such as the MERGE of a
 /// `foreachBatch`, from fetching the same files as the previous one.
 static RECENT: Mutex<VecDeque<(Remote, Cache)>> = Mutex::new(VecDeque::new());
 
@@ -157,7 +157,7 @@ impl RemoteLog {
     }
 
     /// Whether a checkpoint makes files from before a time unnecessary. Lists only as far as the first newer version.
-    pub(crate) async fn has_expired_files(&self, cutoff_ms: i64) -> Result<bool, SparkError> {
+    pub(super) async fn has_expired_files(&self, cutoff_ms: i64) -> Result<bool, SparkError> {
         let mut objects = self.root.client().list(Some(self.directory.key()));
         let (mut oldest, mut first_retained) = (None, None);
         while let Some(object) = objects.try_next().await.map_err(remote_error)? {

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use andiron_store::{Remote, blocking, durable};
+use andiron_store::{Remote, blocking, durable, local};
 use andiron_values::SparkError;
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -22,28 +22,37 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
 use object_store::{
-    CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt,
-    PutMode, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, UploadPart,
+    Attributes, CopyOptions, Error, GetOptions, GetResult, GetResultPayload, ListResult, MultipartUpload, ObjectMeta,
+    ObjectStore, ObjectStoreExt, PutMode, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, UploadPart,
 };
 use uuid::Uuid;
 
-use super::file::{DIRECTORY, LogFile};
+use super::file::{DIRECTORY, LAST_CHECKPOINT, LogFile, commit_name};
 use super::{Log, Table};
+
+/// The log as the kernel sees it.
+#[derive(Debug)]
+pub(super) enum LogView {
+    All,
+    /// Without `_last_checkpoint` and the checkpoints from this version on.
+    CheckpointsBelow(u64),
+    /// Nothing but a version 0 with this content.
+    OneCommit(Bytes),
+}
 
 #[derive(Debug)]
 pub(super) struct LogFileStore {
     log: Log,
     files: Arc<dyn ObjectStore>,
-    /// Hides `_last_checkpoint` and the checkpoints from this version on.
-    checkpoints_below: Option<u64>,
+    view: LogView,
     /// The locations to read are percent-encoded.
     is_encoded: bool,
 }
 
 impl LogFileStore {
-    pub(super) fn new(log: Log, checkpoints_below: Option<u64>) -> Self {
+    pub(super) fn new(log: Log, view: LogView) -> Self {
         let files = log.remote().map_or_else(|| Arc::new(LocalFileSystem::new()) as _, Remote::client);
-        Self { log, files, checkpoints_below, is_encoded: false }
+        Self { log, files, view, is_encoded: false }
     }
 
     fn decoded(&self, location: &Path) -> Result<Path> {
@@ -81,6 +90,20 @@ fn listed(log: &Path, file: &LogFile) -> Result<ObjectMeta> {
     Ok(ObjectMeta { location, last_modified, size: file.size, e_tag: None, version: None })
 }
 
+fn whole_file(location: &Path, size: u64, payload: GetResultPayload) -> GetResult {
+    let meta =
+        ObjectMeta { location: location.clone(), last_modified: Default::default(), size, e_tag: None, version: None };
+    GetResult { payload, meta, range: 0..size, attributes: Attributes::new() }
+}
+
+/// Opens a local commit on this thread, where the kernel reads it too. While a request is pending the kernel starts up
+/// to a thousand more, each with a thread, a file descriptor and megabytes of buffers.
+fn open_commit(location: &Path) -> Option<GetResult> {
+    let path = local_path(location).ok()?;
+    let file = local::open(&path).ok()?;
+    Some(whole_file(location, file.metadata().ok()?.len(), GetResultPayload::File(file, path)))
+}
+
 #[async_trait]
 impl ObjectStore for LogFileStore {
     async fn put_opts(&self, location: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
@@ -104,9 +127,22 @@ impl ObjectStore for LogFileStore {
     }
 
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
-        if self.checkpoints_below.is_some() && location.filename() == Some("_last_checkpoint") {
+        if !matches!(self.view, LogView::All) && location.filename() == Some(LAST_CHECKPOINT) {
             return Err(Error::NotFound { path: location.to_string(), source: "the file is ignored".into() });
         }
+        if let LogView::OneCommit(content) = &self.view {
+            let payload = GetResultPayload::Stream(futures::stream::iter([Ok(content.clone())]).boxed());
+            return Ok(whole_file(location, content.len() as u64, payload));
+        }
+        let is_commit =
+            location.extension() == Some("json") && !self.is_encoded && !options.head && options.range.is_none();
+        if is_commit
+            && self.log.remote().is_none()
+            && let Some(opened) = open_commit(location)
+        {
+            return Ok(opened);
+        }
+
         match &self.log {
             Log::Remote(log) if !self.is_encoded => log.get(location, options).await,
             _ => self.files.get_opts(&self.decoded(location)?, options).await,
@@ -135,7 +171,14 @@ impl ObjectStore for LogFileStore {
         };
         let log = self.log.clone();
         let after = offset.filename().filter(|_| *offset != prefix).unwrap_or_default().to_owned();
-        let below = self.checkpoints_below.unwrap_or(u64::MAX);
+        let below = match &self.view {
+            LogView::All => u64::MAX,
+            LogView::CheckpointsBelow(version) => *version,
+            LogView::OneCommit(content) => {
+                let file = LogFile::new(commit_name(0), content.len() as u64, 0);
+                return futures::stream::iter(file.map(|file| listed(&prefix, &file))).boxed();
+            }
+        };
         let files = async move {
             let mut files = log.list(&after).await.map_err(store_error)?;
             files.retain(|file| !file.is_checkpoint() || file.version < below);
@@ -192,7 +235,7 @@ pub(crate) fn for_change_feed(table: &Table) -> Result<DeltaTable, SparkError> {
         }
     };
     let log = Log::new(table.log.root());
-    let files = Arc::new(LogFileStore { log, files, checkpoints_below: None, is_encoded: true });
+    let files = Arc::new(LogFileStore { log, files, view: LogView::All, is_encoded: true });
     let url = ObjectStoreUrl::parse(format!("delta-feed://{:x}", hasher.finish()))?;
 
     let mut feed = DeltaTable::new(Arc::new(ChangeFeedLog { log: table.log_store(), files, url }));

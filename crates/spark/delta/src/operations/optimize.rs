@@ -1,37 +1,23 @@
 //! OPTIMIZE: rewrites the small files of each partition as larger ones, or all its files in Z-order.
 
-use std::sync::Arc;
-
-use andiron_connectors::connector::{ConnectorSession, TargetTable, WriteInput};
-use andiron_execution::Resolved;
+use andiron_connectors::connector::{ConnectorSession, TargetTable};
 use andiron_plan::spec::walk::map_children;
-use andiron_plan::spec::{Expr, NameParts, RelationNode, SortOrder};
+use andiron_plan::spec::{Expr, NameParts};
 use andiron_plan::sql;
 use andiron_values::datetime::now_ms;
 use andiron_values::limits::DELTA_FILE_BYTES_TARGET;
-use andiron_values::{Exception, Options, SparkError};
-use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
+use andiron_values::{Exception, SparkError};
 use deltalake::kernel::LogicalFileView;
-use futures::{StreamExt, TryStreamExt};
 use serde_json::{Value, json};
 
-use crate::clause::{extended, projected};
-use crate::commit::Operation;
+use crate::compaction::{Compaction, FileSizes};
 use crate::conflicts::WinningCommit;
-use crate::files::{Written, write_files};
 use crate::log::Table;
 use crate::plan::WritePlan;
-use crate::reads::{PartitionMatcher, Predicate, ReadFiles};
-use crate::scan::Scan;
+use crate::reads::PartitionMatcher;
 use crate::schema::same_name;
-use crate::target::Target;
-use crate::transaction::{FileChanges, Transaction};
-use crate::{clustering, dml, properties, replace};
-
-/// The share of deleted rows from which a file is rewritten; Delta's `optimize.maxDeletedRowsRatio`.
-const DELETED_ROWS_PERCENT_MAX: i64 = 5;
-/// A Z-value has at most so many bits of each column.
-const COLUMN_BITS_MAX: usize = 16;
+use crate::transaction::Transaction;
+use crate::{clustering, dml, options, properties, replace};
 
 pub(super) async fn optimize(
     session: &dyn ConnectorSession,
@@ -43,7 +29,6 @@ pub(super) async fn optimize(
     let (table, plan) = dml::open(session, target).await?;
     let filters: Vec<Expr> = filters.iter().map(|filter| sql::expression(filter)).collect::<Result<_, _>>()?;
     let cluster_by = clustering_columns(&table, &plan, &filters, z_order).await?;
-    let order = if cluster_by.is_empty() { z_order } else { &cluster_by };
     let mut partitions = selected_partitions(session, &table, &plan, &filters).await?;
     z_order.iter().try_for_each(|name| check_z_order(&plan, name))?;
 
@@ -53,40 +38,19 @@ pub(super) async fn optimize(
     }
     let (mut bins, mut partitions_optimized) = (Vec::new(), 0);
     for files in partitions {
-        let own = if order.is_empty() { bins_of(session, files)? } else { vec![files] };
+        let own =
+            if z_order.is_empty() && cluster_by.is_empty() { file_sizes(session)?.bins(files) } else { vec![files] };
         partitions_optimized += usize::from(!own.is_empty());
         bins.extend(own);
     }
 
-    let mut transaction = Transaction::begin_plain(session, &table).await?;
-    transaction.record_read(Predicate::All, ReadFiles::Removed);
-    let files = plan.unchecked_target(transaction.files(), &Options::default())?;
-    let rewrites: Vec<_> = bins.iter().map(|bin| rewrite(session, &table, bin, order, Arc::clone(&files))).collect();
-    let written: Vec<Written> = futures::stream::iter(rewrites).buffered(session.partitions()).try_collect().await?;
+    let predicates = filters.iter().map(|filter| session.expression_text(&unresolved(filter))).collect();
+    let compaction = Compaction { bins: &bins, predicates, z_order, cluster_by: &cluster_by, is_auto: false };
+    let added = compaction.run(session, &table, &plan, Transaction::begin_plain(session, &table).await?).await?;
 
-    let (removed, added) = (bins.concat(), written.into_iter().flat_map(|written| written.adds).collect::<Vec<_>>());
+    let removed = bins.concat();
     let removed_sizes: Vec<i64> = removed.iter().map(LogicalFileView::size).collect();
     let added_sizes: Vec<i64> = added.iter().map(|file| file.size).collect();
-    if !removed.is_empty() {
-        let names = |names: &[NameParts]| json!(Vec::from_iter(names.iter().map(|name| name.join(".")))).to_string();
-        let predicates = Vec::from_iter(filters.iter().map(|filter| session.expression_text(&unresolved(filter))));
-        let parameters = [
-            ("predicate", json!(predicates).to_string()),
-            ("zOrderBy", names(z_order)),
-            ("clusterBy", names(&cluster_by)),
-            ("auto", "false".to_owned()),
-        ];
-        let metrics = [
-            ("numRemovedFiles", removed.len() as u64),
-            ("numAddedFiles", added.len() as u64),
-            ("numRemovedBytes", dml::bytes(&removed)),
-            ("numAddedBytes", added_sizes.iter().sum::<i64>().unsigned_abs()),
-        ];
-        let removed = removed.iter().map(|file| file.remove_action(false)).collect();
-        let changes = FileChanges { removed, added, change_data: Vec::new() }.with_same_rows();
-        transaction.commit(&plan, &Operation::new("OPTIMIZE", parameters, metrics), &changes).await?;
-    }
-
     let merged = json!({"num": removed_sizes.len(), "size": dml::bytes(&removed)});
     let z_order_stats = json!({
         "strategyName": "all", "inputCubeFiles": {"num": 0, "size": 0}, "inputOtherFiles": merged, "inputNumCubes": 0,
@@ -128,7 +92,8 @@ async fn clustering_columns(
 async fn is_just_optimized(table: &Table) -> Result<bool, SparkError> {
     let version = table.version().unwrap_or(0);
     let info = WinningCommit::read(&table.log, version).await?.unwrap_or_default().info;
-    Ok(info["operation"] == "OPTIMIZE" && info["readVersion"] == version.saturating_sub(1))
+    let is_auto = info["operationParameters"]["auto"] == "true";
+    Ok(info["operation"] == "OPTIMIZE" && !is_auto && info["readVersion"] == version.saturating_sub(1))
 }
 
 /// Delta's history has a quote before each column of a filter.
@@ -185,93 +150,9 @@ fn check_z_order(plan: &WritePlan, name: &NameParts) -> Result<(), SparkError> {
     Ok(())
 }
 
-/// Groups the small files of a partition so that each group makes one file.
-fn bins_of(
-    session: &dyn ConnectorSession,
-    mut files: Vec<LogicalFileView>,
-) -> Result<Vec<Vec<LogicalFileView>>, SparkError> {
-    let setting = |name: &str| {
-        let (key, largest) = (format!("spark.databricks.delta.optimize.{name}"), DELTA_FILE_BYTES_TARGET as i64);
-        let Some(text) = session.conf().get(&key) else { return Ok(largest) };
-        let bytes = text.trim().parse::<i64>().ok().filter(|bytes| *bytes >= 0).map(|bytes| bytes.min(largest));
-        bytes.ok_or_else(|| SparkError::illegal_argument(format!("{key} should be a number of bytes, but was {text}")))
-    };
-    let (small_bytes, bin_bytes_max) = (setting("minFileSize")?, setting("maxFileSize")?);
-    let has_many_deleted = |file: &LogicalFileView| {
-        let rows = file.num_records().and_then(|rows| i64::try_from(rows).ok()).unwrap_or(0);
-        file.deletion_vector_descriptor()
-            .is_some_and(|vector| vector.cardinality * 100 > rows * DELETED_ROWS_PERCENT_MAX)
-    };
-    files.retain(|file| file.size() < small_bytes || has_many_deleted(file));
-    files.sort_by_key(|file| (file.size(), file.modification_time()));
-
-    let (mut bins, mut bytes) = (Vec::<Vec<_>>::new(), 0);
-    for file in files {
-        bytes += file.size();
-        match bins.last_mut().filter(|_| bytes <= bin_bytes_max) {
-            Some(bin) => bin.push(file),
-            None => {
-                bytes = file.size();
-                bins.push(vec![file]);
-            }
-        }
-    }
-    bins.retain(|bin| bin.len() > 1);
-    Ok(bins)
-}
-
-/// Writes the rows of some files in one task.
-async fn rewrite(
-    session: &dyn ConnectorSession,
-    table: &Table,
-    files: &[LogicalFileView],
-    z_order: &[NameParts],
-    target: Arc<Target>,
-) -> Result<Written, SparkError> {
-    let mut rows = replace::rows(session, table, None, Scan::of(files)).await?;
-    if !z_order.is_empty() {
-        rows = in_z_order(session, rows, z_order, replace::count(session, table, files).await?).await?;
-    }
-    let mut input = WriteInput::new(session, &rows).await?;
-    input.plan = Arc::new(CoalescePartitionsExec::new(input.plan));
-    write_files(input, target).await
-}
-
-/// Sorts by the interleaved bits of the columns' ranks, so that each file has a narrow range of each column.
-async fn in_z_order(
-    session: &dyn ConnectorSession,
-    rows: Resolved,
-    columns: &[NameParts],
-    count: u64,
-) -> Result<Resolved, SparkError> {
-    let quoted = |name: &NameParts| {
-        name.iter().map(|part| format!("`{}`", part.replace('`', "``"))).collect::<Vec<_>>().join(".")
-    };
-    let bits = (62 / columns.len()).min(COLUMN_BITS_MAX);
-    let rank = |(index, name)| {
-        format!(
-            "(rank() OVER (ORDER BY {}) - 1L) * {} DIV {} AS __andiron_rank_{index}",
-            quoted(name),
-            1 << bits,
-            count.max(1)
-        )
-    };
-    let bit = |bit: usize| {
-        format!("shiftleft(shiftright(__andiron_rank_{}, {}) & 1L, {bit})", bit % columns.len(), bit / columns.len())
-    };
-    let (ranks, key) = match columns {
-        [name] => (Vec::new(), quoted(name)),
-        _ => (
-            columns.iter().enumerate().map(rank).collect(),
-            (0..bits * columns.len()).map(bit).collect::<Vec<_>>().join(" + "),
-        ),
-    };
-
-    let ranks: Vec<Expr> = ranks.iter().map(|rank| sql::expression(rank)).collect::<Result<_, _>>()?;
-    let order = vec![SortOrder { child: sql::expression(&key)?, ascending: true, nulls_first: true }];
-    let names = rows.columns.iter().map(|column| Expr::attribute([&column.name])).collect();
-    let sorted = |rows| RelationNode::Sort { input: Box::new(extended(rows, ranks)), order, is_global: true }.into();
-    session.resolved_over(rows, |rows| projected(sorted(rows), names)).await
+fn file_sizes(session: &dyn ConnectorSession) -> Result<FileSizes, SparkError> {
+    let size = |name| options::size(session, name).map(|bytes| bytes.unwrap_or(DELTA_FILE_BYTES_TARGET as i64));
+    Ok(FileSizes { small: size("optimize.minFileSize")?, merged: size("optimize.maxFileSize")? })
 }
 
 fn size_stats(sizes: &[i64]) -> Value {

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::offset::check_table;
 use super::options::StreamOptions;
-use crate::commit::TableState;
+use crate::commit::{self, TableState};
 use crate::log::Table;
 use crate::{failed, features, mapping, schema};
 
@@ -18,6 +18,8 @@ pub(super) struct DataFile {
     pub(super) size: i64,
     /// In a change feed: its rows were deleted.
     pub(super) is_removed: bool,
+    /// Its line of the log, if a commit has added it.
+    pub(super) line: String,
 }
 
 #[derive(Default)]
@@ -28,6 +30,8 @@ pub(super) struct Changes {
     pub(super) touched: Vec<String>,
     /// In a change feed: the files are those of change data, or have deletion vectors, and so must be in one batch.
     pub(super) is_whole: bool,
+    /// The files are the rows added by a commit that changes neither protocol nor metadata.
+    pub(super) keeps_definition: bool,
 }
 
 impl Changes {
@@ -37,7 +41,10 @@ impl Changes {
         let mut files: Vec<_> =
             files.iter().map(|file| (file.modification_time(), file.path().into_owned(), file.size())).collect();
         files.sort_unstable();
-        let files = files.into_iter().map(|(_, path, size)| DataFile { path, size, is_removed: false }).collect();
+        let files = files
+            .into_iter()
+            .map(|(_, path, size)| DataFile { path, size, is_removed: false, line: String::new() })
+            .collect();
         Ok(Self { files, ..Self::default() })
     }
 
@@ -51,21 +58,28 @@ impl Changes {
         let all = |kinds: &'static [&str]| {
             actions.iter().filter_map(move |action| kinds.iter().find_map(|kind| Some((*kind, action.get(kind)?))))
         };
+        let path = |action: &Value| unescaped(action["path"].as_str().unwrap_or_default());
         let file = |(kind, action): (&str, &Value)| DataFile {
-            path: unescaped(action["path"].as_str().unwrap_or_default()),
+            path: path(action),
             size: action["size"].as_i64().unwrap_or(0),
             is_removed: kind == "remove",
+            line: if kind == "add" { commit::add_line(action) } else { String::new() },
         };
         let changing = |kinds| all(kinds).filter(|(_, action)| action["dataChange"] == true);
-        let touched = all(&["add", "remove"]).map(|action| file(action).path).collect();
+        let touched = all(&["add", "remove"]).map(|(_, action)| path(action)).collect();
 
         if options.change_feed {
             let recorded: Vec<_> = all(&["cdc"]).map(file).collect();
             if !recorded.is_empty() {
-                return Ok(Self { files: recorded, touched, is_whole: true });
+                return Ok(Self { files: recorded, touched, is_whole: true, keeps_definition: false });
             }
             let is_whole = changing(&["add", "remove"]).any(|(_, action)| action["deletionVector"].is_object());
-            return Ok(Self { files: changing(&["add", "remove"]).map(file).collect(), touched, is_whole });
+            return Ok(Self {
+                files: changing(&["add", "remove"]).map(file).collect(),
+                touched,
+                is_whole,
+                keeps_definition: false,
+            });
         }
 
         let mut files: Vec<_> = changing(&["add"]).map(file).collect();
@@ -85,7 +99,7 @@ impl Changes {
                 files.clear();
             }
         }
-        Ok(Self { files, touched, is_whole: false })
+        Ok(Self { files, touched, is_whole: false, keeps_definition: commit::keeps_definition(actions) })
     }
 }
 

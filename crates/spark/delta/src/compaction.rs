@@ -1,0 +1,171 @@
+//! Rewrites groups of files with the same rows, for OPTIMIZE and auto compaction.
+
+mod auto;
+
+use std::sync::Arc;
+
+use andiron_connectors::connector::{ConnectorSession, WriteInput};
+use andiron_execution::Resolved;
+use andiron_plan::spec::{Expr, NameParts, RelationNode, SortOrder};
+use andiron_plan::sql;
+use andiron_values::{Options, SparkError};
+use deltalake::kernel::{Add, LogicalFileView};
+use futures::{StreamExt, TryStreamExt};
+use serde_json::json;
+
+pub(super) use self::auto::AutoCompaction;
+use crate::clause::{extended, projected};
+use crate::commit::Operation;
+use crate::files::{Written, in_one_task, write_files};
+use crate::log::Table;
+use crate::plan::WritePlan;
+use crate::reads::{Predicate, ReadFiles};
+use crate::replace;
+use crate::scan::Scan;
+use crate::target::Target;
+use crate::transaction::{FileChanges, Transaction};
+
+/// The share of deleted rows from which a file is rewritten; Delta's `optimize.maxDeletedRowsRatio`.
+const DELETED_ROWS_PERCENT_MAX: i64 = 5;
+/// A Z-value has at most so many bits of each column.
+const COLUMN_BITS_MAX: usize = 16;
+
+/// In bytes.
+pub(super) struct FileSizes {
+    /// Files below it are merged.
+    pub(super) small: i64,
+    /// The limit for the files that are merged into one.
+    pub(super) merged: i64,
+}
+
+impl FileSizes {
+    /// Groups the small files of a partition so that each group makes one file.
+    pub(super) fn bins(&self, mut files: Vec<LogicalFileView>) -> Vec<Vec<LogicalFileView>> {
+        let has_many_deleted = |file: &LogicalFileView| {
+            let rows = file.num_records().and_then(|rows| i64::try_from(rows).ok()).unwrap_or(0);
+            file.deletion_vector_descriptor()
+                .is_some_and(|vector| vector.cardinality * 100 > rows * DELETED_ROWS_PERCENT_MAX)
+        };
+        files.retain(|file| file.size() < self.small || has_many_deleted(file));
+        files.sort_by_key(|file| (file.size(), file.modification_time()));
+
+        let (mut bins, mut bytes) = (Vec::<Vec<_>>::new(), 0);
+        for file in files {
+            bytes += file.size();
+            match bins.last_mut().filter(|_| bytes <= self.merged) {
+                Some(bin) => bin.push(file),
+                None => {
+                    bytes = file.size();
+                    bins.push(vec![file]);
+                }
+            }
+        }
+        bins.retain(|bin| bin.len() > 1);
+        bins
+    }
+}
+
+/// One commit of the operation OPTIMIZE.
+pub(super) struct Compaction<'a> {
+    pub(super) bins: &'a [Vec<LogicalFileView>],
+    /// For the table's history.
+    pub(super) predicates: Vec<String>,
+    pub(super) z_order: &'a [NameParts],
+    pub(super) cluster_by: &'a [NameParts],
+    pub(super) is_auto: bool,
+}
+
+impl Compaction<'_> {
+    /// Rewrites and commits the bins, if there are any, and returns the new files.
+    pub(super) async fn run(
+        self,
+        session: &dyn ConnectorSession,
+        table: &Table,
+        plan: &WritePlan,
+        mut transaction: Transaction<'_>,
+    ) -> Result<Vec<Add>, SparkError> {
+        let removed = self.bins.concat();
+        if removed.is_empty() {
+            return Ok(Vec::new());
+        }
+
+        transaction.record_read(Predicate::All, ReadFiles::Removed);
+        let files = plan.unchecked_target(transaction.files(), &Options::default())?;
+        let order = if self.cluster_by.is_empty() { self.z_order } else { self.cluster_by };
+        let rewrites: Vec<_> =
+            self.bins.iter().map(|bin| rewrite(session, table, bin, order, Arc::clone(&files))).collect();
+        let written: Vec<Written> =
+            futures::stream::iter(rewrites).buffered(session.partitions()).try_collect().await?;
+        let added: Vec<_> = written.into_iter().flat_map(|written| written.adds).collect();
+
+        let names = |names: &[NameParts]| json!(Vec::from_iter(names.iter().map(|name| name.join(".")))).to_string();
+        let parameters = [
+            ("predicate", json!(self.predicates).to_string()),
+            ("zOrderBy", names(self.z_order)),
+            ("clusterBy", names(self.cluster_by)),
+            ("auto", self.is_auto.to_string()),
+        ];
+        let metrics = [
+            ("numRemovedFiles", removed.len() as u64),
+            ("numAddedFiles", added.len() as u64),
+            ("numRemovedBytes", removed.iter().map(|file| file.size().unsigned_abs()).sum()),
+            ("numAddedBytes", added.iter().map(|file| file.size.unsigned_abs()).sum()),
+        ];
+        let removed = removed.iter().map(|file| file.remove_action(false)).collect();
+        let changes = FileChanges { removed, added, change_data: Vec::new() }.with_same_rows();
+        transaction.commit(plan, &Operation::new("OPTIMIZE", parameters, metrics), &changes).await?;
+        Ok(changes.added)
+    }
+}
+
+/// Writes the rows of some files in one task.
+async fn rewrite(
+    session: &dyn ConnectorSession,
+    table: &Table,
+    files: &[LogicalFileView],
+    z_order: &[NameParts],
+    target: Arc<Target>,
+) -> Result<Written, SparkError> {
+    let mut rows = replace::rows(session, table, None, Scan::of(files)).await?;
+    if !z_order.is_empty() {
+        rows = in_z_order(session, rows, z_order, replace::count(session, table, files).await?).await?;
+    }
+    write_files(in_one_task(WriteInput::new(session, &rows).await?), target).await
+}
+
+/// Sorts by the interleaved bits of the columns' ranks, so that each file has a narrow range of each column.
+async fn in_z_order(
+    session: &dyn ConnectorSession,
+    rows: Resolved,
+    columns: &[NameParts],
+    count: u64,
+) -> Result<Resolved, SparkError> {
+    let quoted = |name: &NameParts| {
+        name.iter().map(|part| format!("`{}`", part.replace('`', "``"))).collect::<Vec<_>>().join(".")
+    };
+    let bits = (62 / columns.len()).min(COLUMN_BITS_MAX);
+    let rank = |(index, name)| {
+        format!(
+            "(rank() OVER (ORDER BY {}) - 1L) * {} DIV {} AS __andiron_rank_{index}",
+            quoted(name),
+            1 << bits,
+            count.max(1)
+        )
+    };
+    let bit = |bit: usize| {
+        format!("shiftleft(shiftright(__andiron_rank_{}, {}) & 1L, {bit})", bit % columns.len(), bit / columns.len())
+    };
+    let (ranks, key) = match columns {
+        [name] => (Vec::new(), quoted(name)),
+        _ => (
+            columns.iter().enumerate().map(rank).collect(),
+            (0..bits * columns.len()).map(bit).collect::<Vec<_>>().join(" + "),
+        ),
+    };
+
+    let ranks: Vec<Expr> = ranks.iter().map(|rank| sql::expression(rank)).collect::<Result<_, _>>()?;
+    let order = vec![SortOrder { child: sql::expression(&key)?, ascending: true, nulls_first: true }];
+    let names = rows.columns.iter().map(|column| Expr::attribute([&column.name])).collect();
+    let sorted = |rows| RelationNode::Sort { input: Box::new(extended(rows, ranks)), order, is_global: true }.into();
+    session.resolved_over(rows, |rows| projected(sorted(rows), names)).await
+}

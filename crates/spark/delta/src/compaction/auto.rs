@@ -1,0 +1,155 @@
+//! Auto compaction: after a write, merges the small files of the partitions to which it has added some.
+//!
+//! As in Delta, a partition is compacted at the first such write of the process, and then whenever it has
+//! `minNumFiles` small files.
+
+use std::collections::BTreeMap;
+
+use andiron_connectors::connector::{ConnectorSession, Pending};
+use andiron_plan::types::simple_string;
+use andiron_values::SparkError;
+use andiron_values::datetime::Zone;
+use andiron_values::limits::DELTA_FILE_BYTES_TARGET;
+use deltalake::kernel::Add;
+use parking_lot::Mutex;
+
+use super::{Compaction, FileSizes};
+use crate::cached::CachedSnapshot;
+use crate::commit::TableState;
+use crate::log::Log;
+use crate::mapping::physical_name;
+use crate::partition_values::{PartitionText, partition_key};
+use crate::plan::WritePlan;
+use crate::transaction::Transaction;
+use crate::{clustering, features, not_a_table, options, replace, schema, track_reads};
+
+/// The default of Delta's `autoCompact.partitionStatsSize`. Beyond it, all counts are dropped.
+const COUNTED_PARTITIONS_MAX: usize = 64 * 1024;
+
+/// By table id and partition: the small files when they were last counted, plus those that this process has added.
+static SMALL_FILES: Mutex<BTreeMap<(String, PartitionText), i64>> = Mutex::new(BTreeMap::new());
+
+/// A partition that may need compaction.
+struct Candidate {
+    /// Selects it in the table's history.
+    predicate: Option<String>,
+    files_min: i64,
+}
+
+pub(crate) struct AutoCompaction {
+    sizes: FileSizes,
+    files_min: i64,
+    zone: Zone,
+}
+
+impl AutoCompaction {
+    /// None if it is disabled.
+    pub(crate) fn new(session: &dyn ConnectorSession, state: &TableState) -> Result<Option<Self>, SparkError> {
+        if !options::compacts_automatically(session, state)? {
+            return Ok(None);
+        }
+        let merged = options::size(session, "autoCompact.maxFileSize")?.unwrap_or(DELTA_FILE_BYTES_TARGET as i64);
+        let small = options::size(session, "autoCompact.minFileSize")?.unwrap_or(merged / 2);
+        Ok(Some(Self {
+            sizes: FileSizes { small, merged },
+            files_min: options::count(session, "autoCompact.minNumFiles", "files")?.unwrap_or(50),
+            zone: Zone::of_session(&session.conf().time_zone_name())?,
+        }))
+    }
+
+    /// A failure is only logged: the write has succeeded.
+    pub(crate) async fn after_commit(
+        &self,
+        session: &dyn ConnectorSession,
+        log: &Log,
+        plan: &WritePlan,
+        added: &[Add],
+        cached: Option<&CachedSnapshot>,
+    ) {
+        let candidates = self.count(plan, added);
+        if candidates.is_empty() {
+            return;
+        }
+        // What the write has read is no part of this transaction.
+        let compacted: Pending<'_, ()> = Box::pin(self.compact(session, log, candidates, cached));
+        if let Err(error) = track_reads(compacted).await {
+            tracing::warn!(%error, table = log.root().plain(), "auto compaction failed; small files kept");
+        }
+    }
+
+    /// Counts the new files. A candidate's count begins again, so that neither another writer nor a failure repeats it.
+    fn count(&self, plan: &WritePlan, added: &[Add]) -> BTreeMap<PartitionText, Candidate> {
+        let (mut counts, mut candidates) = (SMALL_FILES.lock(), BTreeMap::new());
+        if counts.len() > COUNTED_PARTITIONS_MAX {
+            counts.clear();
+        }
+
+        for file in added.iter().filter(|file| file.size < self.sizes.small) {
+            let key = partition_key(&file.path, &file.partition_values, &plan.schema, &plan.partition_by, self.zone);
+            if candidates.contains_key(&key) {
+                continue;
+            }
+            let counted = (plan.after.id().to_owned(), key.clone());
+            match counts.get_mut(&counted) {
+                Some(count) if *count + 1 < self.files_min => *count += 1,
+                _ => {
+                    let files_min = counts.insert(counted, 0).map_or(0, |_| self.files_min);
+                    candidates.insert(key, Candidate { predicate: predicate(plan, file), files_min });
+                }
+            }
+        }
+        candidates
+    }
+
+    async fn compact(
+        &self,
+        session: &dyn ConnectorSession,
+        log: &Log,
+        mut candidates: BTreeMap<PartitionText, Candidate>,
+        cached: Option<&CachedSnapshot>,
+    ) -> Result<(), SparkError> {
+        let path = log.root().plain();
+        let (transaction, table) = if let Some(cached) = cached
+            && let Some(table) = cached.with_files(log).await?
+        {
+            (Transaction::begin_cached(session, &table, cached.commit, None), table)
+        } else {
+            let table = log.open().await?.ok_or_else(|| not_a_table(&path))?;
+            (Transaction::begin_plain(session, &table).await?, table)
+        };
+        let plan = WritePlan::unchanged(TableState::of(&table)?)?;
+        features::check_writable(&path, &plan.after.protocol, &plan.schema)?;
+
+        let (mut bins, mut predicates, mut remaining) = (Vec::new(), Vec::new(), Vec::new());
+        for (key, files) in replace::partitions(session, &table, &plan)? {
+            let Some(candidate) = candidates.remove(&key) else { continue };
+            let mut small = files.iter().filter(|file| file.size() < self.sizes.small).count() as i64;
+            if small >= candidate.files_min {
+                let own = self.sizes.bins(files);
+                small -= own.iter().map(|bin| bin.len() as i64 - 1).sum::<i64>();
+                bins.extend(own);
+                predicates.extend(candidate.predicate);
+            }
+            remaining.push(((plan.after.id().to_owned(), key), small));
+        }
+
+        let predicates = Vec::from_iter(predicates.into_iter().reduce(|all, next| format!("({all} OR {next})")));
+        let cluster_by = clustering::columns(&table, &plan.after).await?;
+        let compaction = Compaction { bins: &bins, predicates, z_order: &[], cluster_by: &cluster_by, is_auto: true };
+        compaction.run(session, &table, &plan, transaction).await?;
+
+        let mut counts = SMALL_FILES.lock();
+        remaining.into_iter().for_each(|(key, small)| *counts.entry(key).or_default() += small);
+        Ok(())
+    }
+}
+
+/// The condition for a file's partition, as Delta's history shows it.
+fn predicate(plan: &WritePlan, file: &Add) -> Option<String> {
+    let terms = plan.partition_by.iter().filter_map(|name| {
+        let field = schema::field(&plan.schema, name)?;
+        let value = file.partition_values.get(physical_name(field))?.as_deref().unwrap_or("null");
+        Some(format!("('{} <=> cast({value} as {}))", physical_name(field), simple_string(&field.data_type)))
+    });
+    terms.reduce(|all, next| format!("({all} AND {next})"))
+}
