@@ -78,13 +78,16 @@ impl CheckpointStore {
         Ok(state)
     }
 
-    /// Writes `offsets/batch`, which must not exist, then deletes the batches below `prune_below`.
+    /// Writes `offsets/batch`, which must not exist, and meanwhile deletes the batches below `prune_below`.
     pub async fn write_offsets(&self, batch: i64, seq: &OffsetSeq, prune_below: Option<i64>) -> Result<(), SparkError> {
-        self.append(OFFSETS, batch, seq.encode().into_bytes()).await?;
+        futures::join!(self.append(OFFSETS, batch, seq.encode().into_bytes()), self.prune_logs(prune_below)).0
+    }
 
-        let Some(below) = prune_below else { return Ok(()) };
+    async fn prune_logs(&self, below: Option<i64>) {
+        let Some(below) = below else { return };
         if self.is_local() {
-            futures::join!(self.prune(OFFSETS, below), self.prune(COMMITS, below));
+            self.prune(OFFSETS, below).await;
+            self.prune(COMMITS, below).await;
         } else if below % REMOTE_PRUNE_INTERVAL == 0 {
             let (offsets, commits) =
                 futures::join!(self.batches_below(OFFSETS, below), self.batches_below(COMMITS, below));
@@ -92,7 +95,6 @@ impl CheckpointStore {
             let commits = commits.into_iter().map(|batch| entry(COMMITS, batch));
             self.store.discard_many(&offsets.chain(commits).collect::<Vec<_>>()).await;
         }
-        Ok(())
     }
 
     /// Writes `commits/batch`, which must not exist.
@@ -141,7 +143,7 @@ impl CheckpointStore {
         let created = self.store.put_if_absent(key, content, &[]).await?;
         if created && self.is_local() {
             // The checksum that Spark may have left for an earlier file of this name would no longer match.
-            self.store.discard(&checksum(key)).await;
+            self.discard_checksum(key);
         }
         Ok(created)
     }
@@ -179,8 +181,13 @@ impl CheckpointStore {
 
     async fn discard_entry(&self, log: &str, batch: i64) -> bool {
         let key = entry(log, batch);
-        self.store.discard(&checksum(&key)).await;
+        self.discard_checksum(&key);
         self.store.discard(&key).await
+    }
+
+    /// There is rarely one, so the attempt costs less than passing it to another thread.
+    fn discard_checksum(&self, key: &str) {
+        self.store.clone().discard_detached(vec![checksum(key)]);
     }
 }
 

@@ -16,7 +16,10 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
 
 pub use self::session::ConnectorSession;
-pub use self::sink::{Batch, MicroBatchSink, Replaced, SinkWrite, StreamWrite, TableWrite, path_missing};
+pub use self::sink::{
+    Batch, MicroBatchSink, RealTimeWriter, Replaced, SinkWrite, StreamWrite, TableWrite, path_missing,
+};
+pub(crate) use self::source::linger;
 pub use self::source::{BoundedRows, MicroBatchSource, refuse_schema};
 pub use self::table_format::{RowCounts, TableDetails, TableFormat, TargetTable};
 pub use self::write::{DataWriter, WriteInput, count_rows};

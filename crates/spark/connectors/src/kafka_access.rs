@@ -10,6 +10,7 @@ use andiron_client::{
     BatchRun, Client, ClientConfig, FetchError, Isolation, ListOffsetsError, ListedOffset, MetadataError, OffsetSpec,
     Producer, ReadRange, TopicInfo, TopicPartition, Topics,
 };
+use andiron_streaming::limits::POLLING_DELAY_MS;
 use andiron_values::SparkError;
 use andiron_values::conf::Conf;
 use andiron_values::limits::KAFKA_CLIENTS_MAX;
@@ -38,6 +39,12 @@ pub trait KafkaAccess: Send + Sync + Debug {
     /// `timeout`. Must be called within a runtime.
     fn read(&self, ranges: Vec<ReadRange>, isolation: Isolation, timeout: Duration) -> Vec<RunStream>;
 
+    /// Like [`KafkaAccess::read`] for ranges without an end, whose streams wait for new records in long polls. None if
+    /// fetches do not wait.
+    fn follow(&self, _ranges: Vec<ReadRange>, _isolation: Isolation) -> Option<Vec<RunStream>> {
+        None
+    }
+
     /// Fails if no broker can be connected to within this time.
     async fn reach(&self, _within: Duration) -> Result<(), MetadataError> {
         Ok(())
@@ -56,6 +63,13 @@ impl KafkaAccess for Client {
         isolation: Isolation,
     ) -> Result<Vec<ListedOffset>, ListOffsetsError> {
         Client::list_offsets(self, requests, isolation).await
+    }
+
+    fn follow(&self, ranges: Vec<ReadRange>, isolation: Isolation) -> Option<Vec<RunStream>> {
+        let config = self.config();
+        let waits = config.fetch_min_bytes > 0 && i64::from(config.fetch_max_wait_ms) >= POLLING_DELAY_MS;
+        let timeout = Duration::from_millis(config.default_api_timeout_ms.unsigned_abs().into());
+        waits.then(|| KafkaAccess::read(self, ranges, isolation, timeout))
     }
 
     async fn reach(&self, within: Duration) -> Result<(), MetadataError> {

@@ -8,7 +8,7 @@ use arrow::array::{ArrayRef, Int64Array, RecordBatch};
 use arrow::compute::kernels::cmp::gt;
 use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::datatypes::{DataType, FieldRef, Schema, SchemaRef};
-use datafusion::common::{Column, ScalarValue};
+use datafusion::common::{Column, Result as DataFusionResult, ScalarValue};
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::logical_expr::utils::grouping_set_to_exprlist;
@@ -19,6 +19,7 @@ use datafusion::physical_expr::{GroupsAccumulatorAdapter, PhysicalExpr, expressi
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode, PhysicalGroupBy};
 
 use crate::operator::{Executor, batch_of};
+use crate::subplan::Subplan;
 
 pub(crate) struct Accumulators {
     /// The keys, then the arguments and filters of the functions.
@@ -98,11 +99,15 @@ impl Accumulators {
         names.join(", ")
     }
 
-    /// Aggregates the rows of `input` to the key columns and state columns of one batch. A key may occur several times,
-    /// in the order of its rows.
-    pub async fn partial(&self, executor: &Executor<'_>, input: LogicalPlan) -> Result<RecordBatch, SparkError> {
-        let rows = LogicalPlan::Projection(Projection::try_new(self.inputs.clone(), Arc::new(input))?);
-        let rows = executor.session.create_physical_plan(&rows).await?;
+    /// Computes the keys and the arguments from the input of the aggregation.
+    pub fn input(&self, plan: LogicalPlan) -> DataFusionResult<LogicalPlan> {
+        Projection::try_new(self.inputs.clone(), Arc::new(plan)).map(LogicalPlan::Projection)
+    }
+
+    /// Aggregates the rows of [`Self::input`] to the key columns and state columns of one batch. A key may occur several
+    /// times, in the order of its rows.
+    pub async fn partial(&self, executor: &Executor<'_>, input: &Subplan) -> Result<RecordBatch, SparkError> {
+        let rows = input.physical_plan(executor.tables, executor.session).await?;
 
         let schema = rows.schema();
         let keys = self.group_by(&schema)?;

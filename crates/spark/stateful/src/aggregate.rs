@@ -6,7 +6,7 @@ use andiron_values::SparkError;
 use andiron_values::limits::BATCH_ROWS;
 use arrow::array::{Array as _, ArrayRef, BooleanArray, RecordBatch, UInt64Array};
 use arrow::compute::{filter_record_batch, take_arrays};
-use datafusion::common::{HashMap, HashSet};
+use datafusion::common::{HashMap, HashSet, Result as DataFusionResult};
 use datafusion::logical_expr::{Aggregate, LogicalPlan};
 use futures::future::BoxFuture;
 
@@ -14,6 +14,7 @@ use crate::accumulators::{Accumulators, appended};
 use crate::operator::{
     Context, Executor, Operator, Output, batch_of, event_time_column, event_times, only, stored_values,
 };
+use crate::subplan::Subplan;
 
 /// The property of the signature that lists the accumulators.
 pub(crate) const FUNCTIONS_PROPERTY: &str = "aggregate functions";
@@ -158,7 +159,15 @@ impl Operator for Aggregation {
         Some(&self.node)
     }
 
-    fn run<'a>(&'a self, inputs: Vec<LogicalPlan>, context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
+    fn input(&self, plan: LogicalPlan) -> DataFusionResult<LogicalPlan> {
+        self.accumulators.input(plan)
+    }
+
+    fn supports_real_time(&self) -> bool {
+        self.mode == OutputMode::Update
+    }
+
+    fn run<'a>(&'a self, inputs: &'a [Subplan], context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
         Box::pin(async move {
             let table = only(context.tables)?;
             let mut partial = self.accumulators.partial(context.executor, only(inputs)?).await?;

@@ -7,6 +7,7 @@ use andiron_execution::physical::MemoryTable;
 use andiron_execution::resolved::streaming_scan;
 use andiron_values::SparkError;
 use arrow::array::RecordBatch;
+use arrow::datatypes::SchemaRef;
 use datafusion::catalog::TableProvider;
 use datafusion::common::TableReference;
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
@@ -17,21 +18,41 @@ use datafusion::logical_expr::{LogicalPlan, TableScanBuilder};
 use crate::operator::batch_of;
 use crate::stages::{Stage, output_name};
 
-/// The rows of the streaming sources by their ids. A source without rows may be missing.
-pub type SourceTables = HashMap<u64, Arc<dyn TableProvider>>;
+/// A batch is small if none of its tables has more rows.
+const SMALL_ROWS_MAX: i64 = 1_000;
 
-pub(crate) struct BatchTables {
-    sources: SourceTables,
+/// A scan of a streaming source or of an operator's output.
+#[derive(Debug, Clone)]
+pub(crate) struct Leaf {
+    source: Option<u64>,
+    name: TableReference,
+    pub schema: SchemaRef,
+}
+
+/// The rows of the streaming sources and of the operators.
+#[derive(Default)]
+pub struct BatchTables {
+    is_large: bool,
+    /// By their ids. A source without rows may be missing.
+    sources: HashMap<u64, Arc<dyn TableProvider>>,
     /// What the operators that have run have emitted.
     outputs: HashMap<TableReference, Arc<dyn TableProvider>>,
 }
 
 impl BatchTables {
-    pub fn new(sources: SourceTables) -> Self {
-        Self { sources, outputs: HashMap::new() }
+    /// `rows_max` is the most rows that the table can have, if that is known.
+    pub fn add_source(&mut self, id: u64, table: Arc<dyn TableProvider>, rows_max: Option<i64>) {
+        self.is_large |= rows_max.is_none_or(|rows| rows > SMALL_ROWS_MAX);
+        self.sources.insert(id, table);
     }
 
-    pub fn add_output(&mut self, stage: &Stage, batches: &[RecordBatch]) -> Result<(), SparkError> {
+    pub(crate) fn is_large(&self) -> bool {
+        self.is_large
+    }
+
+    pub(crate) fn add_output(&mut self, stage: &Stage, batches: &[RecordBatch]) -> Result<(), SparkError> {
+        self.is_large |= batches.iter().map(|batch| batch.num_rows() as i64).sum::<i64>() > SMALL_ROWS_MAX;
+
         let batches = batches.iter().filter(|batch| batch.num_rows() > 0);
         let batches = batches.map(|batch| batch_of(&stage.schema, batch.columns(), batch.num_rows()));
         let rows = MemoryTable::new(Arc::clone(&stage.schema), vec![batches.collect::<Result<_, _>>()?]);
@@ -39,17 +60,25 @@ impl BatchTables {
         Ok(())
     }
 
-    /// Makes a plan read these rows.
-    pub fn bind(&self, plan: LogicalPlan) -> Result<LogicalPlan, SparkError> {
+    pub(crate) fn rows(&self, leaf: &Leaf) -> Arc<dyn TableProvider> {
+        let table = leaf.source.map_or_else(|| self.outputs.get(&leaf.name), |id| self.sources.get(&id));
+        table.cloned().unwrap_or_else(|| Arc::new(EmptyTable::new(Arc::clone(&leaf.schema))))
+    }
+
+    /// Makes a plan read the table that `replace` returns for each leaf.
+    pub(crate) fn replace_leaves(
+        &self,
+        plan: LogicalPlan,
+        replace: impl Fn(Leaf) -> Arc<dyn TableProvider>,
+    ) -> Result<LogicalPlan, SparkError> {
         let bound = plan.transform_up(|node| {
             let LogicalPlan::TableScan(scan) = &node else { return Ok(Transformed::no(node)) };
-            let empty = || Arc::new(EmptyTable::new(scan.source.schema())) as Arc<dyn TableProvider>;
-            let table = match (streaming_scan(&node), self.outputs.get(&scan.table_name)) {
-                (Some(source), _) => self.sources.get(&source.id).map_or_else(empty, Arc::clone),
-                (None, Some(output)) => Arc::clone(output),
-                (None, None) => return Ok(Transformed::no(node)),
-            };
+            let source = streaming_scan(&node).map(|source| source.id);
+            if source.is_none() && !self.outputs.contains_key(&scan.table_name) {
+                return Ok(Transformed::no(node));
+            }
 
+            let table = replace(Leaf { source, name: scan.table_name.clone(), schema: scan.source.schema() });
             let bound = TableScanBuilder::new(scan.table_name.clone(), provider_as_source(table));
             Ok(Transformed::yes(LogicalPlan::TableScan(bound.with_projection(scan.projection.clone()).build()?)))
         });

@@ -8,12 +8,12 @@ use andiron_values::{SparkError, types};
 use arrow::array::{Array as _, BooleanArray, RecordBatch};
 use arrow::datatypes::FieldRef;
 use datafusion::execution::SendableRecordBatchStream;
-use datafusion::logical_expr::LogicalPlan;
 use futures::future::BoxFuture;
 use futures::stream::Fuse;
 use futures::{StreamExt as _, TryStreamExt as _};
 
 use crate::operator::{Context, Operator, Output, analysis_error, event_time_column, event_times, only};
+use crate::subplan::Subplan;
 
 /// Input is collected up to this size before its keys are looked up, so that each bucket of the state gets many.
 const COLLECTED_BYTES: usize = 8 << 20;
@@ -144,7 +144,11 @@ impl Operator for Deduplication {
         vec![self.keys.iter().map(|(_, field)| field.name().clone()).collect()]
     }
 
-    fn run<'a>(&'a self, inputs: Vec<LogicalPlan>, context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
+    fn supports_real_time(&self) -> bool {
+        true
+    }
+
+    fn run<'a>(&'a self, inputs: &'a [Subplan], context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
         Box::pin(async move {
             let table = only(context.tables)?;
             let Output { mut batches, mut progress, due_ms } = Output::default();

@@ -21,6 +21,7 @@ use datafusion::logical_expr::{ExprSchemable as _, Join, JoinType, LogicalPlan};
 use futures::future::BoxFuture;
 
 use crate::operator::{Context, Operator, Output, analysis_error, event_time_column};
+use crate::subplan::Subplan;
 use bounds::Bound;
 use condition::Condition;
 use matching::Matcher;
@@ -92,11 +93,11 @@ impl Operator for StreamJoin {
         sides(&self.join).into_iter().flat_map(of_side).collect()
     }
 
-    fn run<'a>(&'a self, inputs: Vec<LogicalPlan>, context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
+    fn run<'a>(&'a self, inputs: &'a [Subplan], context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
         Box::pin(async move {
             self.check_runnable()?;
             let mut matcher = Matcher::new(self, context)?;
-            for (side, input) in inputs.into_iter().enumerate() {
+            for (side, input) in inputs.iter().enumerate() {
                 matcher.add_input(side, input).await?;
             }
             matcher.finish()

@@ -15,7 +15,8 @@ mod reader;
 mod resources;
 mod session;
 mod stages;
+mod subplan;
 
-pub use batch_tables::SourceTables;
-pub use query::{BatchSummary, StatefulQuery};
+pub use batch_tables::BatchTables;
+pub use query::{BatchSummary, SinkRows, StatefulQuery};
 pub use reader::{DEFAULT_STORE, StoreId, StoredState, Variable};

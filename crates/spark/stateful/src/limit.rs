@@ -6,11 +6,12 @@ use andiron_state::{NEVER, OperatorSpec, TableSpec};
 use andiron_values::SparkError;
 use arrow::array::{ArrayRef, AsArray as _, Int64Array};
 use arrow::datatypes::{DataType, Int64Type};
-use datafusion::logical_expr::{FetchType, Limit, LogicalPlan, SkipType};
+use datafusion::logical_expr::{FetchType, Limit, SkipType};
 use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
 
 use crate::operator::{Context, Operator, Output, only};
+use crate::subplan::Subplan;
 
 pub(crate) struct GlobalLimit {
     rows_max: usize,
@@ -35,7 +36,7 @@ impl Operator for GlobalLimit {
         vec![vec!["value".to_owned()]]
     }
 
-    fn run<'a>(&'a self, inputs: Vec<LogicalPlan>, context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
+    fn run<'a>(&'a self, inputs: &'a [Subplan], context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
         Box::pin(async move {
             let table = only(context.tables)?;
             let stored = only(table.value_codec().decode(table.get(&[])?.map(|entry| entry.value))?)?;

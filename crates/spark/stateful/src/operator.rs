@@ -11,14 +11,17 @@ use arrow::array::{Array as _, ArrayRef, AsArray as _, Int64Array, RecordBatch, 
 use arrow::buffer::NullBuffer;
 use arrow::compute::filter_record_batch;
 use arrow::datatypes::{SchemaRef, TimestampMicrosecondType};
-use datafusion::common::DFSchema;
+use datafusion::common::{DFSchema, Result as DataFusionResult};
 use datafusion::execution::memory_pool::MemoryReservation;
-use datafusion::execution::{SendableRecordBatchStream, SessionState};
+use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
 use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::ExecutionPlan;
 use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
+
+use crate::batch_tables::BatchTables;
+use crate::subplan::Subplan;
 
 /// A plan node that keeps state. Its data is in the tables of the [`Context`].
 pub(crate) trait Operator: Send + Sync {
@@ -35,8 +38,23 @@ pub(crate) trait Operator: Send + Sync {
         None
     }
 
-    /// Runs one batch. `inputs` stand for the node's inputs and have their schemas.
-    fn run<'a>(&'a self, inputs: Vec<LogicalPlan>, context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>>;
+    /// What the operator reads of one of the node's inputs.
+    fn input(&self, plan: LogicalPlan) -> DataFusionResult<LogicalPlan> {
+        Ok(plan)
+    }
+
+    /// Whether it emits rows only in response to rows, so that a batch can run in several steps of which the last evicts.
+    fn supports_real_time(&self) -> bool {
+        false
+    }
+
+    /// Whether it has effects besides its state and its output.
+    fn has_side_effects(&self) -> bool {
+        false
+    }
+
+    /// Runs one batch over the results of [`Operator::input`].
+    fn run<'a>(&'a self, inputs: &'a [Subplan], context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>>;
 
     /// Whether a rising watermark calls for a batch without data.
     fn uses_watermark(&self) -> bool;
@@ -81,18 +99,20 @@ pub(crate) struct Output {
 /// Runs the stateless parts of a batch's plan.
 pub(crate) struct Executor<'a> {
     pub session: &'a SessionState,
+    pub task_context: &'a Arc<TaskContext>,
+    pub tables: &'a BatchTables,
     /// Counts the rows that the batch holds in memory.
     pub reservation: &'a MemoryReservation,
 }
 
 impl Executor<'_> {
-    /// The rows of a plan, partition after partition.
-    pub async fn stream(&self, plan: LogicalPlan) -> Result<SendableRecordBatchStream, SparkError> {
-        self.execute(self.session.create_physical_plan(&plan).await?)
+    /// The rows of an input, partition after partition.
+    pub async fn stream(&self, input: &Subplan) -> Result<SendableRecordBatchStream, SparkError> {
+        self.execute(input.physical_plan(self.tables, self.session).await?)
     }
 
     pub fn execute(&self, plan: Arc<dyn ExecutionPlan>) -> Result<SendableRecordBatchStream, SparkError> {
-        Ok(execute_in_order(plan, self.session.task_ctx())?)
+        Ok(execute_in_order(plan, Arc::clone(self.task_context))?)
     }
 
     pub async fn collect_stream(&self, mut rows: SendableRecordBatchStream) -> Result<Vec<RecordBatch>, SparkError> {

@@ -19,7 +19,6 @@ use arrow::array::{
 use arrow::compute::{cast, take};
 use arrow::datatypes::{DataType, Field, Int64Type, Schema, SchemaRef};
 use datafusion::common::Result as DataFusionResult;
-use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
@@ -27,6 +26,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use serde_json::{Value, json};
 
 use crate::operator::{Context, Operator, Output, event_times, only, stored_values, without_late_rows};
+use crate::subplan::Subplan;
 
 /// The `customMetrics` that the worker of `transformWithState` counts.
 const METRICS: [&str; 11] = [
@@ -94,7 +94,11 @@ impl Operator for PythonOperator {
         vec![keys.chain(["groupState".to_owned()]).collect()]
     }
 
-    fn run<'a>(&'a self, inputs: Vec<LogicalPlan>, context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
+    fn has_side_effects(&self) -> bool {
+        true
+    }
+
+    fn run<'a>(&'a self, inputs: &'a [Subplan], context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
         Box::pin(async move {
             let task = AsyncTask::new(Arc::clone(&self.call.function), 0);
             let mut batch =
@@ -124,8 +128,8 @@ struct MicroBatch<'a> {
 
 impl MicroBatch<'_> {
     /// Calls the function with the initial state in the first batch, then with the rows, then for what has expired.
-    async fn run(&mut self, inputs: Vec<LogicalPlan>) -> Result<(), SparkError> {
-        let (mut inputs, variables) = (inputs.into_iter(), self.variables()?);
+    async fn run(&mut self, inputs: &[Subplan]) -> Result<(), SparkError> {
+        let (mut inputs, variables) = (inputs.iter(), self.variables()?);
         let (rows, initial) = (only(&mut inputs)?, inputs.next().filter(|_| variables.is_null()));
         if let Some(initial) = initial {
             let groups = self.groups(initial, None).await?;
@@ -147,10 +151,10 @@ impl MicroBatch<'_> {
         self.context.tables.get(1).map_or(Ok(Value::Null), declared_variables)
     }
 
-    /// Sorts the rows of a plan into groups. With a time column, late rows are dropped and counted.
-    async fn groups(&self, plan: LogicalPlan, late: Option<(usize, Arc<AtomicI64>)>) -> Result<Groups, SparkError> {
+    /// Sorts the rows of an input into groups. With a time column, late rows are dropped and counted.
+    async fn groups(&self, input: &Subplan, late: Option<(usize, Arc<AtomicI64>)>) -> Result<Groups, SparkError> {
         let (executor, late_us) = (self.context.executor, self.context.late_us);
-        let rows = executor.stream(plan).await?;
+        let rows = executor.stream(input).await?;
         let schema = rows.schema();
         let timely = rows.map(move |batch| {
             let Some((column, count)) = &late else { return batch };
@@ -162,7 +166,7 @@ impl MicroBatch<'_> {
         let (keys, columns) = (self.operator.call.keys, Vec::from_iter(0..schema.fields().len()));
         let rows = Box::pin(RecordBatchStreamAdapter::new(schema, timely));
         let grouping = Grouping { keys, order: Vec::new() };
-        Ok(in_groups(rows, &grouping, &columns[..keys], columns.clone(), executor.session.task_ctx())?)
+        Ok(in_groups(rows, &grouping, &columns[..keys], columns.clone(), Arc::clone(executor.task_context))?)
     }
 
     /// A timer is due at its time, a timeout after it.

@@ -1,11 +1,13 @@
 //! The state and the watermarks of one run of a query.
 
-use std::time::Instant;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use andiron_execution::physical::execute_in_order;
 use andiron_execution::physical::observe::CollectMetrics;
-use andiron_execution::resolved::{Resolved, varies_by_batch};
+use andiron_execution::resolved::varies_by_batch;
 use andiron_execution::streaming::extension;
-use andiron_state::{OperatorSpec, StateStore};
+use andiron_state::{OperatorSpec, StateStore, Table};
 use andiron_store::Location;
 use andiron_streaming::OutputMode;
 use andiron_streaming::progress::StateOperatorProgress;
@@ -15,34 +17,74 @@ use andiron_values::conf::Conf;
 use datafusion::common::tree_node::TreeNode as _;
 use datafusion::execution::context::SessionContext;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
+use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
 use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_plan::ExecutionPlan;
 
-use crate::batch_tables::{BatchTables, SourceTables};
+use crate::batch_tables::BatchTables;
 use crate::migration::open_converted;
 use crate::operator::{Context, Executor, analysis_error};
-use crate::stages::{Stage, Stages, has_stages};
+use crate::stages::{Stage, Stages};
 
 const ALLOW_MULTIPLE: &str = "spark.sql.streaming.statefulOperator.allowMultiple";
 
-/// Runs a query's stateful operators and watermarks; for a query without either it does nothing. For each batch, call
-/// [`Self::run`], write the result to the sink, and call [`Self::commit`]. After an error it must be dropped.
+/// Runs a query up to its sink. For each batch, call [`Self::run`]; write the result to the sink and call [`Self::save`],
+/// in any order; then call [`Self::finish_batch`]. After an error it must be dropped.
 pub struct StatefulQuery {
     context: SessionContext,
+    /// Those of `context`, which copies its tables of functions to make either.
+    session: SessionState,
+    task_context: Arc<TaskContext>,
     mode: OutputMode,
-    /// None for a query without operators and watermarks.
-    cut: Option<Stages>,
-    /// Whether the plan has to be cut again for each batch, because the operators keep the expressions of their nodes.
+    cut: Stages,
     varies_by_batch: bool,
+    is_observed: bool,
     /// Whether all operators drop late rows and evict by the batch's own watermark, as before Spark 3.4.
     has_one_watermark: bool,
     /// By operator number, as is `progress`.
     specs: Vec<OperatorSpec>,
-    progress: Vec<StateOperatorProgress>,
+    progress: Vec<OperatorProgress>,
     /// The earliest processing time at which an operator of the current batch has work again.
     due_ms: Option<i64>,
     store: Option<StateStore>,
     watermarks: Watermarks,
     batch_memory: MemoryReservation,
+}
+
+/// The rest of a query, over what the sources and operators have emitted in a batch.
+pub struct SinkRows {
+    pub plan: LogicalPlan,
+    /// None if the sink has to plan the rows.
+    pub physical_plan: Option<Arc<dyn ExecutionPlan>>,
+    pub context: Arc<TaskContext>,
+}
+
+/// What an operator has done in the current batch, which has several steps in real time.
+#[derive(Default, Clone)]
+struct OperatorProgress {
+    sums: StateOperatorProgress,
+    elapsed: Duration,
+}
+
+impl OperatorProgress {
+    fn add(&mut self, step: StateOperatorProgress, elapsed: Duration) {
+        let before = std::mem::replace(&mut self.sums, step);
+        self.sums.rows_updated += before.rows_updated;
+        self.sums.rows_dropped_by_watermark += before.rows_dropped_by_watermark;
+        self.sums.custom.iter_mut().zip(before.custom).for_each(|((_, sum), (_, count))| *sum += count);
+        self.elapsed += elapsed;
+    }
+
+    /// Adds what describes the whole batch.
+    fn complete(&mut self, name: &'static str, tables: &[Table]) {
+        self.sums.name = name;
+        self.sums.updates_ms = self.elapsed.as_millis() as i64;
+        self.sums.memory_bytes = tables.iter().map(|table| table.memory_bytes() as i64).sum();
+        self.sums.store_instances = tables.len() as i64;
+
+        let spilled_bytes: i64 = tables.iter().map(|table| table.spilled_bytes() as i64).sum();
+        self.sums.custom.extend((spilled_bytes > 0).then_some(("spilledBytes", spilled_bytes)));
+    }
 }
 
 /// What a batch has done.
@@ -63,8 +105,9 @@ impl StatefulQuery {
         conf: &Conf,
         context: &SessionContext,
     ) -> Result<Self, SparkError> {
-        let cut = has_stages(plan, mode)?.then(|| Stages::of(plan.clone(), mode, &context.state())).transpose()?;
-        let stages = by_number(cut.as_ref());
+        let session = context.state();
+        let cut = Stages::of(plan.clone(), mode, &session)?;
+        let stages = by_number(&cut);
         let specs = stages.iter().map(|stage| stage.operator.spec()).collect::<Result<_, _>>()?;
         for reason in stages.iter().filter_map(|stage| stage.operator.why_unbounded()) {
             tracing::warn!(reason, "the state of a streaming query is never evicted");
@@ -74,8 +117,11 @@ impl StatefulQuery {
         let pool = &context.runtime_env().memory_pool;
         Ok(Self {
             context: context.clone(),
+            task_context: session.task_ctx(),
+            session,
             mode,
             cut,
+            is_observed,
             varies_by_batch: varies_by_batch(plan)? || is_observed,
             has_one_watermark: !conf.bool(ALLOW_MULTIPLE, true),
             specs,
@@ -95,7 +141,7 @@ impl StatefulQuery {
         watermarks: Watermarks,
         retained_batches: i64,
     ) -> Result<(), SparkError> {
-        let stages = by_number(self.cut.as_ref());
+        let stages = by_number(&self.cut);
         let mut store =
             open_converted(checkpoint, &stages, &self.specs, batch, retained_batches, &self.context).await?;
         stages.iter().for_each(|stage| store.name_columns(stage.id, &stage.column_names()));
@@ -108,66 +154,102 @@ impl StatefulQuery {
         &self.watermarks
     }
 
-    /// Runs the stateful operators over one batch, and returns the rest of the query. `rows` is the query with the
-    /// batch's time, seeds, static tables and observations.
-    pub async fn run(&mut self, rows: Resolved, sources: SourceTables, batch_ms: i64) -> Result<Resolved, SparkError> {
-        let (Resolved { plan, columns }, mut batch) = (rows, BatchTables::new(sources));
-        let Some(cut) = &mut self.cut else { return Ok(Resolved { plan: batch.bind(plan)?, columns }) };
+    /// Whether each batch has its own time, seeds, static tables or observations, and so needs [`Self::set_plan`].
+    pub fn varies_by_batch(&self) -> bool {
+        self.varies_by_batch
+    }
+
+    /// Replaces the plan before a batch. It is cut again, because the operators keep the expressions of their nodes.
+    pub fn set_plan(&mut self, plan: LogicalPlan) -> Result<(), SparkError> {
+        self.cut = Stages::of(plan, self.mode, &self.session)?;
+        Ok(())
+    }
+
+    /// Whether [`Self::run`] calls a stateful function of the user's, which must see the same batch again after a crash.
+    pub fn has_side_effects(&self) -> bool {
+        self.cut.stages.iter().any(|stage| stage.operator.has_side_effects())
+    }
+
+    /// Whether [`Self::run_in_real_time`] may be called.
+    pub fn supports_real_time(&self) -> bool {
+        !self.is_observed && self.cut.stages.iter().all(|stage| stage.operator.supports_real_time())
+    }
+
+    /// Runs the whole query over some rows of a batch, ahead of [`Self::run`].
+    pub async fn run_in_real_time(
+        &mut self,
+        sources: BatchTables,
+        batch_ms: i64,
+    ) -> Result<SendableRecordBatchStream, SparkError> {
+        let tables = self.run_stages(sources, batch_ms, false).await?;
+        let plan = self.cut.rest.physical_plan(&tables, &self.session).await?;
+        Ok(execute_in_order(plan, Arc::clone(&self.task_context))?)
+    }
+
+    /// Runs the stateful operators over the remaining rows of a batch.
+    pub async fn run(&mut self, sources: BatchTables, batch_ms: i64) -> Result<SinkRows, SparkError> {
+        let tables = self.run_stages(sources, batch_ms, true).await?;
+        let physical_plan = self.cut.rest.kept_plan(&tables, &self.session).await?;
+        Ok(SinkRows {
+            plan: self.cut.rest.logical_plan(&tables)?,
+            physical_plan,
+            context: Arc::clone(&self.task_context),
+        })
+    }
+
+    async fn run_stages(
+        &mut self,
+        mut batch: BatchTables,
+        batch_ms: i64,
+        ends_batch: bool,
+    ) -> Result<BatchTables, SparkError> {
+        let Self { cut, session, task_context, batch_memory: reservation, .. } = self;
         let store =
             self.store.as_mut().ok_or_else(|| SparkError::internal("a batch runs before its state is loaded"))?;
-
-        let session = self.context.state();
-        if self.varies_by_batch {
-            *cut = Stages::of(plan, self.mode, &session)?;
-        }
         if cut.is_watermark_redefined && !self.has_one_watermark && self.watermarks.current_ms > 0 {
             return Err(analysis_error("Redefining watermark is disallowed."));
         }
 
-        let executor = Executor { session: &session, reservation: &self.batch_memory };
-        let [before_ms, eviction_ms] = cut.input_watermarks_ms(&self.watermarks, self.has_one_watermark);
-        let late_ms = if self.has_one_watermark { &eviction_ms } else { &before_ms };
-        self.progress = vec![StateOperatorProgress::default(); self.specs.len()];
+        let [before_ms, current_ms] = cut.input_watermarks_ms(&self.watermarks, self.has_one_watermark);
+        let late_ms = if self.has_one_watermark { &current_ms } else { &before_ms };
+        // State must stay as long as rows for it are accepted.
+        let eviction_ms = if ends_batch { &current_ms } else { &before_ms };
+
+        reservation.free();
+        self.progress.resize(self.specs.len(), OperatorProgress::default());
         for (index, stage) in cut.stages.iter().enumerate() {
             let started = Instant::now();
-            let inputs = stage.inputs.iter().map(|input| batch.bind(input.clone())).collect::<Result<_, _>>()?;
+            let executor = Executor { session, task_context, tables: &batch, reservation };
             let [late_us, eviction_us] = [late_ms[index], eviction_ms[index]].map(|ms| ms.saturating_mul(1000));
             let context =
                 Context { executor: &executor, tables: store.tables(stage.id), late_us, eviction_us, batch_ms };
-            let output = stage.operator.run(inputs, context).await?;
+            let output = stage.operator.run(&stage.inputs, context).await?;
             batch.add_output(stage, &output.batches)?;
             self.due_ms = self.due_ms.into_iter().chain(output.due_ms).min();
 
-            let tables = store.tables(stage.id);
-            self.progress[stage.id] = StateOperatorProgress {
-                name: self.specs[stage.id].name,
-                memory_bytes: tables.iter().map(|table| table.memory_bytes() as i64).sum(),
-                updates_ms: started.elapsed().as_millis() as i64,
-                store_instances: tables.len() as i64,
-                ..output.progress
-            };
-            let spilled_bytes: i64 = tables.iter().map(|table| table.spilled_bytes() as i64).sum();
-            self.progress[stage.id].custom.extend((spilled_bytes > 0).then_some(("spilledBytes", spilled_bytes)));
+            self.progress[stage.id].add(output.progress, started.elapsed());
+            if ends_batch {
+                self.progress[stage.id].complete(self.specs[stage.id].name, store.tables(stage.id));
+            }
         }
-
-        Ok(Resolved { plan: batch.bind(cut.rest.clone())?, columns })
+        Ok(batch)
     }
 
-    /// Makes the batch's state durable and advances the watermarks.
-    pub async fn commit(&mut self) -> Result<BatchSummary, SparkError> {
-        let mut summary = self.idle_summary();
+    /// Makes the batch's state durable.
+    pub async fn save(&mut self) -> Result<(), SparkError> {
         let started = Instant::now();
         if let Some(store) = &mut self.store {
             store.commit().await?;
         }
-        let Some(cut) = &self.cut else {
-            self.watermarks.advance(&[]);
-            return Ok(summary);
-        };
+        self.progress.iter_mut().for_each(|operator| operator.sums.commit_ms = started.elapsed().as_millis() as i64);
+        Ok(())
+    }
 
+    /// Advances the watermarks.
+    pub fn finish_batch(&mut self) -> BatchSummary {
+        let (mut summary, cut) = (self.idle_summary(), &self.cut);
         self.batch_memory.free();
-        summary.operators = std::mem::take(&mut self.progress);
-        summary.operators.iter_mut().for_each(|operator| operator.commit_ms = started.elapsed().as_millis() as i64);
+        summary.operators = self.progress.drain(..).map(|operator| operator.sums).collect();
 
         let observed: Vec<_> = cut.watermarks.iter().map(|node| node.times.take_min_max_average()).collect();
         if let Some([min, max, average]) = observed.iter().flatten().next() {
@@ -182,19 +264,19 @@ impl StatefulQuery {
             .any(|(index, stage)| stage.operator.uses_watermark() && after_ms[index] > before_ms[index]);
         let due_ms = self.due_ms.take();
         summary.next_batch_ms = has_risen.then_some(i64::MIN).or(due_ms);
-        Ok(summary)
+        summary
     }
 
     /// The summary of a trigger that runs no batch.
     pub fn idle_summary(&self) -> BatchSummary {
-        let has_watermark = self.cut.as_ref().is_some_and(|cut| !cut.watermarks.is_empty());
+        let has_watermark = !self.cut.watermarks.is_empty();
         let watermark = has_watermark.then_some(("watermark", self.watermarks.current_ms));
         BatchSummary { event_times_ms: Vec::from_iter(watermark), ..BatchSummary::default() }
     }
 }
 
-fn by_number(cut: Option<&Stages>) -> Vec<&Stage> {
-    let mut stages: Vec<_> = cut.iter().flat_map(|cut| &cut.stages).collect();
+fn by_number(cut: &Stages) -> Vec<&Stage> {
+    let mut stages: Vec<_> = cut.stages.iter().collect();
     stages.sort_by_key(|stage| stage.id);
     stages
 }

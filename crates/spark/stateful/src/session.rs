@@ -13,6 +13,7 @@ use andiron_values::SparkError;
 use arrow::array::{Array as _, ArrayRef, AsArray as _, Int64Array, ListArray, RecordBatch, StructArray, UInt64Array};
 use arrow::compute::{cast, take_arrays};
 use arrow::datatypes::{DataType, Int64Type};
+use datafusion::common::Result as DataFusionResult;
 use datafusion::common::{HashMap, HashSet};
 use datafusion::logical_expr::{Aggregate, LogicalPlan};
 use futures::future::BoxFuture;
@@ -20,6 +21,7 @@ use futures::future::BoxFuture;
 use crate::accumulators::appended;
 use crate::aggregate::Aggregation;
 use crate::operator::{Context, Executor, Operator, Output, analysis_error, event_times, only, stored_values};
+use crate::subplan::Subplan;
 
 /// The property of the signature that has the position of the window among the keys, counted from 1.
 pub(crate) const WINDOW_PROPERTY: &str = "session window key";
@@ -279,7 +281,11 @@ impl Operator for SessionWindows {
         self.groups.aggregation()
     }
 
-    fn run<'a>(&'a self, inputs: Vec<LogicalPlan>, context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
+    fn input(&self, plan: LogicalPlan) -> DataFusionResult<LogicalPlan> {
+        self.groups.accumulators.input(plan)
+    }
+
+    fn run<'a>(&'a self, inputs: &'a [Subplan], context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
         Box::pin(async move {
             // Spark refuses this in the first batch, not at the start.
             if self.groups.key_count < 2 {

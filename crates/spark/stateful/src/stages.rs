@@ -25,6 +25,7 @@ use crate::operator::Operator;
 use crate::pruning::with_pruned_inputs;
 use crate::python::PythonOperator;
 use crate::session::SessionWindows;
+use crate::subplan::Subplan;
 
 /// The operator for a plan node, if that keeps state.
 fn operator_of(node: &LogicalPlan, mode: OutputMode) -> Result<Option<Box<dyn Operator>>, SparkError> {
@@ -59,7 +60,7 @@ fn is_operator(node: &LogicalPlan, mode: OutputMode) -> bool {
 }
 
 /// Whether a plan has a watermark or an operator that keeps state.
-pub(crate) fn has_stages(plan: &LogicalPlan, mode: OutputMode) -> DataFusionResult<bool> {
+fn has_stages(plan: &LogicalPlan, mode: OutputMode) -> DataFusionResult<bool> {
     plan.exists(|node| Ok(extension::<Watermark>(node).is_some() || is_operator(node, mode)))
 }
 
@@ -89,14 +90,14 @@ pub(crate) struct Stages {
     /// Whether a `withWatermark` follows another.
     pub is_watermark_redefined: bool,
     /// The part above the last operator.
-    pub rest: LogicalPlan,
+    pub rest: Subplan,
 }
 
 pub(crate) struct Stage {
     /// The operator's number, counted from the sink as in Spark.
     pub id: usize,
     pub operator: Box<dyn Operator>,
-    pub inputs: Vec<LogicalPlan>,
+    pub inputs: Vec<Subplan>,
     /// Of its output.
     pub schema: SchemaRef,
     names: Names,
@@ -126,11 +127,16 @@ enum Upstream {
 
 impl Stages {
     pub fn of(plan: LogicalPlan, mode: OutputMode, session: &SessionState) -> Result<Self, SparkError> {
+        if !has_stages(&plan, mode)? {
+            let rest = Subplan::new(plan);
+            return Ok(Self { stages: Vec::new(), watermarks: Vec::new(), is_watermark_redefined: false, rest });
+        }
+
         let (plan, names) = without_names(plan, mode)?;
         join::check_all(&plan)?;
         let plan = join::optimized(andiron_execution::optimizer::before_staging(plan, session)?, session)?;
         let mut cutter = Cutter { mode, names, ..Cutter::default() };
-        let rest = with_pruned_inputs(plan)?.rewrite(&mut cutter)?.data;
+        let rest = Subplan::new(with_pruned_inputs(plan)?.rewrite(&mut cutter)?.data);
         let Cutter { stages, watermarks, is_watermark_redefined, .. } = cutter;
         Ok(Self { stages, watermarks, is_watermark_redefined, rest })
     }
@@ -199,7 +205,8 @@ impl TreeNodeRewriter for Cutter {
         let is_cut = operator.is_some();
         if let Some((id, operator)) = operator {
             let schema = Arc::clone(node.schema().inner());
-            let inputs = node.inputs().into_iter().cloned().collect();
+            let inputs = node.inputs().into_iter().map(|input| operator.input(input.clone()).map(Subplan::new));
+            let inputs = inputs.collect::<DataFusionResult<_>>()?;
             node = scan_of(&schema, id)?;
 
             let has_watermark = !upstream.is_empty() && operator.passes_watermark();

@@ -1,13 +1,19 @@
 //! Writes. A streaming sink gets each batch with its id. After a crash it may get the last one again, and skips it if
 //! it can detect that the batch was written.
 
+use std::sync::Arc;
+
 use andiron_execution::Resolved;
+use andiron_execution::physical::execute_in_order;
+use andiron_execution::resolved::BatchStream;
 use andiron_plan::spec::{Expr, SaveMode, StructType, WriteStreamStart};
 use andiron_streaming::OutputMode;
-use andiron_values::{Options, SparkError};
+use andiron_values::{Options, SparkError, types};
+use arrow::array::RecordBatch;
+use futures::StreamExt as _;
 use futures::future::BoxFuture;
 
-use super::Pending;
+use super::{Pending, WriteInput};
 use crate::connector::ConnectorSession;
 
 /// A batch write.
@@ -79,8 +85,35 @@ pub struct Batch<'a> {
     pub again: bool,
     /// The rows, as a plan over fixed offsets: running it again gives the same rows.
     pub rows: &'a Resolved,
+    /// The physical plan of the rows, if the query has kept one from earlier batches.
+    pub planned: Option<WriteInput>,
     pub session: &'a dyn ConnectorSession,
     pub query_id: &'a str,
+}
+
+impl Batch<'_> {
+    /// The rows for a writer of partitions.
+    pub async fn input(&self) -> Result<WriteInput, SparkError> {
+        match &self.planned {
+            Some(input) => Ok(input.clone()),
+            None => WriteInput::new(self.session, self.rows).await,
+        }
+    }
+
+    /// The rows, partition after partition.
+    pub async fn run(&self) -> Result<BatchStream, SparkError> {
+        let WriteInput { plan, schema, context, .. } = self.input().await?;
+        Ok(execute_in_order(plan, context)?.map(move |rows| types::under_names(&rows?, &schema)).boxed())
+    }
+}
+
+/// Writes rows before the offsets of their batch are known. After a crash they are written again.
+pub trait RealTimeWriter: Send + Sync {
+    /// Starts to write rows, whose columns count by position.
+    fn send<'a>(&'a self, rows: &'a RecordBatch) -> Pending<'a, ()>;
+
+    /// Waits until the rows that were sent before are written.
+    fn flush(&self) -> Pending<'_, ()>;
 }
 
 /// A streaming sink of one query.
@@ -90,6 +123,14 @@ pub trait MicroBatchSink: Send {
 
     /// Writes a batch. Returns the number of rows if the sink counts them.
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>>;
+
+    /// The writer for real-time mode, if the sink has one. [`MicroBatchSink::add_batch`] then flushes it.
+    fn real_time_writer(
+        &mut self,
+        _session: &dyn ConnectorSession,
+    ) -> Result<Option<Arc<dyn RealTimeWriter>>, SparkError> {
+        Ok(None)
+    }
 
     /// Called when the query terminates.
     fn close<'a>(&'a mut self) -> BoxFuture<'a, ()> {

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
 
 use andiron_streaming::machine::OffsetText;
 use andiron_values::{Exception, SparkError};
@@ -26,6 +27,8 @@ pub struct BoundedRows {
     pub table: Arc<dyn TableProvider>,
     /// Returns the number of rows that scans have read.
     pub counted: Arc<dyn Fn() -> i64 + Send + Sync>,
+    /// The most rows that the table can have, if the offsets show it.
+    pub rows_max: Option<i64>,
 }
 
 impl BoundedRows {
@@ -43,7 +46,7 @@ impl BoundedRows {
         };
         let count = Arc::new(AtomicI64::new(0));
         let table = Arc::new(CountedTable { table, count: Arc::clone(&count) });
-        Ok(Self { table, counted: Arc::new(move || count.load(Ordering::Relaxed)) })
+        Ok(Self { table, counted: Arc::new(move || count.load(Ordering::Relaxed)), rows_max: None })
     }
 }
 
@@ -72,6 +75,14 @@ pub fn refuse_schema(read: &SourceRead) -> Result<(), SparkError> {
     read.schema.as_ref().map_or(Ok(()), |_| Err(SparkError::plain(Exception::Analysis, message)))
 }
 
+/// Waits after the record that has woken a source, so that those which were sent with it get into the same batch.
+pub(crate) async fn linger(polling_delay: Duration) {
+    // Even a sleep of zero lasts until the timer's next millisecond.
+    if !polling_delay.is_zero() {
+        tokio::time::sleep(polling_delay).await;
+    }
+}
+
 /// A streaming source of one query.
 #[async_trait]
 pub trait MicroBatchSource: Send {
@@ -89,6 +100,21 @@ pub trait MicroBatchSource: Send {
 
     /// The end offset of a batch that starts at `from` (`None` for the initial offset).
     async fn latest(&mut self, from: Option<&str>, now: i64) -> Result<OffsetText, SparkError>;
+
+    /// Waits until there may be data after the last end offset. It can be cancelled at any time.
+    async fn wait_for_data(&mut self, polling_delay: Duration) {
+        tokio::time::sleep(polling_delay).await;
+    }
+
+    /// Whether rows may be read before their offsets are in the checkpoint, and in any number for one batch.
+    fn supports_real_time(&self) -> bool {
+        false
+    }
+
+    /// Follows [`MicroBatchSource::latest`] in real-time mode. It may leave out data that it would have to ask for.
+    async fn arrived(&mut self, from: Option<&str>, now: i64) -> Result<OffsetText, SparkError> {
+        self.latest(from, now).await
+    }
 
     /// The latest available offset, ignoring rate limits, as of the last [`MicroBatchSource::latest`].
     fn reported_latest(&self) -> Option<String>;

@@ -61,6 +61,11 @@ impl WriteInput {
         Ok(Self { plan, schema: rows.arrow_schema(), context: session.context().task_ctx(), prefetch })
     }
 
+    /// Discards the rows and returns their number.
+    pub async fn count(self) -> Result<i64, SparkError> {
+        Ok(self.write(Arc::new(RowCounter)).await?.into_iter().sum())
+    }
+
     /// Runs the write and returns the commit messages. A failure or a cancellation aborts the tasks that still run.
     pub async fn write<W: DataWriter>(self, writer: Arc<W>) -> Result<Vec<W::Message>, SparkError> {
         let write = WriteExec::new(self.plan, self.schema, self.prefetch, writer);
@@ -92,8 +97,7 @@ fn invalid_message(error: &serde_json::Error) -> SparkError {
 
 /// Runs a relation, discards its rows and returns their number.
 pub async fn count_rows(session: &dyn ConnectorSession, rows: &Resolved) -> Result<i64, SparkError> {
-    let counts = WriteInput::new(session, rows).await?.write(Arc::new(RowCounter)).await?;
-    Ok(counts.into_iter().sum())
+    WriteInput::new(session, rows).await?.count().await
 }
 
 struct RowCounter;

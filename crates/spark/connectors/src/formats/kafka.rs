@@ -4,6 +4,7 @@ pub mod decode;
 pub mod scan;
 mod sink;
 mod source;
+mod tail;
 
 use std::sync::Arc;
 

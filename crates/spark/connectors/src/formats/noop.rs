@@ -43,6 +43,6 @@ impl MicroBatchSink for Noop {
     }
 
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
-        Box::pin(async move { count_rows(batch.session, batch.rows).await.map(Some) })
+        Box::pin(async move { batch.input().await?.count().await.map(Some) })
     }
 }

@@ -4,6 +4,7 @@
 mod micro_batch;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use andiron_streaming::machine::OffsetText;
 use andiron_streaming::time::duration_ms;
@@ -197,6 +198,12 @@ impl MicroBatchSource for RateSource {
         Ok(Some(end.to_string()))
     }
 
+    async fn wait_for_data(&mut self, _polling_delay: Duration) {
+        let next_second = self.latest.unwrap_or(0).saturating_add(1);
+        let remaining_ms = next_second.saturating_mul(1000).saturating_sub(now_ms() - self.created_ms);
+        tokio::time::sleep(Duration::from_millis(remaining_ms.max(0).unsigned_abs())).await;
+    }
+
     fn reported_latest(&self) -> Option<String> {
         self.latest.map(|latest| latest.to_string())
     }
@@ -250,7 +257,7 @@ impl Range {
         };
         let partitions = (0..self.partitions.min(rows).max(1)).map(partition).collect();
         let table = StreamingTable::try_new(Arc::clone(&schema), partitions)?;
-        Ok(BoundedRows { table: Arc::new(table), counted: Arc::new(move || rows) })
+        Ok(BoundedRows { table: Arc::new(table), counted: Arc::new(move || rows), rows_max: Some(rows) })
     }
 }
 

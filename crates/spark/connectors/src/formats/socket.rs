@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use andiron_execution::physical::MemoryTable;
 use andiron_streaming::machine::OffsetText;
@@ -19,7 +20,7 @@ use tokio::sync::mpsc;
 use crate::checkpoint::{CheckpointStore, unreadable};
 use crate::connector::{
     BoundedRows, Capability, Connector, ConnectorSession, MicroBatchSource, Pending, SourceRead, StreamingSource,
-    refuse_schema,
+    linger, refuse_schema,
 };
 
 /// The connector `socket`, for streaming reads only.
@@ -57,6 +58,8 @@ struct Source {
     schema: SchemaRef,
     /// Dropping the task closes the connection.
     connection: Option<(SpawnedTask<()>, mpsc::Receiver<io::Result<Line>>)>,
+    /// The line that has ended a wait.
+    first: Option<io::Result<Line>>,
     /// The lines of the planned batch, and the number of its last line.
     planned: Vec<Line>,
     latest: Option<i64>,
@@ -82,7 +85,7 @@ impl Source {
             ));
         }
         let (port, schema) = (port.parse().map_err(invalid)?, Arc::new(Schema::new(fields)));
-        Ok(Self { host, port, schema, connection: None, planned: Vec::new(), latest: None })
+        Ok(Self { host, port, schema, connection: None, first: None, planned: Vec::new(), latest: None })
     }
 
     fn failed(&self, error: &io::Error) -> SparkError {
@@ -136,7 +139,7 @@ impl MicroBatchSource for Source {
     fn ignore_limits(&mut self) {}
 
     async fn latest(&mut self, from: Option<&str>, _now: i64) -> Result<OffsetText, SparkError> {
-        let mut received = Vec::new();
+        let mut received = Vec::from_iter(self.first.take());
         // As in Spark, the first batch is empty.
         if let Some((_, lines)) = self.connection.as_mut().filter(|_| from.is_some()) {
             received.extend(std::iter::from_fn(|| lines.try_recv().ok()).take(SOCKET_LINES_BUFFERED_MAX));
@@ -147,6 +150,17 @@ impl MicroBatchSource for Source {
             from.map_or(Ok(-1), str::parse).map_err(|_| unreadable(&"the offset is none of a socket source"))?;
         self.latest = Some(last.saturating_add(self.planned.len() as i64));
         Ok(self.reported_latest())
+    }
+
+    async fn wait_for_data(&mut self, polling_delay: Duration) {
+        if let (None, Some((_, lines))) = (&self.first, &mut self.connection) {
+            self.first = lines.recv().await;
+        }
+        if self.first.is_none() {
+            // The connection is closed.
+            std::future::pending().await
+        }
+        linger(polling_delay).await;
     }
 
     fn reported_latest(&self) -> Option<String> {

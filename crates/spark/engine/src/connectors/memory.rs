@@ -127,7 +127,7 @@ impl MicroBatchSink for MemorySink {
             let reservation = &self.table.reservation;
             let replaced_bytes = if self.mode == OutputMode::Complete { reservation.size() } else { 0 };
 
-            let mut stream = batch.session.run(batch.rows).await?;
+            let mut stream = batch.run().await?;
             let mut kept = Vec::new();
             let mut rows = 0;
             while let Some(batch) = stream.next().await {

@@ -1,16 +1,18 @@
 //! One task per query: carries out each action of the micro-batch machine and passes it the outcome.
 
+mod batch;
+mod real_time;
+
 use std::ops::ControlFlow;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use andiron_connectors::checkpoint::CheckpointStore;
-use andiron_connectors::connector::{Batch, BoundedRows, MicroBatchSink, MicroBatchSource};
-use andiron_execution::physical::observe::Observations;
+use andiron_connectors::connector::{MicroBatchSink, MicroBatchSource};
 use andiron_execution::resolved::{Resolved, StreamingSource};
-use andiron_resolver::{ResolverSession, bindings};
-use andiron_stateful::{SourceTables, StatefulQuery};
-use andiron_streaming::checkpoint::{CommitMetadata, OffsetSeq, OffsetSeqMetadata, pinned_confs};
+use andiron_resolver::ResolverSession;
+use andiron_stateful::StatefulQuery;
+use andiron_streaming::checkpoint::{CommitMetadata, OffsetSeq};
 use andiron_streaming::limits::{MIN_BATCHES_TO_RETAIN, POLLING_DELAY_MS};
 use andiron_streaming::machine::{OffsetText, Settings, Step};
 use andiron_streaming::progress::SinkProgress;
@@ -21,9 +23,14 @@ use andiron_streaming::{Action, MicroBatch, Outcome, events};
 use andiron_values::SparkError;
 use andiron_values::datetime::now_ms;
 
+pub(super) use self::batch::CurrentBatch;
+pub(super) use self::real_time::RealTime;
 use super::progress::{BatchStats, ProgressReporter};
+use crate::Session;
 use crate::query_manager::StreamingQuery;
-use crate::{Session, observed};
+
+/// How often a query that waits for records asks its sources for their offsets, to find new partitions and topics.
+const IDLE_CHECK_INTERVAL_MS: i64 = 3_000;
 
 /// A streaming leaf of the plan and the source that reads its rows.
 pub(super) struct PlannedSource {
@@ -43,6 +50,7 @@ pub(super) struct Driver {
     pub store: CheckpointStore,
     pub state: StatefulQuery,
     pub trigger: Trigger,
+    pub real_time: Option<RealTime>,
     /// When the current batch was planned, in milliseconds since the epoch. After a crash it comes from the offset log.
     pub batch_time_ms: i64,
     /// The checkpoint is deleted when the query has stopped without an error.
@@ -50,6 +58,9 @@ pub(super) struct Driver {
     pub progress: ProgressReporter,
     /// The batch that is running or was run last.
     pub batch: Option<i64>,
+    pub current: CurrentBatch,
+    /// From this time on the state needs a batch, even without data.
+    pub batch_due_ms: Option<i64>,
 }
 
 /// Marks a query as ended, and notifies its waiters and the session's listeners.
@@ -126,7 +137,6 @@ impl Driver {
         self.progress.start_trigger();
 
         let mut settings = Settings::new(self.trigger);
-        settings.polling_delay_ms = self.long_conf("spark.sql.streaming.pollingDelay", POLLING_DELAY_MS);
         settings.min_batches_to_retain =
             self.long_conf("spark.sql.streaming.minBatchesToRetain", MIN_BATCHES_TO_RETAIN).max(1);
         let retained_batches = settings.min_batches_to_retain;
@@ -191,17 +201,21 @@ impl Driver {
         let outcome = match action {
             Action::AskSources { from } => {
                 poll = Some(self.query.drain_requests());
-                Outcome::Latest(self.latest_offsets(&from).await?)
+                self.progress.start_trigger();
+                self.batch_time_ms = self.progress.trigger_start_ms();
+                Outcome::Latest(match self.real_time.clone() {
+                    Some(real_time) => self.run_in_real_time(real_time, machine.batch(), from).await?,
+                    None => self.latest_offsets(&from).await?,
+                })
             }
             Action::WriteOffsets { batch, end, prune_below } => {
-                self.batch_time_ms = self.progress.trigger_start_ms();
-                let seq = OffsetSeq { metadata: Some(self.offset_metadata()), sources: end };
-                self.progress.time("walCommit", self.store.write_offsets(batch, &seq, prune_below)).await?;
+                self.write_offsets(batch, machine.committed(), end, prune_below).await?;
                 Outcome::OffsetsWritten
             }
             Action::RunBatch { batch, start, end, again } => {
                 let next_batch_ms = andiron_delta::track_reads(self.run_batch(batch, start, end, again)).await?;
-                if let Some(due) = next_batch_ms.filter(|_| self.runs_batches_without_data()) {
+                self.batch_due_ms = next_batch_ms.filter(|_| self.runs_batches_without_data());
+                if let Some(due) = self.batch_due_ms {
                     machine.request_batch(due);
                 }
                 Outcome::BatchDone
@@ -215,9 +229,7 @@ impl Driver {
                 Outcome::CommitWritten
             }
             Action::Sleep { until } => {
-                self.progress.sleeping();
-                let remaining_ms = until.saturating_sub(now_ms()).max(0) as u64;
-                tokio::time::sleep(Duration::from_millis(remaining_ms)).await;
+                self.sleep(until).await;
                 Outcome::Woken
             }
             Action::Stop => return Ok(ControlFlow::Break(())),
@@ -251,68 +263,42 @@ impl Driver {
         self.progress.finish_trigger(machine.batch(), sources, None);
     }
 
-    fn offset_metadata(&self) -> OffsetSeqMetadata {
-        let watermarks = self.state.watermarks();
-        let mut conf = pinned_confs(|name| self.start_session.conf().get(name));
-        conf.insert(POLICY_CONF.to_owned(), watermarks.policy.name().to_owned());
-        OffsetSeqMetadata { batch_watermark_ms: watermarks.current_ms, batch_timestamp_ms: self.batch_time_ms, conf }
+    /// Waits for the next trigger. Without an interval, new data starts it.
+    async fn sleep(&mut self, until_ms: i64) {
+        self.progress.sleeping();
+        let now = now_ms();
+        let remaining = |until_ms: i64| Duration::from_millis(until_ms.saturating_sub(now).max(0).unsigned_abs());
+        if self.trigger != Trigger::default() {
+            return tokio::time::sleep(remaining(until_ms)).await;
+        }
+
+        let delay_ms = self.long_conf("spark.sql.streaming.pollingDelay", POLLING_DELAY_MS);
+        let polling_delay = Duration::from_millis(delay_ms.max(0).unsigned_abs());
+        // All queries check at the same moments, so that the threads wake once for them.
+        let interval_ms = IDLE_CHECK_INTERVAL_MS.max(delay_ms);
+        let check_ms = Trigger::ProcessingTime { interval_ms }.next_after(now).min(self.progress.idle_event_due_ms());
+        let timeout = remaining(self.batch_due_ms.map_or(check_ms, |due_ms| due_ms.min(check_ms)));
+        self.wait_for_data(polling_delay, timeout).await;
     }
 
+    /// Waits until a source may have new data, `processAllAvailable` is called or the timeout has passed.
+    async fn wait_for_data(&mut self, polling_delay: Duration, timeout: Duration) {
+        let waits = self.sources.iter_mut().map(|planned| planned.source.wait_for_data(polling_delay));
+        tokio::select! {
+            _ = futures::future::select_all(waits) => {}
+            () = self.query.wait_draining() => {}
+            () = tokio::time::sleep(timeout) => {}
+        }
+    }
+
+    /// The end offsets of a batch that starts at `from`.
     async fn latest_offsets(&mut self, from: &[OffsetText]) -> Result<Vec<OffsetText>, SparkError> {
-        self.progress.start_trigger();
-        let started = self.progress.trigger_start_ms();
         let mut latest = Vec::with_capacity(self.sources.len());
         for (planned, from) in self.sources.iter_mut().zip(from) {
             self.progress.getting_offsets(&planned.source.description());
-            latest.push(self.progress.time("latestOffset", planned.source.latest(from.as_deref(), started)).await?);
+            let end = planned.source.latest(from.as_deref(), self.batch_time_ms);
+            latest.push(self.progress.time("latestOffset", end).await?.or_else(|| from.clone()));
         }
         Ok(latest)
-    }
-
-    /// Writes a batch to the sink and then stores its state. Returns when the state needs a further batch.
-    async fn run_batch(
-        &mut self,
-        batch: i64,
-        start: Vec<OffsetText>,
-        end: Vec<OffsetText>,
-        again: bool,
-    ) -> Result<Option<i64>, SparkError> {
-        self.batch = Some(batch);
-        self.progress.processing();
-
-        let mut bounded = SourceTables::new();
-        let mut counters = Vec::with_capacity(self.sources.len());
-        for ((planned, start), end) in self.sources.iter_mut().zip(&start).zip(&end) {
-            let counted = match end {
-                Some(end) => {
-                    let rows = planned.source.rows(&self.start_session, start.as_deref(), end);
-                    let BoundedRows { table, counted } = self.progress.time("getBatch", rows).await?;
-                    bounded.insert(planned.leaf.id, table);
-                    Some(counted)
-                }
-                None => None,
-            };
-            counters.push(counted);
-        }
-
-        let rows =
-            self.progress.time("queryPlanning", bindings::current(&self.start_session, &self.rows, false)).await?;
-        self.query.set_explain(format!("== Physical Plan ==\n{}\n", rows.plan.display_indent()));
-        let observations = Observations::default();
-        let rows = Resolved { plan: observations.attached_to(rows.plan)?, columns: rows.columns };
-        let rows = rows.in_micro_batch(self.batch_time_ms)?;
-        let rows = self.progress.time("addBatch", self.state.run(rows, bounded, self.batch_time_ms)).await?;
-
-        let request = Batch { id: batch, again, rows: &rows, session: &self.start_session, query_id: self.query.id() };
-        let written = self.progress.time("addBatch", self.sink.add_batch(&request)).await?;
-        let to_json = |observation| observed::to_json(observation, self.start_session.conf());
-        let observed_metrics = observations.finish().await?.into_iter().map(to_json).collect::<Result<_, _>>()?;
-        let state = self.progress.time("addBatch", self.state.commit()).await?;
-
-        let next_batch_ms = state.next_batch_ms;
-        let input_rows = counters.iter().map(|counted| counted.as_ref().map_or(0, |counted| counted())).collect();
-        let sink = SinkProgress { description: self.sink.description(), num_output_rows: written.unwrap_or(-1) };
-        self.progress.record_batch(BatchStats { start, end, input_rows, sink, state, observed_metrics });
-        Ok(next_batch_ms)
     }
 }

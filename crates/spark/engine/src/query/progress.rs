@@ -2,7 +2,7 @@
 //! `ProgressReporter`.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use andiron_connectors::connector::MicroBatchSource;
 use andiron_stateful::BatchSummary;
@@ -32,7 +32,7 @@ pub(super) struct ProgressReporter {
     query: Arc<StreamingQuery>,
     trigger_start_ms: i64,
     trigger_clock: Instant,
-    durations_ms: IndexMap<&'static str, i64>,
+    durations: IndexMap<&'static str, Duration>,
     stats: BatchStats,
     /// The start of the last trigger that was reported.
     last_trigger_ms: Option<i64>,
@@ -46,7 +46,7 @@ impl ProgressReporter {
             query,
             trigger_start_ms: now,
             trigger_clock: Instant::now(),
-            durations_ms: IndexMap::new(),
+            durations: IndexMap::new(),
             stats: BatchStats::default(),
             last_trigger_ms: None,
             last_event_ms: now,
@@ -56,7 +56,7 @@ impl ProgressReporter {
     pub fn start_trigger(&mut self) {
         self.trigger_start_ms = now_ms();
         self.trigger_clock = Instant::now();
-        self.durations_ms.clear();
+        self.durations.clear();
     }
 
     pub fn trigger_start_ms(&self) -> i64 {
@@ -67,8 +67,12 @@ impl ProgressReporter {
     pub async fn time<T>(&mut self, name: &'static str, phase: impl Future<Output = T>) -> T {
         let since = Instant::now();
         let result = phase.await;
-        *self.durations_ms.entry(name).or_insert(0) += since.elapsed().as_millis() as i64;
+        self.add_duration(name, since.elapsed());
         result
+    }
+
+    pub fn add_duration(&mut self, name: &'static str, duration: Duration) {
+        *self.durations.entry(name).or_default() += duration;
     }
 
     pub fn getting_offsets(&self, source: &str) {
@@ -103,10 +107,14 @@ impl ProgressReporter {
             status.is_trigger_active = false;
         });
         let now = now_ms();
-        if now - self.last_event_ms >= NO_DATA_EVENT_INTERVAL_MS {
+        if now >= self.idle_event_due_ms() {
             listeners.post(events::idle(self.query.id(), self.query.run_id(), now));
             self.last_event_ms = now;
         }
+    }
+
+    pub fn idle_event_due_ms(&self) -> i64 {
+        self.last_event_ms + NO_DATA_EVENT_INTERVAL_MS
     }
 
     pub fn record_batch(&mut self, stats: BatchStats) {
@@ -126,7 +134,8 @@ impl ProgressReporter {
         listeners: Option<&ListenerBus>,
     ) {
         let elapsed_ms = self.trigger_clock.elapsed().as_millis() as i64;
-        self.durations_ms.insert("triggerExecution", elapsed_ms);
+        let phases_ms = self.durations.iter().map(|(name, duration)| (*name, duration.as_millis() as i64));
+        let durations_ms = phases_ms.chain([("triggerExecution", elapsed_ms)]).collect();
         let since_last_ms =
             self.last_trigger_ms.replace(self.trigger_start_ms).map(|last| self.trigger_start_ms - last);
 
@@ -149,7 +158,7 @@ impl ProgressReporter {
             name: self.query.name().map(str::to_owned),
             timestamp_ms: self.trigger_start_ms,
             batch_id,
-            durations_ms: self.durations_ms.clone(),
+            durations_ms,
             event_time: state.event_times_ms.into_iter().map(|(name, ms)| (name, iso_utc(ms))).collect(),
             state_operators: state.operators,
             sources: sources.collect(),

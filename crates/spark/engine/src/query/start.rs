@@ -1,6 +1,7 @@
 //! `writeStream.start()`: validates a query as Spark does, then spawns its task.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use andiron_connectors::checkpoint::CheckpointStore;
 use andiron_connectors::connector::{Capability, Connector};
@@ -8,16 +9,21 @@ use andiron_execution::resolved::Resolved;
 use andiron_plan::spec::{self, WriteStreamStart};
 use andiron_stateful::StatefulQuery;
 use andiron_store::Location;
-use andiron_streaming::trigger::Trigger;
+use andiron_streaming::time::{duration_ms, interval_ms};
+use andiron_streaming::trigger::{Trigger, TriggerError};
 use andiron_streaming::{OutputMode, events};
-use andiron_values::SparkError;
+use andiron_values::conf::Conf;
 use andiron_values::datetime::now_ms;
+use andiron_values::{Exception, SparkError};
 
-use super::driver::{Driver, PlannedSource, terminate};
+use super::driver::{CurrentBatch, Driver, PlannedSource, RealTime, terminate};
 use super::progress::ProgressReporter;
 use crate::Session;
 use crate::query::{sink, supported};
 use crate::query_manager::StreamingQuery;
+
+const BATCH_DURATION_MIN_CONF: &str = "spark.sql.streaming.realTimeMode.minBatchDuration";
+const BATCH_DURATION_MIN_MS: i64 = 5_000;
 
 pub struct Started {
     pub query: Arc<StreamingQuery>,
@@ -73,24 +79,15 @@ pub(super) async fn prepare(
     let mode = supported::check(&rows, &start.output_mode, session.conf())?;
     let state = StatefulQuery::new(&rows.plan, mode, session.conf(), session.runner().context())?;
     let trigger = trigger(&start.trigger)?;
+    let batch_duration = real_time_duration(&start.trigger, session.conf())?;
     let connector = sink::connector(session, start).await?;
     let name = (!start.query_name.is_empty()).then(|| start.query_name.clone());
 
     let configured = checkpoint_location(session, start, name.as_deref())?;
     let is_temporary = configured.is_none();
     let store = CheckpointStore::new(configured.map_or_else(|| temporary_checkpoint(connector), Ok)?);
-    if connector.has(Capability::Volatile)
-        && mode != OutputMode::Complete
-        && let Some(offsets) = store.offset_log().await?
-    {
-        return Err(SparkError::analysis(
-            "RECOVER_FROM_CHECKPOINT_UNSUPPORTED",
-            "0A000",
-            format!(
-                "This query does not support recovering from checkpoint location. Delete {} to start over.",
-                offsets.plain()
-            ),
-        ));
+    if connector.has(Capability::Volatile) && mode != OutputMode::Complete {
+        refuse_recovery(&store).await?;
     }
 
     let mut sources = Vec::new();
@@ -107,7 +104,16 @@ pub(super) async fn prepare(
     }
 
     let query = StreamingQuery::new(metadata.id, name.clone());
-    let sink = sink::create(session, start, connector, &rows, query.id()).await?;
+    let mut sink = sink::create(session, start, connector, &rows, query.id()).await?;
+    // Other queries with a real-time trigger run in micro-batches without a pause.
+    let supports_real_time = state.supports_real_time() && sources.iter().all(|it| it.source.supports_real_time());
+    let real_time = match batch_duration.filter(|_| supports_real_time) {
+        Some(batch_duration) => {
+            sink.real_time_writer(session.for_connectors())?.map(|writer| RealTime { batch_duration, writer })
+        }
+        None => None,
+    };
+
     session.queries().register(&query)?;
     Ok(Driver {
         progress: ProgressReporter::new(Arc::clone(&query)),
@@ -120,23 +126,53 @@ pub(super) async fn prepare(
         store,
         state,
         trigger,
+        real_time,
         batch_time_ms: now_ms(),
         is_temporary,
         batch: None,
+        current: CurrentBatch::default(),
+        batch_due_ms: None,
     })
+}
+
+async fn refuse_recovery(store: &CheckpointStore) -> Result<(), SparkError> {
+    let Some(offsets) = store.offset_log().await? else { return Ok(()) };
+    let offsets = offsets.plain();
+    let message =
+        format!("This query does not support recovering from checkpoint location. Delete {offsets} to start over.");
+    Err(SparkError::analysis("RECOVER_FROM_CHECKPOINT_UNSUPPORTED", "0A000", message))
 }
 
 fn trigger(trigger: &spec::Trigger) -> Result<Trigger, SparkError> {
     match trigger {
-        spec::Trigger::Default => Ok(Trigger::default()),
+        spec::Trigger::Default | spec::Trigger::RealTime(_) => Ok(Trigger::default()),
         spec::Trigger::AvailableNow => Ok(Trigger::AvailableNow),
         spec::Trigger::Once => Ok(Trigger::Once),
         spec::Trigger::ProcessingTime(text) => {
             Trigger::processing_time(text).map_err(|e| SparkError::illegal_argument(e.to_string()))
         }
         spec::Trigger::Continuous(_) => Err(SparkError::unsupported("continuous processing")),
-        spec::Trigger::RealTime(_) => Err(SparkError::unsupported("real-time mode")),
     }
+}
+
+/// The duration of a batch, if the trigger is `realTime`.
+fn real_time_duration(trigger: &spec::Trigger, conf: &Conf) -> Result<Option<Duration>, SparkError> {
+    let spec::Trigger::RealTime(text) = trigger else { return Ok(None) };
+    let invalid = || SparkError::illegal_argument(TriggerError::NotAnInterval(text.clone()).to_string());
+    let interval = interval_ms(text).ok_or_else(invalid)?;
+
+    let minimum = conf.get(BATCH_DURATION_MIN_CONF).and_then(|text| duration_ms(&text));
+    let minimum = minimum.unwrap_or(BATCH_DURATION_MIN_MS).max(1);
+    if interval < minimum {
+        let message = format!(
+            "The real-time trigger interval is set to {interval} ms. This is less than the {minimum} ms minimum \
+             specified by {BATCH_DURATION_MIN_CONF}."
+        );
+        let class = "INVALID_STREAMING_REAL_TIME_MODE_TRIGGER_INTERVAL";
+        let error = SparkError::new(Exception::IllegalArgument, class, "22023", message);
+        return Err(error.with("interval", interval.to_string()).with("minBatchDuration", minimum.to_string()));
+    }
+    Ok(Some(Duration::from_millis(interval.unsigned_abs())))
 }
 
 /// The option `checkpointLocation`, or else a directory below the session's default location.

@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use andiron_plan::spec::QueryInstanceId;
@@ -57,7 +56,7 @@ pub struct StreamingQuery {
     stopping: watch::Sender<bool>,
     ended: watch::Sender<bool>,
     /// The number of calls of `processAllAvailable`, and the last of them that has been satisfied.
-    drain_requests: AtomicU64,
+    drain_requests: watch::Sender<u64>,
     drained: watch::Sender<u64>,
 }
 
@@ -76,7 +75,7 @@ impl StreamingQuery {
             }),
             stopping: watch::Sender::new(false),
             ended: watch::Sender::new(false),
-            drain_requests: AtomicU64::new(0),
+            drain_requests: watch::Sender::new(0),
             drained: watch::Sender::new(0),
         })
     }
@@ -171,7 +170,8 @@ impl StreamingQuery {
     /// # Errors
     /// The query's error, if it fails meanwhile.
     pub async fn process_all_available(&self) -> Result<(), SparkError> {
-        let ticket = self.drain_requests.fetch_add(1, Ordering::SeqCst) + 1;
+        self.drain_requests.send_modify(|count| *count += 1);
+        let ticket = self.drain_requests();
         let mut drained = self.drained.subscribe();
         tokio::select! {
             _ = drained.wait_for(|done| *done >= ticket) => {}
@@ -184,7 +184,18 @@ impl StreamingQuery {
     }
 
     pub(crate) fn drain_requests(&self) -> u64 {
-        self.drain_requests.load(Ordering::SeqCst)
+        *self.drain_requests.borrow()
+    }
+
+    /// Whether a call of `processAllAvailable` is waiting.
+    pub(crate) fn is_draining(&self) -> bool {
+        self.drain_requests() > *self.drained.borrow()
+    }
+
+    /// Waits until [`Self::is_draining`] holds.
+    pub(crate) async fn wait_draining(&self) {
+        let drained = *self.drained.borrow();
+        let _ = self.drain_requests.subscribe().wait_for(|count| *count > drained).await;
     }
 
     pub(crate) fn drained(&self, up_to: u64) {

@@ -12,7 +12,7 @@ use arrow::array::{Array as _, ArrayRef, AsArray as _, BooleanArray, RecordBatch
 use arrow::compute::{filter_record_batch, not, take, take_arrays};
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::utils::conjunction;
-use datafusion::logical_expr::{Expr, JoinType, LogicalPlan};
+use datafusion::logical_expr::{Expr, JoinType};
 use datafusion::physical_expr::PhysicalExpr;
 use futures::TryStreamExt as _;
 
@@ -20,6 +20,7 @@ use super::bounds::Bound;
 use super::rows::{Keys, Rows, Slot, Stored};
 use super::{LEFT, RIGHT, StreamJoin, sides};
 use crate::operator::{Context, Executor, Output, event_times, without_late_rows};
+use crate::subplan::Subplan;
 
 type Compiled = Arc<dyn PhysicalExpr>;
 
@@ -72,7 +73,7 @@ impl<'a> Matcher<'a> {
     }
 
     /// Matches and stores all new rows of one side.
-    pub(super) async fn add_input(&mut self, side: usize, input: LogicalPlan) -> Result<(), SparkError> {
+    pub(super) async fn add_input(&mut self, side: usize, input: &Subplan) -> Result<(), SparkError> {
         let condition = &self.join.condition;
         let compile = |expr: &Expr| self.executor.compile(expr, sides(&self.join.join)[side].schema());
         let filter = conjunction(condition.one_side[side].iter().cloned()).as_ref().map(compile).transpose()?;

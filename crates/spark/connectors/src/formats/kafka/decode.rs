@@ -1,7 +1,7 @@
 //! Decodes Kafka record batches to Arrow. Keys and values are zero-copy views into the fetch or decompression buffers.
 //! Only projected columns are built.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use andiron_client::BatchRun;
 use andiron_protocol::batch::{Batch, BatchHeader, HEADER_BYTES, Headers, Record, Records, TimestampType};
@@ -70,8 +70,11 @@ fn header_element() -> Field {
 
 /// The source's schema.
 pub fn schema(include_headers: bool) -> SchemaRef {
-    let columns = if include_headers { &Column::ALL[..] } else { &Column::ALL[..7] };
-    Arc::new(Schema::new(columns.iter().map(|c| c.field()).collect::<Vec<_>>()))
+    static SCHEMAS: LazyLock<[SchemaRef; 2]> = LazyLock::new(|| {
+        let fields = Column::ALL.map(Column::field);
+        [&fields[..7], &fields[..]].map(|fields| Arc::new(Schema::new(fields.to_vec())))
+    });
+    Arc::clone(&SCHEMAS[usize::from(include_headers)])
 }
 
 /// A Kafka batch header and the location of its records in a buffer.

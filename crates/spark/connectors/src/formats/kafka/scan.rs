@@ -1,12 +1,13 @@
 //! A repeatable scan of fixed offset ranges. Each range is one plan partition, described only by (topic, partition,
 //! start, end), so that the plan can be sent to another node.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use andiron_client::{FetchError, Isolation, ReadRange, TopicPartition};
+use andiron_client::{BatchRun, FetchError, Isolation, ReadRange, TopicPartition};
 use andiron_streaming::kafka::{DataLoss, OffsetRange};
 use andiron_values::{Exception, SparkError};
 use arrow::datatypes::SchemaRef;
@@ -48,18 +49,39 @@ impl ReadSettings {
     }
 }
 
+/// The runs of each partition, in order.
+pub(super) type FetchedRuns = BTreeMap<andiron_streaming::kafka::TopicPartition, Vec<BatchRun>>;
+
 /// Fixed ranges as a table.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct KafkaTable {
     settings: ReadSettings,
     ranges: Arc<[OffsetRange]>,
     counts: Arc<[AtomicI64]>,
+    fetched: Option<Arc<FetchedRuns>>,
 }
 
 impl KafkaTable {
     pub fn new(settings: ReadSettings, ranges: Vec<OffsetRange>) -> Self {
         let counts = ranges.iter().map(|_| AtomicI64::new(0)).collect();
-        Self { settings, ranges: ranges.into(), counts }
+        Self { settings, ranges: ranges.into(), counts, fetched: None }
+    }
+
+    /// Reads from these runs instead of the brokers. They must have all records of the ranges, and may have others.
+    pub(super) fn with_fetched(self, fetched: Option<FetchedRuns>) -> Self {
+        Self { fetched: fetched.map(Arc::new), ..self }
+    }
+
+    /// One stream for each range.
+    fn read(&self, ranges: &[OffsetRange]) -> Vec<RunStream> {
+        let Some(fetched) = &self.fetched else { return self.settings.read(ranges.iter().map(read_range).collect()) };
+        let stream = |OffsetRange { at, start, end }: &OffsetRange| {
+            let cut =
+                |run: &BatchRun| BatchRun { from: run.from.max(*start), until: run.until.min(*end), ..run.clone() };
+            let runs = fetched.get(at).into_iter().flatten().map(cut).filter(|run| run.from < run.until);
+            futures::stream::iter(runs.map(Ok).collect::<Vec<_>>()).boxed()
+        };
+        ranges.iter().map(stream).collect()
     }
 
     /// Returns a counter of the records read so far. Rescanning a range does not count them twice.
@@ -99,21 +121,13 @@ impl TableProvider for KafkaTable {
             // Operators expect at least one partition.
             return Ok(Arc::new(EmptyExec::new(schema)));
         }
-        Ok(Arc::new(KafkaScan::new(
-            self.settings.clone(),
-            Arc::clone(&self.ranges),
-            Arc::clone(&self.counts),
-            columns,
-            schema,
-        )))
+        Ok(Arc::new(KafkaScan::new(self.clone(), columns, schema)))
     }
 }
 
 /// Reads ranges in parallel, one per output partition.
 pub struct KafkaScan {
-    settings: ReadSettings,
-    ranges: Arc<[OffsetRange]>,
-    counts: Arc<[AtomicI64]>,
+    table: KafkaTable,
     columns: Vec<Column>,
     properties: Arc<PlanProperties>,
     /// One call opens all ranges, since they share their fetches; each partition then takes its own stream.
@@ -121,33 +135,24 @@ pub struct KafkaScan {
 }
 
 impl KafkaScan {
-    fn new(
-        settings: ReadSettings,
-        ranges: Arc<[OffsetRange]>,
-        counts: Arc<[AtomicI64]>,
-        columns: Vec<Column>,
-        schema: SchemaRef,
-    ) -> Self {
+    fn new(table: KafkaTable, columns: Vec<Column>, schema: SchemaRef) -> Self {
         let properties = PlanProperties::new(
             EquivalenceProperties::new(schema),
-            Partitioning::UnknownPartitioning(ranges.len()),
+            Partitioning::UnknownPartitioning(table.ranges.len()),
             EmissionType::Incremental,
             Boundedness::Bounded,
         );
-        Self { settings, ranges, counts, columns, properties: Arc::new(properties), opened: Mutex::new(None) }
+        Self { table, columns, properties: Arc::new(properties), opened: Mutex::new(None) }
     }
 
     fn stream(&self, partition: usize) -> DataFusionResult<RunStream> {
         let mut opened = self.opened.lock();
-        let streams = opened.get_or_insert_with(|| {
-            let ranges = self.ranges.iter().map(read_range).collect();
-            self.settings.read(ranges).into_iter().map(Some).collect()
-        });
+        let streams = opened.get_or_insert_with(|| self.table.read(&self.table.ranges).into_iter().map(Some).collect());
         if let Some(stream) = streams.get_mut(partition).and_then(Option::take) {
             return Ok(stream);
         }
-        let range = self.ranges.get(partition).ok_or_else(|| no_partition(partition))?;
-        self.settings.read(vec![read_range(range)]).pop().ok_or_else(|| no_partition(partition))
+        let range = self.table.ranges.get(partition).ok_or_else(|| no_partition(partition))?;
+        self.table.read(std::slice::from_ref(range)).pop().ok_or_else(|| no_partition(partition))
     }
 }
 
@@ -155,7 +160,7 @@ fn no_partition(partition: usize) -> DataFusionError {
     DataFusionError::Internal(format!("a Kafka scan has no partition {partition}"))
 }
 
-fn read_range(range: &OffsetRange) -> ReadRange {
+pub(super) fn read_range(range: &OffsetRange) -> ReadRange {
     ReadRange {
         partition: TopicPartition::new(Arc::clone(&range.at.topic), range.at.partition),
         start: range.start,
@@ -166,7 +171,7 @@ fn read_range(range: &OffsetRange) -> ReadRange {
 impl fmt::Debug for KafkaScan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("KafkaScan")
-            .field("ranges", &self.ranges)
+            .field("ranges", &self.table.ranges)
             .field("columns", &self.columns)
             .finish_non_exhaustive()
     }
@@ -174,7 +179,8 @@ impl fmt::Debug for KafkaScan {
 
 impl DisplayAs for KafkaScan {
     fn fmt_as(&self, _t: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ranges: Vec<String> = self.ranges.iter().map(|r| format!("{} [{}, {})", r.at, r.start, r.end)).collect();
+        let ranges: Vec<String> =
+            self.table.ranges.iter().map(|r| format!("{} [{}, {})", r.at, r.start, r.end)).collect();
         write!(f, "KafkaScan: columns={:?}, ranges=[{}]", self.columns, ranges.join(", "))
     }
 }
@@ -208,18 +214,18 @@ impl ExecutionPlan for KafkaScan {
 
     fn execute(&self, partition: usize, _context: Arc<TaskContext>) -> DataFusionResult<SendableRecordBatchStream> {
         let stream = self.stream(partition)?;
-        let range = self.ranges.get(partition).cloned().ok_or_else(|| no_partition(partition))?;
+        let range = self.table.ranges.get(partition).cloned().ok_or_else(|| no_partition(partition))?;
         let schema = self.properties.eq_properties.schema();
         let decoder =
             Decoder::new(Arc::clone(&range.at.topic), range.at.partition, self.columns.clone(), Arc::clone(schema));
         let reader = RangeReader {
-            settings: self.settings.clone(),
+            settings: self.table.settings.clone(),
             position: range.start,
             range,
             stream,
             read: 0,
             index: partition,
-            counts: Arc::clone(&self.counts),
+            counts: Arc::clone(&self.table.counts),
             finished: false,
         };
 
@@ -266,7 +272,7 @@ impl RangeReader {
         }
     }
 
-    async fn next(&mut self) -> Result<Option<andiron_client::BatchRun>, SparkError> {
+    async fn next(&mut self) -> Result<Option<BatchRun>, SparkError> {
         while !self.finished {
             match self.stream.next().await {
                 Some(Ok(run)) => {

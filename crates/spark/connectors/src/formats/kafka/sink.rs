@@ -15,9 +15,12 @@ use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, Int32Array, ListAr
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Int32Type, SchemaRef};
 use futures::StreamExt;
+use indexmap::IndexMap;
 
 use super::scan::client_failed;
-use crate::connector::{Batch, ConnectorSession, DataWriter, MicroBatchSink, Pending, SinkWrite, WriteInput};
+use crate::connector::{
+    Batch, ConnectorSession, DataWriter, MicroBatchSink, Pending, RealTimeWriter, SinkWrite, WriteInput,
+};
 
 /// The indices of the columns that form a record.
 #[derive(Debug, Clone, Default)]
@@ -229,36 +232,58 @@ impl DataWriter for KafkaWriter {
     }
 }
 
-/// Runs the relation and sends its rows; returns when all of them are acknowledged.
-async fn write(
-    session: &dyn ConnectorSession,
-    rows: &Resolved,
-    columns: &ColumnIndices,
-    producer: &Producer,
-) -> Result<i64, SparkError> {
-    let writer = Arc::new(KafkaWriter { columns: columns.clone(), producer: producer.clone() });
-    let sent = WriteInput::new(session, rows).await?.write(writer).await?;
-    producer.flush().await.map_err(|e| produce_failed(&e))?;
-    Ok(sent.into_iter().sum())
+impl RealTimeWriter for KafkaWriter {
+    fn send<'a>(&'a self, rows: &'a RecordBatch) -> Pending<'a, ()> {
+        Box::pin(send(rows, &self.columns, &self.producer))
+    }
+
+    fn flush(&self) -> Pending<'_, ()> {
+        Box::pin(async move { self.producer.flush().await.map_err(|e| produce_failed(&e)) })
+    }
 }
 
-fn producer(session: &dyn ConnectorSession, options: &Options) -> Result<Producer, SparkError> {
-    let properties = sink_client_options(options.iter()).map_err(|e| SparkError::illegal_argument(e.to_string()))?;
-    session.kafka().producer(&properties)
+impl KafkaWriter {
+    fn new(
+        session: &dyn ConnectorSession,
+        columns: ColumnIndices,
+        properties: &Properties,
+    ) -> Result<Arc<Self>, SparkError> {
+        Ok(Arc::new(Self { columns, producer: session.kafka().producer(properties)? }))
+    }
+
+    /// Sends the rows; returns when they and all earlier ones are acknowledged.
+    async fn write_all(self: Arc<Self>, rows: WriteInput) -> Result<i64, SparkError> {
+        let sent = rows.write(Arc::clone(&self)).await?;
+        self.flush().await?;
+        Ok(sent.into_iter().sum())
+    }
+}
+
+type Properties = IndexMap<String, String>;
+
+fn producer_properties(options: &Options) -> Result<Properties, SparkError> {
+    sink_client_options(options.iter()).map_err(|e| SparkError::illegal_argument(e.to_string()))
 }
 
 /// The streaming sink.
 pub(super) struct KafkaSink {
     columns: ColumnIndices,
-    options: Options,
-    producer: Option<Producer>,
+    properties: Properties,
+    writer: Option<Arc<KafkaWriter>>,
 }
 
 impl KafkaSink {
     pub(super) fn new(options: Options, rows: &Resolved) -> Result<Self, SparkError> {
-        sink_client_options(options.iter()).map_err(|e| SparkError::illegal_argument(e.to_string()))?;
+        let properties = producer_properties(&options)?;
         let columns = ColumnIndices::of(&rows.arrow_schema(), options.get("topic"))?;
-        Ok(Self { columns, options, producer: None })
+        Ok(Self { columns, properties, writer: None })
+    }
+
+    fn writer(&mut self, session: &dyn ConnectorSession) -> Result<Arc<KafkaWriter>, SparkError> {
+        Ok(Arc::clone(match &mut self.writer {
+            Some(writer) => writer,
+            none => none.insert(KafkaWriter::new(session, self.columns.clone(), &self.properties)?),
+        }))
     }
 }
 
@@ -268,13 +293,15 @@ impl MicroBatchSink for KafkaSink {
     }
 
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
-        Box::pin(async move {
-            let producer = match &self.producer {
-                Some(producer) => producer.clone(),
-                None => self.producer.insert(producer(batch.session, &self.options)?).clone(),
-            };
-            write(batch.session, batch.rows, &self.columns, &producer).await.map(Some)
-        })
+        Box::pin(async move { self.writer(batch.session)?.write_all(batch.input().await?).await.map(Some) })
+    }
+
+    fn real_time_writer(
+        &mut self,
+        session: &dyn ConnectorSession,
+    ) -> Result<Option<Arc<dyn RealTimeWriter>>, SparkError> {
+        self.properties.entry("linger.ms".to_owned()).or_insert_with(|| "0".to_owned());
+        Ok(Some(self.writer(session)?))
     }
 }
 
@@ -297,6 +324,6 @@ pub(super) async fn write_batch(
     }
 
     let columns = ColumnIndices::of(&rows.arrow_schema(), request.options.get("topic"))?;
-    let producer = producer(session, &request.options)?;
-    write(session, rows, &columns, &producer).await.map(drop)
+    let writer = KafkaWriter::new(session, columns, &producer_properties(&request.options)?)?;
+    writer.write_all(WriteInput::new(session, rows).await?).await.map(drop)
 }

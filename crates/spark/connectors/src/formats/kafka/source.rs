@@ -15,6 +15,7 @@ use andiron_streaming::kafka::{
     DataLoss, KafkaSourceOptions, Mode, OffsetRule, Offsets, OnNoMatch, Subscription, TopicPartition,
     offsets_from_json, offsets_to_json,
 };
+use andiron_streaming::limits::POLLING_DELAY_MS;
 use andiron_streaming::machine::OffsetText;
 use andiron_values::{Exception, SparkError};
 use arrow::datatypes::SchemaRef;
@@ -25,8 +26,9 @@ use indexmap::IndexMap;
 
 use super::decode;
 use super::scan::{KafkaTable, ReadSettings, data_loss, offsets_failed, topics_failed, unknown_topic};
+use super::tail::Tail;
 use crate::checkpoint::CheckpointStore;
-use crate::connector::{BoundedRows, ConnectorSession, MicroBatchSource, SourceRead};
+use crate::connector::{BoundedRows, ConnectorSession, MicroBatchSource, SourceRead, linger};
 use crate::kafka_access::KafkaAccess;
 
 /// A batch query fails if no broker is reachable within this time.
@@ -57,7 +59,9 @@ pub(super) fn stream(
     session: &dyn ConnectorSession,
     read: &SourceRead,
 ) -> Result<Box<dyn MicroBatchSource>, SparkError> {
-    Ok(Box::new(KafkaSource::new(cluster(session, read, Mode::Stream)?)))
+    let cluster = cluster(session, read, Mode::Stream)?;
+    let tail = Tail::new(&*session.kafka(), &cluster.options.client, cluster.settings.isolation)?;
+    Ok(Box::new(KafkaSource::new(cluster, tail)))
 }
 
 /// Fixes the offset ranges of a batch read.
@@ -348,17 +352,20 @@ pub struct KafkaSource {
     admission: Admission,
     initial: Offsets,
     latest: Offsets,
+    /// Whether a rate limit has ended the last batch before `latest`.
+    is_behind: bool,
+    tail: Tail,
 }
 
 impl KafkaSource {
-    fn new(cluster: Cluster) -> Self {
+    fn new(cluster: Cluster, tail: Tail) -> Self {
         let options = &cluster.options;
         let admission = Admission::new(
             options.max_offsets_per_trigger,
             options.min_offsets_per_trigger,
             options.max_trigger_delay_ms,
         );
-        Self { cluster, admission, initial: Offsets::new(), latest: Offsets::new() }
+        Self { cluster, admission, initial: Offsets::new(), latest: Offsets::new(), is_behind: false, tail }
     }
 
     fn position(&self, text: Option<&str>) -> Result<Offsets, SparkError> {
@@ -416,7 +423,30 @@ impl MicroBatchSource for KafkaSource {
             planning::verify_available_now(end, &self.latest)
                 .map_err(|e| SparkError::new(Exception::Spark, e.class(), "22000", e.to_string()))?;
         }
+
+        self.is_behind = end.as_ref().is_some_and(|end| *end != self.latest);
+        self.tail.stop_if_beyond(end.as_ref().unwrap_or(&self.latest));
         Ok(end.map(|end| offsets_to_json(&end)))
+    }
+
+    async fn wait_for_data(&mut self, polling_delay: Duration) {
+        if !self.is_behind && self.tail.start(&self.latest) {
+            self.tail.wait().await;
+            linger(polling_delay).await;
+        } else {
+            tokio::time::sleep(polling_delay.max(Duration::from_millis(POLLING_DELAY_MS.unsigned_abs()))).await;
+        }
+    }
+
+    fn supports_real_time(&self) -> bool {
+        self.admission.max.is_none() && self.admission.min.is_none()
+    }
+
+    async fn arrived(&mut self, from: Option<&str>, now: i64) -> Result<OffsetText, SparkError> {
+        self.tail.start(&self.latest);
+        let Some(ends) = self.tail.ends() else { return self.latest(from, now).await };
+        self.latest = ends;
+        Ok(self.reported_latest())
     }
 
     fn reported_latest(&self) -> Option<String> {
@@ -437,9 +467,10 @@ impl MicroBatchSource for KafkaSource {
 
         let options = &self.cluster.options;
         let ranges = planning::divide(plan.ranges, options.min_partitions, options.max_records_per_partition);
-        let table = KafkaTable::new(self.cluster.settings.clone(), ranges);
+        let rows_max = Some(ranges.iter().map(planning::OffsetRange::size).fold(0, i64::saturating_add));
+        let table = KafkaTable::new(self.cluster.settings.clone(), ranges).with_fetched(self.tail.take(&from, &until));
         let counted = table.counter();
-        Ok(BoundedRows { table: Arc::new(table), counted })
+        Ok(BoundedRows { table: Arc::new(table), counted, rows_max })
     }
 
     fn normalize(&self, offset: &str) -> Result<String, SparkError> {

@@ -77,6 +77,7 @@ impl MicroBatchSource for Source {
                 plan => Arc::new(read::table_of(&self.instance, plan, Arc::clone(&count))?),
             },
             counted: Arc::new(move || count.load(Ordering::Relaxed)),
+            rows_max: None,
         })
     }
 

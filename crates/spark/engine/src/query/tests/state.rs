@@ -71,7 +71,7 @@ impl MicroBatchSink for Recorder {
 
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
         Box::pin(async move {
-            let batches: Vec<_> = batch.session.run(batch.rows).await?.try_collect().await?;
+            let batches: Vec<_> = batch.run().await?.try_collect().await?;
             let rows = sorted_rows(&batches);
             if let Some(before) = self.0.lock().insert(batch.id, rows.clone()) {
                 assert_eq!(rows, before, "batch {} ran again with other rows", batch.id);

@@ -1,0 +1,163 @@
+//! One batch, from its offsets to its rows in the sink and its stored state.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use andiron_connectors::connector::{Batch, BoundedRows, WriteInput};
+use andiron_execution::physical::observe::Observations;
+use andiron_execution::resolved::Resolved;
+use andiron_resolver::bindings;
+use andiron_stateful::{BatchTables, SinkRows};
+use andiron_streaming::checkpoint::{OffsetSeq, OffsetSeqMetadata, pinned_confs};
+use andiron_streaming::machine::OffsetText;
+use andiron_streaming::progress::SinkProgress;
+use andiron_streaming::watermark::POLICY_CONF;
+use andiron_values::SparkError;
+
+use super::Driver;
+use crate::observed;
+use crate::query::progress::BatchStats;
+
+/// How far the current batch has come.
+#[derive(Default)]
+pub(in crate::query) struct CurrentBatch {
+    /// Whether all its records were processed in real time.
+    pub(super) is_sent: bool,
+    /// The rows of each source that were not counted yet.
+    bounded: Vec<Option<BoundedRows>>,
+    input_rows: Vec<i64>,
+    pub(super) output_rows: i64,
+    /// Set if the stateful operators ran while the offsets were written.
+    for_sink: Option<SinkRows>,
+    observations: Observations,
+}
+
+impl CurrentBatch {
+    /// Counts the rows that were read from the sources, and releases them.
+    pub(super) fn count_input(&mut self) {
+        self.input_rows.resize(self.bounded.len(), 0);
+        for (total, rows) in self.input_rows.iter_mut().zip(self.bounded.drain(..)) {
+            *total += rows.map_or(0, |rows| (rows.counted)());
+        }
+    }
+}
+
+impl Driver {
+    /// Writes `offsets/batch`. Meanwhile it runs the batch as far as that changes neither the sink nor the checkpoint.
+    pub(super) async fn write_offsets(
+        &mut self,
+        batch: i64,
+        start: &[OffsetText],
+        end: Vec<OffsetText>,
+        prune_below: Option<i64>,
+    ) -> Result<(), SparkError> {
+        let (store, started) = (self.store.clone(), Instant::now());
+        let seq = OffsetSeq { metadata: Some(self.offset_metadata()), sources: end };
+        let write = async { store.write_offsets(batch, &seq, prune_below).await.map(|()| started.elapsed()) };
+        let run = async {
+            // Static tables are read as part of the sink's transaction.
+            if !self.state.varies_by_batch() && !self.state.has_side_effects() {
+                self.current.for_sink = Some(self.run_operators(batch, start, &seq.sources).await?);
+            }
+            Ok(())
+        };
+
+        let (written, ran) = futures::join!(write, run);
+        self.progress.add_duration("walCommit", written?);
+        ran
+    }
+
+    fn offset_metadata(&self) -> OffsetSeqMetadata {
+        let watermarks = self.state.watermarks();
+        let mut conf = pinned_confs(|name| self.start_session.conf().get(name));
+        conf.insert(POLICY_CONF.to_owned(), watermarks.policy.name().to_owned());
+        OffsetSeqMetadata { batch_watermark_ms: watermarks.current_ms, batch_timestamp_ms: self.batch_time_ms, conf }
+    }
+
+    /// Gives the plan the time, the static tables and the observations of the batch, unless it has them.
+    pub(super) async fn begin_batch(&mut self, batch: i64) -> Result<(), SparkError> {
+        self.progress.processing();
+        let started = Instant::now();
+        let previous = self.batch.replace(batch);
+        if previous.is_none() {
+            self.query.set_explain(format!("== Physical Plan ==\n{}\n", self.rows.plan.display_indent()));
+        }
+
+        if previous != Some(batch) && self.state.varies_by_batch() {
+            let Resolved { plan, columns } = bindings::current(&self.start_session, &self.rows, false).await?;
+            let rows = Resolved { plan: self.current.observations.attached_to(plan)?, columns };
+            self.state.set_plan(rows.in_micro_batch(self.batch_time_ms)?.plan)?;
+        }
+        self.progress.add_duration("queryPlanning", started.elapsed());
+        Ok(())
+    }
+
+    /// The rows of the sources between two offsets.
+    pub(super) async fn source_tables(
+        &mut self,
+        start: &[OffsetText],
+        end: &[OffsetText],
+    ) -> Result<BatchTables, SparkError> {
+        let mut tables = BatchTables::default();
+        for ((planned, start), end) in self.sources.iter_mut().zip(start).zip(end) {
+            let Some(end) = end else {
+                self.current.bounded.push(None);
+                continue;
+            };
+
+            let rows = planned.source.rows(&self.start_session, start.as_deref(), end);
+            let rows = self.progress.time("getBatch", rows).await?;
+            tables.add_source(planned.leaf.id, Arc::clone(&rows.table), rows.rows_max);
+            self.current.bounded.push(Some(rows));
+        }
+        Ok(tables)
+    }
+
+    async fn run_operators(
+        &mut self,
+        batch: i64,
+        start: &[OffsetText],
+        end: &[OffsetText],
+    ) -> Result<SinkRows, SparkError> {
+        self.begin_batch(batch).await?;
+        let tables = self.source_tables(if self.current.is_sent { end } else { start }, end).await?;
+        self.progress.time("addBatch", self.state.run(tables, self.batch_time_ms)).await
+    }
+
+    /// Writes a batch to the sink and stores its state. Returns when the state needs a further batch.
+    pub(super) async fn run_batch(
+        &mut self,
+        batch: i64,
+        start: Vec<OffsetText>,
+        end: Vec<OffsetText>,
+        again: bool,
+    ) -> Result<Option<i64>, SparkError> {
+        let SinkRows { plan, physical_plan, context } = match self.current.for_sink.take() {
+            Some(rows) => rows,
+            None => self.run_operators(batch, &start, &end).await?,
+        };
+        let rows = Resolved { plan, columns: self.rows.columns.clone() };
+        let planned =
+            physical_plan.map(|plan| WriteInput { plan, schema: rows.arrow_schema(), context, prefetch: false });
+
+        // The new state counts only once the batch is committed, so it need not wait for the sink.
+        let (session, query_id) = (&self.start_session, self.query.id());
+        let request = Batch { id: batch, again, rows: &rows, planned, session, query_id };
+        let writes = futures::future::join(self.sink.add_batch(&request), self.state.save());
+        let (written, saved) = self.progress.time("addBatch", writes).await;
+        let written = written?;
+        saved?;
+
+        self.current.count_input();
+        let CurrentBatch { input_rows, output_rows, observations, .. } = std::mem::take(&mut self.current);
+        let to_json = |observation| observed::to_json(observation, self.start_session.conf());
+        let observed_metrics = observations.finish().await?.into_iter().map(to_json).collect::<Result<_, _>>()?;
+        let state = self.state.finish_batch();
+
+        let next_batch_ms = state.next_batch_ms;
+        let num_output_rows = written.map_or(-1, |rows| rows + output_rows);
+        let sink = SinkProgress { description: self.sink.description(), num_output_rows };
+        self.progress.record_batch(BatchStats { start, end, input_rows, sink, state, observed_metrics });
+        Ok(next_batch_ms)
+    }
+}
