@@ -128,7 +128,7 @@ fn mounted_file() -> Option<PathBuf> {
 
 /// The settings of the variables and the file.
 fn given(variables: &Variables, file: Option<&Path>) -> anyhow::Result<Settings> {
-    let text = file.map(crate::serve::read_properties).transpose()?.unwrap_or_default();
+    let text = file.map(crate::serve::read_text).transpose()?.unwrap_or_default();
     let of_file = properties::parse(&text).context("invalid properties file")?.into_iter();
     let mut settings = Settings::default();
     if text.starts_with(WRITTEN) {

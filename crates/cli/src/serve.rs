@@ -131,7 +131,7 @@ impl Serve {
     }
 
     fn configs(&self) -> anyhow::Result<Vec<BrokerConfig>> {
-        let text = self.file.as_deref().map(read_properties).transpose()?;
+        let text = self.file.as_deref().map(read_text).transpose()?;
         let overrides = self.parsed_overrides()?;
         let remedy = text.as_deref().and_then(|text| crate::advice::of_zookeeper(text, &overrides));
         match (BrokerConfig::from_properties(text.as_deref(), overrides.clone()), remedy, &self.file) {
@@ -144,8 +144,8 @@ impl Serve {
     }
 }
 
-/// The text of a properties file.
-pub(crate) fn read_properties(file: &Path) -> anyhow::Result<String> {
+/// The text of a file, in whatever encoding it was saved.
+pub(crate) fn read_text(file: &Path) -> anyhow::Result<String> {
     let bytes = std::fs::read(file).map_err(|error| crate::advice::unreadable(file, &error))?;
     config::text::decode(&bytes).with_context(|| format!("cannot read {}", file.display()))
 }

@@ -75,9 +75,7 @@ fn bitnami_stores(settings: &mut Settings, variables: &Variables) -> anyhow::Res
         settings.set("ssl.keystore.location", required("keystore.jks")?.to_string_lossy());
     } else {
         for (key, name) in [("ssl.keystore.key", "keystore.key"), ("ssl.keystore.certificate.chain", "keystore.pem")] {
-            let path = required(name)?;
-            settings
-                .set(key, std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?);
+            settings.set(key, crate::serve::read_text(&required(name)?)?);
         }
     }
     Ok(())

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, bail, ensure};
 
-use andiron_metadata::config::properties;
+use andiron_metadata::config::{properties, text};
 
 const PREFIX: &str = "KAFKA_";
 const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
@@ -162,7 +162,8 @@ pub(super) fn client_auth_listener(name: &str) -> Option<&str> {
 
 /// Reads a file that a variable names. An error omits the path, because a password is easily put in its place.
 pub(super) fn read_value(path: &Path, variable: &str) -> anyhow::Result<String> {
-    let text = std::fs::read_to_string(path).with_context(|| format!("cannot read the file that {variable} names"))?;
+    let unreadable = || format!("cannot read the file that {variable} names");
+    let text = text::decode(&std::fs::read(path).with_context(unreadable)?).with_context(unreadable)?;
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 
@@ -192,6 +193,15 @@ mod tests {
         assert_eq!(key("KAFKA_CFG_NODE_ID").as_deref(), Some("node.id"));
         for name in ["PATH", "KAFKA_OPTS", "KAFKA_JMX_PORT", "KAFKA_CLIENT_PASSWORDS", "KAFKA_TLS_A_CLIENT_AUTH"] {
             assert_eq!(key(name), None, "{name}");
+        }
+    }
+
+    #[test]
+    fn a_password_file_may_have_a_byte_order_mark() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for bytes in [&b"pw\n"[..], b"\xef\xbb\xbfpw\r\n", b"\xff\xfep\0w\0\r\0\n\0"] {
+            std::fs::write(&file, bytes).unwrap();
+            assert_eq!(read_value(file.path(), "NAME").unwrap(), "pw");
         }
     }
 

@@ -6,7 +6,7 @@ use hyper::Request;
 use hyper::header::{AUTHORIZATION, HeaderValue, WWW_AUTHENTICATE};
 
 use andiron_broker::config::BrokerConfig;
-use andiron_metadata::config::properties;
+use andiron_metadata::config::{properties, text};
 use andiron_registry::RegistryError;
 use andiron_registry::users::{Users, latin1};
 use andiron_security::jaas::{self, FILE_PROPERTY};
@@ -129,6 +129,25 @@ fn password_file(config: &BrokerConfig, realm: &str) -> Result<String, String> {
     }
 }
 
+/// Jetty reads each byte as a character. A file with a byte order mark is read like its plain UTF-8 form.
 fn read_users(file: &str) -> Result<Users, Box<dyn std::error::Error>> {
-    Ok(Users::parse(properties::parse(&latin1(&std::fs::read(file)?))?)?)
+    let mut bytes = std::fs::read(file)?;
+    if let [0xef, 0xbb, 0xbf, ..] | [0xff, 0xfe, ..] | [0xfe, 0xff, ..] = bytes[..] {
+        bytes = text::decode(&bytes)?.into_bytes();
+    }
+    Ok(Users::parse(properties::parse(&latin1(&bytes))?)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_byte_order_mark_is_no_part_of_the_first_user() {
+        let (file, marked) = (tempfile::NamedTempFile::new().unwrap(), "\u{feff}a: b,admin\r\n");
+        for bytes in [marked.as_bytes().to_vec(), marked.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
+            std::fs::write(&file, bytes).unwrap();
+            assert!(read_users(file.path().to_str().unwrap()).unwrap().authenticate("Basic YTpi").is_some());
+        }
+    }
 }
