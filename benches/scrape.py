@@ -1,7 +1,4 @@
-"""The time of a scrape of one node with many partitions, without a group and with one that lags on every partition.
-
-    python benches/scrape.py BINARY [PARTITIONS]
-"""
+"""The time of a scrape of one node with many partitions, without a group and with one that lags on every partition."""
 from __future__ import annotations
 
 import statistics
@@ -55,7 +52,7 @@ def run(bootstrap: str, url: str, count: int) -> None:
     partitions = fill(bootstrap, count)
     plain = [scrape(url, "kafka_log_log_size", len(partitions)) for _ in range(ROUNDS)]
 
-    consumer, moved, unmoved = Consumer({"bootstrap.servers": bootstrap, "group.id": "bench"}), [], []
+    consumer, moved, unmoved = Consumer({"bootstrap.servers": bootstrap, "group.id": "bench", "enable.auto.commit": False}), [], []
     for offset in range(ROUNDS):
         for start in range(0, len(partitions), 1000):
             consumer.commit(offsets=[TopicPartition(*at, offset) for at in partitions[start:start + 1000]], asynchronous=False)

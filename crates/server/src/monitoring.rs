@@ -157,7 +157,7 @@ impl Routes {
     }
 
     fn collect(&self, process: &mut Process) -> String {
-        let mut out = Exposition::default();
+        let mut out = Exposition::with_capacity(process.scrape_bytes * 9 / 8);
         out.gauge("andiron_ready", "1 if /readyz answers 200.").value(u8::from(self.state() == BrokerState::Running));
         process.write(&mut out);
 
@@ -167,7 +167,9 @@ impl Routes {
                 .series([(labels.and("version", env!("CARGO_PKG_VERSION")), 1)]);
             node.write_metrics(&mut out, now_ms());
         }
-        out.into_text()
+        let text = out.into_text();
+        process.scrape_bytes = text.len();
+        text
     }
 }
 

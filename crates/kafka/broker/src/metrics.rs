@@ -143,7 +143,7 @@ fn write_listeners(node: &Node, out: &mut Exposition) {
 }
 
 fn write_log_dirs(node: &Node, out: &mut Exposition) {
-    let dirs = node.describe_log_dirs();
+    let dirs = node.log_dirs();
     let spaces = || dirs.iter().filter_map(|dir| Some((Labels::of("path", &dir.path), dir.space?)));
 
     out.gauge("kafka_log_logmanager_offlinelogdirectorycount", "Log directories that have failed.")

@@ -21,13 +21,15 @@ pub(super) struct Process {
     runtime: RuntimeMetrics,
     /// Two earlier readings of the network threads' busy time, the older first.
     readings: [(Instant, Duration); 2],
+    /// The size of the last scrape, from which the next one is allocated at once.
+    pub(super) scrape_bytes: usize,
 }
 
 impl Process {
     /// Must be called within the runtime of the network threads.
     pub(super) fn new() -> Process {
         let runtime = Handle::current().metrics();
-        Process { started_ms: now_ms(), readings: [busy_time(&runtime); 2], runtime }
+        Process { started_ms: now_ms(), readings: [busy_time(&runtime); 2], runtime, scrape_bytes: 0 }
     }
 
     pub(super) fn write(&mut self, out: &mut Exposition) {

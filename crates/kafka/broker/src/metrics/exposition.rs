@@ -28,6 +28,11 @@ impl Labels {
 pub struct Exposition(String);
 
 impl Exposition {
+    /// An empty text with room for `bytes`.
+    pub fn with_capacity(bytes: usize) -> Exposition {
+        Exposition(String::with_capacity(bytes))
+    }
+
     /// Begins a family of counters.
     pub fn counter<'a>(&'a mut self, name: &'a str, help: &'a str) -> Family<'a> {
         self.family(name, "counter", help)

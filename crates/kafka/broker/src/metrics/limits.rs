@@ -18,7 +18,7 @@ pub(super) const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
 pub(crate) const TIMESTAMP_READ_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// The bytes of records that a leader reads and decompresses for one scrape.
-pub(crate) const TIMESTAMP_READ_BYTES_MAX: usize = 8 << 20;
+pub(crate) const TIMESTAMP_READ_BYTES_MAX: usize = 32 << 20;
 
 /// The transaction markers and emptied batches that are skipped in the search for a record.
 pub(crate) const TIMESTAMP_BATCHES_MAX: usize = 64;

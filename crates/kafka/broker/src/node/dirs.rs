@@ -41,19 +41,25 @@ fn absolute(path: &Path) -> PathBuf {
 }
 
 impl Node {
-    /// The directories of `log.dirs` with what lies in them.
-    pub(crate) fn describe_log_dirs(&self) -> Vec<LogDirDescription> {
-        let snapshot = self.snapshot();
+    /// The directories of `log.dirs`, without their partitions.
+    pub(crate) fn log_dirs(&self) -> Vec<LogDirDescription> {
         let offline = self.offline_directories();
-        let mut described: Vec<LogDirDescription> = (self.dirs.iter())
-            .map(|dir| LogDirDescription {
-                path: absolute(dir.path()).display().to_string(),
-                offline: offline.contains(&dir.id()),
-                space: self.disk.space(dir.path()),
-                partitions: Vec::new(),
-                coming: Vec::new(),
-            })
-            .collect();
+        let describe = |path: &Path, offline, space| LogDirDescription {
+            path: absolute(path).display().to_string(),
+            offline,
+            space,
+            ..LogDirDescription::default()
+        };
+
+        // One that has nothing but the metadata log is not among them.
+        let opened = self.dirs.iter().take(self.config.log_dirs.len());
+        let opened = opened.map(|dir| describe(dir.path(), offline.contains(&dir.id()), self.disk.space(dir.path())));
+        opened.chain(self.unopened_dirs.iter().map(|path| describe(path, true, None))).collect()
+    }
+
+    /// The directories of `log.dirs` with their partitions.
+    pub(crate) fn describe_log_dirs(&self) -> Vec<LogDirDescription> {
+        let (snapshot, mut described) = (self.snapshot(), self.log_dirs());
         let maintenance = self.maintenance.lock();
         for partition in snapshot.partitions() {
             let name = TopicPartition::new(&partition.topic, partition.index);
@@ -64,13 +70,6 @@ impl Node {
                 dir.coming.push(Arc::clone(partition));
             }
         }
-        // One that has nothing but the metadata log is not among them.
-        described.truncate(self.config.log_dirs.len());
-        described.extend(self.unopened_dirs.iter().map(|path| LogDirDescription {
-            path: absolute(path).display().to_string(),
-            offline: true,
-            ..LogDirDescription::default()
-        }));
         described
     }
 
