@@ -14,8 +14,7 @@ pub struct Bench {
     /// Another build of andiron: runs both in turns instead of the peer, and fails if this one takes more CPU per record
     #[arg(long, value_name = "BINARY")]
     against: Option<PathBuf>,
-    /// Options of the benchmark stateful: [--queries NAME...] [--systems NAME...] [--rows N];
-    /// of broker: [--variants NAME...] [--rounds N] [--scale FACTOR]
+    /// Options of the benchmark, if it has any; `cargo xtask bench NAME -- --help` lists them
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     options: Vec<String>,
 }
@@ -37,6 +36,8 @@ enum Benchmark {
     /// 10,000 connections, 10,000 partitions, 500 members of a group, a reader that hardly reads: the broker's memory
     #[value(alias = "crowd")]
     Scale,
+    /// The time of a scrape of /metrics with 10,000 partitions
+    Scrape,
     /// The schema registry: schemas registered and read a second, memory with 10,000 of them
     Registry,
     /// Avro and Protobuf records decoded per second from a topic, beside Apache Spark 3.5
@@ -55,6 +56,16 @@ enum Benchmark {
     Memory,
     /// Queries run out of memory in 1 GB and the engine process is killed, while a producer and a consumer go on
     Isolation,
+    /// The 22 queries derived from TPC-H over parquet, in turns with Sail and Apache Spark 3.5
+    Tpch,
+    /// The same for the 103 queries derived from TPC-DS
+    Tpcds,
+}
+
+impl Benchmark {
+    fn has_options(self) -> bool {
+        matches!(self, Self::Broker | Self::Stateful | Self::Tpch | Self::Tpcds)
+    }
 }
 
 /// Runs one benchmark and prints its table.
@@ -64,7 +75,7 @@ pub fn run(bench: &Bench) -> anyhow::Result<()> {
     if bench.against.is_some() && !matches!(bench.what, Benchmark::Flights | Benchmark::Broker) {
         bail!("--against measures flights and broker, not {what}");
     }
-    let has_options = bench.against.is_none() && matches!(bench.what, Benchmark::Stateful | Benchmark::Broker);
+    let has_options = bench.against.is_none() && bench.what.has_options();
     if !bench.options.is_empty() && !has_options {
         bail!("{what} has no option {}", bench.options.join(" "));
     }
@@ -79,6 +90,10 @@ pub fn run(bench: &Bench) -> anyhow::Result<()> {
     match against {
         Some(old) => command.arg(scripts.join("against.py")).arg(what).arg(binary).arg(old),
         None if matches!(bench.what, Benchmark::Scale) => command.arg(scripts.join("crowd.py")).arg(binary),
+        None if matches!(bench.what, Benchmark::Tpch | Benchmark::Tpcds) => {
+            command.env("ANDIRON_TPC_PYTHON", crate::python::environment("tpc")?);
+            command.arg(scripts.join("tpc_queries.py")).arg(what).arg(binary)
+        }
         None => command.arg(scripts.join(format!("{what}.py"))).arg(binary),
     };
     if matches!(bench.what, Benchmark::Latency | Benchmark::Cluster) {
