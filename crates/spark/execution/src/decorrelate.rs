@@ -1,189 +1,149 @@
 //! Joins whose right side refers to the left: correlated subqueries and lateral joins.
 //!
-//! The right side is computed once for all distinct values that it refers to, the *domain*, and then joined on these
-//! values. This is the method of Neumann and Kemper, "Unnesting Arbitrary Queries".
+//! The conditions that refer to the left side become the condition of the join (`predicates`). Where they cannot, the
+//! right side is computed for all distinct values that it refers to (`domain`).
 
-use std::sync::Arc;
+mod domain;
+mod expressions;
+mod operators;
+mod predicates;
 
+use andiron_functions::scalar::conditional::{Conditional, Form};
 use andiron_values::SparkError;
-use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::logical_expr::utils::conjunction;
-use datafusion::logical_expr::{
-    Aggregate, Distinct, Expr, FetchType, Filter, JoinType, Limit, LogicalPlan, LogicalPlanBuilder, SkipType, Window,
-    lit, when,
-};
+use datafusion::logical_expr::{Expr, ExprSchemable as _, FetchType, JoinType, LogicalPlan, lit};
 
 use crate::column_ids::ColumnIds;
-use crate::physical::python::PythonMap;
-use crate::plans::{column, joined, not_distinct, numbered, projected};
-use crate::streaming::extension;
+use crate::plans::{column, joined, projected};
+use domain::Domain;
+pub use expressions::{computed, filter, join, membership, subquery, subquery_of};
+use operators::{bound_to, columns, extended, filtered, is_correlated, is_global_aggregate, with_empty_groups};
+use predicates::Decorrelated;
 
-/// A plan, and its columns that hold the values of the domain.
-type Keyed = (LogicalPlan, Vec<Expr>);
-
-/// Joins `left` with a `right` side that may refer to it. `outer` has the rows of `left`, and at least the columns that
-/// `right` refers to.
-pub fn dependent_join(
+/// An inner or left join whose right side may refer to the left. The result may have additional columns.
+pub fn lateral_join(
     ids: &ColumnIds,
-    left: LogicalPlan,
-    outer: &LogicalPlan,
+    left: &LogicalPlan,
     right: &LogicalPlan,
     kind: JoinType,
     condition: Option<Expr>,
 ) -> Result<LogicalPlan, SparkError> {
-    let references = right.all_out_ref_exprs();
-    if references.is_empty() {
-        return joined(left, right.clone(), kind, condition);
-    }
-
-    let value = |reference: &Expr| match reference {
-        Expr::OuterReferenceColumn(_, column) if left.schema().has_column(column) => Expr::Column(column.clone()),
-        further_out => further_out.clone(),
-    };
-    let values: Vec<Expr> = references.iter().map(value).collect();
-    let (right, keys) = Domain { ids, outer, references: &references, values: &values }.push_down(right)?;
-    joined(left, right, kind, conjunction(not_distinct(values, keys).into_iter().chain(condition)))
+    DependentJoin { ids, left, outer: left }.rows(right, kind, condition)
 }
 
-struct Domain<'a> {
+/// Whether a plan cannot have several rows. DataFusion's `max_rows` counts no row for a SELECT without FROM.
+pub fn has_one_row_at_most(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Limit(limit) if matches!(limit.get_fetch_type(), Ok(FetchType::Literal(Some(0 | 1)))) => true,
+        LogicalPlan::Projection(_) | LogicalPlan::Filter(_) | LogicalPlan::Sort(_) | LogicalPlan::Limit(_) => {
+            has_one_row_at_most(plan.inputs()[0])
+        }
+        LogicalPlan::EmptyRelation(_) => true,
+        other => is_global_aggregate(other),
+    }
+}
+
+/// Whether a plan consists of correlated projections and filters over a correlated global aggregation, or over no table.
+fn is_over_one_row(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::EmptyRelation(empty) => empty.produce_one_row,
+        _ if !is_correlated(plan) => false,
+        LogicalPlan::Projection(_) | LogicalPlan::Filter(_) => is_over_one_row(plan.inputs()[0]),
+        other => is_global_aggregate(other),
+    }
+}
+
+/// The left side of a join.
+struct DependentJoin<'a> {
     ids: &'a ColumnIds,
+    left: &'a LogicalPlan,
+    /// The source of a domain. It has at least the rows of `left`, and the columns that the right side refers to.
     outer: &'a LogicalPlan,
-    references: &'a [Expr],
-    /// For each reference, its value in `outer`.
-    values: &'a [Expr],
 }
 
-fn columns(plan: &LogicalPlan) -> Vec<Expr> {
-    plan.schema().columns().into_iter().map(Expr::Column).collect()
-}
-
-fn unsupported(plan: &LogicalPlan) -> SparkError {
-    let description = plan.display().to_string();
-    SparkError::unsupported(format!(
-        "a reference to an outer query below {}",
-        description.split(':').next().unwrap_or_default()
-    ))
-}
-
-impl Domain<'_> {
-    fn rows(&self) -> Result<Keyed, SparkError> {
-        let plan =
-            projected(self.outer.clone(), self.values.iter().map(|value| value.clone().alias(self.ids.column())))?;
-        let keys = columns(&plan);
-        Ok((LogicalPlan::Distinct(Distinct::All(Arc::new(plan))), keys))
-    }
-
-    /// Replaces the outer references in an expression with `keys`, and adds `keys` to the partitioning of its windows.
-    fn bind(&self, expr: &Expr, keys: &[Expr]) -> Result<Expr, SparkError> {
-        let bound = expr.clone().transform_up(|mut part| {
-            if let Expr::WindowFunction(call) = &mut part {
-                call.params.partition_by.extend_from_slice(keys);
-            }
-            Ok(Transformed::yes(
-                self.references
-                    .iter()
-                    .position(|reference| *reference == part)
-                    .map_or(part, |index| keys[index].clone()),
-            ))
-        });
-        Ok(bound?.data)
-    }
-
-    /// Rewrites a plan so that it produces its rows for every value of the domain.
-    fn push_down(&self, plan: &LogicalPlan) -> Result<Keyed, SparkError> {
-        use LogicalPlan as P;
-        if plan.all_out_ref_exprs().is_empty() {
-            let (rows, keys) = self.rows()?;
-            return Ok((joined(rows, plan.clone(), JoinType::Inner, None)?, keys));
+impl DependentJoin<'_> {
+    /// An inner or left join.
+    fn rows(&self, right: &LogicalPlan, kind: JoinType, condition: Option<Expr>) -> Result<LogicalPlan, SparkError> {
+        if !is_over_one_row(right) {
+            let rows = self.decorrelated(right)?;
+            let conditions = self.condition(rows.conditions)?.into_iter().chain(condition);
+            return joined(self.left.clone(), rows.plan, kind, conjunction(conditions));
         }
 
-        let inputs = plan.inputs();
-        let (input, keys) = self.push_down(inputs.first().ok_or_else(|| unsupported(plan))?)?;
-        let bound = |exprs: &[Expr]| exprs.iter().map(|expr| self.bind(expr, &keys)).collect::<Result<Vec<_>, _>>();
-        let pushed = match plan {
-            P::Projection(node) => projected(input, [bound(&node.expr)?, keys.clone()].concat())?,
-            P::Filter(node) => P::Filter(Filter::try_new(self.bind(&node.predicate, &keys)?, Arc::new(input))?),
-            P::Window(node) => P::Window(Window::try_new(bound(&node.window_expr)?, Arc::new(input))?),
-            P::Sort(_) | P::Distinct(Distinct::All(_)) => {
-                plan.with_new_exprs(bound(&plan.expressions())?, vec![input])?
-            }
-            P::Unnest(_) => plan.with_new_exprs(Vec::new(), vec![input])?,
-            _ if extension(plan).is_some_and(PythonMap::is_by_row) => {
-                plan.with_new_exprs(plan.expressions(), vec![input])?
-            }
-            P::Limit(node) => limited(self.ids, input, node, &keys)?,
-            P::Aggregate(node) if !matches!(node.group_expr.as_slice(), [Expr::GroupingSet(_)]) => {
-                let groups = [node.group_expr.clone(), keys.clone()].concat();
-                let groups = P::Aggregate(Aggregate::try_new(Arc::new(input), groups, bound(&node.aggr_expr)?)?);
-                return if node.group_expr.is_empty() {
-                    self.with_empty_groups((groups, keys), node)
-                } else {
-                    Ok((groups, keys))
-                };
-            }
-            P::Join(node) if node.join_type != JoinType::Full && node.on.is_empty() => {
-                let (right, right_keys) = self.push_down(&node.right)?;
-                let condition =
-                    bound(node.filter.as_slice())?.into_iter().chain(not_distinct(keys.clone(), right_keys.clone()));
-                let plan = joined(input, right, node.join_type, conjunction(condition))?;
-                return Ok((plan, if node.join_type == JoinType::Right { right_keys } else { keys }));
-            }
-            P::Union(_) => {
-                let mut all = LogicalPlanBuilder::from(projected(input, [columns(inputs[0]), keys.clone()].concat())?);
-                for other in &inputs[1..] {
-                    let (rows, keys) = self.push_down(other)?;
-                    all = all.union(projected(rows, [columns(other), keys].concat())?)?;
+        let (plan, has_row) = self.with_one_row(right, kind)?;
+        let condition = conjunction(has_row.into_iter().chain(condition)).unwrap_or_else(|| lit(true));
+        if kind == JoinType::Inner {
+            return filter(self.ids, plan, condition);
+        }
+        let is_match = self.ids.column();
+        let plan = extended(plan, [condition.alias(&is_match)])?;
+        let values = columns(right).into_iter().map(|value| null_unless(&column(&is_match), value, &plan));
+        let values = values.collect::<Result<Vec<_>, _>>()?;
+        projected(plan, [columns(self.left), values].concat())
+    }
+
+    /// A semi, anti or mark join.
+    fn existence(&self, right: &LogicalPlan, kind: JoinType) -> Result<LogicalPlan, SparkError> {
+        let rows = self.decorrelated(right)?.for_existence(self.ids)?;
+        joined(self.left.clone(), rows.plan, kind, self.condition(rows.conditions)?)
+    }
+
+    fn decorrelated(&self, right: &LogicalPlan) -> Result<Decorrelated, SparkError> {
+        if let Some(rows) = predicates::pulled_up(self.ids, right)? {
+            return Ok(rows);
+        }
+        let domain = Domain::new(self.ids, self.outer, right);
+        Ok(domain.joinable(domain.push_down(right)?))
+    }
+
+    fn condition(&self, conditions: Vec<Expr>) -> Result<Option<Expr>, SparkError> {
+        conjunction(conditions).map(|condition| bound_to(condition, self.left)).transpose()
+    }
+
+    /// Appends the columns of a plan that [`is_over_one_row`]. Its projections and filters are evaluated above the join,
+    /// so they see the aggregates of empty groups, and no group that the left side lacks.
+    ///
+    /// For a left join, filters remove no row. The second result is then true for the rows that pass them.
+    fn with_one_row(&self, right: &LogicalPlan, kind: JoinType) -> Result<(LogicalPlan, Option<Expr>), SparkError> {
+        match right {
+            LogicalPlan::EmptyRelation(_) => Ok((self.left.clone(), None)),
+            LogicalPlan::Projection(node) => {
+                let (plan, has_row) = self.with_one_row(&node.input, kind)?;
+                let mut exprs = columns(self.left);
+                for expr in &node.expr {
+                    let value = bound_to(expr.clone(), self.left)?;
+                    exprs.push(if let Some(has_row) = &has_row { null_unless(has_row, value, &plan)? } else { value });
                 }
-                all.build()?
+                Ok((projected(plan, exprs.into_iter().chain(has_row.clone()))?, has_row))
             }
-            other => return Err(unsupported(other)),
-        };
-        Ok((pushed, keys))
-    }
-
-    /// An aggregation without keys returns a row even for empty input, for example with a count of zero.
-    fn with_empty_groups(&self, (groups, group_keys): Keyed, aggregate: &Aggregate) -> Result<Keyed, SparkError> {
-        let (rows, keys) = self.rows()?;
-        let (mut renamed, mut exprs) = (group_keys.clone(), keys.clone());
-
-        for (call, field) in aggregate.aggr_expr.iter().zip(aggregate.schema.fields()) {
-            let Expr::AggregateFunction(call) = call.clone().unalias() else { return Err(unsupported(&groups)) };
-            let (name, default) = (self.ids.column(), call.func.default_value(field.data_type())?);
-            renamed.push(column(field.name()).alias(&name));
-            let value = column(&name);
-            let value = if default.is_null() {
-                value
-            } else {
-                when(value.clone().is_not_null(), value).otherwise(lit(default))?
-            };
-            exprs.push(value.alias(field.name()));
+            LogicalPlan::Filter(node) => {
+                let (plan, has_row) = self.with_one_row(&node.input, kind)?;
+                let condition = bound_to(node.predicate.clone(), self.left)?;
+                if kind == JoinType::Inner {
+                    return Ok((filtered(plan, [condition])?, None));
+                }
+                let (name, passes) = (self.ids.column(), has_row.unwrap_or_else(|| lit(true)).and(condition));
+                Ok((extended(plan, [passes.is_true().alias(&name)])?, Some(column(&name))))
+            }
+            aggregate => {
+                let groups = match predicates::pulled_through(self.ids, aggregate)? {
+                    Some(groups) => groups,
+                    None => {
+                        let domain = Domain::new(self.ids, self.outer, aggregate);
+                        domain.joinable(domain.push_through(aggregate)?)
+                    }
+                };
+                let condition = self.condition(groups.conditions)?;
+                let groups = (groups.plan, groups.keys);
+                Ok((with_empty_groups(self.ids, self.left.clone(), groups, condition, aggregate)?, None))
+            }
         }
-
-        let all = joined(rows, projected(groups, renamed)?, JoinType::Left, not_distinct(keys.clone(), group_keys))?;
-        Ok((projected(all, exprs)?, keys))
     }
 }
 
-/// Applies a limit separately to each value of the keys.
-fn limited(ids: &ColumnIds, input: LogicalPlan, limit: &Limit, keys: &[Expr]) -> Result<LogicalPlan, SparkError> {
-    let (SkipType::Literal(skip), FetchType::Literal(fetch)) = (limit.get_skip_type()?, limit.get_fetch_type()?) else {
-        return Err(SparkError::internal("a limit that is not constant"));
-    };
-
-    let (row_number, output) = (ids.column(), columns(&input));
-    let (input, order) = match input {
-        LogicalPlan::Projection(top) if matches!(*top.input, LogicalPlan::Sort(_)) => {
-            return projected(limited(ids, Arc::unwrap_or_clone(top.input), limit, keys)?, top.expr);
-        }
-        LogicalPlan::Sort(sort) => (Arc::unwrap_or_clone(sort.input), sort.expr),
-        other => (other, Vec::new()),
-    };
-
-    let last = fetch.map_or(u64::MAX, |fetch| skip.saturating_add(fetch) as u64);
-    let rows = LogicalPlanBuilder::from(numbered(input, keys.to_vec(), order, &row_number)?);
-    // Sort again, in case there is another limit above this one.
-    let rows = rows
-        .filter(column(&row_number).between(lit(skip as u64 + 1), lit(last)))?
-        .sort([column(&row_number).sort(true, true)])?;
-    projected(rows.build()?, output)
+/// A column of a projection over `input` that is evaluated only where a condition is true.
+fn null_unless(condition: &Expr, value: Expr, input: &LogicalPlan) -> Result<Expr, SparkError> {
+    let (_, field) = value.to_field(input.schema())?;
+    let arguments = vec![condition.clone(), value.unalias()];
+    Ok(Conditional::call(Form::Case, field.data_type().clone(), arguments).alias(field.name()))
 }

@@ -59,8 +59,8 @@ pub fn with_filters_pushed_down(plan: LogicalPlan, session: &SessionState) -> Re
     Optimizer::with_rules(rules).optimize(plan, session, |_, _| {})
 }
 
-/// Whether the filters at the top of a plan have a subquery that refers to their input. Until it has become a join, it
-/// would be pushed below the columns that it needs.
+/// Whether the filters at the top of a plan have a subquery that refers to their input, or refer to an outer query. Until
+/// the subquery has become a join, they would be pushed below the columns that it needs.
 fn is_correlated_filter(mut plan: &LogicalPlan) -> Result<bool> {
     let mut is_correlated = false;
     while let LogicalPlan::Filter(filter) = plan {
@@ -68,6 +68,7 @@ fn is_correlated_filter(mut plan: &LogicalPlan) -> Result<bool> {
             is_correlated |= matches!(subquery, LogicalPlan::Subquery(query) if !query.outer_ref_columns.is_empty());
             Ok(TreeNodeRecursion::Continue)
         })?;
+        is_correlated |= filter.predicate.contains_outer();
         plan = &filter.input;
     }
     Ok(is_correlated)

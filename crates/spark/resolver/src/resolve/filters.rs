@@ -1,9 +1,7 @@
 //! Filters, and random samples.
 
-use std::sync::Arc;
-
-use andiron_execution::Resolved;
 use andiron_execution::physical::layout;
+use andiron_execution::{Resolved, decorrelate};
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::Nulls;
 use andiron_plan::spec::{Expr as E, Literal};
@@ -11,13 +9,13 @@ use andiron_values::{SparkError, keys};
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::logical_expr::{BinaryExpr, Expr, Filter, LogicalPlan, Operator, binary_expr, lit};
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator, binary_expr, lit};
 
 use super::coerce::sql_name;
 use super::names::pretty;
 use super::operands::mismatch;
 use super::scope::{Scope, Typed, column};
-use super::{Resolver, generators, subqueries, windows};
+use super::{Resolver, generators, windows};
 
 /// Above this mean, the Poisson probability of zero copies underflows a double.
 const SAMPLE_FRACTION_MAX: f64 = 700.0;
@@ -39,8 +37,7 @@ impl Resolver<'_> {
         let bounds: Vec<Expr> =
             split_conjunction(&condition).into_iter().filter_map(|part| scope.pruning_bound(part)).collect();
         let condition = bounds.into_iter().fold(condition, Expr::and);
-        let (plan, condition) = subqueries::in_condition(&self.ids, input.plan, condition)?;
-        input.plan = LogicalPlan::Filter(Filter::try_new(condition, Arc::new(plan))?);
+        input.plan = decorrelate::filter(&self.ids, input.plan, condition)?;
         Ok(input)
     }
 

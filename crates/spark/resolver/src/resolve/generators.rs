@@ -1,8 +1,8 @@
 //! Generator functions such as `explode`, in a select list, in LATERAL VIEW and in FROM.
 
-use andiron_execution::Resolved;
 use andiron_execution::column_ids::ColumnIds;
 use andiron_execution::plans::projected;
+use andiron_execution::{Resolved, decorrelate};
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::{Arg, Nulls, element_of, has_nullable_values, list_of};
 use andiron_plan::spec::{self, Function};
@@ -17,7 +17,7 @@ use super::names::pretty;
 use super::operands::{check_arity, mismatch};
 use super::project::Item;
 use super::scope::{Scope, Typed, column};
-use super::{Resolver, subqueries, windows};
+use super::{Resolver, windows};
 
 /// The largest number of rows that `stack` produces.
 const STACK_ROWS_MAX: i32 = 100_000;
@@ -188,7 +188,7 @@ pub(super) fn unnested(
     name: &str,
 ) -> Result<LogicalPlan, SparkError> {
     let input_columns = plan.schema().columns().into_iter().map(Expr::Column);
-    let plan = subqueries::computed(ids, plan, std::iter::once(&mut list))?;
+    let plan = decorrelate::computed(ids, plan, std::iter::once(&mut list))?;
     let plan = windows::computed(ids, plan, std::iter::once(&mut list))?;
     let plan = LogicalPlanBuilder::from(projected(plan, input_columns.chain([list.alias(name)]))?);
     Ok(plan

@@ -3,12 +3,12 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use andiron_execution::Resolved;
 use andiron_execution::plans::projected;
 use andiron_execution::resolved::OutputColumn;
 use andiron_execution::streaming::{
     Deduplicate, SessionAggregate, is_session_window, plan_of, row_count, with_column_names,
 };
+use andiron_execution::{Resolved, decorrelate};
 use andiron_plan::spec::{self, GroupKind};
 use andiron_values::SparkError;
 use andiron_values::keys::{check_group_key, check_set_column};
@@ -102,10 +102,11 @@ impl Resolver<'_> {
             (Some(_), false) => return Err(SparkError::unsupported("session windows in grouping sets of a stream")),
         };
 
+        if !input.is_streaming() && aggregate.aggregates.iter().chain(&aggregate.having).any(subqueries::occurs_in) {
+            plan = with_input_names(plan, &keys)?;
+        }
         if let Some(having) = having {
-            let (groups, condition) =
-                subqueries::in_condition(&self.ids, plan, self.over_groups(having, &keys, &input, "HAVING")?)?;
-            plan = LogicalPlan::Filter(Filter::try_new(condition, Arc::new(groups))?);
+            plan = decorrelate::filter(&self.ids, plan, self.over_groups(having, &keys, &input, "HAVING")?)?;
         }
 
         let mut output = Vec::new();
@@ -128,8 +129,8 @@ impl Resolver<'_> {
             exprs.push(scope.key(scope.typed(expr.clone())?).expr.alias(&key_column.internal));
         }
 
-        let keyed = projected(subqueries::computed(&self.ids, input.plan.clone(), exprs.iter_mut())?, exprs)?;
-        let mut keyed = subqueries::computed(&self.ids, keyed, calls.iter_mut())?;
+        let keyed = projected(decorrelate::computed(&self.ids, input.plan.clone(), exprs.iter_mut())?, exprs)?;
+        let mut keyed = decorrelate::computed(&self.ids, keyed, calls.iter_mut())?;
         if keys.is_empty() && calls.iter().any(uses_moments) {
             keyed = self.in_local_partitions(&keyed).unwrap_or(keyed);
         }
@@ -463,4 +464,13 @@ pub(super) fn replace_aliases(
         child: Box::new(child),
         extraction: Box::new(E::Literal(spec::Literal::String(field.clone()))),
     })
+}
+
+/// Repeats the keys that are renamed columns under the names by which subqueries refer to them.
+fn with_input_names(groups: LogicalPlan, keys: &[Key]) -> Result<LogicalPlan, SparkError> {
+    let renamed = keys.iter().filter_map(|(expr, key)| {
+        expr.try_as_col().filter(|old| old.name != key.internal).map(|old| column(&key.internal).alias(&old.name))
+    });
+    let existing = groups.schema().columns().into_iter().map(Expr::Column);
+    projected(groups, existing.chain(renamed))
 }

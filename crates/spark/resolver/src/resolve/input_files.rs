@@ -11,7 +11,7 @@ use andiron_functions::scalar::conditional::coalesce;
 use andiron_plan::spec;
 use andiron_values::SparkError;
 use datafusion::datasource::{provider_as_source, source_as_provider};
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Union, cast, lit};
+use datafusion::logical_expr::{Expr, JoinType, LogicalPlan, LogicalPlanBuilder, Union, cast, lit};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
@@ -131,13 +131,23 @@ fn with_property<'a>(
             _ => {
                 let mut inputs = Vec::new();
                 for input in plan.inputs() {
-                    inputs.push(with_property(ids, connectors, input, property, name).await?);
+                    let is_subquery = !inputs.is_empty() && tests_existence(plan);
+                    inputs.push(if is_subquery {
+                        None
+                    } else {
+                        with_property(ids, connectors, input, property, name).await?
+                    });
                 }
                 over_inputs(plan, inputs, property, name)
             }
         }
     }
     .boxed()
+}
+
+fn tests_existence(plan: &LogicalPlan) -> bool {
+    use JoinType::{LeftAnti, LeftMark, LeftSemi};
+    matches!(plan, LogicalPlan::Join(join) if matches!(join.join_type, LeftSemi | LeftAnti | LeftMark))
 }
 
 /// Rebuilds a node over its inputs, some of which have gained the column `name`.

@@ -1,10 +1,9 @@
 //! Joins.
 
-use andiron_execution::Resolved;
-use andiron_execution::decorrelate::dependent_join;
 use andiron_execution::plans::joined;
 use andiron_execution::resolved::OutputColumn;
 use andiron_execution::streaming::with_column_names;
+use andiron_execution::{Resolved, decorrelate};
 use andiron_plan::spec::{self, JoinCriteria, JoinKind, RelationNode as Node};
 use andiron_values::{Exception, SparkError};
 use arrow::datatypes::DataType;
@@ -84,8 +83,10 @@ impl Resolver<'_> {
             true if left.is_streaming() && !right.plan.all_out_ref_exprs().is_empty() => {
                 return Err(SparkError::unsupported("a lateral subquery that refers to a stream"));
             }
-            true => dependent_join(&self.ids, left.plan.clone(), &left.plan, &right.plan, kind, condition)?,
-            false => with_column_names(joined(left.plan, right.plan, kind, condition)?, &both.columns),
+            true => decorrelate::lateral_join(&self.ids, &left.plan, &right.plan, kind, condition)?,
+            false => {
+                with_column_names(decorrelate::join(&self.ids, left.plan, right.plan, kind, condition)?, &both.columns)
+            }
         };
 
         let columns = if matches!(kind, JoinType::LeftAnti | JoinType::LeftSemi) { left.columns } else { both.columns };

@@ -39,7 +39,7 @@ impl Scope<'_> {
         let varies = |part: &Expr| match part {
             Expr::ScalarFunction(call) => call.func.signature().volatility != Volatility::Immutable,
             Expr::Column(_) | Expr::OuterReferenceColumn(..) | Expr::WindowFunction(_) => true,
-            other => super::subqueries::subquery_of(other).is_some(),
+            other => andiron_execution::decorrelate::subquery_of(other).is_some(),
         };
         if expr.exists(|part| Ok(varies(part)))? {
             return Ok(None);

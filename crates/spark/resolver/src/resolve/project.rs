@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use andiron_execution::resolved::OutputColumn;
-use andiron_execution::{Resolved, shared_calls};
+use andiron_execution::{Resolved, decorrelate, shared_calls};
 use andiron_functions::scalar::regex::Patterns;
 use andiron_plan::spec::{self, NamedExpr};
 use andiron_values::limits::{COPIED_OPERAND_NODES_MAX, EXPANDED_ALIAS_NODES_MAX};
@@ -17,7 +17,7 @@ use super::grouping::replace_aliases;
 use super::names::{column_name, pretty};
 use super::scope::{Scope, Typed, column, is_visible};
 use super::walk::{map_children, parts};
-use super::{size, subqueries, windows};
+use super::{size, windows};
 
 /// A column of a projection that is being built: its value and its attributes.
 pub(super) struct Item {
@@ -255,7 +255,7 @@ impl Resolver<'_> {
     /// Builds the projection of `items`, above the nodes that compute their subqueries and window functions.
     pub(super) fn projection(&self, plan: LogicalPlan, mut items: Vec<Item>) -> Result<Resolved, SparkError> {
         size::check_columns(&items)?;
-        let plan = subqueries::computed(&self.ids, plan, items.iter_mut().map(|item| &mut item.value.expr))?;
+        let plan = decorrelate::computed(&self.ids, plan, items.iter_mut().map(|item| &mut item.value.expr))?;
         let plan = windows::computed(&self.ids, plan, items.iter_mut().map(|item| &mut item.value.expr))?;
 
         let plan =

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use andiron_execution::Resolved;
 use andiron_execution::column_ids::ColumnIds;
 use andiron_execution::physical::python::PythonMap;
 use andiron_execution::plans::{joined, projected};
 use andiron_execution::resolved::udt_of;
 use andiron_execution::streaming::plan_of;
+use andiron_execution::{Resolved, decorrelate};
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
 use andiron_plan::spec::{self, PythonUdf, Relation, RelationNode as Node, SubqueryRef, TablePartitioning};
 use andiron_python::{Argument, Grouping, Mode, PythonFunction};
@@ -127,7 +127,7 @@ fn python_map(
     mut args: Vec<Expr>,
     results: Fields,
 ) -> Result<LogicalPlan, SparkError> {
-    let plan = subqueries::computed(ids, plan, args.iter_mut())?;
+    let plan = decorrelate::computed(ids, plan, args.iter_mut())?;
     let mut exprs: Vec<Expr> = plan.schema().columns().into_iter().map(Expr::Column).collect();
     let as_column = |arg: Expr| match arg {
         Expr::Column(existing) => existing,

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use andiron_execution::Resolved;
 use andiron_execution::physical::layout;
+use andiron_execution::{Resolved, decorrelate};
 use andiron_plan::spec::{self, Literal, RelationNode as Node, SortOrder};
 use andiron_values::SparkError;
 use datafusion::logical_expr::{LogicalPlan, Sort};
@@ -12,7 +12,7 @@ use super::aggregates::has_aggregate;
 use super::grouping::replace_aliases;
 use super::hidden::{Hidden, evaluated_once};
 use super::scope::{HIDDEN, is_visible};
-use super::{Names, Resolver, subqueries, windows};
+use super::{Names, Resolver, windows};
 
 impl Resolver<'_> {
     /// Sorts by `keys` in the directions of `order`. An integer literal is a column ordinal.
@@ -42,7 +42,7 @@ impl Resolver<'_> {
             }
         }
 
-        let plan = subqueries::computed(&self.ids, input.plan, sorts.iter_mut().map(|sort| &mut sort.expr))?;
+        let plan = decorrelate::computed(&self.ids, input.plan, sorts.iter_mut().map(|sort| &mut sort.expr))?;
         let plan = windows::computed(&self.ids, plan, sorts.iter_mut().map(|sort| &mut sort.expr))?;
         let plan = evaluated_once(&self.ids, plan, sorts.iter_mut().map(|sort| &mut sort.expr))?;
         let plan = match is_global {

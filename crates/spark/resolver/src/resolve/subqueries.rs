@@ -4,8 +4,7 @@
 use std::sync::Arc;
 
 use andiron_execution::Resolved;
-use andiron_execution::column_ids::ColumnIds;
-use andiron_execution::decorrelate::dependent_join;
+use andiron_execution::decorrelate::{has_one_row_at_most, membership, subquery};
 use andiron_execution::plans::projected;
 use andiron_execution::resolved::OutputColumn;
 use andiron_functions::scalar::kernels::KernelId;
@@ -13,12 +12,10 @@ use andiron_functions::scalar::table::Nulls;
 use andiron_plan::spec::{self, SubqueryKind, SubqueryRef};
 use andiron_values::SparkError;
 use arrow::datatypes::{DataType, FieldRef};
-use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::common::{Column, DFSchema, ExprSchema, ScalarValue, Spans};
+use datafusion::common::Column;
 use datafusion::functions_aggregate::{count::count, first_last::first_value};
 use datafusion::logical_expr::expr::{Exists, InSubquery};
-use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
-use datafusion::logical_expr::{Aggregate, Expr, Filter, JoinType, LogicalPlan, Subquery, lit, when};
+use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, lit};
 
 use super::coerce::sql_name;
 use super::names::pretty;
@@ -49,129 +46,6 @@ pub(super) fn occurs_in(expr: &spec::Expr) -> bool {
     let mut found = Vec::new();
     find(expr, &mut found);
     !found.is_empty()
-}
-
-pub(super) fn subquery_of(expr: &Expr) -> Option<&Subquery> {
-    match expr {
-        Expr::ScalarSubquery(subquery)
-        | Expr::Exists(Exists { subquery, .. })
-        | Expr::InSubquery(InSubquery { subquery, .. }) => Some(subquery),
-        _ => None,
-    }
-}
-
-fn has_subquery(expr: &Expr) -> Result<bool, SparkError> {
-    Ok(expr.exists(|part| Ok(subquery_of(part).is_some()))?)
-}
-
-fn is_stream(plan: &LogicalPlan) -> Result<bool, SparkError> {
-    Ok(plan.exists(|node| Ok(andiron_execution::resolved::streaming_scan(node).is_some()))?)
-}
-
-/// Joins the correlated subqueries of the expressions to the plan, and replaces them with their columns.
-pub(super) fn computed<'e>(
-    ids: &ColumnIds,
-    mut plan: LogicalPlan,
-    exprs: impl Iterator<Item = &'e mut Expr>,
-) -> Result<LogicalPlan, SparkError> {
-    let outer = plan.clone();
-    for expr in exprs {
-        if !has_subquery(expr)? {
-            continue;
-        }
-        // A stream cannot be made distinct, so streams are left to DataFusion's rules, which handle the simple forms.
-        let is_batch = !is_stream(&outer)?;
-        *expr = rewritten(std::mem::take(expr), |part| match part {
-            Expr::InSubquery(InSubquery { expr, subquery, negated }) => {
-                Ok(not_if(negated, membership(ids, vec![*expr], &subquery.subquery, outer.schema())?))
-            }
-            Expr::Exists(Exists { subquery, negated }) => Ok(not_if(negated, any(ids, &subquery.subquery, None)?)),
-            other => Ok(other),
-        })?;
-
-        *expr = rewritten(std::mem::take(expr), |part| match part {
-            Expr::ScalarSubquery(scalar) if is_batch && !scalar.outer_ref_columns.is_empty() => {
-                let (name, value) = (ids.column(), column(scalar.subquery.schema().field(0).name()));
-                let rows = projected(Arc::unwrap_or_clone(scalar.subquery), [value.alias(&name)])?;
-                plan = dependent_join(ids, std::mem::take(&mut plan), &outer, &rows, JoinType::Left, None)?;
-                Ok(column(&name))
-            }
-            other => Ok(other),
-        })?;
-    }
-    Ok(plan)
-}
-
-/// Like [`computed`], but leaves the conjuncts that DataFusion turns into a single semi or anti join.
-pub(super) fn in_condition(
-    ids: &ColumnIds,
-    plan: LogicalPlan,
-    condition: Expr,
-) -> Result<(LogicalPlan, Expr), SparkError> {
-    if !has_subquery(&condition)? || is_stream(&plan)? {
-        return Ok((plan, condition));
-    }
-
-    let is_simple = |subquery: &Subquery| match subquery.subquery.as_ref() {
-        LogicalPlan::Projection(top) if !subquery.subquery.contains_outer_reference() => {
-            matches!(top.input.as_ref(), LogicalPlan::Filter(filter) if filter.input.all_out_ref_exprs().is_empty())
-        }
-        _ => false,
-    };
-    let is_join = |expr: &Expr| match expr {
-        Expr::Exists(Exists { subquery, .. }) => !subquery.outer_ref_columns.is_empty() && is_simple(subquery),
-        Expr::InSubquery(InSubquery { subquery, negated: false, .. }) => {
-            subquery.outer_ref_columns.is_empty() || is_simple(subquery)
-        }
-        _ => false,
-    };
-
-    let mut conditions = split_conjunction_owned(condition);
-    let plan = computed(ids, plan, conditions.iter_mut().filter(|expr| !is_join(expr)))?;
-    Ok((plan, conjunction(conditions).unwrap_or_else(|| lit(true))))
-}
-
-fn rewritten(expr: Expr, mut change: impl FnMut(Expr) -> Result<Expr, SparkError>) -> Result<Expr, SparkError> {
-    Ok(expr.transform_up(|part| change(part).map(Transformed::yes).map_err(SparkError::into_datafusion))?.data)
-}
-
-/// IN: true if a row equals the values, otherwise null if a comparison is null.
-fn membership(ids: &ColumnIds, values: Vec<Expr>, rows: &LogicalPlan, schema: &DFSchema) -> Result<Expr, SparkError> {
-    let columns: Vec<Expr> = rows.schema().columns().into_iter().map(Expr::Column).collect();
-    let mut equal = lit(true);
-    for (value, column) in values.iter().zip(&columns) {
-        let outer_value = rewritten(value.clone(), |part| match part {
-            Expr::Column(c) => Ok(Expr::OuterReferenceColumn(Arc::clone(schema.field_from_column(&c)?), c)),
-            other => Ok(other),
-        })?;
-        equal = equal.and(column.clone().eq(outer_value));
-    }
-
-    let unknown = match (values.as_slice(), columns.as_slice()) {
-        // This form needs no comparison of all pairs.
-        ([value], [column]) => {
-            any(ids, rows, Some(column.clone().is_null()))?.or(value.clone().is_null().and(any(ids, rows, None)?))
-        }
-        _ => any(ids, rows, Some(equal.clone().is_null()))?,
-    };
-    Ok(when(any(ids, rows, Some(equal))?, lit(true))
-        .when(unknown, lit(ScalarValue::Boolean(None)))
-        .otherwise(lit(false))?)
-}
-
-fn not_if(negated: bool, expr: Expr) -> Expr {
-    if negated { Expr::Not(Box::new(expr)) } else { expr }
-}
-
-/// Whether a subquery has rows that meet a condition.
-fn any(ids: &ColumnIds, rows: &LogicalPlan, condition: Option<Expr>) -> Result<Expr, SparkError> {
-    let mut rows = Arc::new(rows.clone());
-    if let Some(condition) = condition {
-        rows = Arc::new(LogicalPlan::Filter(Filter::try_new(condition, rows)?));
-    }
-    let counted =
-        LogicalPlan::Aggregate(Aggregate::try_new(rows, Vec::new(), vec![count(lit(1i64)).alias(ids.column())])?);
-    Ok(Expr::ScalarSubquery(subquery(counted)).gt(lit(0i64)).is_true())
 }
 
 impl Resolver<'_> {
@@ -215,10 +89,6 @@ pub(super) fn relation_of<'r>(query: &'r SubqueryRef, names: &'r Names) -> Resul
             known.ok_or_else(|| SparkError::internal(format!("no relation {id} for a subquery")))
         }
     }
-}
-
-fn subquery(plan: LogicalPlan) -> Subquery {
-    Subquery { outer_ref_columns: plan.all_out_ref_exprs(), subquery: Arc::new(plan), spans: Spans::new() }
 }
 
 impl Scope<'_> {
@@ -283,7 +153,7 @@ impl Scope<'_> {
 
         let data_type = query.plan.schema().field_with_unqualified_name(&only.internal)?.data_type().clone();
         let mut plan = query.plan;
-        if plan.max_rows().is_none_or(|rows| rows > 1) {
+        if !has_one_row_at_most(&plan) {
             let (value, rows) = (self.ids.column(), self.ids.column());
             let calls =
                 vec![first_value(column(&only.internal), Vec::new()).alias(&value), count(lit(1i64)).alias(&rows)];
@@ -343,7 +213,7 @@ impl Scope<'_> {
         };
         Ok(match <[Expr; 1]>::try_from(left) {
             Ok([value]) => Expr::InSubquery(InSubquery { expr: Box::new(value), subquery: subquery(rows), negated }),
-            Err(several) => not_if(negated, membership(self.ids, several, &rows, self.schema)?),
+            Err(several) => membership(self.ids, &several, &rows, negated, self.schema)?,
         })
     }
 }

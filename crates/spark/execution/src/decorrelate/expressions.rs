@@ -1,0 +1,327 @@
+//! Turns the subqueries of expressions into joins. Only scalar subqueries without outer references remain, which
+//! DataFusion evaluates once.
+//!
+//! The subqueries of a stream are left to DataFusion's rules, which handle the simple forms in each micro-batch: a
+//! domain would be state.
+
+use std::sync::Arc;
+
+use andiron_functions::scalar::effects::Effects;
+use andiron_values::SparkError;
+use datafusion::common::tree_node::TreeNode as _;
+use datafusion::common::{DFSchema, ExprSchema as _, ScalarValue, Spans};
+use datafusion::functions_aggregate::expr_fn::{bool_or, count};
+use datafusion::logical_expr::expr::{Exists, InSubquery};
+use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
+use datafusion::logical_expr::{
+    BinaryExpr, Expr, ExprSchemable as _, FetchType, JoinType, LogicalPlan, Operator, SkipType, Subquery, binary_expr,
+    lit,
+};
+
+use super::operators::{aggregated, columns, extended, filtered, first_row, is_correlated, provides, rewritten};
+use super::{DependentJoin, is_over_one_row};
+use crate::column_ids::ColumnIds;
+use crate::plans::{column, joined, projected};
+use crate::streaming::is_stream;
+
+const NULL: Expr = Expr::Literal(ScalarValue::Boolean(None), None);
+
+pub fn subquery(plan: LogicalPlan) -> Subquery {
+    Subquery { outer_ref_columns: plan.all_out_ref_exprs(), subquery: Arc::new(plan), spans: Spans::new() }
+}
+
+pub fn subquery_of(expr: &Expr) -> Option<&Subquery> {
+    match expr {
+        Expr::ScalarSubquery(subquery)
+        | Expr::Exists(Exists { subquery, .. })
+        | Expr::InSubquery(InSubquery { subquery, .. }) => Some(subquery),
+        _ => None,
+    }
+}
+
+/// Whether an expression has a subquery that cannot remain.
+fn needs_rewrite(expr: &Expr) -> bool {
+    let is_rewritten = |part: &Expr| match part {
+        Expr::ScalarSubquery(scalar) => !scalar.outer_ref_columns.is_empty(),
+        other => subquery_of(other).is_some(),
+    };
+    expr.exists(|part| Ok(is_rewritten(part))).unwrap_or(true)
+}
+
+/// Whether a plan or a subquery of an expression is a stream. The start of a query refuses the latter.
+fn has_stream(plan: &LogicalPlan, expr: &Expr) -> Result<bool, SparkError> {
+    Ok(is_stream(plan) || expr.exists(|part| Ok(subquery_of(part).is_some_and(|rows| is_stream(&rows.subquery))))?)
+}
+
+/// Joins the subqueries of the expressions to the plan, and replaces them with their columns.
+pub fn computed<'e>(
+    ids: &ColumnIds,
+    plan: LogicalPlan,
+    exprs: impl Iterator<Item = &'e mut Expr>,
+) -> Result<LogicalPlan, SparkError> {
+    let mut query = OuterQuery::new(ids, plan);
+    for expr in exprs.filter(|expr| needs_rewrite(expr)) {
+        *expr = match has_stream(&query.input, expr)? {
+            true => with_scalars_only(ids, std::mem::take(expr), query.input.schema())?,
+            false => query.value(std::mem::take(expr))?,
+        };
+    }
+    Ok(query.plan)
+}
+
+/// Filters by a condition that may have subqueries. The result may have additional columns.
+pub fn filter(ids: &ColumnIds, plan: LogicalPlan, condition: Expr) -> Result<LogicalPlan, SparkError> {
+    if !needs_rewrite(&condition) || has_stream(&plan, &condition)? {
+        return filtered(plan, [condition]);
+    }
+
+    // The conjuncts that join and filter the tables go below the subqueries, and so into each domain. Those that refer
+    // to a query further out stay on top, from where they are pulled up.
+    let (correlated, local): (Vec<_>, Vec<_>) =
+        split_conjunction_owned(condition).into_iter().partition(|part| part.contains_outer() && !needs_rewrite(part));
+    let (mut early, mut late) = (Vec::new(), Vec::new());
+    for conjunct in local {
+        if !needs_rewrite(&conjunct) && may_precede(&conjunct, &late) { &mut early } else { &mut late }.push(conjunct);
+    }
+
+    let mut query = OuterQuery::new(ids, filtered(plan, early)?);
+    for conjunct in late {
+        let condition = query.two_valued(conjunct)?;
+        split_conjunction_owned(condition).into_iter().try_for_each(|part| query.filter(part))?;
+    }
+    filtered(query.plan, correlated)
+}
+
+/// Whether a conjunct may be evaluated before `earlier` ones. One that can fail passes only subqueries, as in Spark, and
+/// only if it may be a join key.
+fn may_precede(conjunct: &Expr, earlier: &[Expr]) -> bool {
+    let effects = Effects::of(conjunct);
+    let is_key = matches!(conjunct, Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right })
+        if left.any_column_refs() && right.any_column_refs() && effects.is_deterministic());
+    earlier
+        .iter()
+        .all(|other| !Effects::of(other).is_stateful() && (effects.is_pure() || (is_key && needs_rewrite(other))))
+}
+
+/// Joins on a condition that may have subqueries. The result may have additional columns.
+pub fn join(
+    ids: &ColumnIds,
+    left: LogicalPlan,
+    right: LogicalPlan,
+    kind: JoinType,
+    condition: Option<Expr>,
+) -> Result<LogicalPlan, SparkError> {
+    let condition = match condition {
+        Some(condition) if needs_rewrite(&condition) && !has_stream(&left, &condition)? && !is_stream(&right) => {
+            condition
+        }
+        other => return joined(left, right, kind, other),
+    };
+    if kind == JoinType::Inner {
+        return filter(ids, joined(left, right, kind, None)?, condition);
+    }
+
+    let mut sides = [left, right].map(|side| OuterQuery::new(ids, side));
+    let condition = rewritten(condition, |part| {
+        let Some(rows) = subquery_of(&part) else { return Ok(part) };
+        let side = sides.iter_mut().find(|side| {
+            provides(&side.plan, &rows.outer_ref_columns)
+                && part.column_refs().into_iter().all(|column| side.plan.schema().has_column(column))
+        });
+        let class = "UNSUPPORTED_SUBQUERY_EXPRESSION_CATEGORY.UNSUPPORTED_CORRELATED_EXPRESSION_IN_JOIN_CONDITION";
+        let message = "Unsupported subquery expression: Correlated subqueries in the join predicate cannot reference both join inputs.";
+        side.ok_or_else(|| SparkError::analysis(class, "0A000", message))?.value(part)
+    })?;
+    let [left, right] = sides;
+    joined(left.plan, right.plan, kind, Some(condition))
+}
+
+/// IN: true if a row equals the values, otherwise null if a comparison is null.
+pub fn membership(
+    ids: &ColumnIds,
+    values: &[Expr],
+    rows: &LogicalPlan,
+    negated: bool,
+    schema: &DFSchema,
+) -> Result<Expr, SparkError> {
+    let (outputs, mut equalities) = (columns(rows), Vec::new());
+    for (value, output) in values.iter().zip(&outputs) {
+        equalities.push(output.clone().eq(rewritten(value.clone(), |part| match part {
+            Expr::Column(c) => Ok(Expr::OuterReferenceColumn(Arc::clone(schema.field_from_column(&c)?), c)),
+            other => Ok(other),
+        })?));
+    }
+    let equal = conjunction(equalities).unwrap_or_else(|| lit(true));
+    let exists = |condition: Expr| {
+        filtered(rows.clone(), [condition]).map(|rows| Expr::Exists(Exists::new(subquery(rows), false)))
+    };
+    let found = exists(equal.clone())?;
+    if !equal.nullable(rows.schema())? {
+        return Ok(not_if(negated, found));
+    }
+
+    let unknown = match (values, outputs.as_slice()) {
+        // This form needs no comparison of all pairs. `has_null` is null without rows, and true is greater than false.
+        ([value], [output]) => {
+            let has_null = scalar(ids, rows.clone(), bool_or(output.clone().is_null()))?;
+            has_null.gt_eq(value.clone().is_not_null()).is_true()
+        }
+        _ => exists(equal.is_null())?,
+    };
+    Ok(not_if(negated, found.or(unknown.and(NULL))))
+}
+
+/// The parts of `found OR (unknown AND NULL)`, as [`membership`] builds it.
+fn found_and_unknown(expr: &Expr) -> Option<(Expr, Expr)> {
+    let Expr::BinaryExpr(BinaryExpr { left: found, op: Operator::Or, right }) = expr else { return None };
+    let Expr::BinaryExpr(BinaryExpr { left: unknown, op: Operator::And, right }) = &**right else { return None };
+    (**right == NULL).then(|| ((**found).clone(), (**unknown).clone()))
+}
+
+fn not_if(negated: bool, expr: Expr) -> Expr {
+    match expr {
+        _ if !negated => expr,
+        Expr::Exists(exists) => Expr::Exists(Exists { negated: !exists.negated, ..exists }),
+        other => Expr::Not(Box::new(other)),
+    }
+}
+
+/// A scalar subquery that aggregates all rows.
+fn scalar(ids: &ColumnIds, rows: LogicalPlan, call: Expr) -> Result<Expr, SparkError> {
+    Ok(Expr::ScalarSubquery(subquery(aggregated(rows, Vec::new(), vec![call.alias(ids.column())])?)))
+}
+
+/// EXISTS as a scalar subquery.
+fn has_rows(ids: &ColumnIds, rows: LogicalPlan) -> Result<Expr, SparkError> {
+    Ok(scalar(ids, rows, count(lit(1i64)))?.gt(lit(0i64)).is_true())
+}
+
+/// Expresses IN and EXISTS by scalar subqueries, the only kind that DataFusion accepts outside of a filter.
+fn with_scalars_only(ids: &ColumnIds, expr: Expr, schema: &DFSchema) -> Result<Expr, SparkError> {
+    rewritten(expr, |part| match part {
+        Expr::InSubquery(InSubquery { expr, subquery, negated }) => {
+            with_scalars_only(ids, membership(ids, &[*expr], &subquery.subquery, negated, schema)?, schema)
+        }
+        Expr::Exists(Exists { subquery, negated }) => {
+            Ok(not_if(negated, has_rows(ids, Arc::unwrap_or_clone(subquery.subquery))?))
+        }
+        other => Ok(other),
+    })
+}
+
+/// The plan below the operators that do not change whether there is a row.
+fn tested_rows(plan: &LogicalPlan) -> &LogicalPlan {
+    match plan {
+        LogicalPlan::Projection(_) | LogicalPlan::Sort(_) | LogicalPlan::Distinct(_) => tested_rows(plan.inputs()[0]),
+        LogicalPlan::Limit(limit) => match (limit.get_skip_type(), limit.get_fetch_type()) {
+            (Ok(SkipType::Literal(0)), Ok(FetchType::Literal(Some(1..)))) => tested_rows(&limit.input),
+            _ => plan,
+        },
+        _ => plan,
+    }
+}
+
+/// A plan while subqueries are joined to it.
+struct OuterQuery<'a> {
+    ids: &'a ColumnIds,
+    plan: LogicalPlan,
+    /// The plan before the first join. Domains are taken from it, or each would double the plan.
+    input: LogicalPlan,
+}
+
+impl<'a> OuterQuery<'a> {
+    fn new(ids: &'a ColumnIds, plan: LogicalPlan) -> Self {
+        Self { ids, input: plan.clone(), plan }
+    }
+
+    fn join_with(&self, rows: &LogicalPlan) -> DependentJoin<'_> {
+        let outer = if provides(&self.input, &rows.all_out_ref_exprs()) { &self.input } else { &self.plan };
+        DependentJoin { ids: self.ids, left: &self.plan, outer }
+    }
+
+    /// Applies one conjunct.
+    fn filter(&mut self, condition: Expr) -> Result<(), SparkError> {
+        if let Expr::Exists(Exists { subquery, negated }) = &condition
+            && let rows = tested_rows(&subquery.subquery)
+            && is_correlated(rows)
+            && !is_over_one_row(rows)
+        {
+            self.plan =
+                self.join_with(rows).existence(rows, if *negated { JoinType::LeftAnti } else { JoinType::LeftSemi })?;
+        } else {
+            let condition = self.value(condition)?;
+            self.plan = filtered(std::mem::take(&mut self.plan), [condition])?;
+        }
+        Ok(())
+    }
+
+    /// Simplifies the uses of IN in a condition for which null is as good as false.
+    fn two_valued(&mut self, condition: Expr) -> Result<Expr, SparkError> {
+        let (negated, condition) = match condition {
+            Expr::Not(inner) => (true, *inner),
+            other => (false, other),
+        };
+        if let Some((found, unknown)) = found_and_unknown(&condition) {
+            return Ok(if negated { not_if(true, found).and(not_if(true, unknown)) } else { found });
+        }
+
+        match condition {
+            Expr::InSubquery(test) => {
+                let test = self.membership(InSubquery { negated: test.negated != negated, ..test })?;
+                self.two_valued(test)
+            }
+            Expr::BinaryExpr(BinaryExpr { left, op: op @ (Operator::And | Operator::Or), right }) if !negated => {
+                andiron_plan::with_stack(|| Ok(binary_expr(self.two_valued(*left)?, op, self.two_valued(*right)?)))
+            }
+            other => Ok(not_if(negated, other)),
+        }
+    }
+
+    fn membership(&mut self, test: InSubquery) -> Result<Expr, SparkError> {
+        let mut value = self.value(*test.expr)?;
+        if !Effects::of(&value).is_repeatable() {
+            let name = self.ids.column();
+            self.plan = extended(std::mem::take(&mut self.plan), [value.alias(&name)])?;
+            value = column(&name);
+        }
+        membership(self.ids, &[value], &test.subquery.subquery, test.negated, self.plan.schema())
+    }
+
+    /// Replaces the subqueries of an expression with columns.
+    fn value(&mut self, expr: Expr) -> Result<Expr, SparkError> {
+        rewritten(expr, |part| match part {
+            Expr::InSubquery(test) => self.membership(test).and_then(|test| self.value(test)),
+            Expr::Exists(Exists { subquery, negated }) => {
+                Ok(not_if(negated, self.exists(tested_rows(&subquery.subquery))?))
+            }
+            Expr::ScalarSubquery(scalar) if !scalar.outer_ref_columns.is_empty() => {
+                self.scalar(&scalar.subquery, column(scalar.subquery.schema().field(0).name()))
+            }
+            other => Ok(other),
+        })
+    }
+
+    /// A value of the only row of a subquery, or null.
+    fn scalar(&mut self, rows: &LogicalPlan, value: Expr) -> Result<Expr, SparkError> {
+        let name = self.ids.column();
+        let rows = projected(rows.clone(), [value.alias(&name)])?;
+        self.plan = self.join_with(&rows).rows(&rows, JoinType::Left, None)?;
+        Ok(column(&name))
+    }
+
+    fn exists(&mut self, rows: &LogicalPlan) -> Result<Expr, SparkError> {
+        if !is_correlated(rows) {
+            return has_rows(self.ids, first_row(rows.clone())?);
+        }
+        if is_over_one_row(rows) {
+            return Ok(self.scalar(rows, lit(true))?.is_not_null());
+        }
+
+        // DataFusion gives the columns of all mark joins the same name.
+        let (marked, name) = (self.join_with(rows).existence(rows, JoinType::LeftMark)?, self.ids.column());
+        let mut exprs = columns(&marked);
+        let mark = exprs.pop().map(|mark| mark.alias(&name));
+        self.plan = projected(marked, exprs.into_iter().chain(mark))?;
+        Ok(column(&name))
+    }
+}
