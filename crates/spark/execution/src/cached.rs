@@ -18,8 +18,9 @@ use datafusion::optimizer::AnalyzerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use parking_lot::Mutex;
 
-use self::table::{CachedTable, Rows};
+use self::table::CachedTable;
 use crate::Resolved;
+use crate::physical::stored::Rows;
 use crate::streaming::{extension, plan_of};
 
 /// The rows of a cached relation. Queries that have begun keep those that they read.

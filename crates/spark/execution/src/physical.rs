@@ -12,6 +12,7 @@ pub mod observe;
 mod order;
 mod per_partition;
 pub mod python;
+mod shared;
 mod shuffle;
 mod sort;
 mod steps;

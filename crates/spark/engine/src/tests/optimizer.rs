@@ -1,5 +1,7 @@
 //! Tests of the shape and size of plans, which the golden corpus cannot check.
 
+mod subqueries;
+
 use std::sync::Arc;
 
 use andiron_plan::spec::Command;
@@ -115,7 +117,7 @@ fn plans_that_double_are_refused() {
             "SELECT * FROM $t UNION ALL SELECT * FROM $t",
             "SELECT a.id FROM $t a JOIN $t b ON a.id = b.id",
             "SELECT id FROM $t WHERE id IN (SELECT id FROM $t)",
-            "SELECT (SELECT max(id) FROM range(3) WHERE id = t.id) AS id FROM $t t",
+            "SELECT (SELECT max(id) FROM range(3) WHERE id < t.id) AS id FROM $t t",
             "SELECT struct(id AS a, id AS b) AS id FROM $t",
         ] {
             let error =

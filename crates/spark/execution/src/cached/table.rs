@@ -3,30 +3,20 @@
 use std::fmt;
 use std::sync::Arc;
 
-use andiron_values::SparkError;
-use andiron_values::types::conformed;
-use arrow::array::RecordBatch;
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
-use datafusion::common::runtime::SpawnedTask;
-use datafusion::common::{DFSchema, DataFusionError, Result as DataFusionResult, internal_datafusion_err};
+use datafusion::common::{DFSchema, Result as DataFusionResult, internal_datafusion_err};
 use datafusion::datasource::{TableType, provider_as_source};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection, TableScanBuilder};
-use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties as _};
-use futures::future::{BoxFuture, Shared, ready};
-use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream};
-use tokio::sync::OnceCell;
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, ready};
 
-use crate::memory::pool_bytes;
-use crate::physical::stored::StoredRows;
-use crate::physical::{MemoryTable, ahead, compact};
+use crate::physical::MemoryTable;
+use crate::physical::stored::{PendingRows, Rows, StoredRows, filled, in_schema};
 use crate::table_scan::{Planned, table_scan};
-
-/// Empty until a query has computed all rows.
-pub(super) type Rows = Arc<OnceCell<Arc<StoredRows>>>;
 
 pub(super) struct CachedTable {
     schema: SchemaRef,
@@ -54,17 +44,12 @@ impl CachedTable {
         Ok(LogicalPlan::Projection(Projection::try_new(renamed.collect(), Arc::new(scan))?))
     }
 
-    /// Runs the plan, unless another scan has stored the rows or is storing them.
     pub(super) fn filled(
         &self,
         plan: Arc<dyn ExecutionPlan>,
         context: Arc<TaskContext>,
     ) -> BoxFuture<'static, DataFusionResult<Arc<StoredRows>>> {
-        let (rows, store) = (Arc::clone(&self.rows), store(plan, self.schema(), self.uses_memory, context).boxed());
-        let fill = async move { rows.get_or_try_init(|| store).await.cloned() };
-        // Other scans wait for the rows, even if this one is no longer polled.
-        async { SpawnedTask::spawn(fill).await.map_err(|error| DataFusionError::ExecutionJoin(Box::new(error)))? }
-            .boxed()
+        filled(&self.rows, plan, self.schema(), self.uses_memory, context)
     }
 
     fn planned<'a>(
@@ -91,7 +76,7 @@ impl CachedTable {
                     (plan.output_partitioning().partition_count(), self.filled(plan, state.task_ctx()))
                 }
             };
-            let stored = stored.map_err(Arc::new).boxed().shared();
+            let stored = PendingRows::new(stored);
             let partition =
                 |number| Arc::new(Partition { schema: self.schema(), stored: stored.clone(), number, count }) as _;
             let partitions = (0..count).map(partition).collect();
@@ -99,29 +84,6 @@ impl CachedTable {
                 as _)
         })
     }
-}
-
-fn in_schema(batch: &RecordBatch, schema: &SchemaRef) -> DataFusionResult<RecordBatch> {
-    conformed(batch, schema).map_err(SparkError::into_datafusion)
-}
-
-async fn store(
-    plan: Arc<dyn ExecutionPlan>,
-    schema: SchemaRef,
-    uses_memory: bool,
-    context: Arc<TaskContext>,
-) -> DataFusionResult<Arc<StoredRows>> {
-    let partitions = plan.output_partitioning().partition_count();
-    let parts = stream::select_all((0..partitions).map(|partition| {
-        let (plan, schema, context) = (Arc::clone(&plan), Arc::clone(&schema), Arc::clone(&context));
-        let batches = ahead(plan.schema(), 1, move || plan.execute(partition, context));
-        batches.map(move |batch| Ok(vec![(partition, in_schema(&compact(&batch?)?, &schema)?)]))
-    }));
-
-    // Cached rows are never evicted, so all of them together leave most of the pool to queries.
-    let pool = context.memory_pool();
-    let fits = |_| uses_memory && pool.reserved() <= pool_bytes(pool.as_ref()) / 4;
-    StoredRows::collect(schema, partitions, parts.boxed(), fits, &context).await.map(Arc::new)
 }
 
 impl fmt::Debug for CachedTable {
@@ -142,10 +104,10 @@ impl TableProvider for CachedTable {
     table_scan!(planned);
 }
 
-/// One of the `count` partitions of a scan. Another query may have stored the rows in more or fewer.
+/// One of the `count` partitions of a scan.
 struct Partition {
     schema: SchemaRef,
-    stored: Shared<BoxFuture<'static, Result<Arc<StoredRows>, Arc<DataFusionError>>>>,
+    stored: PendingRows,
     number: usize,
     count: usize,
 }
@@ -162,12 +124,6 @@ impl PartitionStream for Partition {
     }
 
     fn execute(&self, _context: Arc<TaskContext>) -> SendableRecordBatchStream {
-        let (number, count, schema) = (self.number, self.count, Arc::clone(&self.schema));
-        let rows = stream::once(self.stored.clone()).map_err(DataFusionError::Shared).map_ok(move |stored| {
-            let own = number * stored.partitions() / count..(number + 1) * stored.partitions() / count;
-            stream::iter(own).flat_map(move |partition| stored.read(partition))
-        });
-        let rows = rows.try_flatten().map(move |batch| in_schema(&batch?, &schema));
-        Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&self.schema), rows))
+        self.stored.read(Arc::clone(&self.schema), self.number, self.count)
     }
 }

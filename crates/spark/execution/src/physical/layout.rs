@@ -154,8 +154,9 @@ impl QueryPlanner for Planner {
             Arc::new(WatermarkPlanner),
             Arc::new(MetricsPlanner),
             Arc::new(PythonMapPlanner),
+            Arc::new(super::shared::SharedPlanner::default()),
         ]);
-        let plan = &crate::optimizer::lowered(plan.clone())?;
+        let plan = &crate::optimizer::lowered(super::shared::marked(plan.clone())?)?;
         super::batch_size::bound_batches(planner.create_physical_plan(plan, session).await?, session).await
     }
 }

@@ -2,19 +2,29 @@
 
 use std::sync::Arc;
 
+use andiron_values::SparkError;
+use andiron_values::types::conformed;
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
-use datafusion::common::Result as DataFusionResult;
+use datafusion::common::runtime::SpawnedTask;
 use datafusion::common::utils::memory::RecordBatchMemoryCounter;
-use datafusion::execution::TaskContext;
+use datafusion::common::{DataFusionError, Result as DataFusionResult};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::spill_file::SpillFile;
-use datafusion::physical_plan::SpillManager;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, SpillMetrics};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties as _, SpillManager};
+use futures::future::{BoxFuture, Shared};
 use futures::stream::BoxStream;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{FutureExt as _, StreamExt, TryFutureExt as _, TryStreamExt, stream};
+use tokio::sync::OnceCell;
 
-use super::compact;
+use super::{ahead, compact};
+use crate::memory::pool_bytes;
+
+/// Empty until a query has computed all rows.
+pub(crate) type Rows = Arc<OnceCell<Arc<StoredRows>>>;
 
 /// Batches, each with the number of its partition.
 pub(crate) type Parts = Vec<(usize, RecordBatch)>;
@@ -80,5 +90,65 @@ impl StoredRows {
     pub(crate) fn read(&self, partition: usize) -> BoxStream<'static, DataFusionResult<RecordBatch>> {
         let file = self.files[partition].clone().map(|file| self.spills.read_spill_as_stream_unbuffered(file, None));
         stream::iter(file).try_flatten().chain(stream::iter(self.batches[partition].clone()).map(Ok)).boxed()
+    }
+}
+
+/// Runs the plan, unless another reader has stored the rows or is storing them.
+pub(crate) fn filled(
+    rows: &Rows,
+    plan: Arc<dyn ExecutionPlan>,
+    schema: SchemaRef,
+    uses_memory: bool,
+    context: Arc<TaskContext>,
+) -> BoxFuture<'static, DataFusionResult<Arc<StoredRows>>> {
+    let (rows, store) = (Arc::clone(rows), store(plan, schema, uses_memory, context).boxed());
+    let fill = async move { rows.get_or_try_init(|| store).await.cloned() };
+    // Other readers wait for the rows, even if this one is no longer polled.
+    async { SpawnedTask::spawn(fill).await.map_err(|error| DataFusionError::ExecutionJoin(Box::new(error)))? }.boxed()
+}
+
+pub(crate) fn in_schema(batch: &RecordBatch, schema: &SchemaRef) -> DataFusionResult<RecordBatch> {
+    conformed(batch, schema).map_err(SparkError::into_datafusion)
+}
+
+async fn store(
+    plan: Arc<dyn ExecutionPlan>,
+    schema: SchemaRef,
+    uses_memory: bool,
+    context: Arc<TaskContext>,
+) -> DataFusionResult<Arc<StoredRows>> {
+    let partitions = plan.output_partitioning().partition_count();
+    let parts = stream::select_all((0..partitions).map(|partition| {
+        let (plan, schema, context) = (Arc::clone(&plan), Arc::clone(&schema), Arc::clone(&context));
+        let batches = ahead(plan.schema(), 1, move || plan.execute(partition, context));
+        batches.map(move |batch| Ok(vec![(partition, in_schema(&compact(&batch?)?, &schema)?)]))
+    }));
+
+    // Stored rows are never evicted, so all of them together leave most of the pool to queries.
+    let pool = context.memory_pool();
+    let fits = |_| uses_memory && pool.reserved() <= pool_bytes(pool.as_ref()) / 4;
+    StoredRows::collect(schema, partitions, parts.boxed(), fits, &context).await.map(Arc::new)
+}
+
+/// Rows that the partitions of one reader wait for.
+#[derive(Clone)]
+pub(crate) struct PendingRows(Shared<BoxFuture<'static, Result<Arc<StoredRows>, Arc<DataFusionError>>>>);
+
+impl PendingRows {
+    pub(crate) fn new(rows: BoxFuture<'static, DataFusionResult<Arc<StoredRows>>>) -> Self {
+        Self(rows.map_err(Arc::new).boxed().shared())
+    }
+
+    /// One of `count` partitions. Another reader may have stored the rows in more or fewer.
+    pub(crate) fn read(&self, schema: SchemaRef, number: usize, count: usize) -> SendableRecordBatchStream {
+        let rows = stream::once(self.0.clone()).map_err(DataFusionError::Shared).map_ok(move |stored| {
+            let own = number * stored.partitions() / count..(number + 1) * stored.partitions() / count;
+            stream::iter(own).flat_map(move |partition| stored.read(partition))
+        });
+        let wanted = Arc::clone(&schema);
+        Box::pin(RecordBatchStreamAdapter::new(
+            schema,
+            rows.try_flatten().map(move |batch| in_schema(&batch?, &wanted)),
+        ))
     }
 }
