@@ -258,9 +258,8 @@ class Generator:
         return f"SELECT {items} FROM ({sql}){order}"
 
 
-def corpus(seed: int, count: int) -> str:
-    generator = Generator(seed)
-    lines = [f"# Written by random_queries.py with the seed {seed}.", "%set spark.sql.autoBroadcastJoinThreshold=-1"]
+def corpus(generator: Generator, script: str, seed: int, count: int) -> str:
+    lines = [f"# Written by {script} with the seed {seed}.", "%set spark.sql.autoBroadcastJoinThreshold=-1"]
     lines += [generator.view(f"t{i}", size) for i, size in enumerate([3, 6, 9])]
     lines += [f"%modes {'legacy' if seed % 2 else 'ansi'}", "%queries"]
     statements: dict[str, None] = {}
@@ -269,5 +268,9 @@ def corpus(seed: int, count: int) -> str:
     return "\n".join([*lines, *statements, ""])
 
 
+def files(seed: int, count: int) -> dict[str, str]:
+    return {f"random_{seed:03}": corpus(Generator(seed), "random_queries.py", seed, count)}
+
+
 if __name__ == "__main__":
-    corpus_files.write(__doc__, 80, 250, lambda seed, count: {f"random_{seed:03}": corpus(seed, count)})
+    corpus_files.write(__doc__, 80, 250, files)
