@@ -169,7 +169,7 @@ class System:
                 yield f"{name}, {mode}", self.latency(transform, trigger)
 
     def figures(self, parts: list[str]) -> Figures:
-        found = {}
+        found: Figures = {}
         for name, figures in self.measurements(parts):
             print(f"  {name}:", "; ".join(f"{what}: {value:.1f}" for what, value in figures.items()), flush=True)
             found |= {f"{name}: {what}": value for what, value in figures.items()}
