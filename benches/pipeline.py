@@ -1,6 +1,7 @@
 """What streaming queries cost when records are few: latency at 1,000 records/s, a small batch into Delta, idle queries.
 
 Andiron and Apache Spark read from the same broker, Andiron's. Real-time mode is measured with PySpark 4.2 or later.
+Spark's batch into Delta is measured with 3.5 only: the sink of Delta 4.3.0 fails on Spark 4.3.0.
 """
 
 import argparse
@@ -201,21 +202,22 @@ def main() -> None:
     chosen, columns = arguments(), {}
     with tempfile.TemporaryDirectory() as folder, andiron(chosen.binary, folder) as (server, session):
 
-        def figures(spark: Any, pid: int) -> Figures:
-            return System(server, spark, pid, pathlib.Path(folder), chosen.seconds).figures(chosen.parts)
+        def figures(spark: Any, pid: int, parts: list[str]) -> Figures:
+            return System(server, spark, pid, pathlib.Path(folder), chosen.seconds).figures(parts)
 
         # The first request starts the engine process.
         session.range(1).collect()
         if "andiron" in chosen.systems:
-            columns["Andiron"] = figures(session, engine_pid(server.process.pid))
+            columns["Andiron"] = figures(session, engine_pid(server.process.pid), chosen.parts)
         if "spark" in chosen.systems:
             try:
                 with apache_spark(folder) as (peer, spark):
-                    columns[f"Apache Spark {spark.version}"] = figures(spark, peer.process.pid)
+                    parts = [part for part in chosen.parts if part != "delta" or spark.version < "4"]
+                    columns[f"Apache Spark {spark.version}"] = figures(spark, peer.process.pid, parts)
             except Missing as why:
                 print(f"without Apache Spark: {why}", file=sys.stderr)
 
-    rows = [[name, *(f"{column[name]:,.1f}" for column in columns.values())] for name in next(iter(columns.values()), {})]
+    rows = [[name, *(f"{column[name]:,.1f}" if name in column else "" for column in columns.values())] for name in next(iter(columns.values()), {})]
     measure.table(f"bench pipeline: {RATE:,} records/s of JSON, one partition, {chosen.seconds} s after a warm-up", list(columns), rows)
 
 
