@@ -32,6 +32,7 @@ pub(crate) fn rules() -> Vec<Rule> {
     let adapted = |rule: Rule| -> Vec<Rule> {
         match rule.name() {
             names::ELIMINATE_CROSS_JOIN => vec![Arc::new(Unless(has_ordered_join_conditions, rule))],
+            names::EXTRACT_JOIN_KEYS => vec![Arc::new(Unless(|plan| Ok(workarounds::is_null_safe_join(plan)), rule))],
             names::ELIMINATE_OUTER_JOIN => vec![Arc::new(Unless(is_filter_over_computations, rule))],
             names::PUSH_DOWN_LIMIT => vec![Arc::new(Unless(is_limit_over_state, rule))],
             // A filter between two projections would keep a column from moving into the branch of CASE that uses it.
@@ -133,7 +134,9 @@ fn is_filter_over_computations(plan: &LogicalPlan) -> Result<bool> {
 fn has_ordered_join_conditions(plan: &LogicalPlan) -> Result<bool> {
     let found = plan.apply_with_subqueries(|node| {
         let is_ordered = match node {
-            LogicalPlan::Join(join) => join.join_type == JoinType::Inner && !Effects::of_all(&join.filter).is_pure(),
+            LogicalPlan::Join(join) if join.join_type == JoinType::Inner => {
+                !Effects::of_all(&join.filter).is_pure() || workarounds::is_null_safe_join(node)
+            }
             LogicalPlan::Filter(filter) => {
                 matches!(*filter.input, LogicalPlan::Join(_)) && !Effects::of(&filter.predicate).is_deterministic()
             }

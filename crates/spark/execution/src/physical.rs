@@ -4,12 +4,16 @@
 mod batch_size;
 mod coalesce;
 mod concatenate;
+mod cost;
+mod grouping_sets;
 mod held;
 mod join;
+mod key_filter;
 pub mod layout;
 mod memory_table;
 pub mod observe;
 mod order;
+mod parquet_scan;
 mod per_partition;
 pub mod python;
 mod shared;
@@ -62,7 +66,7 @@ impl PhysicalOptimizerRule for StayWithinMemory {
         plan: Arc<dyn ExecutionPlan>,
         _config: &ConfigOptions,
     ) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
-        let plan = plan.transform_up(workarounds::with_one_writer).data()?;
+        let plan = plan.transform_up(workarounds::ParallelRepartitionExec::replace).data()?;
         let plan = plan.transform_up(join::SpillingJoinExec::replace).data()?;
         let plan = plan.transform_up(held::HeldRowsExec::below).data()?;
         plan.transform_up(sort::LargeSortExec::replace).data()

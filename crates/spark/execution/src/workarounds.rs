@@ -7,21 +7,20 @@
 mod aggregate_statistics;
 pub mod names;
 mod outer_join;
+mod repartition;
 #[cfg(test)]
 mod tests;
 
 use std::sync::Arc;
 
-use datafusion::common::Result;
+use datafusion::common::NullEquality;
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::Transformed;
+use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
-use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
-use datafusion::physical_plan::repartition::RepartitionExec;
-use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties as _};
 
 use aggregate_statistics::UnfilteredAggregateStatistics;
 use outer_join::OuterJoinRule;
+pub(crate) use repartition::{ParallelRepartitionExec, unordered_repartition};
 
 type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 
@@ -46,23 +45,8 @@ pub(crate) fn physical_rules(rules: impl Iterator<Item = PhysicalRule>) -> Vec<P
     std::iter::once(Arc::new(OuterJoinRule) as PhysicalRule).chain(corrected).collect()
 }
 
-/// Merges the inputs of a repartitioning, which spills to files. Several writers can have several files open, and the
-/// reader then waits for one while its rows are in another: the query would never end.
-pub(crate) fn with_one_writer(plan: Arc<dyn ExecutionPlan>) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
-    with_merged_input(plan, CoalescePartitionsExec::new)
-}
-
-/// Puts `merge` below a repartitioning that reads several partitions in any order.
-pub(crate) fn with_merged_input<Merge: ExecutionPlan>(
-    plan: Arc<dyn ExecutionPlan>,
-    merge: impl FnOnce(Arc<dyn ExecutionPlan>) -> Merge,
-) -> Result<Transformed<Arc<dyn ExecutionPlan>>> {
-    let Some(repartition) = plan.downcast_ref::<RepartitionExec>() else { return Ok(Transformed::no(plan)) };
-    let input = repartition.input();
-    if repartition.preserve_order() || input.output_partitioning().partition_count() == 1 {
-        return Ok(Transformed::no(plan));
-    }
-
-    let merged = Arc::new(merge(Arc::clone(input)));
-    Ok(Transformed::yes(Arc::new(RepartitionExec::try_new(merged, repartition.partitioning().clone())?)))
+/// Whether a join has keys that match if both are null. That holds for all keys of a join or for none, but DataFusion
+/// adds the keys of `=` to such a join, and mixes the keys of adjacent inner joins.
+pub(crate) fn is_null_safe_join(plan: &LogicalPlan) -> bool {
+    matches!(plan, LogicalPlan::Join(join) if join.null_equality == NullEquality::NullEqualsNull)
 }

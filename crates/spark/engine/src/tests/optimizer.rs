@@ -1,5 +1,6 @@
 //! Tests of the shape and size of plans, which the golden corpus cannot check.
 
+mod cost;
 mod subqueries;
 
 use std::sync::Arc;
@@ -15,22 +16,30 @@ use futures::TryStreamExt as _;
 use super::query;
 use crate::{Engine, EngineOptions, Session};
 
-fn session(warehouse: &tempfile::TempDir) -> Arc<Session> {
-    let options =
-        EngineOptions { partitions: 2, warehouse_dir: warehouse.path().to_owned(), ..EngineOptions::default() };
+fn session(warehouse: &tempfile::TempDir, memory_bytes_max: Option<usize>) -> Arc<Session> {
+    let options = EngineOptions {
+        partitions: 2,
+        memory_bytes_max,
+        warehouse_dir: warehouse.path().to_owned(),
+        ..EngineOptions::default()
+    };
     let session = Engine::new(options).session("u", "s");
     session.conf().set("spark.sql.ansi.enabled", "true");
     session
 }
 
-/// Runs a test on a stack as large as those of the server's threads.
 fn with_session(test: impl AsyncFnOnce(&Session) + Send + 'static) {
+    with_memory(None, test);
+}
+
+/// Runs a test on a stack as large as those of the server's threads.
+fn with_memory(memory_bytes_max: Option<usize>, test: impl AsyncFnOnce(&Session) + Send + 'static) {
     const STACK_BYTES: usize = 8 << 20;
-    let run = || {
+    let run = move || {
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         let runtime = runtime.worker_threads(1).thread_stack_size(STACK_BYTES).enable_all().build().unwrap();
         let warehouse = tempfile::tempdir().unwrap();
-        runtime.block_on(test(&session(&warehouse)));
+        runtime.block_on(test(&session(&warehouse, memory_bytes_max)));
     };
     std::thread::Builder::new().stack_size(STACK_BYTES).spawn(run).unwrap().join().unwrap();
 }

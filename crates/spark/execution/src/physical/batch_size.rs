@@ -16,9 +16,8 @@ use arrow::array::RecordBatch;
 use datafusion::catalog::Session;
 use datafusion::common::Result as DataFusionResult;
 use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
+use datafusion::datasource::physical_plan::FileScanConfig;
 use datafusion::datasource::physical_plan::parquet::metadata::DFParquetMetadata;
-use datafusion::datasource::physical_plan::{FileScanConfig, ParquetSource};
-use datafusion::datasource::source::DataSourceExec;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::filter::FilterExec;
@@ -33,8 +32,10 @@ use parking_lot::Mutex;
 
 use super::coalesce::coalesced;
 use super::order::with_children;
+use super::parquet_scan::parquet_scan;
 use super::python::{PythonTaskExec, calls_python};
 use super::steps::{StepsExec, is_step, split_steps};
+use crate::workarounds::ParallelRepartitionExec;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
@@ -42,7 +43,7 @@ type Plan = Arc<dyn ExecutionPlan>;
 pub(super) async fn bound_batches(plan: Plan, session: &dyn Session) -> DataFusionResult<Plan> {
     let mut scans = Vec::new();
     plan.apply(|node| {
-        scans.extend(parquet_scan(node).cloned());
+        scans.extend(parquet_scan(node).map(|(scan, _)| scan.clone()));
         Ok(TreeNodeRecursion::Continue)
     })?;
     let mut rows = BATCH_ROWS;
@@ -80,10 +81,12 @@ fn bound_operator(plan: Plan) -> DataFusionResult<Plan> {
     let plan = with_children(plan, bound)?;
     if is_sampled {
         let (build, probe) = (Arc::clone(plan.children()[0]), Arc::clone(plan.children()[1]));
-        let sides = vec![BatchSizeExec::around(build, Role::Input), BatchSizeExec::around(probe, Role::Input)];
+        let sides = vec![BatchSizeExec::around(build, Role::Input), probe_input(probe)];
         return Ok(BatchSizeExec::around(replace_children_if_necessary(plan, sides)?, Role::Join));
     }
-    if plan.downcast_ref::<RepartitionExec>().is_some_and(|repartition| !repartition.preserve_order()) {
+    if plan.is::<ParallelRepartitionExec>()
+        || plan.downcast_ref::<RepartitionExec>().is_some_and(|repartition| !repartition.preserve_order())
+    {
         let plan = with_children(plan, |input| Ok(BatchSizeExec::around(input, Role::Input)))?;
         return Ok(BatchSizeExec::around(plan, Role::Repartition));
     }
@@ -98,11 +101,6 @@ fn bound_operator(plan: Plan) -> DataFusionResult<Plan> {
 /// The number of rows of this size that fill a batch.
 fn rows_for(row_bytes: usize) -> usize {
     (BATCH_BYTES / row_bytes.max(1)).clamp(1, BATCH_ROWS)
-}
-
-fn parquet_scan(plan: &Plan) -> Option<&FileScanConfig> {
-    let (scan, _) = plan.downcast_ref::<DataSourceExec>()?.downcast_to_file_source::<ParquetSource>()?;
-    Some(scan)
 }
 
 /// The greatest mean row size of a row group, in the scan's largest files.
@@ -199,12 +197,28 @@ impl BatchSizeExec {
     ) -> DataFusionResult<SendableRecordBatchStream> {
         let probe = Arc::clone(join.children()[1]);
         let (rows, started) = sample(probe.execute(partition, Arc::clone(&context))?).await?;
-        if let Some(input) = probe.downcast_ref::<Self>() {
-            input.handoff.lock().started.push((partition, started));
-        }
         let is_smaller = rows < context.session_config().batch_size();
-        join.execute(partition, if is_smaller { with_batch_size(&context, rows) } else { context })
+        let context = if is_smaller { with_batch_size(&context, rows) } else { context };
+        execute_with_probe(join.as_ref(), partition, started, context)
     }
+}
+
+/// Wraps the probe side of a join for [`execute_with_probe`].
+pub(super) fn probe_input(plan: Plan) -> Plan {
+    BatchSizeExec::around(plan, Role::Input)
+}
+
+/// Runs a partition of a join whose probe side has been started.
+pub(super) fn execute_with_probe(
+    join: &dyn ExecutionPlan,
+    partition: usize,
+    probe: SendableRecordBatchStream,
+    context: Arc<TaskContext>,
+) -> DataFusionResult<SendableRecordBatchStream> {
+    if let Some(input) = join.children()[1].downcast_ref::<BatchSizeExec>() {
+        input.handoff.lock().started.push((partition, probe));
+    }
+    join.execute(partition, context)
 }
 
 impl fmt::Debug for BatchSizeExec {

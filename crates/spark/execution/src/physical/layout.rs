@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use datafusion::catalog::Session;
-use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
 use datafusion::common::{DFSchemaRef, DataFusionError, Result as DataFusionResult};
 use datafusion::execution::context::QueryPlanner;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -20,6 +20,9 @@ use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Pla
 use datafusion::physical_planner::{DefaultPhysicalPlanner, ExtensionPlanner, PhysicalPlanner};
 
 use super::concatenate::ConcatenateExec;
+use super::cost::{self, StrategyPlanner};
+use super::grouping_sets::ExpandExec;
+use super::key_filter::with_key_filters;
 use super::observe::MetricsPlanner;
 use super::python::PythonMapPlanner;
 use super::shuffle::{ShuffleExec, Target};
@@ -150,14 +153,21 @@ impl QueryPlanner for Planner {
         session: &dyn Session,
     ) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
         let planner = DefaultPhysicalPlanner::with_extension_planners(vec![
+            Arc::new(StrategyPlanner),
             Arc::new(LayoutPlanner),
             Arc::new(WatermarkPlanner),
             Arc::new(MetricsPlanner),
             Arc::new(PythonMapPlanner),
             Arc::new(super::shared::SharedPlanner::default()),
         ]);
-        let plan = &crate::optimizer::lowered(super::shared::marked(plan.clone())?)?;
-        super::batch_size::bound_batches(planner.create_physical_plan(plan, session).await?, session).await
+        let (plan, with_statistics) = cost::optimized(super::shared::marked(plan.clone())?, session).await?;
+        let session = with_statistics.as_ref().map_or(session, |state| state as &dyn Session);
+
+        let mut plan = planner.create_physical_plan(&crate::optimizer::lowered(plan)?, session).await?;
+        if with_statistics.is_some() {
+            plan = with_key_filters(plan.transform_up(ExpandExec::replace)?.data)?;
+        }
+        super::batch_size::bound_batches(plan, session).await
     }
 }
 

@@ -21,10 +21,11 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, Partitioning, replace_children_if_necessary};
 
 use super::concatenate::ConcatenateExec;
+use super::join::SpillingJoinExec;
 use super::python::PythonMapExec;
 use super::steps::{StepsExec, is_step, split_steps};
 use crate::physical::per_partition::PerPartitionExec;
-use crate::workarounds::{names, with_merged_input};
+use crate::workarounds::{names, unordered_repartition};
 
 /// Aggregate functions whose result depends on the order of the rows.
 const ORDERED_FUNCTIONS: [&str; 13] = [
@@ -43,9 +44,13 @@ const ORDERED_FUNCTIONS: [&str; 13] = [
     "histogram_numeric",
 ];
 
+pub(super) fn is_ordered_function(name: &str) -> bool {
+    ORDERED_FUNCTIONS.contains(&name.to_lowercase().as_str())
+}
+
 /// Whether the result of an aggregation depends on the order of its rows.
-fn is_ordered(aggregate: &AggregateExec) -> bool {
-    aggregate.aggr_expr().iter().any(|call| ORDERED_FUNCTIONS.contains(&call.fun().name().to_lowercase().as_str()))
+pub(super) fn is_ordered(aggregate: &AggregateExec) -> bool {
+    aggregate.aggr_expr().iter().any(|call| is_ordered_function(call.fun().name()))
 }
 
 /// Whether an aggregation merges the moments of all partitions; the last digits depend on their order.
@@ -88,7 +93,8 @@ impl KeepSorts {
 
         let below = match plan.downcast_ref::<AggregateExec>() {
             Some(aggregate) => is_ordered(aggregate),
-            None if plan.is::<HashJoinExec>() || plan.is::<CrossJoinExec>() || plan.is::<NestedLoopJoinExec>() => false,
+            None if plan.is::<HashJoinExec>() || plan.is::<SpillingJoinExec>() => false,
+            None if plan.is::<CrossJoinExec>() || plan.is::<NestedLoopJoinExec>() => false,
             None => {
                 order_matters || is_limit(plan.as_ref()) || plan.is::<PerPartitionExec>() || plan.is::<PythonMapExec>()
             }
@@ -181,7 +187,9 @@ impl KeepOrder {
 
 /// Makes a repartitioning by keys read its input partition after partition, so that the rows of a key keep their order.
 fn shuffled_in_order(plan: Plan) -> DataFusionResult<Plan> {
-    Ok(with_merged_input(plan, |input| ConcatenateExec::new(input, 1))?.data)
+    let Some(repartition) = unordered_repartition(&plan) else { return Ok(plan) };
+    let input = Arc::new(ConcatenateExec::new(Arc::clone(repartition.input()), 1));
+    Ok(Arc::new(RepartitionExec::try_new(input, repartition.partitioning().clone())?))
 }
 
 /// Turns a concurrent scan whose partitions are merged into a scan by one task. A Delta table with deletion vectors

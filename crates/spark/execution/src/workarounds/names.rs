@@ -16,6 +16,7 @@ rules! {
     ELIMINATE_COMMON_SUBEXPRESSIONS = "common_sub_expression_eliminate",
     ELIMINATE_CROSS_JOIN = "eliminate_cross_join",
     ELIMINATE_OUTER_JOIN = "eliminate_outer_join",
+    EXTRACT_JOIN_KEYS = "extract_equijoin_predicate",
     EXTRACT_LEAF_EXPRESSIONS = "extract_leaf_expressions",
     OPTIMIZE_PROJECTIONS = "optimize_projections",
     PUSH_DOWN_FILTER = "push_down_filter",

@@ -148,6 +148,13 @@ async fn a_constant_stays_constant_above_an_outer_join() {
     assert!(!shown.contains("SortExec"), "{shown}");
 }
 
+/// Workaround: [`super::is_null_safe_join`].
+#[tokio::test]
+async fn null_equals_null_beside_a_null_safe_key() {
+    let query = "SELECT count(*) FROM t JOIN t u ON (t.b IS NOT DISTINCT FROM u.b) WHERE t.a = u.a";
+    assert_eq!(values(&context(), query).await.unwrap(), ["5"]);
+}
+
 /// Workaround: `optimizer::separation::EliminateCommonSubexpressions`.
 #[tokio::test]
 async fn common_parts_of_adjacent_windows_are_computed_below_both() {
@@ -217,7 +224,7 @@ impl TempFileFactory for TwoAtOnce {
     }
 }
 
-/// Workaround: [`super::with_one_writer`].
+/// Workaround: [`super::ParallelRepartitionExec`].
 #[tokio::test]
 async fn the_reader_of_spills_waits_for_one_writer_while_another_has_rows() {
     let files = TwoAtOnce(Barrier::new(2), Arc::new(DiskManager::builder().build().unwrap()));
