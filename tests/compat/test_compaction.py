@@ -91,6 +91,7 @@ def test_the_first_write_with_auto_compaction_compacts_only_its_own_partition(sp
 
 
 def test_a_merge_is_compacted_unless_its_files_are_large_enough(spark, tmp_path):
+    spark.conf.set(f"{DELTA}autoCompact.minFileSize", 10)
     spark.range(0, 1, 1, 1).write.format("delta").save(str(tmp_path))
     spark.conf.set(f"{DELTA}autoCompact.enabled", "true")
     for n, size in [(1, 10), (2, 10_000)]:

@@ -2,7 +2,7 @@
 //! crash is recognised and skipped. In complete mode that commit also removes all earlier rows.
 
 use andiron_connectors::connector::{
-    Batch, ConnectorSession, MicroBatchSink, OutputMode, Pending, StreamWrite, TableWrite, WriteInput, path_missing,
+    Batch, ConnectorSession, MicroBatchSink, OutputMode, Pending, StreamWrite, TableWrite, path_missing,
 };
 use andiron_plan::spec::SaveMode;
 use andiron_values::{Options, SparkError};
@@ -80,7 +80,7 @@ impl MicroBatchSink for DeltaSink {
             else {
                 return Ok(None);
             };
-            match prepared.write(batch.rows, WriteInput::new(batch.session, batch.rows)).await? {
+            match prepared.write(batch.rows, batch.input()).await? {
                 DeltaOutcome::Committed { rows, .. } => Ok(i64::try_from(rows).ok()),
                 DeltaOutcome::Skipped => Ok(None),
             }

@@ -7,6 +7,7 @@ mod options;
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use andiron_connectors::checkpoint::CheckpointStore;
 use andiron_connectors::connector::{
@@ -17,6 +18,7 @@ use andiron_values::{Exception, Options, SparkError, types};
 use arrow::datatypes::SchemaRef;
 use async_trait::async_trait;
 use datafusion::catalog::TableProvider;
+use tokio::sync::broadcast;
 
 use self::changes::{Changes, DataFile, Expected, check_supported};
 use self::offset::{Offset, check_table};
@@ -24,7 +26,10 @@ use self::options::{Limit, StreamOptions};
 use crate::commit::TableState;
 use crate::history::{History, parse_timestamp_ms};
 use crate::log::{CommitDigest, Log, Table};
+use crate::transaction::COMMITS;
 use crate::{change_feed, failed, not_a_table, scan};
+
+const IDLE_POLLING_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// The columns of a stream.
 pub(super) async fn schema(session: &dyn ConnectorSession, read: &SourceRead) -> Result<SchemaRef, SparkError> {
@@ -65,6 +70,9 @@ pub(super) struct DeltaSource {
     checked_ms: Option<i64>,
     /// The end of the last batch and the table's definition there, if it is known.
     definition: Option<(Offset, TableState)>,
+    /// The commits of this process since the log was last read.
+    commits: broadcast::Receiver<Arc<str>>,
+    last_batch: Instant,
     /// Where a new query starts. An error counts only for such a query.
     start: Result<Offset, SparkError>,
     /// Until the first batch is planned: where to store a start that a restart would find elsewhere.
@@ -92,6 +100,8 @@ impl DeltaSource {
             initial: Some(newest),
             checked_ms: None,
             definition: None,
+            commits: COMMITS.subscribe(),
+            last_batch: Instant::now(),
             start_log: None,
             is_available_now: false,
             end_version: None,
@@ -378,6 +388,7 @@ impl MicroBatchSource for DeltaSource {
         let start = from.map_or_else(|| self.start.clone(), |text| self.offset(text))?;
         self.versions = self.versions.split_off(&(start.version, false));
         self.initial.take_if(|table| table.version() < Some(start.version));
+        self.commits = COMMITS.subscribe();
         self.reload(now).await?;
         if self.is_available_now && self.end_version.is_none() {
             let end = self.end_of_batch(start, Limit::NONE).await?.unwrap_or(start);
@@ -393,6 +404,13 @@ impl MicroBatchSource for DeltaSource {
         Ok(end.map(|end| end.text(&self.expected.id)))
     }
 
+    /// The commits of other processes are found by polling, which slows down while there are none.
+    async fn wait_for_data(&mut self, polling_delay: Duration) {
+        let delay = (self.last_batch.elapsed() / 10).min(IDLE_POLLING_DELAY_MAX).max(polling_delay);
+        let committed = async { while self.commits.recv().await.is_ok_and(|id| *id != *self.expected.id) {} };
+        let _ = tokio::time::timeout(delay, committed).await;
+    }
+
     fn reported_latest(&self) -> Option<String> {
         None
     }
@@ -403,6 +421,7 @@ impl MicroBatchSource for DeltaSource {
         start: Option<&str>,
         end: &str,
     ) -> Result<BoundedRows, SparkError> {
+        self.last_batch = Instant::now();
         let end = self.offset(end)?;
         let start = match start.map_or_else(|| self.start.clone(), |text| self.offset(text))? {
             // The first batch may run again when the table is newer, so its end tells which version it reads whole.

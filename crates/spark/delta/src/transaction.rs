@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use andiron_connectors::connector::ConnectorSession;
@@ -16,6 +16,7 @@ use andiron_values::limits::DELTA_COMMIT_BACKOFF_MS_MAX;
 use andiron_values::{Exception, Options, SparkError};
 use deltalake::kernel::{Add, Remove};
 use serde_json::{Value, json};
+use tokio::sync::broadcast;
 
 use super::commit::{self, Operation};
 use super::conflicts::{ConflictChecker, WinningCommit, concurrent_write};
@@ -27,6 +28,9 @@ use super::properties::{
 use super::reads::{self, Predicate, Read, ReadFiles};
 use super::target::NewFiles;
 use super::{Txn, checkpoint, clustering, features, options, replace};
+
+/// Announces each commit of this process by the id of its table.
+pub(super) static COMMITS: LazyLock<broadcast::Sender<Arc<str>>> = LazyLock::new(|| broadcast::Sender::new(64));
 
 /// The files that a commit adds and removes.
 #[derive(Debug, Default)]
@@ -205,6 +209,8 @@ impl<'a> Transaction<'a> {
         let commit = self.write_commit(&mut checker, operation, &actions).await?;
 
         self.table.log.sync().await?;
+        // Fails only if no stream reads a Delta table.
+        let _ = COMMITS.send(checker.plan.after.id().into());
         checkpoint::after_commit(&self.table, &checker.plan.after, commit.version).await;
         actions.extend(checker.plan.actions());
         Ok(Some(Committed { commit, actions }))

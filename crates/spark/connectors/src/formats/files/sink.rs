@@ -17,7 +17,7 @@ use super::compact_log::{self, decode, entries_to_read};
 use super::partitions::unescaped;
 use super::paths::FoundFile;
 use super::write::{FolderWriter, WrittenFile};
-use crate::connector::{Batch, ConnectorSession, MicroBatchSink, Pending, StreamWrite, WriteInput, path_missing};
+use crate::connector::{Batch, ConnectorSession, MicroBatchSink, Pending, StreamWrite, path_missing};
 
 /// The folder of the log, in the output folder.
 pub const METADATA_FOLDER: &str = "_spark_metadata";
@@ -163,7 +163,7 @@ impl MicroBatchSink for FileSink {
                 return Ok(None);
             }
 
-            let files = self.writer.write(WriteInput::new(batch.session, batch.rows).await?).await?;
+            let files = self.writer.write(batch.input().await?).await?;
             self.commit(batch.id, files).await?;
             // Spark's file sink does not count its rows.
             Ok(None)
