@@ -60,11 +60,15 @@ enum Benchmark {
     Tpch,
     /// The same for the 103 queries derived from TPC-DS
     Tpcds,
+    /// Record to record through a query, a small batch into Delta, idle queries; beside Apache Spark 4.3
+    Pipeline,
+    /// CPU per batch, memory, threads and files of streams over 20,000 batches
+    Endurance,
 }
 
 impl Benchmark {
     fn has_options(self) -> bool {
-        matches!(self, Self::Broker | Self::Stateful | Self::Tpch | Self::Tpcds)
+        matches!(self, Self::Broker | Self::Stateful | Self::Tpch | Self::Tpcds | Self::Pipeline | Self::Endurance)
     }
 }
 
@@ -84,7 +88,8 @@ pub fn run(bench: &Bench) -> anyhow::Result<()> {
         None => None,
     };
     let binary = crate::python::andiron(true)?;
-    let python = crate::python::environment("spark-3.5")?;
+    let requirements = if matches!(bench.what, Benchmark::Pipeline) { "pipeline" } else { "spark-3.5" };
+    let python = crate::python::environment(requirements)?;
     let scripts = crate::tidy::root()?.join("benches");
     let mut command = Command::new(python);
     match against {
