@@ -35,6 +35,7 @@ pub fn run(only: Option<&str>, release: bool, full: bool) -> anyhow::Result<()> 
         pytest
             .env("ANDIRON", &binary)
             .env("ANDIRON_CLIENT_TESTS", &client_tests)
+            .env("ANDIRON_TPC_PYTHON", crate::python::environment("tpc")?)
             .env("PYSPARK_PYTHON", &python)
             .env("PYTHONDONTWRITEBYTECODE", "1");
         pytest.env("ANDIRON_CACHE", crate::python::cache()?);
