@@ -101,6 +101,16 @@ def test_a_merge_is_compacted_unless_its_files_are_large_enough(spark, tmp_path)
     assert ids(spark, "delta", tmp_path) == [0, 1, 2]
 
 
+@pytest.mark.parametrize("mode, size, last", [("auto", "128MB", "OPTIMIZE +1 -2"), ("Legacy", "8k", "OPTIMIZE +1 -2"), ("auto", "8b", "WRITE +2 -0")])
+def test_settings_for_databricks_are_accepted(spark, apache, tmp_path, mode, size, last):
+    if apache:
+        pytest.skip("Delta refuses these values")
+    spark.conf.set(f"{DELTA}autoCompact.enabled", mode)
+    spark.conf.set(f"{DELTA}autoCompact.maxFileSize", size)
+    spark.range(0, 2, 1, 2).write.format("delta").save(str(tmp_path))
+    assert history(tmp_path)[-1] == last
+
+
 def test_optimize_write_is_taken_from_the_option_then_the_session_then_the_table(spark, tmp_path):
     def append(**options):
         spark.range(0, 4, 1, 2).write.format("delta").mode("append").options(**options).save(str(tmp_path))

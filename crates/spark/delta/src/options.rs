@@ -165,12 +165,19 @@ pub(super) fn skips_empty_commits(session: &dyn ConnectorSession) -> bool {
     session.conf().bool(SKIP_EMPTY_COMMITS, true)
 }
 
-/// The setting `spark.databricks.delta.NAME`, which must not be negative.
+/// The setting `spark.databricks.delta.NAME`, which must not be negative. Bytes may have a suffix, as in `128mb`.
 pub(super) fn count(session: &dyn ConnectorSession, name: &str, unit: &str) -> Result<Option<i64>, SparkError> {
     let key = format!("spark.databricks.delta.{name}");
     let Some(text) = session.conf().get(&key) else { return Ok(None) };
-    let invalid = |_| SparkError::illegal_argument(format!("{key} should be a number of {unit}, but was {text}"));
-    number(&key, &text).map(Some).map_err(invalid)
+
+    let lower = text.trim().to_ascii_lowercase();
+    let (digits, suffix) = lower.split_at(lower.find(char::is_alphabetic).unwrap_or(lower.len()));
+    let power =
+        ["", "k", "m", "g", "t"].iter().position(|prefix| *prefix == suffix.strip_suffix('b').unwrap_or(suffix));
+    match number(&key, digits).ok().zip(power.filter(|_| suffix.is_empty() || unit == "bytes")) {
+        Some((count, power)) => Ok(Some(count.saturating_mul(1 << (10 * power)))),
+        None => Err(SparkError::illegal_argument(format!("{key} should be a number of {unit}, but was {text}"))),
+    }
 }
 
 /// [`count`] for the size of a data file, limited to the largest that is written.
@@ -185,12 +192,15 @@ fn is_enabled(
     state: &TableState,
     properties: &[&str],
 ) -> Result<bool, SparkError> {
-    if let Some(text) = session.conf().get(key) {
-        let invalid = |_| SparkError::illegal_argument(format!("{key} should be boolean, but was {text}"));
-        return text.trim().to_ascii_lowercase().parse().map_err(invalid);
-    }
+    // Databricks has the values `auto` and `legacy`.
+    let is_on = |text: &str| ["true", "auto", "legacy"].iter().any(|on| text.trim().eq_ignore_ascii_case(on));
     let stored = Properties::of(state);
-    Ok(properties.iter().filter_map(|key| stored.get(key)).any(|value| value.eq_ignore_ascii_case("true")))
+    match session.conf().get(key) {
+        Some(text) if is_on(&text) => Ok(true),
+        Some(text) if text.trim().eq_ignore_ascii_case("false") => Ok(false),
+        Some(text) => Err(SparkError::illegal_argument(format!("{key} should be boolean, but was {text}"))),
+        None => Ok(properties.iter().filter_map(|key| stored.get(key)).any(is_on)),
+    }
 }
 
 pub(super) fn compacts_automatically(session: &dyn ConnectorSession, state: &TableState) -> Result<bool, SparkError> {
