@@ -18,7 +18,8 @@ use datafusion::physical_expr::execution_props::ExecutionProps;
 use datafusion::physical_expr::{GroupsAccumulatorAdapter, PhysicalExpr, expressions};
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode, PhysicalGroupBy};
 
-use crate::operator::{Executor, batch_of};
+use crate::batch_tables::batch_of;
+use crate::operator::Executor;
 use crate::subplan::Subplan;
 
 pub(crate) struct Accumulators {

@@ -11,9 +11,8 @@ use datafusion::logical_expr::{Aggregate, LogicalPlan};
 use futures::future::BoxFuture;
 
 use crate::accumulators::{Accumulators, appended};
-use crate::operator::{
-    Context, Executor, Operator, Output, batch_of, event_time_column, event_times, only, stored_values,
-};
+use crate::batch_tables::batch_of;
+use crate::operator::{Context, Executor, Operator, Output, event_time_column, event_times, only, stored_values};
 use crate::subplan::Subplan;
 
 /// The property of the signature that lists the accumulators.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use andiron_execution::physical::MemoryTable;
 use andiron_execution::resolved::streaming_scan;
-use andiron_values::SparkError;
-use arrow::array::RecordBatch;
+use andiron_values::{SparkError, types};
+use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::TableProvider;
 use datafusion::common::TableReference;
@@ -14,9 +14,6 @@ use datafusion::common::tree_node::{Transformed, TreeNode as _};
 use datafusion::datasource::empty::EmptyTable;
 use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{LogicalPlan, TableScanBuilder};
-
-use crate::operator::batch_of;
-use crate::stages::{Stage, output_name};
 
 /// A batch is small if none of its tables has more rows.
 const SMALL_ROWS_MAX: i64 = 1_000;
@@ -50,13 +47,18 @@ impl BatchTables {
         self.is_large
     }
 
-    pub(crate) fn add_output(&mut self, stage: &Stage, batches: &[RecordBatch]) -> Result<(), SparkError> {
+    pub(crate) fn add_output(
+        &mut self,
+        id: usize,
+        schema: &SchemaRef,
+        batches: &[RecordBatch],
+    ) -> Result<(), SparkError> {
         self.is_large |= batches.iter().map(|batch| batch.num_rows() as i64).sum::<i64>() > SMALL_ROWS_MAX;
 
         let batches = batches.iter().filter(|batch| batch.num_rows() > 0);
-        let batches = batches.map(|batch| batch_of(&stage.schema, batch.columns(), batch.num_rows()));
-        let rows = MemoryTable::new(Arc::clone(&stage.schema), vec![batches.collect::<Result<_, _>>()?]);
-        self.outputs.insert(output_name(stage.id), Arc::new(rows));
+        let batches = batches.map(|batch| batch_of(schema, batch.columns(), batch.num_rows()));
+        let rows = MemoryTable::new(Arc::clone(schema), vec![batches.collect::<Result<_, _>>()?]);
+        self.outputs.insert(output_name(id), Arc::new(rows));
         Ok(())
     }
 
@@ -84,4 +86,16 @@ impl BatchTables {
         });
         Ok(bound?.data)
     }
+}
+
+/// The name of the table that stands for an operator's output until a batch binds it.
+pub(crate) fn output_name(id: usize) -> TableReference {
+    TableReference::bare(format!("state{id}"))
+}
+
+/// Makes a batch with exactly the types of a schema.
+pub(crate) fn batch_of(schema: &SchemaRef, columns: &[ArrayRef], rows: usize) -> Result<RecordBatch, SparkError> {
+    let columns = columns.iter().zip(schema.fields()).map(|(column, field)| types::conform(column, field));
+    let options = RecordBatchOptions::new().with_row_count(Some(rows));
+    Ok(RecordBatch::try_new_with_options(Arc::clone(schema), columns.collect::<Result<_, _>>()?, &options)?)
 }

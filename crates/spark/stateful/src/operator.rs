@@ -6,11 +6,11 @@ use andiron_execution::physical::{execute_in_order, used_bytes};
 use andiron_execution::streaming::event_time_delay;
 use andiron_state::{OperatorSpec, Table};
 use andiron_streaming::progress::StateOperatorProgress;
-use andiron_values::{Exception, SparkError, types};
-use arrow::array::{Array as _, ArrayRef, AsArray as _, Int64Array, RecordBatch, RecordBatchOptions};
+use andiron_values::{Exception, SparkError};
+use arrow::array::{Array as _, ArrayRef, AsArray as _, Int64Array, RecordBatch};
 use arrow::buffer::NullBuffer;
 use arrow::compute::filter_record_batch;
-use arrow::datatypes::{SchemaRef, TimestampMicrosecondType};
+use arrow::datatypes::TimestampMicrosecondType;
 use datafusion::common::{DFSchema, Result as DataFusionResult};
 use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
@@ -153,13 +153,6 @@ pub(crate) fn stored_values<'k>(
         }
     }
     Ok((positions, table.value_codec().decode(values)?))
-}
-
-/// Makes a batch with exactly the types of a schema.
-pub(crate) fn batch_of(schema: &SchemaRef, columns: &[ArrayRef], rows: usize) -> Result<RecordBatch, SparkError> {
-    let columns = columns.iter().zip(schema.fields()).map(|(column, field)| types::conform(column, field));
-    let options = RecordBatchOptions::new().with_row_count(Some(rows));
-    Ok(RecordBatch::try_new_with_options(Arc::clone(schema), columns.collect::<Result<_, _>>()?, &options)?)
 }
 
 /// The microseconds of a timestamp, or of a window's end.

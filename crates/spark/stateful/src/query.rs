@@ -224,7 +224,7 @@ impl StatefulQuery {
             let context =
                 Context { executor: &executor, tables: store.tables(stage.id), late_us, eviction_us, batch_ms };
             let output = stage.operator.run(&stage.inputs, context).await?;
-            batch.add_output(stage, &output.batches)?;
+            batch.add_output(stage.id, &stage.schema, &output.batches)?;
             self.due_ms = self.due_ms.into_iter().chain(output.due_ms).min();
 
             self.progress[stage.id].add(output.progress, started.elapsed());

@@ -10,14 +10,15 @@ use andiron_streaming::OutputMode;
 use andiron_streaming::watermark::Watermarks;
 use andiron_values::SparkError;
 use arrow::datatypes::SchemaRef;
+use datafusion::common::Result as DataFusionResult;
 use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRewriter};
-use datafusion::common::{Result as DataFusionResult, TableReference};
 use datafusion::datasource::empty::EmptyTable;
 use datafusion::datasource::provider_as_source;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::{Aggregate, Distinct, Expr, LogicalPlan, LogicalPlanBuilder};
 
 use crate::aggregate::Aggregation;
+use crate::batch_tables::output_name;
 use crate::deduplicate::Deduplication;
 use crate::join::{self, StreamJoin};
 use crate::limit::GlobalLimit;
@@ -221,11 +222,6 @@ impl TreeNodeRewriter for Cutter {
         }
         Ok(Transformed::new_transformed(node, is_cut))
     }
-}
-
-/// The name of the table that stands for an operator's output until a batch binds it.
-pub(crate) fn output_name(id: usize) -> TableReference {
-    TableReference::bare(format!("state{id}"))
 }
 
 /// A plan that reads an operator's output under the names of its columns.
