@@ -9,12 +9,14 @@ const POWER: Check = Check::State("a_power_loss");
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a batch is committed before its state is written",
-        file: "crates/spark/engine/src/query/driver.rs",
-        original: r#"let state = self.progress.time("addBatch", self.state.commit()).await?;"#,
+        file: "crates/spark/engine/src/query/driver/batch.rs",
+        original: r#"let (written, saved) = self.progress.time("addBatch", writes).await;"#,
         // The early commit is deleted again, so that the regular one succeeds.
-        mutated: r#"let commit = CommitMetadata { next_batch_watermark_ms: self.state.watermarks().current_ms };
+        mutated: r#"drop(writes);
+            let written = self.sink.add_batch(&request).await;
+            let commit = super::CommitMetadata { next_batch_watermark_ms: self.state.watermarks().current_ms };
             self.store.write_commit(batch, &commit).await?;
-            let state = self.state.commit().await?;
+            let saved = self.state.save().await;
             andiron_store::Store::new(self.store.root().clone()).discard(&format!("commits/{batch}")).await;"#,
         found_by: POWER,
     },
