@@ -187,8 +187,9 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
     let monitoring = Monitoring::open(&config)?;
 
     let security = NodeSecurity::new(&config).map_err(StartError::Protection)?;
-    let secured = endpoints.into_iter().map(|(listener, at)| Ok((security.listener(&listener.name)?, listener, at)));
-    let endpoints = secured.collect::<Result<_, _>>().map_err(StartError::Protection)?;
+    // After a failure `endpoints` must close last: the process that gets Kafka's port expects the others to be free.
+    let secured: Result<Vec<_>, _> = endpoints.iter().map(|(listener, _)| security.listener(&listener.name)).collect();
+    let secured = secured.map_err(StartError::Protection)?;
     let network = Arc::new(TcpNetwork::new(Arc::clone(&security)));
     let environment = Environment { disk: Arc::new(disk), network, seed: None };
     let node = Node::open_in(config, environment, now_ms())?;
@@ -196,7 +197,8 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
     let status = StatusWatch::new(&node);
     let (draining, drained) = watch::channel(false);
     let helpers = helpers(&node)?;
-    let mut accepting = accept_kafka(&node, &security, endpoints, &status, &drained)?;
+    let endpoints = secured.into_iter().zip(endpoints).map(|(security, (listener, at))| (security, listener, at));
+    let mut accepting = accept_kafka(&node, &security, endpoints.collect(), &status, &drained)?;
     addresses.extend(registry.addresses());
     accepting.extend(registry.serve(&node, &status, &drained)?);
     #[cfg(feature = "spark")]
