@@ -19,12 +19,13 @@ SECONDS = float(os.environ.get("ANDIRON_WRITERS_SECONDS", 15))
 
 def compact(table):
     """Another program's compaction; false if there is nothing to do or a writer was faster."""
-    from deltalake import DeltaTable
+    from deltalake import CommitProperties, DeltaTable
 
     try:
-        return DeltaTable(str(table)).optimize.compact()["numFilesRemoved"] > 0
+        return DeltaTable(str(table)).optimize.compact(commit_properties=CommitProperties(max_commit_retries=100))["numFilesRemoved"] > 0
     except Exception as error:
-        assert any(text in str(error) for text in ["onflict", "concurrent", "changed", "Not a Delta table", "No files", "No table version"]), error
+        expected = ["onflict", "concurrent", "changed", "commit transaction: 100", "Not a Delta table", "No files", "No table version"]
+        assert any(text in str(error) for text in expected), error
         return False
 
 
