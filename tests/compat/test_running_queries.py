@@ -104,6 +104,19 @@ def test_a_waiting_query_does_not_poll_and_a_record_wakes_it(andiron, pipeline, 
     wait_for("the engine to sleep", is_quiet, 30)
 
 
+def test_the_polling_delay_may_have_a_unit(spark, pipeline):
+    spark.conf.set("spark.sql.streaming.pollingDelay", "2s")
+    pipeline.start(pipeline.numbers(), {"processingTime": "0 seconds"}).processAllAvailable()
+    spark.conf.unset("spark.sql.streaming.pollingDelay")
+    began = time.monotonic()
+    for number in range(4):
+        pipeline.send(number)
+        assert pipeline.receive() == [number]
+        # A record that arrives during a batch does not wait.
+        wait_for("the query to wait", lambda: not spark.streams.active[0].status["isDataAvailable"])
+    assert time.monotonic() - began > 2
+
+
 @pytest.mark.parametrize("trigger", TRIGGERS)
 def test_a_waiting_query_finds_new_partitions_and_topics(pipeline, trigger):
     pipeline.send(1)

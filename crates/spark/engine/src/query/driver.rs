@@ -17,6 +17,7 @@ use andiron_streaming::limits::{MIN_BATCHES_TO_RETAIN, POLLING_DELAY_MS};
 use andiron_streaming::machine::{OffsetText, Settings, Step};
 use andiron_streaming::progress::SinkProgress;
 use andiron_streaming::recovery::{self, CheckpointState, Start};
+use andiron_streaming::time::duration_ms;
 use andiron_streaming::trigger::Trigger;
 use andiron_streaming::watermark::{POLICY_CONF, Policy, Watermarks};
 use andiron_streaming::{Action, MicroBatch, Outcome, events};
@@ -272,7 +273,8 @@ impl Driver {
             return tokio::time::sleep(remaining(until_ms)).await;
         }
 
-        let delay_ms = self.long_conf("spark.sql.streaming.pollingDelay", POLLING_DELAY_MS);
+        let delay = self.start_session.conf().get("spark.sql.streaming.pollingDelay");
+        let delay_ms = delay.as_deref().and_then(duration_ms).unwrap_or(POLLING_DELAY_MS);
         let polling_delay = Duration::from_millis(delay_ms.max(0).unsigned_abs());
         // All queries check at the same moments, so that the threads wake once for them.
         let interval_ms = IDLE_CHECK_INTERVAL_MS.max(delay_ms);
