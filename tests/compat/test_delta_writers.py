@@ -3,6 +3,7 @@ import collections
 import os
 import pathlib
 import random
+import signal
 import subprocess
 import sys
 import time
@@ -19,14 +20,25 @@ SECONDS = float(os.environ.get("ANDIRON_WRITERS_SECONDS", 15))
 
 def compact(table):
     """Another program's compaction; false if there is nothing to do or a writer was faster."""
-    from deltalake import CommitProperties, DeltaTable
+    from deltalake import DeltaTable
 
     try:
-        return DeltaTable(str(table)).optimize.compact(commit_properties=CommitProperties(max_commit_retries=100))["numFilesRemoved"] > 0
+        return DeltaTable(str(table)).optimize.compact()["numFilesRemoved"] > 0
     except Exception as error:
-        expected = ["onflict", "concurrent", "changed", "commit transaction: 100", "Not a Delta table", "No files", "No table version"]
+        expected = ["onflict", "concurrent", "changed", "commit transaction: 15", "Not a Delta table", "No files", "No table version"]
         assert any(text in str(error) for text in expected), error
         return False
+
+
+def compact_in_a_pause(table, writers):
+    """deltalake gives up after 15 commits of others, so it may never win against running writers."""
+    for writer in writers:
+        writer.send_signal(signal.SIGSTOP)
+    try:
+        return compact(table)
+    finally:
+        for writer in writers:
+            writer.send_signal(signal.SIGCONT)
 
 
 def test_no_row_is_lost_or_twice_between_writers_compaction_and_kills(start, tmp_path):
@@ -41,7 +53,7 @@ def test_no_row_is_lost_or_twice_between_writers_compaction_and_kills(start, tmp
     while time.monotonic() < end or not compactions:
         assert all(writer.poll() is None for writer in writers.values()), [w.communicate()[0] for w in writers.values() if w.poll()]
         if (table / "_delta_log").is_dir():
-            compactions += compact(table)
+            compactions += compact(table) or compact_in_a_pause(table, writers.values())
         if time.monotonic() > kill_at:
             andiron.kill()
             andiron.start()
