@@ -4,6 +4,7 @@
 mod distinct;
 mod eager;
 mod estimate;
+mod existence;
 mod footers;
 mod graph;
 mod search;
@@ -47,7 +48,8 @@ pub(super) async fn optimized(plan: LogicalPlan, session: &dyn Session) -> Resul
     let (plan, has_statistics) = tables::with_statistics(plan, state).await?;
     let rewriter = Rewriter { has_statistics, pool_bytes: pool_bytes(state.runtime_env().memory_pool.as_ref()) };
     if !has_statistics {
-        return Ok((if has_cross_join && joins > 1 { rewriter.query(plan)? } else { plan }, None));
+        let plan = if has_cross_join && joins > 1 { rewriter.query(plan)? } else { plan };
+        return Ok((existence::all_grouped(plan)?, None));
     }
 
     // DataFusion must not revise these decisions.
@@ -89,6 +91,14 @@ impl Rewriter {
             inputs.push(estimate);
             Ok(Transformed::yes(input))
         })?;
+
+        if let (LogicalPlan::Join(join), [left, right], true) = (&plan.data, &inputs[..], self.has_statistics)
+            && existence::may_have_many_matches(join, left, right)
+            && let Some(join) = existence::grouped(join)?
+        {
+            inputs[1] = Estimate::of(&join.right, &inputs[1..]);
+            return Ok(self.finished(LogicalPlan::Join(join), &inputs, order_matters));
+        }
         Ok(self.finished(plan.data, &inputs, order_matters))
     }
 

@@ -104,6 +104,35 @@ fn rows_are_grouped_before_a_join_that_adds_their_keys() {
 }
 
 #[test]
+fn joins_that_test_for_a_match_do_not_visit_all_matches() {
+    with_session(async |session| {
+        // Each of these joins has billions of matches.
+        let rows = "SELECT id, nullif(id % 3, 2) AS k FROM range(300000)";
+        run(session, &format!("CREATE TEMPORARY VIEW plain_sales AS {rows}")).await.unwrap();
+        run(session, &format!("CREATE TABLE sales USING parquet AS {rows}")).await.unwrap();
+
+        for (from, count) in [
+            ("(SELECT k FROM $ INTERSECT SELECT k FROM $)", "3"),
+            ("(SELECT k FROM $ EXCEPT SELECT k * 2 FROM $)", "1"),
+            ("$ a SEMI JOIN $ b USING (k)", "200000"),
+            ("$ a SEMI JOIN $ b ON a.id % 2 = b.id % 2", "300000"),
+            ("$ a ANTI JOIN $ b ON a.k = b.k AND b.id > a.id", "100002"),
+            ("$ a SEMI JOIN $ b ON a.k <=> b.k AND a.id > b.id", "299997"),
+            ("$ a SEMI JOIN $ b ON a.k = b.k AND a.id <> b.id", "200000"),
+            ("$ WHERE k NOT IN (SELECT k FROM $ WHERE k = 0)", "100000"),
+            ("$ a WHERE id < 3 OR EXISTS (SELECT 1 FROM $ b WHERE a.k = b.k)", "200001"),
+        ] {
+            for table in ["sales", "plain_sales"] {
+                let text = format!("SELECT count(*) FROM {}", from.replace('$', table));
+                let plan = plan(session, &text).await;
+                assert!(plan.rsplit_once("JoinExec").unwrap().1.contains("AggregateExec"), "{text}\n{plan}");
+                assert_eq!(values(session, &text).await.unwrap(), [count], "{text}");
+            }
+        }
+    });
+}
+
+#[test]
 fn connected_tables_without_statistics_have_no_cross_product() {
     with_session(async |session| {
         let text = "SELECT count(*) FROM range(5) a CROSS JOIN range(6) b
@@ -155,7 +184,8 @@ fn a_broadcast_side_that_is_larger_than_estimated_spills() {
             ("LEFT JOIN", "zero", "299989"),
             ("SEMI JOIN", "zero", "1"),
         ] {
-            let text = format!("SELECT count(*) FROM sales a {join} ({most}) b ON a.id = b.{key} AND a.v <= b.v");
+            let text =
+                format!("SELECT count(*) FROM sales a {join} ({most}) b ON a.id = b.{key} AND least(a.v, b.v) = a.v");
             assert!(shape(session, &text).await.starts_with("broadcast"), "{text}");
             assert_eq!(values(session, &text).await.unwrap(), [count], "{text}");
         }

@@ -8,9 +8,7 @@ use async_trait::async_trait;
 use datafusion::catalog::Session;
 use datafusion::common::{DFSchemaRef, Result};
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
-use datafusion::logical_expr::{
-    Expr, Extension, Join, JoinType, LogicalPlan, UserDefinedLogicalNode, UserDefinedLogicalNodeCore,
-};
+use datafusion::logical_expr::{Expr, Join, JoinType, LogicalPlan, UserDefinedLogicalNode, UserDefinedLogicalNodeCore};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec, PartitionMode};
 use datafusion::physical_plan::projection::ProjectionExec;
@@ -19,6 +17,7 @@ use datafusion::physical_planner::{ExtensionPlanner, PhysicalPlanner};
 use super::estimate::Estimate;
 use crate::physical::join::{SpillingJoinExec, TABLE_ROW_BYTES, swapped};
 use crate::physical::order::with_children;
+use crate::streaming::plan_of;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
@@ -69,7 +68,7 @@ pub(super) fn chosen(join: Join, [left, right]: [&Estimate; 2], order_matters: b
     });
     let is_broadcast = fits || for_order.is_some();
     let strategy = Strategy { builds_right, is_broadcast, probe_domains: probe_domains.collect() };
-    LogicalPlan::Extension(Extension { node: Arc::new(WithStrategy { join: LogicalPlan::Join(join), strategy }) })
+    plan_of(WithStrategy { join: LogicalPlan::Join(join), strategy })
 }
 
 impl Strategy {
