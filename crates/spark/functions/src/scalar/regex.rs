@@ -4,6 +4,7 @@
 mod automaton;
 mod backtrack;
 mod classes;
+mod like;
 mod matcher;
 mod program;
 mod syntax;
@@ -18,6 +19,7 @@ use super::table::{
     Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each, each_boolean, each_text, each_texts, numbers,
     text,
 };
+use like::like;
 use matcher::{Match, Regex};
 
 use Arg::{Int, Text};
@@ -42,16 +44,8 @@ pub struct Patterns(Option<(String, Regex)>);
 
 impl Patterns {
     pub fn get(&mut self, function: &str, pattern: &str) -> Result<&mut Regex, SparkError> {
-        self.get_or_compile(pattern, || Regex::new(function, pattern))
-    }
-
-    fn get_or_compile(
-        &mut self,
-        pattern: &str,
-        compile: impl FnOnce() -> Result<Regex, SparkError>,
-    ) -> Result<&mut Regex, SparkError> {
         if self.0.as_ref().is_none_or(|(known, _)| known != pattern) {
-            self.0 = Some((pattern.to_owned(), compile()?));
+            self.0 = Some((pattern.to_owned(), Regex::new(function, pattern)?));
         }
         self.0.as_mut().map(|(_, regex)| regex).ok_or_else(|| SparkError::internal("the cached pattern is missing"))
     }
@@ -62,58 +56,6 @@ fn rlike(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let mut patterns = Patterns::default();
     each_boolean(args, |row| {
         let regex = patterns.get(call.name, pattern.value(row))?;
-        Ok(Some(regex.is_match(strings.value(row))?))
-    })
-}
-
-/// Translates a LIKE pattern to a regular expression.
-fn like_to_regex(pattern: &str, escape: char, ignores_case: bool) -> Result<Regex, SparkError> {
-    let mut out = String::from(if ignores_case { "(?siu)^" } else { "(?s)^" });
-    let quoted = |c: char| format!("\\x{{{:x}}}", u32::from(c));
-    let mut chars = pattern.chars();
-
-    while let Some(c) = chars.next() {
-        match c {
-            c if c == escape => match chars.next() {
-                Some(next) if next == '_' || next == '%' || next == escape => {
-                    out.push_str(&quoted(next));
-                }
-                next => {
-                    let (class, reason) = match next {
-                        Some(next) => (
-                            "INVALID_FORMAT.ESC_IN_THE_MIDDLE",
-                            format!("the escape character is not allowed to precede '{next}'"),
-                        ),
-                        None => (
-                            "INVALID_FORMAT.ESC_AT_THE_END",
-                            "the escape character is not allowed to end with".to_owned(),
-                        ),
-                    };
-                    return Err(SparkError::analysis(
-                        class,
-                        "42601",
-                        format!("The format is invalid: '{pattern}'. The pattern is invalid, {reason}."),
-                    ));
-                }
-            },
-            '%' => out.push_str(".*"),
-            '_' => out.push('.'),
-            c => out.push_str(&quoted(c)),
-        }
-    }
-
-    out.push_str(r"\z");
-    Regex::new("like", &out)
-}
-
-fn like(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let (strings, pattern) = (text(&args[0])?, text(&args[1])?);
-    let escape = args.get(2).map(text).transpose()?;
-    let mut patterns = Patterns::default();
-    each_boolean(args, |row| {
-        let escape = escape.as_ref().and_then(|escape| escape.value(row).chars().next()).unwrap_or('\\');
-        let pattern = pattern.value(row);
-        let regex = patterns.get_or_compile(pattern, || like_to_regex(pattern, escape, call.name == "ilike"))?;
         Ok(Some(regex.is_match(strings.value(row))?))
     })
 }
