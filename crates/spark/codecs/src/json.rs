@@ -3,10 +3,11 @@
 //! Reading has two steps. First a row is parsed into a tape: by simd-json if it is strict JSON, as nearly all rows are,
 //! and otherwise by a lenient parser that accepts what Jackson accepts under Spark's settings. Then the tape's values
 //! are appended to Arrow builders. A value of the wrong type becomes null and marks the row as malformed; the other
-//! values of the row are kept.
+//! values of the row are kept. Objects of scalars need no tape; see `flat`.
 
 mod columns;
 mod extract;
+mod flat;
 mod infer;
 mod lenient;
 mod options;

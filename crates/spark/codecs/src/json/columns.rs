@@ -16,6 +16,7 @@ use arrow::buffer::{OffsetBuffer, ScalarBuffer};
 use arrow::datatypes::{DataType, Field, FieldRef, Fields};
 use base64::Engine as _;
 
+use super::flat::FlatParser;
 use super::options::JsonReadOptions;
 use super::tape::{TapeNode, Token, write_compact, write_scalar};
 use super::variant::variant_at;
@@ -127,10 +128,10 @@ impl Column {
     }
 
     /// Appends the value at index `at` of the tape.
-    #[inline]
+    #[inline(always)]
     pub fn append<N: TapeNode>(&mut self, tape: &[N], at: usize, shared: &mut Shared) -> Fit {
         let token = tape[at].token();
-        if token == Token::Null && !matches!(self, Self::Variant(_)) {
+        if matches!(token, Token::Null) && !matches!(self, Self::Variant(_)) {
             self.append_null();
             return Fit::Full;
         }
@@ -514,6 +515,30 @@ impl StructColumn {
         self.nulls.append_non_null();
         self.len += 1;
         fit
+    }
+
+    pub(super) fn flat_parser<'a>(&self) -> FlatParser<'a> {
+        FlatParser::new(self.columns.len())
+    }
+
+    /// Appends a top-level row, unless the parser refuses it.
+    pub(super) fn append_flat<'a>(
+        &mut self,
+        parser: &mut FlatParser<'a>,
+        row: &'a [u8],
+        shared: &mut Shared,
+    ) -> Option<Fit> {
+        let values = parser.parse(row, |key| self.by_name.get(key).map(|field| *field as usize))?;
+        let mut fit = Fit::Full;
+        for (i, column) in self.columns.iter_mut().enumerate() {
+            if Some(i) != self.corrupt && column.append(values, i, shared) != Fit::Full {
+                fit = Fit::Partial;
+            }
+        }
+
+        self.nulls.append_non_null();
+        self.len += 1;
+        Some(fit)
     }
 
     pub fn finish(&mut self) -> Result<StructArray, SparkError> {

@@ -132,6 +132,10 @@ impl JsonReader {
         };
         let mut shared = Shared::new(self.options.clone());
         let mut strict = StrictParser::new();
+        let mut flat = match &root {
+            Root::Struct(columns) if !self.exact => Some(columns.flat_parser()),
+            _ => None,
+        };
 
         for row in rows {
             // A blank string gives null, as a null does.
@@ -139,6 +143,12 @@ impl JsonReader {
                 root.append_null();
                 continue;
             };
+            if let (Some(flat), Root::Struct(columns)) = (&mut flat, &mut root)
+                && let Some(fit) = columns.append_flat(flat, row, &mut shared)
+            {
+                self.end_struct(columns, fit, row, &mut shared)?;
+                continue;
+            }
             if !self.exact
                 && let Some(appended) = strict.parse(row, |tape| self.append(&mut root, tape, row, &mut shared))
             {
@@ -173,12 +183,8 @@ impl JsonReader {
                 if !matches!(token, Token::Object(_)) {
                     return self.append_malformed(root, row);
                 }
-                if columns.append(tape, 0, token, shared) == Fit::Full {
-                    columns.set_corrupt(None);
-                } else {
-                    shared.failure.take().map_or_else(|| self.check_permissive(row), Err)?;
-                    columns.set_corrupt(Some(&String::from_utf8_lossy(row)));
-                }
+                let fit = columns.append(tape, 0, token, shared);
+                self.end_struct(columns, fit, row, shared)?;
             }
             Root::Other(column) => {
                 if token == Token::Null && self.schema != SparkType::Variant {
@@ -188,6 +194,23 @@ impl JsonReader {
                     shared.failure.take().map_or_else(|| self.check_permissive(row), Err)?;
                 }
             }
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn end_struct(
+        &self,
+        columns: &mut StructColumn,
+        fit: Fit,
+        row: &[u8],
+        shared: &mut Shared,
+    ) -> Result<(), SparkError> {
+        if fit == Fit::Full {
+            columns.set_corrupt(None);
+        } else {
+            shared.failure.take().map_or_else(|| self.check_permissive(row), Err)?;
+            columns.set_corrupt(Some(&String::from_utf8_lossy(row)));
         }
         Ok(())
     }

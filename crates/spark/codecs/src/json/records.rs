@@ -64,14 +64,18 @@ impl Rows {
         }
     }
 
-    /// Appends the rows of one record. If any is malformed, all of them get the record's text as their corrupt record.
     fn add_objects<N: TapeNode>(&mut self, tape: &[N], indexes: &[usize], record: &[u8]) -> Result<(), SparkError> {
         let mut fits = true;
         for at in indexes {
             fits &= self.columns.append(tape, *at, tape[*at].token(), &mut self.shared) == Fit::Full;
         }
+        self.end_objects(indexes.len(), fits, record)
+    }
+
+    /// Ends the rows of one record. If any is malformed, all of them get the record's text as their corrupt record.
+    fn end_objects(&mut self, count: usize, fits: bool, record: &[u8]) -> Result<(), SparkError> {
         let text = (!fits).then(|| String::from_utf8_lossy(record));
-        for _ in indexes {
+        for _ in 0..count {
             self.columns.set_corrupt(text.as_deref());
             self.end_row(fits, record)?;
         }
@@ -114,10 +118,16 @@ impl JsonReader {
             keep: Vec::new(),
             dropped: false,
         };
-        let mut strict = StrictParser::new();
+        let (mut flat, mut strict) = (rows.columns.flat_parser(), StrictParser::new());
 
         for record in records {
             if record.iter().all(u8::is_ascii_whitespace) {
+                continue;
+            }
+            if !self.is_exact()
+                && let Some(fit) = rows.columns.append_flat(&mut flat, record, &mut rows.shared)
+            {
+                rows.end_objects(1, fit == Fit::Full, record)?;
                 continue;
             }
             if !self.is_exact()

@@ -30,6 +30,18 @@ pub trait TapeNode {
     fn size(&self) -> usize;
 }
 
+/// A scalar is a tape of one node.
+impl TapeNode for Token<'_> {
+    #[inline]
+    fn token(&self) -> Token<'_> {
+        *self
+    }
+
+    fn size(&self) -> usize {
+        1
+    }
+}
+
 impl TapeNode for Node<'_> {
     #[inline]
     fn token(&self) -> Token<'_> {
