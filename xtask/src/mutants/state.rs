@@ -10,13 +10,13 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a batch is committed before its state is written",
         file: "crates/spark/engine/src/query/driver/batch.rs",
-        original: r#"let (written, saved) = self.progress.time("addBatch", writes).await;"#,
+        original: r#"let (written, saved, staged) = self.progress.time("addBatch", writes).await;"#,
         // The early commit is deleted again, so that the regular one succeeds.
         mutated: r#"drop(writes);
             let written = self.sink.add_batch(&request).await;
-            let commit = super::CommitMetadata { next_batch_watermark_ms: self.state.watermarks().current_ms };
+            let commit = CommitMetadata { next_batch_watermark_ms: self.state.watermarks().current_ms };
             self.store.write_commit(batch, &commit).await?;
-            let saved = self.state.save().await;
+            let (saved, staged) = (self.state.save().await, Ok::<_, SparkError>(None));
             andiron_store::Store::new(self.store.root().clone()).discard(&format!("commits/{batch}")).await;"#,
         found_by: POWER,
     },

@@ -1,10 +1,12 @@
 //! The checkpoint of a streaming query, in Spark's layout. A file appears atomically, is durable before the
 //! query continues, and is never replaced: of two runs that write the same file, one fails.
 
+use std::collections::BTreeSet;
 use std::io;
+use std::path::{Path, PathBuf};
 
-use andiron_store::durable::io_error;
-use andiron_store::{Location, Store};
+use andiron_store::durable::{StagedFile, io_error, sync_name};
+use andiron_store::{Location, Store, blocking, local};
 use andiron_streaming::checkpoint::{CheckpointError, CommitMetadata, Metadata, OffsetSeq, decode_initial_offset};
 use andiron_streaming::recovery::CheckpointState;
 use andiron_values::{Exception, SparkError};
@@ -23,6 +25,13 @@ const REMOTE_PRUNE_INTERVAL: i64 = 50;
 #[derive(Debug, Clone)]
 pub struct CheckpointStore {
     store: Store,
+}
+
+/// An entry of the commit log that is durable under a hidden name.
+pub struct StagedCommit {
+    batch: i64,
+    file: StagedFile,
+    target: PathBuf,
 }
 
 impl CheckpointStore {
@@ -83,23 +92,41 @@ impl CheckpointStore {
         futures::join!(self.append(OFFSETS, batch, seq.encode().into_bytes()), self.prune_logs(prune_below)).0
     }
 
+    /// A file that cannot be deleted now is tried again later.
     async fn prune_logs(&self, below: Option<i64>) {
         let Some(below) = below else { return };
-        if self.is_local() {
-            self.prune(OFFSETS, below).await;
-            self.prune(COMMITS, below).await;
-        } else if below % REMOTE_PRUNE_INTERVAL == 0 {
-            let (offsets, commits) =
-                futures::join!(self.batches_below(OFFSETS, below), self.batches_below(COMMITS, below));
-            let offsets = offsets.into_iter().map(|batch| entry(OFFSETS, batch));
-            let commits = commits.into_iter().map(|batch| entry(COMMITS, batch));
-            self.store.discard_many(&offsets.chain(commits).collect::<Vec<_>>()).await;
+        let is_done = match self.root().local().map(Path::to_owned) {
+            Some(root) => blocking(move || Ok(remove_oldest(&root, below - 1))).await.unwrap_or(false),
+            None => below % REMOTE_PRUNE_INTERVAL != 0,
+        };
+        if is_done {
+            return;
         }
+
+        let (mut keys, commits) = futures::join!(self.keys_below(OFFSETS, below), self.keys_below(COMMITS, below));
+        keys.extend(commits);
+        keys.iter().for_each(|key| self.discard_checksum(key));
+        self.store.discard_many(&keys).await;
     }
 
     /// Writes `commits/batch`, which must not exist.
     pub async fn write_commit(&self, batch: i64, commit: &CommitMetadata) -> Result<(), SparkError> {
         self.append(COMMITS, batch, commit.encode().into_bytes()).await
+    }
+
+    /// The first half of [`Self::write_commit`], which may overlap with the batch. An object store has no such step.
+    pub async fn stage_commit(&self, batch: i64, commit: &CommitMetadata) -> Result<Option<StagedCommit>, SparkError> {
+        let Some(target) = self.root().local().map(|root| root.join(entry(COMMITS, batch))) else { return Ok(None) };
+        let file = StagedFile::new(&target, commit.encode().into_bytes(), BTreeSet::new()).await?;
+        Ok(Some(StagedCommit { batch, file, target }))
+    }
+
+    pub async fn publish_commit(&self, StagedCommit { batch, file, target }: StagedCommit) -> Result<(), SparkError> {
+        if !file.publish(&target)? {
+            return Err(concurrent(batch));
+        }
+        self.discard_checksum(&entry(COMMITS, batch));
+        sync_name(&target).await
     }
 
     /// The offset at which the source with this index began, if it is stored.
@@ -123,10 +150,6 @@ impl CheckpointStore {
         self.store.discard_all().await;
     }
 
-    fn is_local(&self) -> bool {
-        self.root().local().is_some()
-    }
-
     async fn read<T>(
         &self,
         key: &str,
@@ -141,7 +164,7 @@ impl CheckpointStore {
     /// Creates a file; false if it exists.
     async fn create(&self, key: &str, content: Vec<u8>) -> Result<bool, SparkError> {
         let created = self.store.put_if_absent(key, content, &[]).await?;
-        if created && self.is_local() {
+        if created {
             // The checksum that Spark may have left for an earlier file of this name would no longer match.
             self.discard_checksum(key);
         }
@@ -161,34 +184,26 @@ impl CheckpointStore {
     }
 
     /// Empty if the log cannot be listed now.
-    async fn batches_below(&self, log: &str, below: i64) -> Vec<i64> {
-        let mut batches = self.batches(log).await.unwrap_or_default();
-        batches.retain(|batch| *batch < below);
-        batches
-    }
-
-    /// Normally deletes one file. Lists the log only if that file is missing or is not the oldest.
-    async fn prune(&self, log: &str, below: i64) {
-        if self.discard_entry(log, below - 1).await && !self.store.exists(&entry(log, below - 2)).await {
-            return;
-        }
-
-        // A file that cannot be deleted now is tried again with the next batch.
-        for batch in self.batches_below(log, below).await {
-            self.discard_entry(log, batch).await;
-        }
-    }
-
-    async fn discard_entry(&self, log: &str, batch: i64) -> bool {
-        let key = entry(log, batch);
-        self.discard_checksum(&key);
-        self.store.discard(&key).await
+    async fn keys_below(&self, log: &str, below: i64) -> Vec<String> {
+        let batches = self.batches(log).await.unwrap_or_default().into_iter();
+        batches.filter(|batch| *batch < below).map(|batch| entry(log, batch)).collect()
     }
 
     /// There is rarely one, so the attempt costs less than passing it to another thread.
     fn discard_checksum(&self, key: &str) {
-        self.store.clone().discard_detached(vec![checksum(key)]);
+        if let Some(root) = self.root().local() {
+            let _ = local::remove_file(&root.join(checksum(key)));
+        }
     }
+}
+
+/// Deletes a batch from both logs without listing them. False if it was missing or was not the oldest. Blocks.
+fn remove_oldest(root: &Path, batch: i64) -> bool {
+    [OFFSETS, COMMITS].into_iter().all(|log| {
+        let key = entry(log, batch);
+        let _ = local::remove_file(&root.join(checksum(&key)));
+        local::remove_file(&root.join(key)).is_ok() && !local::exists(&root.join(entry(log, batch - 1)))
+    })
 }
 
 fn entry(log: &str, batch: i64) -> String {

@@ -12,7 +12,7 @@ use andiron_connectors::connector::{MicroBatchSink, MicroBatchSource};
 use andiron_execution::resolved::{Resolved, StreamingSource};
 use andiron_resolver::ResolverSession;
 use andiron_stateful::StatefulQuery;
-use andiron_streaming::checkpoint::{CommitMetadata, OffsetSeq};
+use andiron_streaming::checkpoint::OffsetSeq;
 use andiron_streaming::limits::{MIN_BATCHES_TO_RETAIN, POLLING_DELAY_MS};
 use andiron_streaming::machine::{OffsetText, Settings, Step};
 use andiron_streaming::progress::SinkProgress;
@@ -222,8 +222,7 @@ impl Driver {
                 Outcome::BatchDone
             }
             Action::WriteCommit { batch } => {
-                let commit = CommitMetadata { next_batch_watermark_ms: self.state.watermarks().current_ms };
-                self.progress.time("commitOffsets", self.store.write_commit(batch, &commit)).await?;
+                self.write_commit(batch).await?;
                 let session = self.session()?;
                 let sources = self.sources.iter().map(|planned| &*planned.source as &dyn MicroBatchSource);
                 self.progress.finish_trigger(batch, sources, Some(session.queries().listeners()));

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use andiron_connectors::checkpoint::StagedCommit;
 use andiron_connectors::connector::{Batch, BoundedRows, WriteInput};
 use andiron_execution::physical::observe::Observations;
 use andiron_execution::resolved::Resolved;
 use andiron_resolver::bindings;
 use andiron_stateful::{BatchTables, SinkRows};
-use andiron_streaming::checkpoint::{OffsetSeq, OffsetSeqMetadata, pinned_confs};
+use andiron_streaming::checkpoint::{CommitMetadata, OffsetSeq, OffsetSeqMetadata, pinned_confs};
 use andiron_streaming::machine::OffsetText;
 use andiron_streaming::progress::SinkProgress;
 use andiron_streaming::watermark::POLICY_CONF;
@@ -30,6 +31,8 @@ pub(in crate::query) struct CurrentBatch {
     /// Set if the stateful operators ran while the offsets were written.
     for_sink: Option<SinkRows>,
     observations: Observations,
+    /// The commit without a watermark, if it was prepared while the sink wrote.
+    commit: Option<StagedCommit>,
 }
 
 impl CurrentBatch {
@@ -140,16 +143,23 @@ impl Driver {
         let planned =
             physical_plan.map(|plan| WriteInput { plan, schema: rows.arrow_schema(), context, prefetch: false });
 
+        // The syncs take most of the time of a small batch. A watermark would be known only at its end.
+        let is_staged = planned.is_some() && self.state.watermarks().current_ms == 0;
+        let stage = async {
+            if is_staged { self.store.stage_commit(batch, &CommitMetadata::default()).await } else { Ok(None) }
+        };
+
         // The new state counts only once the batch is committed, so it need not wait for the sink.
         let (session, query_id) = (&self.start_session, self.query.id());
         let request = Batch { id: batch, again, rows: &rows, planned, session, query_id };
-        let writes = futures::future::join(self.sink.add_batch(&request), self.state.save());
-        let (written, saved) = self.progress.time("addBatch", writes).await;
+        let writes = futures::future::join3(self.sink.add_batch(&request), self.state.save(), stage);
+        let (written, saved, staged) = self.progress.time("addBatch", writes).await;
         let written = written?;
         saved?;
 
         self.current.count_input();
         let CurrentBatch { input_rows, output_rows, observations, .. } = std::mem::take(&mut self.current);
+        self.current.commit = staged?;
         let to_json = |observation| observed::to_json(observation, self.start_session.conf());
         let observed_metrics = observations.finish().await?.into_iter().map(to_json).collect::<Result<_, _>>()?;
         let state = self.state.finish_batch();
@@ -159,5 +169,17 @@ impl Driver {
         let sink = SinkProgress { description: self.sink.description(), num_output_rows };
         self.progress.record_batch(BatchStats { start, end, input_rows, sink, state, observed_metrics });
         Ok(next_batch_ms)
+    }
+
+    pub(super) async fn write_commit(&mut self, batch: i64) -> Result<(), SparkError> {
+        let commit = CommitMetadata { next_batch_watermark_ms: self.state.watermarks().current_ms };
+        let staged = self.current.commit.take().filter(|_| commit == CommitMetadata::default());
+        let write = async {
+            match staged {
+                Some(staged) => self.store.publish_commit(staged).await,
+                None => self.store.write_commit(batch, &commit).await,
+            }
+        };
+        self.progress.time("commitOffsets", write).await
     }
 }
