@@ -31,12 +31,18 @@ pub(crate) const BLOCKING_THREAD_IDLE_MAX: Duration = Duration::from_secs(10);
 /// Requests of one connection that may wait for their answers; more are not read until one is answered.
 pub(crate) const REQUESTS_IN_FLIGHT_MAX: usize = 64;
 
+/// Ready responses are sent together until they have so many parts.
+pub(crate) const RESPONSE_PARTS_AT_ONCE: usize = 8;
+
 /// How much room a reader makes at a time; a larger frame gets more as its bytes arrive.
 pub(crate) const READ_STEP_BYTES: usize = 64 * 1024;
 
 /// How much of a file one sendfile takes, so that one reader of a large range does not keep a thread to itself.
 #[cfg(target_os = "linux")]
 pub(crate) const SENDFILE_STEP_BYTES: usize = 1024 * 1024;
+
+/// Responses up to this size are copied into one packet. With sendfile, each part would wake the client.
+pub(crate) const COPIED_RESPONSE_BYTES_MAX: usize = 32 * 1024;
 
 /// How much of a file is copied at a time where the disk lends no descriptor.
 pub(crate) const COPY_STEP_BYTES: usize = 256 * 1024;

@@ -28,7 +28,7 @@ use andiron_protocol::frame;
 use andiron_protocol::messages::ApiKey;
 use andiron_security::limits::LOGIN_TIME_MAX;
 
-use crate::limits::{JOIN_WAIT_MAX, READ_STEP_BYTES, REQUESTS_IN_FLIGHT_MAX, ROOM_CHECK_MS};
+use crate::limits::{JOIN_WAIT_MAX, READ_STEP_BYTES, REQUESTS_IN_FLIGHT_MAX, RESPONSE_PARTS_AT_ONCE, ROOM_CHECK_MS};
 use crate::security::{ListenerSecurity, NodeSecurity};
 use crate::status::StatusWatch;
 use crate::{clock, descriptors};
@@ -340,19 +340,30 @@ async fn reserve_reply(
     }))
 }
 
-/// Sends the answers in the order of their requests.
+/// Sends the responses in the order of their requests. Those that are ready together, as after a sync, share a system call.
 async fn write(mut writer: Writer, mut waiting: mpsc::Receiver<Slot>, used: Arc<AtomicI64>) {
-    while let Some(slot) = waiting.recv().await {
-        match slot.await {
-            Ok(ResponseFrame::Frame(parts)) => {
-                if let Err(error) = writer.send(parts).await {
-                    tracing::debug!(%error, "cannot send an answer");
-                    return;
-                }
-                used.store(crate::now_ms(), Ordering::Relaxed);
+    let (mut next, mut parts) = (waiting.recv().await, Vec::new());
+    while let Some(slot) = next {
+        let response = slot.await.unwrap_or(ResponseFrame::Close);
+        let is_last = matches!(response, ResponseFrame::Close);
+        if let ResponseFrame::Frame(frame) = response {
+            parts.extend(frame);
+        }
+
+        next = waiting.try_recv().ok();
+        let is_next_ready = next.as_ref().is_some_and(|slot| !slot.is_empty());
+        if !parts.is_empty() && (is_last || !is_next_ready || parts.len() >= RESPONSE_PARTS_AT_ONCE) {
+            if let Err(error) = writer.send(&std::mem::take(&mut parts)).await {
+                return tracing::debug!(%error, "cannot send an answer");
             }
-            Ok(ResponseFrame::Silent) => {}
-            Ok(ResponseFrame::Close) | Err(_) => return,
+            used.store(crate::now_ms(), Ordering::Relaxed);
+        }
+
+        if is_last {
+            return;
+        }
+        if next.is_none() {
+            next = waiting.recv().await;
         }
     }
     writer.close().await;

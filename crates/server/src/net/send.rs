@@ -6,11 +6,13 @@ use std::io;
 use rustix::net::SendFlags;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _, Interest};
 use tokio::net::TcpStream;
+use tokio::net::tcp::OwnedWriteHalf;
 
 use andiron_broker::FramePart;
 
+#[cfg(target_os = "linux")]
 use crate::descriptors;
-use crate::limits::COPY_STEP_BYTES;
+use crate::limits::{COPIED_RESPONSE_BYTES_MAX, COPY_STEP_BYTES};
 
 /// (nothing follows, more follows at once). More: the header of a Fetch response waits for the records behind it and leaves in
 /// one packet with them.
@@ -20,30 +22,32 @@ const FLAGS: (SendFlags, SendFlags) = (SendFlags::NOSIGNAL, SendFlags::NOSIGNAL.
 const FLAGS: (SendFlags, SendFlags) = (SendFlags::empty(), SendFlags::empty());
 
 /// Sends all parts, waiting for the socket as often as it takes.
-pub(super) async fn parts(stream: &TcpStream, parts: Vec<FramePart>) -> io::Result<()> {
-    let last = parts.len().saturating_sub(1);
-    for (index, part) in parts.into_iter().enumerate() {
-        let more = index < last;
+pub(super) async fn parts(stream: &mut OwnedWriteHalf, parts: &[FramePart]) -> io::Result<()> {
+    if parts.len() > 1 && parts.iter().map(FramePart::len).sum::<usize>() <= COPIED_RESPONSE_BYTES_MAX {
+        return buffered(stream, parts).await;
+    }
+
+    for (index, part) in parts.iter().enumerate() {
         match part {
-            FramePart::Bytes(data) => bytes(stream, &data, more).await?,
-            FramePart::File { file, position, len } => match (descriptors::for_sendfile(), file.lend()?) {
-                #[cfg(target_os = "linux")]
-                (Some(_permit), Some(descriptor)) => super::sendfile::range(stream, &descriptor, position, len).await?,
-                unused => {
-                    drop(unused);
-                    copied(stream, &*file, position, len, more).await?;
-                }
-            },
+            FramePart::Bytes(data) => bytes(stream.as_ref(), data, index + 1 < parts.len()).await?,
+            #[cfg(target_os = "linux")]
+            FramePart::File { file, position, len }
+                if let Some(_permit) = descriptors::for_sendfile()
+                    && let Some(descriptor) = file.lend()? =>
+            {
+                super::sendfile::range(stream.as_ref(), &descriptor, *position, *len).await?;
+            }
+            FramePart::File { .. } => buffered(stream, std::slice::from_ref(part)).await?,
         }
     }
     Ok(())
 }
 
 /// Sends all parts through one buffer, so that small ones share a TLS record and a system call.
-pub(super) async fn buffered(stream: &mut (impl AsyncWrite + Unpin), parts: Vec<FramePart>) -> io::Result<()> {
+pub(super) async fn buffered(stream: &mut (impl AsyncWrite + Unpin), parts: &[FramePart]) -> io::Result<()> {
     let mut buffer = vec![0; parts.iter().map(FramePart::len).sum::<usize>().min(COPY_STEP_BYTES)];
     let mut filled = 0;
-    for part in &parts {
+    for part in parts {
         let mut done = 0;
         while done < part.len() {
             let step = (part.len() - done).min(buffer.len() - filled);
@@ -82,25 +86,6 @@ async fn bytes(stream: &TcpStream, mut rest: &[u8], more: bool) -> io::Result<()
             .async_io(Interest::WRITABLE, || rustix::net::send(stream, rest, flags).map_err(io::Error::from))
             .await?;
         rest = rest.get(sent..).unwrap_or_default();
-    }
-    Ok(())
-}
-
-async fn copied(
-    stream: &TcpStream,
-    file: &dyn andiron_broker::DiskFile,
-    position: u64,
-    len: usize,
-    more: bool,
-) -> io::Result<()> {
-    let mut buffer = vec![0; len.min(COPY_STEP_BYTES)];
-    let mut done = 0;
-    while done < len {
-        let step = buffer.len().min(len - done);
-        let Some(chunk) = buffer.get_mut(..step) else { break };
-        file.read_exact_at(chunk, position + done as u64)?;
-        done += step;
-        bytes(stream, chunk, more || done < len).await?;
     }
     Ok(())
 }

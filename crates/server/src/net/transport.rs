@@ -3,12 +3,12 @@
 use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::BytesMut;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader, Interest, ReadHalf, WriteHalf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, BufReader, ReadHalf, WriteHalf};
 use tokio::net::TcpStream;
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
 use andiron_broker::FramePart;
 
@@ -20,12 +20,12 @@ use crate::security::ListenerSecurity;
 type TlsStream = tokio_rustls::server::TlsStream<BufReader<TcpStream>>;
 
 pub(super) enum Reader {
-    Plain(Arc<TcpStream>),
+    Plain(OwnedReadHalf),
     Tls(ReadHalf<TlsStream>),
 }
 
 pub(super) enum Writer {
-    Plain(Arc<TcpStream>),
+    Plain(OwnedWriteHalf),
     Tls(WriteHalf<TlsStream>),
 }
 
@@ -35,8 +35,8 @@ pub(super) async fn open(
     security: &ListenerSecurity,
 ) -> io::Result<(Reader, Writer, Option<String>)> {
     let Some(tls) = &security.tls else {
-        let stream = Arc::new(stream);
-        return Ok((Reader::Plain(Arc::clone(&stream)), Writer::Plain(stream), None));
+        let (reader, writer) = stream.into_split();
+        return Ok((Reader::Plain(reader), Writer::Plain(writer), None));
     };
     stream.readable().await?;
     let (mut stream, user) = tls.accept(BufReader::with_capacity(READ_STEP_BYTES, stream)).await?;
@@ -50,27 +50,20 @@ impl Reader {
     /// holds no memory while it waits.
     pub(super) async fn fill(&mut self, buffer: &mut BytesMut) -> bool {
         match self {
-            Reader::Tls(stream) => poll_fn(|context| poll_records(stream, buffer, context)).await,
-            Reader::Plain(stream) => loop {
-                release_if_empty(buffer);
-                if stream.ready(Interest::READABLE).await.is_err() {
-                    return false;
-                }
-                reserve_if_full(buffer);
-                match stream.try_read_buf(buffer) {
-                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                    read => return matches!(read, Ok(1..)),
-                }
-            },
+            Reader::Plain(stream) => poll_fn(|context| poll_fill(stream, buffer, context)).await,
+            Reader::Tls(stream) => poll_fn(|context| poll_fill(stream, buffer, context)).await,
         }
     }
 }
 
-/// Decrypts records until the buffer is full or none is left.
-fn poll_records(stream: &mut ReadHalf<TlsStream>, buffer: &mut BytesMut, context: &mut Context<'_>) -> Poll<bool> {
+/// Reads until the buffer is full or nothing is left. After a short read, tokio knows that without a system call.
+fn poll_fill(stream: &mut (impl AsyncRead + Unpin), buffer: &mut BytesMut, context: &mut Context<'_>) -> Poll<bool> {
     let before = buffer.len();
     release_if_empty(buffer);
-    reserve_if_full(buffer);
+    if buffer.capacity() == buffer.len() {
+        buffer.reserve(READ_STEP_BYTES);
+    }
+
     while buffer.len() < buffer.capacity() {
         let read = pin!(stream.read_buf(buffer)).poll(context);
         match read {
@@ -91,14 +84,8 @@ fn release_if_empty(buffer: &mut BytesMut) {
     }
 }
 
-fn reserve_if_full(buffer: &mut BytesMut) {
-    if buffer.capacity() == buffer.len() {
-        buffer.reserve(READ_STEP_BYTES);
-    }
-}
-
 impl Writer {
-    pub(super) async fn send(&mut self, parts: Vec<FramePart>) -> io::Result<()> {
+    pub(super) async fn send(&mut self, parts: &[FramePart]) -> io::Result<()> {
         match self {
             Writer::Plain(stream) => send::parts(stream, parts).await,
             Writer::Tls(stream) => send::buffered(stream, parts).await,
