@@ -57,6 +57,10 @@ pub(crate) const JOURNAL_TAIL_BYTES_MAX: usize = 128 << 10;
 /// A log is synced in the background after so many journaled bytes. A larger flush would stall the journal's own fdatasync.
 pub(crate) const JOURNALED_BYTES_MAX: usize = 1 << 20;
 
+/// A replicated log is synced in the background after so many bytes. Appends wait while ext4 allocates the blocks of a large
+/// writeback.
+pub(crate) const WRITEBACK_BYTES: u32 = 8 << 20;
+
 /// Threads that open or close logs at the same time.
 const LOG_THREADS_MAX: usize = 8;
 

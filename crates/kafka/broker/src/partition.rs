@@ -58,6 +58,8 @@ pub(crate) trait ReplicaListener: Send + Sync {
     fn log_failed(&self, id: PartitionId);
     /// [`Partition::flush`] is to be called after a delay.
     fn flush_after(&self, id: PartitionId, delay_ms: i64);
+    /// Calls [`Partition::write_back`] on a sync thread.
+    fn start_writeback(&self, id: PartitionId);
     /// What the node counts.
     fn metrics(&self) -> &Metrics;
 }
@@ -213,6 +215,7 @@ struct State {
     failure_reported: bool,
     flush: FlushPolicy,
     flush_timer_runs: bool,
+    writeback_runs: bool,
     /// The last retriable refusal of an append to a replicated partition, and its time.
     last_refusal: Option<(Refusal, i64)>,
     readers: Vec<Weak<dyn ReadListener>>,
@@ -377,6 +380,7 @@ impl Partition {
                 failure_reported: false,
                 flush: FlushPolicy::NEVER,
                 flush_timer_runs: false,
+                writeback_runs: false,
                 last_refusal: None,
                 readers: Vec::new(),
                 listener: None,
@@ -410,10 +414,14 @@ impl Partition {
         let failed =
             self.is_replicated() && core.online().is_err() && !std::mem::replace(&mut core.failure_reported, true);
         let flush_delay = core.start_flush_timer();
+        let writes_back = self.is_replicated() && core.start_writeback();
         drop(core);
         deferred.run(self, now);
         if let Some(delay_ms) = flush_delay {
             self.notify(|node, id| node.flush_after(id, delay_ms));
+        }
+        if writes_back {
+            self.notify(|node, id| node.start_writeback(id));
         }
         if failed {
             self.notify(|node, id| node.log_failed(id));

@@ -152,6 +152,14 @@ impl ReplicaListener for Node {
         });
     }
 
+    fn start_writeback(&self, id: PartitionId) {
+        self.spawn_disk_job(move |node, now| {
+            if let Some(partition) = node.snapshot().topic_by_id(id.0).and_then(|topic| topic.partition(id.1)) {
+                partition.write_back(now);
+            }
+        });
+    }
+
     fn metrics(&self) -> &Metrics {
         Node::metrics(self)
     }

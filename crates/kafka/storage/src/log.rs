@@ -312,6 +312,11 @@ impl Log {
         }
     }
 
+    /// The bytes that were appended to the active segment since its last sync.
+    pub fn unsynced_bytes(&self) -> u32 {
+        self.segments.last().map_or(0, |active| active.size.saturating_sub(active.synced))
+    }
+
     /// The data that is not yet durable in either the segment files or the journal.
     pub fn unsynced(&self) -> Unsynced {
         let durable = self.durable_offset();

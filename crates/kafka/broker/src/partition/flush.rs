@@ -1,10 +1,13 @@
-//! `flush.messages` and `flush.ms`: limits on what a replica may hold without a sync, whatever `andiron.fsync` says.
+//! Limits on what a replica may hold without a sync, whatever `andiron.fsync` says: `flush.messages`, `flush.ms` and the
+//! writeback of replicated logs.
 
 use std::sync::Arc;
 
 use andiron_storage::Log;
 
 use super::{Partition, State};
+use crate::limits::WRITEBACK_BYTES;
+use crate::sync::SyncedLog as _;
 
 /// A topic's limits on unsynced records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,6 +40,14 @@ impl State {
         self.flush_timer_runs |= starts;
         starts.then_some(self.flush.ms)
     }
+
+    /// Whether the caller must start a writeback now.
+    pub(super) fn start_writeback(&mut self) -> bool {
+        let is_due = |log: &Log| !log.is_offline() && log.unsynced_bytes() >= WRITEBACK_BYTES;
+        let starts = !self.writeback_runs && !self.replica.requires_sync() && self.log.as_ref().is_some_and(is_due);
+        self.writeback_runs |= starts;
+        starts
+    }
 }
 
 impl Partition {
@@ -53,6 +64,12 @@ impl Partition {
     pub(crate) fn is_flush_due(&self) -> bool {
         let core = self.core.lock();
         core.unsynced_records() >= core.flush.messages
+    }
+
+    /// Syncs the log outside the rounds of group commit, so that no acknowledgement waits for it.
+    pub(crate) fn write_back(&self, now: i64) {
+        self.sync(&|| now);
+        self.core.lock().writeback_runs = false;
     }
 
     /// The timer for `flush.ms` has expired.

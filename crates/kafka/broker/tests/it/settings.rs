@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use andiron_metadata::config::{self, Definition, Support};
 use andiron_protocol::ErrorCode;
-use andiron_protocol::batch::BatchOptions;
+use andiron_protocol::batch::{BatchBuilder, BatchOptions};
 use andiron_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use andiron_protocol::messages::create_topics_request::CreatableTopic;
 use andiron_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -165,6 +165,26 @@ fn flush_ms_syncs_each_replica_after_that_time() {
         for id in [1, 2] {
             brokers.nodes[&id].tick(brokers.now + ms);
             assert_eq!(brokers.nodes[&id].sync_due(brokers.now + ms), syncs, "broker {id} after {ms} ms");
+        }
+    }
+}
+
+#[test]
+fn each_replica_writes_back_after_eight_mebibytes_and_no_acknowledgement_waits() {
+    let mut brokers = Brokers::new("");
+    brokers.create("orders", &[1, 2], &[]);
+    brokers.run_for(1_000);
+    let mut records = BatchBuilder::new(BatchOptions::default());
+    records.append(START, None, Some(&vec![0; 1_000_000]));
+    let mut request = one_record(-1);
+    request.topic_data[0].partition_data[0].records = Some(records.build().unwrap());
+
+    for megabytes in 1..=18 {
+        let pending = brokers.send(1, 9, &request);
+        brokers.deliver_all();
+        assert!(pending.try_recv().is_ok());
+        for id in [1, 2] {
+            assert_eq!(brokers.nodes[&id].sync_due(brokers.now), megabytes % 9 == 0, "broker {id} at {megabytes} MB");
         }
     }
 }
