@@ -28,6 +28,8 @@ public class Answers {
         SparkSession.setActiveSession(spark);
         // Tasks do not see the session's settings here, and would compile code for every query.
         spark.sparkContext().setLocalProperty("spark.sql.codegen.factoryMode", spark.conf().get("spark.sql.codegen.factoryMode"));
+        // Otherwise each RDD takes a stack trace.
+        List.of("callSite.short", "callSite.long").forEach(key -> spark.sparkContext().setLocalProperty(key, "Answers"));
         try (socket) {
             BufferedReader in = new BufferedReader(new InputStreamReader(socket.getInputStream(), StandardCharsets.UTF_8));
             for (String line; (line = in.readLine()) != null; ) {

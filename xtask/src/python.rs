@@ -67,7 +67,17 @@ pub fn client_tests() -> anyhow::Result<PathBuf> {
 
 /// Builds the program that measures latencies and returns where it is.
 pub fn latency() -> anyhow::Result<PathBuf> {
-    let build = crate::verify::command(&["build", "--release", "-p", "andiron-client", "--example", "latency"])?;
+    // With `andiron` the dependencies have the features with which they are built already.
+    let build = crate::verify::command(&[
+        "build",
+        "--release",
+        "-p",
+        "andiron",
+        "-p",
+        "andiron-client",
+        "--example",
+        "latency",
+    ])?;
     built("the program that measures latencies", build, "andiron-client", "latency")
 }
 
