@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use datafusion::common::NullEquality;
 use datafusion::common::config::ConfigOptions;
-use datafusion::logical_expr::LogicalPlan;
+use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 
 use aggregate_statistics::UnfilteredAggregateStatistics;
@@ -49,4 +49,17 @@ pub(crate) fn physical_rules(rules: impl Iterator<Item = PhysicalRule>) -> Vec<P
 /// adds the keys of `=` to such a join, and mixes the keys of adjacent inner joins.
 pub(crate) fn is_null_safe_join(plan: &LogicalPlan) -> bool {
     matches!(plan, LogicalPlan::Join(join) if join.null_equality == NullEquality::NullEqualsNull)
+}
+
+/// Turns `1 < a` into `a > 1`, which DataFusion does everywhere but in joins. Its filter pushdown takes `a = 1 AND 1 = a`
+/// for a contradiction, and `a >= 1 AND 1 < a` for `a >= 1`.
+pub(crate) fn with_constant_last(condition: Expr) -> Expr {
+    match condition {
+        Expr::BinaryExpr(BinaryExpr { left, op, right })
+            if let (Expr::Literal(..), Some(op), Expr::Column(_)) = (&*left, op.swap(), &*right) =>
+        {
+            Expr::BinaryExpr(BinaryExpr::new(right, op, left))
+        }
+        other => other,
+    }
 }

@@ -20,6 +20,7 @@ use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
 use super::Rule;
 use crate::exact_filters::ExactFilters;
+use crate::workarounds::with_constant_last;
 
 /// Replaces DataFusion's rule, and calls it for single steps.
 #[derive(Debug)]
@@ -34,7 +35,7 @@ pub(super) struct Condition {
 
 impl Condition {
     fn new(expr: Expr) -> Self {
-        Self { effects: Effects::of(&expr), expr }
+        Self { effects: Effects::of(&expr), expr: with_constant_last(expr) }
     }
 
     pub(super) fn split(predicate: Expr) -> Vec<Self> {

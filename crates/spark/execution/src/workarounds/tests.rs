@@ -19,7 +19,7 @@ use datafusion::functions_window::expr_fn::{lag, row_number};
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarUDF, Volatility, col, create_udf, lit};
 use datafusion::optimizer::Optimizer;
-use datafusion::optimizer::simplify_expressions::ExprSimplifier;
+use datafusion::optimizer::simplify_expressions::{ExprSimplifier, simplify_predicates};
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, SpillMetrics};
 use datafusion::physical_plan::spill::{SpillManager, spill_pool::mpsc_channel};
@@ -244,6 +244,14 @@ async fn the_reader_of_spills_waits_for_one_writer_while_another_has_rows() {
     assert!(tokio::time::timeout(Duration::from_millis(300), reader.next()).await.is_err());
     drop(writer);
     reader.next().await.unwrap().unwrap();
+}
+
+/// Workaround: `with_constant_last`.
+#[test]
+fn comparisons_that_start_with_a_constant_are_merged_wrongly() {
+    let (a, one) = (|| col("a"), || lit(1));
+    assert_eq!(simplify_predicates(vec![a().eq(one()), one().eq(a())]).unwrap(), [lit(false)]);
+    assert_eq!(simplify_predicates(vec![a().gt_eq(one()), one().lt(a())]).unwrap(), [a().gt_eq(one())]);
 }
 
 /// These defects cost only time, which no test measures reliably. With each major version, try without:
