@@ -7,6 +7,7 @@ mod estimate;
 mod existence;
 mod footers;
 mod graph;
+mod null_safe;
 mod search;
 mod selectivity;
 mod strategy;
@@ -45,6 +46,7 @@ pub(super) async fn optimized(plan: LogicalPlan, session: &dyn Session) -> Resul
     let state = session.as_any().downcast_ref::<SessionState>();
     let Some(state) = state.filter(|_| joins > 0 || has_aggregate) else { return Ok((plan, None)) };
 
+    let plan = plan.transform_up_with_subqueries(|node| null_safe::with_keys(node, state)).data()?;
     let (plan, has_statistics) = tables::with_statistics(plan, state).await?;
     let rewriter = Rewriter { has_statistics, pool_bytes: pool_bytes(state.runtime_env().memory_pool.as_ref()) };
     if !has_statistics {

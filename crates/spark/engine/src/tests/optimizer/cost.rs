@@ -71,6 +71,7 @@ fn small_and_selective_inputs_are_built_and_filter_the_others() {
             ("sales s SEMI JOIN shops h ON s.c = h.id", "broadcast(RightSemi) shops filtered sales"),
             ("sales s ANTI JOIN shops h ON s.c = h.id", "broadcast(RightAnti) shops sales"),
             ("shops h ANTI JOIN sales s ON s.c = h.id", "broadcast(LeftAnti) shops filtered sales"),
+            ("sales s JOIN shops h ON s.c <=> h.a", "broadcast(Inner) shops sales"),
             ("sales s JOIN shops h ON s.c < h.id", "product shops sales"),
             (
                 "sales s, shops h WHERE (s.c = h.id AND s.a + h.a > 5) OR (h.id = s.c AND s.b < h.b)",
@@ -143,6 +144,19 @@ fn connected_tables_without_statistics_have_no_cross_product() {
 }
 
 #[test]
+fn a_join_condition_may_start_with_a_constant() {
+    with_session(async |session| {
+        for (condition, count) in
+            [("b.id = 1 AND 1 = b.id", "1"), ("b.id >= 1 AND 1 < b.id", "2"), ("b.id <= 1 AND 1 > b.id", "1")]
+        {
+            let right = "range(4) b JOIN range(4) c ON b.id = c.id";
+            let text = format!("SELECT count(c.id) FROM range(4) a LEFT JOIN ({right}) ON a.id = b.id AND {condition}");
+            assert_eq!(values(session, &text).await.unwrap(), [count], "{condition}");
+        }
+    });
+}
+
+#[test]
 fn only_null_safe_keys_match_null() {
     with_session(async |session| {
         run(session, "CREATE TEMPORARY VIEW t AS SELECT * FROM VALUES (NULL, 1), (2, NULL) v(k, x)").await.unwrap();
@@ -184,8 +198,7 @@ fn a_broadcast_side_that_is_larger_than_estimated_spills() {
             ("LEFT JOIN", "zero", "299989"),
             ("SEMI JOIN", "zero", "1"),
         ] {
-            let text =
-                format!("SELECT count(*) FROM sales a {join} ({most}) b ON a.id = b.{key} AND least(a.v, b.v) = a.v");
+            let text = format!("SELECT count(*) FROM sales a {join} ({most}) b ON a.id = b.{key} AND a.v <= b.v");
             assert!(shape(session, &text).await.starts_with("broadcast"), "{text}");
             assert_eq!(values(session, &text).await.unwrap(), [count], "{text}");
         }

@@ -73,8 +73,8 @@ fn over_extremes(condition: &Expr, join: &Join) -> Option<(Vec<Expr>, Option<Exp
         .into_iter()
         .find(|(outer, _, inner)| is_over(outer, join.left.schema()) && is_over(inner, join.right.schema()))?;
 
-    // DataFusion's extremes of floats do not treat NaN as the greatest value.
-    let is_plain = inner.get_type(join.right.schema()).is_ok_and(|value| !value.is_floating() && !value.is_nested());
+    // DataFusion's extremes of floats do not treat NaN as the greatest value, and those of strings need much memory.
+    let is_plain = inner.get_type(join.right.schema()).is_ok_and(|value| value.is_primitive() && !value.is_floating());
     if !is_plain || join.null_aware || !Effects::of(condition).is_pure() || has_subquery(condition) {
         return None;
     }
