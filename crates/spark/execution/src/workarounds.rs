@@ -6,7 +6,7 @@
 
 mod aggregate_statistics;
 pub mod names;
-mod outer_join;
+mod properties;
 mod repartition;
 #[cfg(test)]
 mod tests;
@@ -19,7 +19,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 
 use aggregate_statistics::UnfilteredAggregateStatistics;
-use outer_join::OuterJoinRule;
+use properties::HideProperties;
 pub(crate) use repartition::{ParallelRepartitionExec, unordered_repartition};
 
 type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
@@ -42,7 +42,7 @@ pub(crate) fn physical_rules(rules: impl Iterator<Item = PhysicalRule>) -> Vec<P
         names::AGGREGATE_STATISTICS => Arc::new(UnfilteredAggregateStatistics(rule)),
         _ => rule,
     });
-    std::iter::once(Arc::new(OuterJoinRule) as PhysicalRule).chain(corrected).collect()
+    std::iter::once(Arc::new(HideProperties) as PhysicalRule).chain(corrected).collect()
 }
 
 /// Whether a join has keys that match if both are null. That holds for all keys of a join or for none, but DataFusion

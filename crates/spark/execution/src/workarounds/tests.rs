@@ -137,7 +137,7 @@ async fn an_aggregation_with_filter_gets_the_result_of_the_one_below() {
     assert_ne!(values(&context(), query).await.ok(), Some(vec!["0".to_owned()]));
 }
 
-/// Workaround: [`super::OuterJoinRule`].
+/// Workaround: [`super::HideProperties`].
 #[tokio::test]
 async fn a_constant_stays_constant_above_an_outer_join() {
     let context = context();

@@ -1,5 +1,9 @@
-//! DataFusion assumes that a column that is constant below an outer join is constant above it, although the join adds
-//! nulls. It would then drop the column from the keys of sorts and windows.
+//! Hides constant and equal columns where DataFusion draws wrong conclusions from them.
+//!
+//! - It assumes that a column that is constant below an outer join is constant above it, although the join adds nulls. It
+//!   would then drop the column from the keys of sorts and windows.
+//! - It moves the sort of a window below a join or union, drops such columns from its keys, and then rejects its own plan.
+//!   The cases are in `random.txt` of the golden corpus.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,29 +14,40 @@ use datafusion::common::{Result, Statistics};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec};
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::union::UnionExec;
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{
     ChildStats, DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, StatisticsArgs,
+    replace_children_if_necessary,
 };
 
 type Plan = Arc<dyn ExecutionPlan>;
 
 /// Must run before the rules that add and remove sorts.
 #[derive(Debug)]
-pub(crate) struct OuterJoinRule;
+pub(crate) struct HideProperties;
 
-impl PhysicalOptimizerRule for OuterJoinRule {
+impl PhysicalOptimizerRule for HideProperties {
     fn optimize(&self, plan: Plan, _config: &ConfigOptions) -> Result<Plan> {
         plan.transform_up(|step| {
+            if (step.is::<BoundedWindowAggExec>() || step.is::<WindowAggExec>()) && is_join_or_union(step.children()[0])
+            {
+                let input = NoPropertiesExec::above(Arc::clone(step.children()[0]));
+                return replace_children_if_necessary(step, vec![input]).map(Transformed::yes);
+            }
+
             let is_outer = step.downcast_ref::<HashJoinExec>().is_some_and(|join| join.join_type().is_outer())
                 || step.downcast_ref::<NestedLoopJoinExec>().is_some_and(|join| join.join_type().is_outer());
-            Ok(if is_outer { Transformed::yes(OuterJoinOutputExec::above(step)) } else { Transformed::no(step) })
+            Ok(if is_outer { Transformed::yes(NoPropertiesExec::above(step)) } else { Transformed::no(step) })
         })
         .data()
     }
 
     fn name(&self) -> &str {
-        "OuterJoinRule"
+        "HideProperties"
     }
 
     fn schema_check(&self) -> bool {
@@ -40,14 +55,21 @@ impl PhysicalOptimizerRule for OuterJoinRule {
     }
 }
 
+fn is_join_or_union(mut plan: &Plan) -> bool {
+    while plan.is::<ProjectionExec>() || plan.is::<FilterExec>() {
+        plan = plan.children()[0];
+    }
+    plan.is::<HashJoinExec>() || plan.is::<UnionExec>()
+}
+
 /// Passes rows through, without any properties about constant, equal or sorted columns.
 #[derive(Debug)]
-struct OuterJoinOutputExec {
+struct NoPropertiesExec {
     input: Plan,
     properties: Arc<PlanProperties>,
 }
 
-impl OuterJoinOutputExec {
+impl NoPropertiesExec {
     fn above(input: Plan) -> Plan {
         let properties =
             PlanProperties::clone(input.properties()).with_eq_properties(EquivalenceProperties::new(input.schema()));
@@ -55,15 +77,15 @@ impl OuterJoinOutputExec {
     }
 }
 
-impl DisplayAs for OuterJoinOutputExec {
+impl DisplayAs for NoPropertiesExec {
     fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }
 }
 
-impl ExecutionPlan for OuterJoinOutputExec {
+impl ExecutionPlan for NoPropertiesExec {
     fn name(&self) -> &str {
-        "OuterJoinOutputExec"
+        "NoPropertiesExec"
     }
 
     fn properties(&self) -> &Arc<PlanProperties> {
