@@ -43,6 +43,14 @@ pub fn has_one_row_at_most(plan: &LogicalPlan) -> bool {
     }
 }
 
+/// Whether a plan has a row even if its tables are empty.
+pub fn always_has_a_row(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Projection(projection) => always_has_a_row(&projection.input),
+        other => is_global_aggregate(other),
+    }
+}
+
 /// Whether a plan consists of correlated projections and filters over a correlated global aggregation, or over no table.
 fn is_over_one_row(plan: &LogicalPlan) -> bool {
     match plan {

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use andiron_execution::Resolved;
-use andiron_execution::decorrelate::{has_one_row_at_most, membership, subquery};
+use andiron_execution::decorrelate::{always_has_a_row, has_one_row_at_most, membership, subquery};
 use andiron_execution::plans::projected;
 use andiron_execution::resolved::OutputColumn;
 use andiron_functions::scalar::kernels::KernelId;
@@ -167,7 +167,14 @@ impl Scope<'_> {
             plan = LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(plan), Vec::new(), calls)?);
             plan = projected(plan, [checked.expr.alias(self.ids.column())])?;
         }
-        Ok(self.with_nullability(Typed { expr: Expr::ScalarSubquery(subquery(plan)), data_type }, true))
+
+        // DataFusion takes the nullability of the subquery's column, which may be lost when that is simplified.
+        let may_be_empty = !always_has_a_row(&plan);
+        let expr = Expr::ScalarSubquery(subquery(plan));
+        if may_be_empty {
+            return Ok(self.run("nullable", KernelId::Identity, Nulls::Always, data_type, vec![expr]));
+        }
+        Ok(self.with_nullability(Typed { expr, data_type }, true))
     }
 
     fn in_subquery(
