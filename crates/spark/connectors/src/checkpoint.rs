@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use andiron_store::durable::{StagedFile, io_error, sync_name};
+use andiron_store::durable::{StagedFile, io_error};
 use andiron_store::{Location, Store, blocking, local};
 use andiron_streaming::checkpoint::{CheckpointError, CommitMetadata, Metadata, OffsetSeq, decode_initial_offset};
 use andiron_streaming::recovery::CheckpointState;
@@ -122,11 +122,11 @@ impl CheckpointStore {
     }
 
     pub async fn publish_commit(&self, StagedCommit { batch, file, target }: StagedCommit) -> Result<(), SparkError> {
-        if !file.publish(&target)? {
+        if !file.publish_durably(&target).await? {
             return Err(concurrent(batch));
         }
         self.discard_checksum(&entry(COMMITS, batch));
-        sync_name(&target).await
+        Ok(())
     }
 
     /// The offset at which the source with this index began, if it is stored.

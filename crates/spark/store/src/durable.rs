@@ -141,7 +141,13 @@ impl StagedFile {
     pub(crate) async fn finish(self, target: &Path, rest: Vec<u8>) -> Result<bool, SparkError> {
         let path = target.to_owned();
         let staged = blocking(move || self.append(&path, &rest).and_then(|()| sync(&self.path)).map(|()| self)).await?;
-        let created = staged.publish(target)?;
+        staged.publish_durably(target).await
+    }
+
+    /// Publishes the file and syncs its name; false if the name is taken.
+    pub async fn publish_durably(self, target: &Path) -> Result<bool, SparkError> {
+        let created = self.publish(target)?;
+        drop(self);
         sync_name(target).await?;
         Ok(created)
     }
@@ -191,9 +197,7 @@ fn rename_if_absent(from: &Path, to: &Path) -> io::Result<()> {
 
 /// Creates a file atomically, after the files and directories that it refers to are durable; false if it exists.
 pub async fn create(path: &Path, content: Vec<u8>, referred: BTreeSet<PathBuf>) -> Result<bool, SparkError> {
-    let created = StagedFile::new(path, content, referred).await?.publish(path)?;
-    sync_name(path).await?;
-    Ok(created)
+    StagedFile::new(path, content, referred).await?.publish_durably(path).await
 }
 
 /// Creates or replaces a file atomically. Blocks.

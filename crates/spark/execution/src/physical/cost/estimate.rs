@@ -84,6 +84,12 @@ pub(super) fn key_selectivity(keys: &[[Values; 2]]) -> f64 {
     1.0 / combinations(keys.iter().map(domain))
 }
 
+/// The pairs of rows whose keys are equal.
+pub(super) fn matching_pairs(join: &Join, left: &Estimate, right: &Estimate) -> f64 {
+    let keys: Vec<_> = join.on.iter().map(|(a, b)| [left.values(a), right.values(b)]).collect();
+    left.rows * right.rows * key_selectivity(&keys)
+}
+
 impl Estimate {
     /// So many rows with unknown values.
     pub(super) fn of_rows(schema: &DFSchemaRef, rows: f64) -> Self {
@@ -191,8 +197,7 @@ impl Estimate {
     }
 
     fn joined(join: &Join, left: &Self, right: &Self) -> Self {
-        let keys: Vec<_> = join.on.iter().map(|(a, b)| [left.values(a), right.values(b)]).collect();
-        let pairs = left.rows * right.rows * key_selectivity(&keys);
+        let pairs = matching_pairs(join, left, right);
         let matched = |side: &Self| pairs.min(side.rows);
         let unmatched = |side: &Self| (side.rows - pairs).max(side.rows * UNMATCHED_SHARE_MIN);
         let one = |side: &Self, rows| side.with_columns(&join.schema, side.columns.iter().copied()).with_rows(rows);

@@ -12,7 +12,7 @@ use datafusion::logical_expr::{
     Aggregate, BinaryExpr, Expr, ExprSchemable as _, Join, JoinType, LogicalPlan, Operator, binary_expr,
 };
 
-use super::estimate::{Estimate, key_selectivity};
+use super::estimate::{Estimate, matching_pairs};
 use crate::plans::column;
 
 /// Grouping a row is taken to cost as much as visiting so many matches.
@@ -20,9 +20,8 @@ const GROUPING_COST: f64 = 8.0;
 
 /// Whether grouping is expected to pay, or too little is known about the keys.
 pub(super) fn may_have_many_matches(join: &Join, left: &Estimate, right: &Estimate) -> bool {
-    let keys: Vec<_> = join.on.iter().map(|(a, b)| [left.values(a), right.values(b)]).collect();
-    let matches = left.rows * right.rows * key_selectivity(&keys);
-    matches > GROUPING_COST * right.rows + left.rows || !keys.iter().any(|[a, b]| a.is_counted && b.is_counted)
+    let is_known = join.on.iter().any(|(a, b)| left.values(a).is_counted && right.values(b).is_counted);
+    !is_known || matching_pairs(join, left, right) > GROUPING_COST * right.rows + left.rows
 }
 
 /// Rewrites all such joins of a plan that has no statistics.
