@@ -1,7 +1,7 @@
 """What streaming queries cost when records are few: latency at 1,000 records/s, a small batch into Delta, idle queries.
 
 Andiron and Apache Spark read from the same broker, Andiron's. Real-time mode is measured with PySpark 4.2 or later.
-Spark's batch into Delta is measured with 3.5 only: the sink of Delta 4.3.0 fails on Spark 4.3.0.
+The sink of Delta 4.3.0 fails on Spark 4.3.0, so `cargo xtask` takes Spark 3.5 if `--parts` names `delta`.
 """
 
 import argparse

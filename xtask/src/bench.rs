@@ -88,7 +88,9 @@ pub fn run(bench: &Bench) -> anyhow::Result<()> {
         None => None,
     };
     let binary = crate::python::andiron(true)?;
-    let requirements = if matches!(bench.what, Benchmark::Pipeline) { "pipeline" } else { "spark-3.5" };
+    // Only Spark 4 has real-time mode, and Delta's sink fails there.
+    let needs_spark_4 = matches!(bench.what, Benchmark::Pipeline) && !bench.options.iter().any(|part| part == "delta");
+    let requirements = if needs_spark_4 { "pipeline" } else { "spark-3.5" };
     let python = crate::python::environment(requirements)?;
     let scripts = crate::tidy::root()?.join("benches");
     let mut command = Command::new(python);
