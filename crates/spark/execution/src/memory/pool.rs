@@ -65,7 +65,8 @@ impl SharedPool {
     }
 
     /// The number of bytes by which a consumer may grow now.
-    fn available(&self, state: &State, consumer: &MemoryConsumer, additional: usize) -> usize {
+    fn available(&self, state: &State, reservation: &MemoryReservation, additional: usize) -> usize {
+        let consumer = reservation.consumer();
         let free = self.bytes.saturating_sub(state.used.saturating_sub(state.merging / 2));
         let held = state.spillable.get(&consumer.id()).copied().unwrap_or(0);
 
@@ -79,6 +80,14 @@ impl SharedPool {
 
         // Assume at least two holders, so that a single one leaves room for the next.
         let holders = state.spillable.len().max(2);
+
+        // An aggregation that merges its spill files still counts as spillable, but fails if it is refused. It needs
+        // room for two files, and a second reservation for the groups that it has read back.
+        let may_be_merging = held + additional <= self.bytes / holders / 4 || reservation.size() < held;
+        if may_be_merging && consumer.name().contains(names::AGGREGATE_CONSUMER) {
+            return free;
+        }
+
         let is_fair = held + additional <= self.bytes / holders;
         free.saturating_sub(if is_fair { self.bytes / 8 * 3 } else { self.bytes / 2 })
     }
@@ -105,7 +114,7 @@ impl MemoryPool for SharedPool {
 
     fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> DataFusionResult<()> {
         let mut state = self.state.lock();
-        let available = self.available(&state, reservation.consumer(), additional);
+        let available = self.available(&state, reservation, additional);
         if additional > available {
             // Spark's message, followed by the remedy.
             return Err(DataFusionError::ResourcesExhausted(format!(

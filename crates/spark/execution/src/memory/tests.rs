@@ -6,8 +6,10 @@ use std::sync::Arc;
 use datafusion::common::DataFusionError;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
 use datafusion::execution::spill_file::TempFileFactory as _;
+use datafusion::prelude::{SessionConfig, SessionContext};
 use futures::TryStreamExt;
 
+use super::QueryMemory;
 use super::pool::SharedPool;
 use super::spill::SpillFolders;
 
@@ -79,6 +81,19 @@ fn a_sort_that_spills_leaves_room_for_the_merge_of_another() {
     second.try_grow(30 * MIB).unwrap();
     drop((first, second, buffer));
     merge("other").try_grow(81 * MIB).unwrap_err();
+}
+
+#[tokio::test]
+async fn an_aggregation_merges_its_spill_files_while_joins_hold_their_shares() {
+    let folder = tempfile::tempdir().unwrap();
+    let runtime = QueryMemory::new(Some(80 * MIB), &[folder.path().to_owned()]).runtime().unwrap();
+    let joins = ["first", "second"].map(|name| spillable(&runtime.memory_pool, name));
+    joins.iter().for_each(|join| join.try_grow(25 * MIB).unwrap());
+
+    let context = SessionContext::new_with_config_rt(SessionConfig::new().with_target_partitions(1), runtime);
+    let sums = "SELECT value % 1000000 AS k, sum(value) AS s FROM range(2000000) GROUP BY 1";
+    let correct = context.sql(&format!("SELECT k FROM ({sums}) WHERE s = 2 * k + 1000000")).await.unwrap();
+    assert_eq!(correct.count().await.unwrap(), 1_000_000);
 }
 
 #[tokio::test]

@@ -36,5 +36,8 @@ rules! {
 /// The prefix of the names of a sort's two memory consumers.
 pub(crate) const SORT_CONSUMER_PREFIX: &str = "ExternalSorter";
 
+/// A part of the name of each aggregation's memory consumer. The pool's tests check it.
+pub(crate) const AGGREGATE_CONSUMER: &str = "AggregateStream";
+
 /// The operator of the Delta library that reads a table's files. The engine's tests check this name.
 pub const DELTA_SCAN: &str = "DeltaScanExec";
