@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use andiron_metadata::config::properties;
+use andiron_metadata::config::{WORKER_LISTENER, properties};
 use andiron_server::{
-    BrokerConfig, SCHEMA_REGISTRY, SCHEMA_REGISTRY_LISTENERS, SPARK_CONNECT, SPARK_CONNECT_PORT, StartError,
+    BrokerConfig, SCHEMA_REGISTRY, SCHEMA_REGISTRY_LISTENERS, SPARK_CONNECT, SPARK_CONNECT_PORT, StartError, WORKER,
 };
 
 /// A properties file that cannot be read.
@@ -23,6 +23,8 @@ pub(crate) fn not_started(error: StartError, config: &BrokerConfig) -> anyhow::E
     let StartError::PortInUse { listener, .. } = &error else { return error.into() };
     let other = if listener == SPARK_CONNECT {
         format!("--override {SPARK_CONNECT_PORT}=0")
+    } else if listener == WORKER {
+        with_other_ports(config, WORKER_LISTENER, |port| port.checked_add(100).unwrap_or(0))
     } else if listener == SCHEMA_REGISTRY {
         with_other_ports(config, SCHEMA_REGISTRY_LISTENERS, |_| 0)
     } else if config.listeners.iter().any(|known| known.name == *listener) {

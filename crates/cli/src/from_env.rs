@@ -73,18 +73,23 @@ impl Deployment {
         let mut settings = given(&variables, file.or(mounted_file().as_deref()))?;
         settings.extend(overrides);
 
-        listeners::complete(&mut settings)?;
-        tls::configure(&mut settings, &variables)?;
-        let users = sasl::configure(&mut settings, &variables)?;
-        protection::check_listeners(&mut settings, &variables)?;
-        single_node::complete(&mut settings, &variables)?;
-        storage::choose_directory(&mut settings, &variables);
+        let mut users = Vec::new();
+        if settings.get("process.roles") != Some("worker") {
+            listeners::complete(&mut settings)?;
+            tls::configure(&mut settings, &variables)?;
+            users = sasl::configure(&mut settings, &variables)?;
+            protection::check_listeners(&mut settings, &variables)?;
+            single_node::complete(&mut settings, &variables)?;
+            storage::choose_directory(&mut settings, &variables);
+        }
         close_other_ports(&mut settings);
 
         let properties = settings.to_properties();
         let config = BrokerConfig::from_properties(Some(&properties), Vec::new())?;
         protection::check_unknown(&settings, &variables, &config)?;
-        storage::refuse_zookeeper_data(&config)?;
+        if !config.settings.is_only_worker() {
+            storage::refuse_zookeeper_data(&config)?;
+        }
         let topics = topics::parse(&variables)?;
         Ok(Deployment { config, properties, variables, users, topics })
     }

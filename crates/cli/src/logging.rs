@@ -77,6 +77,7 @@ const PARTS: [(&str, &[&str]); 3] = [
             "python",
             "functions",
             "execution",
+            "distributed",
             "store",
             "connectors",
             "delta",

@@ -3,6 +3,8 @@
 mod banner;
 mod cluster;
 mod systemd;
+#[cfg(feature = "spark")]
+mod worker;
 
 use std::path::{Path, PathBuf};
 
@@ -28,6 +30,9 @@ pub(crate) struct Serve {
     /// Start a cluster of N brokers in this process, for development: ports 9092, 9094, 9096, ..., data in ./andiron-data/log-1, ...
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=64))]
     pub(crate) brokers: u16,
+    /// Make each broker a worker for queries too, for development: free ports on localhost, and all local paths shared (docs/distributed.md)
+    #[arg(long, conflicts_with = "from_env")]
+    pub(crate) workers: bool,
     /// Take settings from KAFKA_* variables and format new storage, as Kafka's container images do (docs/deployment.md)
     #[arg(long, conflicts_with = "brokers")]
     pub(crate) from_env: bool,
@@ -42,7 +47,7 @@ pub(crate) struct Serve {
 impl Serve {
     /// In the container image, one node reads the variables without `--from-env` too.
     pub(crate) fn with_image_defaults(self) -> Serve {
-        Serve { from_env: self.from_env || (from_env::is_in_image() && self.brokers == 1), ..self }
+        Serve { from_env: self.from_env || (from_env::is_in_image() && self.brokers == 1 && !self.workers), ..self }
     }
 
     /// Runs until SIGTERM or Ctrl-C. `ready` is called once all listeners are open.
@@ -74,6 +79,10 @@ impl Serve {
         }
         if let keys @ [_, ..] = config.settings.without_effect() {
             tracing::info!("these settings have no effect in Andiron (see COMPAT.md): {}", keys.join(", "));
+        }
+        #[cfg(feature = "spark")]
+        if config.settings.is_only_worker() {
+            return worker::serve(config, ready);
         }
         let data = Data::of(&configs)?;
         for warning in data.elsewhere().into_iter().chain(data.of_other_mode(self.brokers)) {
@@ -132,7 +141,12 @@ impl Serve {
 
     fn configs(&self) -> anyhow::Result<Vec<BrokerConfig>> {
         let text = self.file.as_deref().map(read_text).transpose()?;
-        let overrides = self.parsed_overrides()?;
+        let mut overrides = self.parsed_overrides()?;
+        if self.workers
+            && let Ok(single) = BrokerConfig::from_properties(text.as_deref(), overrides.clone())
+        {
+            overrides.extend(cluster::worker_settings(&single)?);
+        }
         let remedy = text.as_deref().and_then(|text| crate::advice::of_zookeeper(text, &overrides));
         match (BrokerConfig::from_properties(text.as_deref(), overrides.clone()), remedy, &self.file) {
             (Ok(config), _, _) if self.brokers == 1 => Ok(vec![config]),

@@ -2,6 +2,8 @@
 
 mod kafka;
 pub(crate) mod table;
+#[cfg(feature = "spark")]
+mod workers;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -63,10 +65,14 @@ impl Status {
                     asked => (remote, asked),
                 }
             };
+            #[cfg(feature = "spark")]
+            let workers = if queries.is_ok() { workers::list(&remote).await } else { Vec::new() };
             if self.json {
                 let kafka = kafka.to_json();
                 #[cfg(feature = "spark")]
                 let kafka = with_queries(kafka, &andiron_server::queries::redact_url(&remote), &queries);
+                #[cfg(feature = "spark")]
+                let kafka = workers::add_to_json(kafka, &workers);
                 print_json(&kafka);
             } else {
                 print(&kafka);
@@ -77,6 +83,7 @@ impl Status {
                         Ok(queries) => crate::queries::print(queries, &remote),
                         Err(error) => say(format_args!("No streaming queries: {error}")),
                     }
+                    workers::print(&workers);
                 }
             }
             Ok(if kafka.unreachable.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })

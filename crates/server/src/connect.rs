@@ -24,7 +24,10 @@ use andiron_engine::Engine;
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
-use tokio::{runtime::Runtime, task::JoinHandle};
+use tokio::{
+    runtime::{Handle, Runtime},
+    task::JoinHandle,
+};
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::service::InterceptorLayer;
 use tonic::transport::server::Server;
@@ -40,6 +43,8 @@ use service_state::ServiceState;
 pub struct ConnectServer {
     closing: watch::Sender<bool>,
     serving: JoinHandle<()>,
+    /// The threads on which queries run.
+    pub(crate) threads: Handle,
     runtime: Option<Runtime>,
     service_state: Arc<ServiceState>,
 }
@@ -113,7 +118,7 @@ impl ConnectServer {
                 tracing::error!(%error, "the Spark Connect server stopped");
             }
         });
-        Ok(Self { closing, serving, runtime: Some(runtime), service_state })
+        Ok(Self { closing, serving, threads: runtime.handle().clone(), runtime: Some(runtime), service_state })
     }
 
     /// Returns a function that lists the queries of all sessions.
@@ -128,6 +133,9 @@ impl ConnectServer {
         let service_state = Arc::clone(&self.service_state);
         let stopped = runtime.spawn(async move { service_state.stop_all().await });
         let _ = tokio::time::timeout(limits::SHUTDOWN_MAX, stopped).await;
+        if let Some(node) = self.service_state.engine.node() {
+            node.stop().await;
+        }
         let _ = self.closing.send(true);
         let _ = tokio::time::timeout(limits::SHUTDOWN_MAX, &mut self.serving).await;
         runtime.shutdown_background();

@@ -1,7 +1,8 @@
 //! Runs the engine in a child process of the same binary, so that no query can end the broker (decision 0007).
 //!
-//! The server accepts the connections of Spark Connect and passes their descriptors to the child, which it starts when the first
-//! request arrives. No request or result passes through the server, unless it terminates TLS.
+//! The server accepts the connections of Spark Connect and of the worker port, and passes their descriptors to the
+//! child, which it starts when the first request arrives. No request or result passes through the server, unless it
+//! terminates TLS.
 
 mod channel;
 mod child;
@@ -13,6 +14,7 @@ mod tls_proxy;
 use std::ffi::OsString;
 use std::io;
 use std::net::Ipv4Addr;
+use std::path::PathBuf;
 use std::sync::LazyLock;
 
 use andiron_engine::EngineOptions;
@@ -20,9 +22,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 
-use crate::Token;
 use crate::limits::{ENGINE_CONNECTIONS_SILENT_MAX, ENGINE_FIRST_BYTE_MAX};
 use crate::ports::PortTls;
+use crate::{SPARK_CONNECT, Token, WORKER};
 // The generated messages refer to it.
 use crate::queries;
 
@@ -61,7 +63,23 @@ impl Protection {
     }
 }
 
-/// The listener of Spark Connect and the engine process behind it.
+/// The part of an engine in queries on several machines. By default it has none.
+#[derive(Default)]
+pub(crate) struct Cluster {
+    /// Those of the worker port.
+    pub(crate) sockets: Vec<std::net::TcpListener>,
+    pub(crate) settings: Option<messages::ClusterSettings>,
+    /// The addresses of the workers that its queries use.
+    pub(crate) workers: watch::Sender<Vec<String>>,
+}
+
+/// A connection for the engine process.
+struct Accepted {
+    connection: TcpStream,
+    is_for_worker: bool,
+}
+
+/// The engine process and the listeners before it.
 pub struct EngineProcess {
     accepting: JoinSet<()>,
     stop: oneshot::Sender<()>,
@@ -78,25 +96,39 @@ impl EngineProcess {
     pub fn listen(
         sockets: Vec<std::net::TcpListener>,
         options: &EngineOptions,
+        connect_url: String,
+        protection: Protection,
+    ) -> io::Result<Self> {
+        Self::listen_in(Cluster::default(), sockets, options, connect_url, protection)
+    }
+
+    pub(crate) fn listen_in(
+        cluster: Cluster,
+        sockets: Vec<std::net::TcpListener>,
+        options: &EngineOptions,
         mut connect_url: String,
         protection: Protection,
     ) -> io::Result<Self> {
         let Protection { token, tls, withheld_variables } = protection;
         let (accepted, connections) = mpsc::channel(1);
         let mut accepting = JoinSet::new();
+        let metrics = QueryMetrics::new(&cluster);
 
+        for socket in cluster.sockets {
+            accepting.spawn(accept(register(socket)?, WORKER, accepted.clone()));
+        }
         if let Some(tls) = tls {
             // Workers use this port too: they would trust neither the certificate's issuer nor its names.
             let plain = register(std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?)?;
             let address = plain.local_addr()?;
             connect_url = format!("sc://{address}");
-            accepting.spawn(accept(plain, accepted));
+            accepting.spawn(accept(plain, SPARK_CONNECT, accepted));
             for socket in sockets {
                 accepting.spawn(tls_proxy::accept(register(socket)?, tls.clone(), address));
             }
         } else {
             for socket in sockets {
-                accepting.spawn(accept(register(socket)?, accepted.clone()));
+                accepting.spawn(accept(register(socket)?, SPARK_CONNECT, accepted.clone()));
             }
         }
 
@@ -106,11 +138,12 @@ impl EngineProcess {
             warehouse_dir: options.warehouse_dir.display().to_string(),
             connect_url: token.as_ref().map(|token| token.add_to_url(&connect_url)).unwrap_or(connect_url),
             token: token.map(|token| token.0.expose().to_owned()),
+            cluster: cluster.settings,
             ..Default::default()
         };
         let (stop, stopped) = oneshot::channel();
-        let metrics = QueryMetrics::default();
-        let supervise = supervisor::supervise(start, withheld_variables, metrics.clone(), connections, stopped);
+        let supervise =
+            supervisor::supervise(start, withheld_variables, metrics.clone(), cluster.workers, connections, stopped);
         Ok(Self { accepting, stop, supervising: tokio::spawn(supervise), metrics })
     }
 
@@ -127,16 +160,22 @@ impl EngineProcess {
     }
 }
 
+/// The running binary. On Linux the path also names one that an upgrade has replaced since the start.
+pub(crate) fn program() -> io::Result<PathBuf> {
+    if cfg!(target_os = "linux") { Ok(PathBuf::from("/proc/self/exe")) } else { std::env::current_exe() }
+}
+
 fn register(socket: std::net::TcpListener) -> io::Result<TcpListener> {
     socket.set_nonblocking(true)?;
     TcpListener::from_std(socket)
 }
 
 /// Passes on the connections that have sent something. A check of the port alone starts no engine.
-async fn accept(listener: TcpListener, accepted: mpsc::Sender<TcpStream>) {
+async fn accept(listener: TcpListener, name: &str, accepted: mpsc::Sender<Accepted>) {
+    let is_for_worker = name == WORKER;
     let mut silent = JoinSet::new();
     loop {
-        let next = crate::descriptors::accept(&listener, crate::SPARK_CONNECT, false);
+        let next = crate::descriptors::accept(&listener, name, false);
         tokio::select! {
             Some(_) = silent.join_next() => {}
             (connection, _, permit) = next, if silent.len() < ENGINE_CONNECTIONS_SILENT_MAX => {
@@ -144,7 +183,7 @@ async fn accept(listener: TcpListener, accepted: mpsc::Sender<TcpStream>) {
                 silent.spawn(async move {
                     let peeked = tokio::time::timeout(ENGINE_FIRST_BYTE_MAX, connection.peek(&mut [0])).await;
                     if matches!(peeked, Ok(Ok(1))) {
-                        let _ = accepted.send(connection).await;
+                        let _ = accepted.send(Accepted { connection, is_for_worker }).await;
                     }
                     drop(permit);
                 });

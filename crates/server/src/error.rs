@@ -51,6 +51,9 @@ pub enum StartError {
     /// TLS or a login is configured wrongly, or is missing where it is needed.
     #[error("{0}")]
     Protection(String),
+    /// A setting of workers is invalid.
+    #[error("{0}")]
+    Workers(String),
     /// The process may open too few files.
     #[error("the limit of {0} open files is too low: raise it with `ulimit -n` or systemd's LimitNOFILE")]
     OpenFiles(usize),

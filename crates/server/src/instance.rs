@@ -5,7 +5,7 @@ use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 
-use crate::{Address, SCHEMA_REGISTRY};
+use crate::{Address, SCHEMA_REGISTRY, WORKER};
 
 /// Apache Kafka passes over files that it does not know.
 const FILE: &str = ".andiron-instance";
@@ -63,7 +63,8 @@ impl Instance {
 
     /// Where clients of Kafka find it, such as `localhost:9092`.
     pub fn bootstrap(&self) -> Option<String> {
-        let is_kafka = |a: &&Address| !["CONTROLLER", "Spark Connect", SCHEMA_REGISTRY].contains(&a.listener.as_str());
+        let is_kafka =
+            |a: &&Address| !["CONTROLLER", "Spark Connect", SCHEMA_REGISTRY, WORKER].contains(&a.listener.as_str());
         let address = self.addresses.iter().find(is_kafka)?;
         let host = if address.host == "*" { "localhost" } else { &address.host };
         Some(format!("{host}:{}", address.port))

@@ -25,6 +25,10 @@ mod spark_listener;
 mod status;
 mod threads;
 mod token;
+#[cfg(feature = "spark")]
+mod worker_node;
+#[cfg(feature = "spark")]
+mod workers;
 
 pub use andiron_broker::config::{BrokerConfig, ConfigError};
 pub use andiron_broker::{Level, Loggers, ROOT_LOGGER};
@@ -38,7 +42,11 @@ pub use engine_process::{
 pub use error::StartError;
 pub use instance::{Instance, Starter};
 pub use monitoring::Monitoring;
-pub use node::{Address, Running, SPARK_CONNECT, SPARK_CONNECT_PORT, SPARK_CONNECT_TLS, start, start_for_script};
+pub use node::{
+    Address, Running, SPARK_CONNECT, SPARK_CONNECT_PORT, SPARK_CONNECT_TLS, WORKER, start, start_for_script,
+};
 pub use registry::{SCHEMA_REGISTRY, SCHEMA_REGISTRY_LISTENERS};
 pub use threads::runtime;
 pub use token::{SPARK_CONNECT_TOKEN, Token};
+#[cfg(feature = "spark")]
+pub use worker_node::WorkerNode;

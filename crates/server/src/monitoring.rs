@@ -50,6 +50,8 @@ pub struct Monitoring {
 struct Routes {
     /// Weak, so that an open connection does not keep the log directories locked.
     node: OnceLock<Weak<Node>>,
+    /// The state while there is no `node`.
+    state: Mutex<BrokerState>,
     sources: Mutex<Vec<Source>>,
     /// Locked during a scrape, so that any number of clients occupy one thread.
     process: Arc<tokio::sync::Mutex<Process>>,
@@ -59,7 +61,8 @@ impl Monitoring {
     /// Starts to answer. A default port that is in use is no error, because several nodes may share a machine.
     pub(crate) fn open(config: &BrokerConfig) -> Result<Monitoring, StartError> {
         let process = Arc::new(Process::new().into());
-        let routes = Arc::new(Routes { node: OnceLock::new(), sources: Mutex::default(), process });
+        let state = Mutex::new(BrokerState::Recovery);
+        let routes = Arc::new(Routes { node: OnceLock::new(), state, sources: Mutex::default(), process });
         let (server, closing) = (HttpServer::new(NAME, config, CONNECTIONS_MAX), watch::Sender::new(false));
         let (mut addresses, mut accepting) = (Vec::new(), Vec::new());
 
@@ -91,6 +94,12 @@ impl Monitoring {
     /// Reports on this node from now on.
     pub(crate) fn attach(&self, node: &Arc<Node>) {
         self.routes.node.get_or_init(|| Arc::downgrade(node));
+    }
+
+    /// Sets the state of a node without Kafka.
+    #[cfg(feature = "spark")]
+    pub(crate) fn set_state(&self, state: BrokerState) {
+        *self.routes.state.lock() = state;
     }
 
     /// Appends the text of `source`, which must be in Prometheus' format, to every scrape.
@@ -136,7 +145,7 @@ impl Routes {
 
     fn state(&self) -> BrokerState {
         match self.node.get().map(Weak::upgrade) {
-            None => BrokerState::Recovery,
+            None => *self.state.lock(),
             Some(None) => BrokerState::ShuttingDown,
             Some(Some(node)) => node.broker_state(),
         }

@@ -32,6 +32,9 @@ pub const SPARK_CONNECT_PORT: &str = "spark.connect.grpc.binding.port";
 /// The setting that turns its TLS on.
 pub const SPARK_CONNECT_TLS: &str = "spark.connect.ssl.enabled";
 
+/// The name of the worker port among the listeners.
+pub const WORKER: &str = "Worker";
+
 /// The address of a listener.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Address {
@@ -165,6 +168,9 @@ fn start_by(starter: Starter, config: BrokerConfig, spark_connect: Option<u16>) 
 }
 
 fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) -> Result<Running, StartError> {
+    if config.settings.is_worker() && !cfg!(feature = "spark") {
+        return Err(StartError::Workers("this binary was built without workers (feature `spark`)".to_owned()));
+    }
     let (disk, descriptors) = descriptors::add_node()?;
     let mut endpoints = Vec::new();
     for listener in &config.listeners {
@@ -172,9 +178,9 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
     }
     let registry = RegistryListeners::bind(&config)?;
     #[cfg(feature = "spark")]
-    let spark = crate::spark_listener::SparkListener::bind(&config)?;
+    let spark = crate::spark_listener::SparkListener::bind(&mut config)?;
     #[cfg(feature = "spark")]
-    let spark_connect = spark.as_ref().map(|spark| spark.address.port).or(spark_connect);
+    let spark_connect = spark.as_ref().and_then(|spark| spark.connect_port()).or(spark_connect);
     if let Some(port) = spark_connect {
         // `andiron status` asks the broker for it.
         Arc::make_mut(&mut config.settings).found(SPARK_CONNECT_PORT, port.to_string());
@@ -203,16 +209,9 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
     accepting.extend(registry.serve(&node, &status, &drained)?);
     #[cfg(feature = "spark")]
     let spark = {
-        addresses.extend(spark.as_ref().map(|spark| spark.address.clone()));
-        spark.map(|spark| spark.serve(node.config())).transpose()?
+        addresses.extend(spark.iter().flat_map(|spark| spark.addresses()));
+        spark.map(|spark| spark.serve(node.config(), Some(&node), &monitoring)).transpose()?
     };
-    #[cfg(feature = "spark")]
-    if let Some(queries) = spark.as_ref().map(crate::EngineProcess::metrics) {
-        monitoring.add_source(move || {
-            let queries = queries.clone();
-            async move { queries.text().await }
-        });
-    }
 
     monitoring.attach(&node);
     log_started(&node, &addresses);
@@ -291,7 +290,7 @@ pub(crate) fn address(listener: &Listener, at: &ListenerSockets) -> Address {
 }
 
 /// What this machine calls itself: advertised by listeners that are bound to every address.
-fn host_name() -> String {
+pub(crate) fn host_name() -> String {
     let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
     if name.is_empty() { "localhost".to_owned() } else { name }
 }

@@ -28,8 +28,7 @@ pub(crate) fn check_open(
     at: &ListenerSockets,
     remedy: &str,
 ) -> Result<(), StartError> {
-    let is_loopback = at.sockets.iter().all(|socket| socket.local_addr().is_ok_and(|bound| bound.ip().is_loopback()));
-    if is_loopback || !config.is_secured() || config.settings.bool(ALLOW_OPEN) {
+    if at.is_loopback() || !config.is_secured() || config.settings.bool(ALLOW_OPEN) {
         return Ok(());
     }
     Err(StartError::Protection(format!(

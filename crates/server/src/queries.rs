@@ -115,6 +115,15 @@ impl QueriesClient {
         Ok(answer.queries)
     }
 
+    /// The workers of the server's queries, which it contacts first.
+    ///
+    /// # Errors
+    /// When the server cannot tell, or is gone.
+    pub async fn workers(&mut self) -> Result<Vec<v1::Worker>, QueriesError> {
+        let answer: v1::ListWorkersResponse = self.call("ListWorkers", v1::ListWorkersRequest {}).await?;
+        Ok(answer.workers)
+    }
+
     /// Stops a run of a query and waits for its end.
     ///
     /// # Errors

@@ -1,7 +1,8 @@
-//! Spark Connect on a node: its sockets, its protection and the engine's options, from the node's settings.
+//! Spark Connect and the worker port on a node: their sockets, their protection and the engine's options, from the node's settings.
 
 mod environment;
 
+use andiron_broker::Node;
 use andiron_broker::config::{BrokerConfig, Listener};
 use andiron_engine::EngineOptions;
 use andiron_security::tls::ClientAuth;
@@ -9,31 +10,52 @@ use andiron_security::tls::ClientAuth;
 use crate::engine_process::Protection;
 use crate::net::{self, ListenerSockets};
 use crate::ports::{self, PortTls};
+use crate::workers::Workers;
 use crate::{
-    Address, EngineProcess, SPARK_CONNECT, SPARK_CONNECT_PORT, SPARK_CONNECT_TLS, SPARK_CONNECT_TOKEN, StartError,
-    Token,
+    Address, EngineProcess, Monitoring, SPARK_CONNECT, SPARK_CONNECT_PORT, SPARK_CONNECT_TLS, SPARK_CONNECT_TOKEN,
+    StartError, Token,
 };
 
-/// The bound sockets of Spark Connect.
+/// The bound sockets whose connections go to the engine process.
 pub(crate) struct SparkListener {
-    pub(crate) address: Address,
-    at: ListenerSockets,
+    connect: Option<(Address, ListenerSockets)>,
+    workers: Workers,
     protection: Protection,
 }
 
 impl SparkListener {
-    /// Returns none if this node serves no Spark Connect.
-    pub(crate) fn bind(config: &BrokerConfig) -> Result<Option<SparkListener>, StartError> {
-        let Some((listener, at)) = bind(config)? else { return Ok(None) };
-        let protection = protection(config)?;
-        if protection.token.is_none() {
-            ports::check_open(config, SPARK_CONNECT, &at, &format!("set {SPARK_CONNECT_TOKEN}"))?;
+    /// Returns none if this node neither serves Spark Connect nor is a worker.
+    pub(crate) fn bind(config: &mut BrokerConfig) -> Result<Option<SparkListener>, StartError> {
+        let connect = bind(config)?.map(|(listener, at)| (crate::node::address(&listener, &at), at));
+        if connect.is_none() && !config.settings.is_worker() {
+            return Ok(None);
         }
-        Ok(Some(SparkListener { address: crate::node::address(&listener, &at), at, protection }))
+
+        let mut protection = protection(config)?;
+        let workers = Workers::bind(config, protection.token.is_some())?;
+        match &connect {
+            None => (protection.token, protection.tls) = (None, None),
+            Some(_) if protection.token.is_some() => {}
+            Some((_, at)) => ports::check_open(config, SPARK_CONNECT, at, &format!("set {SPARK_CONNECT_TOKEN}"))?,
+        }
+        Ok(Some(SparkListener { connect, workers, protection }))
     }
 
-    /// Accepts clients within the current runtime.
-    pub(crate) fn serve(self, config: &BrokerConfig) -> Result<EngineProcess, StartError> {
+    pub(crate) fn connect_port(&self) -> Option<u16> {
+        self.connect.as_ref().map(|(address, _)| address.port)
+    }
+
+    pub(crate) fn addresses(&self) -> Vec<Address> {
+        self.connect.iter().chain(&self.workers.port).map(|(address, _)| address.clone()).collect()
+    }
+
+    /// Accepts clients within the current runtime. A node that is only a worker has no `kafka`.
+    pub(crate) fn serve(
+        self,
+        config: &BrokerConfig,
+        kafka: Option<&Node>,
+        monitoring: &Monitoring,
+    ) -> Result<EngineProcess, StartError> {
         let warehouse = config.settings.get("spark.sql.warehouse.dir").unwrap_or_default();
         let options = EngineOptions {
             memory_bytes_max: usize::try_from(config.settings.long("andiron.query.memory.bytes")).ok(),
@@ -41,8 +63,17 @@ impl SparkListener {
             warehouse_dir: warehouse.trim_start_matches("file:").into(),
             ..Default::default()
         };
-        EngineProcess::listen(self.at.sockets, &options, self.address.spark_remote(), self.protection)
-            .map_err(StartError::Socket)
+        let (url, sockets) = self.connect.map(|(address, at)| (address.spark_remote(), at.sockets)).unwrap_or_default();
+        let engine =
+            EngineProcess::listen_in(self.workers.into_cluster(kafka), sockets, &options, url, self.protection);
+        let engine = engine.map_err(StartError::Socket)?;
+
+        let metrics = engine.metrics();
+        monitoring.add_source(move || {
+            let metrics = metrics.clone();
+            async move { metrics.text().await }
+        });
+        Ok(engine)
     }
 }
 

@@ -1,16 +1,14 @@
 //! What `serve` prints once its listeners are open. Scripts read the lines `NAME listens on HOST:PORT`.
 
 use andiron_metadata::config::{BrokerConfig, SecurityProtocol};
-use andiron_server::{Address, Running, SPARK_CONNECT, SPARK_CONNECT_TLS, SPARK_CONNECT_TOKEN, Token};
+use andiron_server::{Address, Running, SPARK_CONNECT, SPARK_CONNECT_TLS, SPARK_CONNECT_TOKEN, Token, WORKER};
 
 use super::Data;
 use crate::tools::print::say;
 
 pub(super) fn print(nodes: &[Running], data: &Data) {
     let addresses = || nodes.iter().flat_map(|node| &node.addresses);
-    for address in addresses().chain(nodes.iter().flat_map(|node| &node.monitoring.addresses)) {
-        say(format_args!("{} listens on {}:{}", address.listener, address.host, address.port));
-    }
+    print_listeners(addresses().chain(nodes.iter().flat_map(|node| &node.monitoring.addresses)));
     let dirs: Vec<String> = data.dirs.iter().map(|dir| dir.display().to_string()).collect();
     say(format_args!("Data folder: {}{}", dirs.join(", "), if data.is_new { " (new)" } else { "" }));
 
@@ -18,7 +16,23 @@ pub(super) fn print(nodes: &[Running], data: &Data) {
     if settings.has_secure_listener() || settings.has_authorizer() {
         print_security(settings);
     }
-    if let Some(spark) = addresses().find(|address| address.listener == SPARK_CONNECT) {
+    print_engine(&nodes[0].addresses, settings);
+}
+
+pub(super) fn print_listeners<'a>(addresses: impl Iterator<Item = &'a Address>) {
+    for address in addresses {
+        say(format_args!("{} listens on {}:{}", address.listener, address.host, address.port));
+    }
+}
+
+/// Says who can run code on the node.
+pub(super) fn print_engine(addresses: &[Address], settings: &BrokerConfig) {
+    if addresses.iter().any(|address| address.listener == WORKER) {
+        let has_tls = settings.all_given().keys().any(|key| key.starts_with("andiron.worker.ssl."));
+        let reach = if has_tls { "nodes with a trusted certificate" } else { "programs of this machine only" };
+        say(format_args!("The worker port serves {reach}, and runs their code"));
+    }
+    if let Some(spark) = addresses.iter().find(|address| address.listener == SPARK_CONNECT) {
         print_spark_connect(spark, settings);
     }
 }

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, bail, ensure};
 
-use andiron_metadata::config::properties;
+use andiron_metadata::config::{WORKER_LISTENER, properties};
 use andiron_protocol::{KafkaUuid as _, Uuid};
 use andiron_server::{BrokerConfig, SCHEMA_REGISTRY_LISTENERS, SPARK_CONNECT_PORT};
 
@@ -55,6 +55,19 @@ pub(super) fn configs(
     Ok(configs)
 }
 
+/// What `--workers` adds to the settings of `single`.
+pub(super) fn worker_settings(single: &BrokerConfig) -> anyhow::Result<Vec<(String, String)>> {
+    const SHARED_PATHS: &str = "andiron.query.shared.paths";
+    ensure!(!single.has_peers(), "--workers is for one machine; on a node of a cluster, set {WORKER_LISTENER} instead");
+
+    let settings = &single.settings;
+    let listener = (!settings.is_worker()).then_some((WORKER_LISTENER, "localhost:0"));
+    // Listed workers may have other files.
+    let shares_all = settings.given(SHARED_PATHS).is_none() && settings.list("andiron.workers").is_empty();
+    let added = listener.into_iter().chain(shares_all.then_some((SHARED_PATHS, "/")));
+    Ok(added.map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
+}
+
 /// A majority of controllers with new folders would elect one of themselves, and begin without the others' topics.
 fn check_metadata_survives(configs: &[BrokerConfig]) -> anyhow::Result<()> {
     let controllers = configs.iter().filter(|config| config.is_controller).map(|config| &config.metadata_log_dir);
@@ -102,10 +115,19 @@ fn node_settings(single: &BrokerConfig, index: u16, brokers: u16) -> anyhow::Res
         ("log.dirs", single.log_dirs.iter().map(numbered).collect::<Vec<_>>().join(",")),
         ("metadata.log.dir", numbered(&single.metadata_log_dir)),
     ];
+    for key in [WORKER_LISTENER, "andiron.worker.advertised.listener"] {
+        settings.extend(single.settings.given(key).and_then(|first| Some((key, counted_up(first, index)?))));
+    }
     if index > 0 {
         settings.extend([(SPARK_CONNECT_PORT, String::new()), (SCHEMA_REGISTRY_LISTENERS, String::new())]);
     }
     Ok(settings)
+}
+
+/// `host:port` for the node with this index; none for port 0.
+fn counted_up(address: &str, index: u16) -> Option<String> {
+    let (host, port) = address.trim().rsplit_once(':')?;
+    Some(format!("{host}:{}", port.parse::<std::num::NonZeroU16>().ok()?.checked_add(index)?))
 }
 
 fn stored_cluster_id(config: &BrokerConfig) -> Option<String> {

@@ -67,6 +67,7 @@ fn serve(file: &str, given: &ParsedArgs) -> anyhow::Result<u8> {
         file: Some(file.into()),
         overrides: given.all("override").to_vec(),
         brokers: 1,
+        workers: false,
         from_env: false,
         write_config: None,
         log_format,

@@ -82,6 +82,8 @@ pub struct BrokerConfig {
     pub http_port_offset: u16,
     /// `listeners`
     pub listeners: Vec<Listener>,
+    /// The host and port that the broker registers as its worker port.
+    pub worker_endpoint: Option<(String, u16)>,
     /// `log.dirs`
     pub log_dirs: Vec<PathBuf>,
     /// `metadata.log.dir`, else the first of `log.dirs`
@@ -170,6 +172,7 @@ impl BrokerConfig {
             providers: Providers::default(),
             cluster_id: None,
             http_port_offset: 0,
+            worker_endpoint: None,
             host_name: "localhost".to_owned(),
             keeps_sample_server: false,
             listeners: parsed(settings.list("listeners"), "listeners")?,

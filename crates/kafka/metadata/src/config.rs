@@ -17,5 +17,6 @@ pub use broker::{BrokerConfig, ConfigError};
 pub(crate) use definition::elements;
 pub use definition::{Definition, Kind, Support, Table, Update, broker, client_metrics, group, own, throttle, topic};
 pub use effective::{Effective, Entry, Source, Synonym};
+pub use roles::WORKER_LISTENER;
 pub use security::{STORE_KEYS, SecurityProtocol};
 pub(crate) use support::check_cordoned;

@@ -27,6 +27,9 @@ use crate::records::{
     UserScramCredentialRecord,
 };
 
+/// The name of the worker port among a broker's endpoints. Clients learn only the endpoints of their own listener.
+pub const WORKER_ENDPOINT: &str = "ANDIRON_WORKER";
+
 /// A config resource type, with Kafka's numeric id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ResourceKind(pub i8);

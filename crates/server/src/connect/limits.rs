@@ -63,3 +63,6 @@ pub(super) const UNAUTHENTICATED_CONNECTIONS_MAX: usize = 256;
 
 /// How long such a connection is kept.
 pub(super) const UNAUTHENTICATED_MAX: Duration = Duration::from_secs(30);
+
+/// How long `andiron status` waits for workers. A silent one is then listed as it was last seen.
+pub(super) const WORKER_CHECK_MAX: Duration = Duration::from_secs(15);

@@ -16,10 +16,12 @@ use tonic::{
 };
 
 use super::{
+    limits::WORKER_CHECK_MAX,
     service::{Handler, grpc, unary},
     service_state::ServiceState,
 };
 use crate::queries::{SERVICE, v1};
+use crate::workers::membership;
 
 #[derive(Clone)]
 pub(super) struct QueriesService {
@@ -50,6 +52,9 @@ impl Service<http::Request<Body>> for QueriesService {
         match request.uri().path().rsplit('/').next().unwrap_or("") {
             "List" => unary!(service_state, request, v1::ListRequest => v1::ListResponse, list_queries),
             "Stop" => unary!(service_state, request, v1::StopRequest => v1::StopResponse, stop_query),
+            "ListWorkers" => {
+                unary!(service_state, request, v1::ListWorkersRequest => v1::ListWorkersResponse, list_workers)
+            }
             method => {
                 let text = format!("Method not found: {SERVICE}/{method}");
                 Box::pin(async move { Ok(Status::unimplemented(text).into_http()) })
@@ -88,6 +93,12 @@ impl ServiceState {
         let failed: Vec<v1::Query> = failed.filter(|old| queries.iter().all(|query| query.id != old.id)).collect();
         queries.extend(failed);
         v1::ListResponse { queries }
+    }
+
+    async fn list_workers(&self, _: v1::ListWorkersRequest) -> Result<v1::ListWorkersResponse, Status> {
+        let Some(node) = self.engine.node() else { return Ok(v1::ListWorkersResponse::default()) };
+        let _ = tokio::time::timeout(WORKER_CHECK_MAX, node.check_workers()).await;
+        Ok(v1::ListWorkersResponse { workers: membership::report(node).workers })
     }
 
     async fn stop_query(&self, request: v1::StopRequest) -> Result<v1::StopResponse, Status> {

@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 
 use super::messages::{Command, Report, Session, Start};
 use super::{EngineLog, channel, exit};
+use crate::workers::membership::{self, Membership};
 use crate::{Token, connect};
 
 /// Serves the connections that the server passes on, until SIGTERM or the server's end. `start_log` sets up logging and returns
@@ -44,25 +45,39 @@ pub fn run_engine<F: Fn(&str) + Send + 'static>(start_log: impl FnOnce(EngineLog
     let send_session = send.clone();
     let report = move |server_side_id: &str, session: Option<Session>| {
         let server_side_id = server_side_id.to_owned();
-        send_session(Report { server_side_id, session, oom_kills: exit::oom_kills(), queries: None });
+        send_session(Report { server_side_id, session, oom_kills: exit::oom_kills(), ..Report::default() });
     };
 
     let (passed, connections) = mpsc::channel(1);
     let token = Token::configured(start.token.as_deref()).map_err(io::Error::other)?;
-    let server =
-        connect::serve_passed(connections, token, engine, Box::new(report), start.sessions, &start.previous_exit)?;
+    let server = connect::serve_passed(
+        connections,
+        token,
+        Arc::clone(&engine),
+        Box::new(report),
+        start.sessions,
+        &start.previous_exit,
+    )?;
     let queries = server.query_lister();
+    let member = Membership { engine, settings: start.cluster.unwrap_or_default(), runtime: server.threads.clone() };
 
     std::thread::Builder::new().name("andiron-control".to_owned()).spawn(move || {
-        while let Ok((Command { log_filter, list_queries }, connection)) = channel::receive_blocking(&socket) {
+        while let Ok((command, connection)) = channel::receive_blocking(&socket) {
+            let Command { log_filter, list_queries, is_for_worker, workers } = command;
             if list_queries {
-                send(Report { queries: Some(queries()), ..Report::default() });
+                let cluster = member.engine.node().map(membership::report);
+                send(Report { queries: Some(queries()), cluster, ..Report::default() });
             }
             if let Some(filter) = log_filter {
                 set_log_filter(&filter);
             }
-            if let Some(connection) = connection {
-                let _ = passed.blocking_send(connection.into());
+            if let Some(workers) = workers {
+                member.set_workers(&workers.addresses);
+            }
+            match connection {
+                Some(connection) if is_for_worker => member.serve(connection.into()),
+                Some(connection) => drop(passed.blocking_send(connection.into())),
+                None => {}
             }
         }
         // The server was killed. This process leads a group with its Python workers, and all end at once.

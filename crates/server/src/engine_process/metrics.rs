@@ -1,4 +1,4 @@
-//! The metrics of streaming queries. A scrape asks the engine process for its queries, if one runs.
+//! The metrics of streaming queries and workers. A scrape asks the engine process for them, if one runs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +8,8 @@ use tokio::sync::{Notify, watch};
 
 use andiron_broker::metrics::{Exposition, Labels};
 
-use super::messages::Session;
+use super::Cluster;
+use super::messages::{ClusterReport, Session};
 use crate::limits::ENGINE_METRICS_WAIT_MAX;
 use crate::queries::summary::{lag, progress, state, state_rows, state_total, watermark};
 use crate::queries::v1::Query;
@@ -42,6 +43,8 @@ const GAUGES: [(&str, &str, Read); 11] = [
 pub struct QueryMetrics {
     requests: Arc<Notify>,
     latest: watch::Sender<Snapshot>,
+    is_worker: bool,
+    workers: watch::Sender<Vec<String>>,
 }
 
 #[derive(Default)]
@@ -49,9 +52,14 @@ struct Snapshot {
     is_running: bool,
     failures: u64,
     queries: Vec<Query>,
+    cluster: ClusterReport,
 }
 
 impl QueryMetrics {
+    pub(super) fn new(cluster: &Cluster) -> Self {
+        Self { is_worker: !cluster.sockets.is_empty(), workers: cluster.workers.clone(), ..Self::default() }
+    }
+
     /// The metrics in Prometheus' text format. If the engine does not answer in time, they are those of its last answer.
     pub async fn text(&self) -> String {
         let mut latest = self.latest.subscribe();
@@ -59,7 +67,28 @@ impl QueryMetrics {
             self.requests.notify_one();
             let _ = tokio::time::timeout(ENGINE_METRICS_WAIT_MAX, latest.changed()).await;
         }
-        latest.borrow().text()
+        let latest = latest.borrow();
+        latest.text() + &self.cluster_text(&latest.cluster)
+    }
+
+    /// Empty on a node that neither is a worker nor has any.
+    fn cluster_text(&self, report: &ClusterReport) -> String {
+        let ClusterReport { workers, plans, retries, fallbacks, running_tasks, started_tasks } = report;
+        let mut text = Exposition::default();
+        if self.is_worker {
+            text.gauge("andiron_worker_tasks_running", "Tasks that run on this worker.").value(running_tasks);
+            text.counter("andiron_worker_tasks_total", "Tasks that this worker has started.").value(started_tasks);
+        }
+        if !self.workers.borrow().is_empty() || plans + retries + fallbacks > 0 {
+            text.counter("andiron_distributed_plans_total", "Plans that workers have completed.").value(plans);
+            text.counter("andiron_distributed_retries_total", "Attempts that lost a worker.").value(retries);
+            text.counter("andiron_distributed_fallbacks_total", "Plans for workers that the driver ran.")
+                .value(fallbacks);
+            let contacted = workers.iter().filter(|worker| worker.cores.is_some() || worker.problem.is_some());
+            let up = contacted.map(|worker| (Labels::of("worker", &worker.address), u8::from(worker.cores.is_some())));
+            text.gauge("andiron_distributed_worker_up", "Whether a worker was usable at the last contact.").series(up);
+        }
+        text.into_text()
     }
 
     /// Returns when a scrape waits for [`Self::update`].
@@ -67,8 +96,8 @@ impl QueryMetrics {
         self.requests.notified().await;
     }
 
-    pub(super) fn update(&self, queries: Vec<Query>) {
-        self.latest.send_modify(|latest| latest.queries = queries);
+    pub(super) fn update(&self, queries: Vec<Query>, cluster: ClusterReport) {
+        self.latest.send_modify(|latest| (latest.queries, latest.cluster) = (queries, cluster));
     }
 
     pub(super) fn engine_started(&self) {
@@ -80,7 +109,7 @@ impl QueryMetrics {
         let failed = |query: &Query| Query { is_active: false, error: Some(reason.to_owned()), ..query.clone() };
         let queries = sessions.iter().flat_map(|session| &session.queries).map(failed).collect();
         self.latest
-            .send_modify(|latest| *latest = Snapshot { is_running: false, failures: latest.failures + 1, queries });
+            .send_modify(|latest| *latest = Snapshot { failures: latest.failures + 1, queries, ..Snapshot::default() });
     }
 }
 

@@ -4,20 +4,19 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io;
 use std::os::fd::{AsFd as _, OwnedFd};
-use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tokio::io::BufReader;
+use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::net::{TcpStream, UnixStream};
 use tokio::process::Child;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 
 use super::exit::{ExitWatch, oom_kills};
-use super::messages::{Command, Report, Session, Start};
-use super::{ENGINE_COMMAND, LOG, QueryMetrics, channel};
+use super::messages::{Addresses, Command, Report, Session, Start};
+use super::{Accepted, ENGINE_COMMAND, LOG, QueryMetrics, channel};
 use crate::limits::ENGINE_STOP_MAX;
 use crate::token::TOKEN_VARIABLE;
 
@@ -26,7 +25,8 @@ pub(super) async fn supervise(
     mut start: Start,
     withheld_variables: Vec<OsString>,
     metrics: QueryMetrics,
-    mut connections: mpsc::Receiver<TcpStream>,
+    workers: watch::Sender<Vec<String>>,
+    mut connections: mpsc::Receiver<Accepted>,
     mut stopped: oneshot::Receiver<()>,
 ) {
     loop {
@@ -46,7 +46,7 @@ pub(super) async fn supervise(
         let is_stopping = tokio::select! {
             _ = &mut stopped => true,
             _ = engine.child.wait() => false,
-            Err(error) = send_commands(&mut commands, &mut start, first, &mut connections, &metrics) => {
+            Err(error) = send_commands(&mut commands, &mut start, first, &mut connections, &workers, &metrics) => {
                 tracing::debug!(%error, "cannot write to the engine process");
                 false
             }
@@ -100,10 +100,7 @@ impl Engine {
         ours.set_nonblocking(true)?;
         let (reports, commands) = UnixStream::from_std(ours)?.into_split();
 
-        // This link also names a binary that an upgrade has replaced since the start.
-        let program =
-            if cfg!(target_os = "linux") { PathBuf::from("/proc/self/exe") } else { std::env::current_exe()? };
-        let mut command = tokio::process::Command::new(program);
+        let mut command = tokio::process::Command::new(super::program()?);
         for name in withheld_variables {
             command.env_remove(name);
         }
@@ -141,42 +138,52 @@ impl Engine {
     }
 }
 
-/// Sends the start message, and then connections, log filters and requests for metrics as they come.
+/// Sends the start message, and then connections, workers, log filters and requests for metrics as they come.
 async fn send_commands(
     socket: &mut OwnedWriteHalf,
     start: &mut Start,
-    first: TcpStream,
-    connections: &mut mpsc::Receiver<TcpStream>,
+    first: Accepted,
+    connections: &mut mpsc::Receiver<Accepted>,
+    workers: &watch::Sender<Vec<String>>,
     metrics: &QueryMetrics,
 ) -> io::Result<()> {
     let mut log = LOG.subscribe();
     start.log = Some(log.borrow_and_update().clone());
     channel::send(socket, start, None).await?;
+    let mut workers = workers.subscribe();
+    channel::send(socket, &set_workers(&mut workers), None).await?;
 
     let mut connection = Some(first);
     loop {
-        if let Some(connection) = connection.take() {
-            channel::send(socket, &Command::default(), Some(connection.into_std()?.as_fd())).await?;
+        if let Some(Accepted { connection, is_for_worker }) = connection.take() {
+            let command = Command { is_for_worker, ..Command::default() };
+            channel::send(socket, &command, Some(connection.into_std()?.as_fd())).await?;
         }
         tokio::select! {
             Some(next) = connections.recv() => connection = Some(next),
             () = metrics.requested() => {
-                channel::send(socket, &Command { log_filter: None, list_queries: true }, None).await?;
+                channel::send(socket, &Command { list_queries: true, ..Command::default() }, None).await?;
             }
+            _ = workers.changed() => channel::send(socket, &set_workers(&mut workers), None).await?,
             _ = log.changed() => {
-                let command = Command { log_filter: Some(log.borrow_and_update().filter.clone()), list_queries: false };
+                let command = Command { log_filter: Some(log.borrow_and_update().filter.clone()), ..Command::default() };
                 channel::send(socket, &command, None).await?;
             }
         }
     }
 }
 
+fn set_workers(workers: &mut watch::Receiver<Vec<String>>) -> Command {
+    Command { workers: Some(Addresses { addresses: workers.borrow_and_update().clone() }), ..Command::default() }
+}
+
 /// Applies the engine's reports until the socket is closed.
 async fn receive_reports(socket: OwnedReadHalf, mut reported: Reported, metrics: QueryMetrics) -> Reported {
     let mut socket = BufReader::new(socket);
-    while let Ok(Report { server_side_id, session, oom_kills, queries }) = channel::receive(&mut socket).await {
+    while let Ok(Report { server_side_id, session, oom_kills, queries, cluster }) = channel::receive(&mut socket).await
+    {
         if let Some(listed) = queries {
-            metrics.update(listed.queries);
+            metrics.update(listed.queries, cluster.unwrap_or_default());
             continue;
         }
 

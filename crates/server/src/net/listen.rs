@@ -16,6 +16,13 @@ pub(crate) struct ListenerSockets {
     pub(crate) sockets: Vec<TcpListener>,
 }
 
+impl ListenerSockets {
+    /// Whether only programs of this machine reach them.
+    pub(crate) fn is_loopback(&self) -> bool {
+        self.sockets.iter().all(|socket| socket.local_addr().is_ok_and(|bound| bound.ip().is_loopback()))
+    }
+}
+
 /// Binds a listener.
 pub(crate) fn bind(listener: &Listener) -> Result<ListenerSockets, StartError> {
     let refused = |error: io::Error| refusal(listener, &error);

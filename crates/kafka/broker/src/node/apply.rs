@@ -63,6 +63,7 @@ impl Node {
             image.events_since(&before.image).iter().for_each(LogEvent::log);
             self.reconcile(image, &before, now);
         }
+        self.quorum.image_listeners.lock().iter().for_each(|listener| listener(image));
     }
 
     /// Loads and unloads coordinators after a change that no image caused.

@@ -94,9 +94,12 @@ pub(super) struct QuorumRuntime {
     quorum_status: Mutex<QuorumStatus>,
     status: Mutex<NodeStatus>,
     status_listeners: Mutex<Vec<Box<dyn Fn() + Send + Sync>>>,
+    pub(super) image_listeners: Mutex<Vec<ImageListener>>,
     /// Identifies this run of the process.
     incarnation: Uuid,
 }
+
+type ImageListener = Box<dyn Fn(&Image) + Send>;
 
 impl QuorumRuntime {
     pub(super) fn new(driver: Driver, incarnation: Uuid) -> QuorumRuntime {
@@ -111,6 +114,7 @@ impl QuorumRuntime {
             quorum_status: Mutex::default(),
             status: Mutex::new(NodeStatus::Starting),
             status_listeners: Mutex::default(),
+            image_listeners: Mutex::default(),
             incarnation,
         }
     }
@@ -178,6 +182,13 @@ impl Node {
     /// The committed metadata that is in force on this node.
     pub fn image(&self) -> Image {
         self.snapshot.load().image.clone()
+    }
+
+    /// Calls `listener` with [`Node::image`], and with each later one. It must not block.
+    pub fn watch_image(&self, listener: impl Fn(&Image) + Send + 'static) {
+        let mut listeners = self.quorum.image_listeners.lock();
+        listener(&self.image());
+        listeners.push(Box::new(listener));
     }
 
     /// Hands this node's partitions and then the quorum to other nodes. The status becomes `ShutDown` within a bounded time.

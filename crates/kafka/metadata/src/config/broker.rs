@@ -78,10 +78,13 @@ impl BrokerConfig {
         let without_effect = chosen.into_iter().filter(|(key, value)| config.is_without_effect(key, value, &listeners));
         config.without_effect = without_effect.map(|(key, _)| key).collect();
 
+        super::roles::check_worker(&config).map_err(ConfigError::Conflict)?;
         let warnings = config.check_values()?;
         config.node_id = config.int("node.id");
-        config.check()?;
-        config.check_security().map_err(ConfigError::Conflict)?;
+        if !config.is_only_worker() {
+            config.check()?;
+            config.check_security().map_err(ConfigError::Conflict)?;
+        }
         Ok((config, warnings))
     }
 
@@ -97,6 +100,7 @@ impl BrokerConfig {
         for (key, value) in &self.given {
             let per_listener = ListenerKey::parse(key).filter(|key| key.is_honoured(&listeners));
             match known(key).or(per_listener.map(|key| key.definition)) {
+                Some(_) if key == "process.roles" && self.is_only_worker() => {}
                 Some(definition) => _ = definition.parse(value).map_err(ConfigError::Value)?,
                 None if self.without_effect.contains(key) || is_checked_by_its_reader(key) => {}
                 None => warnings.push(format!("unknown config {key} is ignored")),
@@ -104,7 +108,9 @@ impl BrokerConfig {
         }
 
         let missing = definition::broker().iter().find(|d| d.required && !self.given.contains_key(d.name));
-        missing.map_or(Ok(warnings), |missing| Err(ConfigError::Missing(missing.name)))
+        missing
+            .filter(|_| !self.is_only_worker())
+            .map_or(Ok(warnings), |missing| Err(ConfigError::Missing(missing.name)))
     }
 
     /// The known keys of the file and of `--override` that have no effect.
@@ -243,8 +249,9 @@ impl BrokerConfig {
 
 /// The keys of providers, of the authorizer, and of TLS on the ports other than Kafka's.
 fn is_checked_by_its_reader(key: &str) -> bool {
-    let of_port =
-        ["schema.registry.", "spark.connect.", "andiron.http."].iter().find_map(|prefix| key.strip_prefix(prefix));
+    let of_port = ["schema.registry.", "spark.connect.", "andiron.http.", "andiron.worker."]
+        .iter()
+        .find_map(|prefix| key.strip_prefix(prefix));
     let is_tls = |rest: &str| rest == "ssl.keystore.reload" || (rest.starts_with("ssl.") && known(rest).is_some());
     key.starts_with("config.providers.") || AUTHORIZER_KEYS.contains(&key) || of_port.is_some_and(is_tls)
 }

@@ -1,6 +1,10 @@
 //! Checks that a node's listeners and quorum settings fit its `process.roles`.
 
 use super::broker::BrokerConfig;
+use super::definition::elements;
+
+/// The setting that makes a node a worker for queries.
+pub const WORKER_LISTENER: &str = "andiron.worker.listener";
 
 const VOTERS: &str = "controller.quorum.voters";
 const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
@@ -9,6 +13,19 @@ const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
 pub(super) fn check(config: &BrokerConfig) -> Result<(), String> {
     check_listeners(config)?;
     check_quorum(config)
+}
+
+/// The role `worker` is not Kafka's. It stands for a node that has none of Kafka's roles.
+pub(super) fn check_worker(config: &BrokerConfig) -> Result<(), String> {
+    if !elements(config.given("process.roles").unwrap_or_default()).any(|role| role == "worker") {
+        Ok(())
+    } else if !config.is_only_worker() {
+        Err(format!("worker must be the only role in process.roles: {WORKER_LISTENER} alone makes a broker a worker"))
+    } else if !config.is_worker() {
+        Err(format!("process.roles=worker needs {WORKER_LISTENER}, such as localhost:7078"))
+    } else {
+        Ok(())
+    }
 }
 
 fn check_listeners(config: &BrokerConfig) -> Result<(), String> {
@@ -85,6 +102,16 @@ impl BrokerConfig {
     /// Whether `process.roles` contains a role.
     pub fn has_role(&self, role: &str) -> bool {
         self.list("process.roles").iter().any(|known| known == role)
+    }
+
+    /// Whether the node has a worker port.
+    pub fn is_worker(&self) -> bool {
+        self.given(WORKER_LISTENER).is_some_and(|address| !address.trim().is_empty())
+    }
+
+    /// Whether the node is neither broker nor controller, and has no data.
+    pub fn is_only_worker(&self) -> bool {
+        self.given("process.roles").is_some_and(|roles| roles.trim() == "worker")
     }
 
     /// Whether the node is a controller and its settings name no second one.

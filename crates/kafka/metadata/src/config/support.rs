@@ -6,7 +6,7 @@ use super::broker::{BrokerConfig, known};
 use super::definition::{self, Definition, Support, elements};
 use super::security::{AUTHORIZER_KEYS, STORE_KEYS, SecurityProtocol};
 use crate::features::METADATA_VERSION_4_3;
-use crate::image::{Image, Resource, ResourceKind};
+use crate::image::{Image, Resource, ResourceKind, WORKER_ENDPOINT};
 
 const LISTENER_PREFIX: &str = "listener.name.";
 const PROVIDERS: &str = "config.providers";
@@ -144,7 +144,7 @@ impl BrokerConfig {
         }
 
         let mut listeners = self.listener_protocols();
-        let endpoints = image.brokers().flat_map(|broker| &broker.endpoints);
+        let endpoints = image.brokers().flat_map(|broker| &broker.endpoints).filter(|at| at.name != WORKER_ENDPOINT);
         listeners
             .extend(endpoints.filter_map(|at| Some((at.name.clone(), SecurityProtocol::of_id(at.security_protocol)?))));
         let per_listener = ListenerKey::parse(key).filter(|key| key.is_honoured(&listeners)).map(|key| key.definition);

@@ -3,10 +3,11 @@
 
 use std::sync::atomic::Ordering;
 
+use andiron_metadata::config::SecurityProtocol;
 use andiron_metadata::controller::{Request, Response};
 use andiron_metadata::cordoning;
 use andiron_metadata::features::{self, DIRECTORIES_SINCE, versions::MetadataVersion};
-use andiron_metadata::image::{Broker, Image};
+use andiron_metadata::image::{Broker, Image, WORKER_ENDPOINT};
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId, BrokerRegistrationRequest,
@@ -333,6 +334,14 @@ impl Driver {
                 .with_port(at.port)
                 .with_security_protocol(node.config.protocol(&at.name) as i16)
         });
+        // Registered as SSL also without TLS, because controllers send Kafka's requests to plaintext endpoints.
+        let listeners = listeners.chain(node.config.worker_endpoint.iter().map(|(host, port)| {
+            Listener::default()
+                .with_name(text(WORKER_ENDPOINT))
+                .with_host(text(host))
+                .with_port(*port)
+                .with_security_protocol(SecurityProtocol::Ssl as i16)
+        }));
         let features = features::SUPPORTED.iter().map(|feature| {
             Feature::default()
                 .with_name(text(feature.name))

@@ -1,0 +1,68 @@
+//! The engine process as a member of a cluster.
+
+use std::io;
+use std::net::TcpStream;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+
+use andiron_engine::Engine;
+use andiron_engine::distributed::{ClusterOptions, DriverStatus, Node, TaskCounts, WorkerStatus};
+
+use super::{build_id, transport};
+use crate::engine_process::messages::{ClusterReport, ClusterSettings};
+use crate::queries::v1::Worker;
+
+pub(crate) struct Membership {
+    pub(crate) engine: Arc<Engine>,
+    pub(crate) settings: ClusterSettings,
+    /// The runtime of queries.
+    pub(crate) runtime: Handle,
+}
+
+impl Membership {
+    /// Joins the cluster first if that is needed. The server sends the workers before any connection.
+    pub(crate) fn set_workers(&self, addresses: &[String]) {
+        let _inside = self.runtime.enter();
+        let is_needed = self.settings.expects_workers || !addresses.is_empty();
+        match self.engine.node().map(Ok).or_else(|| is_needed.then(|| self.join())) {
+            Some(Ok(node)) => node.set_workers(addresses),
+            Some(Err(error)) => tracing::error!(%error, "cannot join the cluster; queries run without workers"),
+            None => {}
+        }
+    }
+
+    pub(crate) fn serve(&self, connection: TcpStream) {
+        let _inside = self.runtime.enter();
+        if let Some(node) = self.engine.node() {
+            node.serve(connection);
+        }
+    }
+
+    fn join(&self) -> io::Result<&Node> {
+        let ClusterSettings { broker, bytes_min, shared_paths, timeout_ms, tls, .. } = self.settings.clone();
+        self.engine.join_cluster(ClusterOptions {
+            version: build_id::version()?,
+            broker,
+            bytes_min,
+            shared_paths: shared_paths.into_iter().map(Into::into).collect(),
+            timeout: Duration::from_millis(timeout_ms),
+            transport: transport::new(tls),
+        })
+    }
+}
+
+pub(crate) fn report(node: &Node) -> ClusterReport {
+    let DriverStatus { workers, completed, retries, fallbacks } = node.status();
+    let TaskCounts { running, started } = node.tasks();
+    let worker = |WorkerStatus { address, cores, problem, running_tasks, started_tasks }| Worker {
+        address,
+        cores: cores.map(|cores| cores as u64),
+        problem,
+        running_tasks,
+        started_tasks,
+    };
+    let workers = workers.into_iter().map(worker).collect();
+    ClusterReport { workers, plans: completed, retries, fallbacks, running_tasks: running, started_tasks: started }
+}
