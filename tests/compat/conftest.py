@@ -1,5 +1,6 @@
 """What the judges share: the binary under test, a server of one's own, topics and records."""
 import collections
+import contextlib
 import fcntl
 import os
 import pathlib
@@ -13,11 +14,12 @@ sys.path[:0] = [str(ROOT / "examples"), str(ROOT / "tests/peers")]
 
 import pairs  # noqa: E402
 from nodes import Cluster  # noqa: E402
-from peers import Missing, jars  # noqa: E402
+from peers import CACHE, Missing, jars  # noqa: E402
 from server import Andiron, free_port  # noqa: E402
 from stores import Minio  # noqa: E402
 from tokens import TokenIssuer  # noqa: E402
 from tools_table import DIFFERENT  # noqa: E402
+from workers import WorkerCluster  # noqa: E402
 
 # PySpark 4 takes a main module without a file, as a worker of pytest has, for a run of its own doctests.
 main = sys.modules["__main__"]
@@ -164,6 +166,21 @@ def new_cluster(binary, tmp_path):
     for node in (node for cluster in clusters for node in cluster.nodes.values()):
         print(f"--- node {node.id}\n{node.output()[-3000:]}")
         assert "panicked" not in node.output()
+
+
+@pytest.fixture
+def start_workers(binary, tmp_path):
+    """start_workers(**options) -> a running WorkerCluster that shares `tmp_path`, killed when the case ends."""
+    with contextlib.ExitStack() as clusters:
+        yield lambda **options: clusters.enter_context(WorkerCluster(binary, tmp_path, **options)).start()
+
+
+@pytest.fixture(scope="module")
+def three_workers(binary, tmp_path_factory):
+    """One WorkerCluster for the cases of a file. It shares all their temporary folders."""
+    settings = {"andiron.query.shared.paths": f"{tmp_path_factory.getbasetemp()},{CACHE}"}
+    with WorkerCluster(binary, tmp_path_factory.mktemp("workers"), settings=settings) as cluster:
+        yield cluster.start()
 
 
 @pytest.fixture(scope="module")

@@ -11,6 +11,7 @@ import time
 
 import pytest
 from load import PARTITIONS, Idempotent, Reader, Transactional, at_work, nothing_is_lost
+from namespaces import HOST, blackholes, bridged, enter, run, run_or_skip
 from nodes import Cluster, wait_for
 from secured import SecuredCluster
 
@@ -119,17 +120,6 @@ def test_a_paused_broker_does_no_harm_when_it_continues(new_cluster, kind):
             progress()
 
 
-def run(command):
-    subprocess.run(command.split(), check=True)
-
-
-def run_or_skip(command):
-    try:
-        run(command)
-    except (OSError, subprocess.CalledProcessError):
-        pytest.skip(f"this machine does not allow: {command}")
-
-
 @wide
 def test_a_broker_with_a_full_disk_catches_up_once_there_is_space(new_cluster):
     cluster = new_cluster(settings={"replica.lag.time.max.ms": 5_000})
@@ -154,29 +144,15 @@ def test_a_broker_with_a_full_disk_catches_up_once_there_is_space(new_cluster):
 
 @pytest.fixture
 def hosts():
-    """Network namespaces andiron1 to andiron3 on a bridge of their own, with addresses that are reserved for tests."""
-    with contextlib.ExitStack() as undo:
-        run_or_skip("ip link add andiron0 type bridge")
-        undo.callback(run, "ip link del andiron0")
-        run("ip addr add 198.18.77.254/24 dev andiron0")
-        run("ip link set andiron0 up")
-        for node in 1, 2, 3:
-            name = f"andiron{node}"
-            run_or_skip(f"ip netns add {name}")
-            undo.callback(run, f"ip netns del {name}")
-            run(f"ip link add {name} type veth peer name eth0 netns {name}")
-            undo.callback(run, f"ip link del {name}")
-            for command in (f"link set {name} master andiron0 up", f"-n {name} addr add 198.18.77.{node}/24 dev eth0",
-                            f"-n {name} link set eth0 up", f"-n {name} link set lo up"):
-                run(f"ip {command}")
-        yield "198.18.77.{id}"
+    with bridged(3):
+        yield HOST
 
 
 @pytest.fixture
 def spread(hosts, new_cluster):
     cluster = new_cluster(host=hosts)
     for node in cluster.nodes.values():
-        node.prefix = ["ip", "netns", "exec", f"andiron{node.id}"]
+        node.prefix = enter(node.id)
     return cluster.start()
 
 
@@ -184,12 +160,8 @@ def spread(hosts, new_cluster):
 def test_a_broker_that_only_clients_reach_acknowledges_nothing_that_is_lost(spread):
     with checked_load(spread, "cut off from its peers for 15 s, 3 times") as progress:
         for node in victims(spread, 3):
-            routes = [f"ip -n andiron{node.id} route {{}} blackhole 198.18.77.{other}" for other in spread.nodes if other != node.id]
-            for route in routes:
-                run(route.format("add"))
-            time.sleep(15)
-            for route in routes:
-                run(route.format("del"))
+            with blackholes(node.id, spread.nodes):
+                time.sleep(15)
             progress()
 
 

@@ -184,6 +184,8 @@ def copy_stream(source: socket.socket, target: socket.socket) -> None:
     with contextlib.suppress(OSError):
         while data := source.recv(65536):
             target.sendall(data)
+    # Also after a reset, or the other side would wait for an answer.
+    with contextlib.suppress(OSError):
         target.shutdown(socket.SHUT_WR)
 
 

@@ -1,0 +1,60 @@
+"""Network namespaces andiron1, andiron2, ... on a bridge of their own, andiron0, with addresses that are reserved for tests."""
+import contextlib
+import fcntl
+import pathlib
+import subprocess
+import tempfile
+
+import pytest
+
+HOST = "198.18.77.{id}"
+BRIDGE = HOST.format(id=254)
+
+
+def run(command):
+    subprocess.run(command.split(), check=True)
+
+
+def run_or_skip(command):
+    try:
+        run(command)
+    except (OSError, subprocess.CalledProcessError):
+        pytest.skip(f"this machine does not allow: {command}")
+
+
+@contextlib.contextmanager
+def bridged(count):
+    """Only one test at a time has the namespaces."""
+    with open(pathlib.Path(tempfile.gettempdir(), "andiron-tests-bridge.lock"), "w") as lock, contextlib.ExitStack() as undo:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        # Without a hardware address of its own, a bridge changes it when a port leaves.
+        run_or_skip("ip link add andiron0 address 02:00:00:00:77:fe type bridge")
+        undo.callback(run, "ip link del andiron0")
+        run(f"ip addr add {BRIDGE}/24 dev andiron0")
+        run("ip link set andiron0 up")
+        for node in range(1, count + 1):
+            name = f"andiron{node}"
+            run_or_skip(f"ip netns add {name}")
+            undo.callback(run, f"ip netns del {name}")
+            run(f"ip link add {name} type veth peer name eth0 netns {name}")
+            undo.callback(run, f"ip link del {name}")
+            for command in (f"link set {name} master andiron0 up", f"-n {name} addr add {HOST.format(id=node)}/24 dev eth0",
+                            f"-n {name} link set eth0 up", f"-n {name} link set lo up"):
+                run(f"ip {command}")
+        yield
+
+
+def enter(node):
+    """The prefix of a command that runs in a node's namespace."""
+    return ["ip", "netns", "exec", f"andiron{node}"]
+
+
+@contextlib.contextmanager
+def blackholes(node, nodes):
+    """Meanwhile `node` reaches no other of `nodes`."""
+    routes = [f"ip -n andiron{node} route {{}} blackhole {HOST.format(id=other)}" for other in nodes if other != node]
+    for route in routes:
+        run(route.format("add"))
+    yield
+    for route in routes:
+        run(route.format("del"))

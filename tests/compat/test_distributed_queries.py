@@ -1,0 +1,109 @@
+"""The golden corpus, TPC-H and TPC-DS give the same rows, order and error classes on three workers as in one process.
+
+`cargo xtask compat --full test_distributed_queries` runs all queries, and without `--full` a sample.
+GOLDEN=strings,casts selects files of the corpus, by name or absolute path. GOLDEN_SAMPLE is the sample's size for each file.
+"""
+import contextlib
+import os
+import random
+import re
+
+import golden_client
+import pyspark
+import pytest
+import test_tpc
+import tpc
+from golden_client import CORPUS, Case, outer_order
+
+pytestmark = [pytest.mark.spark, pytest.mark.skipif(not pyspark.__version__.startswith("3."), reason="the client's version changes no plan")]
+
+FILES = [CORPUS / f"{name.removesuffix('.txt')}.txt" for name in os.environ.get("GOLDEN", "").split(",") if name] or sorted(CORPUS.glob("*.txt"))
+GOLDEN_SAMPLE, TPC_SAMPLE = int(os.environ.get("GOLDEN_SAMPLE", 5)), random.Random(0).sample(test_tpc.CASES, 6)
+
+
+def reason_for_driver(plan):
+    """Why an explained plan does not run on workers as a whole, or None."""
+    reason = re.search("InDriver.*", plan)
+    return reason[0] if reason else None if "OnWorkers" in plan else "no part is on workers"
+
+
+def differences(single, cluster, path, sample):
+    """Yields a text for each case of the file that differs or does not run on workers."""
+    entries = list(golden_client.read(path))
+    cases = [entry for entry in entries if isinstance(entry, Case)]
+    chosen = set(random.Random(0).sample(cases, min(sample, len(cases))) if sample else cases)
+    plans, fallbacks, retries, spread = cluster.plans(), cluster.fallbacks(), cluster.retries(), 0
+
+    with (contextlib.closing(golden_client.Session(single)) as one, contextlib.closing(golden_client.Session(cluster.driver)) as three,
+          open(cluster.driver.folder / "andiron.log") as log):
+        log.read()
+        for entry in entries:
+            if not isinstance(entry, Case):
+                one.apply(entry)
+                three.apply(entry)
+            elif entry in chosen:
+                (expected, _), (answer, error) = one.answer(entry), three.answer(entry)
+                problems = re.findall("(?:runs in the driver|a worker cannot be used|panicked).*", log.read())
+                if answer != expected:
+                    problems += [f"one process: {expected}", f"workers:     {error or answer}"]
+                elif error is None and (reason := reason_for_driver(three.explain(entry.query))):
+                    problems.append(reason)
+                spread += error is None and not problems
+                if problems:
+                    yield "\n    ".join([f"{path.stem}, ansi={entry.ansi}: {entry.query}", *(problem[:600] for problem in problems)])
+
+    plans, fallbacks, retries = cluster.plans() - plans, cluster.fallbacks() - fallbacks, cluster.retries() - retries
+    summary = f"{path.stem}: {len(chosen)} cases, {spread} with equal rows from workers, {plans} plans, {fallbacks} fallbacks, {retries} retries"
+    print(summary)
+    if plans < spread or fallbacks or retries:
+        yield summary
+
+
+def check_files(single, cluster, paths, sample=None):
+    if found := [text for path in paths for text in differences(single, cluster.start(), path, sample)]:
+        pytest.fail("\n".join([f"{len(found)} differences", *found]), pytrace=False)
+
+
+def test_a_sample_of_the_corpus_has_the_answers_of_one_process(andiron, three_workers):
+    check_files(andiron, three_workers, FILES, GOLDEN_SAMPLE)
+    assert all(worker.tasks() for worker in three_workers.workers)
+
+
+@pytest.mark.wide
+@pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
+def test_a_golden_file_has_the_answers_of_one_process(andiron, three_workers, path):
+    check_files(andiron, three_workers, [path])
+
+
+@pytest.fixture(scope="module")
+def suites(andiron, three_workers):
+    opened = {suite: (test_tpc.session(andiron, suite), test_tpc.session(three_workers.driver, suite), tpc.queries(suite))
+              for suite in test_tpc.SCALES}
+    yield opened
+    for one, three, _ in opened.values():
+        one.stop()
+        three.stop()
+
+
+def sort_columns(query, columns):
+    """The positions of the columns that the query's ORDER BY names. Rows that are equal in them may come in any order."""
+    names = [name.lower() for name in columns]
+    order = re.sub(r"\([^()]*\)", "()", (outer_order(query) or "").lower())
+    keys = [re.sub(r'\b(asc|desc|nulls \w+|limit\s+\d+)\b|\w+\.|[`"]', "", key).strip() for key in order.split(",")]
+    return [int(key) - 1 if key.isdigit() else names.index(key) for key in keys if key.isdigit() or names.count(key) == 1]
+
+
+@pytest.mark.parametrize("suite, query, checksum", [
+    pytest.param(*case[:3], id="-".join(case[:2]), marks=[] if case in TPC_SAMPLE else pytest.mark.wide) for case in test_tpc.CASES])
+def test_a_tpc_query_has_sparks_rows_in_the_order_of_one_process(suites, three_workers, suite, query, checksum):
+    one, three, texts = suites[suite]
+    plans, fallbacks, frame = three_workers.plans(), three_workers.fallbacks(), three.sql(texts[query])
+    rows = frame.collect()
+    assert tpc.checksum(rows) == checksum
+    assert three_workers.plans() > plans and three_workers.fallbacks() == fallbacks, three_workers.driver.said()[-500:]
+    assert reason_for_driver(frame._explain_string()) is None
+
+    if len(rows) > 1 and outer_order(texts[query]):
+        keys = sort_columns(texts[query], frame.columns) or range(len(frame.columns))
+        for row, expected in zip(rows, one.sql(texts[query]).collect(), strict=True):
+            assert tpc.checksum([[row[key] for key in keys]]) == tpc.checksum([[expected[key] for key in keys]]), (row, expected)
