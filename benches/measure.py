@@ -9,6 +9,7 @@ import sys
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 sys.path[:0] = [str(ROOT / "examples"), str(ROOT / "tests/peers")]
+sys.path.append(str(ROOT / "tests/compat"))
 from server import with_engine
 
 TICKS = os.sysconf("SC_CLK_TCK")
@@ -24,6 +25,14 @@ def memory_mb(pid, field="VmRSS"):
     """Resident megabytes now (VmRSS) or at their peak (VmHWM), of a process and its engine process."""
     status = "".join(pathlib.Path(f"/proc/{one}/status").read_text() for one in with_engine(pid))
     return sum(map(int, re.findall(rf"{field}:\s+(\d+) kB", status))) / 1024
+
+
+def own_control_group(controller):
+    """The folder of this process's control group, and whether the controller is one of cgroup v1."""
+    lines = (line.split(":", 2) for line in pathlib.Path("/proc/self/cgroup").read_text().splitlines())
+    own = {name: path for _, names, path in lines for name in names.split(",")}
+    is_v1 = controller in own
+    return pathlib.Path("/sys/fs/cgroup", controller + own[controller] if is_v1 else own[""].lstrip("/")), is_v1
 
 
 def machine():

@@ -30,9 +30,8 @@ Figures = dict[str, tuple[float, float, float]]
 @contextlib.contextmanager
 def control_group(limit: int) -> Iterator[pathlib.Path | None]:
     """The process list of a new control group with this memory limit, inside this process's own; None where the system refuses."""
-    own = dict(line.split(":", 2)[1:] for line in pathlib.Path("/proc/self/cgroup").read_text().splitlines())
-    parent, file = (f"memory{own['memory']}", "memory.limit_in_bytes") if "memory" in own else (own[""].lstrip("/"), "memory.max")
-    folder = pathlib.Path("/sys/fs/cgroup", parent, f"andiron-bench-{os.getpid()}")
+    parent, is_v1 = measure.own_control_group("memory")
+    folder, file = parent / f"andiron-bench-{os.getpid()}", "memory.limit_in_bytes" if is_v1 else "memory.max"
     processes = None
     try:
         folder.mkdir()

@@ -56,7 +56,7 @@ class Andiron:
     """Started by `start()`; `bootstrap` and `remote` say where it listens. Port 0 means any."""
 
     def __init__(self, binary, folder, kafka_port=0, connect_port=0, overrides=(), options=(), cwd=None):
-        self.options, self.cwd = options, cwd
+        self.options, self.cwd, self.prefix = options, cwd, []
         self.binary, self.folder = str(binary), pathlib.Path(folder)
         self.log_dir = self.folder / "log"
         self.overrides = [
@@ -68,7 +68,7 @@ class Andiron:
     def start(self):
         self.folder.mkdir(parents=True, exist_ok=True)
         self.bootstrap = self.remote = self.registry = None
-        command = [self.binary, "serve", *self.options, *(word for o in self.overrides for word in ("--override", o))]
+        command = [*self.prefix, self.binary, "serve", *self.options, *(word for o in self.overrides for word in ("--override", o))]
         self.process = subprocess.Popen(
             command, stdout=subprocess.PIPE, stderr=open(self.folder / "andiron.log", "a"), text=True, cwd=self.cwd,
             env={"PYSPARK_PYTHON": sys.executable, **os.environ})

@@ -64,11 +64,22 @@ enum Benchmark {
     Pipeline,
     /// CPU per batch, memory, threads and files of streams over 20,000 batches
     Endurance,
+    /// Flights, a stateful aggregate and TPC-H on one and three workers of half a core; the costs of tasks and shuffles
+    Distributed,
 }
 
 impl Benchmark {
     fn has_options(self) -> bool {
-        matches!(self, Self::Broker | Self::Stateful | Self::Tpch | Self::Tpcds | Self::Pipeline | Self::Endurance)
+        matches!(
+            self,
+            Self::Broker
+                | Self::Stateful
+                | Self::Tpch
+                | Self::Tpcds
+                | Self::Pipeline
+                | Self::Endurance
+                | Self::Distributed
+        )
     }
 }
 
@@ -98,11 +109,13 @@ pub fn run(bench: &Bench) -> anyhow::Result<()> {
         Some(old) => command.arg(scripts.join("against.py")).arg(what).arg(binary).arg(old),
         None if matches!(bench.what, Benchmark::Scale) => command.arg(scripts.join("crowd.py")).arg(binary),
         None if matches!(bench.what, Benchmark::Tpch | Benchmark::Tpcds) => {
-            command.env("ANDIRON_TPC_PYTHON", crate::python::environment("tpc")?);
             command.arg(scripts.join("tpc_queries.py")).arg(what).arg(binary)
         }
         None => command.arg(scripts.join(format!("{what}.py"))).arg(binary),
     };
+    if matches!(bench.what, Benchmark::Tpch | Benchmark::Tpcds | Benchmark::Distributed) {
+        command.env("ANDIRON_TPC_PYTHON", crate::python::environment("tpc")?);
+    }
     if matches!(bench.what, Benchmark::Latency | Benchmark::Cluster) {
         command.env("ANDIRON_LATENCY", crate::python::latency()?);
     }
