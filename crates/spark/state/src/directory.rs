@@ -1,22 +1,29 @@
 //! The folder `state` of a checkpoint. A file is never replaced: a batch that runs again writes the next attempt of its
-//! version, so no run can destroy a file that another one has committed.
+//! version, so no run can destroy a file that another one has committed. Each shard has a folder of the same kind
+//! in `state/shards`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use andiron_store::{Location, NewFile, Store, blocking};
+use andiron_store::{Location, NewFile, Store, blocking, local};
 use andiron_values::SparkError;
+use futures::{StreamExt as _, TryStreamExt as _};
 
 use crate::errors;
 use crate::file::StateFile;
+use crate::shard::Shard;
 
 const STATE: &str = "state";
+const SHARDS: &str = "shards";
 const COMMITS: &str = "commits";
+
+/// The number of shards whose old files are deleted at the same time.
+const CONCURRENT_PRUNES: usize = 16;
 
 /// The name of a file: `<version>.<attempt>.state`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FileId {
     pub version: i64,
-    pub attempt: u32,
+    pub attempt: u64,
 }
 
 impl FileId {
@@ -36,15 +43,15 @@ impl FileId {
     }
 }
 
-fn key(name: &str) -> String {
-    format!("{STATE}/{name}")
+fn shard_name(operator: usize, shard: Shard) -> String {
+    format!("{operator}-{}-of-{}", shard.index, shard.count)
 }
 
 /// What the folder held when it was listed.
 #[derive(Debug, Default)]
 pub(crate) struct Listing {
     /// The attempts of each version.
-    pub attempts: BTreeMap<i64, BTreeSet<u32>>,
+    pub attempts: BTreeMap<i64, BTreeSet<u64>>,
     /// Spark has a folder for each operator, named by its number.
     pub has_spark_state: bool,
 }
@@ -70,36 +77,55 @@ impl Listing {
 #[derive(Debug, Clone)]
 pub(crate) struct Directory {
     checkpoint: Store,
+    /// Relative to the checkpoint.
+    path: String,
 }
 
 impl Directory {
     pub(crate) fn new(checkpoint: &Location) -> Self {
-        Self { checkpoint: Store::new(checkpoint.clone()) }
+        Self { checkpoint: Store::new(checkpoint.clone()), path: STATE.to_owned() }
+    }
+
+    pub(crate) fn of_shard(&self, operator: usize, shard: Shard) -> Self {
+        self.in_shards(&shard_name(operator, shard))
+    }
+
+    fn in_shards(&self, name: &str) -> Self {
+        Self { checkpoint: self.checkpoint.clone(), path: format!("{STATE}/{SHARDS}/{name}") }
+    }
+
+    pub(crate) fn key(&self, name: &str) -> String {
+        format!("{}/{name}", self.path)
     }
 
     pub(crate) fn location(&self) -> Location {
-        self.checkpoint.root().join(STATE)
+        self.checkpoint.root().join(&self.path)
     }
 
     pub(crate) async fn list(&self) -> Result<Listing, SparkError> {
-        Ok(Listing::new(&self.checkpoint.list(STATE).await?))
+        Ok(Listing::new(&self.checkpoint.list(&self.path).await?))
     }
 
     pub(crate) async fn read(&self, id: FileId) -> Result<StateFile, SparkError> {
-        let content = self.checkpoint.open(&key(&id.name())).await?;
+        let content = self.checkpoint.open(&self.key(&id.name())).await?;
         let content = content.ok_or_else(|| errors::missing_file(&self.location(), id.version))?;
         let location = self.location().join(id.name());
         blocking(move || StateFile::parse(location, id.version, content)).await
     }
 
     pub(crate) fn new_file(&self, id: FileId) -> NewFile {
-        self.checkpoint.new_file(&key(&id.name()))
+        self.checkpoint.new_file(&self.key(&id.name()))
     }
 
     /// Makes a new file durable. Fails if another run has created it.
     pub(crate) async fn publish(&self, id: FileId, file: NewFile) -> Result<(), SparkError> {
         let created = file.publish().await?;
         if created { Ok(()) } else { Err(errors::concurrent(id.version - 1)) }
+    }
+
+    /// Makes the path to the shards' folders durable, which a task that was killed may have created.
+    pub(crate) async fn sync_shards(&self) -> Result<(), SparkError> {
+        self.checkpoint.sync_directories(&[STATE.to_owned(), format!("{STATE}/{SHARDS}")]).await
     }
 
     /// Fails if another run has committed the batch.
@@ -110,26 +136,53 @@ impl Directory {
 
     pub(crate) async fn discard(&self, listing: &Listing) {
         let files = listing.attempts.keys().flat_map(|version| listing.files(*version));
-        let keys: Vec<String> = files.map(|id| key(&id.name())).collect();
+        let keys: Vec<String> = files.map(|id| self.key(&id.name())).collect();
         self.checkpoint.discard_many(&keys).await;
     }
 
     /// Deletes the files that neither this version nor a later one needs.
     pub(crate) async fn prune(&self, version: i64) -> Result<(), SparkError> {
-        let names = self.checkpoint.list(STATE).await?;
+        let names = self.checkpoint.list(&self.path).await?;
 
         // Later versions may descend from any attempt, and need no older file than it does.
-        let mut needed = Vec::new();
+        let (mut needed, mut needed_of_shards) = (Vec::new(), BTreeMap::new());
         for id in Listing::new(&names).files(version) {
-            needed.push(self.read(id).await?.manifest.oldest);
+            let manifest = self.read(id).await?.manifest;
+            needed.push(manifest.oldest);
+            for (number, operator) in manifest.operators.iter().enumerate() {
+                for (shard, file) in operator.shard_files() {
+                    let oldest = needed_of_shards.entry(shard_name(number, shard)).or_insert(version);
+                    *oldest = file.oldest.min(*oldest);
+                }
+            }
         }
         let Some(oldest) = needed.into_iter().min() else { return Ok(()) };
 
         let is_older = |id: FileId| id.version < oldest;
         let unneeded =
             names.iter().filter(|name| FileId::parse(name).or(FileId::parse_temporary(name)).is_some_and(is_older));
-        let keys: Vec<String> = unneeded.map(|name| key(name)).collect();
+        let keys: Vec<String> = unneeded.map(|name| self.key(name)).collect();
         self.checkpoint.discard_many(&keys).await;
+        if !names.iter().any(|name| name == SHARDS) {
+            return Ok(());
+        }
+
+        // The chain of a shard that this version lacks begins after it.
+        let prune = |name: String| self.in_shards(&name).prune_shard(*needed_of_shards.get(&name).unwrap_or(&version));
+        let prunes: Vec<_> = self.checkpoint.list(&self.key(SHARDS)).await?.into_iter().map(prune).collect();
+        futures::stream::iter(prunes).buffer_unordered(CONCURRENT_PRUNES).try_collect().await
+    }
+
+    /// Deletes all that tasks have written for earlier versions, whether or not a manifest has named it.
+    async fn prune_shard(self, oldest: i64) -> Result<(), SparkError> {
+        let names = self.checkpoint.list(&self.path).await?;
+        let version = |name: &str| name.trim_start_matches('.').split_once('.')?.0.parse::<i64>().ok();
+        let unneeded = names.iter().filter(|name| version(name).is_some_and(|version| version < oldest));
+        let keys: Vec<String> = unneeded.map(|name| self.key(name)).collect();
+        self.checkpoint.discard_many(&keys).await;
+        if let Some((root, key)) = self.checkpoint.root().local().zip(keys.first()) {
+            local::remove_empty_parents(&root.join(key), &root.join(STATE));
+        }
         Ok(())
     }
 }

@@ -52,7 +52,8 @@ pub(crate) fn damaged(file: &Location, reason: impl Display) -> SparkError {
 }
 
 pub(crate) fn newer_format(file: &Location, found: u64, known: u64) -> SparkError {
-    let reason = format!("The file {file} has format {found}, from a newer release; this one reads format {known}.");
+    let reason =
+        format!("The file {file} has format {found}, from a newer release; this one reads up to format {known}.");
     cannot_load("INVALID_CHANGE_LOG_READER_VERSION", reason)
 }
 

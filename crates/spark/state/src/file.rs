@@ -8,6 +8,7 @@ use std::sync::Arc;
 use andiron_store::{Location, NewFile, Reader};
 use andiron_values::SparkError;
 use arrow::array::{AsArray, Int64Array, Int64Builder, RecordBatch};
+use arrow::compute::filter_record_batch;
 use arrow::datatypes::{DataType, Field, Int64Type, Schema, SchemaRef};
 use arrow::ipc::MetadataVersion;
 use arrow::ipc::reader::StreamReader;
@@ -16,11 +17,14 @@ use twox_hash::XxHash3_64;
 
 use crate::codec::{Codec, Decoder, Encoded};
 use crate::manifest::{BucketRange, Kind, Manifest, Section};
+use crate::shard::Shard;
 use crate::table::{BUCKETS, KeyHash, NEVER, Row, Table};
 use crate::{errors, types};
 
 const MAGIC: &[u8; 8] = b"ANDSTATE";
 const FORMAT: u64 = 1;
+/// That of a file which refers to shards. A release that does not know them would take the state for empty.
+const FORMAT_WITH_SHARDS: u64 = 2;
 const ALIGNMENT: usize = 8;
 
 /// The size of the magic, the format, the manifest's length and the checksum.
@@ -36,7 +40,9 @@ const BATCH_BYTES: usize = 4 << 20;
 /// Returns the file's checksum. The manifest comes without sections.
 pub(crate) fn write(mut manifest: Manifest, operators: &[Vec<Table>], file: &mut NewFile) -> Result<u64, SparkError> {
     let mut out = Output { file, length: 0, hasher: XxHash3_64::new() };
-    out.append(&[*MAGIC, FORMAT.to_le_bytes()].concat())?;
+    let has_shards = manifest.operators.iter().any(|operator| !operator.shards.is_empty());
+    let format = if has_shards { FORMAT_WITH_SHARDS } else { FORMAT };
+    out.append(&[*MAGIC, format.to_le_bytes()].concat())?;
 
     for (operator, tables) in operators.iter().enumerate() {
         for (index, table) in tables.iter().enumerate() {
@@ -163,6 +169,25 @@ fn schema(keys: &Codec, values: &Codec) -> Schema {
     Schema::new(fields)
 }
 
+/// The rows of one operator of a file that belong to a shard.
+#[derive(Clone, Copy)]
+pub(crate) struct Selection<'a> {
+    pub operator: usize,
+    pub shard: Shard,
+    pub keys: &'a [Vec<usize>],
+}
+
+impl Selection<'_> {
+    /// None if the batch lacks the columns.
+    fn filter(self, table: usize, batch: &RecordBatch) -> Option<RecordBatch> {
+        let keys = batch.project(self.keys.get(table)?).ok()?;
+        let codec = Codec::new(keys.columns().iter().map(|key| key.data_type().clone()).collect()).ok()?;
+        let keys = codec.encode(keys.columns(), batch.num_rows()).ok()?;
+        let is_selected = (0..batch.num_rows()).map(|row| Shard::of_key(keys.row(row), self.shard.count) == self.shard);
+        filter_record_batch(batch, &Vec::from_iter(is_selected).into()).ok()
+    }
+}
+
 /// A file whose checksum matches.
 pub(crate) struct StateFile {
     pub location: Location,
@@ -190,8 +215,8 @@ impl StateFile {
             return Err(damaged("it is not a state file"));
         }
         let format = read_number(&mut *content, FIELD_BYTES).map_err(unreadable)?;
-        if format != FORMAT {
-            return Err(errors::newer_format(&location, format, FORMAT));
+        if format != FORMAT && format != FORMAT_WITH_SHARDS {
+            return Err(errors::newer_format(&location, format, FORMAT_WITH_SHARDS));
         }
 
         let json_end = covered - FIELD_BYTES;
@@ -212,9 +237,11 @@ impl StateFile {
     }
 
     /// Applies the file to the tables. Changes are skipped in buckets that are not loaded: a later file copies them.
+    /// With a selection, `operators` has only the selected one.
     pub(crate) fn apply(
         &mut self,
         operators: &mut [Vec<Table>],
+        selection: Option<Selection<'_>>,
         is_loaded: impl Fn(usize) -> bool,
     ) -> Result<(), SparkError> {
         for table in operators.iter_mut().flatten() {
@@ -224,14 +251,24 @@ impl StateFile {
         let Self { location, manifest, content, .. } = self;
         let damaged = |reason: &dyn Display| errors::damaged(location, reason);
         for section in &manifest.sections {
-            let table = operators.get_mut(section.operator).and_then(|tables| tables.get_mut(section.table));
+            let operator = match selection {
+                Some(selection) if selection.operator != section.operator => continue,
+                Some(_) => 0,
+                None => section.operator,
+            };
+            let table = operators.get_mut(operator).and_then(|tables| tables.get_mut(section.table));
             let table = table.ok_or_else(|| damaged(&"a section has no table"))?;
             let start = SeekFrom::Start(section.offset as u64);
             content.seek(start).map_err(|error| errors::cannot_read(location, &error))?;
 
             let batches = StreamReader::try_new(content.take(section.length as u64), None);
             for batch in batches.map_err(|error| damaged(&error))? {
-                let rows = Rows::encode(&batch.map_err(|error| damaged(&error))?, section.kind, table);
+                let batch = batch.map_err(|error| damaged(&error))?;
+                let batch = match selection {
+                    Some(selection) if selection.shard != Shard::WHOLE => selection.filter(section.table, &batch),
+                    _ => Some(batch),
+                };
+                let rows = batch.and_then(|batch| Rows::encode(&batch, section.kind, table));
                 let rows = rows.ok_or_else(|| damaged(&"its columns do not match its manifest"))?;
 
                 for (row, expiry) in rows.expiries.iter().enumerate() {

@@ -10,6 +10,7 @@ mod fields;
 mod file;
 mod manifest;
 mod resources;
+mod shard;
 mod spec;
 mod store;
 mod table;
@@ -17,7 +18,9 @@ mod types;
 
 pub use self::codec::{Codec, Encoded};
 pub use self::resources::{Memory, Resources};
+pub use self::shard::{Shard, ShardFile, ShardKeys};
 pub use self::spec::{OperatorSpec, TableSpec};
 pub use self::store::StateStore;
+pub use self::store::shards::{Origin, ShardStore};
 pub use self::store::stored::{StoredOperator, StoredTable, StoredVersion};
 pub use self::table::{Chunk, Entry, Grouped, NEVER, Row, Table};

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use andiron_values::SparkError;
 use serde::{Deserialize, Serialize};
 
+use crate::shard::{Shard, ShardFile};
 use crate::spec::{OperatorSpec, TableSpec};
 use crate::table::BUCKETS;
 use crate::{errors, types};
@@ -25,7 +26,7 @@ pub(crate) struct Manifest {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Parent {
-    pub attempt: u32,
+    pub attempt: u64,
     pub checksum: u64,
 }
 
@@ -82,6 +83,9 @@ pub(crate) struct Operator {
     pub name: String,
     pub signature: Vec<(String, String)>,
     pub tables: Vec<TableTypes>,
+    /// If there are any, they have the operator's rows, and this file has none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shards: Vec<ShardFile>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -105,7 +109,13 @@ impl Operator {
             name: spec.name.to_owned(),
             signature: spec.signature.iter().map(|(property, value)| ((*property).to_owned(), value.clone())).collect(),
             tables: spec.tables.iter().map(table).collect::<Result<_, SparkError>>()?,
+            shards: Vec::new(),
         })
+    }
+
+    pub(crate) fn shard_files(&self) -> Vec<(Shard, ShardFile)> {
+        let count = self.shards.len();
+        self.shards.iter().enumerate().map(|(index, file)| (Shard { index, count }, *file)).collect()
     }
 
     /// The values of each property, which may occur more than once.

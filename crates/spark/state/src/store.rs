@@ -3,6 +3,7 @@
 //! A file holds the changes of one batch and a full copy of the next buckets in rotation. So a version needs the files
 //! back to the oldest of its buckets' latest copies, and no batch has to write a snapshot of a large state.
 
+pub(crate) mod shards;
 pub(crate) mod stored;
 
 use andiron_store::Location;
@@ -11,7 +12,7 @@ use futures::{StreamExt, TryStreamExt};
 
 use crate::directory::{Directory, FileId, Listing};
 use crate::errors;
-use crate::file::{self, StateFile};
+use crate::file::{self, Selection, StateFile};
 use crate::manifest::{self, BucketRange, Manifest, Operator, Parent};
 use crate::resources::Resources;
 use crate::spec::OperatorSpec;
@@ -37,6 +38,8 @@ pub struct StateStore {
     /// The version that was loaded or last committed, and its file.
     version: i64,
     file: Option<Parent>,
+    /// Whether rows have moved to or from shards since then, so that the next version starts a new chain.
+    has_moved_rows: bool,
     /// For each bucket, the version that last copied it; 0 if none has.
     copied_in: Vec<i64>,
     next_bucket: usize,
@@ -45,6 +48,22 @@ pub struct StateStore {
 }
 
 impl StateStore {
+    fn new(directory: Directory, operators: Vec<Operator>, tables: Vec<Vec<Table>>, version: i64) -> Self {
+        Self {
+            directory,
+            operators,
+            tables,
+            retained_versions: 1,
+            copied_bytes_min: COPIED_BYTES_MIN,
+            version,
+            file: None,
+            has_moved_rows: false,
+            copied_in: vec![0; BUCKETS],
+            next_bucket: 0,
+            leftovers: Listing::default(),
+        }
+    }
+
     /// Loads a version and changes no file. `version` is the id of the next batch to run; version 0 is empty. The
     /// `retained_versions` versions before the latest one can be opened later. `resources` is called for each table.
     ///
@@ -58,18 +77,10 @@ impl StateStore {
     ) -> Result<Self, SparkError> {
         let tables =
             |operator: &OperatorSpec| operator.tables.iter().map(|spec| Table::new(spec, resources())).collect();
-        let mut store = Self {
-            directory: Directory::new(checkpoint),
-            operators: operators.iter().map(Operator::new).collect::<Result<_, _>>()?,
-            tables: operators.iter().map(tables).collect::<Result<_, _>>()?,
-            retained_versions: retained_versions.max(1),
-            copied_bytes_min: COPIED_BYTES_MIN,
-            version: version.max(0),
-            file: None,
-            copied_in: vec![0; BUCKETS],
-            next_bucket: 0,
-            leftovers: Listing::default(),
-        };
+        let described = operators.iter().map(Operator::new).collect::<Result<_, _>>()?;
+        let tables = operators.iter().map(tables).collect::<Result<_, _>>()?;
+        let mut store = Self::new(Directory::new(checkpoint), described, tables, version.max(0));
+        store.retained_versions = retained_versions.max(1);
 
         let mut listing = store.directory.list().await?;
         let latest = listing.files(version).next_back();
@@ -83,7 +94,7 @@ impl StateStore {
         Ok(store)
     }
 
-    /// The tables of the operator with this index, in the order of its spec.
+    /// The tables of the operator with this index, in the order of its spec. They are empty while it has shards.
     pub fn tables(&mut self, operator: usize) -> &mut [Table] {
         self.tables.get_mut(operator).map_or(&mut [], Vec::as_mut_slice)
     }
@@ -117,7 +128,11 @@ impl StateStore {
         Ok(())
     }
 
-    async fn write(&mut self, id: FileId) -> Result<(), SparkError> {
+    /// Returns the file's checksum.
+    async fn write(&mut self, id: FileId) -> Result<u64, SparkError> {
+        if std::mem::take(&mut self.has_moved_rows) {
+            self.file = None;
+        }
         let copied = self.buckets_to_copy();
         self.note_copy(copied, id.version);
 
@@ -136,7 +151,7 @@ impl StateStore {
         self.tables.iter_mut().flatten().try_for_each(Table::forget_changes)?;
         self.version = id.version;
         self.file = Some(Parent { attempt: id.attempt, checksum });
-        Ok(())
+        Ok(checksum)
     }
 
     /// At least one bucket, and about as many bytes as were changed. That bounds a chain to as many files as there are
@@ -187,19 +202,32 @@ impl StateStore {
     }
 
     async fn load(&mut self, latest: FileId, listing: &Listing) -> Result<(), SparkError> {
-        let mut newest = self.directory.read(latest).await?;
+        let newest = self.directory.read(latest).await?;
         manifest::check_operators(&newest.manifest.operators, &self.operators)?;
+        for (operator, stored) in self.operators.iter_mut().zip(&newest.manifest.operators) {
+            operator.shards.clone_from(&stored.shards);
+        }
+        self.version = latest.version;
+        self.replay_chain(latest, newest, listing, None).await
+    }
 
+    async fn replay_chain(
+        &mut self,
+        latest: FileId,
+        mut newest: StateFile,
+        listing: &Listing,
+        selection: Option<Selection<'_>>,
+    ) -> Result<(), SparkError> {
         let ancestors = self.ancestors(latest, newest.manifest.oldest, listing).await?;
         let directory = self.directory.clone();
         let reads: Vec<_> = ancestors.iter().map(|id| directory.read(*id)).collect();
         let mut files = futures::stream::iter(reads).buffered(CONCURRENT_READS);
         for id in &ancestors {
             if let Some(mut file) = files.try_next().await? {
-                self.replay(&mut file, id.attempt)?;
+                self.replay(&mut file, id.attempt, selection)?;
             }
         }
-        self.replay(&mut newest, latest.attempt)?;
+        self.replay(&mut newest, latest.attempt, selection)?;
 
         if self.oldest_needed() != newest.manifest.oldest {
             return Err(newest.damaged("the files that it needs do not copy every bucket"));
@@ -227,14 +255,19 @@ impl StateStore {
         Ok(chain)
     }
 
-    fn replay(&mut self, file: &mut StateFile, attempt: u32) -> Result<(), SparkError> {
+    fn replay(
+        &mut self,
+        file: &mut StateFile,
+        attempt: u64,
+        selection: Option<Selection<'_>>,
+    ) -> Result<(), SparkError> {
         let Manifest { version, parent, copied, .. } = file.manifest;
         if self.file.is_some() && self.file != parent {
             return Err(file.damaged(format!("it does not follow the file of version {} that is there", version - 1)));
         }
 
         self.note_copy(copied, version);
-        file.apply(&mut self.tables, |bucket| self.copied_in[bucket] > 0)?;
+        file.apply(&mut self.tables, selection, |bucket| self.copied_in[bucket] > 0)?;
         self.file = Some(Parent { attempt, checksum: file.checksum });
         Ok(())
     }

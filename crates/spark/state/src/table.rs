@@ -55,6 +55,8 @@ pub struct Table {
     file: SpillFile,
     /// Buckets spill in rotation, so the next one has collected rows for the longest time.
     next_to_spill: usize,
+    /// Whether a change has failed, and may be half done.
+    has_failed: bool,
 }
 
 impl Table {
@@ -69,6 +71,7 @@ impl Table {
             resources,
             file: SpillFile::default(),
             next_to_spill: 0,
+            has_failed: false,
         })
     }
 
@@ -245,8 +248,9 @@ impl Table {
         change: impl FnOnce(&mut Bucket) -> Result<(), SparkError>,
     ) -> Result<(), SparkError> {
         let before = self.memory;
-        count_change(&mut self.buckets[bucket], &mut self.memory, change)?;
-        if self.memory == before { Ok(()) } else { self.reserve() }
+        count_change(&mut self.buckets[bucket], &mut self.memory, change)
+            .and_then(|()| if self.memory == before { Ok(()) } else { self.reserve() })
+            .inspect_err(|_| self.has_failed = true)
     }
 
     /// Spills until the resources grant what is left.
@@ -311,6 +315,11 @@ impl Table {
         self.changed_bytes
     }
 
+    /// Whether it still has exactly the rows of the last version.
+    pub(crate) fn is_unchanged(&self) -> bool {
+        self.changed_bytes == 0 && !self.has_failed
+    }
+
     /// Makes the present rows the last version.
     pub(crate) fn forget_changes(&mut self) -> Result<(), SparkError> {
         if std::mem::take(&mut self.changed_bytes) == 0 {
@@ -332,6 +341,20 @@ impl Table {
 
     pub(crate) fn restore_removal(&mut self, hash: KeyHash, key: &[u8]) -> Result<(), SparkError> {
         self.retire(hash, key, Status::Obsolete).map(drop)
+    }
+
+    /// Adds the rows of a table with other keys.
+    pub(crate) fn restore_all(&mut self, mut other: Self) -> Result<(), SparkError> {
+        (0..BUCKETS).try_for_each(|bucket| {
+            other.visit_rows(bucket, |row| self.restore(KeyHash::of(row.key), row))?;
+            other.clear_bucket(bucket)
+        })
+    }
+
+    pub(crate) fn clear(&mut self) -> Result<(), SparkError> {
+        self.buckets.fill_with(Bucket::default);
+        (self.memory, self.file) = Default::default();
+        self.reserve()
     }
 
     pub(crate) fn clear_bucket(&mut self, bucket: usize) -> Result<(), SparkError> {

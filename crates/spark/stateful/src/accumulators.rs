@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use andiron_execution::codec::{Blob, Decoder, Encoder, Plan};
 use andiron_execution::streaming::row_count;
 use andiron_values::SparkError;
 use arrow::array::{ArrayRef, Int64Array, RecordBatch};
 use arrow::compute::kernels::cmp::gt;
 use arrow::compute::{concat_batches, filter_record_batch};
 use arrow::datatypes::{DataType, FieldRef, Schema, SchemaRef};
-use datafusion::common::{Column, Result as DataFusionResult, ScalarValue};
+use datafusion::common::{Column, DFSchemaRef, Result as DataFusionResult, ScalarValue};
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::logical_expr::utils::grouping_set_to_exprlist;
@@ -17,14 +18,17 @@ use datafusion::physical_expr::aggregate::{AggregateFunctionExpr, LoweredAggrega
 use datafusion::physical_expr::execution_props::ExecutionProps;
 use datafusion::physical_expr::{GroupsAccumulatorAdapter, PhysicalExpr, expressions};
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode, PhysicalGroupBy};
+use serde::{Deserialize, Serialize};
 
 use crate::batch_tables::batch_of;
-use crate::operator::Executor;
-use crate::subplan::Subplan;
+use crate::operator::{Executor, Input};
 
 pub(crate) struct Accumulators {
-    /// The keys, then the arguments and filters of the functions.
+    /// The keys, then the arguments and filters of the functions. Empty on a worker, which gets partial rows.
     inputs: Vec<Expr>,
+    input_schema: DFSchemaRef,
+    /// The functions over the columns of `input_schema`.
+    calls: Vec<Expr>,
     /// With grouping sets, the last key is the id of the set.
     key_count: usize,
     /// For each grouping set, which keys it leaves out.
@@ -37,6 +41,14 @@ pub(crate) struct Accumulators {
     partial_schema: SchemaRef,
 }
 
+#[derive(Serialize, Deserialize)]
+pub(crate) struct EncodedAccumulators {
+    keys: Vec<FieldRef>,
+    calls: Vec<Blob>,
+    input_schema: SchemaRef,
+    grouping_sets: Option<Vec<Vec<bool>>>,
+}
+
 impl Accumulators {
     pub fn new(aggregate: &Aggregate) -> Result<Self, SparkError> {
         // The arguments become columns, so that they are planned like any other expression.
@@ -47,8 +59,17 @@ impl Accumulators {
         let calls = calls.collect::<Result<Vec<_>, _>>()?;
         let schema = Projection::try_new(inputs.clone(), Arc::clone(&aggregate.input))?.schema;
 
-        let key_count = aggregate.group_expr_len()?;
-        let mut fields: Vec<FieldRef> = aggregate.schema.fields()[..key_count].to_vec();
+        let key_fields = aggregate.schema.fields()[..aggregate.group_expr_len()?].to_vec();
+        Ok(Self { inputs, ..Self::of_calls(key_fields, calls, schema, grouping_sets(&aggregate.group_expr, &keys))? })
+    }
+
+    fn of_calls(
+        keys: Vec<FieldRef>,
+        calls: Vec<Expr>,
+        schema: DFSchemaRef,
+        grouping_sets: Option<Vec<Vec<bool>>>,
+    ) -> Result<Self, SparkError> {
+        let (key_count, mut fields) = (keys.len(), keys);
         let (mut functions, mut count_column) = (Vec::new(), None);
         let (properties, planning) = (ExecutionProps::new(), PhysicalPlanningContext::default());
         for call in &calls {
@@ -62,11 +83,34 @@ impl Accumulators {
             fields.extend(state.iter().map(|field| Arc::new(field.as_ref().clone().with_nullable(true))));
         }
 
-        let grouping_sets = grouping_sets(&aggregate.group_expr, &keys);
         let uncounted = || SparkError::internal("an aggregation by grouping sets does not count its rows");
         let row_count = grouping_sets.as_ref().map(|_| count_column.ok_or_else(uncounted)).transpose()?;
         let partial_schema = Arc::new(Schema::new(fields));
-        Ok(Self { inputs, key_count, grouping_sets, row_count, functions, partial_schema })
+        Ok(Self {
+            inputs: Vec::new(),
+            input_schema: schema,
+            calls,
+            key_count,
+            grouping_sets,
+            row_count,
+            functions,
+            partial_schema,
+        })
+    }
+
+    pub fn encode(&self, encoder: &Encoder<'_>) -> DataFusionResult<EncodedAccumulators> {
+        Ok(EncodedAccumulators {
+            keys: self.partial_schema.fields()[..self.key_count].to_vec(),
+            calls: self.calls.iter().map(|call| encoder.logical_expr(call)).collect::<Result<_, _>>()?,
+            input_schema: Arc::clone(self.input_schema.inner()),
+            grouping_sets: self.grouping_sets.clone(),
+        })
+    }
+
+    pub fn decode(encoded: EncodedAccumulators, decoder: &Decoder<'_>) -> Result<Self, SparkError> {
+        let EncodedAccumulators { keys, calls, input_schema, grouping_sets } = encoded;
+        let calls = calls.into_iter().map(|call| decoder.logical_expr(call)).collect::<Result<_, _>>()?;
+        Self::of_calls(keys, calls, Arc::new(input_schema.try_into()?), grouping_sets)
     }
 
     pub fn key_types(&self) -> Vec<DataType> {
@@ -107,16 +151,9 @@ impl Accumulators {
 
     /// Aggregates the rows of [`Self::input`] to the key columns and state columns of one batch. A key may occur several
     /// times, in the order of its rows.
-    pub async fn partial(&self, executor: &Executor<'_>, input: &Subplan) -> Result<RecordBatch, SparkError> {
-        let rows = input.physical_plan(executor.tables, executor.session).await?;
-
-        let schema = rows.schema();
-        let keys = self.group_by(&schema)?;
-        let (functions, filters) =
-            self.functions.iter().map(|(it, _)| (Arc::clone(&it.aggregate), it.filter.clone())).unzip();
-        let partial = AggregateExec::try_new(AggregateMode::Partial, keys, functions, filters, rows, schema)?;
-
-        let batches = executor.collect_stream(executor.execute(Arc::new(partial))?).await?;
+    pub async fn partial(&self, executor: &Executor<'_>, input: &Input<'_>) -> Result<RecordBatch, SparkError> {
+        let rows = executor.stream_through(input, |rows| self.partial_plan(rows)).await?;
+        let batches = executor.collect_stream(rows).await?;
         let batches = batches.iter().map(|batch| batch_of(&self.partial_schema, batch.columns(), batch.num_rows()));
         let partial = concat_batches(&self.partial_schema, &batches.collect::<Result<Vec<_>, _>>()?)?;
 
@@ -124,6 +161,15 @@ impl Accumulators {
             Some(counts) => Ok(filter_record_batch(&partial, &gt(counts, &Int64Array::new_scalar(0))?)?),
             None => Ok(partial),
         }
+    }
+
+    /// Aggregates each partition of [`Self::input`].
+    pub fn partial_plan(&self, rows: Plan) -> Result<Plan, SparkError> {
+        let schema = rows.schema();
+        let keys = self.group_by(&schema)?;
+        let (functions, filters) =
+            self.functions.iter().map(|(it, _)| (Arc::clone(&it.aggregate), it.filter.clone())).unzip();
+        Ok(Arc::new(AggregateExec::try_new(AggregateMode::Partial, keys, functions, filters, rows, schema)?))
     }
 
     fn group_by(&self, input: &Schema) -> Result<PhysicalGroupBy, SparkError> {

@@ -1,19 +1,26 @@
 //! Streaming aggregation. The state has a row of accumulator states for each group.
 
-use andiron_state::{Chunk, Encoded, Grouped, NEVER, OperatorSpec, Row, Table, TableSpec};
+use std::sync::Arc;
+
+use andiron_execution::codec::{Decoder, Encoder, Plan};
+use andiron_state::{Chunk, Encoded, Grouped, NEVER, OperatorSpec, Row, ShardKeys, Table, TableSpec};
 use andiron_streaming::OutputMode;
 use andiron_values::SparkError;
 use andiron_values::limits::BATCH_ROWS;
 use arrow::array::{Array as _, ArrayRef, BooleanArray, RecordBatch, UInt64Array};
 use arrow::compute::{filter_record_batch, take_arrays};
+use arrow::datatypes::SchemaRef;
 use datafusion::common::{HashMap, HashSet, Result as DataFusionResult};
 use datafusion::logical_expr::{Aggregate, LogicalPlan};
 use futures::future::BoxFuture;
+use serde::{Deserialize, Serialize};
 
-use crate::accumulators::{Accumulators, appended};
+use crate::accumulators::{Accumulators, EncodedAccumulators, appended};
 use crate::batch_tables::batch_of;
-use crate::operator::{Context, Executor, Operator, Output, event_time_column, event_times, only, stored_values};
-use crate::subplan::Subplan;
+use crate::operator::{
+    Context, Executor, Input, Keyed, Operator, Output, event_time_column, event_times, leading_keys, only,
+    stored_values,
+};
 
 /// The property of the signature that lists the accumulators.
 pub(crate) const FUNCTIONS_PROPERTY: &str = "aggregate functions";
@@ -24,7 +31,18 @@ pub(crate) struct Aggregation {
     /// The index of the key that is an event time.
     pub time_key: Option<usize>,
     pub mode: OutputMode,
-    node: Aggregate,
+    schema: SchemaRef,
+    /// None on a worker.
+    node: Option<Aggregate>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct EncodedAggregation {
+    accumulators: EncodedAccumulators,
+    key_count: usize,
+    time_key: Option<usize>,
+    mode: OutputMode,
+    schema: SchemaRef,
 }
 
 /// The groups that got rows in a batch.
@@ -42,8 +60,21 @@ impl Aggregation {
             key_count,
             time_key: event_time_column(&LogicalPlan::Aggregate(node.clone()), key_count)?.map(|(index, _)| index),
             mode,
-            node: node.clone(),
+            schema: Arc::clone(node.schema.inner()),
+            node: Some(node.clone()),
         })
+    }
+
+    pub fn encode(&self, encoder: &Encoder<'_>) -> DataFusionResult<EncodedAggregation> {
+        let Self { key_count, time_key, mode, .. } = *self;
+        let (accumulators, schema) = (self.accumulators.encode(encoder)?, Arc::clone(&self.schema));
+        Ok(EncodedAggregation { accumulators, key_count, time_key, mode, schema })
+    }
+
+    pub fn decode(encoded: EncodedAggregation, decoder: &Decoder<'_>) -> Result<Self, SparkError> {
+        let EncodedAggregation { accumulators, key_count, time_key, mode, schema } = encoded;
+        let accumulators = Accumulators::decode(accumulators, decoder)?;
+        Ok(Self { accumulators, key_count, time_key, mode, schema, node: None })
     }
 
     /// Removes the late rows, and returns the number of their groups.
@@ -106,7 +137,7 @@ impl Aggregation {
         executor: &Executor<'_>,
     ) -> Result<RecordBatch, SparkError> {
         keys.extend(self.accumulators.evaluate(states, count)?);
-        let batch = batch_of(self.node.schema.inner(), &keys, count)?;
+        let batch = batch_of(&self.schema, &keys, count)?;
         executor.reserve(&batch)?;
         Ok(batch)
     }
@@ -155,7 +186,7 @@ impl Operator for Aggregation {
     }
 
     fn aggregation(&self) -> Option<&Aggregate> {
-        Some(&self.node)
+        self.node.as_ref()
     }
 
     fn input(&self, plan: LogicalPlan) -> DataFusionResult<LogicalPlan> {
@@ -166,7 +197,15 @@ impl Operator for Aggregation {
         self.mode == OutputMode::Update
     }
 
-    fn run<'a>(&'a self, inputs: &'a [Subplan], context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
+    fn shard_keys(&self) -> Result<ShardKeys, &'static str> {
+        leading_keys(self.key_count, 1)
+    }
+
+    fn keyed(&self, _: usize, rows: Plan, _: &Executor<'_>) -> Result<Keyed, SparkError> {
+        Ok(Keyed::by_columns(self.accumulators.partial_plan(rows)?, 0..self.key_count))
+    }
+
+    fn run<'a>(&'a self, inputs: &'a [Input<'a>], context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
         Box::pin(async move {
             let table = only(context.tables)?;
             let mut partial = self.accumulators.partial(context.executor, only(inputs)?).await?;

@@ -1,8 +1,10 @@
 //! The rows of one micro-batch, which replace the leaves of its plans.
 
 use std::collections::HashMap;
+use std::fmt::Display;
 use std::sync::Arc;
 
+use andiron_execution::cluster::Cluster;
 use andiron_execution::physical::MemoryTable;
 use andiron_execution::resolved::streaming_scan;
 use andiron_values::{SparkError, types};
@@ -14,6 +16,7 @@ use datafusion::common::tree_node::{Transformed, TreeNode as _};
 use datafusion::datasource::empty::EmptyTable;
 use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{LogicalPlan, TableScanBuilder};
+use parking_lot::Mutex;
 
 /// A batch is small if none of its tables has more rows.
 const SMALL_ROWS_MAX: i64 = 1_000;
@@ -34,6 +37,10 @@ pub struct BatchTables {
     sources: HashMap<u64, Arc<dyn TableProvider>>,
     /// What the operators that have run have emitted.
     outputs: HashMap<TableReference, Arc<dyn TableProvider>>,
+    /// None if the batch must run in the driver.
+    cluster: Option<Arc<dyn Cluster>>,
+    /// With a cluster, where the parts of the batch have run.
+    explanation: Mutex<String>,
 }
 
 impl BatchTables {
@@ -45,6 +52,31 @@ impl BatchTables {
 
     pub(crate) fn is_large(&self) -> bool {
         self.is_large
+    }
+
+    pub(crate) fn set_cluster(&mut self, cluster: Arc<dyn Cluster>) {
+        self.is_large |= cluster.bytes_min() == 0;
+        self.cluster = Some(cluster);
+    }
+
+    pub(crate) fn cluster(&self) -> Option<&dyn Cluster> {
+        self.cluster.as_deref()
+    }
+
+    /// Adds lines to the output of `explain`, if there are workers.
+    pub(crate) fn explain(&self, text: impl Display) {
+        if self.cluster.is_some() {
+            self.explanation.lock().extend([text.to_string().trim_end(), "\n"]);
+        }
+    }
+
+    pub(crate) fn into_explanation(self) -> Option<String> {
+        self.cluster.map(|_| self.explanation.into_inner())
+    }
+
+    pub(crate) fn add_large_output(&mut self, id: usize, rows: Arc<dyn TableProvider>) {
+        self.is_large = true;
+        self.outputs.insert(output_name(id), rows);
     }
 
     pub(crate) fn add_output(
@@ -71,7 +103,7 @@ impl BatchTables {
     pub(crate) fn replace_leaves(
         &self,
         plan: LogicalPlan,
-        replace: impl Fn(Leaf) -> Arc<dyn TableProvider>,
+        mut replace: impl FnMut(Leaf) -> Arc<dyn TableProvider>,
     ) -> Result<LogicalPlan, SparkError> {
         let bound = plan.transform_up(|node| {
             let LogicalPlan::TableScan(scan) = &node else { return Ok(Transformed::no(node)) };

@@ -1,8 +1,9 @@
 //! `dropDuplicates` and `dropDuplicatesWithinWatermark` of a stream. The state has the keys that were seen.
 
+use andiron_execution::codec::Plan;
 use andiron_execution::physical::used_bytes;
 use andiron_execution::streaming::Deduplicate;
-use andiron_state::{Grouped, NEVER, OperatorSpec, Row, Table, TableSpec};
+use andiron_state::{Grouped, NEVER, OperatorSpec, Row, ShardKeys, Table, TableSpec};
 use andiron_streaming::progress::StateOperatorProgress;
 use andiron_values::{SparkError, types};
 use arrow::array::{Array as _, BooleanArray, RecordBatch};
@@ -11,13 +12,19 @@ use datafusion::execution::SendableRecordBatchStream;
 use futures::future::BoxFuture;
 use futures::stream::Fuse;
 use futures::{StreamExt as _, TryStreamExt as _};
+use serde::{Deserialize, Serialize};
 
-use crate::operator::{Context, Operator, Output, analysis_error, event_time_column, event_times, only};
-use crate::subplan::Subplan;
+use crate::operator::{
+    Context, Executor, Input, Keyed, Operator, Output, analysis_error, event_time_column, event_times, leading_keys,
+    only,
+};
 
 /// Input is collected up to this size before its keys are looked up, so that each bucket of the state gets many.
 const COLLECTED_BYTES: usize = 8 << 20;
 
+pub(crate) const DUPLICATES_METRIC: &str = "numDroppedDuplicateRows";
+
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Deduplication {
     /// The key columns with their indexes.
     keys: Vec<(usize, FieldRef)>,
@@ -26,7 +33,7 @@ pub(crate) struct Deduplication {
 }
 
 /// When a key is forgotten.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 enum Expiry {
     Never,
     /// At its event time, which is part of the key.
@@ -148,7 +155,15 @@ impl Operator for Deduplication {
         true
     }
 
-    fn run<'a>(&'a self, inputs: &'a [Subplan], context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
+    fn shard_keys(&self) -> Result<ShardKeys, &'static str> {
+        leading_keys(self.keys.len(), 1)
+    }
+
+    fn keyed(&self, _: usize, rows: Plan, _: &Executor<'_>) -> Result<Keyed, SparkError> {
+        Ok(Keyed::by_columns(rows, self.keys.iter().map(|(index, _)| *index)))
+    }
+
+    fn run<'a>(&'a self, inputs: &'a [Input<'a>], context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
         Box::pin(async move {
             let table = only(context.tables)?;
             let Output { mut batches, mut progress, due_ms } = Output::default();
@@ -166,7 +181,7 @@ impl Operator for Deduplication {
             progress.rows_removed = table.remove_expired(context.eviction_us)? as i64;
             progress.rows_total = table.len() as i64;
             let duplicates = input_rows - progress.rows_updated - progress.rows_dropped_by_watermark;
-            progress.custom.push(("numDroppedDuplicateRows", duplicates));
+            progress.custom.push((DUPLICATES_METRIC, duplicates));
             Ok(Output { batches, progress, due_ms })
         })
     }

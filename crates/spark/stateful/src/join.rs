@@ -6,25 +6,33 @@
 
 mod bounds;
 mod condition;
+mod encoded;
 mod inference;
 mod matching;
 mod rows;
 
+use std::sync::Arc;
+
+use andiron_execution::codec::Plan;
 use andiron_execution::optimizer::with_filters_pushed_down;
 use andiron_execution::streaming::{event_time_delay, is_stream};
-use andiron_state::OperatorSpec;
+use andiron_functions::scalar::effects::Effects;
+use andiron_state::{OperatorSpec, ShardKeys};
 use andiron_values::SparkError;
 use arrow::datatypes::DataType;
+use datafusion::common::DFSchemaRef;
 use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::{ExprSchemable as _, Join, JoinType, LogicalPlan};
 use futures::future::BoxFuture;
 
-use crate::operator::{Context, Operator, Output, analysis_error, event_time_column};
-use crate::subplan::Subplan;
+use crate::operator::{
+    Context, Executor, Input, Keyed, Operator, Output, analysis_error, leading_keys, several_event_times,
+};
 use bounds::Bound;
 use condition::Condition;
-use matching::Matcher;
+pub(crate) use encoded::EncodedJoin;
+use matching::{Compiled, Matcher};
 
 /// The indexes of the sides in arrays of two.
 const LEFT: usize = 0;
@@ -32,7 +40,8 @@ const RIGHT: usize = 1;
 
 /// The operator for a `Join` whose inputs are both streams.
 pub(crate) struct StreamJoin {
-    join: Join,
+    join_type: JoinType,
+    schemas: [DFSchemaRef; 2],
     condition: Condition,
     /// The positions of each side's event time columns. A batch fails if a side has several.
     event_times: [Vec<usize>; 2],
@@ -44,7 +53,8 @@ impl StreamJoin {
         let condition = Condition::of(join)?;
         let event_times = sides(join).map(event_time_columns);
         let bounds = bounds::of(join, &condition, &event_times);
-        Ok(Self { join: join.clone(), condition, event_times, bounds })
+        let schemas = sides(join).map(|side| Arc::clone(side.schema()));
+        Ok(Self { join_type: join.join_type, schemas, condition, event_times, bounds })
     }
 
     /// Makes the checks that Spark leaves to the first batch.
@@ -53,31 +63,32 @@ impl StreamJoin {
             let message = "Stream-stream join without equality predicate is not supported.";
             return Err(SparkError::analysis("_LEGACY_ERROR_TEMP_1181", "42K0E", message));
         }
-        for input in sides(&self.join) {
-            event_time_column(input, input.schema().fields().len())?;
-        }
-        Ok(())
+        if self.event_times.iter().any(|columns| columns.len() > 1) { Err(several_event_times()) } else { Ok(()) }
+    }
+
+    fn compiled_keys(&self, side: usize, executor: &Executor<'_>) -> Result<Vec<Compiled>, SparkError> {
+        self.condition.keys.iter().map(|key| executor.compile(&key.values[side], &self.schemas[side])).collect()
     }
 
     /// Whether the rows of a side are emitted even if they match nothing.
     fn is_outer(&self, side: usize) -> bool {
-        matches!((self.join.join_type, side), (JoinType::Full, _) | (JoinType::Left, LEFT) | (JoinType::Right, RIGHT))
+        matches!((self.join_type, side), (JoinType::Full, _) | (JoinType::Left, LEFT) | (JoinType::Right, RIGHT))
     }
 
     fn column_types(&self, side: usize) -> Vec<DataType> {
-        sides(&self.join)[side].schema().fields().iter().map(|field| field.data_type().clone()).collect()
+        self.schemas[side].fields().iter().map(|field| field.data_type().clone()).collect()
     }
 }
 
 impl Operator for StreamJoin {
     fn spec(&self) -> Result<OperatorSpec, SparkError> {
-        let keys = self.condition.keys.iter().map(|key| key.values[LEFT].get_type(self.join.left.schema()));
+        let keys = self.condition.keys.iter().map(|key| key.values[LEFT].get_type(&self.schemas[LEFT]));
         let keys = keys.collect::<Result<Vec<_>, _>>()?;
 
         Ok(OperatorSpec {
             name: "symmetricHashJoin",
             signature: vec![
-                ("the join type", type_name(self.join.join_type).to_owned()),
+                ("the join type", type_name(self.join_type).to_owned()),
                 ("the eviction of left rows", self.bounds[LEFT].kind().to_owned()),
                 ("the eviction of right rows", self.bounds[RIGHT].kind().to_owned()),
             ],
@@ -89,11 +100,23 @@ impl Operator for StreamJoin {
     }
 
     fn column_names(&self) -> Vec<Vec<String>> {
-        let of_side = |side: &LogicalPlan| rows::column_names(self.condition.keys.len(), side.schema().fields());
-        sides(&self.join).into_iter().flat_map(of_side).collect()
+        let of_side = |side: &DFSchemaRef| rows::column_names(self.condition.keys.len(), side.fields());
+        self.schemas.iter().flat_map(of_side).collect()
     }
 
-    fn run<'a>(&'a self, inputs: &'a [Subplan], context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
+    fn shard_keys(&self) -> Result<ShardKeys, &'static str> {
+        let keys = &self.condition.keys;
+        if !keys.iter().flat_map(|key| &key.values).all(|value| Effects::of(value).is_deterministic()) {
+            return Err("a key of the join is not deterministic");
+        }
+        leading_keys(keys.len(), 4)
+    }
+
+    fn keyed(&self, side: usize, rows: Plan, executor: &Executor<'_>) -> Result<Keyed, SparkError> {
+        Ok(Keyed { rows, keys: self.compiled_keys(side, executor)? })
+    }
+
+    fn run<'a>(&'a self, inputs: &'a [Input<'a>], context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
         Box::pin(async move {
             self.check_runnable()?;
             let mut matcher = Matcher::new(self, context)?;

@@ -14,9 +14,11 @@ mod query;
 mod reader;
 mod resources;
 mod session;
+mod sharded;
 mod stages;
 mod subplan;
 
 pub use batch_tables::BatchTables;
 pub use query::{BatchSummary, SinkRows, StatefulQuery};
 pub use reader::{DEFAULT_STORE, StoreId, StoredState, Variable};
+pub use sharded::CODECS;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use andiron_state::{NEVER, OperatorSpec, TableSpec};
+use andiron_state::{NEVER, OperatorSpec, ShardKeys, TableSpec};
 use andiron_values::SparkError;
 use arrow::array::{ArrayRef, AsArray as _, Int64Array};
 use arrow::datatypes::{DataType, Int64Type};
@@ -10,8 +10,7 @@ use datafusion::logical_expr::{FetchType, Limit, SkipType};
 use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
 
-use crate::operator::{Context, Operator, Output, only};
-use crate::subplan::Subplan;
+use crate::operator::{Context, Input, NO_KEYS, Operator, Output, only};
 
 pub(crate) struct GlobalLimit {
     rows_max: usize,
@@ -36,7 +35,11 @@ impl Operator for GlobalLimit {
         vec![vec!["value".to_owned()]]
     }
 
-    fn run<'a>(&'a self, inputs: &'a [Subplan], context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
+    fn shard_keys(&self) -> Result<ShardKeys, &'static str> {
+        Err(NO_KEYS)
+    }
+
+    fn run<'a>(&'a self, inputs: &'a [Input<'a>], context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
         Box::pin(async move {
             let table = only(context.tables)?;
             let stored = only(table.value_codec().decode(table.get(&[])?.map(|entry| entry.value))?)?;

@@ -1,10 +1,13 @@
 //! What a stateful operator implements, and what it is given for a micro-batch.
 
+use std::any::Any;
 use std::sync::Arc;
 
+use andiron_execution::cluster;
+use andiron_execution::codec::Plan;
 use andiron_execution::physical::{execute_in_order, used_bytes};
 use andiron_execution::streaming::event_time_delay;
-use andiron_state::{OperatorSpec, Table};
+use andiron_state::{OperatorSpec, ShardKeys, Table};
 use andiron_streaming::progress::StateOperatorProgress;
 use andiron_values::{Exception, SparkError};
 use arrow::array::{Array as _, ArrayRef, AsArray as _, Int64Array, RecordBatch};
@@ -16,15 +19,17 @@ use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
 use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan};
 use datafusion::physical_expr::PhysicalExpr;
-use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_plan::displayable;
 use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
+use serde::{Deserialize, Serialize};
 
 use crate::batch_tables::BatchTables;
 use crate::subplan::Subplan;
 
 /// A plan node that keeps state. Its data is in the tables of the [`Context`].
-pub(crate) trait Operator: Send + Sync {
+pub(crate) trait Operator: Any + Send + Sync {
     fn spec(&self) -> Result<OperatorSpec, SparkError>;
 
     /// For each table of the spec, the names of its keys and values, as the reader `statestore` shows them. Columns of
@@ -53,8 +58,16 @@ pub(crate) trait Operator: Send + Sync {
         false
     }
 
+    /// The keys by which the state can be divided among workers, or why it cannot.
+    fn shard_keys(&self) -> Result<ShardKeys, &'static str>;
+
+    /// What is sent to the shards of the input with this index.
+    fn keyed(&self, _input: usize, _rows: Plan, _executor: &Executor<'_>) -> Result<Keyed, SparkError> {
+        Err(SparkError::internal("an operator without keys has shards"))
+    }
+
     /// Runs one batch over the results of [`Operator::input`].
-    fn run<'a>(&'a self, inputs: &'a [Subplan], context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>>;
+    fn run<'a>(&'a self, inputs: &'a [Input<'a>], context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>>;
 
     /// Whether a rising watermark calls for a batch without data.
     fn uses_watermark(&self) -> bool;
@@ -72,6 +85,67 @@ pub(crate) trait Operator: Send + Sync {
     /// The watermark that the following operators get.
     fn output_watermark_ms(&self, input_ms: i64) -> i64 {
         input_ms
+    }
+}
+
+/// The rows that an operator reads in a batch.
+pub(crate) enum Input<'a> {
+    Whole(&'a Subplan, &'a BatchTables),
+    /// The rows of [`Operator::keyed`] that belong to one shard.
+    Shard(Plan),
+}
+
+/// Rows, and their values for [`Operator::shard_keys`].
+pub(crate) struct Keyed {
+    pub rows: Plan,
+    pub keys: Vec<Arc<dyn PhysicalExpr>>,
+}
+
+impl Keyed {
+    pub fn by_columns(rows: Plan, columns: impl IntoIterator<Item = usize>) -> Self {
+        let schema = rows.schema();
+        let column = |index| Arc::new(Column::new(schema.field(index).name(), index)) as _;
+        Self { rows, keys: columns.into_iter().map(column).collect() }
+    }
+}
+
+pub(crate) const NO_KEYS: &str = "its state has no keys";
+
+/// The [`ShardKeys`] of tables that all begin with the same keys.
+pub(crate) fn leading_keys(keys: usize, tables: usize) -> Result<ShardKeys, &'static str> {
+    if keys == 0 { Err(NO_KEYS) } else { Ok(vec![(0..keys).collect(); tables]) }
+}
+
+/// The size of an operator's state.
+#[derive(Default, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct StateSize {
+    pub memory_bytes: u64,
+    pub spilled_bytes: u64,
+}
+
+impl StateSize {
+    pub fn of(tables: &[Table]) -> Self {
+        let memory_bytes = tables.iter().map(|table| table.memory_bytes() as u64).sum();
+        Self { memory_bytes, spilled_bytes: tables.iter().map(Table::spilled_bytes).sum() }
+    }
+
+    pub fn bytes(self) -> u64 {
+        self.memory_bytes + self.spilled_bytes
+    }
+}
+
+/// The times of a [`Context`].
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Times {
+    pub late_us: i64,
+    pub eviction_us: i64,
+    pub batch_ms: i64,
+}
+
+impl Times {
+    pub fn context<'a>(self, executor: &'a Executor<'a>, tables: &'a mut [Table]) -> Context<'a> {
+        let Self { late_us, eviction_us, batch_ms } = self;
+        Context { executor, tables, late_us, eviction_us, batch_ms }
     }
 }
 
@@ -100,18 +174,34 @@ pub(crate) struct Output {
 pub(crate) struct Executor<'a> {
     pub session: &'a SessionState,
     pub task_context: &'a Arc<TaskContext>,
-    pub tables: &'a BatchTables,
     /// Counts the rows that the batch holds in memory.
     pub reservation: &'a MemoryReservation,
 }
 
 impl Executor<'_> {
     /// The rows of an input, partition after partition.
-    pub async fn stream(&self, input: &Subplan) -> Result<SendableRecordBatchStream, SparkError> {
-        self.execute(input.physical_plan(self.tables, self.session).await?)
+    pub async fn stream(&self, input: &Input<'_>) -> Result<SendableRecordBatchStream, SparkError> {
+        self.stream_through(input, Ok).await
     }
 
-    pub fn execute(&self, plan: Arc<dyn ExecutionPlan>) -> Result<SendableRecordBatchStream, SparkError> {
+    /// Like [`Self::stream`], with operators on top that run where the input does. The rows of a shard have passed them
+    /// in [`Operator::keyed`].
+    pub async fn stream_through(
+        &self,
+        input: &Input<'_>,
+        extend: impl FnOnce(Plan) -> Result<Plan, SparkError>,
+    ) -> Result<SendableRecordBatchStream, SparkError> {
+        let plan = match input {
+            Input::Shard(plan) => Arc::clone(plan),
+            Input::Whole(subplan, tables) => {
+                let plan = extend(subplan.physical_plan(tables, self.session).await?)?;
+                let plan = cluster::extended(plan, self.session.config())?;
+                if tables.cluster().is_some_and(|cluster| tables.is_large() || cluster.is_distributed(&plan)) {
+                    tables.explain(displayable(&*plan).indent(false));
+                }
+                plan
+            }
+        };
         Ok(execute_in_order(plan, Arc::clone(self.task_context))?)
     }
 
@@ -181,12 +271,13 @@ pub(crate) fn event_time_column(plan: &LogicalPlan, count: usize) -> Result<Opti
     let fields = plan.schema().fields().iter().take(count).enumerate();
     let mut found = fields.filter_map(|(index, field)| Some((index, event_time_delay(plan, field.name())?)));
     let first = found.next();
-    if found.next().is_some() {
-        return Err(analysis_error(
-            "More than one event time columns are available. Please ensure there is at most one event time column per stream.",
-        ));
-    }
-    Ok(first)
+    if found.next().is_some() { Err(several_event_times()) } else { Ok(first) }
+}
+
+pub(crate) fn several_event_times() -> SparkError {
+    analysis_error(
+        "More than one event time columns are available. Please ensure there is at most one event time column per stream.",
+    )
 }
 
 pub(crate) fn analysis_error(message: &str) -> SparkError {

@@ -5,10 +5,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use andiron_execution::codec::{Decoder, Plan};
 use andiron_execution::physical::python::in_groups;
 use andiron_execution::streaming::{PythonState, StateCall};
-use andiron_python::{AsyncTask, Event, Grouping, TimeMode};
-use andiron_state::{NEVER, OperatorSpec, Table, TableSpec};
+use andiron_python::{AsyncTask, Event, Grouping, PythonFunction, PythonSpec, TimeMode};
+use andiron_state::{NEVER, OperatorSpec, ShardKeys, Table, TableSpec};
 use andiron_streaming::limits::TIMER_PAUSE_MS;
 use andiron_values::datetime::now_ms;
 use andiron_values::limits::BATCH_ROWS;
@@ -23,10 +24,13 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::operator::{Context, Operator, Output, event_times, only, stored_values, without_late_rows};
-use crate::subplan::Subplan;
+use crate::operator::{
+    Context, Executor, Input, Keyed, Operator, Output, event_times, leading_keys, only, stored_values,
+    without_late_rows,
+};
 
 /// The `customMetrics` that the worker of `transformWithState` counts.
 const METRICS: [&str; 11] = [
@@ -54,6 +58,20 @@ pub(crate) struct PythonOperator {
     schema: SchemaRef,
 }
 
+/// An `applyInPandasWithState` for a worker of the cluster.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct EncodedPython {
+    function: PythonSpec,
+    keys: usize,
+    names: Vec<Vec<String>>,
+    time: TimeMode,
+    output_mode: String,
+    state_type: DataType,
+    input_types: Vec<DataType>,
+    time_column: Option<usize>,
+    schema: SchemaRef,
+}
+
 impl PythonOperator {
     pub fn new(node: &PythonState) -> Self {
         let fields = node.inputs.iter().take(1).flat_map(|input| input.schema().fields());
@@ -63,6 +81,29 @@ impl PythonOperator {
             time_column: node.event_time_column().map(|(index, _)| index),
             schema: Arc::clone(node.schema.inner()),
         }
+    }
+
+    pub fn encode(&self) -> EncodedPython {
+        EncodedPython {
+            function: self.call.function.spec().clone(),
+            keys: self.call.keys,
+            names: self.call.names.clone(),
+            time: self.call.time,
+            output_mode: self.call.output_mode.clone(),
+            state_type: self.state_type(),
+            input_types: self.input_types.clone(),
+            time_column: self.time_column,
+            schema: Arc::clone(&self.schema),
+        }
+    }
+
+    pub fn decode(encoded: EncodedPython, decoder: &Decoder<'_>) -> Result<Self, SparkError> {
+        let EncodedPython { function, keys, names, time, output_mode, state_type, input_types, time_column, schema } =
+            encoded;
+        let function = Arc::new(PythonFunction::new(function, decoder.user_code())?);
+        let (name, group_state) = ("applyInPandasWithState", Some(state_type));
+        let call = StateCall { name, function, keys, names, time, output_mode, group_state, event_time: None };
+        Ok(Self { call: Arc::new(call), input_types, time_column, schema })
     }
 
     fn is_processor(&self) -> bool {
@@ -98,7 +139,18 @@ impl Operator for PythonOperator {
         true
     }
 
-    fn run<'a>(&'a self, inputs: &'a [Subplan], context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
+    fn shard_keys(&self) -> Result<ShardKeys, &'static str> {
+        if self.is_processor() {
+            return Err("transformWithState keeps one record of its variables for all keys");
+        }
+        leading_keys(self.call.keys, 1)
+    }
+
+    fn keyed(&self, _: usize, rows: Plan, _: &Executor<'_>) -> Result<Keyed, SparkError> {
+        Ok(Keyed::by_columns(rows, 0..self.call.keys))
+    }
+
+    fn run<'a>(&'a self, inputs: &'a [Input<'a>], context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
         Box::pin(async move {
             let task = AsyncTask::new(Arc::clone(&self.call.function), 0);
             let mut batch =
@@ -128,7 +180,7 @@ struct MicroBatch<'a> {
 
 impl MicroBatch<'_> {
     /// Calls the function with the initial state in the first batch, then with the rows, then for what has expired.
-    async fn run(&mut self, inputs: &[Subplan]) -> Result<(), SparkError> {
+    async fn run(&mut self, inputs: &[Input<'_>]) -> Result<(), SparkError> {
         let (mut inputs, variables) = (inputs.iter(), self.variables()?);
         let (rows, initial) = (only(&mut inputs)?, inputs.next().filter(|_| variables.is_null()));
         if let Some(initial) = initial {
@@ -152,7 +204,7 @@ impl MicroBatch<'_> {
     }
 
     /// Sorts the rows of an input into groups. With a time column, late rows are dropped and counted.
-    async fn groups(&self, input: &Subplan, late: Option<(usize, Arc<AtomicI64>)>) -> Result<Groups, SparkError> {
+    async fn groups(&self, input: &Input<'_>, late: Option<(usize, Arc<AtomicI64>)>) -> Result<Groups, SparkError> {
         let (executor, late_us) = (self.context.executor, self.context.late_us);
         let rows = executor.stream(input).await?;
         let schema = rows.schema();

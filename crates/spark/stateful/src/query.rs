@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use andiron_execution::cluster;
 use andiron_execution::physical::execute_in_order;
 use andiron_execution::physical::observe::CollectMetrics;
 use andiron_execution::resolved::varies_by_batch;
@@ -23,7 +24,9 @@ use datafusion::physical_plan::ExecutionPlan;
 
 use crate::batch_tables::BatchTables;
 use crate::migration::open_converted;
-use crate::operator::{Context, Executor, analysis_error};
+use crate::operator::{Executor, Input, Output, StateSize, Times, analysis_error};
+use crate::resources::table_resources;
+use crate::sharded::{Outcome, Shards};
 use crate::stages::{Stage, Stages};
 
 const ALLOW_MULTIPLE: &str = "spark.sql.streaming.statefulOperator.allowMultiple";
@@ -33,7 +36,7 @@ const ALLOW_MULTIPLE: &str = "spark.sql.streaming.statefulOperator.allowMultiple
 pub struct StatefulQuery {
     context: SessionContext,
     /// Those of `context`, which copies its tables of functions to make either.
-    session: SessionState,
+    session: Arc<SessionState>,
     task_context: Arc<TaskContext>,
     mode: OutputMode,
     cut: Stages,
@@ -41,8 +44,9 @@ pub struct StatefulQuery {
     is_observed: bool,
     /// Whether all operators drop late rows and evict by the batch's own watermark, as before Spark 3.4.
     has_one_watermark: bool,
-    /// By operator number, as is `progress`.
+    /// By operator number, as are `shards` and `progress`.
     specs: Vec<OperatorSpec>,
+    shards: Vec<Shards>,
     progress: Vec<OperatorProgress>,
     /// The earliest processing time at which an operator of the current batch has work again.
     due_ms: Option<i64>,
@@ -57,6 +61,8 @@ pub struct SinkRows {
     /// None if the sink has to plan the rows.
     pub physical_plan: Option<Arc<dyn ExecutionPlan>>,
     pub context: Arc<TaskContext>,
+    /// Where the operators have run, if the batch may use workers.
+    pub explanation: Option<String>,
 }
 
 /// What an operator has done in the current batch, which has several steps in real time.
@@ -76,13 +82,13 @@ impl OperatorProgress {
     }
 
     /// Adds what describes the whole batch.
-    fn complete(&mut self, name: &'static str, tables: &[Table]) {
-        self.sums.name = name;
+    fn complete(&mut self, spec: &OperatorSpec, size: StateSize) {
+        self.sums.name = spec.name;
         self.sums.updates_ms = self.elapsed.as_millis() as i64;
-        self.sums.memory_bytes = tables.iter().map(|table| table.memory_bytes() as i64).sum();
-        self.sums.store_instances = tables.len() as i64;
+        self.sums.memory_bytes = size.memory_bytes as i64;
+        self.sums.store_instances = spec.tables.len() as i64;
 
-        let spilled_bytes: i64 = tables.iter().map(|table| table.spilled_bytes() as i64).sum();
+        let spilled_bytes = size.spilled_bytes as i64;
         self.sums.custom.extend((spilled_bytes > 0).then_some(("spilledBytes", spilled_bytes)));
     }
 }
@@ -105,7 +111,7 @@ impl StatefulQuery {
         conf: &Conf,
         context: &SessionContext,
     ) -> Result<Self, SparkError> {
-        let session = context.state();
+        let session = Arc::new(context.state());
         let cut = Stages::of(plan.clone(), mode, &session)?;
         let stages = by_number(&cut);
         let specs = stages.iter().map(|stage| stage.operator.spec()).collect::<Result<_, _>>()?;
@@ -125,6 +131,7 @@ impl StatefulQuery {
             varies_by_batch: varies_by_batch(plan)? || is_observed,
             has_one_watermark: !conf.bool(ALLOW_MULTIPLE, true),
             specs,
+            shards: Vec::new(),
             progress: Vec::new(),
             due_ms: None,
             store: None,
@@ -145,6 +152,7 @@ impl StatefulQuery {
         let mut store =
             open_converted(checkpoint, &stages, &self.specs, batch, retained_batches, &self.context).await?;
         stages.iter().for_each(|stage| store.name_columns(stage.id, &stage.column_names()));
+        self.shards = self.specs.iter().map(|spec| Shards::new(checkpoint, spec, &self.session)).collect();
         (self.store, self.watermarks) = (Some(store), watermarks);
         Ok(())
     }
@@ -186,14 +194,23 @@ impl StatefulQuery {
         Ok(execute_in_order(plan, Arc::clone(&self.task_context))?)
     }
 
-    /// Runs the stateful operators over the remaining rows of a batch.
-    pub async fn run(&mut self, sources: BatchTables, batch_ms: i64) -> Result<SinkRows, SparkError> {
+    /// Runs the stateful operators over the remaining rows of a batch. A query in real time uses no workers.
+    pub async fn run(
+        &mut self,
+        mut sources: BatchTables,
+        batch_ms: i64,
+        is_real_time: bool,
+    ) -> Result<SinkRows, SparkError> {
+        if let Some(cluster) = cluster::of(self.session.config()).filter(|_| !is_real_time) {
+            sources.set_cluster(cluster);
+        }
         let tables = self.run_stages(sources, batch_ms, true).await?;
         let physical_plan = self.cut.rest.kept_plan(&tables, &self.session).await?;
         Ok(SinkRows {
             plan: self.cut.rest.logical_plan(&tables)?,
             physical_plan,
             context: Arc::clone(&self.task_context),
+            explanation: tables.into_explanation(),
         })
     }
 
@@ -219,17 +236,21 @@ impl StatefulQuery {
         self.progress.resize(self.specs.len(), OperatorProgress::default());
         for (index, stage) in cut.stages.iter().enumerate() {
             let started = Instant::now();
-            let executor = Executor { session, task_context, tables: &batch, reservation };
+            let (executor, spec) = (Executor { session, task_context, reservation }, &self.specs[stage.id]);
             let [late_us, eviction_us] = [late_ms[index], eviction_ms[index]].map(|ms| ms.saturating_mul(1000));
-            let context =
-                Context { executor: &executor, tables: store.tables(stage.id), late_us, eviction_us, batch_ms };
-            let output = stage.operator.run(&stage.inputs, context).await?;
-            batch.add_output(stage.id, &stage.schema, &output.batches)?;
-            self.due_ms = self.due_ms.into_iter().chain(output.due_ms).min();
+            let times = Times { late_us, eviction_us, batch_ms };
+            let outcome = match self.shards[stage.id].run(stage, times, store, &mut batch, &executor).await? {
+                Some(outcome) => outcome,
+                None => {
+                    store.gather(stage.id, &spec.tables, &|| table_resources(&self.context)).await?;
+                    run_in_driver(stage, times, store.tables(stage.id), &mut batch, &executor).await?
+                }
+            };
+            self.due_ms = self.due_ms.into_iter().chain(outcome.due_ms).min();
 
-            self.progress[stage.id].add(output.progress, started.elapsed());
+            self.progress[stage.id].add(outcome.progress, started.elapsed());
             if ends_batch {
-                self.progress[stage.id].complete(self.specs[stage.id].name, store.tables(stage.id));
+                self.progress[stage.id].complete(spec, outcome.size);
             }
         }
         Ok(batch)
@@ -273,6 +294,19 @@ impl StatefulQuery {
         let watermark = has_watermark.then_some(("watermark", self.watermarks.current_ms));
         BatchSummary { event_times_ms: Vec::from_iter(watermark), ..BatchSummary::default() }
     }
+}
+
+async fn run_in_driver(
+    stage: &Stage,
+    times: Times,
+    tables: &mut [Table],
+    batch: &mut BatchTables,
+    executor: &Executor<'_>,
+) -> Result<Outcome, SparkError> {
+    let inputs: Vec<_> = stage.inputs.iter().map(|input| Input::Whole(input, batch)).collect();
+    let Output { batches, progress, due_ms } = stage.operator.run(&inputs, times.context(executor, tables)).await?;
+    batch.add_output(stage.id, &stage.schema, &batches)?;
+    Ok(Outcome { progress, size: StateSize::of(tables), due_ms })
 }
 
 fn by_number(cut: &Stages) -> Vec<&Stage> {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use andiron_execution::memory::{SpillFolders, check_free_space, pool_bytes};
 use andiron_state::{Memory, Resources};
 use andiron_values::SparkError;
+use datafusion::execution::SessionState;
 use datafusion::execution::context::SessionContext;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 
@@ -26,13 +27,18 @@ struct TableResources {
 
 /// The resources for one table of a session's query.
 pub(crate) fn table_resources(context: &SessionContext) -> Box<dyn Resources> {
-    let pool = &context.runtime_env().memory_pool;
+    shard_resources(&context.state_ref().read(), 1)
+}
+
+/// The resources for one of so many shards of a table, which may all be in one process.
+pub(crate) fn shard_resources(session: &SessionState, shards: usize) -> Box<dyn Resources> {
+    let pool = &session.runtime_env().memory_pool;
     let consumer = || MemoryConsumer::new("the state of a streaming query");
     Box::new(TableResources {
         fixed: consumer().register(pool),
         spillable: consumer().with_can_spill(true).register(pool),
-        floor_bytes: pool_bytes(pool.as_ref()) / FLOOR_PARTS,
-        folders: context.state_ref().read().config().get_extension(),
+        floor_bytes: pool_bytes(pool.as_ref()) / FLOOR_PARTS / shards,
+        folders: session.config().get_extension(),
     })
 }
 

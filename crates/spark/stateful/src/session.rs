@@ -5,8 +5,9 @@
 
 use std::sync::Arc;
 
+use andiron_execution::codec::Plan;
 use andiron_execution::streaming::SessionAggregate;
-use andiron_state::{NEVER, OperatorSpec, Table, TableSpec};
+use andiron_state::{NEVER, OperatorSpec, ShardKeys, Table, TableSpec};
 use andiron_streaming::OutputMode;
 use andiron_streaming::progress::StateOperatorProgress;
 use andiron_values::SparkError;
@@ -20,8 +21,9 @@ use futures::future::BoxFuture;
 
 use crate::accumulators::appended;
 use crate::aggregate::Aggregation;
-use crate::operator::{Context, Executor, Operator, Output, analysis_error, event_times, only, stored_values};
-use crate::subplan::Subplan;
+use crate::operator::{
+    Context, Executor, Input, Keyed, Operator, Output, analysis_error, event_times, leading_keys, only, stored_values,
+};
 
 /// The property of the signature that has the position of the window among the keys, counted from 1.
 pub(crate) const WINDOW_PROPERTY: &str = "session window key";
@@ -71,9 +73,9 @@ fn sessions_of(parts: &mut [Part]) -> Vec<Session<'_>> {
 
 pub(crate) struct SessionWindows {
     /// The same aggregation without merging; the table `sessions` has the layout of its table.
-    groups: Aggregation,
+    pub groups: Aggregation,
     /// The position of the window among the keys.
-    window: usize,
+    pub window: usize,
 }
 
 impl SessionWindows {
@@ -83,6 +85,11 @@ impl SessionWindows {
 
     fn without_window<T: Clone>(&self, keys: &[T]) -> Vec<T> {
         [&keys[..self.window], &keys[self.window + 1..self.groups.key_count]].concat()
+    }
+
+    /// The positions of the keys besides the window.
+    fn other_keys(&self) -> Vec<usize> {
+        self.without_window(&Vec::from_iter(0..self.groups.key_count))
     }
 
     fn bounds(&self, keys: &[ArrayRef]) -> Result<Vec<Bounds>, SparkError> {
@@ -285,7 +292,16 @@ impl Operator for SessionWindows {
         self.groups.accumulators.input(plan)
     }
 
-    fn run<'a>(&'a self, inputs: &'a [Subplan], context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
+    fn shard_keys(&self) -> Result<ShardKeys, &'static str> {
+        let of_windows = leading_keys(self.groups.key_count - 1, 1)?;
+        Ok([vec![self.other_keys()], of_windows].concat())
+    }
+
+    fn keyed(&self, _: usize, rows: Plan, _: &Executor<'_>) -> Result<Keyed, SparkError> {
+        Ok(Keyed::by_columns(self.groups.accumulators.partial_plan(rows)?, self.other_keys()))
+    }
+
+    fn run<'a>(&'a self, inputs: &'a [Input<'a>], context: Context<'a>) -> BoxFuture<'a, Result<Output, SparkError>> {
         Box::pin(async move {
             // Spark refuses this in the first batch, not at the start.
             if self.groups.key_count < 2 {

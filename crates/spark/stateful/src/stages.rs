@@ -97,7 +97,7 @@ pub(crate) struct Stages {
 pub(crate) struct Stage {
     /// The operator's number, counted from the sink as in Spark.
     pub id: usize,
-    pub operator: Box<dyn Operator>,
+    pub operator: Arc<dyn Operator>,
     pub inputs: Vec<Subplan>,
     /// Of its output.
     pub schema: SchemaRef,
@@ -213,7 +213,7 @@ impl TreeNodeRewriter for Cutter {
             let has_watermark = !upstream.is_empty() && operator.passes_watermark();
             let passed_on = has_watermark.then_some(Upstream::Stage(self.stages.len()));
             let names = self.names.get(id).cloned().unwrap_or_default();
-            self.stages.push(Stage { id, operator, inputs, schema, names, upstream });
+            self.stages.push(Stage { id, operator: operator.into(), inputs, schema, names, upstream });
             upstream = Vec::from_iter(passed_on);
         }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use andiron_execution::memory::pool_bytes;
+use andiron_execution::operator::properties;
 use andiron_execution::table_scan::{Planned, table_scan};
 use andiron_functions::result_limit::with_result_limit;
 use andiron_values::SparkError;
@@ -16,10 +17,9 @@ use datafusion::common::{Result as DataFusionResult, internal_err, project_schem
 use datafusion::datasource::TableType;
 use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
 use datafusion::logical_expr::{Expr, LogicalPlan};
-use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
-use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::{
-    DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, replace_children_if_necessary,
+    DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, replace_children_if_necessary,
 };
 use tokio::sync::OnceCell;
 
@@ -59,10 +59,32 @@ impl Subplan {
     }
 
     pub async fn physical_plan(&self, tables: &BatchTables, session: &SessionState) -> Result<Plan, SparkError> {
-        match self.kept_plan(tables, session).await? {
-            Some(plan) => Ok(plan),
-            None => planned(&self.logical_plan(tables)?, session).await,
+        match (self.kept_plan(tables, session).await?, tables.cluster()) {
+            (Some(plan), _) => Ok(plan),
+            (None, Some(cluster)) => {
+                Ok(cluster.plan(&optimized(&self.logical_plan(tables)?, session)?, session).await?)
+            }
+            (None, None) => self.undistributed_plan(tables, session).await,
         }
+    }
+
+    /// A new plan, of which no part is assigned to workers.
+    pub async fn undistributed_plan(&self, tables: &BatchTables, session: &SessionState) -> Result<Plan, SparkError> {
+        planned(&self.logical_plan(tables)?, session).await
+    }
+
+    /// The estimated bytes that it reads of a batch; 0 if that has few rows or no cluster.
+    pub async fn input_bytes(&self, tables: &BatchTables, session: &SessionState) -> Result<u64, SparkError> {
+        let Some(cluster) = tables.cluster().filter(|_| tables.is_large()) else { return Ok(0) };
+        let (mut read, mut bytes) = (Vec::new(), 0u64);
+        tables.replace_leaves(self.plan.clone(), |leaf| {
+            read.push(tables.rows(&leaf));
+            tables.rows(&leaf)
+        })?;
+        for table in read {
+            bytes = bytes.saturating_add(cluster.input_bytes(&table.scan(session, None, &[], None).await?));
+        }
+        Ok(bytes)
     }
 
     /// The physical plan over the rows of a batch, unless the batch needs its own.
@@ -88,10 +110,14 @@ impl Subplan {
     }
 }
 
-async fn planned(plan: &LogicalPlan, session: &SessionState) -> Result<Plan, SparkError> {
+fn optimized(plan: &LogicalPlan, session: &SessionState) -> Result<LogicalPlan, SparkError> {
     // The optimizer evaluates constant expressions.
     let limit = pool_bytes(session.runtime_env().memory_pool.as_ref());
-    let optimized = with_result_limit(limit, || session.optimize(plan)).0?;
+    Ok(with_result_limit(limit, || session.optimize(plan)).0?)
+}
+
+async fn planned(plan: &LogicalPlan, session: &SessionState) -> Result<Plan, SparkError> {
+    let optimized = optimized(plan, session)?;
     Ok(session.query_planner().create_physical_plan(&optimized, session).await?)
 }
 
@@ -141,12 +167,6 @@ impl LeafTable {
                 as _)
         })
     }
-}
-
-fn properties(schema: SchemaRef, partitions: usize) -> Arc<PlanProperties> {
-    let (equivalences, partitioning) =
-        (EquivalenceProperties::new(schema), Partitioning::UnknownPartitioning(partitions));
-    Arc::new(PlanProperties::new(equivalences, partitioning, EmissionType::Incremental, Boundedness::Bounded))
 }
 
 #[derive(Debug, Clone)]

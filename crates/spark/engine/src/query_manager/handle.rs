@@ -44,6 +44,8 @@ struct QueryState {
     recent: VecDeque<Progress>,
     failure: Option<QueryFailure>,
     explain: String,
+    /// Where the last batch ran; empty without workers.
+    placement: String,
 }
 
 /// A streaming query's run.
@@ -72,6 +74,7 @@ impl StreamingQuery {
                 recent: VecDeque::new(),
                 failure: None,
                 explain: "No physical plan. Waiting for data.".to_owned(),
+                placement: String::new(),
             }),
             stopping: watch::Sender::new(false),
             ended: watch::Sender::new(false),
@@ -126,7 +129,8 @@ impl StreamingQuery {
 
     /// The plan of the last batch.
     pub fn explain(&self) -> String {
-        self.state.lock().explain.clone()
+        let state = self.state.lock();
+        state.explain.clone() + &state.placement
     }
 
     /// Stops the query and waits for its end. A running batch is cancelled, and the next run repeats it.
@@ -216,6 +220,10 @@ impl StreamingQuery {
 
     pub(crate) fn set_explain(&self, text: String) {
         self.state.lock().explain = text;
+    }
+
+    pub(crate) fn set_placement(&self, text: String) {
+        self.state.lock().placement = text;
     }
 
     pub(crate) fn report(&self, progress: Progress) {

@@ -62,12 +62,15 @@ impl StoredVersion {
         &self,
         operator: usize,
         table: usize,
-        resources: impl Fn() -> Box<dyn Resources>,
+        resources: impl Fn() -> Box<dyn Resources> + Sync,
     ) -> Result<Table, SparkError> {
         let specs: Vec<_> = self.operators.iter().map(StoredOperator::unnamed_spec).collect();
-        let mut store = StateStore::open(&self.checkpoint, &specs, 0, 1, resources).await?;
+        let mut store = StateStore::open(&self.checkpoint, &specs, 0, 1, &resources).await?;
         store.operators.clone_from(&self.described);
         store.load(self.file, &self.listing).await?;
+        if let Some(spec) = specs.get(operator) {
+            store.gather(operator, &spec.tables, &resources).await?;
+        }
 
         let found = store.tables.into_iter().nth(operator).and_then(|tables| tables.into_iter().nth(table));
         found.ok_or_else(|| SparkError::internal(format!("the operator {operator} has no table {table}")))

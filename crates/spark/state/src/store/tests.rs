@@ -3,6 +3,7 @@
 mod fixture;
 mod refusals;
 mod reruns;
+mod shards;
 
 use std::sync::Arc;
 

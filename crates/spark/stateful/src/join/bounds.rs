@@ -11,11 +11,13 @@ use arrow::datatypes::{DataType, IntervalUnit};
 use datafusion::common::{Column, ScalarValue};
 use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, Join, Operator};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::condition::Condition;
 use super::{LEFT, RIGHT, sides};
 
 /// What limits the time for which one side keeps a row.
+#[derive(Clone, Serialize, Deserialize)]
 pub(super) enum Bound {
     None,
     /// The key at this position is an event time. A row is evicted when the watermark reaches it.
@@ -28,13 +30,24 @@ pub(super) enum Bound {
 }
 
 /// A comparison, solved for one side: a row can match only if its time is above the limit.
+#[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Limit {
     /// Whether the limit is relative to the watermark, which stands for the other side's time.
     is_relative: bool,
     /// A double, as in Spark, because constants may be fractions or overflow.
+    #[serde(serialize_with = "to_bits", deserialize_with = "from_bits")]
     offset_us: f64,
     /// Whether a time equal to the limit matches too.
     is_inclusive: bool,
+}
+
+/// JSON has no infinity, and its parser may round.
+fn to_bits<S: Serializer>(number: &f64, serializer: S) -> Result<S::Ok, S::Error> {
+    number.to_bits().serialize(serializer)
+}
+
+fn from_bits<'de, D: Deserializer<'de>>(deserializer: D) -> Result<f64, D::Error> {
+    u64::deserialize(deserializer).map(f64::from_bits)
 }
 
 impl Bound {

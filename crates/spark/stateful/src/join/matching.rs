@@ -18,11 +18,10 @@ use futures::TryStreamExt as _;
 
 use super::bounds::Bound;
 use super::rows::{Keys, Rows, Slot, Stored};
-use super::{LEFT, RIGHT, StreamJoin, sides};
-use crate::operator::{Context, Executor, Output, event_times, without_late_rows};
-use crate::subplan::Subplan;
+use super::{LEFT, RIGHT, StreamJoin};
+use crate::operator::{Context, Executor, Input, Output, event_times, without_late_rows};
 
-type Compiled = Arc<dyn PhysicalExpr>;
+pub(super) type Compiled = Arc<dyn PhysicalExpr>;
 
 /// The condition on pairs of rows, compiled for only the columns that it reads.
 struct PairCondition {
@@ -73,11 +72,11 @@ impl<'a> Matcher<'a> {
     }
 
     /// Matches and stores all new rows of one side.
-    pub(super) async fn add_input(&mut self, side: usize, input: &Subplan) -> Result<(), SparkError> {
+    pub(super) async fn add_input(&mut self, side: usize, input: &Input<'_>) -> Result<(), SparkError> {
         let condition = &self.join.condition;
-        let compile = |expr: &Expr| self.executor.compile(expr, sides(&self.join.join)[side].schema());
+        let compile = |expr: &Expr| self.executor.compile(expr, &self.join.schemas[side]);
         let filter = conjunction(condition.one_side[side].iter().cloned()).as_ref().map(compile).transpose()?;
-        let keys = condition.keys.iter().map(|key| compile(&key.values[side])).collect::<Result<Vec<_>, _>>()?;
+        let keys = self.join.compiled_keys(side, self.executor)?;
 
         let mut batches = self.executor.stream(input).await?;
         while let Some(mut batch) = batches.try_next().await? {
@@ -140,7 +139,7 @@ impl<'a> Matcher<'a> {
     /// filter out nulls, which it cannot do for a full outer join. There, null keys match each other.
     fn can_match(&self, keys: &[ArrayRef], row: usize) -> bool {
         let is_comparable = |values: &ArrayRef| values.is_valid(row) && !values.data_type().is_null();
-        self.join.join.join_type == JoinType::Full
+        self.join.join_type == JoinType::Full
             || self.join.condition.keys.iter().zip(keys).all(|(key, values)| key.is_null_safe || is_comparable(values))
     }
 
@@ -155,7 +154,7 @@ impl<'a> Matcher<'a> {
     }
 
     fn is_semi(&self) -> bool {
-        self.join.join.join_type == JoinType::LeftSemi
+        self.join.join_type == JoinType::LeftSemi
     }
 
     /// Matches some stored rows of the other side with the new rows that have their keys.
@@ -279,8 +278,8 @@ impl PairCondition {
         let read = predicate.column_refs();
 
         let (mut columns, mut fields) = (Vec::new(), Vec::new());
-        for (side, input) in sides(&join.join).into_iter().enumerate() {
-            for (position, (qualifier, field)) in input.schema().iter().enumerate() {
+        for (side, schema) in join.schemas.iter().enumerate() {
+            for (position, (qualifier, field)) in schema.iter().enumerate() {
                 if read.iter().any(|column| &column.name == field.name()) {
                     columns.push((side, position));
                     fields.push((qualifier.cloned(), Arc::clone(field)));

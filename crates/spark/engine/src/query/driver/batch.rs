@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use andiron_connectors::checkpoint::StagedCommit;
 use andiron_connectors::connector::{Batch, BoundedRows, WriteInput};
+use andiron_execution::cluster;
 use andiron_execution::physical::observe::Observations;
 use andiron_execution::resolved::Resolved;
 use andiron_resolver::bindings;
@@ -14,6 +15,7 @@ use andiron_streaming::machine::OffsetText;
 use andiron_streaming::progress::SinkProgress;
 use andiron_streaming::watermark::POLICY_CONF;
 use andiron_values::SparkError;
+use datafusion::physical_plan::displayable;
 
 use super::Driver;
 use crate::observed;
@@ -84,6 +86,11 @@ impl Driver {
         let previous = self.batch.replace(batch);
         if previous.is_none() {
             self.query.set_explain(format!("== Physical Plan ==\n{}\n", self.rows.plan.display_indent()));
+            if self.real_time.is_some()
+                && cluster::of(self.start_session.runner().context().state_ref().read().config()).is_some()
+            {
+                self.query.set_placement("\nInDriver: the query runs in real-time mode\n".to_owned());
+            }
         }
 
         if previous != Some(batch) && self.state.varies_by_batch() {
@@ -124,7 +131,25 @@ impl Driver {
     ) -> Result<SinkRows, SparkError> {
         self.begin_batch(batch).await?;
         let tables = self.source_tables(if self.current.is_sent { end } else { start }, end).await?;
-        self.progress.time("addBatch", self.state.run(tables, self.batch_time_ms)).await
+        self.progress.time("addBatch", self.state.run(tables, self.batch_time_ms, self.real_time.is_some())).await
+    }
+
+    /// Shows in `explain` where the parts of a batch run. For that it plans the sink's rows, unless they have a kept plan.
+    async fn explain_placement(
+        &mut self,
+        batch: i64,
+        operators: &str,
+        rows: &Resolved,
+        planned: &mut Option<WriteInput>,
+    ) {
+        let sink = if planned.is_some() {
+            "InDriver: the batch has few rows\n".to_owned()
+        } else {
+            // A sink that needs the rows gets the error again.
+            *planned = self.progress.time("addBatch", WriteInput::new(&self.start_session, rows)).await.ok();
+            planned.iter().map(|input| displayable(&*input.plan).indent(false).to_string()).collect()
+        };
+        self.query.set_placement(format!("\n== Batch {batch} ==\n{operators}Rows for the sink\n{sink}"));
     }
 
     /// Writes a batch to the sink and stores its state. Returns when the state needs a further batch.
@@ -135,13 +160,16 @@ impl Driver {
         end: Vec<OffsetText>,
         again: bool,
     ) -> Result<Option<i64>, SparkError> {
-        let SinkRows { plan, physical_plan, context } = match self.current.for_sink.take() {
+        let SinkRows { plan, physical_plan, context, explanation } = match self.current.for_sink.take() {
             Some(rows) => rows,
             None => self.run_operators(batch, &start, &end).await?,
         };
         let rows = Resolved { plan, columns: self.rows.columns.clone() };
-        let planned =
+        let mut planned =
             physical_plan.map(|plan| WriteInput { plan, schema: rows.arrow_schema(), context, prefetch: false });
+        if let Some(operators) = explanation {
+            self.explain_placement(batch, &operators, &rows, &mut planned).await;
+        }
 
         // The syncs take most of the time of a small batch. A watermark would be known only at its end.
         let is_staged = planned.is_some() && self.state.watermarks().current_ms == 0;

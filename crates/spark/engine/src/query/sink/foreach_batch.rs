@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use andiron_connectors::connector::{Batch, Capability, Connector, MicroBatchSink, Pending};
+use andiron_execution::cluster;
 use andiron_plan::spec::WriteStreamStart;
 use andiron_python::BatchWorker;
 use andiron_resolver::ResolverSession;
@@ -69,7 +70,11 @@ impl MicroBatchSink for ForeachBatchSink {
         Box::pin(async move {
             let session: &ResolverSession = self.copy.as_ref().map_or(&self.start_session, |copy| copy);
             let relation_id = uuid::Uuid::new_v4().to_string();
-            let rows = if self.too_large.load(Ordering::Relaxed) {
+            // Caching would move the rows from the workers to the driver.
+            let is_on_workers = batch.planned.as_ref().is_some_and(|input| {
+                cluster::of(input.context.session_config()).is_some_and(|cluster| cluster.is_distributed(&input.plan))
+            });
+            let rows = if is_on_workers || self.too_large.load(Ordering::Relaxed) {
                 batch.rows.clone()
             } else {
                 KeptRows::relation(session, batch.rows, FOREACH_BATCH_KEPT_BYTES_MAX, Arc::clone(&self.too_large))?

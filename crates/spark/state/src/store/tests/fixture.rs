@@ -1,9 +1,10 @@
-//! The files in `testdata/format-1` must open in every later release. They are never written again.
+//! The files in `testdata` must open in every later release. They are never written again.
 
 use std::path::Path;
 
 use super::*;
 use crate::codec::tests::columns;
+use crate::{Shard, ShardStore};
 
 /// The second operator has every type in its key and its value.
 fn operators() -> [OperatorSpec; 2] {
@@ -42,4 +43,23 @@ async fn format_1_opens() {
 
     assert_eq!(contents(&open_with(&checkpoint, &operators(), 3, 100).await), expected);
     assert_eq!(contents(&open_with(&fixture, &operators(), 3, 100).await), expected);
+}
+
+/// Three workers have run `dropDuplicates` over the numbers below 20, then over those below 40.
+#[tokio::test]
+async fn format_2_opens_with_any_number_of_shards() {
+    let fixture = Location::Local(Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/format-2"));
+    let tables = [TableSpec { name: "default", keys: vec![DataType::Int64], values: vec![] }];
+    let signature = vec![("eviction by an event time key", "no".to_owned())];
+    let store =
+        open_with(&fixture, &[OperatorSpec { name: "dedupe", signature, tables: tables.to_vec() }], 2, 100).await;
+    assert_eq!(store.shard_count(0), 6);
+
+    let origin = store.origin(0).unwrap();
+    for shard in (1..8).flat_map(|count| (0..count).map(move |index| Shard { index, count })) {
+        let mut task = ShardStore::open(&fixture, &origin, shard, &[vec![0]], &tables, &budget(0)).await.unwrap();
+        let table = &task.tables()[0];
+        let keys = (0..40).map(|key| encode(table, key, "").0).filter(|key| Shard::of_key(key, shard.count) == shard);
+        assert_eq!(rows_of(table), keys.map(|key| (key, (vec![], NEVER))).collect());
+    }
 }

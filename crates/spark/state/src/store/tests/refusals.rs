@@ -71,11 +71,11 @@ async fn a_file_of_another_version_or_checkpoint_is_refused() {
 #[tokio::test]
 async fn a_newer_format_is_refused() {
     let (checkpoint, operators) = chain("a").await;
-    let mut content = b"ANDSTATE\x02\0\0\0\0\0\0\0anything".to_vec();
+    let mut content = b"ANDSTATE\x03\0\0\0\0\0\0\0anything".to_vec();
     content.extend(XxHash3_64::oneshot(&content).to_le_bytes());
 
     overwrite(&checkpoint, "3.0.state", &content).await;
-    assert_has(&refusal(&checkpoint, &operators, 3).await, &["format 2, from a newer release"]);
+    assert_has(&refusal(&checkpoint, &operators, 3).await, &["format 3, from a newer release"]);
 }
 
 #[tokio::test]
