@@ -150,6 +150,16 @@ impl Client {
         Ok(brokers)
     }
 
+    /// The cluster's id and its brokers, in no order, as of the last metadata response.
+    pub fn cached_cluster(&self) -> Option<(String, Vec<BrokerInfo>)> {
+        self.metadata().cluster()
+    }
+
+    /// The node id of a partition's leader, if it is known without a request.
+    pub fn cached_leader(&self, partition: &TopicPartition) -> Option<i32> {
+        self.metadata().leader(partition).map(|leader| leader.node)
+    }
+
     /// The leader of a partition, asked for if it is not known. `None` while the partition has none.
     pub(crate) async fn leader(&self, partition: &TopicPartition) -> Result<Option<Leader>, MetadataError> {
         if let Some(leader) = self.metadata().leader(partition) {

@@ -33,6 +33,7 @@ pub(crate) struct Leader {
 
 #[derive(Default)]
 struct Cache {
+    cluster_id: Option<String>,
     /// The broker that last reported a new topic or partition, and when. The others may not know of it yet.
     most_recent: Option<(Address, Instant)>,
     brokers: HashMap<i32, BrokerInfo>,
@@ -179,6 +180,7 @@ impl Metadata {
         let now = Instant::now();
         if !view.brokers.is_empty() {
             cache.brokers.clone_from(&view.brokers);
+            cache.cluster_id.clone_from(&view.cluster_id);
         }
         for (name, topic) in &view.topics {
             match topic {
@@ -194,6 +196,11 @@ impl Metadata {
             }
         }
         view
+    }
+
+    pub(crate) fn cluster(&self) -> Option<(String, Vec<BrokerInfo>)> {
+        let cache = self.cache.lock();
+        Some((cache.cluster_id.clone()?, cache.brokers.values().cloned().collect()))
     }
 
     /// A topic if it is known and young enough.

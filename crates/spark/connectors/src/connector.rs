@@ -4,6 +4,7 @@ mod counted;
 mod session;
 mod sink;
 mod source;
+pub mod spec;
 mod table_format;
 mod write;
 
@@ -22,13 +23,17 @@ pub use self::sink::{
 pub(crate) use self::source::linger;
 pub use self::source::{BoundedRows, MicroBatchSource, refuse_schema};
 pub use self::table_format::{RowCounts, TableDetails, TableFormat, TargetTable};
-pub use self::write::{DataWriter, WriteInput, count_rows};
+pub use self::write::{DataWriter, RepeatableWriter, WriteCodec, WriteInput, count_rows};
 use andiron_execution::Resolved;
+use andiron_execution::codec::Codec;
 pub use andiron_execution::file_property::FileProperty;
 pub use andiron_execution::resolved::{SourceRead, StreamingSource};
 use andiron_plan::spec::StructType;
 pub use andiron_streaming::OutputMode;
 use andiron_values::SparkError;
+
+/// The operators that all connectors share.
+pub const CODECS: &[Codec] = &[Codec::of::<counted::CountedScan>(), Codec::of::<WriteCodec<write::RowCounter>>()];
 
 /// The result of an asynchronous method of a connector. `table_scan.rs` says why these traits avoid `async_trait`.
 pub type Pending<'a, T> = BoxFuture<'a, Result<T, SparkError>>;

@@ -95,6 +95,24 @@ pub trait KafkaConnector: Send + Sync {
     fn access(&self, properties: &IndexMap<String, String>) -> Result<Arc<dyn KafkaAccess>, SparkError>;
 
     fn producer(&self, properties: &IndexMap<String, String>) -> Result<Producer, SparkError>;
+
+    /// None unless other nodes can connect in the same way.
+    fn network_client(&self, _properties: &IndexMap<String, String>) -> Option<NetworkClient> {
+        None
+    }
+}
+
+/// A client with the properties from which it was built. They have credentials.
+#[derive(Clone)]
+pub struct NetworkClient {
+    pub(crate) client: Client,
+    pub(crate) properties: Arc<IndexMap<String, String>>,
+}
+
+impl Debug for NetworkClient {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.client.fmt(formatter)
+    }
 }
 
 /// Network clients, one for each set of properties, cached so that batches and queries share connections.
@@ -105,7 +123,7 @@ pub struct Sockets {
 
 impl Sockets {
     #[expect(clippy::disallowed_methods, reason = "key stores are local files")]
-    fn client(&self, properties: &IndexMap<String, String>) -> Result<Client, SparkError> {
+    pub(crate) fn client(&self, properties: &IndexMap<String, String>) -> Result<Client, SparkError> {
         let mut key: Vec<(String, String)> = properties.iter().map(|(k, v)| (k.clone(), v.clone())).collect();
         // A client reads its key stores once, so a changed file needs a new client.
         let stores = properties.iter().filter(|(name, _)| name.ends_with(".location"));
@@ -139,6 +157,10 @@ impl KafkaConnector for Sockets {
 
     fn producer(&self, properties: &IndexMap<String, String>) -> Result<Producer, SparkError> {
         self.client(properties)?.producer().map_err(|e| config_error(&e))
+    }
+
+    fn network_client(&self, properties: &IndexMap<String, String>) -> Option<NetworkClient> {
+        Some(NetworkClient { client: self.client(properties).ok()?, properties: Arc::new(properties.clone()) })
     }
 }
 
@@ -183,9 +205,13 @@ impl KafkaConnector for Aliased {
     fn producer(&self, properties: &IndexMap<String, String>) -> Result<Producer, SparkError> {
         self.connector.producer(&self.replaced(properties))
     }
+
+    fn network_client(&self, properties: &IndexMap<String, String>) -> Option<NetworkClient> {
+        self.connector.network_client(&self.replaced(properties))
+    }
 }
 
-fn config_error(error: &andiron_client::ConfigError) -> SparkError {
+pub(crate) fn config_error(error: &andiron_client::ConfigError) -> SparkError {
     SparkError::plain(
         andiron_values::Exception::Spark,
         format!("org.apache.kafka.common.config.ConfigException: {error}"),

@@ -1,5 +1,7 @@
 //! The change data feed: the rows that each version inserted, deleted or updated.
 
+mod scan;
+
 use std::sync::Arc;
 
 use andiron_connectors::connector::ConnectorSession;
@@ -12,6 +14,7 @@ use datafusion::datasource::{ViewTable, provider_as_source};
 use datafusion::logical_expr::{Case, Expr, LogicalPlanBuilder, cast, lit};
 use deltalake::delta_datafusion::DeltaCdfTableProvider;
 
+use self::scan::Changes;
 use super::commit::TableState;
 use super::history::{Commit, History, parse_timestamp_ms};
 use super::log::{self, Table};
@@ -75,8 +78,8 @@ pub(super) fn target(data: &Target) -> Result<Target, SparkError> {
         schema,
         stored: with_change(&data.stored),
         partition_by: data.partition_by.clone(),
-        compression: data.compression,
-        folder: "_change_data/",
+        compression: data.compression.clone(),
+        folder: "_change_data/".to_owned(),
         files: Arc::clone(&data.files),
     })
 }
@@ -153,7 +156,8 @@ pub(super) async fn table(
         return Err(SparkError::unsupported("readChangeFeed of a table with delta.columnMapping.mode"));
     }
     let feed = log::store::for_change_feed(&table)?.scan_cdf().with_starting_version(start).with_ending_version(end);
-    let feed: Arc<dyn TableProvider> = Arc::new(DeltaCdfTableProvider::try_new(feed).map_err(failed)?);
+    let feed =
+        Arc::new(Changes { rows: DeltaCdfTableProvider::try_new(feed).map_err(failed)?, root: table.log.root() });
 
     // deltalake puts partition columns last, while Delta keeps the table's column order.
     let column = |name: &str| Expr::Column(Column::new(Some("t"), name));

@@ -8,16 +8,19 @@ use std::sync::Arc;
 use andiron_connectors::connector::{ConnectorSession, RowCounts};
 use andiron_connectors::formats::files::parquet::conversion::field_of;
 use andiron_execution::Resolved;
+use andiron_execution::codec::{Blob, Decoder, Encoder};
 use andiron_functions::scalar::conversion::Conversion;
 use andiron_plan::spec::{DataType as SparkType, Expr, Literal, Relation, RelationNode, StructType};
 use andiron_values::{Exception, SparkError};
 use arrow::array::{ArrayRef, AsArray, RecordBatch, StructArray, UInt32Array, new_null_array};
 use arrow::datatypes::{DataType, Fields, Int32Type, SchemaRef};
+use datafusion::common::Result as DataFusionResult;
+use serde::{Deserialize, Serialize};
 
 use super::assign::cast_to_schema;
 use super::conversion;
 use super::plan::WritePlan;
-use super::rules::{self, Rules};
+use super::rules::{self, Rules, RulesSpec};
 use super::schema::{self, same_name};
 
 /// Special clause numbers for a row that is copied unchanged or is not written. Real clauses count from 1.
@@ -106,6 +109,7 @@ fn not_a_struct(name: &str) -> SparkError {
 }
 
 /// The source of a column or field of a new row.
+#[derive(Clone, Serialize, Deserialize)]
 enum Origin {
     /// The old row; null in an inserted row.
     Unchanged,
@@ -156,7 +160,7 @@ fn origins(
     fields.iter().map(origin).collect()
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Action {
     Update,
     Insert,
@@ -321,5 +325,31 @@ impl Clauses {
         let values = arrow::compute::take_arrays(values, rows, None)?;
         let columns = clause.columns(self.schema.fields(), &clause.origins, &old, &values)?;
         clause.rules.apply(RecordBatch::try_new(Arc::clone(&self.schema), columns)?)
+    }
+}
+
+/// [`Clauses`] for a worker.
+#[derive(Serialize, Deserialize)]
+pub(super) struct ClausesSpec {
+    schema: Blob,
+    clauses: Vec<(Action, Vec<Origin>, usize, RulesSpec)>,
+    repeats_first: bool,
+}
+
+impl ClausesSpec {
+    pub(super) fn of(all: &Clauses, encoder: &Encoder<'_>) -> DataFusionResult<Self> {
+        let clause = |Clause { action, origins, values, rules }: &Clause| {
+            Ok((*action, origins.clone(), *values, RulesSpec::of(rules, encoder)?))
+        };
+        let clauses = all.clauses.iter().map(clause).collect::<DataFusionResult<_>>()?;
+        Ok(Self { schema: encoder.schema(&all.schema)?, clauses, repeats_first: all.repeats_first })
+    }
+
+    pub(super) fn decode(self, decoder: &Decoder<'_>) -> Result<Clauses, SparkError> {
+        let mut clauses = Vec::new();
+        for (action, origins, values, rules) in self.clauses {
+            clauses.push(Clause { action, origins, values, rules: rules.decode(decoder)? });
+        }
+        Ok(Clauses { schema: decoder.schema(self.schema)?, clauses, repeats_first: self.repeats_first })
     }
 }

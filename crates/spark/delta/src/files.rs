@@ -4,14 +4,16 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
-use andiron_connectors::connector::{DataWriter, Pending, RowCounts, WriteInput};
-use andiron_connectors::formats::files::parquet::write::parquet_properties;
+use andiron_connectors::connector::{DataWriter, Pending, RepeatableWriter, RowCounts, WriteInput};
+use andiron_connectors::formats::files::parquet::write::{parquet_compression, parquet_properties};
 use andiron_connectors::formats::files::partitions::{NULL_PARTITION, escaped};
+use andiron_execution::codec::{Decoder, Encoder};
 use andiron_execution::resolved::BatchStream;
 use andiron_values::limits::{DELTA_FILE_BYTES_TARGET, DELTA_PARTITIONS_OPEN_MAX};
 use andiron_values::{Exception, SparkError};
 use arrow::array::{RecordBatch, StringViewArray, UInt32Array};
 use arrow::datatypes::SchemaRef;
+use datafusion::common::Result as DataFusionResult;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use deltalake::kernel::Add;
 use futures::{StreamExt, TryStreamExt};
@@ -21,10 +23,10 @@ use serde::{Deserialize, Serialize};
 
 use super::assign::cast_to_schema;
 use super::change_feed;
-use super::clause::Clauses;
+use super::clause::{Clauses, ClausesSpec};
 use super::partition_values::{PartitionText, partition_texts};
 use super::stats::{self, FloatStats};
-use super::target::Target;
+use super::target::{Target, TargetSpec};
 
 /// The files of a partition or of a whole write.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -38,6 +40,10 @@ pub(super) struct Written {
 }
 
 impl Written {
+    fn names(&self) -> Vec<String> {
+        self.adds.iter().chain(&self.change_data).map(|add| add.path.clone()).collect()
+    }
+
     pub(super) fn bytes(&self) -> u64 {
         self.adds.iter().map(|add| add.size.unsigned_abs()).sum()
     }
@@ -61,9 +67,9 @@ pub(super) async fn write_changed(
     target: Arc<Target>,
     with_feed: bool,
 ) -> Result<Written, SparkError> {
-    let feed = with_feed.then(|| change_feed::target(&target)).transpose()?;
     let mut all = Written::default();
-    for written in rows.write(Arc::new(DeltaWriter { clauses, target, feed })).await? {
+    for written in rows.write(Arc::new(DeltaWriter::new(clauses, Arc::clone(&target), with_feed)?)).await? {
+        written.names().into_iter().for_each(|name| target.files.record(name));
         all.rows += written.rows;
         all.change_data.extend(written.change_data);
         all.adds.extend(written.adds);
@@ -74,7 +80,7 @@ pub(super) async fn write_changed(
     Ok(all)
 }
 
-struct DeltaWriter {
+pub(super) struct DeltaWriter {
     clauses: Option<Clauses>,
     target: Arc<Target>,
     feed: Option<Target>,
@@ -91,6 +97,43 @@ impl DataWriter for DeltaWriter {
     }
 }
 
+/// Files have unique names, and the log names only those of the attempt that has succeeded.
+impl RepeatableWriter for DeltaWriter {
+    type Spec = (Option<ClausesSpec>, TargetSpec, bool);
+    type OnWorker = WorkerWriter;
+
+    fn encode(&self, encoder: &Encoder<'_>) -> DataFusionResult<Self::Spec> {
+        let clauses = self.clauses.as_ref().map(|clauses| ClausesSpec::of(clauses, encoder)).transpose()?;
+        Ok((clauses, TargetSpec::of(&self.target, encoder)?, self.feed.is_some()))
+    }
+
+    fn decode((clauses, target, with_feed): Self::Spec, decoder: &Decoder<'_>) -> Result<WorkerWriter, SparkError> {
+        let clauses = clauses.map(|clauses| clauses.decode(decoder)).transpose()?;
+        Self::new(clauses, Arc::new(target.decode(decoder)?), with_feed).map(WorkerWriter)
+    }
+}
+
+/// Removes the files of the partitions that it does not complete. The others may be committed without its knowledge.
+pub(super) struct WorkerWriter(DeltaWriter);
+
+impl DataWriter for WorkerWriter {
+    type Message = Written;
+
+    fn write(&self, partition: usize, rows: BatchStream) -> Pending<'_, Written> {
+        Box::pin(async move {
+            let written = self.0.write(partition, rows).await?;
+            self.0.target.files.hand_over(&written.names()).await?;
+            Ok(written)
+        })
+    }
+}
+
+impl Drop for WorkerWriter {
+    fn drop(&mut self) {
+        self.0.target.files.discard();
+    }
+}
+
 struct OpenFile {
     writer: ArrowWriter<Vec<u8>>,
     /// Values of the partition columns as the log keeps them.
@@ -101,6 +144,11 @@ struct OpenFile {
 }
 
 impl DeltaWriter {
+    fn new(clauses: Option<Clauses>, target: Arc<Target>, with_feed: bool) -> Result<Self, SparkError> {
+        let feed = with_feed.then(|| change_feed::target(&target)).transpose()?;
+        Ok(Self { clauses, target, feed })
+    }
+
     async fn write_partition(&self, mut rows: BatchStream) -> Result<Written, SparkError> {
         let (target, mut written) = (&*self.target, Written::default());
         let (mut data, mut feed) = (FileWriter::new(target)?, self.feed.as_ref().map(FileWriter::new).transpose()?);
@@ -206,14 +254,14 @@ fn split(batch: &RecordBatch, columns: &[usize]) -> Result<Parts, SparkError> {
 
 fn open_file(key: &PartitionText, schema: &SchemaRef, target: &Target) -> Result<OpenFile, SparkError> {
     let properties = parquet_properties(schema)?
-        .set_compression(target.compression.0)
+        .set_compression(parquet_compression(target.compression.as_deref())?.0)
         .set_created_by(concat!("Andiron version ", env!("CARGO_PKG_VERSION")).to_owned())
         .build();
     // An Arrow schema in the file would expose our internal view types to readers.
     let options = ArrowWriterOptions::new().with_properties(properties).with_skip_arrow_metadata(true);
     let writer = ArrowWriter::try_new_with_options(Vec::new(), Arc::clone(schema), options).map_err(encoding_error)?;
 
-    let mut folder = target.folder.to_owned();
+    let mut folder = target.folder.clone();
     let mut values = HashMap::new();
     for (&column, value) in target.partition_by.iter().zip(key) {
         let name = target.stored.field(column).name();
@@ -240,7 +288,7 @@ async fn finish(mut file: OpenFile, schema: &SchemaRef, target: &Target) -> Resu
     let size = i64::try_from(bytes.len()).unwrap_or(i64::MAX);
 
     let kind = if target.folder.is_empty() { "part" } else { "cdc" };
-    let (id, extension) = (uuid::Uuid::new_v4(), target.compression.1);
+    let (id, extension) = (target.files.next_id(), parquet_compression(target.compression.as_deref())?.1);
     let name = format!("{}{kind}-00000-{id}-c000{extension}.parquet", file.folder);
     target.files.write(name.clone(), bytes).await?;
 

@@ -45,9 +45,10 @@ use std::sync::Arc;
 
 use andiron_connectors::connector::{
     Capability, Connector, ConnectorSession, FileProperty, MicroBatchSink, MicroBatchSource, Pending, Replaced,
-    SinkWrite, SourceRead, StreamWrite, StreamingSource, TableFormat, TableWrite, WriteInput, path_missing,
+    SinkWrite, SourceRead, StreamWrite, StreamingSource, TableFormat, TableWrite, WriteCodec, WriteInput, path_missing,
 };
 use andiron_execution::Resolved;
+use andiron_execution::codec::Codec;
 use andiron_plan::spec::{SaveMode, StructType};
 use andiron_values::{Exception, Options, SparkError};
 use arrow::datatypes::SchemaRef;
@@ -62,6 +63,9 @@ pub use self::write::{Prepared, prepare};
 
 /// The connector's name.
 pub const NAME: &str = "delta";
+
+/// Scans need none: for workers they are planned as scans of Parquet files.
+pub const CODECS: &[Codec] = &[Codec::of::<WriteCodec<files::DeltaWriter>>()];
 
 /// Reads and writes Delta tables.
 #[derive(Debug)]

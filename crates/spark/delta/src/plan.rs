@@ -128,13 +128,15 @@ impl WritePlan {
             .filter_map(|name| self.schema.fields.iter().position(|field| schema::same_name(&field.name, name)));
         let configuration = self.after.configuration();
         let table_codec = configuration.get("delta.parquet.compression.codec").and_then(Value::as_str);
+        let compression = options.get("compression").or(table_codec);
+        parquet_compression(compression)?;
         Ok(Target {
             schema: self.arrow_schema()?,
             stored: mapping::file_schema(&self.schema)?,
             partition_by: partition_by.collect(),
             rules,
-            compression: parquet_compression(options.get("compression").or(table_codec))?,
-            folder: "",
+            compression: compression.map(str::to_owned),
+            folder: String::new(),
             files: Arc::clone(files),
         })
     }

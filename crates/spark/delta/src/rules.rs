@@ -4,17 +4,21 @@
 use std::sync::Arc;
 
 use andiron_connectors::connector::ConnectorSession;
+use andiron_execution::codec::{Blob, Decoder, Encoder};
 use andiron_functions::scalar::cast::CastRules;
 use andiron_plan::spec::{DataType as SparkType, Expr, Relation, RelationNode, StructField, StructType};
+use andiron_plan::types::{schema_from_json, to_json};
 use andiron_values::datetime::Zone;
 use andiron_values::print::Printer;
 use andiron_values::{Exception, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StringViewBuilder};
 use arrow::buffer::{BooleanBuffer, NullBuffer};
 use arrow::datatypes::{DataType, SchemaRef};
+use datafusion::common::Result as DataFusionResult;
 use datafusion::datasource::MemTable;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_expr::PhysicalExpr;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::schema::{declared, same_name};
@@ -45,6 +49,43 @@ pub(super) struct Rules {
     /// The schema under which the conditions see a batch.
     scope: SchemaRef,
     zone: Zone,
+}
+
+/// [`Rules`] for a worker.
+#[derive(Serialize, Deserialize)]
+pub(super) struct RulesSpec {
+    /// As JSON.
+    columns: String,
+    computed: Vec<(usize, Blob)>,
+    checks: Vec<(String, String, Blob)>,
+    scope: Blob,
+    zone: Zone,
+}
+
+impl RulesSpec {
+    pub(super) fn of(rules: &Rules, encoder: &Encoder<'_>) -> DataFusionResult<Self> {
+        let computed = rules.computed.iter().map(|(column, value)| Ok((*column, encoder.expr(value)?)));
+        let check = |check: &Check| Ok((check.name.clone(), check.sql.clone(), encoder.expr(&check.condition)?));
+        Ok(Self {
+            columns: to_json(&SparkType::Struct(StructType::new(rules.columns.clone()))),
+            computed: computed.collect::<DataFusionResult<_>>()?,
+            checks: rules.checks.iter().map(check).collect::<DataFusionResult<_>>()?,
+            scope: encoder.schema(&rules.scope)?,
+            zone: rules.zone,
+        })
+    }
+
+    pub(super) fn decode(self, decoder: &Decoder<'_>) -> Result<Rules, SparkError> {
+        let mut rules =
+            Rules::of_types(schema_from_json(&self.columns)?.fields, decoder.schema(self.scope)?, self.zone);
+        for (column, value) in self.computed {
+            rules.computed.push((column, decoder.expr(value, &rules.scope)?));
+        }
+        for (name, sql, condition) in self.checks {
+            rules.checks.push(Check { name, sql, condition: decoder.expr(condition, &rules.scope)? });
+        }
+        Ok(rules)
+    }
 }
 
 /// A constraint as the table's metadata stores it.
@@ -145,29 +186,21 @@ impl Rules {
         let mut compiled = compiled.into_iter();
         let computed = targets.into_iter().zip(&mut compiled).collect();
         let checks = names.into_iter().zip(compiled);
-        let lengths = schema.fields.iter().enumerate().filter_map(|(i, field)| Some((i, declared(field)?)));
-        Ok(Self {
-            columns: schema.fields.clone(),
-            computed,
-            lengths: lengths.collect(),
-            not_null: (0..schema.fields.len()).filter(|&i| forbids_null(&schema.fields[i])).collect(),
-            checks: checks.map(|((name, sql), condition)| Check { name, sql, condition }).collect(),
-            scope,
-            zone: Zone::of_session(&session.conf().time_zone_name())?,
-        })
+        let checks = checks.map(|((name, sql), condition)| Check { name, sql, condition }).collect();
+        let zone = Zone::of_session(&session.conf().time_zone_name())?;
+        Ok(Self { computed, checks, ..Self::of_types(schema.fields.clone(), scope, zone) })
+    }
+
+    /// The rules that follow from the types of the columns.
+    fn of_types(columns: Vec<StructField>, scope: SchemaRef, zone: Zone) -> Self {
+        let lengths = columns.iter().enumerate().filter_map(|(i, field)| Some((i, declared(field)?))).collect();
+        let not_null = (0..columns.len()).filter(|&i| forbids_null(&columns[i])).collect();
+        Self { columns, computed: Vec::new(), lengths, not_null, checks: Vec::new(), scope, zone }
     }
 
     /// No rules: for rows that are in the table already.
     pub(super) fn none(scope: &SchemaRef) -> Self {
-        Self {
-            columns: Vec::new(),
-            computed: Vec::new(),
-            lengths: Vec::new(),
-            not_null: Vec::new(),
-            checks: Vec::new(),
-            scope: Arc::clone(scope),
-            zone: Zone::UTC,
-        }
+        Self::of_types(Vec::new(), Arc::clone(scope), Zone::UTC)
     }
 
     /// The rules for casts to the table's types. A value that does not fit is an error in every mode.

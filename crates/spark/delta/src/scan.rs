@@ -1,10 +1,13 @@
 //! Scans a version of a table, or some of its files.
 
+mod workers;
+
 use std::any::Any;
 use std::sync::Arc;
 
 use andiron_connectors::connector::{ConnectorSession, FileProperty};
 use andiron_connectors::formats::files::parquet::adapter::ByName;
+use andiron_execution::cluster::is_for_workers;
 use andiron_execution::table_scan::{Planned, table_scan};
 use andiron_functions::scalar::cast::CastRules;
 use andiron_functions::scalar::table::pair_of;
@@ -25,7 +28,6 @@ use datafusion::execution::{SessionState, SessionStateBuilder};
 use datafusion::logical_expr::{Cast, Expr, LogicalPlan, LogicalPlanBuilder, TableProviderFilterPushDown};
 use datafusion::physical_plan::ExecutionPlan;
 use deltalake::kernel::{Add, LogicalFileView};
-use futures::FutureExt as _;
 use object_store::memory::InMemory;
 
 use super::commit::TableState;
@@ -224,18 +226,21 @@ impl Filtered {
         }
 
         let limit = limit.filter(|_| filters.is_empty());
-        let plan: Planned<'a> =
-            match self.table.log.remote() {
-                None => self.rows.scan(state, projection, filters, limit),
-                Some(root) => Box::pin(async move {
-                    self.rows.scan(&with_own_registry(state, root)?, projection, filters, limit).await
-                }),
-            };
+        Box::pin(async move {
+            let own = self.table.log.remote().map(|root| with_own_registry(state, root)).transpose()?;
+            let own = own.as_ref().map_or(state, |own| own);
+            if is_for_workers(state.config())
+                && let Some(files) = workers::Files::select(self, own, filters).await?
+            {
+                return files.plan(self, state, projection, limit).map_err(SparkError::into_datafusion);
+            }
+            let plan = self.rows.scan(own, projection, filters, limit).await?;
+            if self.has_struct_in_map() { with_fields_by_name(plan) } else { Ok(plan) }
+        })
+    }
 
-        if self.schema().fields().iter().any(|field| has_struct_in_map(field.data_type(), false)) {
-            return Box::pin(plan.map(|plan| with_fields_by_name(plan?)));
-        }
-        plan
+    fn has_struct_in_map(&self) -> bool {
+        self.schema().fields().iter().any(|field| has_struct_in_map(field.data_type(), false))
     }
 }
 

@@ -2,19 +2,23 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Once};
 
+use andiron_connectors::connector::spec::shared;
 use andiron_connectors::formats::files::upload;
+use andiron_execution::codec::{Blob, Decoder, Encoder};
 use andiron_store::durable::{self, io_error};
 use andiron_store::{Location, Store, blocking, local};
 use andiron_values::SparkError;
 use andiron_values::limits::DELTA_REQUESTS_CONCURRENT_MAX;
 use arrow::datatypes::SchemaRef;
+use datafusion::common::Result as DataFusionResult;
 use parking_lot::Mutex;
-use parquet::basic::Compression;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
-use super::rules::Rules;
+use super::rules::{Rules, RulesSpec};
 
 /// The location, schema and rules of the files to write.
 pub(super) struct Target {
@@ -25,16 +29,57 @@ pub(super) struct Target {
     /// The indexes of the partition columns.
     pub(super) partition_by: Vec<usize>,
     pub(super) rules: Rules,
-    pub(super) compression: (Compression, &'static str),
+    /// Spark's name of the codec.
+    pub(super) compression: Option<String>,
     /// A subdirectory of the table with a trailing slash; empty for data files.
-    pub(super) folder: &'static str,
+    pub(super) folder: String,
     pub(super) files: Arc<NewFiles>,
 }
 
-static UNCOMMITTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+/// A [`Target`] for a worker.
+#[derive(Serialize, Deserialize)]
+pub(super) struct TargetSpec {
+    root: Location,
+    tag: String,
+    schema: Blob,
+    stored: Blob,
+    partition_by: Vec<usize>,
+    rules: RulesSpec,
+    compression: Option<String>,
+    folder: String,
+}
 
-/// The files of all running transactions of this process. Their names are unique among all tables.
-pub(super) fn uncommitted() -> BTreeSet<String> {
+impl TargetSpec {
+    pub(super) fn of(target: &Target, encoder: &Encoder<'_>) -> DataFusionResult<Self> {
+        target.files.begin();
+        Ok(Self {
+            root: shared(&target.files.root, encoder)?,
+            tag: target.files.tag.clone(),
+            schema: encoder.schema(&target.schema)?,
+            stored: encoder.schema(&target.stored)?,
+            partition_by: target.partition_by.clone(),
+            rules: RulesSpec::of(&target.rules, encoder)?,
+            compression: target.compression.clone(),
+            folder: target.folder.clone(),
+        })
+    }
+
+    pub(super) fn decode(self, decoder: &Decoder<'_>) -> Result<Target, SparkError> {
+        let Self { root, tag, schema, stored, partition_by, rules, compression, folder } = self;
+        let (schema, stored, rules) = (decoder.schema(schema)?, decoder.schema(stored)?, rules.decode(decoder)?);
+        let files = Arc::new(NewFiles::with_tag(root, tag));
+        Ok(Target { schema, stored, partition_by, rules, compression, folder, files })
+    }
+}
+
+/// The UUIDs in the names of one transaction's files have so many first characters in common: its tag.
+const TAG_CHARS: usize = 18;
+
+/// A tag occurs twice while this process is both the driver and a worker of a write.
+static UNCOMMITTED: Mutex<Vec<String>> = Mutex::new(Vec::new());
+
+/// The tags of the running transactions of this process that may have files, also from workers.
+pub(super) fn uncommitted() -> Vec<String> {
     UNCOMMITTED.lock().clone()
 }
 
@@ -42,9 +87,10 @@ pub(super) fn uncommitted() -> BTreeSet<String> {
 pub(super) struct NewFiles {
     root: Location,
     /// Relative to the root. None once the transaction has ended.
-    names: Mutex<Option<Vec<String>>>,
-    /// Its part of [`uncommitted`], which also has the files that are still being written.
-    begun: Mutex<Vec<String>>,
+    names: Mutex<Option<BTreeSet<String>>>,
+    tag: String,
+    /// Whether the tag is in [`uncommitted`].
+    has_begun: Once,
     /// A commit was sent to an object store and is not known to have failed.
     is_in_doubt: AtomicBool,
 }
@@ -52,13 +98,29 @@ pub(super) struct NewFiles {
 impl Drop for NewFiles {
     fn drop(&mut self) {
         let mut all = UNCOMMITTED.lock();
-        self.begun.get_mut().iter().for_each(|name| _ = all.remove(name));
+        if let Some(index) = all.iter().position(|tag| *tag == self.tag).filter(|_| self.has_begun.is_completed()) {
+            all.swap_remove(index);
+        }
     }
 }
 
 impl NewFiles {
     pub(super) fn new(root: Location) -> Self {
-        Self { root, names: Mutex::new(Some(Vec::new())), begun: Mutex::default(), is_in_doubt: AtomicBool::new(false) }
+        Self::with_tag(root, Uuid::new_v4().to_string()[..TAG_CHARS].to_owned())
+    }
+
+    fn with_tag(root: Location, tag: String) -> Self {
+        let names = Mutex::new(Some(BTreeSet::new()));
+        Self { root, names, tag, has_begun: Once::new(), is_in_doubt: AtomicBool::new(false) }
+    }
+
+    fn begin(&self) {
+        self.has_begun.call_once(|| UNCOMMITTED.lock().push(self.tag.clone()));
+    }
+
+    /// The UUID for the name of a new file.
+    pub(super) fn next_id(&self) -> String {
+        self.tag.clone() + &Uuid::new_v4().to_string()[TAG_CHARS..]
     }
 
     /// The number of files that a task writes concurrently.
@@ -68,8 +130,7 @@ impl NewFiles {
 
     /// Writes a file below the table's directory.
     pub(super) async fn write(self: &Arc<Self>, name: String, content: Vec<u8>) -> Result<(), SparkError> {
-        self.begun.lock().push(name.clone());
-        UNCOMMITTED.lock().insert(name.clone());
+        self.begin();
         let files = Arc::clone(self);
         match self.root.join(&name) {
             Location::Local(path) => {
@@ -92,9 +153,10 @@ impl NewFiles {
         }
     }
 
-    fn record(&self, name: String) {
+    /// Adds a file that this process or a worker has written.
+    pub(super) fn record(&self, name: String) {
         match &mut *self.names.lock() {
-            Some(names) => names.push(name),
+            Some(names) => _ = names.insert(name),
             // The transaction failed or was cancelled while the file was written.
             None => self.remove(vec![name]),
         }
@@ -105,6 +167,18 @@ impl NewFiles {
         let Some(root) = self.root.local() else { return BTreeSet::new() };
         let paths: Vec<PathBuf> = self.names.lock().iter().flatten().map(|name| root.join(name)).collect();
         durable::with_directories(&paths, root)
+    }
+
+    /// Leaves some files of a worker to the driver, which cannot sync what another machine has written.
+    pub(super) async fn hand_over(&self, files: &[String]) -> Result<(), SparkError> {
+        if let Some(root) = self.root.local() {
+            let paths: Vec<PathBuf> = files.iter().map(|name| root.join(name)).collect();
+            durable::sync_all(durable::with_directories(&paths, root)).await?;
+        }
+        if let Some(names) = &mut *self.names.lock() {
+            files.iter().for_each(|name| _ = names.remove(name));
+        }
+        Ok(())
     }
 
     pub(super) fn set_in_doubt(&self, is_in_doubt: bool) {
@@ -120,7 +194,7 @@ impl NewFiles {
     pub(super) fn discard(&self) {
         let names = self.names.lock().take();
         if let Some(names) = names.filter(|names| !names.is_empty() && !self.is_in_doubt.load(Ordering::SeqCst)) {
-            self.remove(names);
+            self.remove(Vec::from_iter(names));
         }
     }
 

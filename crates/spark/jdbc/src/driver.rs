@@ -11,6 +11,7 @@ use andiron_values::{Exception, SparkError};
 use arrow::array::{ArrayRef, RecordBatch};
 use arrow::datatypes::DataType;
 use rustls::pki_types::CertificateDer;
+use serde::{Deserialize, Serialize};
 
 use crate::decode::{RowSink, Zones};
 use crate::url::Url;
@@ -106,7 +107,7 @@ impl Target {
 }
 
 /// The settings that decide how types are mapped.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Mapping {
     pub is_spark_4: bool,
     /// `preferTimestampNTZ`.

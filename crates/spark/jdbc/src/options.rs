@@ -25,6 +25,7 @@ const UNSUPPORTED_SETTINGS: &OptionTable = &[
 
 pub(crate) struct JdbcOptions {
     pub driver: Arc<dyn Driver>,
+    pub mapping: Mapping,
     /// What follows FROM. As in Spark, `dbtable` and `query` are SQL text.
     pub table: String,
 }
@@ -33,8 +34,7 @@ impl JdbcOptions {
     pub fn parse(options: &Options, conf: &Conf) -> Result<Self, SparkError> {
         options.check("jdbc", UNSUPPORTED_OPTIONS)?;
         conf.check("jdbc", UNSUPPORTED_SETTINGS)?;
-        let url = options.get("url").ok_or_else(|| requirement("Option 'url' is required."))?;
-        let url = Url::parse(url, options)?;
+        let url = url(options)?;
 
         let invalid = |message: &str| Err(SparkError::illegal_argument(message));
         let table = match (options.get("dbtable").map(str::trim), options.get("query").map(str::trim)) {
@@ -51,12 +51,19 @@ impl JdbcOptions {
             prefers_ntz: options.bool("preferTimestampNTZ")?.unwrap_or(false),
             zone: Zone::of_session(&machine_time_zone())?,
         };
-        let driver: Arc<dyn Driver> = match url.protocol {
-            Protocol::Postgres => Arc::new(Postgres::new(&url, mapping)?),
-            Protocol::MySql => Arc::new(MySql::new(&url, mapping)?),
-        };
-        Ok(Self { driver, table })
+        Ok(Self { driver: driver(&url, mapping)?, mapping, table })
     }
+}
+
+pub(crate) fn url(options: &Options) -> Result<Url, SparkError> {
+    Url::parse(options.get("url").ok_or_else(|| requirement("Option 'url' is required."))?, options)
+}
+
+pub(crate) fn driver(url: &Url, mapping: Mapping) -> Result<Arc<dyn Driver>, SparkError> {
+    Ok(match url.protocol {
+        Protocol::Postgres => Arc::new(Postgres::new(url, mapping)?),
+        Protocol::MySql => Arc::new(MySql::new(url, mapping)?),
+    })
 }
 
 /// The error of Scala's `require`.

@@ -2,6 +2,7 @@
 
 mod filters;
 mod partitions;
+mod scan;
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,27 +11,21 @@ use andiron_connectors::connector::SourceRead;
 use andiron_execution::table_scan::{Planned, table_scan};
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_values::conf::Conf;
-use andiron_values::{SparkError, types};
+use andiron_values::{Options, SparkError, types};
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::{DFSchema, Result as DataFusionResult};
 use datafusion::datasource::TableType;
-use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::filter::FilterExecBuilder;
-use datafusion::physical_plan::stream::RecordBatchReceiverStreamBuilder;
-use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
-use futures::TryFutureExt as _;
 
 use self::filters::Conditions;
-use crate::decode::RowSink;
-use crate::driver::{Column, Driver, Pushdown, Query};
+pub(crate) use self::scan::JdbcScan;
+use self::scan::Statements;
+use crate::driver::{Column, Driver, Mapping, Pushdown};
 use crate::options::{JdbcOptions, check_distinct, declared_columns, position};
-
-/// The connections of one scan. Beyond them, adjacent partitions are read one after another.
-const CONNECTIONS_MAX: usize = 16;
 
 pub(crate) struct Table {
     driver: Arc<dyn Driver>,
@@ -41,7 +36,8 @@ pub(crate) struct Table {
     schema: SchemaRef,
     /// The condition of each partition.
     partitions: Vec<Option<String>>,
-    init_statement: Option<String>,
+    options: Options,
+    mapping: Mapping,
     pushes_filters: bool,
     pushes_limit: bool,
 }
@@ -49,7 +45,7 @@ pub(crate) struct Table {
 impl Table {
     pub async fn open(conf: &Conf, read: &SourceRead) -> Result<Self, SparkError> {
         let options = &read.options;
-        let JdbcOptions { driver, table: from } = JdbcOptions::parse(options, conf)?;
+        let JdbcOptions { driver, mapping, table: from } = JdbcOptions::parse(options, conf)?;
         let range = partitions::Range::parse(options)?;
         let text = |key| options.get(key).unwrap_or_default();
         let select = format!("{} SELECT {}", text("prepareQuery"), text("hint"));
@@ -89,7 +85,8 @@ impl Table {
             columns,
             schema,
             partitions,
-            init_statement: options.get("sessionInitStatement").map(str::to_owned),
+            options: options.clone(),
+            mapping,
             pushes_filters: options.bool("pushDownPredicate")?.unwrap_or(true),
             pushes_limit: options.bool("pushDownLimit")?.unwrap_or(true),
         })
@@ -125,23 +122,18 @@ impl Table {
         let schema = Arc::new(self.schema.project(projection)?);
         let columns = Vec::from_iter(projection.iter().map(|index| self.columns[*index].selection.as_str()));
         let list = if columns.is_empty() { "1".to_owned() } else { columns.join(", ") };
+        let is_limited = limit.is_some();
         let limit = limit.map(|rows| format!(" LIMIT {rows}")).unwrap_or_default();
         let query = |partition: &Option<String>| {
             let all = Vec::from_iter(conditions.sql.iter().chain(partition).map(String::as_str));
             let clause = if all.is_empty() { String::new() } else { format!(" WHERE ({})", all.join(") AND (")) };
-            let sql = format!("{} {list} FROM {}{clause}{limit}", self.select, self.from);
-            Query { sql, parameters: conditions.parameters.clone() }
+            format!("{} {list} FROM {}{clause}{limit}", self.select, self.from)
         };
 
-        let readers = self.partitions.chunks(self.partitions.len().div_ceil(CONNECTIONS_MAX)).map(|partitions| {
-            Arc::new(Reader {
-                driver: Arc::clone(&self.driver),
-                schema: Arc::clone(&schema),
-                init_statement: self.init_statement.clone(),
-                queries: partitions.iter().map(query).collect(),
-            }) as Arc<dyn PartitionStream>
-        });
-        Ok(Arc::new(StreamingTableExec::try_new(Arc::clone(&schema), readers.collect(), None, [], false, None)?))
+        let queries = self.partitions.iter().map(query).collect();
+        let statements = Statements { options: self.options.clone(), mapping: self.mapping, queries, is_limited };
+        Ok(JdbcScan { driver: Arc::clone(&self.driver), statements, parameters: conditions.parameters.clone() }
+            .plan(schema))
     }
 }
 
@@ -182,46 +174,4 @@ impl TableProvider for Table {
     }
 
     table_scan!(planned);
-}
-
-/// The queries of one connection.
-#[derive(Clone)]
-struct Reader {
-    driver: Arc<dyn Driver>,
-    schema: SchemaRef,
-    init_statement: Option<String>,
-    queries: Vec<Query>,
-}
-
-impl fmt::Debug for Reader {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_list().entries(self.queries.iter().map(|query| &query.sql)).finish()
-    }
-}
-
-impl PartitionStream for Reader {
-    fn schema(&self) -> &SchemaRef {
-        &self.schema
-    }
-
-    fn execute(&self, _context: Arc<TaskContext>) -> SendableRecordBatchStream {
-        let Self { driver, schema, init_statement, queries } = self.clone();
-        let mut batches = RecordBatchReceiverStreamBuilder::new(Arc::clone(&schema), 1);
-        let sender = batches.tx();
-        let read = async move {
-            let mut sink = RowSink::new(schema, driver.zones(), sender)?;
-            let mut connection = driver.connect().await?;
-            if let Some(statement) = &init_statement {
-                connection.execute(statement).await?;
-            }
-            for query in &queries {
-                connection.query(query, &mut sink).await?;
-            }
-            connection.close();
-            drop(connection);
-            sink.flush().await
-        };
-        batches.spawn(read.map_err(SparkError::into_datafusion));
-        batches.build()
-    }
 }

@@ -24,7 +24,7 @@ pub(crate) async fn save(
     request: &SinkWrite,
 ) -> Result<(), SparkError> {
     let (options, conf, schema) = (&request.options, session.conf(), rows.schema()?.without_udts());
-    let JdbcOptions { driver, table } = JdbcOptions::parse(options, conf)?;
+    let JdbcOptions { driver, table, .. } = JdbcOptions::parse(options, conf)?;
     if options.get("dbtable").is_none() {
         return Err(requirement("Option 'dbtable' is required. Option 'query' is not applicable while writing."));
     }

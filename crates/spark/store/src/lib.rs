@@ -8,6 +8,7 @@ mod large;
 pub mod local;
 mod location;
 mod remote;
+mod serialized;
 mod settings;
 
 use std::io::ErrorKind;
@@ -22,6 +23,7 @@ use self::durable::io_error;
 pub use self::large::{NewFile, Reader};
 pub use self::location::Location;
 pub use self::remote::{Remote, TEST_CLIENTS};
+pub use self::serialized::Locations;
 
 /// The files below a location, with only the operations that an object store has too: files appear and are
 /// deleted in one piece, and nothing is renamed or appended to. A key is a relative path with `/` between its parts.

@@ -82,6 +82,14 @@ pub fn write(path: &Path, content: &[u8]) -> io::Result<()> {
     std::fs::write(path, content)
 }
 
+/// Creates a file and its directories below `directory`, which must exist, and returns it with its full path.
+pub fn create_below(directory: &Path, name: &str) -> io::Result<(File, PathBuf)> {
+    metadata(directory)?;
+    let path = directory.join(name);
+    create_parent(&path)?;
+    Ok((File::create(&path)?, path))
+}
+
 pub fn remove_file(path: &Path) -> io::Result<()> {
     std::fs::remove_file(path)
 }
@@ -110,11 +118,8 @@ impl StagingDirectory {
         Ok(staging)
     }
 
-    /// Creates a file by its relative path, and returns it with its full path.
-    pub fn create_file(&self, name: &str) -> io::Result<(File, PathBuf)> {
-        let path = self.path.join(name);
-        create_parent(&path)?;
-        Ok((File::create(&path)?, path))
+    pub fn path(&self) -> &Path {
+        &self.path
     }
 
     /// Moves a file to the same relative path in the target directory.
@@ -158,7 +163,7 @@ mod tests {
         let target = root.path().join("out");
         let staging = StagingDirectory::create(&target, "_temporary").await.unwrap();
         for name in ["k=1/a", "k=2/b"] {
-            staging.create_file(name).unwrap();
+            create_below(staging.path(), name).unwrap();
         }
 
         staging.publish("k=1/a").unwrap();

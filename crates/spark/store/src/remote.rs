@@ -9,7 +9,7 @@ use object_store::ObjectStore;
 use object_store::path::{Path, PathPart};
 use url::Url;
 
-use crate::settings::{self, Service};
+use crate::settings::{self, ClientSettings, Service};
 
 /// Returns the client for the URL of a bucket; none for the real client.
 type TestClients = fn(&str, &Conf) -> Option<Arc<dyn ObjectStore>>;
@@ -21,15 +21,23 @@ pub static TEST_CLIENTS: OnceLock<TestClients> = OnceLock::new();
 #[derive(Clone)]
 pub struct Remote {
     /// The scheme and the authority, as the user wrote them.
-    bucket: Arc<Url>,
+    pub(crate) bucket: Arc<Url>,
     key: Path,
     client: Arc<dyn ObjectStore>,
+    /// None if the client was given.
+    pub(crate) settings: Option<Arc<ClientSettings>>,
 }
 
 impl Remote {
     /// The root of a bucket that is reached through this client.
     pub fn new(bucket: Url, client: Arc<dyn ObjectStore>) -> Self {
-        Self { bucket: Arc::new(bucket), key: Path::default(), client }
+        Self { bucket: Arc::new(bucket), key: Path::default(), client, settings: None }
+    }
+
+    /// The root of a bucket, with the cached client for these settings.
+    pub(crate) fn with_settings(service: Service, bucket: Url, settings: ClientSettings) -> Result<Self, SparkError> {
+        let client = settings::client(service, &bucket, settings.clone())?;
+        Ok(Self { settings: Some(Arc::new(settings)), ..Self::new(bucket, client) })
     }
 
     /// Parses what follows `scheme:`; none if the scheme is not that of an object store. As in Hadoop, the key is not
@@ -58,11 +66,11 @@ impl Remote {
             ))
         })?;
 
-        let client = match TEST_CLIENTS.get().and_then(|clients| clients(bucket.as_str(), conf)) {
-            Some(client) => client,
-            None => settings::client(service, &bucket, conf)?,
+        let root = match TEST_CLIENTS.get().and_then(|clients| clients(bucket.as_str(), conf)) {
+            Some(client) => Self::new(bucket, client),
+            None => Self::with_settings(service, bucket.clone(), settings::resolve(service, &bucket, conf)?)?,
         };
-        Ok(Some(Self::new(bucket, client).join(key)))
+        Ok(Some(root.join(key)))
     }
 
     /// The client, whose paths start at the root of the bucket.
@@ -86,7 +94,7 @@ impl Remote {
 
     /// Another key in the same bucket.
     pub fn with_key(&self, key: Path) -> Self {
-        Self { bucket: Arc::clone(&self.bucket), key, client: self.client() }
+        Self { bucket: Arc::clone(&self.bucket), key, client: self.client(), settings: self.settings.clone() }
     }
 
     /// The key below this one. Empty parts, `.` and `..` are resolved as in a file system.

@@ -30,8 +30,10 @@ const CLIENTS_MAX: usize = 256;
 
 /// The values of `object_store`'s configuration keys.
 type ClientConfig = BTreeMap<&'static str, String>;
+/// A [`ClientConfig`] that another node can receive. It has credentials.
+pub(crate) type ClientSettings = Vec<(String, String)>;
 /// By the bucket's URL and the configuration, so that only sessions with the same credentials share a client.
-type Clients = BTreeMap<(String, ClientConfig), Arc<dyn ObjectStore>>;
+type Clients = BTreeMap<(String, ClientSettings), Arc<dyn ObjectStore>>;
 
 static CLIENTS: Mutex<Clients> = Mutex::new(BTreeMap::new());
 
@@ -70,7 +72,7 @@ impl Service {
         Connector { bucket, credential_settings, endpoint_setting }
     }
 
-    fn build(self, config: &ClientConfig, connector: Connector) -> object_store::Result<Arc<dyn ObjectStore>> {
+    fn build(self, config: &ClientSettings, connector: Connector) -> object_store::Result<Arc<dyn ObjectStore>> {
         let options = ClientOptions::new().with_allow_http(true).with_timeout(REQUEST_TIMEOUT);
         // The transport retries requests. This is for resuming downloads.
         let retry = RetryConfig {
@@ -97,9 +99,18 @@ impl Service {
     }
 }
 
-/// The client of a bucket. Sends no request.
-pub(crate) fn client(service: Service, bucket: &Url, conf: &Conf) -> Result<Arc<dyn ObjectStore>, SparkError> {
+/// The settings for a bucket, from a session and from the environment.
+pub(crate) fn resolve(service: Service, bucket: &Url, conf: &Conf) -> Result<ClientSettings, SparkError> {
     let config = service.config(bucket, &Sources { conf, environment: &|name| std::env::var(name).ok() })?;
+    Ok(config.into_iter().map(|(key, value)| (key.to_owned(), value)).collect())
+}
+
+/// The client of a bucket. Sends no request.
+pub(crate) fn client(
+    service: Service,
+    bucket: &Url,
+    config: ClientSettings,
+) -> Result<Arc<dyn ObjectStore>, SparkError> {
     let key = (bucket.as_str().trim_end_matches('/').to_owned(), config);
     if let Some(client) = CLIENTS.lock().get(&key) {
         return Ok(Arc::clone(client));
@@ -113,7 +124,7 @@ pub(crate) fn client(service: Service, bucket: &Url, conf: &Conf) -> Result<Arc<
     ));
 
     // `object_store` panics on a header with a control character, and its errors may quote a part of a secret.
-    if config.values().any(|value| value.contains(char::is_control)) {
+    if config.iter().any(|(_, value)| value.contains(char::is_control)) {
         return Err(malformed);
     }
     let inner = service.build(config, connector).map_err(|_| malformed)?;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use parking_lot::RwLock;
+use serde::{Deserialize, Serialize};
 
 use crate::SparkError;
 use crate::datetime::{ParserPolicy, TimeSettings, Zone};
@@ -81,7 +82,7 @@ pub fn check_setting(key: &str, value: &str) -> Result<(), SparkError> {
 }
 
 /// The Spark release that a session emulates, which is that of its client.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SparkVersion {
     /// 3 or 4.
     pub major: u16,
@@ -95,6 +96,24 @@ impl SparkVersion {
 
 /// A snapshot of the settings that change results, as stored with a view or a read.
 pub type Settings = BTreeMap<String, String>;
+
+const DUPLICATE_VARIANT_KEYS: &str = "spark.sql.variant.allowDuplicateKeys";
+
+/// The settings with which a worker reads and writes values as the driver would. They have no credentials.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ValueSettings(Settings, SparkVersion);
+
+impl ValueSettings {
+    pub fn of(conf: &Conf) -> Self {
+        let mut settings = conf.settings();
+        settings.extend(conf.get(DUPLICATE_VARIANT_KEYS).map(|value| (DUPLICATE_VARIANT_KEYS.to_owned(), value)));
+        Self(settings, conf.version())
+    }
+
+    pub fn to_conf(&self) -> Conf {
+        Conf { values: RwLock::new(self.0.clone()), version: RwLock::new(self.1) }
+    }
+}
 
 /// Settings of one session.
 pub struct Conf {
@@ -186,7 +205,7 @@ impl Conf {
     }
 
     pub fn allows_duplicate_variant_keys(&self) -> bool {
-        self.bool("spark.sql.variant.allowDuplicateKeys", false)
+        self.bool(DUPLICATE_VARIANT_KEYS, false)
     }
 
     /// The configured session time zone, or else the machine's.

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use andiron_execution::codec::{Decoder, Encoder, NodeCodec, Plan, ReportId};
 use andiron_execution::table_scan::{Planned, table_scan};
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
@@ -45,21 +46,28 @@ impl CountedTable {
     ) -> Planned<'a> {
         Box::pin(async move {
             let scan = self.table.scan(state, projection, &[], None).await?;
-            Ok(Arc::new(CountedScan { scan, count: Arc::clone(&self.count) }) as _)
+            Ok(Arc::new(CountedScan { scan, count: Arc::clone(&self.count), is_leaf: true }) as _)
         })
     }
 }
 
-/// A leaf, so that no filter is pushed below it and no count is answered from statistics.
 #[derive(Debug)]
-struct CountedScan {
+pub(super) struct CountedScan {
     scan: Arc<dyn ExecutionPlan>,
     count: Arc<AtomicI64>,
+    /// The optimizer sees a leaf, so that no filter is pushed below it and no count is answered from statistics.
+    is_leaf: bool,
+}
+
+impl CountedScan {
+    fn above(scan: Plan, count: &Arc<AtomicI64>) -> Plan {
+        Arc::new(Self { scan, count: Arc::clone(count), is_leaf: false })
+    }
 }
 
 impl DisplayAs for CountedScan {
     fn fmt_as(&self, format: DisplayFormatType, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.scan.fmt_as(format, formatter)
+        if self.is_leaf { self.scan.fmt_as(format, formatter) } else { formatter.write_str(self.name()) }
     }
 }
 
@@ -73,7 +81,7 @@ impl ExecutionPlan for CountedScan {
     }
 
     fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
-        Vec::new()
+        if self.is_leaf { Vec::new() } else { vec![&self.scan] }
     }
 
     fn apply_expressions(
@@ -83,8 +91,8 @@ impl ExecutionPlan for CountedScan {
         Ok(TreeNodeRecursion::Continue)
     }
 
-    fn with_new_children(self: Arc<Self>, _children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
-        Ok(self)
+    fn with_new_children(self: Arc<Self>, mut children: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
+        Ok(children.pop().map(|scan| Self::above(scan, &self.count)).unwrap_or(self))
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
@@ -92,5 +100,26 @@ impl ExecutionPlan for CountedScan {
         let batches = self.scan.execute(partition, context)?;
         let batches = batches.inspect_ok(move |batch| _ = count.fetch_add(batch.num_rows() as i64, Ordering::Relaxed));
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), batches)))
+    }
+}
+
+impl NodeCodec for CountedScan {
+    type Node = Self;
+    type Spec = ReportId;
+
+    fn expand(node: &Self) -> Result<Option<Plan>> {
+        Ok(node.is_leaf.then(|| Self::above(Arc::clone(&node.scan), &node.count)))
+    }
+
+    fn encode(node: &Self, encoder: &Encoder<'_>) -> Result<ReportId> {
+        let count = Arc::clone(&node.count);
+        Ok(encoder.receive(move |rows| _ = count.fetch_add(rows, Ordering::Relaxed)))
+    }
+
+    fn decode(report: ReportId, mut inputs: Vec<Plan>, decoder: &Decoder<'_>) -> Result<Plan> {
+        let count = Arc::default();
+        let plan = Self::above(inputs.swap_remove(0), &count);
+        decoder.report(report, move || count.load(Ordering::Relaxed));
+        Ok(plan)
     }
 }

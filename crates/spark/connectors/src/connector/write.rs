@@ -1,12 +1,15 @@
 //! A write as a plan node. Each partition writes its own rows and returns a commit message, so that only these messages
 //! reach the driver, which commits them.
 
+use std::any::Any;
 use std::fmt;
+use std::marker::PhantomData;
 use std::sync::{Arc, LazyLock};
 
-use andiron_execution::Resolved;
+use andiron_execution::codec::{Blob, Decoder, Encoder, NodeCodec, Plan, stays};
 use andiron_execution::physical::ahead;
 use andiron_execution::resolved::BatchStream;
+use andiron_execution::{Resolved, cluster};
 use andiron_values::limits::WRITE_AHEAD_BYTES;
 use andiron_values::{SparkError, types};
 use arrow::array::{AsArray, LargeBinaryArray, RecordBatch};
@@ -36,10 +39,23 @@ pub trait DataWriter: Send + Sync + 'static {
     /// What the driver needs to commit a partition, such as the names of its files.
     type Message: Serialize + DeserializeOwned + Send;
 
-    /// Whether a write reports the error of its lowest failing partition. Otherwise it fails as soon as any one does.
+    /// Whether a write reports the error of its lowest failing partition. Otherwise, and on workers, it fails as soon as
+    /// any one does.
     const FAILS_IN_ORDER: bool = false;
 
     fn write(&self, partition: usize, rows: BatchStream) -> Pending<'_, Self::Message>;
+}
+
+/// A writer that may run on workers, once its [`WriteCodec`] is registered. After the loss of a worker all partitions are
+/// written again, while the old tasks may still run. Writers to databases would double rows then, and lack this trait.
+pub trait RepeatableWriter: DataWriter {
+    type Spec: Serialize + DeserializeOwned;
+    type OnWorker: DataWriter<Message = Self::Message>;
+
+    /// An error keeps the writer in the driver.
+    fn encode(&self, encoder: &Encoder<'_>) -> DataFusionResult<Self::Spec>;
+
+    fn decode(spec: Self::Spec, decoder: &Decoder<'_>) -> Result<Self::OnWorker, SparkError>;
 }
 
 /// The physical plan of the rows to write.
@@ -61,6 +77,11 @@ impl WriteInput {
         Ok(Self { plan, schema: rows.arrow_schema(), context: session.context().task_ctx(), prefetch })
     }
 
+    /// Whether workers compute any of the rows.
+    pub fn is_distributed(&self) -> bool {
+        cluster::of(self.context.session_config()).is_some_and(|cluster| cluster.is_distributed(&self.plan))
+    }
+
     /// Discards the rows and returns their number.
     pub async fn count(self) -> Result<i64, SparkError> {
         Ok(self.write(Arc::new(RowCounter)).await?.into_iter().sum())
@@ -69,6 +90,7 @@ impl WriteInput {
     /// Runs the write and returns the commit messages. A failure or a cancellation aborts the tasks that still run.
     pub async fn write<W: DataWriter>(self, writer: Arc<W>) -> Result<Vec<W::Message>, SparkError> {
         let write = WriteExec::new(self.plan, self.schema, self.prefetch, writer);
+        let write = cluster::extended(Arc::new(write), self.context.session_config())?;
         let batches = run(write, self.context, W::FAILS_IN_ORDER).await?;
 
         let messages = batches.iter().flat_map(|batch| batch.column(0).as_binary::<i64>()).flatten();
@@ -76,8 +98,8 @@ impl WriteInput {
     }
 }
 
-async fn run(write: WriteExec, context: Arc<TaskContext>, in_order: bool) -> Result<Vec<RecordBatch>, SparkError> {
-    let partitions = execute_stream_partitioned(Arc::new(write), context)?;
+async fn run(write: Plan, context: Arc<TaskContext>, in_order: bool) -> Result<Vec<RecordBatch>, SparkError> {
+    let partitions = execute_stream_partitioned(write, context)?;
     let spawn = |messages: SendableRecordBatchStream| SpawnedTask::spawn(messages.try_collect::<Vec<_>>());
     let tasks: Vec<_> = partitions.into_iter().map(spawn).collect();
 
@@ -100,7 +122,7 @@ pub async fn count_rows(session: &dyn ConnectorSession, rows: &Resolved) -> Resu
     WriteInput::new(session, rows).await?.count().await
 }
 
-struct RowCounter;
+pub(super) struct RowCounter;
 
 impl DataWriter for RowCounter {
     type Message = i64;
@@ -110,8 +132,21 @@ impl DataWriter for RowCounter {
     }
 }
 
+impl RepeatableWriter for RowCounter {
+    type Spec = ();
+    type OnWorker = Self;
+
+    fn encode(&self, _: &Encoder<'_>) -> DataFusionResult<()> {
+        Ok(())
+    }
+
+    fn decode((): (), _: &Decoder<'_>) -> Result<Self, SparkError> {
+        Ok(Self)
+    }
+}
+
 /// A [`DataWriter`] without the type of its messages.
-trait EncodedWriter: Send + Sync {
+trait EncodedWriter: Any + Send + Sync {
     fn write_encoded(self: Arc<Self>, partition: usize, rows: BatchStream) -> Pending<'static, RecordBatch>;
 }
 
@@ -127,7 +162,7 @@ impl<W: DataWriter> EncodedWriter for W {
 }
 
 /// The root of a write's plan. It is added after optimization and keeps the partitions of its input.
-struct WriteExec {
+pub struct WriteExec {
     input: Arc<dyn ExecutionPlan>,
     schema: SchemaRef,
     prefetch: bool,
@@ -195,5 +230,31 @@ impl ExecutionPlan for WriteExec {
 
         let message = futures::stream::once(Arc::clone(&self.writer).write_encoded(partition, rows));
         Ok(Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&MESSAGES), message.map_err(SparkError::into_datafusion))))
+    }
+}
+
+/// Sends the writes of one type of writer to workers.
+pub struct WriteCodec<W>(PhantomData<W>);
+
+impl<W: RepeatableWriter> NodeCodec for WriteCodec<W> {
+    type Node = WriteExec;
+    type Spec = (W::Spec, Blob, bool);
+
+    fn accepts(node: &WriteExec) -> bool {
+        (&*node.writer as &dyn Any).is::<W>()
+    }
+
+    fn encode(node: &WriteExec, encoder: &Encoder<'_>) -> DataFusionResult<Self::Spec> {
+        let writer: &W = (&*node.writer as &dyn Any).downcast_ref().ok_or_else(|| stays("it has another writer"))?;
+        Ok((writer.encode(encoder)?, encoder.schema(&node.schema)?, node.prefetch))
+    }
+
+    fn decode(
+        (writer, schema, prefetch): Self::Spec,
+        mut inputs: Vec<Plan>,
+        decoder: &Decoder<'_>,
+    ) -> DataFusionResult<Plan> {
+        let writer = Arc::new(W::decode(writer, decoder).map_err(SparkError::into_datafusion)?);
+        Ok(Arc::new(WriteExec::new(inputs.swap_remove(0), decoder.schema(schema)?, prefetch, writer)))
     }
 }

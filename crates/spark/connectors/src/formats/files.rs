@@ -20,6 +20,7 @@ pub mod paths;
 pub mod scan;
 mod sink;
 mod source;
+mod spec;
 mod text;
 pub mod upload;
 pub mod write;
@@ -43,13 +44,17 @@ pub use self::sink::committed_files;
 pub use self::text::Text;
 pub use self::xml::Xml;
 use andiron_execution::Resolved;
+use andiron_execution::codec::Codec;
 use andiron_plan::spec::StructType;
 use andiron_values::{Options, SparkError};
 
 use crate::connector::{
     Capability, Connector, ConnectorSession, FileProperty, MicroBatchSink, MicroBatchSource, OutputMode, Pending,
-    SinkWrite, SourceRead, StreamWrite, StreamingSource,
+    SinkWrite, SourceRead, StreamWrite, StreamingSource, WriteCodec,
 };
+
+pub const CODECS: &[Codec] =
+    &[Codec::of::<parquet::scan::ParquetScan>(), Codec::of::<scan::FileScan>(), Codec::of::<WriteCodec<write::Job>>()];
 
 /// The connector of one file format.
 #[derive(Debug)]

@@ -5,17 +5,21 @@ pub mod scan;
 mod sink;
 mod source;
 mod tail;
+mod worker;
 
 use std::sync::Arc;
 
 use andiron_execution::Resolved;
+use andiron_execution::codec::Codec;
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::TableProvider;
 
 use crate::connector::{
     Capability, Connector, ConnectorSession, MicroBatchSink, MicroBatchSource, Pending, SinkWrite, SourceRead,
-    StreamWrite, StreamingSource,
+    StreamWrite, StreamingSource, WriteCodec,
 };
+
+pub const CODECS: &[Codec] = &[Codec::of::<scan::KafkaScan>(), Codec::of::<WriteCodec<sink::KafkaWriter>>()];
 
 /// Reads and writes topics, in batches and as streams.
 #[derive(Debug)]

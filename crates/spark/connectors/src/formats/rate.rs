@@ -6,6 +6,9 @@ mod micro_batch;
 use std::sync::Arc;
 use std::time::Duration;
 
+use andiron_execution::codec::{Codec, Decoder, Encoder, NodeCodec, Plan};
+use andiron_execution::operator::{Exec, Operator, properties};
+use andiron_execution::table_scan::{Planned, table_scan};
 use andiron_streaming::machine::OffsetText;
 use andiron_streaming::time::duration_ms;
 use andiron_values::datetime::now_ms;
@@ -14,11 +17,14 @@ use andiron_values::{Exception, SparkError, types};
 use arrow::array::{ArrayRef, Int64Array, RecordBatch, TimestampMicrosecondArray};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
 use async_trait::async_trait;
-use datafusion::catalog::TableProvider;
-use datafusion::catalog::streaming::StreamingTable;
+use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::Result as DataFusionResult;
+use datafusion::datasource::TableType;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::logical_expr::Expr;
+use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::streaming::PartitionStream;
+use serde::{Deserialize, Serialize};
 
 pub use self::micro_batch::RateMicroBatch;
 use crate::checkpoint::CheckpointStore;
@@ -26,6 +32,8 @@ use crate::connector::{
     BoundedRows, Capability, Connector, ConnectorSession, MicroBatchSource, Pending, SourceRead, StreamingSource,
     refuse_schema,
 };
+
+pub const CODECS: &[Codec] = &[Codec::of::<RateScan>()];
 
 /// The connector `rate`, for streaming reads only.
 #[derive(Debug)]
@@ -227,38 +235,56 @@ impl MicroBatchSource for RateSource {
         }
 
         let (first, until) = (self.rate.value_at(start), self.rate.value_at(end));
-        let rows = until - first;
         let range = Range {
             first,
             until,
             start_ms: self.created_ms + start * 1000,
-            ms_per_value: if rows == 0 { 0.0 } else { ((end - start) * 1000) as f64 / rows as f64 },
+            duration_ms: (end - start) * 1000,
             partitions: self.rate.partitions,
         };
-        range.rows()
+        Ok(range.rows())
     }
 }
 
 /// The values of one batch.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 struct Range {
     first: i64,
     until: i64,
     start_ms: i64,
-    ms_per_value: f64,
+    duration_ms: i64,
     partitions: i64,
 }
 
 impl Range {
-    fn rows(self) -> Result<BoundedRows, SparkError> {
-        let (schema, rows) = (schema(), self.until - self.first);
-        let partition = |number| {
-            Arc::new(Partition { range: self, number, schema: Arc::clone(&schema) }) as Arc<dyn PartitionStream>
-        };
-        let partitions = (0..self.partitions.min(rows).max(1)).map(partition).collect();
-        let table = StreamingTable::try_new(Arc::clone(&schema), partitions)?;
-        Ok(BoundedRows { table: Arc::new(table), counted: Arc::new(move || rows), rows_max: Some(rows) })
+    fn rows(self) -> BoundedRows {
+        let rows = self.until - self.first;
+        BoundedRows { table: Arc::new(self), counted: Arc::new(move || rows), rows_max: Some(rows) }
     }
+
+    fn planned<'a>(
+        &'a self,
+        _state: &'a dyn Session,
+        projection: Option<&'a Vec<usize>>,
+        _filters: &'a [Expr],
+        _limit: Option<usize>,
+    ) -> Planned<'a> {
+        Box::pin(
+            async move { RateScan { range: *self, columns: projection.cloned().unwrap_or_else(|| vec![0, 1]) }.plan() },
+        )
+    }
+}
+
+impl TableProvider for Range {
+    fn schema(&self) -> SchemaRef {
+        schema()
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    table_scan!(planned);
 }
 
 /// One partition of a batch: every nth value, for n partitions.
@@ -272,7 +298,8 @@ struct Partition {
 impl Partition {
     /// Generates one record batch, starting at value `from`.
     fn batch(&self, from: i64) -> Result<RecordBatch, arrow::error::ArrowError> {
-        let Range { first, until, start_ms, ms_per_value, partitions } = self.range;
+        let Range { first, until, start_ms, duration_ms, partitions } = self.range;
+        let ms_per_value = duration_ms as f64 / (until - first) as f64;
         let values = (0..LOCAL_BATCH_ROWS as i64).map_while(|row| {
             let value = row.checked_mul(partitions)?.checked_add(from)?;
             (value < until).then_some(value)
@@ -285,20 +312,52 @@ impl Partition {
     }
 }
 
-impl PartitionStream for Partition {
-    fn schema(&self) -> &SchemaRef {
-        &self.schema
+#[derive(Clone, Serialize, Deserialize)]
+struct RateScan {
+    range: Range,
+    columns: Vec<usize>,
+}
+
+impl RateScan {
+    fn plan(self) -> DataFusionResult<Plan> {
+        let partitions = self.range.partitions.min(self.range.until - self.range.first).max(1);
+        let properties = properties(Arc::new(schema().project(&self.columns)?), partitions as usize);
+        Ok(self.into_plan(Vec::new(), properties))
+    }
+}
+
+impl NodeCodec for RateScan {
+    type Node = Exec<Self>;
+    type Spec = Self;
+
+    fn input_bytes(node: &Exec<Self>) -> u64 {
+        node.range.until.abs_diff(node.range.first).saturating_mul(size_of::<[i64; 2]>() as u64)
     }
 
-    fn execute(&self, _context: Arc<TaskContext>) -> SendableRecordBatchStream {
-        let partition = Self { range: self.range, number: self.number, schema: Arc::clone(&self.schema) };
+    fn encode(node: &Exec<Self>, _: &Encoder<'_>) -> DataFusionResult<Self> {
+        Ok(Self::clone(node))
+    }
+
+    fn decode(spec: Self, _: Vec<Plan>, _: &Decoder<'_>) -> DataFusionResult<Plan> {
+        spec.plan()
+    }
+}
+
+impl Operator for RateScan {
+    const NAME: &'static str = "RateScan";
+
+    fn execute(node: &Exec<Self>, number: usize, _: Arc<TaskContext>) -> DataFusionResult<SendableRecordBatchStream> {
+        let Self { range, columns } = Self::clone(node);
+        let partition = Partition { range, number: number as i64, schema: schema() };
         let step = partition.range.partitions.saturating_mul(LOCAL_BATCH_ROWS as i64);
         let starts = std::iter::successors(partition.range.first.checked_add(partition.number), move |from| {
             from.checked_add(step)
         });
         let until = partition.range.until;
-        let batches = starts.take_while(move |from| *from < until).map(move |from| Ok(partition.batch(from)?));
-        Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&self.schema), futures::stream::iter(batches)))
+        let batches = starts
+            .take_while(move |from| *from < until)
+            .map(move |from| Ok(partition.batch(from)?.project(&columns)?));
+        Ok(Box::pin(RecordBatchStreamAdapter::new(node.schema(), futures::stream::iter(batches))))
     }
 }
 
@@ -317,7 +376,7 @@ mod tests {
 
     #[test]
     fn partitions_share_the_values_of_a_batch_and_spread_them_over_its_time() {
-        let range = Range { first: 10, until: 15, start_ms: 1_000, ms_per_value: 200.0, partitions: 2 };
+        let range = Range { first: 10, until: 15, start_ms: 1_000, duration_ms: 1_000, partitions: 2 };
         let rows = |number| {
             let batch = Partition { range, number, schema: schema() }.batch(range.first + number).unwrap();
             let times = batch.column(0).as_any().downcast_ref::<TimestampMicrosecondArray>().unwrap().values().to_vec();

@@ -40,15 +40,15 @@ pub(super) async fn vacuum(
     // In this order, a listed file of a writer in this process is either uncommitted or in the version that is read.
     let store = Store::new(table.log.root());
     let mut files = store.all_files().await?;
-    let uncommitted = target::uncommitted();
+    let tags = target::uncommitted();
+    let is_uncommitted = |key: &str| tags.iter().any(|tag| key.contains(tag));
     let (table, plan) = dml::open(session, target).await?;
     let needed = Needed::read(&table, cutoff_ms).await?;
 
     files.retain(|file| !is_hidden(&file.key, &plan));
     let directories =
         files.iter().flat_map(|file| Path::new(&file.key).ancestors().skip(1)).collect::<HashSet<_>>().len();
-    files
-        .retain(|file| file.modified_ms < cutoff_ms && !uncommitted.contains(&file.key) && !needed.contains(&file.key));
+    files.retain(|file| file.modified_ms < cutoff_ms && !is_uncommitted(&file.key) && !needed.contains(&file.key));
     let paths = |paths: Vec<_>| ("path string".to_owned(), paths.iter().map(|path| json!({ "path": path })).collect());
     if is_dry_run {
         return Ok(paths(files.iter().map(|file| store.root().join(&file.key).to_string()).collect()));

@@ -23,7 +23,8 @@ fn configured(url: &str, words: &str) -> String {
     match service.config(&url, &Sources { conf: &conf, environment: &|name| conf.get(name) }) {
         Ok(config) => {
             // `object_store` must know every key.
-            let built = service.build(&config, service.connector(String::new()));
+            let settings = config.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect();
+            let built = service.build(&settings, service.connector(String::new()));
             assert!(!matches!(built, Err(object_store::Error::UnknownConfigurationKey { .. })), "{words}");
             config.iter().map(|(key, value)| format!("{key}={value} ")).collect()
         }

@@ -42,17 +42,30 @@ impl FileFormat for Avro {
 
     fn table<'a>(
         &'a self,
-        _session: &'a dyn ConnectorSession,
+        session: &'a dyn ConnectorSession,
         options: &'a Options,
         mut listing: Listing,
     ) -> Pending<'a, Arc<dyn TableProvider>> {
         Box::pin(async move {
             check(options, "reading avro", [AVRO_READ, FILE_SELECTION])?;
-            let (options, files) = (options.clone(), listing.files.clone());
-            let (columns, case_sensitive) = (listing.schema.take(), listing.case_sensitive);
-            let reader = blocking(move || AvroFileReader::new(&options, &files, columns, case_sensitive)).await?;
-            listing.into_table(&reader.schema(), Arc::new(reader))
+            let shape = Shape::parse(options)?;
+            let columns = match (listing.schema.take(), reader_schema(options)?, listing.files.first().cloned()) {
+                (Some(columns), ..) => columns,
+                (None, Some(reader_schema), _) => columns_of(&reader_schema, shape)?,
+                (None, None, Some(file)) => blocking(move || columns_of(&open(&file)?.schema, shape)).await?,
+                (None, None, None) => return Err(SparkError::internal("no file and no schema")),
+            };
+            listing.into_table(self, session.conf(), options, columns)
         })
+    }
+
+    fn reader(&self, conf: &Conf, options: &Options, columns: StructType) -> Result<Arc<dyn RowReader>, SparkError> {
+        let (shape, case_sensitive) = (Shape::parse(options)?, conf.case_sensitive());
+        Ok(Arc::new(AvroFileReader {
+            reader_schema: reader_schema(options)?,
+            matching: Matching { shape, record_names: RecordNames::Ignored, case_sensitive },
+            schema: types::arrow_schema(&types::nullable_schema(&columns))?,
+        }))
     }
 
     fn encoder(&self, conf: &Conf, options: &Options, columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError> {
@@ -120,33 +133,15 @@ fn columns_of(schema: &DataSchema, shape: Shape) -> Result<StructType, SparkErro
     }
 }
 
-impl AvroFileReader {
-    /// A reader of these columns, or of those that the first file has.
-    fn new(
-        options: &Options,
-        files: &[FoundFile],
-        columns: Option<StructType>,
-        case_sensitive: bool,
-    ) -> Result<Self, SparkError> {
-        let shape = Shape::parse(options)?;
-        let reader_schema = options.get("avroSchema").map(parse).transpose()?;
-        let columns = match (columns, &reader_schema, files.first()) {
-            (Some(columns), ..) => columns,
-            (None, Some(reader_schema), _) => columns_of(reader_schema, shape)?,
-            (None, None, Some(file)) => columns_of(&open(file)?.schema, shape)?,
-            (None, None, None) => return Err(SparkError::internal("no file and no schema")),
-        };
-        let matching = Matching { shape, record_names: RecordNames::Ignored, case_sensitive };
-        Ok(Self { reader_schema, matching, schema: types::arrow_schema(&types::nullable_schema(&columns))? })
-    }
-
-    /// The columns, all of which may be null.
-    fn schema(&self) -> SchemaRef {
-        Arc::clone(&self.schema)
-    }
+fn reader_schema(options: &Options) -> Result<Option<Arc<DataSchema>>, SparkError> {
+    options.get("avroSchema").map(parse).transpose()
 }
 
 impl RowReader for AvroFileReader {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.schema)
+    }
+
     fn read(
         &self,
         split: &FileSplit,

@@ -58,14 +58,18 @@ impl FileFormat for Csv {
             let columns = match listing.schema.take() {
                 Some(columns) => columns,
                 None => {
-                    let (files, parsed, text) = (listing.files.clone(), parsed.clone(), text.clone());
+                    let files = listing.files.clone();
                     blocking(move || infer_schema(&files, &parsed, &text, case_sensitive)).await?
                 }
             };
 
-            let reader = CsvReader::new(parsed, text, columns, case_sensitive)?;
-            listing.into_table(&reader.schema(), Arc::new(reader))
+            listing.into_table(self, conf, options, columns)
         })
+    }
+
+    fn reader(&self, conf: &Conf, options: &Options, columns: StructType) -> Result<Arc<dyn RowReader>, SparkError> {
+        let parsed = CsvReadOptions::parse(options, &corrupt_column(conf), conf.time_settings()?)?;
+        Ok(Arc::new(CsvReader::new(parsed, TextFormat::parse(options)?, columns, conf.case_sensitive())?))
     }
 
     fn encoder(&self, conf: &Conf, options: &Options, columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError> {
@@ -99,11 +103,6 @@ struct CsvReader {
 }
 
 impl CsvReader {
-    /// The columns, all of which may be null.
-    fn schema(&self) -> SchemaRef {
-        Arc::clone(&self.schema)
-    }
-
     fn new(
         options: CsvReadOptions,
         text: TextFormat,
@@ -485,6 +484,10 @@ impl CsvReader {
 }
 
 impl RowReader for CsvReader {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.schema)
+    }
+
     fn read(
         &self,
         split: &FileSplit,

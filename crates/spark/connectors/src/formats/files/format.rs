@@ -12,6 +12,7 @@ use arrow::datatypes::SchemaRef;
 use datafusion::catalog::TableProvider;
 
 use super::listing::Listing;
+use super::scan::RowReader;
 use crate::connector::{ConnectorSession, Pending};
 
 /// Reads and writes the files of one format.
@@ -39,6 +40,11 @@ pub trait FileFormat: Debug + Send + Sync {
         options: &'a Options,
         listing: Listing,
     ) -> Pending<'a, Arc<dyn TableProvider>>;
+
+    /// The reader of a row format for these columns. Opens no file.
+    fn reader(&self, _conf: &Conf, _options: &Options, _columns: StructType) -> Result<Arc<dyn RowReader>, SparkError> {
+        Err(SparkError::internal(format!("{} is not a row format", self.title())))
+    }
 
     /// Checks the writer's options and the columns, which do not include partition columns.
     fn encoder(&self, conf: &Conf, options: &Options, columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError>;

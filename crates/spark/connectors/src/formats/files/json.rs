@@ -43,30 +43,33 @@ impl FileFormat for Json {
     ) -> Pending<'a, Arc<dyn TableProvider>> {
         Box::pin(async move {
             check(options, "reading json", [JSON_READ, FILE_SELECTION])?;
-            let mut values = value_options(options, &corrupt_column(session.conf()), session.conf().time_settings()?)?;
-            values.duplicate_variant_keys = session.conf().allows_duplicate_variant_keys();
+            let values = value_options(options, session.conf())?;
             let text = TextFormat::parse(options)?;
 
             let columns = match listing.schema.take() {
-                given if let Some(name) = options.get("singleVariantColumn") => {
-                    let columns =
-                        given.unwrap_or_else(|| StructType::new([StructField::new(name, SparkType::Variant, true)]));
-                    values.single_variant_column = Some(only_variant(&columns, &values.corrupt_record_column)?);
-                    columns
-                }
                 Some(columns) => columns,
+                None if let Some(name) = options.get("singleVariantColumn") => {
+                    StructType::new([StructField::new(name, SparkType::Variant, true)])
+                }
                 None => {
-                    let rules = InferRules::parse(options, values.clone())?;
+                    let rules = InferRules::parse(options, values)?;
                     let multi_line = options.bool("multiLine")?.unwrap_or(false);
                     let ratio = sampling_ratio(options)?;
-                    let (files, text) = (listing.files.clone(), text.clone());
+                    let files = listing.files.clone();
                     blocking(move || infer_schema(&files, &rules, &text, multi_line, ratio)).await?
                 }
             };
 
-            let reader = JsonFileReader::new(options, values, text, columns)?;
-            listing.into_table(&reader.schema(), Arc::new(reader))
+            listing.into_table(self, session.conf(), options, columns)
         })
+    }
+
+    fn reader(&self, conf: &Conf, options: &Options, columns: StructType) -> Result<Arc<dyn RowReader>, SparkError> {
+        let mut values = value_options(options, conf)?;
+        if options.get("singleVariantColumn").is_some() {
+            values.single_variant_column = Some(only_variant(&columns, &values.corrupt_record_column)?);
+        }
+        Ok(Arc::new(JsonFileReader::new(options, values, TextFormat::parse(options)?, columns)?))
     }
 
     fn encoder(&self, conf: &Conf, options: &Options, _columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError> {
@@ -108,15 +111,12 @@ struct JsonFileReader {
 }
 
 /// The options of the values, without the mode: a file reader can drop records, `from_json` cannot.
-fn value_options(
-    options: &Options,
-    corrupt_column: &str,
-    settings: andiron_values::datetime::TimeSettings,
-) -> Result<JsonReadOptions, SparkError> {
+fn value_options(options: &Options, conf: &Conf) -> Result<JsonReadOptions, SparkError> {
     let others = options.iter().filter(|(key, _)| !key.eq_ignore_ascii_case("mode"));
-    let mut read = JsonReadOptions::parse(&Options::new(others), settings)?;
+    let mut read = JsonReadOptions::parse(&Options::new(others), conf.time_settings()?)?;
+    read.duplicate_variant_keys = conf.allows_duplicate_variant_keys();
     if options.get("columnNameOfCorruptRecord").is_none() {
-        corrupt_column.clone_into(&mut read.corrupt_record_column);
+        read.corrupt_record_column = corrupt_column(conf);
     }
     Ok(read)
 }
@@ -180,11 +180,6 @@ impl JsonFileReader {
         Ok(Self { options: values, mode: ParseMode::parse(options), multi_line, text, fields, schema })
     }
 
-    /// The columns, all of which may be null.
-    fn schema(&self) -> SchemaRef {
-        Arc::clone(&self.schema)
-    }
-
     /// Emits a batch in slices of at most [`BATCH_ROWS`] rows; false if the receiver is gone.
     fn emit(
         &self,
@@ -201,6 +196,10 @@ impl JsonFileReader {
 }
 
 impl RowReader for JsonFileReader {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.schema)
+    }
+
     fn read(
         &self,
         split: &FileSplit,

@@ -3,14 +3,17 @@
 use std::sync::Arc;
 
 use andiron_plan::spec::StructType;
+use andiron_values::conf::Conf;
 use andiron_values::datetime::Zone;
-use andiron_values::{SparkError, types};
+use andiron_values::{Options, SparkError, types};
 use arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::TableProvider;
 
+use super::format::FileFormat;
 use super::partitions;
 use super::paths::{self, FoundFile};
-use super::scan::{FileTable, RowReader, TableFile};
+use super::scan::{FileTable, TableFile};
+use super::spec::FormatSpec;
 use crate::connector::{ConnectorSession, SourceRead};
 
 /// The result of listing the paths of a read.
@@ -64,14 +67,17 @@ impl Listing {
         Ok((types::arrow_schema(&partitions)?, files))
     }
 
-    /// The table of a format that is read by a [`RowReader`].
+    /// The table of a row format.
     pub(super) fn into_table(
         self,
-        columns: &Schema,
-        reader: Arc<dyn RowReader>,
+        format: &dyn FileFormat,
+        conf: &Conf,
+        options: &Options,
+        columns: StructType,
     ) -> Result<Arc<dyn TableProvider>, SparkError> {
-        let (partitions, files) = self.into_files(columns)?;
-        Ok(Arc::new(FileTable::new(columns, partitions, files, reader)))
+        let reader = format.reader(conf, options, columns.clone())?;
+        let (partitions, files) = self.into_files(&reader.schema())?;
+        Ok(Arc::new(FileTable::new(partitions, files, reader, FormatSpec::new(format, conf, options, columns))))
     }
 }
 

@@ -4,6 +4,7 @@ pub mod adapter;
 mod binary_text;
 pub mod conversion;
 mod merge;
+pub mod scan;
 mod stores;
 mod variants;
 pub mod write;
@@ -21,20 +22,13 @@ use datafusion::common::Result as DataFusionResult;
 use datafusion::datasource::TableType;
 use datafusion::datasource::file_format::FileFormat as _;
 use datafusion::datasource::file_format::parquet::ParquetFormat;
-use datafusion::datasource::listing::PartitionedFile;
 use datafusion::datasource::physical_plan::parquet::metadata::DFParquetMetadata;
-use datafusion::datasource::physical_plan::{FileGroup, FileScanConfigBuilder, ParquetSource};
-use datafusion::datasource::source::DataSourceExec;
 use datafusion::datasource::table_schema::TableSchema;
-use datafusion::execution::object_store::ObjectStoreUrl;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown};
-use datafusion::physical_plan::ExecutionPlan;
-use datafusion::physical_plan::empty::EmptyExec;
 use futures::StreamExt;
 
-use self::adapter::ByName;
-use self::binary_text::{BinaryText, Inspecting};
-use self::stores::{ReaderFactory, object, partitioned_file, store_of};
+use self::scan::ParquetScan;
+use self::stores::{object, store_of};
 use super::format::{Encoder, FileFormat};
 use super::listing::Listing;
 use super::options::{FILE_SELECTION, PARQUET_READ, check};
@@ -120,7 +114,7 @@ async fn infer_schema(
 ) -> Result<(StructType, Option<StructType>), SparkError> {
     let state = session.context().state();
     let files = if merge { files } else { &files[..files.len().min(1)] };
-    let located = |file| Ok((store_of(file, state.runtime_env())?, [object(file)?]));
+    let located = |file: &FoundFile| Ok((store_of(&file.location, state.runtime_env())?, [object(file)?]));
     let objects = files.iter().map(located).collect::<DataFusionResult<Vec<_>>>()?;
 
     let format = ParquetFormat::default().with_options(state.default_table_options().parquet).with_skip_metadata(false);
@@ -179,40 +173,7 @@ impl TableProvider for ParquetTable {
     table_scan!(plan_scan);
 }
 
-/// Divides the files among tasks, with about the same number of bytes for each. Each task gets adjacent files, so that
-/// reading the partitions in order reads the files in order.
-fn task_groups(files: Vec<PartitionedFile>, tasks: usize) -> Vec<Vec<PartitionedFile>> {
-    let total: u64 = files.iter().map(|file| file.object_meta.size).sum();
-    let share = total.div_ceil(tasks.max(1) as u64).max(1);
-
-    let (mut groups, mut before) = (Vec::<Vec<PartitionedFile>>::new(), 0);
-    let mut last = None;
-    for file in files {
-        let group = before / share;
-        before += file.object_meta.size;
-        match groups.last_mut() {
-            Some(files) if last == Some(group) => files.push(file),
-            _ => groups.push(vec![file]),
-        }
-        last = Some(group);
-    }
-    groups
-}
-
 impl ParquetTable {
-    fn source(&self, state: &dyn PlanSession, binary_text: &Arc<BinaryText>) -> DataFusionResult<ParquetSource> {
-        let inner = ReaderFactory(state.runtime_env().cache_manager.get_file_metadata_cache());
-        let options = state.default_table_options().parquet;
-        let footer_bytes = options.global.metadata_size_hint;
-        let source = ParquetSource::new(self.table.clone())
-            .with_table_parquet_options(options)
-            .with_parquet_file_reader_factory(Arc::new(Inspecting { inner, binary_text: Arc::clone(binary_text) }));
-        Ok(match footer_bytes {
-            Some(bytes) => source.with_metadata_size_hint(bytes),
-            None => source,
-        })
-    }
-
     fn plan_scan<'a>(
         &'a self,
         state: &'a dyn PlanSession,
@@ -224,14 +185,12 @@ impl ParquetTable {
             let schema =
                 projection.map_or(Ok(self.schema()), |columns| self.schema().project(columns).map(Arc::new))?;
 
-            let (mut files, mut scanned) = (Vec::with_capacity(self.files.len()), Vec::new());
+            let (mut scan, mut scanned) = (ParquetScan::new(self.table.clone(), self.case_sensitive), Vec::new());
             for file in &self.files {
                 if !may_pass(state, filters, &self.partitions, &file.values)? {
                     continue;
                 }
-                let mut partitioned = partitioned_file(&file.file, state.runtime_env())?;
-                partitioned.partition_values.clone_from(&file.values);
-                files.push(partitioned);
+                scan.add(file, None, state)?;
                 scanned.push(&file.file);
             }
 
@@ -241,24 +200,7 @@ impl ParquetTable {
                 super::legacy_calendar::check_files(scanned, columns).await.map_err(SparkError::into_datafusion)?;
             }
 
-            let groups = task_groups(files, state.config().target_partitions());
-            if groups.is_empty() {
-                return Ok(Arc::new(EmptyExec::new(schema)) as Arc<dyn ExecutionPlan>);
-            }
-
-            let binary_text = Arc::new(BinaryText::new(Arc::clone(self.table.file_schema())));
-            let source = Arc::new(self.source(state, &binary_text)?);
-            // The URL is not used: each file has its own store.
-            let scan = FileScanConfigBuilder::new(ObjectStoreUrl::local_filesystem(), source)
-                .with_file_groups(groups.into_iter().map(FileGroup::new).collect())
-                .with_projection_indices(projection.cloned())?
-                .with_limit(limit.filter(|_| filters.is_empty()))
-                .with_expr_adapter(Some(Arc::new(ByName {
-                    case_sensitive: self.case_sensitive,
-                    binary_text: Some(binary_text),
-                })))
-                .build();
-            Ok(DataSourceExec::from_data_source(scan) as Arc<dyn ExecutionPlan>)
+            scan.plan(projection.cloned(), limit.filter(|_| filters.is_empty()), state)
         })
     }
 }

@@ -33,6 +33,11 @@ pub(super) trait Content: Read + Seek + Send {}
 impl<T: Read + Seek + Send> Content for T {}
 
 impl FoundFile {
+    /// A file that is known without a listing.
+    pub fn new(location: Location, size: u64) -> Self {
+        Self { location, size, modified: UNIX_EPOCH, e_tag: None, folders: Vec::new() }
+    }
+
     fn of_object(bucket: &Remote, object: ObjectMeta) -> Self {
         let ObjectMeta { location, size, last_modified, e_tag, .. } = object;
         Self {

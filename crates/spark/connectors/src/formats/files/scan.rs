@@ -1,9 +1,12 @@
 //! Scans the files of row formats as a table. Large files are read in parallel splits, and files whose partition values
 //! fail the filters are skipped.
 
+mod codec;
+
 use std::fmt;
 use std::sync::Arc;
 
+use andiron_execution::operator::properties;
 use andiron_execution::table_scan::{Planned, table_scan};
 use andiron_values::SparkError;
 use arrow::array::{Array, ArrayRef, BooleanArray, RecordBatch, RecordBatchOptions};
@@ -14,13 +17,13 @@ use datafusion::common::{DFSchema, DataFusionError, Result as DataFusionResult, 
 use datafusion::datasource::TableType;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown};
-use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
+use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::empty::EmptyExec;
-use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion::physical_plan::stream::RecordBatchReceiverStreamBuilder;
-use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties};
+use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 
 use super::paths::FoundFile;
+use super::spec::FormatSpec;
 use crate::connector::FileProperty;
 
 /// Below this size two tasks are slower than one.
@@ -64,6 +67,9 @@ impl FileSplit {
 
 /// Reads rows of a format.
 pub trait RowReader: Send + Sync + fmt::Debug {
+    /// The columns, all of which may be null.
+    fn schema(&self) -> SchemaRef;
+
     /// Reads some columns of a split into batches, until `emit` reports that the receiver is gone.
     fn read(
         &self,
@@ -88,14 +94,20 @@ pub struct FileTable {
     partitions: SchemaRef,
     pub(super) files: Vec<Arc<TableFile>>,
     reader: Arc<dyn RowReader>,
+    format: Arc<FormatSpec>,
 }
 
 impl FileTable {
     /// The table has the files' columns, followed by the partition columns.
-    pub fn new(columns: &Schema, partitions: SchemaRef, files: Vec<TableFile>, reader: Arc<dyn RowReader>) -> Self {
-        let fields: Vec<_> = columns.fields().iter().chain(partitions.fields()).cloned().collect();
+    pub(super) fn new(
+        partitions: SchemaRef,
+        files: Vec<TableFile>,
+        reader: Arc<dyn RowReader>,
+        format: FormatSpec,
+    ) -> Self {
+        let fields: Vec<_> = reader.schema().fields().iter().chain(partitions.fields()).cloned().collect();
         let files = files.into_iter().map(Arc::new).collect();
-        Self { schema: Arc::new(Schema::new(fields)), partitions, files, reader }
+        Self { schema: Arc::new(Schema::new(fields)), partitions, files, reader, format: Arc::new(format) }
     }
 
     pub(crate) fn with_property(&self, property: FileProperty, name: &str) -> Self {
@@ -104,6 +116,7 @@ impl FileTable {
             partitions: property.appended_to_schema(&self.partitions, name),
             files: self.files.iter().map(|file| Arc::new(file.with_property(property))).collect(),
             reader: Arc::clone(&self.reader),
+            format: Arc::clone(&self.format),
         }
     }
 }
@@ -185,14 +198,9 @@ impl FileTable {
                 return Ok(Arc::new(EmptyExec::new(schema)) as Arc<dyn ExecutionPlan>);
             }
 
-            let properties = PlanProperties::new(
-                EquivalenceProperties::new(Arc::clone(&schema)),
-                Partitioning::UnknownPartitioning(groups.len()),
-                EmissionType::Incremental,
-                Boundedness::Bounded,
-            );
-            let reader = Arc::clone(&self.reader);
-            Ok(Arc::new(FileScan { reader, groups, columns, file_columns, properties: Arc::new(properties) }))
+            let (properties, is_limited) = (properties(schema, groups.len()), limit.is_some());
+            let (reader, format) = (Arc::clone(&self.reader), Arc::clone(&self.format));
+            Ok(Arc::new(FileScan { reader, format, groups, columns, file_columns, is_limited, properties }))
         })
     }
 
@@ -232,12 +240,15 @@ impl FileTable {
 }
 
 /// Reads groups of splits in parallel, one for each output partition.
-struct FileScan {
+pub(super) struct FileScan {
     reader: Arc<dyn RowReader>,
+    format: Arc<FormatSpec>,
     groups: Vec<Arc<[FileSplit]>>,
     columns: Vec<usize>,
     /// The number of columns that are stored in the files.
     file_columns: usize,
+    /// Whether the query needs only the first rows.
+    is_limited: bool,
     properties: Arc<PlanProperties>,
 }
 

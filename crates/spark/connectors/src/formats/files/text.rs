@@ -39,15 +39,18 @@ impl FileFormat for Text {
 
     fn table<'a>(
         &'a self,
-        _session: &'a dyn ConnectorSession,
+        session: &'a dyn ConnectorSession,
         options: &'a Options,
         listing: Listing,
     ) -> Pending<'a, Arc<dyn TableProvider>> {
         Box::pin(async move {
-            let first = listing.schema.as_ref().and_then(|schema| schema.fields.first());
-            let reader = TextReader::new(options, first.map_or("value", |field| &field.name))?;
-            listing.into_table(&reader.schema(), Arc::new(reader))
+            let columns = listing.schema.clone().unwrap_or_default();
+            listing.into_table(self, session.conf(), options, columns)
         })
+    }
+
+    fn reader(&self, _conf: &Conf, options: &Options, columns: StructType) -> Result<Arc<dyn RowReader>, SparkError> {
+        Ok(Arc::new(TextReader::new(options, columns.fields.first().map_or("value", |field| &field.name))?))
     }
 
     fn encoder(&self, _conf: &Conf, options: &Options, columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError> {
@@ -110,10 +113,6 @@ impl TextReader {
         })
     }
 
-    fn schema(&self) -> SchemaRef {
-        Arc::clone(&self.schema)
-    }
-
     fn batch(&self, texts: &mut StringViewBuilder, rows: usize, columns: &[usize]) -> Result<RecordBatch, SparkError> {
         let column: ArrayRef = Arc::new(texts.finish());
         let columns: Vec<ArrayRef> = columns.iter().map(|_| Arc::clone(&column)).collect();
@@ -124,6 +123,10 @@ impl TextReader {
 }
 
 impl RowReader for TextReader {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.schema)
+    }
+
     fn read(
         &self,
         split: &FileSplit,

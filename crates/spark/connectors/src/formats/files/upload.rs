@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use andiron_store::{Remote, remote_error};
-use andiron_values::SparkError;
+use andiron_values::{Exception, SparkError};
 use bytes::{Bytes, BytesMut};
 use futures::channel::{mpsc, oneshot};
 use futures::{SinkExt, StreamExt};
@@ -49,11 +49,31 @@ impl Uploads {
         (Self { keys }, Rollback { committed, task })
     }
 
+    /// For files that another party deletes if the write fails.
+    pub(super) fn without_rollback() -> Self {
+        Self { keys: mpsc::unbounded().0 }
+    }
+
+    /// Creates a file as a copy of one in the same bucket, whose bytes do not leave the store.
+    pub(super) async fn copy(&self, from: Remote, to: Remote, size: u64) -> Result<(), SparkError> {
+        let keys = self.keys.clone();
+        let task = tokio::spawn(async move {
+            let _ = keys.unbounded_send(to.key().clone());
+            to.client().copy(from.key(), to.key()).await.map_err(remote_error)?;
+            // A store may respond before it has finished the copy.
+            match to.client().head(to.key()).await.map_err(remote_error)?.size == size {
+                true => Ok(()),
+                false => Err(SparkError::plain(Exception::Spark, format!("The copy of {from} to {to} is incomplete."))),
+            }
+        });
+        task.await.map_err(|error| SparkError::internal(format!("a copy ended: {error}")))?
+    }
+
     /// The upload of a file, and the writer that takes its content.
     pub(super) fn start(&self, file: &Remote) -> (Upload, Buffer) {
         let (buffer, (parts, received)) = (Buffer::default(), mpsc::channel(0));
         let task = tokio::spawn(upload(file.clone(), received, self.keys.clone()));
-        (Upload { buffer: buffer.clone(), parts, task }, buffer)
+        (Upload { buffer: buffer.clone(), parts, task, sent_bytes: 0 }, buffer)
     }
 }
 
@@ -103,12 +123,14 @@ pub(super) struct Upload {
     buffer: Buffer,
     parts: mpsc::Sender<Part>,
     task: JoinHandle<Result<u64, SparkError>>,
+    pub(super) sent_bytes: usize,
 }
 
 impl Upload {
     /// Passes on the full parts of the buffer. Waits while an earlier part is uploaded, which bounds the memory.
     pub(super) async fn send_parts(&mut self) -> Result<(), SparkError> {
         while let Some(bytes) = self.buffer.take_part() {
+            self.sent_bytes += bytes.len();
             if self.parts.send(Part { bytes, is_last: false }).await.is_err() {
                 return Err(self
                     .outcome()
@@ -140,7 +162,7 @@ pub async fn put(file: &Remote, content: Vec<u8>) -> Result<(), SparkError> {
     let buffer = Buffer(Arc::new(Mutex::new(Bytes::from(content).into())));
     let (parts, received) = mpsc::channel(0);
     let task = tokio::spawn(upload(file.clone(), received, mpsc::unbounded().0));
-    Upload { buffer, parts, task }.finish().await.map(drop)
+    Upload { buffer, parts, task, sent_bytes: 0 }.finish().await.map(drop)
 }
 
 /// Sends a file of one part as a single request, and any other as a multipart upload.

@@ -1,5 +1,7 @@
 //! Writes rows to a folder: each task writes one file, or one for each partition folder if the write is partitioned.
 
+mod workers;
+
 use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -7,6 +9,7 @@ use std::sync::Arc;
 use andiron_execution::Resolved;
 use andiron_execution::resolved::BatchStream;
 use andiron_plan::spec::{SaveMode, StructType};
+use andiron_store::durable::io_error;
 use andiron_store::local::{self, StagingDirectory};
 use andiron_store::{Location, Remote, blocking, exists, remote_error};
 use andiron_values::datetime::Zone;
@@ -19,10 +22,12 @@ use futures::{StreamExt, TryStreamExt};
 use object_store::ObjectStoreExt;
 use serde::{Deserialize, Serialize};
 
-use super::format::{Encoder, FileFormat, FileWriter};
+use self::workers::{STAGED_OBJECT_BYTES_MAX, StagedObjects};
+use super::format::{Encoder, FileFormat, FileWriter, Output};
 use super::listing::check_names;
 use super::objects::{self, REQUESTS_AT_ONCE};
 use super::partitions::{NULL_PARTITION, escaped};
+use super::spec::FormatSpec;
 use super::upload::{Upload, Uploads};
 use crate::connector::{ConnectorSession, DataWriter, Pending, SinkWrite, WriteInput, path_missing};
 
@@ -33,6 +38,7 @@ const SUCCESS: &str = "_SUCCESS";
 pub struct FolderWriter {
     folder: Location,
     encoder: Arc<dyn Encoder>,
+    format: Arc<FormatSpec>,
     /// The indices of the partition columns.
     partitions: Vec<usize>,
     schema: SchemaRef,
@@ -45,10 +51,12 @@ pub struct WrittenFile {
     /// The path, relative to the folder.
     pub name: String,
     pub size: u64,
+    /// A worker has written it below the staging directory.
+    is_from_worker: bool,
 }
 
 /// One run of a [`FolderWriter`].
-struct Job {
+pub(super) struct Job {
     id: uuid::Uuid,
     target: FolderWriter,
     destination: Destination,
@@ -60,39 +68,73 @@ enum Destination {
     Staging(Arc<StagingDirectory>),
     /// The folder itself, in an object store.
     Objects(Remote, Uploads),
+    /// On a worker, the driver's staging directory.
+    OfDriver(Location),
 }
 
 impl DataWriter for Job {
     type Message = Vec<WrittenFile>;
 
     fn write(&self, partition: usize, rows: BatchStream) -> Pending<'_, Vec<WrittenFile>> {
-        Box::pin(write_partition(partition, rows, self))
+        Box::pin(async move {
+            let mut files = write_partition(partition, rows, self).await?;
+            if let Destination::OfDriver(staging) = &self.destination {
+                workers::hand_over(staging, &mut files).await?;
+            }
+            Ok(files)
+        })
     }
 }
 
 impl Job {
     /// Writes all partitions and returns the files in the order of their paths.
     async fn run(self: Arc<Self>, rows: WriteInput) -> Result<Vec<WrittenFile>, SparkError> {
-        let messages = rows.write(self).await?;
+        let messages = rows.write(Arc::clone(&self)).await?;
         let mut files: Vec<_> = messages.into_iter().flatten().collect();
         files.sort_unstable_by(|a, b| Path::new(&a.name).cmp(Path::new(&b.name)));
+        if let Destination::Objects(folder, uploads) = &self.destination {
+            workers::publish(&folder.join(&staging_name(self.id)), folder, &files, uploads).await?;
+        }
         Ok(files)
     }
 
-    fn create(&self, folder: &str, file_name: &str, schema: &SchemaRef) -> Result<OpenFile, SparkError> {
+    /// `number` tells the files of one partition and folder apart.
+    fn create(
+        &self,
+        folder: &str,
+        partition: usize,
+        number: usize,
+        schema: &SchemaRef,
+    ) -> Result<OpenFile, SparkError> {
+        let file_name = format!("part-{partition:05}-{}-c{number:03}{}", self.id, self.target.encoder.extension());
         let name = Path::new(folder).join(file_name).display().to_string();
-        let (writer, content) = match &self.destination {
-            Destination::Staging(staging) => {
-                let (file, path) = staging.create_file(&name)?;
-                (self.target.encoder.create(Box::new(file), schema)?, FileContent::Staged(path))
-            }
-            Destination::Objects(root, uploads) => {
-                let (upload, buffer) = uploads.start(&root.join(&name));
-                (self.target.encoder.create(Box::new(buffer), schema)?, FileContent::Uploaded(upload))
-            }
+        let staged = |staging: &Path| {
+            local::create_below(staging, &name)
+                .map(|(file, path)| (Box::new(file) as Output, FileContent::Staged(path)))
         };
-        Ok(OpenFile { name, writer, content })
+        let uploaded = |root: &Remote, uploads: &Uploads| {
+            let (upload, buffer) = uploads.start(&root.join(&name));
+            (Box::new(buffer) as Output, FileContent::Uploaded(upload))
+        };
+        let (output, content) = match &self.destination {
+            Destination::Staging(staging) => staged(staging.path())?,
+            Destination::Objects(root, uploads) => uploaded(root, uploads),
+            Destination::OfDriver(Location::Local(staging)) => {
+                staged(staging).map_err(|error| io_error("write to", staging, &error))?
+            }
+            Destination::OfDriver(Location::Remote(staging)) => uploaded(staging, &Uploads::without_rollback()),
+        };
+        Ok(OpenFile { name, writer: self.target.encoder.create(output, schema)?, content })
     }
+
+    fn is_full(&self, file: &OpenFile) -> bool {
+        matches!(self.destination, Destination::OfDriver(_))
+            && matches!(&file.content, FileContent::Uploaded(upload) if upload.sent_bytes >= STAGED_OBJECT_BYTES_MAX)
+    }
+}
+
+fn staging_name(job: uuid::Uuid) -> String {
+    format!("_temporary-{job}")
 }
 
 struct OpenFile {
@@ -121,7 +163,7 @@ impl OpenFile {
             FileContent::Staged(path) => local::metadata(&path)?.len(),
             FileContent::Uploaded(upload) => upload.finish().await?,
         };
-        Ok(WrittenFile { name: self.name, size })
+        Ok(WrittenFile { name: self.name, size, is_from_worker: false })
     }
 }
 
@@ -144,7 +186,8 @@ impl FolderWriter {
 
         let zone = Zone::of_session(&session.conf().time_zone_name())?;
         let encoder = format.encoder(session.conf(), options, &data_columns)?;
-        Ok(Self { folder, encoder, partitions, schema: rows.arrow_schema(), zone })
+        let format = Arc::new(FormatSpec::new(format, session.conf(), options, data_columns));
+        Ok(Self { folder, encoder, format, partitions, schema: rows.arrow_schema(), zone })
     }
 
     /// Writes the rows and returns the new files. If a task fails, no file appears in a local folder, and those that
@@ -156,12 +199,14 @@ impl FolderWriter {
             Location::Local(folder) => folder,
             Location::Remote(folder) => {
                 let (uploads, rollback) = Uploads::new(folder.client());
+                let staged = StagedObjects(rows.is_distributed().then(|| folder.join(&staging_name(id))));
                 let files = job(Destination::Objects(folder.clone(), uploads)).run(rows).await;
+                staged.remove().await;
                 return rollback.unless_ok(files).await;
             }
         };
 
-        let staging = Arc::new(StagingDirectory::create(folder, &format!("_temporary-{id}")).await?);
+        let staging = Arc::new(StagingDirectory::create(folder, &staging_name(id)).await?);
         let files = job(Destination::Staging(Arc::clone(&staging))).run(rows).await?;
         for file in &files {
             staging.publish(&file.name)?;
@@ -288,10 +333,10 @@ async fn complete(location: &Location, replaced: Vec<PathBuf>) -> Result<(), Spa
 
 async fn write_partition(partition: usize, mut rows: BatchStream, job: &Job) -> Result<Vec<WrittenFile>, SparkError> {
     let target = &job.target;
-    let name = format!("part-{partition:05}-{}-c000{}", job.id, target.encoder.extension());
     let data_columns: Vec<usize> =
         (0..target.schema.fields().len()).filter(|i| !target.partitions.contains(i)).collect();
 
+    let mut finished = Vec::new();
     let mut open: HashMap<String, OpenFile> = HashMap::new();
     while let Some(batch) = rows.next().await {
         let batch = batch?;
@@ -301,10 +346,15 @@ async fn write_partition(partition: usize, mut rows: BatchStream, job: &Job) -> 
 
         for (folder, rows) in split_by_partition(&batch, target)? {
             let rows = rows.project(&data_columns)?;
+            if open.get(&folder).is_some_and(|file| job.is_full(file))
+                && let Some(file) = open.remove(&folder)
+            {
+                finished.push(file.finish().await?);
+            }
             let file = match open.get_mut(&folder) {
                 Some(file) => file,
                 None => {
-                    let file = job.create(&folder, &name, &rows.schema())?;
+                    let file = job.create(&folder, partition, finished.len(), &rows.schema())?;
                     open.entry(folder).or_insert(file)
                 }
             };
@@ -315,11 +365,12 @@ async fn write_partition(partition: usize, mut rows: BatchStream, job: &Job) -> 
     if open.is_empty() && partition == 0 && target.partitions.is_empty() {
         // A folder without any file has no schema to be read back.
         let schema: Schema = target.schema.project(&data_columns)?;
-        open.insert(String::new(), job.create("", &name, &Arc::new(schema))?);
+        open.insert(String::new(), job.create("", partition, 0, &Arc::new(schema))?);
     }
 
     let files: Vec<_> = open.into_values().map(OpenFile::finish).collect();
-    futures::stream::iter(files).buffer_unordered(REQUESTS_AT_ONCE).try_collect().await
+    finished.extend(futures::stream::iter(files).buffer_unordered(REQUESTS_AT_ONCE).try_collect::<Vec<_>>().await?);
+    Ok(finished)
 }
 
 /// Groups the rows of a batch by their folders, such as `k=1/name=x%3Ay`.

@@ -48,13 +48,17 @@ impl FileFormat for Xml {
             let columns = match listing.schema.take() {
                 Some(columns) => columns,
                 None => {
-                    let (input, files, ratio) = (input.clone(), listing.files.clone(), sampling_ratio(options)?);
+                    let (files, ratio) = (listing.files.clone(), sampling_ratio(options)?);
                     blocking(move || input.infer_schema(&files, ratio)).await?
                 }
             };
-            let schema = types::arrow_schema(&types::nullable_schema(&columns))?;
-            listing.into_table(&Arc::clone(&schema), Arc::new(XmlFileReader { input, schema }))
+            listing.into_table(self, session.conf(), options, columns)
         })
+    }
+
+    fn reader(&self, conf: &Conf, options: &Options, columns: StructType) -> Result<Arc<dyn RowReader>, SparkError> {
+        let schema = types::arrow_schema(&types::nullable_schema(&columns))?;
+        Ok(Arc::new(XmlFileReader { input: Input::new(options, conf)?, schema }))
     }
 
     fn encoder(&self, conf: &Conf, options: &Options, _columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError> {
@@ -161,6 +165,10 @@ struct XmlFileReader {
 }
 
 impl RowReader for XmlFileReader {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.schema)
+    }
+
     fn read(
         &self,
         split: &FileSplit,

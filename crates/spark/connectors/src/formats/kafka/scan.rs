@@ -1,13 +1,16 @@
 //! A repeatable scan of fixed offset ranges. Each range is one plan partition, described only by (topic, partition,
 //! start, end), so that the plan can be sent to another node.
 
+mod codec;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use andiron_client::{BatchRun, FetchError, Isolation, ReadRange, TopicPartition};
+use andiron_protocol::batch::BatchHeader;
 use andiron_streaming::kafka::{DataLoss, OffsetRange};
 use andiron_values::{Exception, SparkError};
 use arrow::datatypes::SchemaRef;
@@ -27,12 +30,16 @@ use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 
 use super::decode::{Column, Decoder, schema};
-use crate::kafka_access::{KafkaAccess, RunStream};
+use super::worker::WorkerClient;
+use crate::kafka_access::{KafkaAccess, NetworkClient, RunStream};
 
 /// Read settings shared by all ranges of a source.
 #[derive(Clone, Debug)]
 pub struct ReadSettings {
     pub access: Arc<dyn KafkaAccess>,
+    pub network: Option<NetworkClient>,
+    /// The stored size of a recently read record; 0 before the first.
+    pub record_bytes: Arc<AtomicU64>,
     /// `kafka.isolation.level`.
     pub isolation: Isolation,
     /// `kafkaConsumer.pollTimeoutMs`: how long a range may wait for its records.
@@ -106,7 +113,7 @@ impl TableProvider for KafkaTable {
         _state: &dyn Session,
         projection: Option<&Vec<usize>>,
         _filters: &[Expr],
-        _limit: Option<usize>,
+        limit: Option<usize>,
     ) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
         let full = self.schema();
         let (columns, schema) = match projection {
@@ -121,7 +128,7 @@ impl TableProvider for KafkaTable {
             // Operators expect at least one partition.
             return Ok(Arc::new(EmptyExec::new(schema)));
         }
-        Ok(Arc::new(KafkaScan::new(self.clone(), columns, schema)))
+        Ok(Arc::new(KafkaScan { is_limited: limit.is_some(), ..KafkaScan::new(self.clone(), columns, schema) }))
     }
 }
 
@@ -132,6 +139,9 @@ pub struct KafkaScan {
     properties: Arc<PlanProperties>,
     /// One call opens all ranges, since they share their fetches; each partition then takes its own stream.
     opened: Mutex<Option<Vec<Option<RunStream>>>>,
+    /// Whether the query needs only the first rows.
+    is_limited: bool,
+    worker: Option<Arc<WorkerClient>>,
 }
 
 impl KafkaScan {
@@ -142,7 +152,14 @@ impl KafkaScan {
             EmissionType::Incremental,
             Boundedness::Bounded,
         );
-        Self { table, columns, properties: Arc::new(properties), opened: Mutex::new(None) }
+        Self {
+            table,
+            columns,
+            properties: Arc::new(properties),
+            opened: Mutex::new(None),
+            is_limited: false,
+            worker: None,
+        }
     }
 
     fn stream(&self, partition: usize) -> DataFusionResult<RunStream> {
@@ -227,6 +244,7 @@ impl ExecutionPlan for KafkaScan {
             index: partition,
             counts: Arc::clone(&self.table.counts),
             finished: false,
+            unchecked: self.worker.clone(),
         };
 
         let batches =
@@ -262,6 +280,8 @@ struct RangeReader {
     index: usize,
     counts: Arc<[AtomicI64]>,
     finished: bool,
+    /// On a worker, the client until its cluster is checked.
+    unchecked: Option<Arc<WorkerClient>>,
 }
 
 impl RangeReader {
@@ -273,10 +293,19 @@ impl RangeReader {
     }
 
     async fn next(&mut self) -> Result<Option<BatchRun>, SparkError> {
+        if let Some(client) = self.unchecked.take() {
+            client.check_cluster().await?;
+        }
         while !self.finished {
             match self.stream.next().await {
                 Some(Ok(run)) => {
                     self.position = run.until;
+                    if let Ok(header) = BatchHeader::read(&run.records)
+                        && header.record_count > 0
+                    {
+                        let bytes = (header.size() as u64).div_ceil(header.record_count as u64);
+                        self.settings.record_bytes.store(bytes, Ordering::Relaxed);
+                    }
                     return Ok(Some(run));
                 }
                 Some(Err(FetchError::OffsetOutOfRange { log_start_offset, .. })) => {

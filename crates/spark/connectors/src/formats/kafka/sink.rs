@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use andiron_client::{Header, MetadataError, ProduceError, Producer, ProducerRecord, SendError};
 use andiron_execution::Resolved;
+use andiron_execution::codec::{Decoder, Encoder};
 use andiron_execution::resolved::BatchStream;
 use andiron_plan::spec::SaveMode;
 use andiron_streaming::kafka::options::sink_client_options;
@@ -14,19 +15,25 @@ use andiron_values::{Exception, Options, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, Int32Array, ListArray, RecordBatch, StringViewArray};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Int32Type, SchemaRef};
+use datafusion::common::Result as DataFusionResult;
 use futures::StreamExt;
 use indexmap::IndexMap;
+use serde::{Deserialize, Serialize};
 
 use super::scan::client_failed;
+use super::source::NO_BROKER_AFTER;
+use super::worker::{ClientSpec, WorkerClient};
 use crate::connector::{
-    Batch, ConnectorSession, DataWriter, MicroBatchSink, Pending, RealTimeWriter, SinkWrite, WriteInput,
+    Batch, ConnectorSession, DataWriter, MicroBatchSink, Pending, RealTimeWriter, RepeatableWriter, SinkWrite,
+    WriteInput,
 };
+use crate::kafka_access::NetworkClient;
 
 /// The indices of the columns that form a record.
-#[derive(Debug, Clone, Default)]
-struct ColumnIndices {
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(super) struct ColumnIndices {
     /// The option `topic`, which overrides the column.
-    fixed_topic: Option<Arc<str>>,
+    fixed_topic: Option<String>,
     topic: Option<usize>,
     key: Option<usize>,
     value: usize,
@@ -89,7 +96,7 @@ impl ColumnIndices {
         let headers = find("headers", "array<struct<key:string,value:binary>>", is_headers)?;
         let partition = find("partition", "int", |data_type| *data_type == DataType::Int32)?;
 
-        Ok(Self { fixed_topic: topic_option.map(Arc::from), topic, key, value, headers, partition })
+        Ok(Self { fixed_topic: topic_option.map(str::to_owned), topic, key, value, headers, partition })
     }
 }
 
@@ -155,7 +162,7 @@ async fn send(batch: &RecordBatch, columns: &ColumnIndices, producer: &Producer)
     let mut headers: Vec<Header<'_>> = Vec::new();
     for row in 0..batch.num_rows() {
         let topic = match (&columns.fixed_topic, &arrays.topic) {
-            (Some(topic), _) => topic.as_ref(),
+            (Some(topic), _) => topic.as_str(),
             (None, Some(topics)) if topics.is_valid(row) => topics.value(row),
             _ => {
                 return Err(SparkError::new(
@@ -210,9 +217,10 @@ fn produce_failed(error: &ProduceError) -> SparkError {
     client_failed("org.apache.kafka.common.KafkaException", error)
 }
 
-struct KafkaWriter {
+pub(super) struct KafkaWriter {
     columns: ColumnIndices,
     producer: Producer,
+    network: Option<NetworkClient>,
 }
 
 impl DataWriter for KafkaWriter {
@@ -227,6 +235,41 @@ impl DataWriter for KafkaWriter {
                 send(&batch, &self.columns, &self.producer).await?;
                 sent += batch.num_rows() as i64;
             }
+            Ok(sent)
+        })
+    }
+}
+
+impl RepeatableWriter for KafkaWriter {
+    type Spec = (ColumnIndices, ClientSpec);
+    type OnWorker = WorkerWriter;
+
+    fn encode(&self, _: &Encoder<'_>) -> DataFusionResult<Self::Spec> {
+        Ok((self.columns.clone(), ClientSpec::of(self.network.as_ref())?))
+    }
+
+    fn decode((columns, client): Self::Spec, decoder: &Decoder<'_>) -> Result<WorkerWriter, SparkError> {
+        Ok(WorkerWriter { columns, client: client.decode(decoder)? })
+    }
+}
+
+/// Ends each partition when its records are acknowledged.
+pub(super) struct WorkerWriter {
+    columns: ColumnIndices,
+    client: WorkerClient,
+}
+
+impl DataWriter for WorkerWriter {
+    type Message = i64;
+
+    fn write(&self, partition: usize, rows: BatchStream) -> Pending<'_, i64> {
+        Box::pin(async move {
+            self.client.check_cluster().await?;
+            let writer =
+                KafkaWriter { columns: self.columns.clone(), producer: self.client.take_producer()?, network: None };
+            let sent = writer.write(partition, rows).await?;
+            writer.flush().await?;
+            self.client.keep_producer(writer.producer);
             Ok(sent)
         })
     }
@@ -248,11 +291,16 @@ impl KafkaWriter {
         columns: ColumnIndices,
         properties: &Properties,
     ) -> Result<Arc<Self>, SparkError> {
-        Ok(Arc::new(Self { columns, producer: session.kafka().producer(properties)? }))
+        let kafka = session.kafka();
+        Ok(Arc::new(Self { columns, producer: kafka.producer(properties)?, network: kafka.network_client(properties) }))
     }
 
     /// Sends the rows; returns when they and all earlier ones are acknowledged.
     async fn write_all(self: Arc<Self>, rows: WriteInput) -> Result<i64, SparkError> {
+        if let Some(network) = self.network.as_ref().filter(|_| rows.is_distributed()) {
+            // Workers need the cluster's id. Without it the driver's producer sends the rows, or reports the error.
+            let _ = network.client.reach(NO_BROKER_AFTER).await;
+        }
         let sent = rows.write(Arc::clone(&self)).await?;
         self.flush().await?;
         Ok(sent.into_iter().sum())

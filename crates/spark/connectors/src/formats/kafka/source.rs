@@ -29,17 +29,17 @@ use super::scan::{KafkaTable, ReadSettings, data_loss, offsets_failed, topics_fa
 use super::tail::Tail;
 use crate::checkpoint::CheckpointStore;
 use crate::connector::{BoundedRows, ConnectorSession, MicroBatchSource, SourceRead, linger};
-use crate::kafka_access::KafkaAccess;
+use crate::kafka_access::{KafkaAccess, NetworkClient};
 
 /// A batch query fails if no broker is reachable within this time.
-const NO_BROKER_AFTER: Duration = Duration::from_secs(10);
+pub(super) const NO_BROKER_AFTER: Duration = Duration::from_secs(10);
 /// The timeout for listing topics to suggest a name in an error message.
 const SUGGESTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn cluster(session: &dyn ConnectorSession, read: &SourceRead, mode: Mode) -> Result<Cluster, SparkError> {
     let options = parse_options(read, mode)?;
     let access = session.kafka().access(&options.client)?;
-    Cluster::new(access, options)
+    Cluster::new(access, session.kafka().network_client(&options.client), options)
 }
 
 fn parse_options(read: &SourceRead, mode: Mode) -> Result<KafkaSourceOptions, SparkError> {
@@ -104,7 +104,11 @@ fn client_partition(at: &TopicPartition) -> ClientPartition {
 }
 
 impl Cluster {
-    fn new(access: Arc<dyn KafkaAccess>, options: KafkaSourceOptions) -> Result<Self, SparkError> {
+    fn new(
+        access: Arc<dyn KafkaAccess>,
+        network: Option<NetworkClient>,
+        options: KafkaSourceOptions,
+    ) -> Result<Self, SparkError> {
         let isolation = match options.client.get("isolation.level").map(|l| l.to_ascii_lowercase()).as_deref() {
             None | Some("read_uncommitted") => Isolation::ReadUncommitted,
             Some("read_committed") => Isolation::ReadCommitted,
@@ -122,6 +126,8 @@ impl Cluster {
             .unwrap_or_else(|| format!("{}-{}", options.group_id_prefix, uuid::Uuid::new_v4()));
         let settings = ReadSettings {
             access,
+            network,
+            record_bytes: Arc::default(),
             isolation,
             poll_timeout: Duration::from_millis(options.poll_timeout_ms.max(0) as u64),
             fail_on_data_loss: options.fail_on_data_loss,

@@ -126,7 +126,7 @@ impl MicroBatchSource for Source {
         if start.timestamp.checked_mul(1000).is_none() {
             return Err(invalid(start.timestamp, "startTimestamp", "be a time in milliseconds"));
         }
-        Range { first: start.offset, until, start_ms: start.timestamp, ms_per_value: 0.0, partitions: self.partitions }
-            .rows()
+        Ok(Range { first: start.offset, until, start_ms: start.timestamp, duration_ms: 0, partitions: self.partitions }
+            .rows())
     }
 }

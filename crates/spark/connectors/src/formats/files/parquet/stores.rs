@@ -20,8 +20,8 @@ use parquet::arrow::async_reader::AsyncFileReader;
 
 use crate::formats::files::paths::FoundFile;
 
-pub(super) fn store_of(file: &FoundFile, runtime: &RuntimeEnv) -> DataFusionResult<Arc<dyn ObjectStore>> {
-    match file.location.remote() {
+pub(super) fn store_of(file: &Location, runtime: &RuntimeEnv) -> DataFusionResult<Arc<dyn ObjectStore>> {
+    match file.remote() {
         Some(remote) => Ok(remote.client()),
         None => runtime.object_store(ObjectStoreUrl::local_filesystem()),
     }
@@ -39,11 +39,6 @@ pub(super) fn object(file: &FoundFile) -> DataFusionResult<ObjectMeta> {
         }
     };
     Ok(ObjectMeta { location, last_modified, size: file.size, e_tag: None, version: None })
-}
-
-/// A file that [`ReaderFactory`] can open.
-pub(super) fn partitioned_file(file: &FoundFile, runtime: &RuntimeEnv) -> DataFusionResult<PartitionedFile> {
-    Ok(PartitionedFile::new_from_meta(object(file)?).with_extension(store_of(file, runtime)?))
 }
 
 /// Opens each file in its own store, with the cache of footers.
