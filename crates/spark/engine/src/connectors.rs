@@ -9,6 +9,7 @@ use andiron_connectors::connector::Connectors;
 use andiron_connectors::formats::files::{self, Files};
 use andiron_connectors::formats::{kafka, noop, rate, socket};
 use andiron_delta as delta;
+use andiron_execution::codec::Codec;
 use andiron_nosql as nosql;
 
 pub(crate) const ALL: Connectors = Connectors::new(&[
@@ -37,3 +38,14 @@ pub(crate) const ALL: Connectors = Connectors::new(&[
 
 /// The provider of a table that is created without one.
 pub(crate) const DEFAULT_PROVIDER: &str = delta::NAME;
+
+/// The operators of connectors and of streams that can run on workers.
+pub(crate) const CODECS: &[&[Codec]] = &[
+    andiron_connectors::connector::CODECS,
+    andiron_jdbc::CODECS,
+    delta::CODECS,
+    files::CODECS,
+    kafka::CODECS,
+    rate::CODECS,
+    andiron_stateful::CODECS,
+];

@@ -14,6 +14,7 @@ mod session;
 #[cfg(test)]
 mod tests;
 
+pub use andiron_distributed as distributed;
 pub use andiron_execution::physical::observe::Observations;
 pub use andiron_execution::resolved::{BatchStream, OutputColumn, Resolved, StreamingSource};
 pub use andiron_resolver::show::ExplainMode;

@@ -10,7 +10,7 @@ use andiron_connectors::connector::ConnectorSession;
 use andiron_execution::resolved::BatchStream;
 use andiron_plan::proto::StorageLevel;
 use andiron_plan::spec::{Command, Relation, RelationNode, StructType};
-use andiron_python::WorkerSetup;
+use andiron_python::{UserCode, WorkerSetup};
 use andiron_resolver::ResolverSession;
 use andiron_resolver::show::{self, ExplainMode};
 use andiron_values::{SparkError, types};
@@ -19,7 +19,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 
 pub use self::engine::{Engine, EngineOptions};
-use self::runner::LocalRunner;
+use self::runner::Runner;
 use crate::command::{CommandOutcome, cache_command};
 use crate::query_manager::QueryManager;
 
@@ -50,12 +50,14 @@ impl Deref for Session {
 
 impl Session {
     fn new(engine: Arc<Engine>, user: &str, id: &str) -> Self {
-        let resolver = ResolverSession::new(user, id, Arc::clone(engine.shared()), LocalRunner::new(&engine));
+        let user_code = UserCode::default();
+        let runner = Runner::new(&engine, user_code.clone());
+        let resolver = ResolverSession::new(user, id, Arc::clone(engine.shared()), user_code, runner);
         Self { engine, resolver, queries: QueryManager::default() }
     }
 
     fn cloned_as(&self, id: &str) -> Self {
-        let resolver = self.resolver.cloned_as(id, LocalRunner::new(&self.engine));
+        let resolver = self.resolver.cloned_as(id, Runner::new(&self.engine, self.user_code().clone()));
         Self { engine: Arc::clone(&self.engine), resolver, queries: QueryManager::default() }
     }
 

@@ -2,12 +2,15 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests prepare and inspect files"))]
 
 pub mod cached;
+pub mod cluster;
+pub mod codec;
 pub mod column_ids;
 pub mod context;
 pub mod decorrelate;
 pub mod exact_filters;
 pub mod file_property;
 pub mod memory;
+pub mod operator;
 pub mod optimizer;
 pub mod physical;
 pub mod plans;

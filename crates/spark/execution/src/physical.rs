@@ -19,8 +19,9 @@ pub mod python;
 mod shared;
 mod shuffle;
 mod sort;
+pub mod stages;
 mod steps;
-pub(crate) mod stored;
+pub mod stored;
 mod stream_input;
 
 use std::sync::Arc;
@@ -35,6 +36,7 @@ use datafusion::physical_plan::ExecutionPlan;
 
 use crate::workarounds::{self, names};
 pub use batch_size::used_bytes;
+pub use coalesce::coalesced;
 pub use concatenate::{ConcatenateExec, ahead, execute_in_order};
 pub use memory_table::MemoryTable;
 pub use sort::compact;
@@ -66,10 +68,7 @@ impl PhysicalOptimizerRule for StayWithinMemory {
         plan: Arc<dyn ExecutionPlan>,
         _config: &ConfigOptions,
     ) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
-        let plan = plan.transform_up(workarounds::ParallelRepartitionExec::replace).data()?;
-        let plan = plan.transform_up(join::SpillingJoinExec::replace).data()?;
-        let plan = plan.transform_up(held::HeldRowsExec::below).data()?;
-        plan.transform_up(sort::LargeSortExec::replace).data()
+        within_memory(plan)
     }
 
     fn name(&self) -> &str {
@@ -79,4 +78,11 @@ impl PhysicalOptimizerRule for StayWithinMemory {
     fn schema_check(&self) -> bool {
         true
     }
+}
+
+fn within_memory(plan: Arc<dyn ExecutionPlan>) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
+    let plan = plan.transform_up(workarounds::ParallelRepartitionExec::replace).data()?;
+    let plan = plan.transform_up(join::SpillingJoinExec::replace).data()?;
+    let plan = plan.transform_up(held::HeldRowsExec::below).data()?;
+    plan.transform_up(sort::LargeSortExec::replace).data()
 }

@@ -18,8 +18,8 @@ use crate::resolved::streaming_scan;
 pub use names::{ColumnNames, with_column_names};
 pub use python::{PythonState, StateCall};
 pub use session::SessionAggregate;
-pub(crate) use watermark::WatermarkPlanner;
 pub use watermark::{EventTimes, Watermark};
+pub(crate) use watermark::{WatermarkExec, WatermarkPlanner};
 
 /// The name of the call that marks the result of `window_time`.
 pub const WINDOW_TIME: &str = "window_time";

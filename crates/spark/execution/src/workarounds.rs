@@ -20,6 +20,7 @@ use datafusion::physical_optimizer::PhysicalOptimizerRule;
 
 use aggregate_statistics::UnfilteredAggregateStatistics;
 use properties::HideProperties;
+pub(crate) use properties::NoPropertiesExec;
 pub(crate) use repartition::{ParallelRepartitionExec, unordered_repartition};
 
 type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;

@@ -67,6 +67,14 @@ impl CallCodec {
         Self { context, clients: RegistryClients::default(), user_code }
     }
 
+    pub fn context(&self) -> &Arc<TaskContext> {
+        &self.context
+    }
+
+    pub fn user_code(&self) -> &UserCode {
+        &self.user_code
+    }
+
     fn encode_expr(&self, expr: &Expr) -> Result<EncodedExpr> {
         Ok(to_proto::serialize_expr(expr, self)?.encode_to_vec())
     }

@@ -33,6 +33,10 @@ impl PythonFunction {
         Ok(Self { spec, description, files: user_code.folder(), key, user_code: user_code.clone() })
     }
 
+    pub fn spec(&self) -> &PythonSpec {
+        &self.spec
+    }
+
     pub fn returns(&self) -> &DataType {
         &self.spec.returns
     }

@@ -1,6 +1,6 @@
 //! The Python functions and data sources that a session has registered, and the files that it has uploaded for them.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -8,6 +8,7 @@ use andiron_plan::spec::PythonUdf;
 use andiron_values::SparkError;
 use andiron_values::limits::WORKER_PROFILES_MAX;
 use parking_lot::Mutex;
+use sha2::{Digest, Sha256};
 use tempfile::TempDir;
 
 /// Clones share the functions and files.
@@ -17,6 +18,8 @@ pub struct UserCode {
     table_functions: Arc<Mutex<HashMap<String, PythonUdf>>>,
     data_sources: Arc<Mutex<HashMap<String, PythonUdf>>>,
     folder: Arc<Mutex<Option<Arc<TempDir>>>>,
+    /// The hash of each file in the folder, by its name.
+    hashes: Arc<Mutex<BTreeMap<String, [u8; 32]>>>,
     /// Pickled results of the profiler that no client has got yet.
     profiles: Arc<Mutex<Vec<Vec<u8>>>>,
 }
@@ -75,7 +78,22 @@ impl UserCode {
 
         let path = root.path().join(name);
         std::fs::create_dir_all(path.parent().unwrap_or(Path::new("/")))?;
-        Ok(std::fs::write(path, content)?)
+        std::fs::write(path, content)?;
+        self.hashes.lock().insert(name.to_owned(), Sha256::digest(content).into());
+        Ok(())
+    }
+
+    /// A hash of the names and contents of the uploaded files. It is empty if there are none.
+    pub fn files_hash(&self) -> Vec<u8> {
+        let chained = |before, (name, hash)| Sha256::new_with_prefix(before).chain_update(hash).chain_update(name);
+        self.hashes.lock().iter().fold(Vec::new(), |before, file| chained(before, file).finalize().to_vec())
+    }
+
+    /// The contents of the uploaded files by their names.
+    #[expect(clippy::disallowed_methods, reason = "temporary files for Python workers")]
+    pub fn files(&self) -> Result<BTreeMap<String, Vec<u8>>, SparkError> {
+        let Some(root) = &*self.folder.lock() else { return Ok(BTreeMap::new()) };
+        self.hashes.lock().keys().map(|name| Ok((name.clone(), std::fs::read(root.path().join(name))?))).collect()
     }
 
     pub(crate) fn add_profile(&self, profile: Vec<u8>) {

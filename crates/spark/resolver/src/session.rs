@@ -49,8 +49,14 @@ pub struct ResolverSession {
 }
 
 impl ResolverSession {
-    pub fn new(user: &str, id: &str, shared: Arc<SharedState>, runner: Arc<dyn PlanRunner>) -> Self {
-        let (names, user_code, registry_clients) = (CatalogSession::new(shared), Default::default(), Arc::default());
+    pub fn new(
+        user: &str,
+        id: &str,
+        shared: Arc<SharedState>,
+        user_code: UserCode,
+        runner: Arc<dyn PlanRunner>,
+    ) -> Self {
+        let (names, registry_clients) = (CatalogSession::new(shared), Arc::default());
         Self {
             user: user.to_owned(),
             id: id.to_owned(),

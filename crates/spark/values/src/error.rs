@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use datafusion::common::DataFusionError;
+use serde::{Deserialize, Serialize};
 
 /// The Spark exception that the client raises.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Exception {
     /// The plan cannot be resolved: unknown columns, tables or functions, or mismatched types.
     Analysis,
@@ -114,23 +115,23 @@ impl Exception {
 }
 
 /// An error as Spark reports it. `Display` is the text that clients show: `[CLASS] text SQLSTATE: state`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SparkError {
     exception: Exception,
     class: Option<String>,
     message: String,
-    sql_state: Option<&'static str>,
+    sql_state: Option<Box<str>>,
     parameters: BTreeMap<String, String>,
 }
 
 impl SparkError {
     /// An error with an error class, such as `TABLE_OR_VIEW_NOT_FOUND`, and its SQLSTATE.
-    pub fn new(exception: Exception, class: &str, sql_state: &'static str, message: impl Into<String>) -> Self {
+    pub fn new(exception: Exception, class: &str, sql_state: &str, message: impl Into<String>) -> Self {
         Self {
             exception,
             class: Some(class.to_owned()),
             message: message.into(),
-            sql_state: Some(sql_state),
+            sql_state: Some(sql_state.into()),
             parameters: BTreeMap::new(),
         }
     }
@@ -141,7 +142,7 @@ impl SparkError {
     }
 
     /// An analysis error with a class.
-    pub fn analysis(class: &str, sql_state: &'static str, message: impl Into<String>) -> Self {
+    pub fn analysis(class: &str, sql_state: &str, message: impl Into<String>) -> Self {
         Self::new(Exception::Analysis, class, sql_state, message)
     }
 
@@ -194,8 +195,8 @@ impl SparkError {
     }
 
     /// The SQLSTATE, if there is a class.
-    pub fn sql_state(&self) -> Option<&'static str> {
-        self.sql_state
+    pub fn sql_state(&self) -> Option<&str> {
+        self.sql_state.as_deref()
     }
 
     /// The class's message parameters by name.
@@ -240,7 +241,7 @@ impl fmt::Display for SparkError {
             write!(f, "[{class}] ")?;
         }
         f.write_str(&self.message)?;
-        if let Some(state) = self.sql_state {
+        if let Some(state) = &self.sql_state {
             write!(f, " SQLSTATE: {state}")?;
         }
         Ok(())
@@ -496,7 +497,7 @@ impl From<andiron_plan::PlanError> for SparkError {
             exception,
             class: Some(class.to_owned()),
             message,
-            sql_state: Some(error.sql_state()),
+            sql_state: Some(error.sql_state().into()),
             parameters: error.parameters(),
         }
     }

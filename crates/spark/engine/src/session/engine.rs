@@ -7,7 +7,9 @@ use std::sync::{Arc, OnceLock};
 
 use andiron_catalog::SharedState;
 use andiron_connectors::kafka_access::{KafkaConnector, Sockets};
+use andiron_distributed::{ClusterOptions, Node};
 use andiron_execution::memory::QueryMemory;
+use datafusion::prelude::SessionContext;
 use parking_lot::{Mutex, RwLock};
 
 use crate::connectors;
@@ -44,6 +46,7 @@ pub struct Engine {
     shared: Arc<SharedState>,
     connect_url: RwLock<Option<String>>,
     memory: OnceLock<QueryMemory>,
+    node: OnceLock<Node>,
 }
 
 impl Engine {
@@ -62,6 +65,7 @@ impl Engine {
             shared: Arc::new(shared),
             connect_url: RwLock::default(),
             memory: OnceLock::new(),
+            node: OnceLock::new(),
         })
     }
 
@@ -76,6 +80,22 @@ impl Engine {
     /// The memory pool of all queries, created when the first one runs.
     pub(crate) fn memory(&self) -> &QueryMemory {
         self.memory.get_or_init(|| QueryMemory::new(self.options.memory_bytes_max, &self.options.local_dirs))
+    }
+
+    /// A new DataFusion context with the engine's cores and memory.
+    pub(super) fn context(&self) -> SessionContext {
+        andiron_execution::context::context(self.options.partitions, self.memory())
+    }
+
+    /// Lets the engine use workers and be one. Sessions that have run a query before stay without workers.
+    pub fn join_cluster(&self, options: ClusterOptions) -> std::io::Result<&Node> {
+        let node = Node::new(options, self.context(), &connectors::CODECS.concat())?;
+        Ok(self.node.get_or_init(|| node))
+    }
+
+    /// None before [`Self::join_cluster`].
+    pub fn node(&self) -> Option<&Node> {
+        self.node.get()
     }
 
     /// Replaces the connection to Kafka, for example with a broker in the same process.

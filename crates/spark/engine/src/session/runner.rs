@@ -1,12 +1,14 @@
-//! Runs the plans of one session in this process.
+//! Runs the plans of one session in this process and on its workers.
 
 use std::sync::{Arc, OnceLock};
 
 use andiron_connectors::connector::Pending;
+use andiron_execution::cluster;
 use andiron_execution::physical::execute_in_order;
 use andiron_execution::resolved::{BatchStream, Resolved, streaming_must_be_started};
 use andiron_functions::result_limit::with_result_limit;
 use andiron_plan::spec::{CatalogOperation, Relation};
+use andiron_python::UserCode;
 use andiron_resolver::{PlanRunner, ResolverSession};
 use andiron_values::types;
 use arrow::datatypes::SchemaRef;
@@ -17,21 +19,28 @@ use futures::StreamExt;
 use super::Engine;
 use crate::command::catalog_command;
 
-pub(super) struct LocalRunner {
+pub(super) struct Runner {
     engine: Arc<Engine>,
+    user_code: UserCode,
     /// Created at its first use.
     context: OnceLock<SessionContext>,
 }
 
-impl LocalRunner {
-    pub(super) fn new(engine: &Arc<Engine>) -> Arc<Self> {
-        Arc::new(Self { engine: Arc::clone(engine), context: OnceLock::new() })
+impl Runner {
+    pub(super) fn new(engine: &Arc<Engine>, user_code: UserCode) -> Arc<Self> {
+        Arc::new(Self { engine: Arc::clone(engine), user_code, context: OnceLock::new() })
     }
 }
 
-impl PlanRunner for LocalRunner {
+impl PlanRunner for Runner {
     fn context(&self) -> &SessionContext {
-        self.context.get_or_init(|| andiron_execution::context::context(self.partitions(), self.engine.memory()))
+        self.context.get_or_init(|| {
+            let context = self.engine.context();
+            if let Some(node) = self.engine.node() {
+                context.state_ref().write().config_mut().set_extension(Arc::new(node.cluster(self.user_code.clone())));
+            }
+            context
+        })
     }
 
     fn partitions(&self) -> usize {
@@ -45,7 +54,8 @@ impl PlanRunner for LocalRunner {
             }
             let mut state = self.context().state();
             andiron_execution::small_input::configure(&mut state, &rows.plan);
-            let mut planning = std::pin::pin!(state.create_physical_plan(&rows.plan));
+            let mut planning =
+                std::pin::pin!(async { cluster::physical_plan(&state.optimize(&rows.plan)?, &state).await });
             // The optimizer evaluates constant expressions.
             let limit = self.engine.memory().bytes();
             Ok(std::future::poll_fn(|cx| with_result_limit(limit, || planning.as_mut().poll(cx)).0).await?)

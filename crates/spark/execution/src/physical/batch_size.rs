@@ -51,34 +51,40 @@ pub(super) async fn bound_batches(plan: Plan, session: &dyn Session) -> DataFusi
         rows = rows.min(rows_for(parquet_row_bytes(&scan, session).await?));
     }
 
-    let plan = bound(plan)?;
+    bound_to(plan, rows, 1)
+}
+
+/// `width` is that of the [`StepsExec`] that are added.
+pub(super) fn bound_to(plan: Plan, rows: usize, width: usize) -> DataFusionResult<Plan> {
+    let plan = bound(plan, width)?;
     Ok(if rows < BATCH_ROWS { BatchSizeExec::around(plan, Role::Query(rows)) } else { plan })
 }
 
-fn bound(plan: Plan) -> DataFusionResult<Plan> {
+fn bound(plan: Plan, default_width: usize) -> DataFusionResult<Plan> {
     let (plan, width) = match plan.downcast_ref::<StepsExec>() {
         Some(steps) => steps.parts(),
-        None => (plan, 1),
+        None => (plan, default_width),
     };
     if is_step(plan.as_ref()) {
         let (steps, input) = split_steps(plan);
         let has_python = steps.iter().any(calls_python);
         let rebuilt = |below, step| replace_children_if_necessary(step, vec![below]);
-        let plan: Plan = Arc::new(StepsExec::new(steps.into_iter().try_fold(bound(input)?, rebuilt)?, width));
+        let plan: Plan =
+            Arc::new(StepsExec::new(steps.into_iter().try_fold(bound(input, default_width)?, rebuilt)?, width));
         return Ok(if has_python { Arc::new(PythonTaskExec(plan)) } else { plan });
     }
 
     let has_python = calls_python(&plan);
-    let plan = bound_operator(plan)?;
+    let plan = bound_operator(plan, default_width)?;
     Ok(if has_python { Arc::new(PythonTaskExec(plan)) } else { plan })
 }
 
 /// Bounds an operator other than a projection or filter, and its inputs.
-fn bound_operator(plan: Plan) -> DataFusionResult<Plan> {
+fn bound_operator(plan: Plan, width: usize) -> DataFusionResult<Plan> {
     let is_join = plan.is::<HashJoinExec>() || plan.is::<NestedLoopJoinExec>();
     // A file that is opened before the build side is complete would miss the join's dynamic filter.
     let is_sampled = is_join && !plan.children()[1].exists(|node| Ok(parquet_scan(node).is_some()))?;
-    let plan = with_children(plan, bound)?;
+    let plan = with_children(plan, |input| bound(input, width))?;
     if is_sampled {
         let (build, probe) = (Arc::clone(plan.children()[0]), Arc::clone(plan.children()[1]));
         let sides = vec![BatchSizeExec::around(build, Role::Input), probe_input(probe)];
@@ -170,7 +176,7 @@ enum Role {
 }
 
 /// Runs an operator with another batch size.
-struct BatchSizeExec {
+pub(super) struct BatchSizeExec {
     plan: Plan,
     role: Role,
     handoff: Mutex<Handoff>,
@@ -187,6 +193,11 @@ struct Handoff {
 impl BatchSizeExec {
     fn around(plan: Plan, role: Role) -> Plan {
         Arc::new(Self { plan, role, handoff: Mutex::default() })
+    }
+
+    /// The batch size that it sets for a whole plan.
+    pub(super) fn query_rows(&self) -> usize {
+        if let Role::Query(rows) = self.role { rows } else { BATCH_ROWS }
     }
 
     /// Samples the probe side, and then starts the join.

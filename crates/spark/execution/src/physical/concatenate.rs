@@ -19,6 +19,8 @@ use datafusion::physical_plan::{
 use futures::StreamExt;
 use tokio::sync::Semaphore;
 
+use crate::codec::{Decoder, Encoder, NodeCodec, Plan};
+
 /// Concatenates adjacent partitions down to a target count. All inputs run concurrently, each prefetching up to its
 /// share of [`CONCATENATE_AHEAD_BYTES`].
 #[derive(Debug)]
@@ -161,4 +163,17 @@ pub fn ahead(
         }
     });
     Box::pin(RecordBatchStreamAdapter::new(schema, rows))
+}
+
+impl NodeCodec for ConcatenateExec {
+    type Node = Self;
+    type Spec = usize;
+
+    fn encode(node: &Self, _: &Encoder<'_>) -> DataFusionResult<Self::Spec> {
+        Ok(node.partitions)
+    }
+
+    fn decode(partitions: Self::Spec, mut inputs: Vec<Plan>, _: &Decoder<'_>) -> DataFusionResult<Plan> {
+        Ok(Arc::new(Self::new(inputs.swap_remove(0), partitions)))
+    }
 }

@@ -17,6 +17,8 @@ use datafusion::physical_plan::{
 use futures::{StreamExt as _, TryStreamExt as _};
 
 use super::order::is_ordered;
+use crate::codec::{Blob, Decoder, Encoder, NodeCodec};
+use crate::operator::{partition_count, properties};
 
 type Plan = Arc<dyn ExecutionPlan>;
 
@@ -98,5 +100,25 @@ impl ExecutionPlan for ExpandExec {
         };
         let rows = self.input.execute(partition, context)?.map(expand).try_flatten();
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)))
+    }
+}
+
+impl NodeCodec for ExpandExec {
+    type Node = Self;
+    type Spec = (Blob, [Vec<Blob>; 2], Vec<Vec<bool>>);
+
+    fn encode(node: &Self, encoder: &Encoder<'_>) -> Result<Self::Spec> {
+        let [keys, nulls] =
+            [node.sets.expr(), node.sets.null_expr()].map(|all| encoder.exprs(all.iter().map(|(key, _)| key)));
+        Ok((encoder.schema(&node.schema())?, [keys?, nulls?], node.sets.groups().to_vec()))
+    }
+
+    fn decode((schema, exprs, groups): Self::Spec, mut inputs: Vec<Plan>, decoder: &Decoder<'_>) -> Result<Plan> {
+        let (input, schema) = (inputs.swap_remove(0), decoder.schema(schema)?);
+        let named =
+            |exprs: Vec<_>| exprs.into_iter().zip(schema.fields().iter().map(|field| field.name().clone())).collect();
+        let [keys, nulls] = exprs.map(|all| decoder.exprs(&all, &input.schema()).map(named));
+        let sets = PhysicalGroupBy::new(keys?, nulls?, groups, true);
+        Ok(Arc::new(Self { properties: properties(schema, partition_count(&input)), input, sets }))
     }
 }

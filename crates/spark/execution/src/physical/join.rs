@@ -20,7 +20,9 @@ use datafusion::physical_plan::{
     PlanProperties,
 };
 
+use super::key_filter::FilterSpec;
 use super::key_filter::{self, KeyFilter};
+use crate::codec::{Blob, Decoder, Dependency, Encoder, NodeCodec, Plan};
 use broadcast::Broadcast;
 use grace::{Side, Work};
 
@@ -35,6 +37,8 @@ pub(super) struct SpillingJoinExec {
     /// Replaces the properties of `join`, if the operator is in the plan before DataFusion's rules run.
     properties: Option<Arc<PlanProperties>>,
     broadcast: Broadcast,
+    /// Whether other processes run some partitions. The build side can then be executed any number of times.
+    is_replicated: bool,
     metrics: ExecutionPlanMetricsSet,
 }
 
@@ -60,11 +64,15 @@ fn guaranteed_properties(join: &HashJoinExec) -> Arc<PlanProperties> {
 impl SpillingJoinExec {
     fn new(join: HashJoinExec, key_filters: Vec<Arc<KeyFilter>>, is_planned: bool) -> Self {
         let properties = is_planned.then(|| guaranteed_properties(&join));
-        Self { join, key_filters, properties, broadcast: Broadcast::default(), metrics: ExecutionPlanMetricsSet::new() }
+        let (broadcast, metrics) = Default::default();
+        Self { join, key_filters, properties, broadcast, is_replicated: false, metrics }
     }
 
     fn with_join(&self, join: HashJoinExec) -> Self {
-        Self::new(join, self.key_filters.clone(), self.properties.is_some())
+        Self {
+            is_replicated: self.is_replicated,
+            ..Self::new(join, self.key_filters.clone(), self.properties.is_some())
+        }
     }
 
     /// A join whose sides and mode were chosen by cost. `probe_domains` has the distinct values of each probe key.
@@ -150,7 +158,7 @@ impl ExecutionPlan for SpillingJoinExec {
             metrics: SpillMetrics::new(&self.metrics, partition),
         });
         let rows = if self.join.mode == PartitionMode::CollectLeft {
-            self.broadcast.joined(work, &self.key_filters, partition)
+            self.broadcast.joined(work, &self.key_filters, partition, self.is_replicated)
         } else {
             let left = self.join.left.execute(partition, Arc::clone(&context))?;
             work.joined(Side::Stream(left), Side::Stream(self.join.right.execute(partition, context)?), 0)
@@ -164,5 +172,33 @@ impl ExecutionPlan for SpillingJoinExec {
 
     fn metrics(&self) -> Option<MetricsSet> {
         Some(self.metrics.clone_inner())
+    }
+}
+
+impl NodeCodec for SpillingJoinExec {
+    type Node = Self;
+    type Spec = (Blob, Vec<FilterSpec>, bool);
+
+    fn dependency(node: &Self) -> Dependency {
+        Dependency::of_join(&node.join)
+    }
+
+    fn encode(node: &Self, encoder: &Encoder<'_>) -> DataFusionResult<Self::Spec> {
+        let join = encoder.built_in(&node.join.builder().build_exec()?)?;
+        Ok((join, node.key_filters.iter().map(FilterSpec::of).collect(), node.properties.is_some()))
+    }
+
+    fn decode(
+        (join, filters, is_planned): Self::Spec,
+        inputs: Vec<Plan>,
+        decoder: &Decoder<'_>,
+    ) -> DataFusionResult<Plan> {
+        let join = decoder.built_in(join, &inputs)?;
+        let Some(join) = join.downcast_ref::<HashJoinExec>() else {
+            return internal_err!("a join was decoded as another operator");
+        };
+        let filters = filters.iter().map(|filter| filter.decode(decoder)).collect();
+        let is_replicated = Dependency::of_join(join) == Dependency::Broadcast;
+        Ok(Arc::new(Self { is_replicated, ..Self::new(join.builder().build()?, filters, is_planned) }))
     }
 }

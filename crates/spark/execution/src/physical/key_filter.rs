@@ -2,6 +2,7 @@
 
 mod key_set;
 mod placement;
+mod remote;
 
 use std::fmt;
 use std::sync::Arc;
@@ -23,6 +24,8 @@ use super::parquet_scan::{ROW_FILTER_SHARE_MAX, parquet_scan};
 use key_set::KeySet;
 pub(super) use key_set::is_supported;
 pub(super) use placement::with_key_filters;
+pub(super) use remote::{FillKeyFilter, FilterSpec};
+pub use remote::{KeySource, key_sources, with_key_sources};
 
 type Plan = Arc<dyn ExecutionPlan>;
 
@@ -61,7 +64,7 @@ type Filters = Vec<(usize, Arc<KeyFilter>)>;
 
 /// Removes the rows that cannot match in joins above it.
 #[derive(Debug)]
-struct KeyFilterExec {
+pub(super) struct KeyFilterExec {
     input: Plan,
     filters: Filters,
 }

@@ -15,6 +15,7 @@ use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::expr::Sort;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::logical_expr::{Expr, Extension, LogicalPlan, UserDefinedLogicalNode, UserDefinedLogicalNodeCore};
+use datafusion::physical_expr::PhysicalSortExpr;
 use datafusion::physical_expr::{LexOrdering, PhysicalExpr, create_physical_expr, create_physical_sort_exprs};
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 use datafusion::physical_planner::{DefaultPhysicalPlanner, ExtensionPlanner, PhysicalPlanner};
@@ -27,6 +28,7 @@ use super::observe::MetricsPlanner;
 use super::python::PythonMapPlanner;
 use super::shuffle::{ShuffleExec, Target};
 use super::sort::sorted;
+use crate::codec::{Blob, Decoder, Encoder, NodeCodec, Plan};
 use crate::streaming::WatermarkPlanner;
 
 /// A partition operation.
@@ -207,10 +209,7 @@ impl ExtensionPlanner for LayoutPlanner {
             Change::Sort(order) => {
                 let schema = layout.input.schema();
                 let order = create_physical_sort_exprs(order, schema, session.execution_props(), context)?;
-                match LexOrdering::new(order) {
-                    Some(order) => Arc::new(SortWithinExec { order, input }),
-                    None => input,
-                }
+                SortWithinExec::above(order, input)
             }
         }))
     }
@@ -221,6 +220,15 @@ impl ExtensionPlanner for LayoutPlanner {
 pub(super) struct SortWithinExec {
     order: LexOrdering,
     input: Arc<dyn ExecutionPlan>,
+}
+
+impl SortWithinExec {
+    fn above(order: Vec<PhysicalSortExpr>, input: Plan) -> Plan {
+        match LexOrdering::new(order) {
+            Some(order) => Arc::new(Self { order, input }),
+            None => input,
+        }
+    }
 }
 
 impl DisplayAs for SortWithinExec {
@@ -264,5 +272,19 @@ impl ExecutionPlan for SortWithinExec {
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DataFusionResult<SendableRecordBatchStream> {
         let rows = self.input.execute(partition, Arc::clone(&context))?;
         Ok(sorted(rows, self.order.clone(), context))
+    }
+}
+
+impl NodeCodec for SortWithinExec {
+    type Node = Self;
+    type Spec = Blob;
+
+    fn encode(node: &Self, encoder: &Encoder<'_>) -> DataFusionResult<Self::Spec> {
+        encoder.order(&node.order)
+    }
+
+    fn decode(order: Self::Spec, mut inputs: Vec<Plan>, decoder: &Decoder<'_>) -> DataFusionResult<Plan> {
+        let input = inputs.swap_remove(0);
+        Ok(Self::above(decoder.order(order, &input.schema())?, input))
     }
 }

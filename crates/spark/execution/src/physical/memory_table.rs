@@ -19,6 +19,9 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, StatisticsArgs,
 };
 
+use super::stored::in_schema;
+use super::{compact, used_bytes};
+use crate::codec::{Blob, Decoder, Encoder, NodeCodec, Plan, SENT_BYTES_MAX, stays};
 use crate::table_scan::{Planned, table_scan};
 
 /// Batches by partition. Partitions and the rows in them keep their order.
@@ -98,7 +101,7 @@ impl MemoryTable {
 }
 
 /// Reads a [`MemoryTable`].
-struct MemoryScan {
+pub(super) struct MemoryScan {
     /// The schema of the batches before `projection`.
     stored: SchemaRef,
     partitions: Arc<[Vec<RecordBatch>]>,
@@ -171,5 +174,28 @@ impl ExecutionPlan for MemoryScan {
             None => &self.partitions,
         };
         Ok(Arc::new(compute_record_batch_statistics(partitions, &self.stored, self.projection.clone())))
+    }
+}
+
+impl NodeCodec for MemoryScan {
+    type Node = Self;
+    type Spec = (Blob, Vec<Blob>);
+
+    fn encode(node: &Self, encoder: &Encoder<'_>) -> DataFusionResult<Self::Spec> {
+        if node.partitions.iter().flatten().map(used_bytes).sum::<usize>() > SENT_BYTES_MAX {
+            return Err(stays(format!("it has more than {} MiB of rows in memory", SENT_BYTES_MAX >> 20)));
+        }
+        let (schema, mut partitions) = (node.schema(), Vec::new());
+        let columns = node.projection.clone().unwrap_or_else(|| (0..schema.fields().len()).collect());
+        for batches in node.partitions.iter() {
+            let batches = batches.iter().map(|batch| in_schema(&compact(&batch.project(&columns)?)?, &schema));
+            partitions.push(encoder.batches(&schema, &batches.collect::<DataFusionResult<Vec<_>>>()?)?);
+        }
+        Ok((encoder.schema(&schema)?, partitions))
+    }
+
+    fn decode((schema, partitions): Self::Spec, _: Vec<Plan>, decoder: &Decoder<'_>) -> DataFusionResult<Plan> {
+        let partitions = partitions.into_iter().map(|batches| decoder.batches(batches));
+        MemoryTable::new(decoder.schema(schema)?, partitions.collect::<DataFusionResult<_>>()?).plan(None)
     }
 }

@@ -19,6 +19,8 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, replace_children_if_necessary,
 };
 
+use crate::codec::{Blob, Decoder, Encoder, NodeCodec};
+
 type Plan = Arc<dyn ExecutionPlan>;
 type Part = Arc<dyn PhysicalExpr>;
 
@@ -128,5 +130,18 @@ impl ExecutionPlan for PerPartitionExec {
         let exprs = self.0.downcast_ref::<ProjectionExec>().into_iter().flat_map(ProjectionExec::expr);
         let exprs = exprs.map(|e| Ok((restarted(&e.expr)?, e.alias.clone()))).collect::<Result<Vec<_>>>()?;
         ProjectionExec::try_new(exprs, input)?.execute(partition, context)
+    }
+}
+
+impl NodeCodec for PerPartitionExec {
+    type Node = Self;
+    type Spec = Blob;
+
+    fn encode(node: &Self, encoder: &Encoder<'_>) -> Result<Self::Spec> {
+        encoder.built_in(&node.0)
+    }
+
+    fn decode(step: Self::Spec, inputs: Vec<Plan>, decoder: &Decoder<'_>) -> Result<Plan> {
+        Ok(Arc::new(Self(decoder.built_in(step, &inputs)?)))
     }
 }

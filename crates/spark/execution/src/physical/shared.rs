@@ -26,6 +26,7 @@ use datafusion::physical_planner::{ExtensionPlanner, PhysicalPlanner};
 use parking_lot::Mutex;
 
 use super::stored::{PendingRows, Rows, filled};
+use crate::codec::{Decoder, Encoder, NodeCodec};
 use crate::streaming::plan_of;
 
 type Plan = Arc<dyn ExecutionPlan>;
@@ -146,7 +147,7 @@ impl ExtensionPlanner for SharedPlanner {
 }
 
 /// Of the operators with one number, the first that is read runs its input and stores the rows for all.
-struct SharedExec {
+pub(super) struct SharedExec {
     input: Plan,
     number: usize,
     rows: Rows,
@@ -227,5 +228,24 @@ impl ExecutionPlan for SharedExec {
 
     fn statistics_from_inputs(&self, inputs: &[Arc<Statistics>], _: &StatisticsArgs) -> Result<Arc<Statistics>> {
         Ok(Arc::clone(&inputs[0]))
+    }
+}
+
+/// Is equal for the operators of a plan that share their rows; none for other operators.
+pub fn shared_id(node: &Plan) -> Option<usize> {
+    node.downcast_ref::<SharedExec>().map(|shared| Arc::as_ptr(&shared.rows).addr())
+}
+
+impl NodeCodec for SharedExec {
+    type Node = Self;
+    type Spec = ();
+
+    fn encode(_: &Self, _: &Encoder<'_>) -> Result<Self::Spec> {
+        Ok(())
+    }
+
+    fn decode((): Self::Spec, mut inputs: Vec<Plan>, _: &Decoder<'_>) -> Result<Plan> {
+        // Its input has become a stage whose rows are stored.
+        Ok(inputs.swap_remove(0))
     }
 }

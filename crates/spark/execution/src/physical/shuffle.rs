@@ -2,6 +2,7 @@
 //! the first row is returned, so the partitions can be read in any order and each keeps the order of the input.
 
 mod ranges;
+mod remote;
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -13,6 +14,7 @@ use datafusion::common::{DataFusionError, Result as DataFusionResult};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr, PhysicalSortExpr};
 use datafusion::physical_plan::execution_plan::EmissionType;
+use datafusion::physical_plan::repartition::BatchPartitioner;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, Partitioning, PlanProperties,
@@ -25,9 +27,12 @@ use super::coalesce::coalesced;
 use super::execute_in_order;
 use super::stored::{Parts, StoredRows};
 use crate::memory::pool_bytes;
+use crate::operator::partitions_of;
 
-/// Returns the partition of each row.
-type Targets = Box<dyn FnMut(&RecordBatch) -> DataFusionResult<Vec<usize>> + Send>;
+pub use remote::{by_number, split_by_input};
+
+/// Splits a batch by the partitions of its rows.
+type Splitter = Box<dyn FnMut(RecordBatch) -> DataFusionResult<Parts> + Send>;
 type Stored = Shared<BoxFuture<'static, Result<Arc<StoredRows>, Arc<DataFusionError>>>>;
 
 /// How the partition of a row is chosen.
@@ -36,6 +41,8 @@ pub(super) enum Target {
     InTurn,
     Number(Arc<dyn PhysicalExpr>),
     Range(Vec<PhysicalSortExpr>),
+    /// As in DataFusion's repartitioning.
+    Hash(Vec<Arc<dyn PhysicalExpr>>),
 }
 
 pub(super) struct ShuffleExec {
@@ -43,60 +50,72 @@ pub(super) struct ShuffleExec {
 
     target: Target,
     properties: Arc<PlanProperties>,
-    stored: OnceLock<Stored>,
+    /// One for the whole input, or one for each of its partitions; see [`split_by_input`].
+    stored: Vec<OnceLock<Stored>>,
 }
 
 impl ShuffleExec {
     pub(super) fn new(input: Arc<dyn ExecutionPlan>, partitions: usize, target: Target) -> Self {
+        Self::in_parts(input, 1, partitions, target)
+    }
+
+    fn in_parts(input: Arc<dyn ExecutionPlan>, parts: usize, partitions: usize, target: Target) -> Self {
         let properties = PlanProperties::new(
             EquivalenceProperties::new(input.schema()),
-            Partitioning::UnknownPartitioning(partitions),
+            Partitioning::UnknownPartitioning(parts * partitions),
             EmissionType::Final,
             input.boundedness(),
         );
-        Self { input, target, properties: Arc::new(properties), stored: OnceLock::new() }
+        Self { input, target, properties: Arc::new(properties), stored: vec![OnceLock::new(); parts] }
     }
 
     fn partitions(&self) -> usize {
-        self.properties.output_partitioning().partition_count()
+        self.properties.output_partitioning().partition_count() / self.stored.len()
     }
 }
 
 async fn store(
     input: Arc<dyn ExecutionPlan>,
+    part: Option<usize>,
     partitions: usize,
     target: Target,
     context: Arc<TaskContext>,
 ) -> DataFusionResult<StoredRows> {
     // The rest is for the operators that cannot spill.
-    let bytes_max = pool_bytes(context.memory_pool().as_ref()) / 4;
-    let (schema, mut rows, mut dealt) = (input.schema(), execute_in_order(input, Arc::clone(&context))?.boxed(), 0);
-    let stored = |partitions, parts| {
-        StoredRows::collect(Arc::clone(&schema), partitions, parts, |bytes| bytes <= bytes_max, &context)
-    };
-
+    let pool = context.memory_pool();
+    let fits = |bytes| part.map_or(bytes, |_| pool.reserved()) <= pool_bytes(pool.as_ref()) / 4;
+    let input = part.map(|part| partitions_of(&input, vec![part])).unwrap_or(input);
+    let (schema, mut rows) = (input.schema(), execute_in_order(input, Arc::clone(&context))?.boxed());
+    let stored = |partitions, parts| StoredRows::collect(Arc::clone(&schema), partitions, parts, fits, &context);
+    let mut dealt = part.unwrap_or(0);
     let whole;
-    let mut targets: Targets = match target {
+    let mut splitter: Splitter = match target {
         Target::InTurn => Box::new(move |batch| {
             dealt += batch.num_rows();
-            Ok((dealt - batch.num_rows()..dealt).map(|row| row % partitions).collect())
+            split(&batch, (dealt - batch.num_rows()..dealt).map(|row| row % partitions).collect())
         }),
         Target::Number(number) => Box::new(move |batch| {
-            let numbers = number.evaluate(batch)?.into_array(batch.num_rows())?;
-            Ok(numbers.as_primitive::<Int32Type>().values().iter().map(|it| *it as usize % partitions).collect())
+            let numbers = number.evaluate(&batch)?.into_array(batch.num_rows())?;
+            split(
+                &batch,
+                numbers.as_primitive::<Int32Type>().values().iter().map(|it| *it as usize % partitions).collect(),
+            )
         }),
         Target::Range(order) => {
             whole = stored(1, rows.map_ok(|batch| vec![(0, batch)]).boxed()).await?;
             let ranges = Ranges::of(whole.read(0), &schema, order, partitions).await?;
             rows = whole.read(0);
-            Box::new(move |batch| ranges.targets(batch))
+            Box::new(move |batch| split(&batch, ranges.targets(&batch)?))
+        }
+        Target::Hash(keys) => {
+            let mut partitioner = BatchPartitioner::new_hash_partitioner(keys, partitions, Default::default())?;
+            Box::new(move |batch| partitioner.partition_iter(batch)?.collect())
         }
     };
-    stored(partitions, rows.map(move |batch| batch.and_then(|batch| split(&batch, &targets(&batch)?))).boxed()).await
+    stored(partitions, rows.map(move |batch| batch.and_then(&mut splitter)).boxed()).await
 }
 
-/// Splits a batch by the partitions of its rows.
-fn split(batch: &RecordBatch, targets: &[usize]) -> DataFusionResult<Parts> {
+fn split(batch: &RecordBatch, targets: Vec<usize>) -> DataFusionResult<Parts> {
     let mut order: Vec<u32> = (0..batch.num_rows() as u32).collect();
     order.sort_by_key(|row| targets[*row as usize]);
     let columns = arrow::compute::take_arrays(batch.columns(), &UInt32Array::from(order.clone()), None)?;
@@ -147,6 +166,7 @@ impl ExecutionPlan for ShuffleExec {
         let roots = match &self.target {
             Target::InTurn => Vec::new(),
             Target::Number(number) => vec![number],
+            Target::Hash(keys) => keys.iter().collect(),
             Target::Range(order) => order.iter().map(|key| &key.expr).collect(),
         };
         datafusion::physical_plan::apply_expression_roots(roots, f)
@@ -156,12 +176,14 @@ impl ExecutionPlan for ShuffleExec {
         self: Arc<Self>,
         mut children: Vec<Arc<dyn ExecutionPlan>>,
     ) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
-        Ok(Arc::new(Self::new(children.swap_remove(0), self.partitions(), self.target.clone())))
+        Ok(Arc::new(Self::in_parts(children.swap_remove(0), self.stored.len(), self.partitions(), self.target.clone())))
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DataFusionResult<SendableRecordBatchStream> {
-        let stored = self.stored.get_or_init(|| {
-            let stored = store(Arc::clone(&self.input), self.partitions(), self.target.clone(), Arc::clone(&context));
+        let (partition, part) = (partition / self.stored.len(), partition % self.stored.len());
+        let stored = self.stored[part].get_or_init(|| {
+            let (input, part) = (Arc::clone(&self.input), (self.stored.len() > 1).then_some(part));
+            let stored = store(input, part, self.partitions(), self.target.clone(), Arc::clone(&context));
             stored.map(|stored| stored.map(Arc::new).map_err(Arc::new)).boxed().shared()
         });
         let rows =

@@ -27,7 +27,7 @@ use crate::memory::{pool_bytes, sort_batch_bytes};
 /// A full sort that works on larger batches.
 #[derive(Debug)]
 pub(super) struct LargeSortExec {
-    sort: Arc<dyn ExecutionPlan>,
+    pub(super) sort: Arc<dyn ExecutionPlan>,
     order: LexOrdering,
     input: Arc<dyn ExecutionPlan>,
 }

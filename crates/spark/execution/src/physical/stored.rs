@@ -24,13 +24,13 @@ use super::{ahead, compact};
 use crate::memory::pool_bytes;
 
 /// Empty until a query has computed all rows.
-pub(crate) type Rows = Arc<OnceCell<Arc<StoredRows>>>;
+pub type Rows = Arc<OnceCell<Arc<StoredRows>>>;
 
 /// Batches, each with the number of its partition.
 pub(crate) type Parts = Vec<(usize, RecordBatch)>;
 
 /// The rows of each partition: those of its spill file, then those in memory.
-pub(crate) struct StoredRows {
+pub struct StoredRows {
     files: Vec<Option<Arc<dyn SpillFile>>>,
     batches: Vec<Vec<RecordBatch>>,
     spills: SpillManager,
@@ -83,7 +83,7 @@ impl StoredRows {
     }
 
     /// The batches by partition, unless some are on disk.
-    pub(crate) fn in_memory(&self) -> Option<&[Vec<RecordBatch>]> {
+    pub fn in_memory(&self) -> Option<&[Vec<RecordBatch>]> {
         self.files.iter().all(Option::is_none).then_some(&self.batches)
     }
 
@@ -94,7 +94,7 @@ impl StoredRows {
 }
 
 /// Runs the plan, unless another reader has stored the rows or is storing them.
-pub(crate) fn filled(
+pub fn filled(
     rows: &Rows,
     plan: Arc<dyn ExecutionPlan>,
     schema: SchemaRef,
@@ -107,7 +107,7 @@ pub(crate) fn filled(
     async { SpawnedTask::spawn(fill).await.map_err(|error| DataFusionError::ExecutionJoin(Box::new(error)))? }.boxed()
 }
 
-pub(crate) fn in_schema(batch: &RecordBatch, schema: &SchemaRef) -> DataFusionResult<RecordBatch> {
+pub fn in_schema(batch: &RecordBatch, schema: &SchemaRef) -> DataFusionResult<RecordBatch> {
     conformed(batch, schema).map_err(SparkError::into_datafusion)
 }
 
@@ -132,15 +132,15 @@ async fn store(
 
 /// Rows that the partitions of one reader wait for.
 #[derive(Clone)]
-pub(crate) struct PendingRows(Shared<BoxFuture<'static, Result<Arc<StoredRows>, Arc<DataFusionError>>>>);
+pub struct PendingRows(Shared<BoxFuture<'static, Result<Arc<StoredRows>, Arc<DataFusionError>>>>);
 
 impl PendingRows {
-    pub(crate) fn new(rows: BoxFuture<'static, DataFusionResult<Arc<StoredRows>>>) -> Self {
+    pub fn new(rows: BoxFuture<'static, DataFusionResult<Arc<StoredRows>>>) -> Self {
         Self(rows.map_err(Arc::new).boxed().shared())
     }
 
     /// One of `count` partitions. Another reader may have stored the rows in more or fewer.
-    pub(crate) fn read(&self, schema: SchemaRef, number: usize, count: usize) -> SendableRecordBatchStream {
+    pub fn read(&self, schema: SchemaRef, number: usize, count: usize) -> SendableRecordBatchStream {
         let rows = stream::once(self.0.clone()).map_err(DataFusionError::Shared).map_ok(move |stored| {
             let own = number * stored.partitions() / count..(number + 1) * stored.partitions() / count;
             stream::iter(own).flat_map(move |partition| stored.read(partition))

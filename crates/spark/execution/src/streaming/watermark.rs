@@ -20,12 +20,15 @@ use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Pla
 use datafusion::physical_planner::{ExtensionPlanner, PhysicalPlanner};
 use futures::StreamExt as _;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use crate::codec::{Decoder, Encoder, NodeCodec, Plan, ReportId};
 
 /// The event times that have passed a [`Watermark`] in one micro-batch. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub struct EventTimes(Arc<Mutex<Option<Summary>>>);
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 struct Summary {
     min_ms: i64,
     max_ms: i64,
@@ -56,7 +59,10 @@ impl EventTimes {
 
     /// As in Spark, a null time counts as 1970.
     fn add(&self, times_us: impl Iterator<Item = Option<i64>>) {
-        let added = times_us.map(|us| Summary::of(us.unwrap_or(0).div_euclid(1000))).reduce(Summary::merge);
+        self.merge(times_us.map(|us| Summary::of(us.unwrap_or(0).div_euclid(1000))).reduce(Summary::merge));
+    }
+
+    fn merge(&self, added: Option<Summary>) {
         let mut all = self.0.lock();
         *all = all.iter().copied().chain(added).reduce(Summary::merge);
     }
@@ -152,7 +158,7 @@ impl ExtensionPlanner for WatermarkPlanner {
 }
 
 #[derive(Debug)]
-struct WatermarkExec {
+pub(crate) struct WatermarkExec {
     input: Arc<dyn ExecutionPlan>,
     column: usize,
     observed: EventTimes,
@@ -205,5 +211,22 @@ impl ExecutionPlan for WatermarkExec {
             Ok(batch)
         });
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), measured)))
+    }
+}
+
+impl NodeCodec for WatermarkExec {
+    type Node = Self;
+    type Spec = (usize, ReportId);
+
+    fn encode(node: &Self, encoder: &Encoder<'_>) -> Result<Self::Spec> {
+        let observed = node.observed.clone();
+        Ok((node.column, encoder.receive(move |times| observed.merge(times))))
+    }
+
+    fn decode((column, report): Self::Spec, mut inputs: Vec<Plan>, decoder: &Decoder<'_>) -> Result<Plan> {
+        let observed = EventTimes::default();
+        let reported = observed.clone();
+        decoder.report(report, move || *reported.0.lock());
+        Ok(Arc::new(Self { input: inputs.swap_remove(0), column, observed }))
     }
 }

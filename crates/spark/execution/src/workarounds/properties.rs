@@ -24,6 +24,8 @@ use datafusion::physical_plan::{
     replace_children_if_necessary,
 };
 
+use crate::codec::{Decoder, Encoder, NodeCodec};
+
 type Plan = Arc<dyn ExecutionPlan>;
 
 /// Must run before the rules that add and remove sorts.
@@ -64,7 +66,7 @@ fn is_join_or_union(mut plan: &Plan) -> bool {
 
 /// Passes rows through, without any properties about constant, equal or sorted columns.
 #[derive(Debug)]
-struct NoPropertiesExec {
+pub(crate) struct NoPropertiesExec {
     input: Plan,
     properties: Arc<PlanProperties>,
 }
@@ -121,5 +123,18 @@ impl ExecutionPlan for NoPropertiesExec {
 
     fn statistics_from_inputs(&self, inputs: &[Arc<Statistics>], _: &StatisticsArgs) -> Result<Arc<Statistics>> {
         Ok(Arc::clone(&inputs[0]))
+    }
+}
+
+impl NodeCodec for NoPropertiesExec {
+    type Node = Self;
+    type Spec = ();
+
+    fn encode(_: &Self, _: &Encoder<'_>) -> Result<Self::Spec> {
+        Ok(())
+    }
+
+    fn decode((): Self::Spec, mut inputs: Vec<Plan>, _: &Decoder<'_>) -> Result<Plan> {
+        Ok(Self::above(inputs.swap_remove(0)))
     }
 }

@@ -4,7 +4,6 @@
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-use arrow::datatypes::SchemaRef;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -12,11 +11,11 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties as _, PlanProperties,
 };
-use futures::TryStreamExt as _;
+
+use crate::operator::partitions_of;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
@@ -50,27 +49,10 @@ impl ParallelRepartitionExec {
     fn writers(&self) -> Result<Vec<RepartitionExec>> {
         let partitions = self.input.output_partitioning().partition_count();
         let writer = |first: usize| {
-            let partition = |number| Arc::new(Partition(Arc::clone(&self.input), self.schema(), number)) as _;
-            let read = (first..partitions).step_by(WRITERS_MAX).map(partition).collect();
-            let read = Arc::new(StreamingTableExec::try_new(self.schema(), read, None, Vec::new(), false, None)?);
+            let read = partitions_of(&self.input, (first..partitions).step_by(WRITERS_MAX).collect());
             RepartitionExec::try_new(Arc::new(CoalescePartitionsExec::new(read)), self.properties.partitioning.clone())
         };
         (0..partitions.min(WRITERS_MAX)).map(writer).collect()
-    }
-}
-
-/// A plan, its schema, and the number of one of its partitions.
-#[derive(Debug)]
-struct Partition(Plan, SchemaRef, usize);
-
-impl PartitionStream for Partition {
-    fn schema(&self) -> &SchemaRef {
-        &self.1
-    }
-
-    fn execute(&self, context: Arc<TaskContext>) -> SendableRecordBatchStream {
-        let rows = futures::stream::iter([self.0.execute(self.2, context)]).try_flatten();
-        Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&self.1), rows))
     }
 }
 

@@ -1,5 +1,5 @@
 //! A join whose partitions share one hash table. If the build side turns out not to fit in memory, the first partition
-//! runs a grace hash join of all rows.
+//! runs a grace hash join of all rows. On workers each partition runs its own.
 
 use std::sync::Arc;
 
@@ -27,7 +27,13 @@ type Building = Shared<BoxFuture<'static, Result<Arc<Built>, Arc<DataFusionError
 pub(super) struct Broadcast(Mutex<Vec<Building>>);
 
 impl Broadcast {
-    pub(super) fn joined(&self, work: Arc<Work>, filters: &[Arc<KeyFilter>], partition: usize) -> Rows {
+    pub(super) fn joined(
+        &self,
+        work: Arc<Work>,
+        filters: &[Arc<KeyFilter>],
+        partition: usize,
+        is_replicated: bool,
+    ) -> Rows {
         let mut handles = self.0.lock();
         let building = handles.pop().unwrap_or_else(|| {
             let building = build(Arc::clone(&work), filters.to_vec()).map_ok(Arc::new).map_err(Arc::new);
@@ -35,7 +41,7 @@ impl Broadcast {
             handles.extend((1..work.join.right.output_partitioning().partition_count()).map(|_| building.clone()));
             building
         });
-        probe(work, building, partition).try_flatten_stream().boxed()
+        probe(work, building, partition, is_replicated).try_flatten_stream().boxed()
     }
 }
 
@@ -53,7 +59,7 @@ async fn build(work: Arc<Work>, filters: Vec<Arc<KeyFilter>>) -> Result<Built> {
 }
 
 /// The probe side starts only when its key filters are filled.
-async fn probe(work: Arc<Work>, building: Building, partition: usize) -> Result<Rows> {
+async fn probe(work: Arc<Work>, building: Building, partition: usize, is_replicated: bool) -> Result<Rows> {
     let built = building.await.map_err(DataFusionError::Shared)?;
     let (right, context) = (Arc::clone(&work.join.right), Arc::clone(&work.context));
 
@@ -62,6 +68,11 @@ async fn probe(work: Arc<Work>, building: Building, partition: usize) -> Result<
             let (batch_rows, right) = sample(right.execute(partition, context)?).await?;
             let rows = execute_with_probe(&**join, partition, right, work.unbounded(batch_rows))?;
             Ok(holding(rows, built))
+        }
+        Built::TooLarge(build) if is_replicated => {
+            build.lock().take();
+            let left = work.join.left.execute(0, Arc::clone(&context))?;
+            Ok(work.joined(Side::Stream(left), Side::Stream(right.execute(partition, context)?), 0))
         }
         Built::TooLarge(build) => {
             let build = build.lock().take_if(|_| partition == 0);

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
+use andiron_python::PythonSpec;
 use andiron_python::{Grouping, PythonFunction, Task, cancelled};
 use andiron_values::SparkError;
 use arrow::datatypes::SchemaRef;
@@ -29,6 +30,7 @@ use tokio::sync::mpsc;
 use super::PythonMap;
 use super::groups::{Batches, column, in_groups, partitions_in_groups};
 use super::task::guarded;
+use crate::codec::{Blob, Decoder, Encoder, NodeCodec};
 
 type Plan = Arc<dyn ExecutionPlan>;
 /// The groups of each task, by its number, until the task takes them.
@@ -61,6 +63,7 @@ impl ExtensionPlanner for PythonMapPlanner {
             sent_columns,
             schema: Arc::clone(node.schema.inner()),
             workers_max: session.config().target_partitions(),
+            is_distributed: false,
         };
         Ok(Some(Arc::new(PythonMapExec::new(Arc::clone(input), Arc::new(call)))))
     }
@@ -75,6 +78,8 @@ struct Call {
     sent_columns: Vec<usize>,
     schema: SchemaRef,
     workers_max: usize,
+    /// Whether other nodes run some partitions.
+    is_distributed: bool,
 }
 
 /// Runs a task for each partition of its input. Adjacent partitions share an output partition and run one after
@@ -163,7 +168,8 @@ impl ExecutionPlan for PythonMapExec {
         let (input, call) = (Arc::clone(&self.input), Arc::clone(&self.call));
         let (inputs, outputs) =
             (input.output_partitioning().partition_count(), self.properties.output_partitioning().partition_count());
-        let groups = call.function.grouping().map(|grouping| self.groups(grouping.clone(), Arc::clone(&context)));
+        let groups = call.function.grouping().filter(|_| !call.is_distributed);
+        let groups = groups.map(|grouping| self.groups(grouping.clone(), Arc::clone(&context)));
 
         let tasks = (partition * inputs / outputs..(partition + 1) * inputs / outputs).map(move |number| {
             let rows = match &groups {
@@ -171,6 +177,10 @@ impl ExecutionPlan for PythonMapExec {
                     let own =
                         groups.clone().map_ok(move |all| futures::stream::iter(all.lock().remove(&number)).flatten());
                     own.map_err(DataFusionError::Shared).try_flatten_stream().boxed()
+                }
+                None if let Some(grouping) = call.function.grouping() => {
+                    let rows = input.execute(number, Arc::clone(&context))?;
+                    in_groups(rows, grouping, &call.grouping_columns, call.sent_columns.clone(), Arc::clone(&context))?
                 }
                 None => {
                     let (rows, call) = (input.execute(number, Arc::clone(&context))?, Arc::clone(&call));
@@ -214,4 +224,24 @@ fn through_worker(rows: Batches, call: Arc<Call>, partition: usize) -> SendableR
     };
     builder.spawn_blocking(move || run().map_err(SparkError::into_datafusion));
     guarded(builder.build(), guard)
+}
+
+impl NodeCodec for PythonMapExec {
+    type Node = Self;
+    type Spec = (PythonSpec, [Vec<usize>; 2], Blob, usize);
+
+    fn encode(node: &Self, encoder: &Encoder<'_>) -> Result<Self::Spec> {
+        let Call { function, grouping_columns, sent_columns, schema, workers_max, .. } = &*node.call;
+        let columns = [grouping_columns.clone(), sent_columns.clone()];
+        Ok((function.spec().clone(), columns, encoder.schema(schema)?, *workers_max))
+    }
+
+    fn decode(spec: Self::Spec, mut inputs: Vec<Plan>, decoder: &Decoder<'_>) -> Result<Plan> {
+        let (function, [grouping_columns, sent_columns], schema, workers_max) = spec;
+        let function =
+            Arc::new(PythonFunction::new(function, decoder.user_code()).map_err(SparkError::into_datafusion)?);
+        let schema = decoder.schema(schema)?;
+        let call = Call { function, grouping_columns, sent_columns, schema, workers_max, is_distributed: true };
+        Ok(Arc::new(Self::new(inputs.swap_remove(0), Arc::new(call))))
+    }
 }

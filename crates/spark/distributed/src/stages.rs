@@ -1,0 +1,206 @@
+//! Cuts a plan into stages, and assigns their partitions to workers. A stage has one task on each of its workers.
+
+mod assignment;
+mod boundary;
+mod explain;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use andiron_execution::codec::{Codecs, Dependency, Locality, Plan};
+use andiron_execution::operator::partition_count;
+use andiron_execution::physical::ConcatenateExec;
+use andiron_execution::physical::stages::{KeySource, key_sources, shared_id, split_by_input, with_key_sources};
+use andiron_plan::with_stack;
+use datafusion::common::Result;
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
+use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
+use datafusion::physical_plan::projection::ProjectionExec;
+use datafusion::physical_plan::repartition::RepartitionExec;
+use datafusion::physical_plan::union::UnionExec;
+use datafusion::physical_plan::{ExecutionPlanProperties, Partitioning};
+use uuid::Uuid;
+
+use self::assignment::assign;
+pub(crate) use self::boundary::{CODECS, Stage};
+use self::boundary::{is_stage_input, second_reader};
+pub(crate) use self::explain::describe;
+use crate::members::Usable;
+use crate::message::Output;
+
+/// Returns the plan with which the driver reads the last stage. There must be a worker.
+pub(crate) fn cut(plan: &Plan, codecs: &Codecs, workers: &[Usable]) -> Result<Plan> {
+    let query = Uuid::new_v4();
+    let (key_sources, shared, turn) = (Vec::new(), HashMap::new(), query.as_fields().1.into());
+    let mut cutter = Cutter { codecs, workers, query, stages: 0, turn, key_sources, shared };
+    let last = cutter.part(plan)?;
+    cutter.stage(last, Output::Streamed, plan)
+}
+
+/// Operators that will be in one stage.
+#[derive(Clone)]
+struct Part {
+    plan: Plan,
+    /// For each partition, the index of its worker.
+    owners: Vec<usize>,
+    /// Whether the partitions would run as well on other workers.
+    is_movable: bool,
+}
+
+struct Cutter<'a> {
+    codecs: &'a Codecs,
+    workers: &'a [Usable],
+    query: Uuid,
+    stages: usize,
+    /// The worker of the next scan that has fewer partitions than there are workers.
+    turn: usize,
+    /// Of the joins whose probe side is being cut.
+    key_sources: Vec<KeySource>,
+    /// The aggregations that occur several times, by their id and number of partitions.
+    shared: HashMap<(usize, usize), Part>,
+}
+
+impl Cutter<'_> {
+    fn part(&mut self, node: &Plan) -> Result<Part> {
+        with_stack(|| {
+            if let Some(id) = shared_id(node) {
+                return self.shared(node, id);
+            }
+            if let Some(split) = split_by_input(node) {
+                return self.shuffled_in_order(node, split);
+            }
+            if let Some(repartition) = node.downcast_ref::<RepartitionExec>().filter(|it| !it.preserve_order())
+                && let Partitioning::Hash(keys, _) = repartition.partitioning()
+            {
+                return self.shuffled(node, keys);
+            }
+            match self.codecs.dependency(node) {
+                _ if node.children().is_empty() => Ok(self.leaf(node)),
+                _ if node.is::<UnionExec>() => self.union(node),
+                Some(Dependency::Broadcast) => self.broadcast_join(node),
+                dependency => self.operator(node, dependency == Some(Dependency::Narrow)),
+            }
+        })
+    }
+
+    fn inputs(&mut self, node: &Plan) -> Result<Vec<Part>> {
+        node.children().into_iter().map(|input| self.part(input)).collect()
+    }
+
+    /// Ends a stage, and returns the operator that reads it. That has the columns and the order of `like`.
+    fn stage(&mut self, part: Part, output: Output, like: &Plan) -> Result<Plan> {
+        self.stages += 1;
+        let plan = with_key_sources(part.plan, &self.key_sources, is_stage_input)?;
+        Stage::new(self.stages, &part.owners, self.workers, output).reader(
+            self.query,
+            plan,
+            like.equivalence_properties(),
+        )
+    }
+
+    fn movable(&self, plan: Plan) -> Part {
+        Part { owners: assign(partition_count(&plan), &Locality::Any, self.workers), plan, is_movable: true }
+    }
+
+    fn leaf(&mut self, node: &Plan) -> Part {
+        let (count, locality) = (partition_count(node), self.codecs.locality(node));
+        let owners = if locality == Locality::Any && count < self.workers.len() {
+            self.turn += count;
+            (self.turn - count..self.turn).map(|turn| turn % self.workers.len()).collect()
+        } else {
+            assign(count, &locality, self.workers)
+        };
+        Part { plan: Arc::clone(node), owners, is_movable: locality == Locality::Any }
+    }
+
+    fn union(&mut self, node: &Plan) -> Result<Part> {
+        let (plans, owners): (_, Vec<_>) = self.inputs(node)?.into_iter().map(|part| (part.plan, part.owners)).unzip();
+        Ok(Part {
+            plan: replace_children_if_necessary(Arc::clone(node), plans)?,
+            owners: owners.concat(),
+            is_movable: false,
+        })
+    }
+
+    /// An input becomes a stage of its own unless its partitions are where the operator needs them.
+    fn operator(&mut self, node: &Plan, is_narrow: bool) -> Result<Part> {
+        let (inputs, count, locality) = (self.inputs(node)?, partition_count(node), self.codecs.locality(node));
+        let first = inputs.iter().find(|input| !input.is_movable).unwrap_or(&inputs[0]);
+        let owners = match locality {
+            Locality::Any if !is_narrow || count == 1 => vec![first.owners.first().copied().unwrap_or(0); count],
+            Locality::Any if first.owners.len() == count => first.owners.clone(),
+            _ => assign(count, &locality, self.workers),
+        };
+        let (mut plans, mut is_movable) = (Vec::new(), is_narrow && locality == Locality::Any);
+        for input in inputs {
+            let read =
+                |partition: usize| partition * input.owners.len() / count..(partition + 1) * input.owners.len() / count;
+            let is_there =
+                (0..count).all(|partition| input.owners[read(partition)].iter().all(|it| *it == owners[partition]));
+            let (follows, plan) =
+                (is_narrow && input.is_movable && input.owners.len() == count, Arc::clone(&input.plan));
+            is_movable &= follows;
+            plans.push(if is_there || follows { plan } else { self.stage(input, Output::Streamed, &plan)? });
+        }
+        Ok(Part { plan: replace_children_if_necessary(Arc::clone(node), plans)?, owners, is_movable })
+    }
+
+    fn broadcast_join(&mut self, node: &Plan) -> Result<Part> {
+        let (build, outer_sources) = (self.broadcast(node.children()[0])?, self.key_sources.len());
+        self.key_sources.extend(key_sources(node, &second_reader(&build)?));
+        let probe = self.part(node.children()[1])?;
+        self.key_sources.truncate(outer_sources);
+        Ok(Part { plan: replace_children_if_necessary(Arc::clone(node), vec![build, probe.plan])?, ..probe })
+    }
+
+    /// The rows of a plan for any number of readers, each of which merges the partitions itself.
+    fn broadcast(&mut self, node: &Plan) -> Result<Plan> {
+        if node.is::<ConcatenateExec>() || (node.is::<CoalescePartitionsExec>() && node.fetch().is_none()) {
+            return replace_children_if_necessary(Arc::clone(node), vec![self.broadcast(node.children()[0])?]);
+        }
+        let part = self.part(node)?;
+        self.stage(part, Output::Stored, node)
+    }
+
+    fn shared(&mut self, node: &Plan, id: usize) -> Result<Part> {
+        let key = (id, partition_count(node));
+        if let Some(first) = self.shared.get(&key) {
+            return Ok(Part { plan: second_reader(&first.plan)?, ..first.clone() });
+        }
+        let input = self.part(node.children()[0])?;
+        let part =
+            Part { owners: input.owners.clone(), plan: self.stage(input, Output::Stored, node)?, is_movable: true };
+        Ok(self.shared.entry(key).or_insert(part).clone())
+    }
+
+    /// The library encodes the keys of a shuffle itself, so computed keys become further columns.
+    fn shuffled(&mut self, node: &Plan, keys: &[Arc<dyn PhysicalExpr>]) -> Result<Part> {
+        let (mut input, schema) = (self.part(node.children()[0])?, node.schema());
+        let names = schema.fields().iter().map(|field| field.name().clone());
+        let mut columns: Vec<_> =
+            names.enumerate().map(|(index, name)| (Arc::new(Column::new(&name, index)) as _, name)).collect();
+        let keys = keys.iter().map(|key| {
+            key.downcast_ref().map(Column::index).unwrap_or_else(|| {
+                columns.push((Arc::clone(key), format!("key{}", columns.len())));
+                columns.len() - 1
+            })
+        });
+        let output = Output::Shuffled { keys: keys.collect(), partitions: partition_count(node) };
+        if columns.len() > schema.fields().len() {
+            input.plan = Arc::new(ProjectionExec::try_new(columns, input.plan)?);
+        }
+        let plan = self.stage(input, output, node)?;
+        Ok(self.movable(plan))
+    }
+
+    /// The library's shuffle merges rows as they arrive. Here each reader takes them from one partition after the other.
+    fn shuffled_in_order(&mut self, node: &Plan, split: Plan) -> Result<Part> {
+        let (input, count) = (self.part(split.children()[0])?, partition_count(node));
+        let plan = replace_children_if_necessary(split, vec![input.plan])?;
+        let pieces =
+            self.stage(Part { plan, owners: input.owners.repeat(count), is_movable: false }, Output::Streamed, node)?;
+        Ok(self.movable(Arc::new(ConcatenateExec::new(pieces, count))))
+    }
+}

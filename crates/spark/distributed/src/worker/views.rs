@@ -1,0 +1,38 @@
+//! Compacts string views within lists, maps and structs. The library does that only for whole columns, and would send
+//! every buffer that a nested view refers to.
+
+use arrow::array::{Array, ArrayData, ArrayRef, BinaryViewArray, StringViewArray, UInt64Array, make_array};
+use arrow::compute::take;
+use arrow::datatypes::DataType;
+use arrow::error::ArrowError;
+use arrow::record_batch::{RecordBatch, RecordBatchOptions};
+
+pub(super) fn with_compact_nested_views(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
+    let compact = |column: &ArrayRef| -> Result<ArrayRef, ArrowError> {
+        if !column.data_type().is_nested() || !has_views(&column.to_data()) {
+            return Ok(ArrayRef::clone(column));
+        }
+        // A slice of a list keeps the elements of the other rows.
+        let own = take(column.as_ref(), &UInt64Array::from_iter_values(0..column.len() as u64), None)?;
+        compacted(own.to_data()).map(make_array)
+    };
+    let columns = batch.columns().iter().map(compact).collect::<Result<_, _>>()?;
+    let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
+    RecordBatch::try_new_with_options(batch.schema(), columns, &options)
+}
+
+fn has_views(data: &ArrayData) -> bool {
+    matches!(data.data_type(), DataType::Utf8View | DataType::BinaryView) || data.child_data().iter().any(has_views)
+}
+
+fn compacted(data: ArrayData) -> Result<ArrayData, ArrowError> {
+    match data.data_type() {
+        DataType::Utf8View => Ok(StringViewArray::from(data).gc().into_data()),
+        DataType::BinaryView => Ok(BinaryViewArray::from(data).gc().into_data()),
+        _ if !has_views(&data) => Ok(data),
+        _ => {
+            let children = data.child_data().iter().cloned().map(compacted).collect::<Result<_, _>>()?;
+            data.into_builder().child_data(children).build()
+        }
+    }
+}

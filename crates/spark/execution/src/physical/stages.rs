@@ -1,0 +1,68 @@
+//! What is needed of our operators to cut a plan into stages for workers.
+
+use std::sync::Arc;
+
+use datafusion::common::Result;
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::repartition::RepartitionExec;
+use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
+
+pub use super::key_filter::{KeySource, key_sources, with_key_sources};
+pub use super::shared::shared_id;
+pub use super::shuffle::{by_number, split_by_input};
+use super::{batch_size, concatenate, grouping_sets, held, join, key_filter, layout, memory_table};
+use super::{per_partition, python, shared, shuffle, sort, steps};
+use crate::codec::{Codec, Codecs, Plan, WindowCodec};
+use crate::workarounds::{NoPropertiesExec, ParallelRepartitionExec};
+
+/// The codecs of the operators that [`plain`] leaves.
+pub const CODECS: &[Codec] = &[
+    Codec::of::<concatenate::ConcatenateExec>(),
+    Codec::of::<grouping_sets::ExpandExec>(),
+    Codec::of::<join::SpillingJoinExec>(),
+    Codec::of::<key_filter::FillKeyFilter>(),
+    Codec::of::<key_filter::KeyFilterExec>(),
+    Codec::of::<layout::SortWithinExec>(),
+    Codec::of::<memory_table::MemoryScan>(),
+    Codec::of::<NoPropertiesExec>(),
+    Codec::of::<per_partition::PerPartitionExec>(),
+    Codec::of::<python::PythonMapExec>(),
+    Codec::of::<shared::SharedExec>(),
+    Codec::of::<shuffle::ShuffleExec>(),
+    Codec::of::<crate::streaming::WatermarkExec>(),
+    Codec::of::<WindowCodec<BoundedWindowAggExec>>(),
+    Codec::of::<WindowCodec<WindowAggExec>>(),
+];
+
+/// Removes the operators that only say how one process runs a plan, and lowers `batch_rows` to the plan's batch size.
+pub fn plain(plan: Plan, codecs: &Codecs, batch_rows: &mut usize) -> Result<Plan> {
+    let mut unwrapped = |node: Plan| -> Result<Plan> {
+        let input = || Arc::clone(node.children()[0]);
+        Ok(if let Some(sized) = node.downcast_ref::<batch_size::BatchSizeExec>() {
+            *batch_rows = sized.query_rows().min(*batch_rows);
+            input()
+        } else if node.is::<steps::StepsExec>()
+            || node.is::<python::PythonTaskExec>()
+            || node.is::<held::HeldRowsExec>()
+        {
+            input()
+        } else if let Some(large) = node.downcast_ref::<sort::LargeSortExec>() {
+            Arc::clone(&large.sort)
+        } else if let Some(parallel) = node.downcast_ref::<ParallelRepartitionExec>() {
+            Arc::new(RepartitionExec::try_new(input(), parallel.properties().partitioning.clone())?)
+        } else {
+            node
+        })
+    };
+    plan.transform_down_up(
+        |node| codecs.expanded(node).map(Transformed::yes),
+        |node| unwrapped(node).map(Transformed::yes),
+    )
+    .data()
+}
+
+/// The inverse of [`plain`]. Projections and filters evaluate `width` batches of a partition at once.
+pub fn runnable(plan: Plan, batch_rows: usize, width: usize) -> Result<Plan> {
+    batch_size::bound_to(super::within_memory(plan)?, batch_rows, width)
+}
