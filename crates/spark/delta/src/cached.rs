@@ -10,10 +10,11 @@ use deltalake::kernel::LogicalFileView;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
+use super::active_files::{all_files, raw_paths};
 use super::commit::{self, TableState};
 use super::log::{CommitDigest, Log, Table};
 use super::transaction::Committed;
-use super::{Txn, failed, replace};
+use super::{Txn, failed};
 
 const WRITERS_MAX: usize = 256;
 /// The files of a larger table are not kept. An append does not need them.
@@ -132,7 +133,7 @@ impl CachedSnapshot {
 }
 
 fn files_of(table: &Table) -> Result<Option<Files>, SparkError> {
-    let raw = replace::raw_paths(table)?;
+    let raw = raw_paths(table)?;
     let entry = |file: &LogicalFileView| {
         let path = file.path();
         let path = raw.get(&*path).map_or(&*path, String::as_str);
@@ -142,5 +143,5 @@ fn files_of(table: &Table) -> Result<Option<Files>, SparkError> {
         });
         file.deletion_vector_descriptor().is_none().then(|| (path.into(), commit::add_line(&add).into()))
     };
-    Ok(replace::all_files(table)?.iter().map(entry).collect())
+    Ok(all_files(table)?.iter().map(entry).collect())
 }

@@ -9,6 +9,7 @@ use andiron_values::{Options, SparkError};
 use deltalake::kernel::{Add, LogicalFileView};
 use serde_json::json;
 
+use super::active_files::all_files;
 use super::clause::extended;
 use super::commit::{Operation, TableState};
 use super::compaction::AutoCompaction;
@@ -165,7 +166,7 @@ pub(super) async fn delete(
 
     let (table, target) = (&dml.table, Some(target));
     let removed = match condition {
-        None => replace::all_files(table)?,
+        None => all_files(table)?,
         Some(condition) => replace::files_with(session, table, target, condition).await?,
     };
     // Unlike UPDATE and MERGE, Delta's DELETE records no `txnVersion` if it changes nothing.

@@ -3,6 +3,7 @@
 //! This crate writes the data files, directly from the plan's partitions, and the log entries, after checking the
 //! protocol's requirements for writers. Reading is left to deltalake.
 
+mod active_files;
 mod assign;
 mod cached;
 mod change_feed;

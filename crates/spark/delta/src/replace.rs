@@ -1,6 +1,6 @@
 //! Finds the files that have rows to remove, and reads the rows of these files that must be rewritten.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
 
 use andiron_connectors::connector::{ConnectorSession, TargetTable, WriteInput, count_rows};
 use andiron_connectors::formats::files::partitions::unescaped;
@@ -14,6 +14,7 @@ use delta_kernel::actions::deletion_vector::DeletionVectorDescriptor;
 use deltalake::kernel::LogicalFileView;
 use futures::TryStreamExt;
 
+use super::active_files::all_files;
 use super::failed;
 use super::log::Table;
 use super::partition_values::{PartitionText, partition_key};
@@ -152,24 +153,6 @@ pub(super) async fn count(
     Ok(u64::try_from(count).unwrap_or(0))
 }
 
-/// Maps decoded paths to their spelling in the log, if any path needs encoding. A `remove` action must spell a path as
-/// its `add` did.
-pub(super) fn raw_paths(table: &Table) -> Result<HashMap<String, String>, SparkError> {
-    let state = table.snapshot().map_err(failed)?;
-    let is_plain = |path: &str| path.bytes().all(|b| b.is_ascii_alphanumeric() || b"/_-.=".contains(&b));
-    let mut raw = HashMap::new();
-    if state.log_data().iter().all(|file| is_plain(&file.path())) {
-        return Ok(raw);
-    }
-
-    for batch in state.add_actions_batches(false).map_err(failed)? {
-        let Some(paths) = batch.column_by_name("path") else { continue };
-        let paths = arrow::compute::cast(paths, &DataType::Utf8View)?;
-        raw.extend(paths.as_string_view().iter().flatten().map(|path| (unescaped(path), path.to_owned())));
-    }
-    Ok(raw)
-}
-
 /// The unescaped URL of a file's deletion vector, unless it has none or one in the log.
 pub(super) fn vector_url(table: &Table, file: &LogicalFileView) -> Result<Option<String>, SparkError> {
     let Some(vector) = file.deletion_vector_descriptor() else { return Ok(None) };
@@ -191,9 +174,4 @@ pub(super) fn partitions(
         partitions.entry(key).or_default().push(file);
     }
     Ok(partitions)
-}
-
-/// Every file of a version.
-pub(super) fn all_files(table: &Table) -> Result<Vec<LogicalFileView>, SparkError> {
-    Ok(table.snapshot().map_err(failed)?.log_data().iter().collect())
 }

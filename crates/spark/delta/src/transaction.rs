@@ -18,6 +18,7 @@ use deltalake::kernel::{Add, Remove};
 use serde_json::{Value, json};
 use tokio::sync::broadcast;
 
+use super::active_files::raw_paths;
 use super::commit::{self, Operation};
 use super::conflicts::{ConflictChecker, WinningCommit, concurrent_write};
 use super::log::{self, CommitDigest, Log, LogIdentity, Table};
@@ -27,7 +28,7 @@ use super::properties::{
 };
 use super::reads::{self, Predicate, Read, ReadFiles};
 use super::target::NewFiles;
-use super::{Txn, checkpoint, clustering, features, options, replace};
+use super::{Txn, checkpoint, clustering, features, options};
 
 /// Announces each commit of this process by the id of its table.
 pub(super) static COMMITS: LazyLock<broadcast::Sender<Arc<str>>> = LazyLock::new(|| broadcast::Sender::new(64));
@@ -221,7 +222,7 @@ impl<'a> Transaction<'a> {
         let txn = |txn: &Txn| json!({"txn": {"appId": txn.app_id, "version": txn.version, "lastUpdated": now_ms()}});
         let mut actions: Vec<_> = self.txn.iter().map(txn).map(Ok).collect();
         if !changes.removed.is_empty() {
-            let raw = replace::raw_paths(&self.table)?;
+            let raw = raw_paths(&self.table)?;
             actions.extend(changes.removed.iter().map(|file| commit::remove(file, &raw)));
         }
         actions.extend(changes.added.iter().map(commit::add));

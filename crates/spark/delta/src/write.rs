@@ -12,6 +12,7 @@ use datafusion::logical_expr::{LogicalPlanBuilder, col};
 use deltalake::kernel::LogicalFileView;
 use serde_json::json;
 
+use super::active_files::all_files;
 use super::cached::CachedSnapshot;
 use super::commit::{Operation, TableState};
 use super::compaction::AutoCompaction;
@@ -210,7 +211,7 @@ impl Prepared<'_> {
 
     fn all_files(&mut self) -> Result<Vec<LogicalFileView>, SparkError> {
         self.transaction.record_read(Predicate::All, ReadFiles::Removed);
-        replace::all_files(&self.table)
+        all_files(&self.table)
     }
 
     /// Whether the change data feed needs its own files, because only some rows of a file may be replaced.
@@ -245,7 +246,7 @@ impl Prepared<'_> {
         let key =
             |path: &str, values: &_| partition_key(path, values, &self.plan.schema, &self.plan.partition_by, zone);
         let partitions: HashSet<_> = written.adds.iter().map(|add| key(&add.path, &add.partition_values)).collect();
-        let mut files = replace::all_files(&self.table)?;
+        let mut files = all_files(&self.table)?;
         files.retain(|file| partitions.contains(&key(&file.path(), &file.partition_values_map())));
         self.transaction.record_read(Predicate::Partitions(partitions), ReadFiles::None);
         Ok(removals(&files))

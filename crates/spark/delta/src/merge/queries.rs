@@ -16,6 +16,7 @@ use super::super::clause::{Action, COPY, SKIP, extended, number, only_if, projec
 use super::super::replace;
 use super::super::scan::{FILE_COLUMN, Scan, selected};
 use super::analysis::{When, WhenClause};
+use crate::active_files::all_files;
 use crate::log::Table;
 
 /// Internal qualifiers of the two sides, independent of the user's aliases.
@@ -110,7 +111,7 @@ impl Queries<'_> {
             return Err(multiple_matches());
         }
 
-        let files = if has(When::NotMatchedBySource) { replace::all_files(self.table)? } else { changed };
+        let files = if has(When::NotMatchedBySource) { all_files(self.table)? } else { changed };
         Ok(Touched { files, repeated_matches })
     }
 

@@ -4,11 +4,12 @@ use andiron_connectors::connector::{ConnectorSession, TargetTable};
 use andiron_values::SparkError;
 use serde_json::{Value, json};
 
+use crate::active_files::all_files;
 use crate::commit::TableState;
 use crate::conflicts::WinningCommit;
 use crate::history::History;
 use crate::log::{self, Table};
-use crate::{clustering, dml, features, not_a_table, replace};
+use crate::{clustering, dml, features, not_a_table};
 
 const HISTORY: &str = "version long, timestamp timestamp, userId string, userName string, operation string, \
     operationParameters map<string, string>, job struct<jobId: string, jobName: string, jobRunId: string, \
@@ -59,7 +60,7 @@ pub(super) async fn detail(
     target: &TargetTable,
 ) -> Result<(String, Vec<Value>), SparkError> {
     let table = open(session, target).await?;
-    let (state, files) = (TableState::of(&table)?, replace::all_files(&table)?);
+    let (state, files) = (TableState::of(&table)?, all_files(&table)?);
     let TableState { metadata, protocol } = &state;
     let commit = table.log.commit_file(table.version().unwrap_or(0)).await?;
     let cluster_by = clustering::columns(&table, &state).await?;

@@ -7,7 +7,8 @@ use andiron_connectors::formats::files::partitions::{NULL_PARTITION, escaped};
 use andiron_store::{Store, catalog};
 use andiron_values::{Exception, SparkError};
 
-use crate::{dml, mapping, replace};
+use crate::active_files::all_files;
+use crate::{dml, mapping};
 
 const MODE: &str = "symlink_format_manifest";
 
@@ -21,7 +22,7 @@ pub(super) async fn generate(
         return Err(SparkError::new(Exception::IllegalArgument, "DELTA_MODE_NOT_SUPPORTED", "0AKDC", message));
     }
     let (table, plan) = dml::open(session, target).await?;
-    let (root, files) = (table.log.root(), replace::all_files(&table)?);
+    let (root, files) = (table.log.root(), all_files(&table)?);
     if mapping::is_mapped(&plan.after.configuration())?
         || files.iter().any(|file| file.deletion_vector_descriptor().is_some())
     {

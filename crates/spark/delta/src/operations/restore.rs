@@ -9,6 +9,7 @@ use andiron_values::SparkError;
 use deltalake::kernel::LogicalFileView;
 use serde_json::{Map, Value};
 
+use crate::active_files::all_files;
 use crate::commit::{Operation, TableState};
 use crate::history::{History, parse_timestamp_ms};
 use crate::log::Table;
@@ -59,7 +60,7 @@ pub(super) async fn restore(
     state.metadata["configuration"] = configuration.into();
     (plan.partition_by, plan.after.metadata, plan.schema) = (state.partition_by(), state.metadata, schema);
 
-    let (files, current_files) = (replace::all_files(&earlier)?, replace::all_files(&table)?);
+    let (files, current_files) = (all_files(&earlier)?, all_files(&table)?);
     let (restored, removed) = (without(&files, &current_files), without(&current_files, &files));
     if !session.conf().bool(IGNORE_MISSING, false) {
         check_present(session, &table, &restored, version).await?;

@@ -11,6 +11,7 @@ use andiron_values::datetime::now_ms;
 use futures::TryStreamExt;
 use serde_json::{Value, json};
 
+use crate::active_files::all_files;
 use crate::commit::Operation;
 use crate::log::Table;
 use crate::mapping::physical_name;
@@ -111,7 +112,7 @@ fn file_name(path: &str) -> &str {
 impl Needed {
     async fn read(table: &Table, cutoff_ms: i64) -> Result<Self, SparkError> {
         let mut needed = Self::default();
-        for file in replace::all_files(table)? {
+        for file in all_files(table)? {
             needed.insert(&file.path());
             replace::vector_url(table, &file)?.iter().for_each(|url| needed.insert(url));
         }

@@ -29,9 +29,10 @@ use object_store::path::Path as Key;
 use parquet::arrow::arrow_reader::RowSelection;
 
 use super::{FILE_COLUMN, Filtered};
+use crate::active_files::{all_files, raw_paths};
 use crate::commit::TableState;
 use crate::log::Table;
-use crate::{failed, mapping, replace, schema};
+use crate::{failed, mapping, schema};
 
 /// The files that may have rows which pass some filters.
 pub(super) struct Files {
@@ -133,7 +134,7 @@ impl Files {
 
 /// The entries and URLs of planned files; none unless all have relative paths.
 fn in_log(table: &Table, planned: &[&PartitionedFile]) -> Result<Option<Vec<(LogicalFileView, String)>>, SparkError> {
-    let (all, raw) = (replace::all_files(table)?, replace::raw_paths(table)?);
+    let (all, raw) = (all_files(table)?, raw_paths(table)?);
     let located = all.into_iter().map(|file| {
         let path = file.path().into_owned();
         let url = table.table_url().join(raw.get(&path).unwrap_or(&path)).ok()?;
