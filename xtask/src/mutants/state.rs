@@ -61,7 +61,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "state files are deleted while a retained version needs them",
         file: "crates/spark/state/src/directory.rs",
-        original: "needed.push(self.read(id).await?.manifest.oldest);",
+        original: "needed.push(manifest.oldest);",
         mutated: "needed.push(id.version);",
         found_by: POWER,
     },
