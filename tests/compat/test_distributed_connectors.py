@@ -8,6 +8,7 @@ import struct
 import time
 import uuid
 
+import pyspark
 import pytest
 from load import create
 from nodes import wait_for
@@ -20,6 +21,8 @@ from stores import Minio
 from workers import THRESHOLD
 
 pytestmark = [pytest.mark.spark, pytest.mark.usefixtures("no_cloud")]
+if not pyspark.__version__.startswith("3."):
+    pytestmark.append(pytest.mark.wide)
 
 SPARK_TABLES = pathlib.Path(__file__).parents[2] / "crates/spark/engine/testdata/delta"
 COLUMNS = ["id", "concat('v', id) s", "timestamp_seconds(id * 5000) t", "elt(int(id % 3) + 1, 'a b', 'x:y%', null) k"]

@@ -3,6 +3,7 @@ import json
 import os
 import random
 
+import pyspark
 import pytest
 from nodes import wait_for
 from pyspark.sql import functions as F
@@ -10,6 +11,8 @@ from test_stateful import FAMILIES, replay, stateful_cases
 from workers import THRESHOLD
 
 pytestmark = [pytest.mark.spark, pytest.mark.usefixtures("no_cloud")]
+if not pyspark.__version__.startswith("3."):
+    pytestmark.append(pytest.mark.wide)
 
 ON_WORKERS = "has its state on workers"
 LOADING = "loading a shard of state"
