@@ -103,12 +103,13 @@ public class Judge {
             Config config = admin.describeConfigs(List.of(topic)).all().get().get(topic);
             that(config.get("retention.ms").value().equals("1234567"), config);
             that(config.get("cleanup.policy").value().equals("delete,compact"), config);
+            long now = System.currentTimeMillis();
             try (Producer<String, String> p = producing()) {
-                for (int i = 0; i < 100; i++) p.send(new ProducerRecord<>("a", 0, 1_000L + i, "k", "v" + i));
+                for (int i = 0; i < 100; i++) p.send(new ProducerRecord<>("a", 0, now + i, "k", "v" + i));
             }
             TopicPartition first = new TopicPartition("a", 0);
             that(admin.listOffsets(Map.of(first, OffsetSpec.latest())).all().get().get(first).offset() == 100, "latest");
-            that(admin.listOffsets(Map.of(first, OffsetSpec.forTimestamp(1_050))).all().get().get(first).offset() == 50, "by time");
+            that(admin.listOffsets(Map.of(first, OffsetSpec.forTimestamp(now + 50))).all().get().get(first).offset() == 50, "by time");
             admin.deleteRecords(Map.of(first, RecordsToDelete.beforeOffset(30))).all().get();
             that(admin.listOffsets(Map.of(first, OffsetSpec.earliest())).all().get().get(first).offset() == 30, "earliest");
             admin.alterConsumerGroupOffsets("g", Map.of(first, new OffsetAndMetadata(42, "here"))).all().get();
