@@ -46,7 +46,7 @@ pub struct TaskCounts {
 }
 
 pub(crate) struct Worker {
-    library: datafusion_distributed::Worker,
+    service: datafusion_distributed::Worker,
     network: Arc<Network>,
     codecs: Arc<Codecs>,
     session: SessionContext,
@@ -96,9 +96,9 @@ impl Worker {
         Ok(Arc::new_cyclic(|own| {
             let own = Weak::clone(own);
             let sessions = move |query| std::future::ready(task_session(&own, query));
-            let library = datafusion_distributed::Worker::from_session_builder(sessions).with_version(info);
+            let service = datafusion_distributed::Worker::from_session_builder(sessions).with_version(info);
             let ((singletons, calls, tasks), connections) = (Default::default(), Mutex::new(Some(JoinSet::new())));
-            Self { library, network, codecs, session, context, singletons, calls, tasks, connections }
+            Self { service, network, codecs, session, context, singletons, calls, tasks, connections }
         }))
     }
 
@@ -142,7 +142,7 @@ impl Worker {
             };
             request = request.map(|body| Body::new(body.map_frame(holding)));
         }
-        self.library.clone().into_worker_server().call(request).await
+        self.service.clone().into_worker_server().call(request).await
     }
 
     fn register(self: &Arc<Self>) -> Registration {

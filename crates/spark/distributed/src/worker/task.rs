@@ -77,7 +77,7 @@ pub(super) fn open(envelope: Envelope, context: &TaskContext) -> Result<Plan> {
     };
     tokio::spawn(async move {
         while tokio::time::timeout(REFRESH_INTERVAL, owner.ended.wait()).await.is_err() {
-            let _ = owner.worker.library.execute_task(running.empty_request()).await;
+            let _ = owner.worker.service.execute_task(running.empty_request()).await;
         }
     });
     Ok(task.into_plan(Vec::new(), properties(schema, partitions)))
