@@ -7,11 +7,12 @@ use std::panic::AssertUnwindSafe;
 use andiron_engine::{Exception, SparkError};
 use andiron_plan::proto::{self as proto, fetch_error_details_response as details};
 use futures::FutureExt as _;
+use serde_json::json;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
 use super::{
-    limits::{STATUS_CHARS_MAX, STATUS_PARAMETERS_BYTES_MAX},
+    limits::{STATUS_BYTES_MAX, STATUS_CHARS_MAX, STATUS_PARAMETERS_BYTES_MAX},
     session::ConnectSession,
 };
 
@@ -20,17 +21,14 @@ const DOMAIN: &str = "org.apache.spark";
 /// Converts an error to a status, and stores it in the session for FetchErrorDetails.
 pub(super) fn status(error: &SparkError, session: Option<&ConnectSession>) -> Status {
     let classes = error.java_classes();
-    let mut metadata = HashMap::from([(
-        "classes".to_owned(),
-        format!("[{}]", classes.iter().map(|class| format!("\"{class}\"")).collect::<Vec<_>>().join(",")),
-    )]);
+    let mut metadata = HashMap::from([("classes".to_owned(), json!(classes).to_string())]);
     if let Some(class) = error.class() {
         metadata.insert("errorClass".to_owned(), class.to_owned());
     }
     if let Some(state) = error.sql_state() {
         metadata.insert("sqlState".to_owned(), state.to_owned());
     }
-    let parameters = json_object(error.parameters());
+    let parameters = json!(error.parameters()).to_string();
     if parameters.len() <= STATUS_PARAMETERS_BYTES_MAX {
         metadata.insert("messageParameters".to_owned(), parameters);
     }
@@ -38,19 +36,30 @@ pub(super) fn status(error: &SparkError, session: Option<&ConnectSession>) -> St
         metadata.insert("errorId".to_owned(), session.remember_error(error.clone()));
     }
 
-    let text = shortened(error.to_string());
+    let metadata_bytes: usize = metadata.iter().map(|(key, value)| key.len() + value.len()).sum();
+    let text = shortened(error.to_string(), STATUS_BYTES_MAX.saturating_sub(metadata_bytes * 4 / 3));
     let reason = classes.first().copied().unwrap_or("org.apache.spark.SparkException");
     Status::with_error_details(Code::Internal, text, ErrorDetails::with_error_info(reason, DOMAIN, metadata))
 }
 
 /// Leaves out the middle of a message that is too long for a status. A traceback names its exception at the end.
-fn shortened(text: String) -> String {
-    let (head, tail) =
-        (text.char_indices().nth(STATUS_CHARS_MAX / 2), text.char_indices().nth_back(STATUS_CHARS_MAX / 2));
-    match head.zip(tail) {
-        Some(((end, _), (start, _))) if end < start => format!("{}...{}", &text[..end], &text[start..]),
-        _ => text,
+fn shortened(text: String, bytes_max: usize) -> String {
+    let (head, tail) = (kept_bytes(text.chars(), bytes_max / 2), kept_bytes(text.chars().rev(), bytes_max / 2));
+    if head + tail < text.len() { format!("{}...{}", &text[..head], &text[text.len() - tail..]) } else { text }
+}
+
+/// The length of the characters that fit in one half of a message. A status has them twice: percent-encoded, and in
+/// Base64.
+fn kept_bytes(chars: impl Iterator<Item = char>, bytes_max: usize) -> usize {
+    let (mut kept, mut escaped) = (0, 0);
+    for c in chars.take(STATUS_CHARS_MAX / 2) {
+        escaped += if c.is_ascii_graphic() && !"\"#%<>`?{}".contains(c) { 1 } else { 3 * c.len_utf8() };
+        if escaped + (kept + c.len_utf8()) * 4 / 3 > bytes_max {
+            break;
+        }
+        kept += c.len_utf8();
     }
+    kept
 }
 
 /// Converts an error for the response to FetchErrorDetails.
@@ -68,30 +77,6 @@ pub(super) fn all_details(error: &SparkError) -> details::Error {
             breaking_change_info: None,
         }),
     }
-}
-
-fn json_object(parameters: &std::collections::BTreeMap<String, String>) -> String {
-    let pairs: Vec<_> = parameters.iter().map(|(k, v)| format!("{}:{}", json_text(k), json_text(v))).collect();
-    format!("{{{}}}", pairs.join(","))
-}
-
-/// Encodes a JSON string.
-pub(super) fn json_text(text: &str) -> String {
-    let mut out = String::with_capacity(text.len() + 2);
-    out.push('"');
-    for c in text.chars() {
-        match c {
-            '"' => out.push_str("\\\""),
-            '\\' => out.push_str("\\\\"),
-            '\n' => out.push_str("\\n"),
-            '\r' => out.push_str("\\r"),
-            '\t' => out.push_str("\\t"),
-            c if u32::from(c) < 0x20 => out.push_str(&format!("\\u{:04x}", u32::from(c))),
-            c => out.push(c),
-        }
-    }
-    out.push('"');
-    out
 }
 
 /// The error for an invalid session or operation id. Clients search the message for the error class.

@@ -66,3 +66,6 @@ pub(super) const UNAUTHENTICATED_MAX: Duration = Duration::from_secs(30);
 
 /// How long `andiron status` waits for workers. A silent one is then listed as it was last seen.
 pub(super) const WORKER_CHECK_MAX: Duration = Duration::from_secs(15);
+
+/// The maximum encoded size of an error's message and metadata. Clients refuse trailers of more than 8 KiB in all.
+pub(super) const STATUS_BYTES_MAX: usize = 7_400;
