@@ -1,4 +1,4 @@
-"""Two builds of Andiron in turns, ten pairs after a warm-up: CPU per row of the flights' pipeline, or per produced and consumed record.
+"""Two builds of Andiron in turns, ten pairs after a warm-up: CPU per row of flights or per record of the broker, or the cost of small batches.
 
 A build is slower when it takes over 5 % more than the old one in the median pair and more in at least three pairs of four; less than that is the
 machine's noise. Exits with 1 then.
@@ -16,7 +16,9 @@ import measure
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from demo import send
-from server import Andiron, free_port
+from pipeline import TRIGGERS, System, filtered, windowed
+from pyspark.sql import SparkSession
+from server import Andiron, engine_pid, free_port
 
 PAIRS, ALLOWED, HERE = 10, 1.05, pathlib.Path(__file__).resolve().parent
 ROWS, RECORDS, RECORD_BYTES = 336_776, 300_000, 1024
@@ -63,9 +65,23 @@ def broker(server: Andiron, folder: pathlib.Path) -> Figures:
     return {"CPU per produced record, us": (between - before) * 1e6 / RECORDS, "CPU per consumed record, us": (after - between) * 1e6 / RECORDS}
 
 
+def pipeline(server: Andiron, folder: pathlib.Path) -> Figures:
+    """The micro-batches of bench pipeline, each kind for a second after a warm-up."""
+    spark = SparkSession.builder.remote(server.remote).create()
+    try:
+        # The first request starts the engine process.
+        spark.range(1).collect()
+        system, trigger = System(server, spark, engine_pid(server.process.pid), folder, 1), TRIGGERS["micro-batches"]
+        return {"a batch into Delta, CPU ms": system.small_batches()["CPU ms"],
+                "record to record, p50 ms": system.latency(filtered, trigger)["p50, ms"],
+                "windowed aggregate, p50 ms": system.latency(windowed, trigger)["p50, ms"]}
+    finally:
+        spark.stop()
+
+
 def main() -> None:
     what, new, old = sys.argv[1:]
-    measured: Callable[[Andiron, pathlib.Path], Figures] = {"flights": flights, "broker": broker}[what]
+    measured: Callable[[Andiron, pathlib.Path], Figures] = {"flights": flights, "broker": broker, "pipeline": pipeline}[what]
     folder = pathlib.Path(tempfile.mkdtemp(prefix="andiron-bench-"))
     # An older build may have no schema registry.
     servers = {name: Andiron(binary, folder / name, kafka_port=free_port(), overrides=["schema.registry.listeners="]).start()

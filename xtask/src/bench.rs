@@ -11,7 +11,7 @@ use clap::{Args, ValueEnum};
 #[derive(Args)]
 pub struct Bench {
     what: Benchmark,
-    /// Another build of andiron: runs both in turns instead of the peer, and fails if this one takes more CPU per record
+    /// Another build of andiron: runs both in turns instead of the peer, and fails if this one is slower
     #[arg(long, value_name = "BINARY")]
     against: Option<PathBuf>,
     /// Options of the benchmark, if it has any; `cargo xtask bench NAME -- --help` lists them
@@ -87,8 +87,8 @@ impl Benchmark {
 pub fn run(bench: &Bench) -> anyhow::Result<()> {
     let what = bench.what.to_possible_value().context("every benchmark has a name")?;
     let what = what.get_name();
-    if bench.against.is_some() && !matches!(bench.what, Benchmark::Flights | Benchmark::Broker) {
-        bail!("--against measures flights and broker, not {what}");
+    if bench.against.is_some() && !matches!(bench.what, Benchmark::Flights | Benchmark::Broker | Benchmark::Pipeline) {
+        bail!("--against measures flights, broker and pipeline, not {what}");
     }
     let has_options = bench.against.is_none() && bench.what.has_options();
     if !bench.options.is_empty() && !has_options {
@@ -101,7 +101,7 @@ pub fn run(bench: &Bench) -> anyhow::Result<()> {
     let binary = crate::python::andiron(true)?;
     // Only Spark 4 has real-time mode, and Delta's sink fails there.
     let needs_spark_4 = matches!(bench.what, Benchmark::Pipeline) && !bench.options.iter().any(|part| part == "delta");
-    let requirements = if needs_spark_4 { "pipeline" } else { "spark-3.5" };
+    let requirements = if needs_spark_4 && against.is_none() { "pipeline" } else { "spark-3.5" };
     let python = crate::python::environment(requirements)?;
     let scripts = crate::tidy::root()?.join("benches");
     let mut command = Command::new(python);
