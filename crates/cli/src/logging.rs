@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
 
 use andiron_server::{Level, Loggers, ROOT_LOGGER};
-use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::filter::{LevelFilter, filter_fn};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
@@ -41,7 +41,7 @@ struct Output {
 impl Output {
     fn install(filter: &str, format: Format, colours: bool) -> Self {
         let (layer, handle) = reload::Layer::new(parse_filter(filter));
-        let registry = tracing_subscriber::registry().with(layer);
+        let registry = tracing_subscriber::registry().with(layer).with(filter_fn(|event| !may_show_plans(event)));
         let layer = fmt::layer().with_writer(std::io::stderr).with_ansi(colours);
         match format {
             Format::Text => registry.with(layer).init(),
@@ -65,6 +65,12 @@ impl Output {
             colours: self.colours,
         });
     }
+}
+
+/// Plans and SQL text can have keys among their literals, and libraries log them below the level `info`.
+fn may_show_plans(event: &tracing::Metadata<'_>) -> bool {
+    let libraries = ["datafusion", "sqlparser", "deltalake", "buoyant_kernel", "tokio_postgres"];
+    *event.level() > tracing::Level::INFO && libraries.iter().any(|name| event.target().starts_with(name))
 }
 
 /// Crates whose level also applies to the crates that are their parts, unless those are named themselves.
