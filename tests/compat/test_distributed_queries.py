@@ -75,6 +75,38 @@ def test_a_golden_file_has_the_answers_of_one_process(andiron, three_workers, pa
     check_files(andiron, three_workers, [path])
 
 
+def random_joins(chance, tables):
+    """The key of each new input is nearly unique, so that the result stays small."""
+    def table():
+        return f"(SELECT * FROM {chance.choice(tables)} WHERE {chance.choice(['true', 'true', 'id < 900', 'b = 2', 'id < 0 OR a = 7'])})"
+
+    text, visible = f"{table()} t0", ["t0"]
+    for new in ["t1", "t2", "t3"][:chance.randint(1, 3)]:
+        kind, old = chance.choice(["INNER", "LEFT", "RIGHT", "FULL", "SEMI", "ANTI"]), chance.choice(visible)
+        key = chance.choice(["a = #.id", "id = #.a", "b + 1 = #.id", "a <=> #.a", "text = #.text", f"a = #.a AND {old}.b < #.b"])
+        text += f" {kind} JOIN {table()} {new} ON {old}.{key.replace('#', new)}"
+        visible += [] if kind in ("SEMI", "ANTI") else [new]
+    marked = chance.choice(["true", f"t0.b = 1 OR EXISTS (SELECT 1 FROM {table()} e WHERE e.a = t0.id)"])
+    return f"SELECT count(*), sum(hash({'.id, '.join(visible)}.id)) FROM {text} WHERE {marked}"
+
+
+@pytest.mark.parametrize("seeds", [range(20), pytest.param(range(20, 1000), marks=pytest.mark.wide)])
+def test_joins_planned_by_cost_have_the_rows_of_one_process(spark, three_workers, tmp_path, seeds):
+    spread, tables, fallbacks = three_workers.session(), [], three_workers.fallbacks()
+    for rows, format in (30_000, "parquet"), (20_000, "delta"), (300, "parquet"):
+        key = f"nullif(pmod(hash(id, {rows}), {rows}), 7)"
+        frame = spark.range(0, rows, 1, 4).selectExpr("id", f"{key} AS a", "id % 20 AS b", f"md5(string({key})) AS text")
+        frame.write.save(f"{tmp_path}/{rows}", format)
+        tables.append(f"{format}.`{tmp_path}/{rows}`")
+
+    plan = spread.sql(f"SELECT count(l.b) FROM {tables[2]} s LEFT JOIN {tables[0]} l ON s.id = l.a")._explain_string()
+    assert "mode=Partitioned" in plan and "FillKeyFilterExec" in plan, plan
+    for seed in seeds:
+        query = random_joins(random.Random(seed), tables)
+        assert spread.sql(query).collect() == spark.sql(query).collect(), query
+    assert three_workers.fallbacks() == fallbacks
+
+
 @pytest.fixture(scope="module")
 def suites(andiron, three_workers):
     opened = {suite: (test_tpc.session(andiron, suite), test_tpc.session(three_workers.driver, suite), tpc.queries(suite))

@@ -251,7 +251,20 @@ def test_a_driver_names_mistakes_of_tls_and_changed_stores_apply(new_worker, sta
     assert workers_of(driver)[worker.address]["state"] == "up"
 
 
-def test_queries_run_over_tls_and_no_log_has_a_credential(start_workers, authority, monkeypatch):
+def test_a_worker_that_reaches_no_other_is_dropped_instead_of_them(binary, tmp_path):
+    """Its own /etc/hosts has an address for them on which they do not listen."""
+    run_or_skip("unshare --mount true")
+    (tmp_path / "hosts").write_text("127.0.0.2 localhost\n")
+    with WorkerCluster(binary, tmp_path, count=5, host="localhost") as cluster:
+        isolated = cluster.workers[0]
+        isolated.prefix = ["unshare", "--mount", "sh", "-c", f'mount --bind {tmp_path}/hosts /etc/hosts && exec "$@"', "sh"]
+        isolated.properties = {key: str(value).replace("localhost", "127.0.0.1") for key, value in isolated.properties.items()}
+        shuffle(cluster.start().session())
+        assert (cluster.retries(), cluster.fallbacks()) == (2, 0)
+        assert re.search(f"{isolated.address}.*it cannot reach other workers", cluster.driver.said())
+
+
+def test_queries_run_over_tls_and_no_log_has_a_credential(start_workers, authority, minio, monkeypatch):
     monkeypatch.setenv("ANDIRON_LOG", "trace")
     cluster = start_workers(count=2, settings=tls(authority.issue("CN=node"), authority, "PKCS12"))
     spark, secret = cluster.session(), "correct-horse"
@@ -262,9 +275,15 @@ def test_queries_run_over_tls_and_no_log_has_a_credential(start_workers, authori
     rows = spark.read.format("kafka").options(subscribe="t", **kafka).load().select(udf(lambda _: len(secret), "int")("value"))
     plans = cluster.plans()
     assert [row[0] for row in rows.collect()] == [len(secret)] * 10
-    assert cluster.plans() > plans and cluster.retries() == cluster.fallbacks() == 0
+    keys, table = minio.hadoop_keys(), f"s3a://{minio.BUCKET}/logged"
+    for key, value in keys.items():
+        spark.conf.set(key, value)
+    spark.sql(f"SELECT hex(aes_encrypt(string(id), '{secret}123')) AS text FROM range(10)").write.save(table, "delta")
+    assert spark.read.load(table, "delta").where(f"text != '{secret}'").count() == 10
+    assert cluster.plans() > plans + 2 and cluster.retries() == cluster.fallbacks() == 0
 
-    forms = [form for text in (secret, STORE_PASSWORD) for form in (text, text.encode().hex(), str(list(text.encode()))[1:-1])]
+    secrets = secret, STORE_PASSWORD, *(value for key, value in keys.items() if "secret" in key)
+    forms = [form for text in secrets for form in (text, text.encode().hex(), str(list(text.encode()))[1:-1])]
     for log in cluster.driver.said(), *(worker.output() for worker in cluster.workers):
         assert " TRACE " in log
         assert not [line[:300] for line in log.splitlines() if any(form in line for form in forms)]

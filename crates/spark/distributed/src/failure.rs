@@ -24,10 +24,23 @@ pub(crate) fn lost(worker: &str, reason: &str) -> SparkError {
         .with("reason", reason)
 }
 
-/// The address of the worker whose loss the error reports, and the reason.
-pub(crate) fn lost_worker(error: &SparkError) -> Option<(&String, &String)> {
-    let parameters = error.parameters();
-    parameters.get("worker").zip(parameters.get("reason")).filter(|_| error.class() == Some(WORKER_LOST))
+/// What an error of [`lost`] says.
+pub(crate) struct Loss<'a> {
+    pub(crate) worker: &'a str,
+    pub(crate) reason: &'a str,
+    /// The worker that could not reach it; none for the driver.
+    pub(crate) reporter: Option<&'a str>,
+}
+
+pub(crate) fn loss(error: &SparkError) -> Option<Loss<'_>> {
+    let get = |name: &str| error.parameters().get(name).map(String::as_str);
+    Some(Loss { worker: get("worker")?, reason: get("reason")?, reporter: get("reporter") })
+        .filter(|_| error.class() == Some(WORKER_LOST))
+}
+
+/// Names the first worker whose task a loss has ended.
+pub(crate) fn with_reporter(error: SparkError, worker: &str) -> SparkError {
+    if loss(&error).is_some_and(|loss| loss.reporter.is_none()) { error.with("reporter", worker) } else { error }
 }
 
 /// DataFusion's messages about plans may quote them, so only the first words are kept.

@@ -62,7 +62,7 @@ impl Node {
 
     /// Contacts all workers, which brings [`Self::status`] up to date.
     pub async fn check_workers(&self) {
-        self.driver.members.check().await;
+        self.driver.members.check(|_| true).await;
     }
 
     pub fn status(&self) -> DriverStatus {

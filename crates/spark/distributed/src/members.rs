@@ -10,7 +10,7 @@ use futures::future::{BoxFuture, Shared, join_all};
 use parking_lot::Mutex;
 use url::Url;
 
-use crate::failure::root_cause;
+use crate::failure::{Loss, root_cause};
 use crate::message::WorkerInfo;
 use crate::network::Network;
 
@@ -48,6 +48,8 @@ pub(crate) struct State {
     pub(crate) files: HashSet<Vec<u8>>,
     /// The attempts that it has failed since one succeeded.
     pub(crate) losses: u32,
+    /// Whether it has failed to reach another worker since then.
+    pub(crate) has_reported: bool,
     broker: Option<String>,
     probe: Option<Probe>,
     next_probe: Option<Instant>,
@@ -133,23 +135,36 @@ impl Members {
         self.known_usable()
     }
 
-    pub(crate) async fn check(&self) {
-        let probes: Vec<_> =
-            self.all.lock().values().map(|member| self.probe(member, &mut member.state.lock())).collect();
+    /// Probes the chosen workers.
+    pub(crate) async fn check(&self, is_chosen: impl Fn(&WorkerStatus) -> bool) {
+        let probe = |member: &Arc<Member>| {
+            let state = &mut *member.state.lock();
+            is_chosen(&state.status).then(|| self.probe(member, state))
+        };
+        let probes: Vec<_> = self.all.lock().values().filter_map(probe).collect();
         join_all(probes).await;
     }
 
-    pub(crate) async fn check_usable(&self) {
-        join_all(self.known_usable().iter().map(|Usable { member, .. }| self.probe(member, &mut member.state.lock())))
-            .await;
-    }
-
-    pub(crate) fn lose(&self, address: &str, reason: &str) {
-        if let Some(member) = self.all.lock().get(address) {
-            let mut state = member.state.lock();
-            state.losses += u32::from(state.status.cores.is_some());
-            state.set_problem(reason);
+    /// Stops using the worker that has caused a loss, and returns its address. That is the reporter if it reports one
+    /// loss after the other, and the driver still reaches the reported worker.
+    pub(crate) async fn lose(&self, loss: &Loss<'_>) -> String {
+        let member = |address: &str| self.all.lock().get(address).cloned();
+        let Some(mut lost) = member(loss.worker) else { return loss.worker.to_owned() };
+        let mut reason = loss.reason.to_owned();
+        // Several queries report the same loss.
+        let is_new = lost.state.lock().status.cores.is_some();
+        let reporter = loss.reporter.filter(|reporter| is_new && *reporter != loss.worker).and_then(member);
+        let repeating = reporter.filter(|reporter| std::mem::replace(&mut reporter.state.lock().has_reported, true));
+        if let Some(reporter) = repeating
+            && ask(&self.network, &lost.url).await.is_ok()
+        {
+            (lost, reason) = (reporter, format!("it cannot reach other workers, such as {}: {reason}", loss.worker));
         }
+
+        let mut state = lost.state.lock();
+        state.losses += u32::from(state.status.cores.is_some());
+        state.set_problem(&reason);
+        lost.url.authority().to_owned()
     }
 
     /// Starts a probe unless one is running.

@@ -10,7 +10,9 @@ use std::sync::Arc;
 use andiron_execution::codec::{Codecs, Dependency, Locality, Plan};
 use andiron_execution::operator::partition_count;
 use andiron_execution::physical::ConcatenateExec;
-use andiron_execution::physical::stages::{KeySource, key_sources, shared_id, split_by_input, with_key_sources};
+use andiron_execution::physical::stages::{
+    KeySource, key_sources, merged_input, partitioned_join, shared_id, split_by_input, with_key_sources,
+};
 use andiron_plan::with_stack;
 use datafusion::common::Result;
 use datafusion::physical_expr::PhysicalExpr;
@@ -37,6 +39,14 @@ pub(crate) fn cut(plan: &Plan, codecs: &Codecs, workers: &[Usable]) -> Result<Pl
     let mut cutter = Cutter { codecs, workers, query, stages: 0, turn, key_sources, shared };
     let last = cutter.part(plan)?;
     cutter.stage(last, Output::Streamed, plan)
+}
+
+/// The keys of a repartitioning that the library's shuffle can replace.
+fn hash_keys(node: &Plan) -> Option<&[Arc<dyn PhysicalExpr>]> {
+    match node.downcast_ref::<RepartitionExec>().filter(|it| !it.preserve_order())?.partitioning() {
+        Partitioning::Hash(keys, _) => Some(keys),
+        _ => None,
+    }
 }
 
 /// Operators that will be in one stage.
@@ -71,10 +81,12 @@ impl Cutter<'_> {
             if let Some(split) = split_by_input(node) {
                 return self.shuffled_in_order(node, split);
             }
-            if let Some(repartition) = node.downcast_ref::<RepartitionExec>().filter(|it| !it.preserve_order())
-                && let Partitioning::Hash(keys, _) = repartition.partitioning()
-            {
-                return self.shuffled(node, keys);
+            if hash_keys(node).is_some() {
+                let input = self.part(node.children()[0])?;
+                return self.shuffled(node, input);
+            }
+            if let Some(partitioned) = partitioned_join(node)? {
+                return self.partitioned_join(node, partitioned);
             }
             match self.codecs.dependency(node) {
                 _ if node.children().is_empty() => Ok(self.leaf(node)),
@@ -148,17 +160,39 @@ impl Cutter<'_> {
     }
 
     fn broadcast_join(&mut self, node: &Plan) -> Result<Part> {
-        let (build, outer_sources) = (self.broadcast(node.children()[0])?, self.key_sources.len());
-        self.key_sources.extend(key_sources(node, &second_reader(&build)?));
-        let probe = self.part(node.children()[1])?;
-        self.key_sources.truncate(outer_sources);
+        let build = self.broadcast(node.children()[0])?;
+        let probe = self.probe_side(node.children()[1], key_sources(node, &second_reader(&build)?))?;
         Ok(Part { plan: replace_children_if_necessary(Arc::clone(node), vec![build, probe.plan])?, ..probe })
+    }
+
+    /// The build side is stored, so that the key filters of `node` apply before the probe side is shuffled.
+    fn partitioned_join(&mut self, node: &Plan, partitioned: Plan) -> Result<Part> {
+        let sides = partitioned.children();
+        let build = self.stored_input(sides[0])?;
+        let all_rows: Plan = Arc::new(CoalescePartitionsExec::new(second_reader(&build.plan)?));
+        let build = self.shuffled(sides[0], build)?;
+        let probe = self.probe_side(sides[1], key_sources(node, &all_rows))?;
+        Ok(self.movable(replace_children_if_necessary(partitioned, vec![build.plan, probe.plan])?))
+    }
+
+    fn probe_side(&mut self, node: &Plan, sources: Vec<KeySource>) -> Result<Part> {
+        let outer_sources = self.key_sources.len();
+        self.key_sources.extend(sources);
+        let probe = self.part(node);
+        self.key_sources.truncate(outer_sources);
+        probe
+    }
+
+    /// The input of an operator for any number of readers. The first reads each partition where it is stored.
+    fn stored_input(&mut self, node: &Plan) -> Result<Part> {
+        let input = self.part(node.children()[0])?;
+        Ok(Part { owners: input.owners.clone(), plan: self.stage(input, Output::Stored, node)?, is_movable: true })
     }
 
     /// The rows of a plan for any number of readers, each of which merges the partitions itself.
     fn broadcast(&mut self, node: &Plan) -> Result<Plan> {
-        if node.is::<ConcatenateExec>() || (node.is::<CoalescePartitionsExec>() && node.fetch().is_none()) {
-            return replace_children_if_necessary(Arc::clone(node), vec![self.broadcast(node.children()[0])?]);
+        if let Some(input) = merged_input(node) {
+            return replace_children_if_necessary(Arc::clone(node), vec![self.broadcast(input)?]);
         }
         let part = self.part(node)?;
         self.stage(part, Output::Stored, node)
@@ -169,15 +203,13 @@ impl Cutter<'_> {
         if let Some(first) = self.shared.get(&key) {
             return Ok(Part { plan: second_reader(&first.plan)?, ..first.clone() });
         }
-        let input = self.part(node.children()[0])?;
-        let part =
-            Part { owners: input.owners.clone(), plan: self.stage(input, Output::Stored, node)?, is_movable: true };
+        let part = self.stored_input(node)?;
         Ok(self.shared.entry(key).or_insert(part).clone())
     }
 
     /// The library encodes the keys of a shuffle itself, so computed keys become further columns.
-    fn shuffled(&mut self, node: &Plan, keys: &[Arc<dyn PhysicalExpr>]) -> Result<Part> {
-        let (mut input, schema) = (self.part(node.children()[0])?, node.schema());
+    fn shuffled(&mut self, node: &Plan, mut input: Part) -> Result<Part> {
+        let (keys, schema) = (hash_keys(node).unwrap_or_default(), node.schema());
         let names = schema.fields().iter().map(|field| field.name().clone());
         let mut columns: Vec<_> =
             names.enumerate().map(|(index, name)| (Arc::new(Column::new(&name, index)) as _, name)).collect();

@@ -2,7 +2,6 @@
 //! brought it.
 
 mod task;
-mod views;
 
 use std::collections::HashMap;
 use std::convert::Infallible;

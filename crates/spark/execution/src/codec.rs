@@ -19,7 +19,6 @@ use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use built_in::can_replicate_build_side;
 pub use built_in::file_bytes;
 pub use decoder::{Decoder, Reporters};
 pub use encoder::{Encoded, Encoder, Receivers, is_shared};

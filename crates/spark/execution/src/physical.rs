@@ -3,6 +3,7 @@
 
 mod batch_size;
 mod coalesce;
+mod compact;
 mod concatenate;
 mod cost;
 mod grouping_sets;
@@ -37,9 +38,9 @@ use datafusion::physical_plan::ExecutionPlan;
 use crate::workarounds::{self, names};
 pub use batch_size::used_bytes;
 pub use coalesce::coalesced;
+pub use compact::{compact, compact_columns};
 pub use concatenate::{ConcatenateExec, ahead, execute_in_order};
 pub use memory_table::MemoryTable;
-pub use sort::compact;
 pub(crate) use steps::execute_unsliced;
 
 /// Adds the rules and the planner for our operators.

@@ -79,7 +79,7 @@ impl Attempt {
                 worker.files.clear();
             }
             worker.files.insert(self.files_hash.clone());
-            worker.losses = 0;
+            (worker.losses, worker.has_reported) = (0, false);
             Ok(())
         })
     }

@@ -70,12 +70,11 @@ async fn run(plan: Plan, batch_rows: usize, session: Session, context: Arc<TaskC
             }
             Err(error) => error,
         };
-        match (error.class(), failure::lost_worker(&error)) {
+        match (error.class(), failure::loss(&error)) {
             (Some(PLAN_REFUSED), _) => break error.message().to_owned(),
             (Some(FILES_MISSING), _) if !resends_files => resends_files = true,
-            (_, Some((address, reason))) => {
-                driver.members.lose(address, reason);
-                lost.push(address.clone());
+            (_, Some(loss)) => {
+                lost.push(driver.members.lose(&loss).await);
                 if lost.len() == ATTEMPTS_MAX {
                     return Err(error
                         .with_note(&format!("The query has failed {ATTEMPTS_MAX} times."))
@@ -83,7 +82,7 @@ async fn run(plan: Plan, batch_rows: usize, session: Session, context: Arc<TaskC
                 }
                 driver.counts.lock().retries += 1;
                 // Workers often fail together, and each would cost an attempt.
-                driver.members.check_usable().await;
+                driver.members.check(|status| status.cores.is_some()).await;
             }
             _ => return Err(error.into_datafusion()),
         }

@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use andiron_execution::codec::{Decoder, Plan, Reporters, external};
 use andiron_execution::operator::{Exec, Operator, lazy, partition_count, partitions_of, properties};
+use andiron_execution::physical::compact_columns;
 use andiron_execution::physical::stages::runnable;
 use andiron_execution::physical::stored::{PendingRows, Rows, filled, in_schema};
 use andiron_values::SparkError;
+use arrow::datatypes::DataType;
 use arrow::record_batch::RecordBatch;
 use datafusion::common::{Result, internal_err};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -21,9 +23,8 @@ use futures::{FutureExt, TryStreamExt};
 use tokio::sync::mpsc::Sender;
 use uuid::Uuid;
 
-use super::views::with_compact_nested_views;
 use super::{Ended, Worker};
-use crate::failure::{for_sending, lost, refused};
+use crate::failure::{for_sending, lost, refused, with_reporter};
 use crate::message::{Envelope, Output, REPORT_LABEL, TaskSpec, by_hash};
 
 /// The library forgets a task that has had no request for ten minutes.
@@ -106,9 +107,11 @@ impl Running {
         } else {
             self.plan.execute(partition, context)?
         };
+        // The library compacts only whole columns, and would send every buffer that a nested view refers to.
         while let Some(batch) = rows.try_next().await?
-            && output.send(Ok(with_compact_nested_views(&in_schema(&batch, &schema)?)?)).await.is_ok()
-        {}
+            && output.send(Ok(compact_columns(&in_schema(&batch, &schema)?, DataType::is_nested)?)).await.is_ok()
+        {
+        }
         Ok(())
     }
 }
@@ -122,7 +125,8 @@ impl Task {
             biased;
             _ = self.ended.wait() => Err(ended()),
             sent = AssertUnwindSafe(running.send(partition, output)).catch_unwind() => {
-                Ok(sent.map_err(|_| SparkError::internal(format!("a task on {} panicked", self.worker)))??)
+                let sent = sent.map_err(|_| SparkError::internal(format!("a task on {} panicked", self.worker)))?;
+                sent.map_err(|error| with_reporter(error.into(), &self.worker))
             }
         }
     }

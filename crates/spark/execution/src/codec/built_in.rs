@@ -31,7 +31,7 @@ use super::{Dependency, Plan, stays};
 
 /// Whether each process may join some probe rows with its own copy of the build side. The other types return rows of
 /// the build side by whether any probe row has matched them.
-pub(crate) fn can_replicate_build_side(join_type: JoinType) -> bool {
+fn can_replicate_build_side(join_type: JoinType) -> bool {
     use JoinType::{Inner, Right, RightAnti, RightMark, RightSemi};
     matches!(join_type, Inner | Right | RightSemi | RightAnti | RightMark)
 }

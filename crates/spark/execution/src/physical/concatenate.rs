@@ -11,6 +11,7 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Result as DataFusionResult, Statistics};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
 use datafusion::physical_plan::stream::{RecordBatchReceiverStreamBuilder, RecordBatchStreamAdapter};
 use datafusion::physical_plan::{
     ChildStats, DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, Partitioning, PlanProperties,
@@ -44,6 +45,12 @@ impl ConcatenateExec {
         );
         Self { input, partitions, properties: Arc::new(properties) }
     }
+}
+
+/// The input of an operator that only merges partitions.
+pub fn merged_input(node: &Plan) -> Option<&Plan> {
+    let only_merges = node.is::<ConcatenateExec>() || (node.is::<CoalescePartitionsExec>() && node.fetch().is_none());
+    only_merges.then(|| node.children()[0])
 }
 
 /// Runs a plan, and returns its rows partition after partition.

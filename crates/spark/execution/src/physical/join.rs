@@ -14,15 +14,18 @@ use datafusion::physical_plan::joins::{HashJoinExec, PartitionMode};
 use datafusion::physical_plan::limit::LimitStream;
 use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet, SpillMetrics};
 use datafusion::physical_plan::projection::{EmbeddedProjection, ProjectionExec, try_embed_projection};
+use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, InputDistributionRequirements, Partitioning,
     PlanProperties,
 };
 
+use super::concatenate::merged_input;
 use super::key_filter::FilterSpec;
 use super::key_filter::{self, KeyFilter};
 use crate::codec::{Blob, Decoder, Dependency, Encoder, NodeCodec, Plan};
+use crate::operator::partition_count;
 use broadcast::Broadcast;
 use grace::{Side, Work};
 
@@ -98,6 +101,24 @@ impl SpillingJoinExec {
         }
         Ok(Transformed::yes(Arc::new(Self::new(join.builder().build()?, Vec::new(), false))))
     }
+}
+
+/// Replaces a broadcast join that needs all probe rows in one process by a join of two repartitionings, without key
+/// filters. None for other operators.
+pub fn partitioned_join(node: &Plan) -> DataFusionResult<Option<Plan>> {
+    let Some(SpillingJoinExec { join, .. }) = node.downcast_ref() else { return Ok(None) };
+    let count = partition_count(node);
+    if Dependency::of_join(join) != Dependency::Wide || join.null_aware || count < 2 {
+        return Ok(None);
+    }
+
+    let by_hash =
+        |input: &Plan, keys| RepartitionExec::try_new(Arc::clone(input), Partitioning::Hash(keys, count)).map(Arc::new);
+    let (left_keys, right_keys) = join.on.iter().cloned().unzip();
+    let left = merged_input(&join.left).unwrap_or(&join.left);
+    let inputs: Vec<Plan> = vec![by_hash(left, left_keys)?, by_hash(&join.right, right_keys)?];
+    let join = join.builder().with_partition_mode(PartitionMode::Partitioned).with_new_children(inputs)?.build()?;
+    Ok(Some(Arc::new(SpillingJoinExec::new(join, Vec::new(), true))))
 }
 
 impl EmbeddedProjection for SpillingJoinExec {

@@ -116,15 +116,15 @@ async fn store(
 }
 
 fn split(batch: &RecordBatch, targets: Vec<usize>) -> DataFusionResult<Parts> {
-    let mut order: Vec<u32> = (0..batch.num_rows() as u32).collect();
-    order.sort_by_key(|row| targets[*row as usize]);
-    let columns = arrow::compute::take_arrays(batch.columns(), &UInt32Array::from(order.clone()), None)?;
-    let options = RecordBatchOptions::new().with_row_count(Some(order.len()));
+    let mut rows = vec![Vec::new(); targets.iter().max().map_or(0, |last| last + 1)];
+    targets.iter().zip(0u32..).for_each(|(target, row)| rows[*target].push(row));
+    let columns = arrow::compute::take_arrays(batch.columns(), &UInt32Array::from(rows.concat()), None)?;
+    let options = RecordBatchOptions::new().with_row_count(Some(targets.len()));
     let sorted = RecordBatch::try_new_with_options(batch.schema(), columns, &options)?;
 
     let (mut parts, mut start) = (Vec::new(), 0);
-    for rows in order.chunk_by(|a, b| targets[*a as usize] == targets[*b as usize]) {
-        parts.push((targets[rows[0] as usize], sorted.slice(start, rows.len())));
+    for (target, rows) in rows.iter().enumerate().filter(|(_, rows)| !rows.is_empty()) {
+        parts.push((target, sorted.slice(start, rows.len())));
         start += rows.len();
     }
     Ok(parts)

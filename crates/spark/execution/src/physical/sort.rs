@@ -5,10 +5,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use andiron_values::limits::{BATCH_ROWS, SORT_BATCH_ROWS};
-use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
+use arrow::array::RecordBatch;
 use arrow::compute::BatchCoalescer;
-use arrow::datatypes::{DataType, SchemaRef};
-use arrow::error::ArrowError;
+use arrow::datatypes::SchemaRef;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{DataFusionError, Result as DataFusionResult};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -21,6 +20,7 @@ use datafusion::physical_plan::{
 use futures::{StreamExt, TryStreamExt};
 
 use super::batch_size::with_batch_size;
+use super::compact::compact;
 use super::stream_input::StreamInput;
 use crate::memory::{pool_bytes, sort_batch_bytes};
 
@@ -157,17 +157,4 @@ fn rebatched(rows: Rows, schema: SchemaRef, batch_rows: usize) -> SendableRecord
         }
     });
     Box::pin(RecordBatchStreamAdapter::new(schema, rows))
-}
-
-/// Drops the bytes that only other rows need: a string view keeps the whole buffer that it points into alive.
-pub fn compact(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
-    let columns = batch.columns().iter().map(|column| -> ArrayRef {
-        match column.data_type() {
-            DataType::Utf8View => Arc::new(column.as_string_view().gc()),
-            DataType::BinaryView => Arc::new(column.as_binary_view().gc()),
-            _ => Arc::clone(column),
-        }
-    });
-    let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
-    RecordBatch::try_new_with_options(batch.schema(), columns.collect(), &options)
 }

@@ -8,6 +8,8 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 
+pub use super::concatenate::merged_input;
+pub use super::join::partitioned_join;
 pub use super::key_filter::{KeySource, key_sources, with_key_sources};
 pub use super::shared::shared_id;
 pub use super::shuffle::{by_number, split_by_input};

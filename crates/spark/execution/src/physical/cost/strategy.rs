@@ -15,8 +15,6 @@ use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_planner::{ExtensionPlanner, PhysicalPlanner};
 
 use super::estimate::Estimate;
-use crate::cluster::is_for_workers;
-use crate::codec::can_replicate_build_side;
 use crate::physical::join::{SpillingJoinExec, TABLE_ROW_BYTES, swapped};
 use crate::physical::order::with_children;
 use crate::streaming::plan_of;
@@ -74,15 +72,13 @@ pub(super) fn chosen(join: Join, [left, right]: [&Estimate; 2], order_matters: b
 }
 
 impl Strategy {
-    fn apply(&self, plan: Plan, is_for_workers: bool) -> Result<Plan> {
+    fn apply(&self, plan: Plan) -> Result<Plan> {
         // DataFusion removes computed keys by a projection above the join.
         if plan.is::<ProjectionExec>() {
-            return with_children(plan, |join| self.apply(join, is_for_workers));
+            return with_children(plan, |join| self.apply(join));
         }
         if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
-            let join_type = if self.builds_right { join.join_type.swap() } else { join.join_type };
-            let is_broadcast = self.is_broadcast && (!is_for_workers || can_replicate_build_side(join_type));
-            let mode = if is_broadcast { PartitionMode::CollectLeft } else { PartitionMode::Partitioned };
+            let mode = if self.is_broadcast { PartitionMode::CollectLeft } else { PartitionMode::Partitioned };
             let join = join.builder().with_partition_mode(mode).build()?;
             let join = if self.builds_right { swapped(&join)? } else { join };
             return Ok(Arc::new(SpillingJoinExec::planned(join, &self.probe_domains)));
@@ -138,11 +134,11 @@ impl ExtensionPlanner for StrategyPlanner {
         node: &dyn UserDefinedLogicalNode,
         _logical_inputs: &[&LogicalPlan],
         physical_inputs: &[Plan],
-        session: &dyn Session,
+        _session: &dyn Session,
         _context: &PhysicalPlanningContext,
     ) -> Result<Option<Plan>> {
         match (node.as_any().downcast_ref::<WithStrategy>(), physical_inputs) {
-            (Some(node), [join]) => node.strategy.apply(Arc::clone(join), is_for_workers(session.config())).map(Some),
+            (Some(node), [join]) => node.strategy.apply(Arc::clone(join)).map(Some),
             _ => Ok(None),
         }
     }

@@ -14,7 +14,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::Batches;
-use crate::physical::sort::compact;
+use crate::physical::compact::compact;
 
 /// The number of a batch, and of a row in it.
 type Position = (u32, u32);

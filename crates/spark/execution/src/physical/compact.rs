@@ -1,5 +1,4 @@
-//! Compacts string views within lists, maps and structs. The library does that only for whole columns, and would send
-//! every buffer that a nested view refers to.
+//! Drops the bytes that only other rows need: a string view keeps the whole buffer that it points into alive.
 
 use arrow::array::{Array, ArrayData, ArrayRef, BinaryViewArray, StringViewArray, UInt64Array, make_array};
 use arrow::compute::take;
@@ -7,10 +6,19 @@ use arrow::datatypes::DataType;
 use arrow::error::ArrowError;
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
 
-pub(super) fn with_compact_nested_views(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
+/// Compacts all string views of a batch.
+pub fn compact(batch: &RecordBatch) -> Result<RecordBatch, ArrowError> {
+    compact_columns(batch, |_| true)
+}
+
+/// Compacts the string views in the columns of some types.
+pub fn compact_columns(batch: &RecordBatch, is_chosen: fn(&DataType) -> bool) -> Result<RecordBatch, ArrowError> {
     let compact = |column: &ArrayRef| -> Result<ArrayRef, ArrowError> {
-        if !column.data_type().is_nested() || !has_views(&column.to_data()) {
+        if !is_chosen(column.data_type()) || !has_views(&column.to_data()) {
             return Ok(ArrayRef::clone(column));
+        }
+        if !column.data_type().is_nested() {
+            return compacted(column.to_data()).map(make_array);
         }
         // A slice of a list keeps the elements of the other rows.
         let own = take(column.as_ref(), &UInt64Array::from_iter_values(0..column.len() as u64), None)?;
