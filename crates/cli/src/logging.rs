@@ -80,6 +80,7 @@ const PARTS: [(&str, &[&str]); 3] = [
             "distributed",
             "store",
             "connectors",
+            "topics",
             "delta",
             "resolver",
             "state",

@@ -20,7 +20,7 @@ pub use self::session::ConnectorSession;
 pub use self::sink::{
     Batch, MicroBatchSink, RealTimeWriter, Replaced, SinkWrite, StreamWrite, TableWrite, path_missing,
 };
-pub(crate) use self::source::linger;
+pub use self::source::linger;
 pub use self::source::{BoundedRows, MicroBatchSource, refuse_schema};
 pub use self::table_format::{RowCounts, TableDetails, TableFormat, TargetTable};
 pub use self::write::{DataWriter, RepeatableWriter, WriteCodec, WriteInput, count_rows};

@@ -1,7 +1,6 @@
-//! The connectors to files and Kafka, and the connectors `rate`, `socket` and `noop`.
+//! The connectors to files, and the connectors `rate`, `socket` and `noop`.
 
 pub mod files;
-pub mod kafka;
 pub mod noop;
 pub mod python;
 pub mod rate;

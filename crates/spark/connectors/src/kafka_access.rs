@@ -105,8 +105,8 @@ pub trait KafkaConnector: Send + Sync {
 /// A client with the properties from which it was built. They have credentials.
 #[derive(Clone)]
 pub struct NetworkClient {
-    pub(crate) client: Client,
-    pub(crate) properties: Arc<IndexMap<String, String>>,
+    pub client: Client,
+    pub properties: Arc<IndexMap<String, String>>,
 }
 
 impl Debug for NetworkClient {
@@ -123,7 +123,7 @@ pub struct Sockets {
 
 impl Sockets {
     #[expect(clippy::disallowed_methods, reason = "key stores are local files")]
-    pub(crate) fn client(&self, properties: &IndexMap<String, String>) -> Result<Client, SparkError> {
+    pub fn client(&self, properties: &IndexMap<String, String>) -> Result<Client, SparkError> {
         let mut key: Vec<(String, String)> = properties.iter().map(|(k, v)| (k.clone(), v.clone())).collect();
         // A client reads its key stores once, so a changed file needs a new client.
         let stores = properties.iter().filter(|(name, _)| name.ends_with(".location"));
@@ -211,7 +211,7 @@ impl KafkaConnector for Aliased {
     }
 }
 
-pub(crate) fn config_error(error: &andiron_client::ConfigError) -> SparkError {
+pub fn config_error(error: &andiron_client::ConfigError) -> SparkError {
     SparkError::plain(
         andiron_values::Exception::Spark,
         format!("org.apache.kafka.common.config.ConfigException: {error}"),

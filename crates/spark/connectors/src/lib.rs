@@ -1,4 +1,4 @@
-//! The `Connector` trait, the connectors to files and Kafka, and the files of checkpoints.
+//! The `Connector` trait, the connectors to files, access to Kafka, and the files of checkpoints.
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests prepare and inspect files"))]
 
 pub mod checkpoint;

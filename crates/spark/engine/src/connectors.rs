@@ -7,7 +7,7 @@ mod state;
 
 use andiron_connectors::connector::Connectors;
 use andiron_connectors::formats::files::{self, Files};
-use andiron_connectors::formats::{kafka, noop, rate, socket};
+use andiron_connectors::formats::{noop, rate, socket};
 use andiron_delta as delta;
 use andiron_execution::codec::Codec;
 use andiron_nosql as nosql;
@@ -22,7 +22,7 @@ pub(crate) const ALL: Connectors = Connectors::new(&[
     &Files(&files::Parquet),
     &Files(&files::Text),
     &andiron_jdbc::Jdbc,
-    &kafka::Kafka,
+    &andiron_topics::Kafka,
     &memory::Memory,
     &noop::Noop,
     &nosql::Cassandra,
@@ -45,7 +45,7 @@ pub(crate) const CODECS: &[&[Codec]] = &[
     andiron_jdbc::CODECS,
     delta::CODECS,
     files::CODECS,
-    kafka::CODECS,
+    andiron_topics::CODECS,
     rate::CODECS,
     andiron_stateful::CODECS,
 ];

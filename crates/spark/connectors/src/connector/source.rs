@@ -76,7 +76,7 @@ pub fn refuse_schema(read: &SourceRead) -> Result<(), SparkError> {
 }
 
 /// Waits after the record that has woken a source, so that those which were sent with it get into the same batch.
-pub(crate) async fn linger(polling_delay: Duration) {
+pub async fn linger(polling_delay: Duration) {
     // Even a sleep of zero lasts until the timer's next millisecond.
     if !polling_delay.is_zero() {
         tokio::time::sleep(polling_delay).await;

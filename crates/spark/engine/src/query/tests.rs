@@ -11,9 +11,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use andiron_connectors::connector::SourceRead;
-use andiron_connectors::formats::kafka::decode;
 use andiron_execution::resolved::{OutputColumn, Resolved, StreamingSource, StreamingTable};
 use andiron_plan::spec::{LocalRelation, Relation, RelationNode, StreamTarget, Trigger, WriteStreamStart};
+use andiron_topics::decode;
 use andiron_values::{Options, SparkError};
 use arrow::array::AsArray;
 use arrow::datatypes::{Int32Type, Int64Type, TimestampMicrosecondType};

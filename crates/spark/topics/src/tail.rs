@@ -12,14 +12,14 @@ use std::time::{Duration, Instant};
 
 use andiron_client::limits::{READ_AHEAD_BYTES_PER_PARTITION, READ_AHEAD_RUNS_PER_PARTITION};
 use andiron_client::{BatchRun, Isolation};
+use andiron_connectors::kafka_access::{KafkaAccess, KafkaConnector, RunStream};
 use andiron_streaming::kafka::{OffsetRange, Offsets, TopicPartition};
 use andiron_values::SparkError;
 use futures::{FutureExt as _, StreamExt as _};
 use indexmap::IndexMap;
 use tokio::task::unconstrained;
 
-use super::scan::{FetchedRuns, read_range};
-use crate::kafka_access::{KafkaAccess, KafkaConnector, RunStream};
+use crate::scan::{FetchedRuns, read_range};
 
 /// The default of `fetch.max.wait.ms` for long polls.
 const FETCH_WAIT_MS: &str = "5000";
@@ -27,7 +27,7 @@ const FETCH_WAIT_MS: &str = "5000";
 /// The least time between two starts. An abandoned poll holds its connection until the broker responds.
 const START_INTERVAL_MIN: Duration = Duration::from_millis(250);
 
-pub(super) struct Tail {
+pub(crate) struct Tail {
     access: Arc<dyn KafkaAccess>,
     isolation: Isolation,
     /// None while no polls run.
@@ -68,7 +68,7 @@ impl Partition {
 }
 
 impl Tail {
-    pub(super) fn new(
+    pub(crate) fn new(
         kafka: &dyn KafkaConnector,
         properties: &IndexMap<String, String>,
         isolation: Isolation,
@@ -79,7 +79,7 @@ impl Tail {
     }
 
     /// Starts the polls at these offsets, unless they run already. Returns whether they run now.
-    pub(super) fn start(&mut self, offsets: &Offsets) -> bool {
+    pub(crate) fn start(&mut self, offsets: &Offsets) -> bool {
         if self.partitions.is_none() && self.started.is_none_or(|at| at.elapsed() >= START_INTERVAL_MIN) {
             let ranges = offsets.iter().map(|(at, &start)| OffsetRange { at: at.clone(), start, end: i64::MAX });
             let streams = self.access.follow(ranges.map(|range| read_range(&range)).collect(), self.isolation);
@@ -94,12 +94,12 @@ impl Tail {
 
     /// Stops the polls if they have returned records after the end of a new batch, as with a rate limit or a
     /// truncated log. That bounds the records that are kept.
-    pub(super) fn stop_if_beyond(&mut self, end: &Offsets) {
+    pub(crate) fn stop_if_beyond(&mut self, end: &Offsets) {
         self.partitions.take_if(|all| all.iter().any(|(at, partition)| end.get(at) < Some(&partition.end)));
     }
 
     /// Waits until there are records that were not taken yet, or the polls end.
-    pub(super) async fn wait(&mut self) {
+    pub(crate) async fn wait(&mut self) {
         // Tokio's budget would hide that a buffer was full.
         unconstrained(poll_fn(|context| {
             self.partitions.take_if(|all| !all.values_mut().all(|partition| partition.receive(context)));
@@ -118,12 +118,12 @@ impl Tail {
     }
 
     /// The offsets after the records that have arrived.
-    pub(super) fn ends(&mut self) -> Option<Offsets> {
+    pub(crate) fn ends(&mut self) -> Option<Offsets> {
         Some(self.received()?.iter().map(|(at, partition)| (at.clone(), partition.end)).collect())
     }
 
     /// The runs that have the records between two offsets. If any is missing, the polls stop.
-    pub(super) fn take(&mut self, from: &Offsets, until: &Offsets) -> Option<FetchedRuns> {
+    pub(crate) fn take(&mut self, from: &Offsets, until: &Offsets) -> Option<FetchedRuns> {
         let all = self.received()?;
         let has_same_partitions = all.len() == until.len();
         let taken = all.iter_mut().map(|(at, partition)| {

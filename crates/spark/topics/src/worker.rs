@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use andiron_client::{Client, Producer};
+use andiron_connectors::kafka_access::{NetworkClient, Sockets, config_error};
 use andiron_execution::codec::{Decoder, stays};
 use andiron_values::{Exception, SparkError};
 use datafusion::common::Result as DataFusionResult;
@@ -11,21 +12,20 @@ use indexmap::IndexMap;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::scan::topics_failed;
-use super::source::NO_BROKER_AFTER;
-use crate::kafka_access::{NetworkClient, Sockets, config_error};
+use crate::scan::topics_failed;
+use crate::source::NO_BROKER_AFTER;
 
 const IDLE_PRODUCERS_MAX: usize = 256;
 
 /// Has credentials.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct ClientSpec {
+pub(crate) struct ClientSpec {
     cluster_id: String,
     properties: IndexMap<String, String>,
 }
 
 impl ClientSpec {
-    pub(super) fn of(client: Option<&NetworkClient>) -> DataFusionResult<Self> {
+    pub(crate) fn of(client: Option<&NetworkClient>) -> DataFusionResult<Self> {
         let known = client.and_then(|own| Some((own.client.cached_cluster()?, IndexMap::clone(&own.properties))));
         let ((cluster_id, mut brokers), mut properties) =
             known.ok_or_else(|| stays("no broker has reported the id of its cluster"))?;
@@ -36,7 +36,7 @@ impl ClientSpec {
         Ok(Self { cluster_id, properties })
     }
 
-    pub(super) fn decode(self, decoder: &Decoder<'_>) -> Result<WorkerClient, SparkError> {
+    pub(crate) fn decode(self, decoder: &Decoder<'_>) -> Result<WorkerClient, SparkError> {
         let client = decoder.worker.get::<Sockets>().client(&self.properties)?;
         Ok(WorkerClient { client, spec: self, idle: decoder.worker.get() })
     }
@@ -45,15 +45,15 @@ impl ClientSpec {
 /// The most recently used first. Brokers keep state for each producer, so batches reuse them.
 type IdleProducers = Mutex<VecDeque<(ClientSpec, Producer)>>;
 
-pub(super) struct WorkerClient {
-    pub(super) client: Client,
+pub(crate) struct WorkerClient {
+    pub(crate) client: Client,
     spec: ClientSpec,
     idle: Arc<IdleProducers>,
 }
 
 impl WorkerClient {
     /// Fails if the addresses lead to another cluster than in the driver.
-    pub(super) async fn check_cluster(&self) -> Result<(), SparkError> {
+    pub(crate) async fn check_cluster(&self) -> Result<(), SparkError> {
         let id = || self.client.cached_cluster().map(|(id, _)| id);
         if id().as_ref() != Some(&self.spec.cluster_id) {
             self.client.reach(NO_BROKER_AFTER).await.map_err(|error| topics_failed(&error))?;
@@ -71,7 +71,7 @@ impl WorkerClient {
     }
 
     /// A producer for one partition of a write alone, because only one flush reports a failure.
-    pub(super) fn take_producer(&self) -> Result<Producer, SparkError> {
+    pub(crate) fn take_producer(&self) -> Result<Producer, SparkError> {
         let mut idle = self.idle.lock();
         match idle.iter().position(|(spec, _)| *spec == self.spec).and_then(|index| idle.remove(index)) {
             Some((_, producer)) => Ok(producer),
@@ -80,7 +80,7 @@ impl WorkerClient {
     }
 
     /// Keeps a producer whose records are all acknowledged.
-    pub(super) fn keep_producer(&self, producer: Producer) {
+    pub(crate) fn keep_producer(&self, producer: Producer) {
         let mut idle = self.idle.lock();
         idle.push_front((self.spec.clone(), producer));
         idle.truncate(IDLE_PRODUCERS_MAX);

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::{Column, KafkaScan, KafkaTable, ReadSettings, read_range};
-use crate::formats::kafka::worker::ClientSpec;
+use crate::worker::ClientSpec;
 
 /// The size of a record until its source has read one.
 const ASSUMED_RECORD_BYTES: u64 = 256;

@@ -8,6 +8,9 @@ use std::time::Duration;
 use andiron_client::{
     Isolation, ListOffsetsError, MetadataError, OffsetSpec, TopicInfo, TopicPartition as ClientPartition, Topics,
 };
+use andiron_connectors::checkpoint::CheckpointStore;
+use andiron_connectors::connector::{BoundedRows, ConnectorSession, MicroBatchSource, SourceRead, linger};
+use andiron_connectors::kafka_access::{KafkaAccess, NetworkClient};
 use andiron_streaming::checkpoint::encode_initial_offset;
 use andiron_streaming::kafka::planning::{self, Admission};
 use andiron_streaming::kafka::starting::{self, OffsetLookup};
@@ -24,15 +27,12 @@ use datafusion::catalog::TableProvider;
 use datafusion::common::utils::datafusion_strsim::levenshtein;
 use indexmap::IndexMap;
 
-use super::decode;
-use super::scan::{KafkaTable, ReadSettings, data_loss, offsets_failed, topics_failed, unknown_topic};
-use super::tail::Tail;
-use crate::checkpoint::CheckpointStore;
-use crate::connector::{BoundedRows, ConnectorSession, MicroBatchSource, SourceRead, linger};
-use crate::kafka_access::{KafkaAccess, NetworkClient};
+use crate::decode;
+use crate::scan::{KafkaTable, ReadSettings, data_loss, offsets_failed, topics_failed, unknown_topic};
+use crate::tail::Tail;
 
 /// A batch query fails if no broker is reachable within this time.
-pub(super) const NO_BROKER_AFTER: Duration = Duration::from_secs(10);
+pub(crate) const NO_BROKER_AFTER: Duration = Duration::from_secs(10);
 /// The timeout for listing topics to suggest a name in an error message.
 const SUGGESTION_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -51,11 +51,11 @@ fn parse_options(read: &SourceRead, mode: Mode) -> Result<KafkaSourceOptions, Sp
     KafkaSourceOptions::read(read.options.iter(), mode).map_err(|e| SparkError::illegal_argument(e.to_string()))
 }
 
-pub(super) fn stream_schema(read: &SourceRead) -> Result<SchemaRef, SparkError> {
+pub(crate) fn stream_schema(read: &SourceRead) -> Result<SchemaRef, SparkError> {
     Ok(decode::schema(parse_options(read, Mode::Stream)?.include_headers))
 }
 
-pub(super) fn stream(
+pub(crate) fn stream(
     session: &dyn ConnectorSession,
     read: &SourceRead,
 ) -> Result<Box<dyn MicroBatchSource>, SparkError> {
@@ -65,7 +65,7 @@ pub(super) fn stream(
 }
 
 /// Fixes the offset ranges of a batch read.
-pub(super) async fn table(
+pub(crate) async fn table(
     session: &dyn ConnectorSession,
     read: &SourceRead,
 ) -> Result<Arc<dyn TableProvider>, SparkError> {

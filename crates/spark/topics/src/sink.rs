@@ -5,6 +5,11 @@
 use std::sync::Arc;
 
 use andiron_client::{Header, MetadataError, ProduceError, Producer, ProducerRecord, SendError};
+use andiron_connectors::connector::{
+    Batch, ConnectorSession, DataWriter, MicroBatchSink, Pending, RealTimeWriter, RepeatableWriter, SinkWrite,
+    WriteInput,
+};
+use andiron_connectors::kafka_access::NetworkClient;
 use andiron_execution::Resolved;
 use andiron_execution::codec::{Decoder, Encoder};
 use andiron_execution::resolved::BatchStream;
@@ -20,18 +25,13 @@ use futures::StreamExt;
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
-use super::scan::client_failed;
-use super::source::NO_BROKER_AFTER;
-use super::worker::{ClientSpec, WorkerClient};
-use crate::connector::{
-    Batch, ConnectorSession, DataWriter, MicroBatchSink, Pending, RealTimeWriter, RepeatableWriter, SinkWrite,
-    WriteInput,
-};
-use crate::kafka_access::NetworkClient;
+use crate::scan::client_failed;
+use crate::source::NO_BROKER_AFTER;
+use crate::worker::{ClientSpec, WorkerClient};
 
 /// The indices of the columns that form a record.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(super) struct ColumnIndices {
+pub(crate) struct ColumnIndices {
     /// The option `topic`, which overrides the column.
     fixed_topic: Option<String>,
     topic: Option<usize>,
@@ -217,7 +217,7 @@ fn produce_failed(error: &ProduceError) -> SparkError {
     client_failed("org.apache.kafka.common.KafkaException", error)
 }
 
-pub(super) struct KafkaWriter {
+pub(crate) struct KafkaWriter {
     columns: ColumnIndices,
     producer: Producer,
     network: Option<NetworkClient>,
@@ -254,7 +254,7 @@ impl RepeatableWriter for KafkaWriter {
 }
 
 /// Ends each partition when its records are acknowledged.
-pub(super) struct WorkerWriter {
+pub(crate) struct WorkerWriter {
     columns: ColumnIndices,
     client: WorkerClient,
 }
@@ -314,14 +314,14 @@ fn producer_properties(options: &Options) -> Result<Properties, SparkError> {
 }
 
 /// The streaming sink.
-pub(super) struct KafkaSink {
+pub(crate) struct KafkaSink {
     columns: ColumnIndices,
     properties: Properties,
     writer: Option<Arc<KafkaWriter>>,
 }
 
 impl KafkaSink {
-    pub(super) fn new(options: Options, rows: &Resolved) -> Result<Self, SparkError> {
+    pub(crate) fn new(options: Options, rows: &Resolved) -> Result<Self, SparkError> {
         let properties = producer_properties(&options)?;
         let columns = ColumnIndices::of(&rows.arrow_schema(), options.get("topic"))?;
         Ok(Self { columns, properties, writer: None })
@@ -354,7 +354,7 @@ impl MicroBatchSink for KafkaSink {
 }
 
 /// `df.write`.
-pub(super) async fn write_batch(
+pub(crate) async fn write_batch(
     session: &dyn ConnectorSession,
     rows: &Resolved,
     request: &SinkWrite,

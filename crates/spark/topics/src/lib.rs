@@ -9,15 +9,14 @@ mod worker;
 
 use std::sync::Arc;
 
+use andiron_connectors::connector::{
+    Capability, Connector, ConnectorSession, MicroBatchSink, MicroBatchSource, Pending, SinkWrite, SourceRead,
+    StreamWrite, StreamingSource, WriteCodec,
+};
 use andiron_execution::Resolved;
 use andiron_execution::codec::Codec;
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::TableProvider;
-
-use crate::connector::{
-    Capability, Connector, ConnectorSession, MicroBatchSink, MicroBatchSource, Pending, SinkWrite, SourceRead,
-    StreamWrite, StreamingSource, WriteCodec,
-};
 
 pub const CODECS: &[Codec] = &[Codec::of::<scan::KafkaScan>(), Codec::of::<WriteCodec<sink::KafkaWriter>>()];
 

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use andiron_client::{BatchRun, FetchError, Isolation, ReadRange, TopicPartition};
+use andiron_connectors::kafka_access::{KafkaAccess, NetworkClient, RunStream};
 use andiron_protocol::batch::BatchHeader;
 use andiron_streaming::kafka::{DataLoss, OffsetRange};
 use andiron_values::{Exception, SparkError};
@@ -29,9 +30,8 @@ use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Par
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 
-use super::decode::{Column, Decoder, schema};
-use super::worker::WorkerClient;
-use crate::kafka_access::{KafkaAccess, NetworkClient, RunStream};
+use crate::decode::{Column, Decoder, schema};
+use crate::worker::WorkerClient;
 
 /// Read settings shared by all ranges of a source.
 #[derive(Clone, Debug)]
@@ -57,7 +57,7 @@ impl ReadSettings {
 }
 
 /// The runs of each partition, in order.
-pub(super) type FetchedRuns = BTreeMap<andiron_streaming::kafka::TopicPartition, Vec<BatchRun>>;
+pub(crate) type FetchedRuns = BTreeMap<andiron_streaming::kafka::TopicPartition, Vec<BatchRun>>;
 
 /// Fixed ranges as a table.
 #[derive(Debug, Clone)]
@@ -75,7 +75,7 @@ impl KafkaTable {
     }
 
     /// Reads from these runs instead of the brokers. They must have all records of the ranges, and may have others.
-    pub(super) fn with_fetched(self, fetched: Option<FetchedRuns>) -> Self {
+    pub(crate) fn with_fetched(self, fetched: Option<FetchedRuns>) -> Self {
         Self { fetched: fetched.map(Arc::new), ..self }
     }
 
@@ -177,7 +177,7 @@ fn no_partition(partition: usize) -> DataFusionError {
     DataFusionError::Internal(format!("a Kafka scan has no partition {partition}"))
 }
 
-pub(super) fn read_range(range: &OffsetRange) -> ReadRange {
+pub(crate) fn read_range(range: &OffsetRange) -> ReadRange {
     ReadRange {
         partition: TopicPartition::new(Arc::clone(&range.at.topic), range.at.partition),
         start: range.start,
@@ -363,7 +363,7 @@ pub(crate) fn data_loss(loss: &DataLoss) -> SparkError {
 }
 
 /// The query error for an error of the client, under the name of Kafka's exception.
-pub(super) fn client_failed(class: &str, error: &dyn std::fmt::Display) -> SparkError {
+pub(crate) fn client_failed(class: &str, error: &dyn std::fmt::Display) -> SparkError {
     let mut message = format!("{class}: {error}");
     if let Some((_, rest)) = message.split_once("Couldn't resolve server ") {
         let address = rest.split(' ').next().unwrap_or_default();
