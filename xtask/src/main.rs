@@ -3,6 +3,7 @@
 mod bench;
 mod compare;
 mod compat;
+mod console;
 mod fuzz;
 mod golden;
 mod mutants;
@@ -49,7 +50,13 @@ enum Command {
         #[arg(long, alias = "wide")]
         full: bool,
     },
-    /// `make test`: verify, then the compatibility tests
+    /// Build the console's page from web/ into crates/console/static; needs Node
+    Console {
+        /// Only check format, lints and types, and that the committed bundle is current
+        #[arg(long)]
+        check: bool,
+    },
+    /// `make test`: console --check, verify, then the compatibility tests
     Test,
     /// `make demo`: a year of flights through Kafka and PySpark into Delta
     Demo {
@@ -90,7 +97,10 @@ fn main() -> anyhow::Result<()> {
         Command::Fix => verify::fix(),
         Command::Tidy => tidy::run(),
         Command::Compat { only, release, full } => compat::run(only.as_deref(), release, full),
+        Command::Console { check: false } => console::build(),
+        Command::Console { check: true } => console::check(),
         Command::Test => {
+            console::check()?;
             verify::verify(false)?;
             compat::run(None, false, false)
         }

@@ -1,0 +1,278 @@
+// The responses of the JSON API, as docs/console-api.md describes them.
+
+/** A 64-bit integer in decimal. A JavaScript number would round it. */
+export type Int64 = string;
+
+export interface Session {
+  version: string;
+  loginRequired: boolean;
+  user: string | null;
+  readOnly: boolean;
+  spark: "allowed" | "token_required" | "forbidden" | "absent";
+}
+
+export interface Broker {
+  id: number;
+  host: string;
+  port: number;
+  rack: string | null;
+  bytes: Int64 | null;
+  usableBytes: Int64 | null;
+}
+
+export interface Health {
+  underReplicated: number;
+  offline: number;
+}
+
+export interface Overview extends Health {
+  clusterId: string;
+  nodeId: number;
+  controller: number | null;
+  brokers: Broker[];
+  topics: number;
+  partitions: number;
+  bytes: Int64 | null;
+  recordsPerSecond: number | null;
+  bytesInPerSecond: number | null;
+  bytesOutPerSecond: number | null;
+}
+
+export interface Topic extends Health {
+  name: string;
+  internal: boolean;
+  partitions: number;
+  replicationFactor: number;
+  records: Int64 | null;
+  bytes: Int64 | null;
+  recordsPerSecond: number | null;
+}
+
+export interface Partition {
+  partition: number;
+  leader: number | null;
+  replicas: number[];
+  inSync: number[];
+  start: Int64 | null;
+  end: Int64 | null;
+  bytes: Int64 | null;
+}
+
+export interface Setting {
+  name: string;
+  value: string | null;
+  source: string;
+  isDefault: boolean;
+  sensitive: boolean;
+}
+
+export interface Data {
+  format: "text" | "json" | "avro" | "protobuf" | "json-schema" | "binary";
+  text: string;
+  base64: string | null;
+  size: number;
+  truncated: boolean;
+  schemaId: number | null;
+  error: string | null;
+}
+
+export interface DeadLetter {
+  topic: string | null;
+  partition: number | null;
+  offset: Int64 | null;
+  reason: string;
+  message: string;
+  batch: Int64 | null;
+  query: string | null;
+}
+
+export interface TopicRecord {
+  partition: number;
+  offset: Int64;
+  timestamp: Int64;
+  key: Data | null;
+  value: Data | null;
+  headers: { key: string; value: Data | null }[];
+  deadLetter: DeadLetter | null;
+}
+
+export interface Scan {
+  records: TopicRecord[];
+  cursor: string;
+  tailCursor: string;
+  scanned: Int64;
+  remaining: Int64;
+  stop: "end" | "limit" | "budget";
+}
+
+export interface Group {
+  id: string;
+  state: string;
+  type: string;
+  members: number;
+  topics: string[];
+  lag: Int64 | null;
+}
+
+interface Committed {
+  topic: string;
+  partition: number;
+  committed: Int64 | null;
+}
+
+export interface Member {
+  id: string;
+  clientId: string;
+  host: string;
+  partitions: number;
+}
+
+export interface GroupOffset extends Committed {
+  end: Int64 | null;
+  lag: Int64 | null;
+  member: string | null;
+}
+
+export interface GroupDetail {
+  group: Group;
+  members: Member[];
+  offsets: GroupOffset[];
+}
+
+export interface OffsetChange extends Committed {
+  target: Int64;
+}
+
+export interface Subject {
+  name: string;
+  type: string;
+  versions: number;
+  latestVersion: number;
+  latestId: number;
+  compatibility: string;
+}
+
+export interface Reference {
+  name: string;
+  subject: string;
+  version: number;
+}
+
+export interface SchemaVersion {
+  version: number;
+  id: number;
+  type: string;
+  schema: string;
+  references: Reference[];
+}
+
+export interface End {
+  kind: "topic" | "table" | "other";
+  name: string;
+}
+
+export interface Batch {
+  batchId: Int64;
+  time: number;
+  inputRows: Int64;
+  inputRowsPerSecond: number | null;
+  processedRowsPerSecond: number | null;
+  durationMs: number;
+  durations: Record<string, number>;
+  watermark: number | null;
+  stateRows: Int64 | null;
+  stateBytes: Int64 | null;
+  lateRows: Int64 | null;
+  lag: Int64 | null;
+}
+
+export interface Query {
+  id: string;
+  runId: string;
+  name: string | null;
+  user: string;
+  state: "running" | "failed" | "stopped";
+  message: string;
+  error: string | null;
+  started: number;
+  sources: End[];
+  sinks: End[];
+  deadLetterTopics: string[];
+  last: Batch | null;
+}
+
+export interface DeadLetterTopic {
+  name: string;
+  records: Int64 | null;
+  queries: Pick<Query, "runId" | "name">[];
+}
+
+export interface ReasonCount {
+  reason: string;
+  topic: string | null;
+  count: number;
+}
+
+export interface SqlResult {
+  columns: { name: string; type: string }[];
+  rows: (string | null)[][];
+  truncated: boolean;
+  elapsedMs: number;
+}
+
+export interface GraphNode {
+  id: string;
+  kind: End["kind"] | "query" | "group";
+  name: string;
+  state: string | null;
+  runId: string | null;
+  recordsPerSecond: number | null;
+}
+
+export interface GraphEdge {
+  from: string;
+  to: string;
+  kind: "read" | "write" | "dead-letters";
+  recordsPerSecond: number | null;
+  lag: Int64 | null;
+}
+
+export interface Graph {
+  nodes: GraphNode[];
+  edges: GraphEdge[];
+}
+
+export interface GetRoutes {
+  session: Session;
+  overview: Overview;
+  broker: { settings: Setting[] };
+  topics: { topics: Topic[] };
+  topic: { topic: Topic; partitions: Partition[]; settings: Setting[] | null; groups: Group[] };
+  records: Scan;
+  groups: { groups: Group[] };
+  group: GroupDetail;
+  subjects: { subjects: Subject[] };
+  subject: { name: string; compatibility: string; mode: string; versions: SchemaVersion[] };
+  "subject/diff": { lines: { change: "same" | "removed" | "added"; text: string }[] };
+  queries: { queries: Query[] };
+  query: { query: Query; plan: string | null; lastProgress: string | null; batches: Batch[] };
+  "dead-letters": { topics: DeadLetterTopic[] };
+  "dead-letters/reasons": {
+    reasons: ReasonCount[];
+    scanned: Int64;
+    remaining: Int64;
+  };
+  graph: Graph;
+}
+
+export interface PostRoutes {
+  login: Session;
+  "login/spark": Session;
+  logout: Session;
+  records: { partition: number; offset: Int64 };
+  "group/reset": { executed: boolean; offsets: OffsetChange[] };
+  "group/delete": object;
+  "subject/check": { compatible: boolean; messages: string[] };
+  "query/stop": object;
+  sql: SqlResult;
+}

@@ -1,0 +1,88 @@
+import { Code } from "../components/code";
+import { Command } from "../components/command";
+import { Page, Section } from "../components/layout";
+import { linkColumn, listed, queryLink, topicLink } from "../components/links";
+import { Empty, Loaded } from "../components/status";
+import { type Column, numberColumn, Table, textColumn } from "../components/table";
+import { count, plural } from "../format";
+import { useGet } from "../hooks";
+import type { DeadLetterTopic, ReasonCount } from "../model";
+import { RecordBrowser } from "../records/browser";
+import { hrefWith } from "../route";
+
+const TOPIC_COLUMNS: Column<DeadLetterTopic>[] = [
+  linkColumn("Topic", "dead-letters", (row) => row.name),
+  { title: "Written by", cell: (row) => listed(row.queries.map(queryLink)) },
+  numberColumn("Records", (row) => row.records),
+];
+
+const REASON_COLUMNS: Column<ReasonCount>[] = [
+  textColumn(
+    "Reason",
+    (row) => row.reason,
+    ({ reason }) => <a href={hrefWith({ search: reason, in: "headers" })}>{reason}</a>,
+  ),
+  textColumn(
+    "From topic",
+    (row) => row.topic,
+    (row) => row.topic && topicLink(row.topic),
+  ),
+  numberColumn("Records", (row) => row.count),
+];
+
+export function DeadLettersPage() {
+  const empty = (
+    <Empty title="No dead letters">
+      A query keeps such records if its Kafka source has this option:
+      <Code text={'.option("deadLetterTopic", "orders.dead-letters")'} />
+    </Empty>
+  );
+  return (
+    <Page title="Dead letters" hint="Records that a query could not decode, with their bytes unchanged.">
+      <Loaded from={useGet("dead-letters")}>
+        {({ topics }) => (
+          <Table name="topics" rows={topics} order="Topic" filterable empty={empty} columns={TOPIC_COLUMNS} />
+        )}
+      </Loaded>
+    </Page>
+  );
+}
+
+export function DeadLetterTopicPage({ id }: { id: string }) {
+  return (
+    <Page title={id} parent={["dead-letters", "Dead letters"]}>
+      <Loaded from={useGet("dead-letters/reasons", { topic: id }, { once: true })}>
+        {({ reasons, scanned, remaining }) => (
+          <>
+            <Section
+              title="Reasons"
+              aside={
+                remaining !== "0" && (
+                  <p class="muted">
+                    Of the newest {plural(scanned, "record")}; up to {count(remaining)} are not counted.
+                  </p>
+                )
+              }
+            >
+              <Table
+                name="reasons"
+                rows={reasons}
+                order="-Records"
+                pageSize={10}
+                empty={<Empty title="No dead letters in this topic" />}
+                columns={REASON_COLUMNS}
+              />
+            </Section>
+            <Section title="Replay">
+              <p class="muted">Once the query can decode them, this sends them back to their topic:</p>
+              <Command words={`dead-letters replay ${id}`} />
+            </Section>
+            <Section title="Records">
+              <RecordBrowser topic={id} />
+            </Section>
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
+}
