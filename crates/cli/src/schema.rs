@@ -11,6 +11,7 @@ use std::process::ExitCode;
 use andiron_client::schema_registry::{
     Method, RegistryClient, RegistryError, Schema, SchemaId, context_of, escape, optional,
 };
+use andiron_registry::lines::indented;
 use anyhow::{Context as _, anyhow, bail};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
@@ -212,7 +213,7 @@ impl Session {
                 .to_json(),
             None => self.client.version_json(subject, version)?,
         };
-        self.print(&json, &source::indented(json["schema"].as_str().context("the response has no schema")?));
+        self.print(&json, &indented(json["schema"].as_str().context("the response has no schema")?));
         Ok(())
     }
 

@@ -2,20 +2,19 @@
 
 use std::process::ExitCode;
 
-use andiron_client::schema_registry::{Schema, optional};
-use andiron_registry::canonical_text;
-use anyhow::{Context as _, anyhow};
+use andiron_client::schema_registry::optional;
+use andiron_registry::lines::edits;
+use andiron_serdes::comparable_text;
+use anyhow::Context as _;
 use clap::Args;
 use serde_json::json;
 
-use super::source::{FileOptions, indented, language};
+use super::source::FileOptions;
 use super::{LATEST, Session, explain, version};
 use crate::tools::print::say;
 
 /// Unchanged lines that are shown around a change.
 const CONTEXT: usize = 3;
-/// Pairs of lines that are compared; beyond it the whole changed part is shown as replaced.
-const PAIRS_MAX: usize = 16_000_000;
 
 #[derive(Debug, Args)]
 pub(super) struct Diff {
@@ -51,53 +50,13 @@ impl Diff {
         for reference in new.references.iter_mut().filter(|reference| reference.version == LATEST) {
             reference.version = client.version(&reference.qualified_subject(subject), LATEST)?.version;
         }
-        let hunks = unified(&self.text(session, &old.schema)?, &self.text(session, &new)?);
+        let hunks = unified(&comparable_text(client, subject, &old.schema)?, &comparable_text(client, subject, &new)?);
         let diff = if hunks.is_empty() { hunks } else { format!("--- {old_name}\n+++ {new_name}\n{hunks}") };
         if !session.json {
             say(if diff.is_empty() { "No differences." } else { &diff });
         }
         Ok(session.verdict(&old_name, &reasons, json!({"diff": diff})))
     }
-
-    fn text(&self, session: &Session, schema: &Schema) -> anyhow::Result<String> {
-        let kind = language(&schema.kind).map_err(|reason| anyhow!(reason))?;
-        let canonical = canonical_text(kind, &schema.text, &session.client.resolve(&self.subject, schema)?);
-        let references =
-            schema.references.iter().map(|of| format!("reference {}={}:{}\n", of.name, of.subject, of.version));
-        Ok(references.chain([indented(canonical.as_ref().unwrap_or(&schema.text))]).collect())
-    }
-}
-
-/// All lines of both texts, each after `-`, `+` or a space, by their longest common subsequence.
-fn edits<'a>(old: &[&'a str], new: &[&'a str]) -> Vec<(char, &'a str)> {
-    let head = old.iter().zip(new).take_while(|(a, b)| a == b).count();
-    let tail = old[head..].iter().rev().zip(new[head..].iter().rev()).take_while(|(a, b)| a == b).count();
-    let (removed, added) = (&old[head..old.len() - tail], &new[head..new.len() - tail]);
-    let mut out: Vec<_> = old[..head].iter().map(|line| (' ', *line)).collect();
-    let (mut i, mut j) = (0, 0);
-    if removed.len().saturating_mul(added.len()) <= PAIRS_MAX {
-        let mut common = vec![vec![0u16; added.len() + 1]; removed.len() + 1];
-        for (i, a) in removed.iter().enumerate().rev() {
-            for (j, b) in added.iter().enumerate().rev() {
-                common[i][j] = if a == b { common[i + 1][j + 1] + 1 } else { common[i + 1][j].max(common[i][j + 1]) };
-            }
-        }
-        while let (Some(a), Some(b)) = (removed.get(i), added.get(j)) {
-            let edit = if a == b {
-                (' ', *a)
-            } else if common[i + 1][j] >= common[i][j + 1] {
-                ('-', *a)
-            } else {
-                ('+', *b)
-            };
-            (i, j) = (i + usize::from(edit.0 != '+'), j + usize::from(edit.0 != '-'));
-            out.push(edit);
-        }
-    }
-    for (sign, lines) in [('-', &removed[i..]), ('+', &added[j..]), (' ', &old[old.len() - tail..])] {
-        out.extend(lines.iter().map(|line| (sign, *line)));
-    }
-    out
 }
 
 /// The hunks of a unified diff.

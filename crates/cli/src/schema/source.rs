@@ -7,6 +7,7 @@ use andiron_client::schema_registry::{Reference, Schema};
 use andiron_metadata::config::text;
 use andiron_registry::SchemaType;
 use andiron_registry::limits::BODY_BYTES_MAX;
+pub(crate) use andiron_serdes::language;
 use anyhow::{Context as _, ensure};
 use clap::Args;
 use serde_json::Value;
@@ -64,12 +65,6 @@ fn read_limited(path: &Path, limit: usize) -> anyhow::Result<String> {
     read().with_context(|| format!("cannot read {}", path.display()))
 }
 
-/// A language by its name.
-pub(crate) fn language(word: &str) -> Result<SchemaType, String> {
-    SchemaType::from_word(&word.to_uppercase())
-        .ok_or_else(|| format!("the schema type {word} is not avro, protobuf or json"))
-}
-
 /// The language of a text. What is valid as both Avro and JSON Schema, like `{"type": "string"}`, is Avro.
 pub(crate) fn detect(text: &str) -> SchemaType {
     if !text.trim_start().starts_with(['{', '[', '"']) {
@@ -92,29 +87,4 @@ fn reference(text: &str) -> Result<Reference, String> {
         target.rsplit_once(':').and_then(|(subject, version)| Some((subject, super::version(version).ok()?)));
     let (subject, version) = versioned.unwrap_or((target, super::LATEST));
     Ok(Reference { name: name.to_owned(), subject: subject.to_owned(), version })
-}
-
-/// A registry's compact JSON on several lines; Protobuf as it is. Only white space is added, as the spelling of a number is part of
-/// a schema's identity.
-pub(super) fn indented(text: &str) -> String {
-    if !text.starts_with(['{', '[']) {
-        return text.trim_end().to_owned();
-    }
-    let (mut out, mut depth, mut in_string, mut is_escaped) = (String::new(), 0usize, false, false);
-    for c in text.chars() {
-        if in_string {
-            (in_string, is_escaped) = (is_escaped || c != '"', !is_escaped && c == '\\');
-            out.push(c);
-        } else if !c.is_whitespace() {
-            let (opened, closes) = (out.ends_with(['{', '[']), matches!(c, '}' | ']'));
-            depth = (depth + usize::from(opened)).saturating_sub(usize::from(closes));
-            if opened != closes || out.ends_with(',') {
-                out.extend(["\n", &"  ".repeat(depth)]);
-            }
-            out.push(c);
-            out.extend((c == ':').then_some(' '));
-            in_string = c == '"';
-        }
-    }
-    out
 }

@@ -14,7 +14,7 @@ use super::failure::{JavaException, ToolExit};
 use super::options::{ParsedArgs, ToolSpec, flag, value};
 use super::pairs::{key_values, merge};
 use super::print::{complain, log_error, say};
-use super::schema_records::RecordDecoder;
+use super::schema_records;
 use super::session::{block_on, load_properties, with};
 use super::signals::stopped;
 use formatter::Formatter;
@@ -265,7 +265,7 @@ fn formatter(given: &ParsedArgs, consumer: &[(String, String)]) -> Result<Format
     properties.extend(key_values(given.all(if given.has("property") { "property" } else { "formatter-property" })));
     let mut formatter = Formatter::new(class, &properties).map_err(ToolExit::Usage)?;
     if let (Some(url), Formatter::Columns(columns)) = (given.one("schema-registry")?, &mut formatter) {
-        columns.registry = Some(RecordDecoder::new(url, &consumer.iter().cloned().chain(properties).collect())?);
+        columns.registry = Some(schema_records::decoder(url, &consumer.iter().cloned().chain(properties).collect())?);
     }
     Ok(formatter)
 }

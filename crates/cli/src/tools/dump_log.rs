@@ -14,7 +14,7 @@ use andiron_storage::inspect;
 
 use super::failure::{JavaException, ToolExit};
 use super::options::{ParsedArgs, ToolSpec, flag, maybe_value, value};
-use super::schema_records::RecordDecoder;
+use super::schema_records::{self, RecordDecoder};
 use decoder::{Decoder, Plain};
 use findings::Findings;
 
@@ -123,7 +123,7 @@ impl Options<'_> {
 
     fn registry(&self) -> Result<Option<RecordDecoder>, JavaException> {
         let Some(url) = self.given.one("schema-registry")? else { return Ok(None) };
-        RecordDecoder::new(url, &super::session::command_config(self.given)?.into_iter().collect()).map(Some)
+        schema_records::decoder(url, &super::session::command_config(self.given)?.into_iter().collect()).map(Some)
     }
 
     fn decoder(&self) -> Result<Decoder, JavaException> {

@@ -21,7 +21,7 @@ use crate::client::Client;
 
 pub use acls::{Acl, AclFilter};
 pub use cluster::{ClusterDescription, Reassignment};
-pub use configs::{ConfigEntry, ConfigKind, ConfigResource, ConfigSynonym, DescribedConfigs};
+pub use configs::{ConfigEntry, ConfigKind, ConfigResource, ConfigSynonym, DescribedConfigs, config_source};
 pub use groups::{CommittedOffset, GroupDescription, GroupListing, GroupMember};
 pub use nodes::{FeatureUpdate, LogDir, LogDirSpace, NodeVersions, ReplicaInfo};
 pub use partitions::Election;

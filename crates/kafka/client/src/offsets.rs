@@ -1,6 +1,7 @@
 //! ListOffsets: earliest and latest offsets, and offsets by timestamp.
 
 use std::collections::{HashMap, HashSet};
+use std::ops::Range;
 
 use andiron_protocol::error::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
@@ -95,12 +96,14 @@ async fn ask(
     isolation: Isolation,
 ) -> Result<ListOffsetsResponse, CallError> {
     let mut topics: Vec<ListOffsetsTopic> = Vec::new();
+    let mut places: HashMap<&str, usize> = HashMap::new();
     for (partition, spec) in wanted.iter().map(|at| &asked[*at]) {
         let of_partition = ListOffsetsPartition::default()
             .with_partition_index(partition.partition)
             .with_current_leader_epoch(-1)
             .with_timestamp(wire_timestamp(*spec));
-        match topics.iter_mut().find(|topic| topic.name.as_str() == &*partition.topic) {
+        let place = *places.entry(&partition.topic).or_insert(topics.len());
+        match topics.get_mut(place) {
             Some(topic) => topic.partitions.push(of_partition),
             None => topics.push(
                 ListOffsetsTopic::default()
@@ -131,14 +134,11 @@ fn take(
     found: &mut [Option<ListedOffset>],
     last: &mut String,
 ) -> Result<(), ListOffsetsError> {
-    let mut open: Vec<usize> = wanted.to_vec();
+    let mut open: HashMap<(&str, i32), usize> =
+        wanted.iter().map(|at| ((&*asked[*at].0.topic, asked[*at].0.partition), *at)).collect();
     for topic in &answer.topics {
         for part in &topic.partitions {
-            let is_it = |at: &usize| {
-                asked[*at].0.partition == part.partition_index && &*asked[*at].0.topic == topic.name.as_str()
-            };
-            let Some(place) = open.iter().position(is_it) else { continue };
-            let at = open.remove(place);
+            let Some(at) = open.remove(&(topic.name.as_str(), part.partition_index)) else { continue };
             let partition = &asked[at].0;
             match error_code(part.error_code) {
                 ErrorCode::None => {
@@ -156,7 +156,7 @@ fn take(
             }
         }
     }
-    if let Some(at) = open.first() {
+    if let Some(at) = open.values().min() {
         *last = format!("{}: not in the answer", asked[*at].0);
     }
     Ok(())
@@ -170,5 +170,36 @@ impl Client {
         isolation: Isolation,
     ) -> Result<Vec<ListedOffset>, ListOffsetsError> {
         list(self, asked, isolation).await
+    }
+
+    /// The offset of each partition for one `spec`, or else its end. The flag is set where no record is as young as the timestamp.
+    pub async fn offsets_or_ends(
+        &self,
+        partitions: &[TopicPartition],
+        spec: OffsetSpec,
+        isolation: Isolation,
+    ) -> Result<Vec<(i64, bool)>, ListOffsetsError> {
+        let asked: Vec<_> = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
+        let found = list(self, &asked, isolation).await?;
+        let later = partitions.iter().zip(&found).filter(|(_, found)| found.offset.is_none());
+        let later: Vec<_> = later.map(|(partition, _)| (partition.clone(), OffsetSpec::Latest)).collect();
+
+        let mut ends = list(self, &later, isolation).await?.into_iter();
+        let offsets =
+            found.iter().map(|found| Some((found.offset.or_else(|| ends.next()?.offset)?, found.offset.is_none())));
+        offsets
+            .collect::<Option<_>>()
+            .ok_or_else(|| ListOffsetsError::Protocol("a ListOffsets answer without an end offset".to_owned()))
+    }
+
+    /// The start and end offset of each partition.
+    pub async fn offset_ranges(
+        &self,
+        partitions: &[TopicPartition],
+        isolation: Isolation,
+    ) -> Result<Vec<Range<i64>>, ListOffsetsError> {
+        let starts = self.offsets_or_ends(partitions, OffsetSpec::Earliest, isolation).await?;
+        let ends = self.offsets_or_ends(partitions, OffsetSpec::Latest, isolation).await?;
+        Ok(starts.into_iter().zip(ends).map(|((start, _), (end, _))| start.min(end)..end).collect())
     }
 }

@@ -177,10 +177,22 @@ impl SchemaVersion {
     }
 }
 
+/// A registry in this process.
+pub trait LocalRegistry: fmt::Debug + Send + Sync {
+    /// Answers a request of the API. `path` includes the query string.
+    fn request(&self, method: &Method, path: &str, body: Option<&Value>) -> Result<Value, RegistryError>;
+}
+
+#[derive(Debug)]
+enum Backend {
+    Remote(Arc<Servers>),
+    Local(Box<dyn LocalRegistry>),
+}
+
 /// The servers of one registry.
 #[derive(Debug)]
 pub struct RegistryClient {
-    servers: Arc<Servers>,
+    backend: Backend,
     /// `request.header.*`.
     headers: Vec<(String, Secret)>,
     /// Ids that were not found, by subject, and when.
@@ -196,11 +208,17 @@ impl RegistryClient {
         let servers = Servers::new(urls, &property).map_err(RegistryError::Config)?;
         let seconds = rest::number(&property, "missing.id.cache.ttl.sec", 0).map_err(RegistryError::Config)?;
         Ok(RegistryClient {
-            servers: Arc::new(servers),
+            backend: Backend::Remote(Arc::new(servers)),
             headers: Vec::new(),
             unknown: Mutex::default(),
             unknown_for: Duration::from_secs(seconds.into()),
         })
+    }
+
+    /// A client of a registry in this process.
+    pub fn local(registry: impl LocalRegistry + 'static) -> RegistryClient {
+        let backend = Backend::Local(Box::new(registry));
+        RegistryClient { backend, headers: Vec::new(), unknown: Mutex::default(), unknown_for: Duration::ZERO }
     }
 
     /// The same client with a header in every request for each `request.header.NAME` among the properties, whatever its
@@ -218,14 +236,19 @@ impl RegistryClient {
     /// Any request of the API. It goes to the server that responded last, then to the others, and is retried after I/O
     /// errors and the statuses 408, 429, 500 and 502 to 504.
     pub fn request(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, RegistryError> {
-        let (servers, headers) = (Arc::clone(&self.servers), self.headers.clone());
+        let (servers, headers) = match &self.backend {
+            Backend::Remote(servers) => (Arc::clone(servers), self.headers.clone()),
+            Backend::Local(registry) => return registry.request(&method, path, body),
+        };
         let (path, body) = (path.to_owned(), body.map(Value::to_string));
         runtime::block_on(async move { servers.request(&method, &path, body.as_deref(), &headers).await })
     }
 
     /// Waits, and makes the next request start at the next server: for an id that a lagging server may not know yet.
     pub fn fail_over_after(&self, pause: Duration) -> Result<(), RegistryError> {
-        self.servers.rotate();
+        if let Backend::Remote(servers) = &self.backend {
+            servers.rotate();
+        }
         runtime::block_on(async move {
             tokio::time::sleep(pause).await;
             Ok(())

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use andiron_protocol::scram::Mechanism;
+use andiron_security::secret::Secret;
 use andiron_security::tls::{Tls, TlsSettings};
 
 use crate::sasl::Sasl;
@@ -14,6 +16,15 @@ pub struct Security {
 }
 
 impl Security {
+    /// A login by SCRAM, or else by PLAIN. TLS is left to the transport.
+    pub fn password(scram: Option<Mechanism>, user: String, password: Secret) -> Security {
+        let sasl = match scram {
+            Some(mechanism) => Sasl::Scram { mechanism, user, password, is_token: false },
+            None => Sasl::Plain { user, password },
+        };
+        Security { tls: None, sasl: Some(Arc::new(sasl)) }
+    }
+
     /// `property` gives a property by its name.
     pub(crate) fn read(
         with_tls: bool,

@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 
 use crate::error::AuthenticationError;
 
-pub use tcp::{TcpOptions, TcpTransport};
+pub use tcp::{TcpOptions, TcpTransport, over_stream};
 
 /// Where a broker listens, as `bootstrap.servers` or the metadata give it; names are resolved at connect time.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use andiron_client::admin::{ConfigEntry, ConfigKind, ConfigResource, QuotaEntity};
+use andiron_client::admin::{ConfigEntry, ConfigKind, ConfigResource, QuotaEntity, config_source};
 use andiron_client::{Admin, AdminError};
 use andiron_protocol::error::ErrorCode;
 use andiron_protocol::scram::Mechanism;
@@ -65,7 +65,7 @@ async fn resources(
         }
         for entry in entries(kind, &name, all, admin).await? {
             if given.json() {
-                let synonym = |s: &andiron_client::admin::ConfigSynonym| json!({"source": source(s.source), "name": s.name, "value": s.value});
+                let synonym = |s: &andiron_client::admin::ConfigSynonym| json!({"source": config_source(s.source), "name": s.name, "value": s.value});
                 rows.row([
                     ("entityType", json!(of_type)),
                     ("entityName", json!(name)),
@@ -192,25 +192,13 @@ pub(super) async fn entries(
     Ok(entries)
 }
 
-/// `ConfigEntry.ConfigSource` by its number.
-fn source(number: i8) -> &'static str {
-    match number {
-        1 => "DYNAMIC_TOPIC_CONFIG",
-        2 => "DYNAMIC_BROKER_CONFIG",
-        3 => "DYNAMIC_DEFAULT_BROKER_CONFIG",
-        4 => "STATIC_BROKER_CONFIG",
-        5 => "DEFAULT_CONFIG",
-        6 => "DYNAMIC_BROKER_LOGGER_CONFIG",
-        7 => "DYNAMIC_CLIENT_METRICS_CONFIG",
-        8 => "DYNAMIC_GROUP_CONFIG",
-        _ => "UNKNOWN",
-    }
-}
-
 fn line(entry: &ConfigEntry) -> String {
     let or_null = |value: &Option<String>| value.clone().unwrap_or_else(|| "null".to_owned());
-    let synonyms: Vec<String> =
-        entry.synonyms.iter().map(|s| format!("{}:{}={}", source(s.source), s.name, or_null(&s.value))).collect();
+    let synonyms: Vec<String> = entry
+        .synonyms
+        .iter()
+        .map(|s| format!("{}:{}={}", config_source(s.source), s.name, or_null(&s.value)))
+        .collect();
     let (value, synonyms) = (or_null(&entry.value), synonyms.join(", "));
     format!("  {}={value} sensitive={} synonyms={{{synonyms}}}", entry.name, entry.sensitive)
 }

@@ -173,7 +173,8 @@ impl Columns {
         let located = |error: anyhow::Error| {
             serialization_error(error.context(format!("{} at offset {}", row.partition, row.offset)))
         };
-        Ok(registry.decode(Some(&row.partition.topic), part, data, headers).map_err(located)?.map(Bytes::from))
+        let decoded = registry.decode(Some(&row.partition.topic), part, data, headers).map_err(located)?;
+        Ok(decoded.map(|decoded| decoded.json.into()))
     }
 
     fn write_headers(&self, row: &ConsumerRecord, out: &mut dyn Write) -> Result<(), JavaException> {

@@ -5,7 +5,7 @@ use anyhow::anyhow;
 use super::Settings;
 use super::line_reader::LineReader;
 use crate::tools::failure::JavaException;
-use crate::tools::schema_records::{Part, RecordEncoder, serialization_error};
+use crate::tools::schema_records::{self, Part, RecordEncoder, serialization_error};
 
 /// A record ready to be sent.
 pub(super) struct Record {
@@ -25,7 +25,8 @@ impl Serializer {
         let reader = LineReader::new(&settings.reader)?;
         let Some(url) = &settings.registry else { return Ok(Serializer { reader, key: None, value: None }) };
         let properties = settings.producer.iter().cloned().chain(settings.reader.clone()).collect();
-        let encoder = |part| RecordEncoder::new(url, &properties, &settings.topic, part).map_err(serialization_error);
+        let encoder =
+            |part| schema_records::encoder(url, &properties, &settings.topic, part).map_err(serialization_error);
         let key = if reader.parse_key { encoder(Part::Key)? } else { None };
         Ok(Serializer { reader, key, value: encoder(Part::Value)? })
     }

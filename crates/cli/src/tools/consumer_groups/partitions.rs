@@ -94,7 +94,7 @@ pub(super) async fn offsets(
 }
 
 /// `PartitionLeaderStrategy`: why the leader of a partition is not found.
-fn unlisted(error: ListOffsetsError, partitions: &[TopicPartition]) -> JavaException {
+pub(super) fn unlisted(error: ListOffsetsError, partitions: &[TopicPartition]) -> JavaException {
     let (code, topic, why) = match &error {
         ListOffsetsError::Metadata(MetadataError::UnknownTopic { topic }) => {
             let why = format!("because metadata for topic `{topic}` could not be found");

@@ -1,6 +1,6 @@
 //! `--reset-offsets`: the plan, from one of eight scenarios, printed as a table or as CSV, and carried out on request.
 
-use andiron_client::{Admin, OffsetSpec, TopicPartition};
+use andiron_client::{Admin, Isolation, OffsetSpec, TopicPartition};
 use andiron_protocol::error::ErrorCode;
 use serde_json::json;
 
@@ -139,10 +139,10 @@ async fn plan(given: &ParsedArgs, admin: &Admin, group: &str, scope: Vec<TopicPa
         return Ok(within_range(admin, scope.into_iter().map(|partition| (partition, offset)).collect()).await?);
     }
     if given.has("to-earliest") {
-        return at(admin, &scope, OffsetSpec::Earliest, "starting offset").await;
+        return at(admin, &scope, OffsetSpec::Earliest).await;
     }
     if given.has("to-latest") {
-        return at(admin, &scope, OffsetSpec::Latest, "ending offset").await;
+        return at(admin, &scope, OffsetSpec::Latest).await;
     }
     if let Some(shift) = given.long("shift-by")? {
         let current = committed(admin, group).await?;
@@ -159,12 +159,12 @@ async fn plan(given: &ParsedArgs, admin: &Admin, group: &str, scope: Vec<TopicPa
         return Ok(within_range(admin, wanted).await?);
     }
     if let Some(text) = given.all("to-datetime").first() {
-        let at = when::datetime(text)?;
-        return at_time(admin, &scope, at).await;
+        let time = when::datetime(text)?;
+        return at(admin, &scope, OffsetSpec::Timestamp(time)).await;
     }
     if let Some(text) = given.one("by-duration")? {
-        let at = crate::tools::clock::now_ms().saturating_sub(when::duration(text)?);
-        return at_time(admin, &scope, at).await;
+        let time = crate::tools::clock::now_ms().saturating_sub(when::duration(text)?);
+        return at(admin, &scope, OffsetSpec::Timestamp(time)).await;
     }
     if let Some(file) = given.all("from-file").first() {
         return from_file(given, admin, group, file).await;
@@ -174,7 +174,7 @@ async fn plan(given: &ParsedArgs, admin: &Admin, group: &str, scope: Vec<TopicPa
         let of = |partition: &TopicPartition| current.iter().find(|(known, _)| known == partition);
         let (with, without): (Vec<_>, Vec<_>) = scope.into_iter().partition(|partition| of(partition).is_some());
         let mut plan: Plan = with.iter().filter_map(of).cloned().collect();
-        plan.extend(at(admin, &without, OffsetSpec::Latest, "ending offset").await?);
+        plan.extend(at(admin, &without, OffsetSpec::Latest).await?);
         return Ok(plan);
     }
     let scenarios =
@@ -193,65 +193,39 @@ fn first(given: &ParsedArgs, name: &str) -> Result<Option<i64>, JavaException> {
     Ok(numbers.first().copied())
 }
 
-async fn at(admin: &Admin, scope: &[TopicPartition], spec: OffsetSpec, what: &str) -> Result<Plan, ToolExit> {
-    let mut plan = Plan::new();
-    for (partition, offset) in partitions::offsets(admin, scope, spec).await? {
-        let missing = || ToolExit::Usage(format!("Error getting {what} of topic partition: {partition}"));
-        let offset = offset.ok_or_else(missing)?;
-        plan.push((partition, offset));
-    }
-    Ok(plan)
-}
-
-async fn at_time(admin: &Admin, scope: &[TopicPartition], time: i64) -> Result<Plan, ToolExit> {
-    let (mut plan, mut later) = (Plan::new(), Vec::new());
-    for (partition, offset) in partitions::offsets(admin, scope, OffsetSpec::Timestamp(time)).await? {
-        match offset {
-            Some(offset) => plan.push((partition, offset)),
-            None => later.push(partition),
-        }
-    }
-    let later = hash_order(later, |p| partition_hash(&p.topic, p.partition));
-    for partition in &later {
+async fn at(admin: &Admin, scope: &[TopicPartition], spec: OffsetSpec) -> Result<Plan, ToolExit> {
+    let offsets = admin.client().offsets_or_ends(scope, spec, Isolation::ReadUncommitted).await;
+    let offsets = offsets.map_err(|error| partitions::unlisted(error, scope).in_runtime())?;
+    let (later, found): (Vec<_>, Vec<_>) = scope.iter().cloned().zip(offsets).partition(|(_, (_, is_end))| *is_end);
+    let later = hash_order(later, |(p, _)| partition_hash(&p.topic, p.partition));
+    for (partition, _) in &later {
         say(format_args!(
             "\nWarn: Partition {} from topic {} is empty. Falling back to latest known offset.",
             partition.partition, partition.topic
         ));
     }
-    plan.extend(at(admin, &later, OffsetSpec::Latest, "offset by timestamp").await?);
-    Ok(plan)
+    Ok(found.into_iter().chain(later).map(|(partition, (offset, _))| (partition, offset)).collect())
 }
 
 /// Offsets below the first or above the last record become these.
 async fn within_range(admin: &Admin, wanted: Plan) -> Result<Plan, JavaException> {
     let wanted = hash_order(wanted, |(p, _)| partition_hash(&p.topic, p.partition));
     let all: Vec<TopicPartition> = wanted.iter().map(|(partition, _)| partition.clone()).collect();
-    let starts = partitions::offsets(admin, &all, OffsetSpec::Earliest).await?;
-    let ends = partitions::offsets(admin, &all, OffsetSpec::Latest).await?;
+    let ranges = admin.client().offset_ranges(&all, Isolation::ReadUncommitted).await;
+    let ranges = ranges.map_err(|error| partitions::unlisted(error, &all).in_runtime())?;
     let mut plan = Plan::new();
-    for (((partition, offset), (_, start)), (_, end)) in wanted.into_iter().zip(starts).zip(ends) {
-        let offset = match (start, end) {
-            (_, Some(end)) if offset > end => {
-                log_warn(
-                    LOGGER,
-                    format_args!(
-                        "New offset ({offset}) is higher than latest offset for topic partition {partition}. Value will be set to {end}"
-                    ),
-                );
-                end
-            }
-            (Some(start), _) if offset < start => {
-                log_warn(
-                    LOGGER,
-                    format_args!(
-                        "New offset ({offset}) is lower than earliest offset for topic partition {partition}. Value will be set to {start}"
-                    ),
-                );
-                start
-            }
-            _ => offset,
-        };
-        plan.push((partition, offset));
+    for ((partition, offset), range) in wanted.into_iter().zip(ranges) {
+        let nearest = offset.clamp(range.start, range.end);
+        if nearest != offset {
+            let beyond = if offset > nearest { "higher than latest" } else { "lower than earliest" };
+            log_warn(
+                LOGGER,
+                format_args!(
+                    "New offset ({offset}) is {beyond} offset for topic partition {partition}. Value will be set to {nearest}"
+                ),
+            );
+        }
+        plan.push((partition, nearest));
     }
     Ok(plan)
 }

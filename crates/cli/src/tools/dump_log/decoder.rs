@@ -51,7 +51,7 @@ impl Plain {
             .map_or(Ok(None), |registry| registry.decode(None, part, bytes, headers))
         {
             Ok(None) => self.show(bytes).map(Some),
-            Ok(json) => Ok(json),
+            Ok(Some(decoded)) => Ok(Some(decoded.json)),
             Err(error) if error.is::<RegistryError>() => Err(serialization_error(error)),
             Err(error) => Ok(Some(format!("Error at offset {}, skipping. {error:#}", record.offset))),
         }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::positions::Position;
 use crate::cluster::TopicPartition;
+use crate::consume::BatchRun;
 use crate::visible::VisibleRun;
 
 /// One record.
@@ -169,5 +170,26 @@ impl CompletedFetch {
                 return Ok(true);
             }
         }
+    }
+}
+
+impl BatchRun {
+    /// The wanted records, decompressed one batch at a time. The caller stops at an error.
+    pub fn decode(
+        self,
+        partition: &TopicPartition,
+    ) -> impl Iterator<Item = Result<ConsumerRecord, BatchError>> + use<> {
+        let BatchRun { records, from, until, .. } = self;
+        let (run, end) =
+            (VisibleRun { bytes: 0..records.len(), until }, Position { offset: until, offset_epoch: None });
+        let mut fetch = CompletedFetch::new(partition.clone(), 0, records, vec![run], from, end);
+        std::iter::from_fn(move || {
+            if fetch.ready.is_empty()
+                && let Err(error) = fetch.unfold()
+            {
+                return Some(Err(error));
+            }
+            fetch.ready.pop_front().filter(|record| record.offset < until).map(Ok)
+        })
     }
 }

@@ -65,7 +65,7 @@ impl TcpTransport {
     }
 
     /// Creates a transport that uses TLS if `tls` is set.
-    pub(crate) fn secured(options: TcpOptions, tls: Option<Tls>) -> Self {
+    pub fn secured(options: TcpOptions, tls: Option<Tls>) -> Self {
         TcpTransport { options, tls }
     }
 
@@ -156,6 +156,12 @@ impl Transport for TcpTransport {
         let lookup = tokio::net::lookup_host((address.host.as_str(), address.port));
         tokio::time::timeout(NEXT_ADDRESS_AFTER, lookup).await.ok()?.ok()?.next()
     }
+}
+
+/// A connection over a stream that is open, such as a pipe to a broker in this process. Must be called within a runtime.
+pub fn over_stream(stream: impl AsyncRead + AsyncWrite + Send + 'static) -> Arc<dyn Connection> {
+    let (reader, writer) = tokio::io::split(stream);
+    Arc::new(TcpConnection::start(reader, writer, None))
 }
 
 struct OutgoingRequest {
