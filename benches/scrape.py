@@ -33,14 +33,14 @@ def row(name: str, scrapes: list[tuple[float, bytes]]) -> tuple[str, ...]:
     return name, f"{statistics.median(times):.0f}", f"{max(times):.0f}", f"{series:,}", f"{len(text) / 1e6:.1f}"
 
 
-def fill(bootstrap: str, count: int) -> list[tuple[str, int]]:
+def fill(bootstrap: str, count: int, per_topic: int = PARTITIONS_PER_TOPIC) -> list[tuple[str, int]]:
     """Creates the partitions and writes a few records to each."""
     admin, producer = AdminClient({"bootstrap.servers": bootstrap}), Producer({"bootstrap.servers": bootstrap, "acks": 1})
     partitions = []
-    for topic in (f"events-{number}" for number in range(count // PARTITIONS_PER_TOPIC)):
-        admin.create_topics([NewTopic(topic, PARTITIONS_PER_TOPIC)])[topic].result()
-        partitions += [(topic, index) for index in range(PARTITIONS_PER_TOPIC)]
-        for index in range(PARTITIONS_PER_TOPIC * ROUNDS):
+    for topic in (f"events-{number}" for number in range(count // per_topic)):
+        admin.create_topics([NewTopic(topic, per_topic)])[topic].result()
+        partitions += [(topic, index) for index in range(per_topic)]
+        for index in range(per_topic * ROUNDS):
             producer.produce(topic, bytes(100), partition=index // ROUNDS)
         producer.poll(0)
 

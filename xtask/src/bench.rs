@@ -38,10 +38,14 @@ enum Benchmark {
     Scale,
     /// The time of a scrape of /metrics with 10,000 partitions
     Scrape,
+    /// The time of each route of the console's API with 10,000 partitions, and its cost while unused
+    Console,
     /// The schema registry: schemas registered and read a second, memory with 10,000 of them
     Registry,
     /// Avro and Protobuf records decoded per second from a topic, beside Apache Spark 3.5
     Formats,
+    /// One hour of a topic of 10 million records by SQL: bytes fetched and time, beside Apache Spark 3.5
+    Tables,
     /// A windowed aggregation, a deduplication and four Nexmark queries, beside Apache Spark 3.5 and Apache Flink
     Stateful,
     /// 1 and 10 million keys of state: bytes per key, a small batch, a restart; in memory, spilled, and in 1 GB
@@ -62,6 +66,8 @@ enum Benchmark {
     Tpcds,
     /// Record to record through a query, a small batch into Delta, idle queries; beside Apache Spark 4.3
     Pipeline,
+    /// Latency and CPU of the transactional Kafka sink, beside the plain one
+    Sink,
     /// CPU per batch, memory, threads and files of streams over 20,000 batches
     Endurance,
     /// Flights, a stateful aggregate and TPC-H on one and three workers of half a core; the costs of tasks and shuffles
@@ -77,6 +83,7 @@ impl Benchmark {
                 | Self::Tpch
                 | Self::Tpcds
                 | Self::Pipeline
+                | Self::Sink
                 | Self::Endurance
                 | Self::Distributed
         )

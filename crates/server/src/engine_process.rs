@@ -15,13 +15,16 @@ use std::ffi::OsString;
 use std::io;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
+use andiron_console::host::Engine;
 use andiron_engine::EngineOptions;
+use andiron_security::secret::Secret;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 
+use crate::console::LocalEngine;
 use crate::limits::{ENGINE_CONNECTIONS_SILENT_MAX, ENGINE_FIRST_BYTE_MAX};
 use crate::ports::PortTls;
 use crate::{SPARK_CONNECT, Token, WORKER};
@@ -85,6 +88,8 @@ pub struct EngineProcess {
     stop: oneshot::Sender<()>,
     supervising: JoinHandle<()>,
     metrics: QueryMetrics,
+    /// `None` without Spark Connect.
+    local: Option<Arc<LocalEngine>>,
 }
 
 impl EngineProcess {
@@ -137,19 +142,27 @@ impl EngineProcess {
             local_dirs: options.local_dirs.iter().map(|dir| dir.display().to_string()).collect(),
             warehouse_dir: options.warehouse_dir.display().to_string(),
             connect_url: token.as_ref().map(|token| token.add_to_url(&connect_url)).unwrap_or(connect_url),
-            token: token.map(|token| token.0.expose().to_owned()),
+            token: token.as_ref().map(|token| token.0.expose().to_owned()),
             cluster: cluster.settings,
+            table_options: options.table_options.clone(),
+            commits_offsets: options.commits_offsets,
             ..Default::default()
         };
+        let local = LocalEngine { url: Secret::new(&start.connect_url), token, metrics: metrics.clone() };
+        let local = (!start.connect_url.is_empty()).then(|| Arc::new(local));
         let (stop, stopped) = oneshot::channel();
         let supervise =
             supervisor::supervise(start, withheld_variables, metrics.clone(), cluster.workers, connections, stopped);
-        Ok(Self { accepting, stop, supervising: tokio::spawn(supervise), metrics })
+        Ok(Self { accepting, stop, supervising: tokio::spawn(supervise), metrics, local })
     }
 
     /// The metrics of the streaming queries.
     pub fn metrics(&self) -> QueryMetrics {
         self.metrics.clone()
+    }
+
+    pub(crate) fn for_console(&self) -> Option<Arc<dyn Engine>> {
+        Some(self.local.clone()?)
     }
 
     /// Stops all queries and the engine process, and closes the listener.

@@ -4,6 +4,7 @@
 mod clock;
 #[cfg(feature = "spark")]
 pub mod connect;
+mod console;
 mod descriptors;
 #[cfg(feature = "spark")]
 mod engine_process;

@@ -76,6 +76,9 @@ pub(crate) const HTTP_HEAD_MAX: Duration = Duration::from_secs(30);
 /// The size of that head.
 pub(crate) const HTTP_HEAD_BYTES_MAX: usize = 64 * 1024;
 
+/// The threads that handle the requests of the console.
+pub(crate) const CONSOLE_THREADS: usize = 2;
+
 /// Connections to the schema registry; the next waits until one ends.
 pub(crate) const REGISTRY_CONNECTIONS_MAX: usize = 1_024;
 
@@ -83,10 +86,10 @@ pub(crate) const REGISTRY_CONNECTIONS_MAX: usize = 1_024;
 pub(crate) const REGISTRY_WORKERS_MAX: usize = 4;
 
 /// How much of a body that is too large is read and thrown away before the client is told.
-pub(crate) const REGISTRY_BODY_DRAINED_MAX: usize = 64 * 1024 * 1024;
+pub(crate) const HTTP_BODY_DRAINED_MAX: usize = 64 * 1024 * 1024;
 
 /// How long a body may take to arrive.
-pub(crate) const REGISTRY_BODY_MS_MAX: u64 = 30_000;
+pub(crate) const HTTP_BODY_MS_MAX: u64 = 30_000;
 
 /// How long a change of what is registered may take to be committed.
 pub(crate) const REGISTRY_ANSWER_MS_MAX: u64 = 30_000;

@@ -1,5 +1,5 @@
-//! The HTTP port of a node: `/metrics`, `/livez` and `/readyz`. It answers from before the logs are opened until after they
-//! are closed.
+//! The HTTP port of a node: `/metrics`, `/livez`, `/readyz` and the console. It answers from before the logs are opened until
+//! after they are closed.
 
 mod process;
 
@@ -17,19 +17,21 @@ use tokio::task::JoinHandle;
 use andiron_broker::Node;
 use andiron_broker::config::BrokerConfig;
 use andiron_broker::metrics::{BrokerState, Exposition, Labels};
+use andiron_console::Console;
 use andiron_security::tls::ClientAuth;
 
 use crate::http::{self, Answer, HttpServer};
 use crate::ports::PortTls;
 use crate::threads::run_blocking;
-use crate::{Address, StartError, net, now_ms};
+use crate::{Address, StartError, console, net, now_ms};
 use process::Process;
 
 /// The setting of where the port listens.
 pub(crate) const HTTP_LISTENERS: &str = "andiron.http.listeners";
 
 const NAME: &str = "HTTP";
-const CONNECTIONS_MAX: usize = 64;
+/// A browser holds up to six, and health checks must still get one.
+const CONNECTIONS_MAX: usize = 256;
 /// A scrape goes on without a source that takes longer.
 const SOURCE_WAIT_MAX: Duration = Duration::from_secs(2);
 
@@ -42,9 +44,21 @@ type Source = Box<dyn Fn() -> BoxFuture<'static, String> + Send>;
 pub struct Monitoring {
     /// Where it listens.
     pub addresses: Vec<Address>,
+    /// Where it serves the console.
+    pub console_urls: Vec<String>,
+    pub(crate) listeners: Vec<Arc<HttpListener>>,
     routes: Arc<Routes>,
     closing: watch::Sender<bool>,
     accepting: Vec<JoinHandle<()>>,
+}
+
+/// One URL of the port.
+pub(crate) struct HttpListener {
+    pub(crate) address: Address,
+    pub(crate) is_loopback: bool,
+    pub(crate) is_https: bool,
+    pub(crate) needs_certificate: bool,
+    pub(crate) console: OnceLock<Arc<Console>>,
 }
 
 struct Routes {
@@ -63,32 +77,40 @@ impl Monitoring {
         let process = Arc::new(Process::new().into());
         let state = Mutex::new(BrokerState::Recovery);
         let routes = Arc::new(Routes { node: OnceLock::new(), state, sources: Mutex::default(), process });
-        let (server, closing) = (HttpServer::new(NAME, config, CONNECTIONS_MAX), watch::Sender::new(false));
-        let (mut addresses, mut accepting) = (Vec::new(), Vec::new());
+        let (server, closing) =
+            (HttpServer::new(NAME, config, CONNECTIONS_MAX, Console::has_path), watch::Sender::new(false));
+        let (mut listeners, mut accepting) = (Vec::new(), Vec::new());
 
         for url in config.settings.list(HTTP_LISTENERS) {
             let (mut listener, is_https) = http::listener(NAME, &url)?;
             if listener.port != 0 {
                 listener.port = listener.port.saturating_add(config.http_port_offset);
             }
-            let tls = is_https.then(|| tls(config)).transpose()?;
+            let client_auth = is_https.then(|| client_auth(config)).transpose()?;
+            let needs_certificate = matches!(client_auth, Some(ClientAuth::Required));
+            let tls =
+                client_auth.map(|client_auth| PortTls::new(config, "andiron.http.", client_auth, &[])).transpose()?;
             let bound = match net::bind(&listener) {
                 Err(StartError::PortInUse { address, .. }) if config.settings.given(HTTP_LISTENERS).is_none() => {
-                    tracing::info!(%address, "the port is in use; this node serves no metrics ({HTTP_LISTENERS})");
+                    tracing::info!(%address, "the port is in use; this node serves no metrics or console ({HTTP_LISTENERS})");
                     continue;
                 }
                 bound => bound?,
             };
 
-            addresses.push(crate::node::address(&listener, &bound));
+            let (address, is_loopback) = (crate::node::address(&listener, &bound), bound.is_loopback());
+            let listener =
+                Arc::new(HttpListener { address, is_loopback, is_https, needs_certificate, console: OnceLock::new() });
+            listeners.push(Arc::clone(&listener));
             for socket in bound.sockets {
                 let socket = tokio::net::TcpListener::from_std(socket).map_err(StartError::Socket)?;
-                let (server, routes) = (Arc::clone(&server), Arc::clone(&routes));
-                let handler = move |request| Arc::clone(&routes).answer(request);
+                let (server, routes, listener) = (Arc::clone(&server), Arc::clone(&routes), Arc::clone(&listener));
+                let handler = move |request| Arc::clone(&routes).answer(request, listener.console.get().cloned());
                 accepting.push(tokio::spawn(server.accept(socket, tls.clone(), handler, closing.subscribe())));
             }
         }
-        Ok(Monitoring { addresses, routes, closing, accepting })
+        let addresses = listeners.iter().map(|listener| listener.address.clone()).collect();
+        Ok(Monitoring { addresses, console_urls: Vec::new(), listeners, routes, closing, accepting })
     }
 
     /// Reports on this node from now on.
@@ -115,18 +137,20 @@ impl Monitoring {
     }
 }
 
-fn tls(config: &BrokerConfig) -> Result<PortTls, StartError> {
+fn client_auth(config: &BrokerConfig) -> Result<ClientAuth, StartError> {
     const CLIENT_AUTH: &str = "andiron.http.ssl.client.auth";
-    let client_auth = match config.settings.given(CLIENT_AUTH).map(|value| value.trim().to_lowercase()).as_deref() {
-        None | Some("none") => ClientAuth::None,
-        Some("required") => ClientAuth::Required,
-        Some(_) => return Err(StartError::Protection(format!("{CLIENT_AUTH} must be none or required"))),
-    };
-    PortTls::new(config, "andiron.http.", client_auth, &[])
+    match config.settings.given(CLIENT_AUTH).map(|value| value.trim().to_lowercase()).as_deref() {
+        None | Some("none") => Ok(ClientAuth::None),
+        Some("required") => Ok(ClientAuth::Required),
+        Some(_) => Err(StartError::Protection(format!("{CLIENT_AUTH} must be none or required"))),
+    }
 }
 
 impl Routes {
-    async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Answer {
+    async fn answer(self: Arc<Self>, request: Request<Incoming>, console: Option<Arc<Console>>) -> Answer {
+        if let Some(console) = console.filter(|_| Console::has_path(request.uri().path())) {
+            return console::answer(console, request).await;
+        }
         if ![Method::GET, Method::HEAD].contains(request.method()) {
             let mut answer = http::answer(405, TEXT, "only GET and HEAD are supported\n");
             answer.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));

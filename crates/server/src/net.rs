@@ -3,6 +3,7 @@
 //! Whatever a stranger sends, only that stranger's connection ends.
 
 mod listen;
+mod local;
 mod login;
 mod send;
 #[cfg(target_os = "linux")]
@@ -10,6 +11,7 @@ mod sendfile;
 mod transport;
 
 pub(crate) use listen::{ListenerSockets, bind};
+pub(crate) use local::LocalListener;
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -134,6 +136,12 @@ async fn connection(stream: TcpStream, peer: SocketAddr, context: Context) {
         || tokio::time::timeout(JOIN_WAIT_MAX, context.status.serves()).await == Ok(true);
     let ended = if serves { serve(stream, &mut session, &context).await } else { CloseReason::NotJoined };
 
+    log_close(ended, peer, &context);
+    context.node.disconnected(&session);
+    context.connection_closed.notify_waiters();
+}
+
+fn log_close(ended: CloseReason, peer: SocketAddr, context: &Context) {
     let listener = &context.listener;
     match ended {
         CloseReason::ByPeer | CloseReason::NotJoined | CloseReason::Draining => {}
@@ -144,16 +152,23 @@ async fn connection(stream: TcpStream, peer: SocketAddr, context: Context) {
             tracing::info!(%peer, %listener, "failed authentication: {reason}");
         }
     }
-    context.node.disconnected(&session);
-    context.connection_closed.notify_waiters();
 }
 
 async fn serve(stream: TcpStream, session: &mut Session, context: &Context) -> CloseReason {
     let login_deadline = Instant::now() + LOGIN_TIME_MAX;
-    let (reader, writer) = match Box::pin(handshake(stream, session, context, login_deadline)).await {
-        Ok(halves) => halves,
-        Err(reason) => return reason,
-    };
+    match Box::pin(handshake(stream, session, context, login_deadline)).await {
+        Ok(halves) => exchange(halves, session, context, login_deadline).await,
+        Err(reason) => reason,
+    }
+}
+
+/// Reads requests and writes responses until the connection ends.
+async fn exchange(
+    (reader, writer): (Reader, Writer),
+    session: &mut Session,
+    context: &Context,
+    login_deadline: Instant,
+) -> CloseReason {
     let (slots, waiting) = mpsc::channel::<Slot>(REQUESTS_IN_FLIGHT_MAX);
     let used = Arc::new(AtomicI64::new(crate::now_ms()));
     let mut writer = tokio::spawn(write(writer, waiting, Arc::clone(&used)));

@@ -21,7 +21,7 @@ use crate::registry::RegistryListeners;
 use crate::security::{ListenerSecurity, NodeSecurity};
 use crate::status::StatusWatch;
 use crate::threads::run_blocking;
-use crate::{StartError, clock, now_ms};
+use crate::{StartError, clock, console, now_ms};
 
 /// The name of Spark Connect's listener among those of Kafka.
 pub const SPARK_CONNECT: &str = "Spark Connect";
@@ -55,12 +55,17 @@ impl Address {
 
     /// The URL by which Spark's clients on this machine reach Spark Connect here.
     pub fn spark_remote(&self) -> String {
+        format!("sc://{}", self.authority())
+    }
+
+    /// Host and port for clients on this machine.
+    pub(crate) fn authority(&self) -> String {
         let host = match self.host.as_str() {
             "*" => "localhost".to_owned(),
             host if host.contains(':') => format!("[{host}]"),
             host => host.to_owned(),
         };
-        format!("sc://{host}:{}", self.port)
+        format!("{host}:{}", self.port)
     }
 }
 
@@ -190,12 +195,13 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
     let ports: Vec<(String, u16)> = addresses.iter().map(|a| (a.listener.clone(), a.port)).collect();
     config.resolve(&ports, &host_name());
     log_starting(&config);
-    let monitoring = Monitoring::open(&config)?;
+    let mut monitoring = Monitoring::open(&config)?;
 
     let security = NodeSecurity::new(&config).map_err(StartError::Protection)?;
     // After a failure `endpoints` must close last: the process that gets Kafka's port expects the others to be free.
     let secured: Result<Vec<_>, _> = endpoints.iter().map(|(listener, _)| security.listener(&listener.name)).collect();
     let secured = secured.map_err(StartError::Protection)?;
+    let console_listener = console::choose_listener(&config, &secured)?;
     let network = Arc::new(TcpNetwork::new(Arc::clone(&security)));
     let environment = Environment { disk: Arc::new(disk), network, seed: None };
     let node = Node::open_in(config, environment, now_ms())?;
@@ -204,15 +210,24 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
     let (draining, drained) = watch::channel(false);
     let helpers = helpers(&node)?;
     let endpoints = secured.into_iter().zip(endpoints).map(|(security, (listener, at))| (security, listener, at));
-    let mut accepting = accept_kafka(&node, &security, endpoints.collect(), &status, &drained)?;
+    let (contexts, mut accepting) = accept_kafka(&node, &security, endpoints.collect(), &status, &drained)?;
     addresses.extend(registry.addresses());
+    #[cfg(feature = "spark")]
+    let registry_url = registry.url();
     accepting.extend(registry.serve(&node, &status, &drained)?);
     #[cfg(feature = "spark")]
     let spark = {
         addresses.extend(spark.iter().flat_map(|spark| spark.addresses()));
-        spark.map(|spark| spark.serve(node.config(), Some(&node), &monitoring)).transpose()?
+        spark.map(|spark| spark.serve(node.config(), Some(&node), registry_url, &monitoring)).transpose()?
     };
 
+    if let Some(index) = console_listener {
+        #[cfg(feature = "spark")]
+        let engine = spark.as_ref().and_then(crate::EngineProcess::for_console);
+        #[cfg(not(feature = "spark"))]
+        let engine = None;
+        accepting.push(console::mount(&mut monitoring, &contexts[index], engine));
+    }
     monitoring.attach(&node);
     log_started(&node, &addresses);
     let instance = Instance { starter, pid: std::process::id(), addresses: addresses.clone() };
@@ -232,16 +247,16 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
     })
 }
 
-/// Starts a task that accepts connections for each socket of the Kafka listeners.
+/// Starts a task that accepts connections for each socket of the Kafka listeners. Also returns the context of each listener.
 fn accept_kafka(
     node: &Arc<Node>,
     users: &Arc<NodeSecurity>,
     endpoints: Vec<(ListenerSecurity, Listener, ListenerSockets)>,
     status: &StatusWatch,
     draining: &watch::Receiver<bool>,
-) -> Result<Vec<tokio::task::JoinHandle<()>>, StartError> {
+) -> Result<(Vec<Context>, Vec<tokio::task::JoinHandle<()>>), StartError> {
     let config = node.config();
-    let mut accepting = Vec::new();
+    let (mut contexts, mut accepting) = (Vec::new(), Vec::new());
     let connection_closed = [Arc::new(Notify::new()), Arc::new(Notify::new())];
     for (security, listener, at) in endpoints {
         let is_controller = config.is_controller_listener(&listener.name);
@@ -263,8 +278,9 @@ fn accept_kafka(
             let socket = tokio::net::TcpListener::from_std(socket).map_err(StartError::Socket)?;
             accepting.push(tokio::spawn(net::accept(socket, context.clone())));
         }
+        contexts.push(context);
     }
-    Ok(accepting)
+    Ok((contexts, accepting))
 }
 
 fn log_starting(config: &BrokerConfig) {

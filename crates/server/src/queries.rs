@@ -1,6 +1,7 @@
 //! The streaming queries of all sessions of a server, from outside: the messages of our own gRPC service and its client.
 
 mod remote;
+mod session;
 pub mod summary;
 mod tls;
 
@@ -13,8 +14,10 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
 use crate::token::TOKEN_VARIABLE;
+pub use andiron_plan::proto;
 use remote::Remote;
 pub use remote::redact_url;
+pub use session::{Column, Rows, SparkSession};
 
 /// The messages, as `build.rs` makes them.
 #[allow(clippy::all)]
@@ -61,6 +64,12 @@ pub enum QueriesError {
     /// The query is not there any more.
     #[error("the query has ended, and its session with it")]
     NotFound,
+    /// A statement or a command failed.
+    #[error("{message}")]
+    Failed {
+        /// Spark's error.
+        message: String,
+    },
     /// Anything else that the server said.
     #[error("the server at {url} refused: {reason}")]
     Refused {
@@ -72,6 +81,7 @@ pub enum QueriesError {
 }
 
 /// A connection to a server's list of queries.
+#[derive(Clone)]
 pub struct QueriesClient {
     url: String,
     token: Option<AsciiMetadataValue>,
@@ -124,6 +134,11 @@ impl QueriesClient {
         Ok(answer.workers)
     }
 
+    /// The plan and the recent progress of a run.
+    pub(crate) async fn describe(&mut self, run_id: &str) -> Result<v1::DescribeResponse, QueriesError> {
+        self.call("Describe", v1::DescribeRequest { run_id: run_id.to_owned() }).await
+    }
+
     /// Stops a run of a query and waits for its end.
     ///
     /// # Errors
@@ -138,16 +153,27 @@ impl QueriesClient {
         In: prost::Message + Send + Sync + 'static,
         Out: prost::Message + Default + Send + Sync + 'static,
     {
+        let (request, path) = self.prepare(SERVICE, method, message).await?;
+        let answer = self.grpc.unary(request, path, tonic_prost::ProstCodec::default()).await;
+        answer.map(tonic::Response::into_inner).map_err(|status| self.failure(&status))
+    }
+
+    /// Adds the token to a message, and waits until the connection can take it.
+    async fn prepare<In>(
+        &mut self,
+        service: &str,
+        method: &str,
+        message: In,
+    ) -> Result<(Request<In>, PathAndQuery), QueriesError> {
         let mut request = Request::new(message);
         if let Some(token) = &self.token {
             request.metadata_mut().insert("authorization", token.clone());
         }
-        let path = format!("/{SERVICE}/{method}").parse::<PathAndQuery>();
+        let path = format!("/{service}/{method}").parse::<PathAndQuery>();
         let path = path.map_err(|error| self.failure(&Status::internal(error.to_string())))?;
         let ready = self.grpc.ready().await;
         ready.map_err(|_| QueriesError::Unreachable { url: self.url.clone() })?;
-        let answer = self.grpc.unary(request, path, tonic_prost::ProstCodec::default()).await;
-        answer.map(tonic::Response::into_inner).map_err(|status| self.failure(&status))
+        Ok((request, path))
     }
 
     fn failure(&self, status: &Status) -> QueriesError {

@@ -6,7 +6,6 @@ mod login;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper::header::{ACCEPT, ALLOW, CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::{Method, Request};
@@ -18,8 +17,7 @@ use andiron_registry::limits::BODY_BYTES_MAX;
 use andiron_registry::rest::{self, HttpAnswer, HttpRequest, Media, Next};
 
 use crate::limits::{
-    REGISTRY_ANSWER_MS_MAX, REGISTRY_BODY_DRAINED_MAX, REGISTRY_BODY_MS_MAX, REGISTRY_CATCH_UP_MAX,
-    REGISTRY_LEADER_WAIT_MAX, REGISTRY_RETRY, REGISTRY_WORKERS_MAX,
+    REGISTRY_ANSWER_MS_MAX, REGISTRY_CATCH_UP_MAX, REGISTRY_LEADER_WAIT_MAX, REGISTRY_RETRY, REGISTRY_WORKERS_MAX,
 };
 use crate::threads::run_blocking;
 use crate::{http, now_ms};
@@ -52,7 +50,7 @@ async fn handle(request: Request<Incoming>, context: Arc<Context>) -> http::Answ
     let began = Instant::now();
     let response = match context.login.as_ref().and_then(|login| login.refusal(&request)) {
         Some(refusal) => {
-            let _ = read_in_time(request.into_body(), 0).await;
+            let _ = http::read_body(request.into_body(), 0).await;
             refusal
         }
         None => respond(answer(request, &context).await),
@@ -70,33 +68,9 @@ fn respond(answer: HttpAnswer) -> http::Answer {
     response
 }
 
-async fn read_in_time(body: Incoming, bytes_max: usize) -> Result<Vec<u8>, String> {
-    match tokio::time::timeout(Duration::from_millis(REGISTRY_BODY_MS_MAX), read(body, bytes_max)).await {
-        Ok(read) => read.map_err(|error| error.to_string()),
-        Err(_) => Err("the body did not arrive in time".to_owned()),
-    }
-}
-
-/// Reads a body until it exceeds `bytes_max`, and passes over the rest: a client that still sends would miss the answer.
-async fn read(mut body: Incoming, bytes_max: usize) -> Result<Vec<u8>, hyper::Error> {
-    let (mut read, mut passed) = (Vec::new(), 0);
-    while let Some(frame) = body.frame().await {
-        let Ok(data) = frame?.into_data() else { continue };
-        if read.len() <= bytes_max {
-            read.extend_from_slice(&data);
-        } else {
-            passed += data.len();
-            if passed > REGISTRY_BODY_DRAINED_MAX {
-                break;
-            }
-        }
-    }
-    Ok(read)
-}
-
 async fn answer(request: Request<Incoming>, context: &Arc<Context>) -> HttpAnswer {
     let (head, body) = request.into_parts();
-    let body = match read_in_time(body, BODY_BYTES_MAX).await {
+    let body = match http::read_body(body, BODY_BYTES_MAX).await {
         Ok(body) => body,
         Err(reason) => return failed(RegistryError::BadRequest(reason)),
     };
@@ -160,7 +134,7 @@ async fn attempt(
     }
 }
 
-async fn catch_up(node: &Node) -> bool {
+pub(crate) async fn catch_up(node: &Node) -> bool {
     let (sender, succeeded) = oneshot::channel();
     node.catch_up_schemas(now_ms(), |succeeded| _ = sender.send(succeeded));
     matches!(tokio::time::timeout(REGISTRY_CATCH_UP_MAX, succeeded).await, Ok(Ok(true)))

@@ -12,6 +12,10 @@ pub(super) fn print(nodes: &[Running], data: &Data) {
     let dirs: Vec<String> = data.dirs.iter().map(|dir| dir.display().to_string()).collect();
     say(format_args!("Data folder: {}{}", dirs.join(", "), if data.is_new { " (new)" } else { "" }));
 
+    for url in &nodes[0].monitoring.console_urls {
+        say(format_args!("Console: {url}"));
+    }
+
     let settings = &nodes[0].node().config().settings;
     if settings.has_secure_listener() || settings.has_authorizer() {
         print_security(settings);

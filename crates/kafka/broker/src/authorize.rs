@@ -15,6 +15,7 @@ use andiron_protocol::ErrorCode;
 
 use self::denial_log::DenialLog;
 use crate::session::Session;
+use crate::{Node, handlers};
 
 /// The `authorized_operations` of a response when the request did not ask for them.
 pub(crate) const NO_OPERATIONS: i32 = i32::MIN;
@@ -71,6 +72,15 @@ impl Authorizer {
             api,
             now,
         }))
+    }
+}
+
+impl Node {
+    /// Decides as for a request of `session`, by the ACLs of this moment and without logging.
+    pub fn permission_check(&self, session: &Session, now: i64) -> impl Fn(Operation, Resource<'_>) -> bool + use<> {
+        const NO_API: i16 = -1;
+        let permissions = handlers::permissions(self, session, NO_API, now);
+        move |operation, resource| permissions.allows(operation, resource)
     }
 }
 

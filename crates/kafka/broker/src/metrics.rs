@@ -103,6 +103,11 @@ impl Node {
         }
     }
 
+    /// The bytes that this node has appended as leader and sent to consumers, for the topics that it still has.
+    pub fn traffic_bytes(&self) -> (u64, u64) {
+        topics::bytes(&self.snapshot())
+    }
+
     /// Writes all metrics. This reads from logs and waits for other nodes, so it must not run on a network thread.
     pub fn write_metrics(&self, out: &mut Exposition, now: i64) {
         let (metrics, snapshot) = (self.metrics(), self.snapshot());

@@ -52,6 +52,7 @@ impl Service<http::Request<Body>> for QueriesService {
         match request.uri().path().rsplit('/').next().unwrap_or("") {
             "List" => unary!(service_state, request, v1::ListRequest => v1::ListResponse, list_queries),
             "Stop" => unary!(service_state, request, v1::StopRequest => v1::StopResponse, stop_query),
+            "Describe" => unary!(service_state, request, v1::DescribeRequest => v1::DescribeResponse, describe_query),
             "ListWorkers" => {
                 unary!(service_state, request, v1::ListWorkersRequest => v1::ListWorkersResponse, list_workers)
             }
@@ -76,6 +77,9 @@ pub(super) fn described(session: &Session) -> Vec<v1::Query> {
         message: query.status().message,
         error: query.exception().map(|failure| failure.cause.to_string()),
         last_progress_json: query.last_progress(),
+        sources: query.endpoints().sources.clone(),
+        sink: query.endpoints().sink.clone(),
+        sink_topic: query.endpoints().sink_topic.clone(),
     };
     session.queries().all().iter().map(query).collect()
 }
@@ -102,10 +106,18 @@ impl ServiceState {
     }
 
     async fn stop_query(&self, request: v1::StopRequest) -> Result<v1::StopResponse, Status> {
-        let of_session = self.sessions.all().into_iter().flat_map(|session| session.session.queries().all());
-        let query = of_session.into_iter().find(|query| query.run_id() == request.run_id);
-        let query = query.ok_or_else(|| Status::not_found(format!("no query has the run id {}", request.run_id)))?;
-        query.stop().await;
+        self.run(&request.run_id)?.stop().await;
         Ok(v1::StopResponse {})
+    }
+
+    async fn describe_query(&self, request: v1::DescribeRequest) -> Result<v1::DescribeResponse, Status> {
+        let query = self.run(&request.run_id)?;
+        Ok(v1::DescribeResponse { plan: query.explain(), recent_progress_json: query.brief_progress() })
+    }
+
+    fn run(&self, run_id: &str) -> Result<Arc<StreamingQuery>, Status> {
+        let mut queries = self.sessions.all().into_iter().flat_map(|session| session.session.queries().all());
+        let query = queries.find(|query| query.run_id() == run_id);
+        query.ok_or_else(|| Status::not_found(format!("no query has the run id {run_id}")))
     }
 }

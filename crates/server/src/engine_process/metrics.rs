@@ -11,7 +11,7 @@ use andiron_broker::metrics::{Exposition, Labels};
 use super::Cluster;
 use super::messages::{ClusterReport, Session};
 use crate::limits::ENGINE_METRICS_WAIT_MAX;
-use crate::queries::summary::{lag, progress, state, state_rows, state_total, watermark};
+use crate::queries::summary::{epoch_ms, lag, progress, state, state_rows, state_total, watermark};
 use crate::queries::v1::Query;
 
 /// Reads a value from a progress report.
@@ -62,13 +62,27 @@ impl QueryMetrics {
 
     /// The metrics in Prometheus' text format. If the engine does not answer in time, they are those of its last answer.
     pub async fn text(&self) -> String {
+        self.refresh().await;
+        let latest = self.latest.borrow();
+        latest.text() + &self.cluster_text(&latest.cluster)
+    }
+
+    /// The queries of which [`Self::text`] reports.
+    pub(crate) async fn queries(&self) -> Vec<Query> {
+        self.refresh().await;
+        self.latest.borrow().queries.clone()
+    }
+
+    pub(crate) fn is_engine_running(&self) -> bool {
+        self.latest.borrow().is_running
+    }
+
+    async fn refresh(&self) {
         let mut latest = self.latest.subscribe();
-        if latest.borrow().is_running {
+        if self.is_engine_running() {
             self.requests.notify_one();
             let _ = tokio::time::timeout(ENGINE_METRICS_WAIT_MAX, latest.changed()).await;
         }
-        let latest = latest.borrow();
-        latest.text() + &self.cluster_text(&latest.cluster)
     }
 
     /// Empty on a node that neither is a worker nor has any.
@@ -144,8 +158,6 @@ impl Snapshot {
     }
 }
 
-/// None for the epoch itself, which is the watermark before the first row.
 fn epoch_seconds(timestamp: &str) -> Option<f64> {
-    let ms = chrono::DateTime::parse_from_rfc3339(timestamp).ok()?.timestamp_millis();
-    (ms != 0).then_some(ms as f64 / 1e3)
+    Some(epoch_ms(timestamp)? as f64 / 1e3)
 }

@@ -1,5 +1,5 @@
 //! Refuses the requests that a page of another site makes a browser send: cross-site requests, and those to a host name that the
-//! site has pointed at this machine (DNS rebinding). Other programs may use any host name.
+//! site has pointed at this machine (DNS rebinding). Other programs may use any host name, except for the console.
 
 use std::net::IpAddr;
 
@@ -23,16 +23,17 @@ pub(super) struct BrowserGuard {
     own: Vec<String>,
     /// Further hosts, whose pages may also send requests.
     allowed: Vec<String>,
+    is_page: fn(&str) -> bool,
 }
 
 impl BrowserGuard {
-    pub(super) fn new(config: &BrokerConfig) -> BrowserGuard {
+    pub(super) fn new(config: &BrokerConfig, is_page: fn(&str) -> bool) -> BrowserGuard {
         let own = config.listeners.iter().map(|listener| config.advertised(&listener.name).0).collect();
-        BrowserGuard { own, allowed: config.settings.list(ALLOWED_HOSTS) }
+        BrowserGuard { own, allowed: config.settings.list(ALLOWED_HOSTS), is_page }
     }
 
     pub(super) fn check<B>(&self, request: &Request<B>, is_https: bool) -> Result<(), Refusal> {
-        if !is_from_browser(request.headers()) {
+        if !is_from_browser(request.headers()) && !(self.is_page)(request.uri().path()) {
             return Ok(());
         }
 

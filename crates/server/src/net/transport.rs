@@ -1,4 +1,4 @@
-//! The two directions of an accepted connection, plain or with TLS.
+//! The two directions of an accepted connection, plain, with TLS or within this process.
 
 use std::future::poll_fn;
 use std::io;
@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::task::{Context, Poll};
 
 use bytes::BytesMut;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, BufReader, ReadHalf, WriteHalf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, BufReader, DuplexStream, ReadHalf, WriteHalf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
@@ -22,11 +22,13 @@ type TlsStream = tokio_rustls::server::TlsStream<BufReader<TcpStream>>;
 pub(super) enum Reader {
     Plain(OwnedReadHalf),
     Tls(ReadHalf<TlsStream>),
+    Local(ReadHalf<DuplexStream>),
 }
 
 pub(super) enum Writer {
     Plain(OwnedWriteHalf),
     Tls(WriteHalf<TlsStream>),
+    Local(WriteHalf<DuplexStream>),
 }
 
 /// Runs the TLS handshake if the listener has one. Also returns the user of the client's certificate.
@@ -51,6 +53,7 @@ impl Reader {
     pub(super) async fn fill(&mut self, buffer: &mut BytesMut) -> bool {
         match self {
             Reader::Plain(stream) => poll_fn(|context| poll_fill(stream, buffer, context)).await,
+            Reader::Local(stream) => poll_fn(|context| poll_fill(stream, buffer, context)).await,
             Reader::Tls(stream) => poll_fn(|context| poll_fill(stream, buffer, context)).await,
         }
     }
@@ -88,6 +91,7 @@ impl Writer {
     pub(super) async fn send(&mut self, parts: &[FramePart]) -> io::Result<()> {
         match self {
             Writer::Plain(stream) => send::parts(stream, parts).await,
+            Writer::Local(stream) => send::buffered(stream, parts).await,
             Writer::Tls(stream) => send::buffered(stream, parts).await,
         }
     }

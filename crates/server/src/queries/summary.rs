@@ -1,4 +1,4 @@
-//! The figures of a query that both `andiron queries` and the metrics show.
+//! The figures of a query that `andiron queries`, the console and the metrics show.
 
 use serde_json::Value;
 
@@ -49,6 +49,11 @@ pub(crate) fn state_total(progress: &Value, field: &str) -> Option<i64> {
 /// The watermark as a UTC timestamp.
 pub fn watermark(progress: &Value) -> Option<&str> {
     progress["eventTime"]["watermark"].as_str()
+}
+
+/// None for the epoch itself, which is the watermark before the first row.
+pub(crate) fn epoch_ms(timestamp: &str) -> Option<i64> {
+    Some(chrono::DateTime::parse_from_rfc3339(timestamp).ok()?.timestamp_millis()).filter(|ms| *ms != 0)
 }
 
 #[cfg(test)]

@@ -74,6 +74,13 @@ impl RegistryListeners {
         self.bound.iter().map(|(address, ..)| address.clone())
     }
 
+    /// The URL for clients on this machine, without TLS if there is one.
+    #[cfg(feature = "spark")]
+    pub(crate) fn url(&self) -> Option<String> {
+        let (address, _, tls) = self.bound.iter().min_by_key(|(.., tls)| tls.is_some())?;
+        Some(format!("{}://{}", if tls.is_some() { "https" } else { "http" }, address.authority()))
+    }
+
     /// Starts a task for each socket, which accepts connections from when the node has joined its cluster until it drains.
     pub(crate) fn serve(
         self,
@@ -81,7 +88,7 @@ impl RegistryListeners {
         status: &StatusWatch,
         draining: &watch::Receiver<bool>,
     ) -> Result<Vec<JoinHandle<()>>, StartError> {
-        let server = HttpServer::new(SCHEMA_REGISTRY, node.config(), REGISTRY_CONNECTIONS_MAX);
+        let server = HttpServer::new(SCHEMA_REGISTRY, node.config(), REGISTRY_CONNECTIONS_MAX, |_| false);
         let context = Context::new(node, self.login);
         let handler = move |request| handle(request, Arc::clone(&context));
 

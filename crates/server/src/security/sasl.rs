@@ -45,6 +45,14 @@ impl SaslListener {
         Ok(listener)
     }
 
+    /// The mechanisms that take a user and a password.
+    pub(crate) fn password_methods(&self) -> impl Iterator<Item = &Method> {
+        self.mechanisms
+            .iter()
+            .map(|mechanism| &mechanism.method)
+            .filter(|method| !matches!(method, Method::OauthBearer(_)))
+    }
+
     fn method(&mut self, scope: Scope<'_>, name: &str, modules: &[LoginModule]) -> Result<Method, String> {
         let (signed, unsecured) =
             ("OAuthBearerValidatorCallbackHandler", "OAuthBearerUnsecuredValidatorCallbackHandler");

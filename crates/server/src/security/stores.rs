@@ -74,7 +74,7 @@ impl Stores {
         Arc::clone(&self.loaded.lock())
     }
 
-    pub(super) fn client(&self) -> Result<Tls, String> {
+    pub(crate) fn client(&self) -> Result<Tls, String> {
         self.current().client()
     }
 

@@ -12,7 +12,7 @@ use andiron_storage::AppendInfo;
 use super::instruments::Counter;
 use super::{Exposition, Labels};
 use crate::errors;
-use crate::partition::PartitionAppendError;
+use crate::partition::{Partition, PartitionAppendError};
 use crate::topics::MetadataCache;
 
 /// Shared by a topic's replicas on this node, so that no counter falls when one of them is moved away.
@@ -72,8 +72,20 @@ impl Topics {
     }
 }
 
+/// The bytes in and out of all topics.
+pub(super) fn bytes(snapshot: &MetadataCache) -> (u64, u64) {
+    let sum = |select: fn(&TopicCounters) -> &Counter| {
+        one_replica_each(snapshot).map(|replica| select(&replica.traffic).get()).sum()
+    };
+    (sum(|topic| &topic.bytes_in), sum(|topic| &topic.bytes_out))
+}
+
+fn one_replica_each(snapshot: &MetadataCache) -> impl Iterator<Item = &Arc<Partition>> {
+    snapshot.topics.values().filter_map(|topic| topic.partitions.iter().flatten().next())
+}
+
 pub(super) fn write(snapshot: &MetadataCache, out: &mut Exposition) {
-    let replicas = snapshot.topics.values().filter_map(|topic| topic.partitions.iter().flatten().next());
+    let replicas = one_replica_each(snapshot);
     let topics: Vec<_> = replicas.map(|replica| (Labels::of("topic", &replica.topic), &replica.traffic)).collect();
     let mut family = |name: &str, help: &str, select: fn(&TopicCounters) -> &Counter| {
         out.counter(&format!("kafka_server_brokertopicmetrics_{name}_total"), help)

@@ -12,15 +12,16 @@ use andiron_store::Location;
 use andiron_streaming::time::{duration_ms, interval_ms};
 use andiron_streaming::trigger::{Trigger, TriggerError};
 use andiron_streaming::{OutputMode, events};
+use andiron_topics::dead_letters::{self, Check, DeadLetters};
 use andiron_values::conf::Conf;
 use andiron_values::datetime::now_ms;
 use andiron_values::{Exception, SparkError};
 
-use super::driver::{CurrentBatch, Driver, PlannedSource, RealTime, terminate};
+use super::driver::{CurrentBatch, Driver, Evolution, PlannedSource, RealTime, terminate};
 use super::progress::ProgressReporter;
 use crate::Session;
 use crate::query::{sink, supported};
-use crate::query_manager::StreamingQuery;
+use crate::query_manager::{Endpoints, StreamingQuery};
 
 const BATCH_DURATION_MIN_CONF: &str = "spark.sql.streaming.realTimeMode.minBatchDuration";
 const BATCH_DURATION_MIN_MS: i64 = 5_000;
@@ -76,11 +77,18 @@ pub(super) async fn prepare(
         ));
     }
 
+    if start.option(dead_letters::OPTION).is_some() {
+        let message =
+            "`deadLetterTopic` is an option of readStream, from_json, from_avro and from_protobuf, not of the writer";
+        return Err(SparkError::illegal_argument(message));
+    }
+    let (rows, mut checks) = Check::extract(rows)?;
     let mode = supported::check(&rows, &start.output_mode, session.conf())?;
     let state = StatefulQuery::new(&rows.plan, mode, session.conf(), session.runner().context())?;
     let trigger = trigger(&start.trigger)?;
     let batch_duration = real_time_duration(&start.trigger, session.conf())?;
     let connector = sink::connector(session, start).await?;
+    let evolution = Evolution::new(start, connector, &rows)?;
     let name = (!start.query_name.is_empty()).then(|| start.query_name.clone());
 
     let configured = checkpoint_location(session, start, name.as_deref())?;
@@ -94,17 +102,26 @@ pub(super) async fn prepare(
     for leaf in rows.streaming_sources() {
         let reader = session.connector(&leaf.read.format, Capability::Read)?;
         let source = reader.micro_batch_source(session.for_connectors(), &leaf).await?;
-        sources.push(PlannedSource { leaf, source });
+        sources.push(PlannedSource { leaf, source, dead_letters: None });
     }
 
     let metadata = store.metadata().await?;
+    for (index, PlannedSource { leaf, dead_letters, .. }) in sources.iter_mut().enumerate() {
+        *dead_letters =
+            Box::pin(DeadLetters::open(session.for_connectors(), &metadata.id, (index, leaf), &mut checks)).await?;
+    }
     // As with `spark.sql.streaming.stopActiveRunOnRestart`, the new run replaces the active one.
     if let Some(running) = session.queries().get(&metadata.id) {
         running.stop().await;
     }
 
-    let query = StreamingQuery::new(metadata.id, name.clone());
-    let mut sink = sink::create(session, start, connector, &rows, query.id()).await?;
+    let mut sink = sink::create(session, start, connector, &rows, &metadata.id).await?;
+    let endpoints = Endpoints {
+        sources: sources.iter().map(|planned| planned.source.description()).collect(),
+        sink: sink.description(),
+        sink_topic: start.option("topic").filter(|_| start.format.eq_ignore_ascii_case("kafka")).map(str::to_owned),
+    };
+    let query = StreamingQuery::new(metadata.id, name.clone(), endpoints);
     // Other queries with a real-time trigger run in micro-batches without a pause.
     let supports_real_time = state.supports_real_time() && sources.iter().all(|it| it.source.supports_real_time());
     let real_time = match batch_duration.filter(|_| supports_real_time) {
@@ -127,6 +144,7 @@ pub(super) async fn prepare(
         state,
         trigger,
         real_time,
+        evolution,
         batch_time_ms: now_ms(),
         is_temporary,
         batch: None,

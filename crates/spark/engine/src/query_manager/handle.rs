@@ -48,12 +48,21 @@ struct QueryState {
     placement: String,
 }
 
+/// What a query reads and writes, as described in its progress reports.
+pub struct Endpoints {
+    pub sources: Vec<String>,
+    pub sink: String,
+    /// The description of a Kafka sink does not have it.
+    pub sink_topic: Option<String>,
+}
+
 /// A streaming query's run.
 pub struct StreamingQuery {
     id: String,
     run_id: String,
     name: Option<String>,
     started_ms: i64,
+    endpoints: Endpoints,
     state: Mutex<QueryState>,
     stopping: watch::Sender<bool>,
     ended: watch::Sender<bool>,
@@ -63,12 +72,13 @@ pub struct StreamingQuery {
 }
 
 impl StreamingQuery {
-    pub(crate) fn new(id: String, name: Option<String>) -> Arc<Self> {
+    pub(crate) fn new(id: String, name: Option<String>, endpoints: Endpoints) -> Arc<Self> {
         Arc::new(Self {
             id,
             run_id: uuid::Uuid::new_v4().to_string(),
             name,
             started_ms: now_ms(),
+            endpoints,
             state: Mutex::new(QueryState {
                 status: QueryStatus::initializing(),
                 recent: VecDeque::new(),
@@ -105,6 +115,10 @@ impl StreamingQuery {
         self.started_ms
     }
 
+    pub fn endpoints(&self) -> &Endpoints {
+        &self.endpoints
+    }
+
     pub fn is_active(&self) -> bool {
         !*self.ended.borrow()
     }
@@ -116,6 +130,22 @@ impl StreamingQuery {
     /// The recent progress reports as JSON, oldest first.
     pub fn recent_progress(&self) -> Vec<String> {
         self.state.lock().recent.iter().map(Progress::to_json).collect()
+    }
+
+    /// The same without long offsets, which for thousands of partitions would be many megabytes.
+    pub fn brief_progress(&self) -> Vec<String> {
+        const OFFSET_BYTES_MAX: usize = 4096;
+        let brief = |mut report: Progress| {
+            if report.sources.iter().flat_map(|source| &source.end_offset).map(String::len).sum::<usize>()
+                > OFFSET_BYTES_MAX
+            {
+                for source in &mut report.sources {
+                    (source.start_offset, source.end_offset, source.latest_offset) = (None, None, None);
+                }
+            }
+            report.to_json()
+        };
+        self.state.lock().recent.iter().cloned().map(brief).collect()
     }
 
     /// The latest progress report as JSON.

@@ -1,0 +1,73 @@
+//! Logging in and out.
+
+use std::net::SocketAddr;
+
+use andiron_client::Secret;
+use hyper::HeaderMap;
+use hyper::header::SET_COOKIE;
+use serde::Deserialize;
+
+use crate::call::{Call, SparkAccess};
+use crate::host::Credentials;
+use crate::reply::{Outcome, object};
+use crate::sessions::Session;
+use crate::{ApiError, Code, Console};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Login {
+    user: String,
+    password: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct SparkLogin {
+    token: String,
+}
+
+pub(super) fn describe(console: &Console, session: &Session) -> Outcome {
+    object! {
+        "version": env!("CARGO_PKG_VERSION"),
+        "loginRequired": console.options.needs_login,
+        "user": session.credentials.as_ref().map(|credentials| &credentials.user),
+        "readOnly": console.options.is_read_only,
+        "spark": SparkAccess::of(console, session),
+    }
+}
+
+pub(super) async fn log_in(
+    console: &Console,
+    headers: &HeaderMap,
+    peer: SocketAddr,
+    Login { user, password }: Login,
+) -> Outcome {
+    if !console.options.needs_login {
+        return Err(ApiError::invalid("this console has no login"));
+    }
+    // NUL separates the fields of SASL's messages.
+    if [&user, &password].iter().any(|text| text.is_empty() || text.contains('\0')) {
+        return Err(Code::LoginFailed.with("invalid user or password"));
+    }
+
+    let credentials = Some(Credentials { user, password: Secret::new(&password) });
+    let call = Call::authenticate(console, Session { credentials, has_spark_token: false }, peer).await?;
+    tracing::info!(user = call.user(), %peer, "console login");
+    replace(console, headers, Some(call.session))
+}
+
+pub(super) fn present_token(call: &Call<'_>, headers: &HeaderMap, SparkLogin { token }: SparkLogin) -> Outcome {
+    let expected = call.console.engine.as_ref().and_then(|engine| engine.token());
+    if !expected.is_some_and(|expected| expected.matches(token.trim())) {
+        tracing::info!(user = call.user(), "console login failed: invalid token of Spark Connect");
+        return Err(Code::LoginFailed.with("invalid token of Spark Connect"));
+    }
+    replace(call.console, headers, Some(Session { has_spark_token: true, ..call.session.clone() }))
+}
+
+pub(super) fn replace(console: &Console, headers: &HeaderMap, next: Option<Session>) -> Outcome {
+    let mut reply = describe(console, &next.clone().unwrap_or_default())?;
+    let cookie = console.sessions.replace(headers, next);
+    reply.headers_mut().insert(SET_COOKIE, cookie.parse().map_err(ApiError::unavailable)?);
+    Ok(reply)
+}

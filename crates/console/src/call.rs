@@ -1,0 +1,119 @@
+//! A request of an authenticated user, and what that user may do.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use andiron_client::cluster::BrokerInfo;
+use andiron_client::{Client, MetadataError, TopicInfo};
+use andiron_metadata::acl::{Operation, Resource};
+use serde::Serialize;
+
+use crate::host::{Engine, Permissions, Query};
+use crate::sessions::Session;
+use crate::{ApiError, Code, Console};
+
+#[derive(Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum SparkAccess {
+    Allowed,
+    TokenRequired,
+    Forbidden,
+    Absent,
+}
+
+impl SparkAccess {
+    /// Without a token, only the programs of this machine are sure to have the rights of Spark Connect already.
+    pub(crate) fn of(console: &Console, session: &Session) -> SparkAccess {
+        match console.engine.as_ref().map(|engine| engine.token()) {
+            None => SparkAccess::Absent,
+            Some(Some(_)) if !session.has_spark_token => SparkAccess::TokenRequired,
+            Some(None) if !console.options.is_loopback => SparkAccess::Forbidden,
+            Some(_) => SparkAccess::Allowed,
+        }
+    }
+}
+
+pub(crate) struct Call<'a> {
+    pub(crate) console: &'a Console,
+    pub(crate) session: Session,
+    pub(crate) client: Client,
+    pub(crate) brokers: Vec<BrokerInfo>,
+    peer: SocketAddr,
+    permissions: Permissions,
+}
+
+impl Call<'_> {
+    /// Logs in to the broker, so a changed password or a deleted user counts from the next request on.
+    pub(crate) async fn authenticate(
+        console: &Console,
+        session: Session,
+        peer: SocketAddr,
+    ) -> Result<Call<'_>, ApiError> {
+        if console.options.needs_login && session.credentials.is_none() {
+            return Err(Code::LoginRequired.with("log in as a user of the broker"));
+        }
+        let (client, permissions) = console.broker.connect(session.credentials.as_ref(), peer)?;
+        match client.brokers().await {
+            Err(MetadataError::Authentication(_)) => Err(Code::LoginFailed.with("invalid user or password")),
+            brokers => Ok(Call { console, session, client, brokers: brokers?, peer, permissions }),
+        }
+    }
+
+    pub(crate) fn user(&self) -> &str {
+        self.session.credentials.as_ref().map_or("ANONYMOUS", |credentials| &credentials.user)
+    }
+
+    pub(crate) fn log_change(&self, action: &str, resource: &str) {
+        tracing::info!(user = self.user(), peer = %self.peer, action, resource, "change from the console");
+    }
+
+    /// Asks this node's authorizer. Other brokers decide too, but they see the node's address and not the browser's.
+    pub(crate) fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        (self.permissions)(operation, resource)
+    }
+
+    pub(crate) fn require(&self, operation: Operation, resource: Resource<'_>) -> Result<(), ApiError> {
+        if self.may(operation, resource) {
+            return Ok(());
+        }
+        let resource = match resource {
+            Resource::Topic(name) => format!("the topic {name}"),
+            Resource::Group(name) => format!("the group {name}"),
+            Resource::TransactionalId(name) => format!("the transactional id {name}"),
+            Resource::Cluster => "the cluster".to_owned(),
+        };
+        tracing::info!(user = self.user(), peer = %self.peer, ?operation, resource, "console request denied");
+        Err(Code::Forbidden.with(format!("User:{} lacks the permission {operation:?} on {resource}", self.user())))
+    }
+
+    pub(crate) fn require_writable(&self) -> Result<&Self, ApiError> {
+        match self.console.options.is_read_only {
+            true => Err(Code::ReadOnly.with("the console is read-only (andiron.console.read.only)")),
+            false => Ok(self),
+        }
+    }
+
+    /// A topic on which the user has this permission.
+    pub(crate) async fn topic(&self, operation: Operation, name: &str) -> Result<Arc<TopicInfo>, ApiError> {
+        self.require(operation, Resource::Topic(name))?;
+        Ok(self.client.topic(name).await?)
+    }
+
+    pub(crate) fn engine(&self) -> Result<&dyn Engine, ApiError> {
+        Err(Code::SparkForbidden.with(match (SparkAccess::of(self.console, &self.session), &self.console.engine) {
+            (SparkAccess::Allowed, Some(engine)) => return Ok(&**engine),
+            (SparkAccess::TokenRequired, _) => "queries and SQL need the token of Spark Connect",
+            (SparkAccess::Forbidden, _) => "beyond loopback, queries and SQL need spark.connect.authenticate.token",
+            _ => "this node serves no Spark Connect",
+        }))
+    }
+
+    /// Empty without the rights of Spark Connect. Of the runs of a query only the latest is kept.
+    pub(crate) async fn visible_queries(&self) -> Vec<Query> {
+        let Ok(engine) = self.engine() else { return Vec::new() };
+        let mut queries = engine.queries().await;
+        queries.sort_by(|a, b| a.id.cmp(&b.id).then(b.started.cmp(&a.started)));
+        queries.dedup_by(|a, b| a.id == b.id);
+        queries
+    }
+}

@@ -1,0 +1,134 @@
+//! What the console needs from the node that serves it.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use andiron_client::{Client, Secret, TopicPartition};
+use andiron_metadata::acl::{Operation, Resource};
+use andiron_registry::State;
+use async_trait::async_trait;
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::{ApiError, Exact};
+
+#[derive(Clone)]
+pub struct Credentials {
+    pub user: String,
+    pub password: Secret,
+}
+
+/// Asks the broker's authorizer about one user.
+pub type Permissions = Box<dyn Fn(Operation, Resource<'_>) -> bool + Send + Sync>;
+
+/// The Kafka half of the node.
+#[async_trait]
+pub trait Broker: Send + Sync {
+    /// A client that logs in with the credentials, and what the ACLs permit their user at `peer`. The password is not
+    /// checked before the client's first request.
+    fn connect(&self, credentials: Option<&Credentials>, peer: SocketAddr) -> Result<(Client, Permissions), ApiError>;
+
+    fn status(&self) -> Result<BrokerStatus, ApiError>;
+
+    /// The registry's state, with all changes that were committed before the call if its leader can be reached.
+    async fn schemas(&self) -> Result<Arc<State>, ApiError>;
+}
+
+pub struct BrokerStatus {
+    pub cluster_id: String,
+    pub node_id: i32,
+    pub controller: Option<i32>,
+    pub bytes_in: u64,
+    pub bytes_out: u64,
+}
+
+/// The node's Spark Connect server. The caller checks the user's rights.
+#[async_trait]
+pub trait Engine: Send + Sync {
+    fn token(&self) -> Option<&Secret>;
+
+    /// Starts no engine process.
+    async fn queries(&self) -> Vec<Query>;
+
+    async fn history(&self, run_id: &str) -> Result<History, ApiError>;
+
+    async fn stop(&self, run_id: &str) -> Result<(), ApiError>;
+
+    /// Runs a statement in a new session. Dropping the future cancels it.
+    async fn sql(&self, user: &str, statement: &str, rows_max: usize) -> Result<Table, ApiError>;
+}
+
+/// A run of a streaming query.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Query {
+    pub id: String,
+    pub run_id: String,
+    pub name: Option<String>,
+    pub user: String,
+    pub state: &'static str,
+    pub message: String,
+    pub error: Option<String>,
+    pub started: i64,
+    pub sources: Vec<Dataset>,
+    pub sinks: Vec<Dataset>,
+    pub dead_letter_topics: Vec<String>,
+    pub last: Option<Batch>,
+    #[serde(skip)]
+    pub last_progress: Option<String>,
+}
+
+/// What a query reads or writes.
+#[derive(Serialize)]
+pub struct Dataset {
+    pub kind: Kind,
+    pub name: String,
+    #[serde(skip)]
+    pub rows_per_second: Option<f64>,
+    /// How far the query has read a topic.
+    #[serde(skip)]
+    pub offsets: Vec<(TopicPartition, i64)>,
+}
+
+/// The kinds of nodes in the graph.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Kind {
+    Topic,
+    Table,
+    Other,
+    Query,
+    Group,
+}
+
+/// The figures of one progress report.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Batch {
+    pub batch_id: Exact,
+    pub time: i64,
+    pub input_rows: Exact,
+    pub input_rows_per_second: Option<f64>,
+    pub processed_rows_per_second: Option<f64>,
+    pub duration_ms: i64,
+    pub durations: Value,
+    pub watermark: Option<i64>,
+    pub state_rows: Option<Exact>,
+    pub state_bytes: Option<Exact>,
+    pub late_rows: Option<Exact>,
+    pub lag: Option<Exact>,
+}
+
+/// Empty for a query whose session has ended.
+#[derive(Default)]
+pub struct History {
+    pub plan: Option<String>,
+    pub batches: Vec<Batch>,
+}
+
+/// The result of a statement.
+pub struct Table {
+    /// Names and types.
+    pub columns: Vec<(String, String)>,
+    pub rows: Vec<Vec<Option<String>>>,
+}

@@ -1,0 +1,84 @@
+//! The web console: its page, and the JSON API of docs/console-api.md, as a function from a request to a response.
+//!
+//! For each request the console is a new Kafka client with the user's password, so the brokers authenticate and authorize
+//! it like any other. Nothing runs between requests.
+
+mod api;
+mod assets;
+mod call;
+mod error;
+pub mod host;
+mod inventory;
+pub mod limits;
+mod rates;
+mod records;
+mod registry;
+mod reply;
+mod sessions;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use hyper::{HeaderMap, Method};
+use tokio::sync::Semaphore;
+
+pub use error::{ApiError, Code};
+use host::{Broker, Engine};
+use limits::{BODY_BYTES_MAX, LOGIN_BODY_BYTES_MAX, REQUEST_TIME_MAX, SCANS_MAX};
+pub use reply::{Exact, Reply};
+
+type Request = hyper::Request<Vec<u8>>;
+
+/// How the console is served on one HTTP listener.
+pub struct Options {
+    pub port: u16,
+    pub is_loopback: bool,
+    pub is_https: bool,
+    pub is_read_only: bool,
+    pub needs_login: bool,
+    /// Why the API is not served on this listener. The page is, and shows the reason.
+    pub refusal: Option<String>,
+}
+
+/// The console of one HTTP listener.
+pub struct Console {
+    options: Options,
+    broker: Box<dyn Broker>,
+    engine: Option<Arc<dyn Engine>>,
+    sessions: sessions::Sessions,
+    rates: rates::Rates,
+    cursors: records::Cursors,
+    scans: Semaphore,
+}
+
+impl Console {
+    pub fn new(options: Options, broker: Box<dyn Broker>, engine: Option<Arc<dyn Engine>>) -> Console {
+        let (sessions, scans) = (sessions::Sessions::new(&options), Semaphore::new(SCANS_MAX));
+        Console { options, broker, engine, sessions, scans, rates: Default::default(), cursors: Default::default() }
+    }
+
+    pub fn has_path(path: &str) -> bool {
+        path.starts_with(api::PREFIX) || assets::find(path).is_some()
+    }
+
+    /// A request with a longer body is refused, so the caller need not keep the rest.
+    pub fn body_bytes_max(&self, headers: &HeaderMap) -> usize {
+        let is_admitted = !self.options.needs_login || self.sessions.find(headers).credentials.is_some();
+        if is_admitted && self.options.refusal.is_none() { BODY_BYTES_MAX } else { LOGIN_BODY_BYTES_MAX }
+    }
+
+    /// Answers a request whose `Host` and `Origin` the caller has checked. This can keep its thread busy for seconds.
+    pub async fn handle(&self, request: Request, peer: SocketAddr) -> Reply {
+        let outcome = match (assets::find(request.uri().path()), &self.options.refusal) {
+            (Some(file), _) if [Method::GET, Method::HEAD].contains(request.method()) => Ok(file),
+            (Some(_), _) => Err(Code::MethodNotAllowed.with("only GET and HEAD are supported")),
+            (None, Some(refusal)) => Err(Code::NotServed.with(refusal)),
+            (None, None) => {
+                let cancelled =
+                    |_| Err(ApiError::unavailable(format!("the request was cancelled after {REQUEST_TIME_MAX:?}")));
+                tokio::time::timeout(REQUEST_TIME_MAX, api::route(self, &request, peer)).await.unwrap_or_else(cancelled)
+            }
+        };
+        outcome.unwrap_or_else(ApiError::into_reply)
+    }
+}

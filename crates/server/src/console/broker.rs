@@ -1,0 +1,133 @@
+//! The console's way to the cluster: a pipe to this node, whose advertised address it may not reach, and TCP to the others.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Weak};
+
+use async_trait::async_trait;
+
+use andiron_broker::{ListenerType, Node, NodeStatus, Principal, Session};
+use andiron_client::transport::{TcpOptions, TcpTransport, over_stream};
+use andiron_client::{Address, Client, ClientConfig, Connection, Security, Transport, TransportError};
+use andiron_console::ApiError;
+use andiron_console::host::{Broker, BrokerStatus, Credentials, Permissions};
+use andiron_protocol::scram::Mechanism;
+use andiron_registry::State;
+use andiron_security::sasl::{Method, ScramUsers as _};
+
+use crate::net::{Context, LocalListener};
+use crate::security::{ListenerSecurity, NodeSecurity};
+use crate::{now_ms, registry};
+
+/// A person waits for the response, so the client gives up early.
+const CLIENT_PROPERTIES: [(&str, &str); 12] = [
+    ("client.id", "andiron-console"),
+    ("allow.auto.create.topics", "false"),
+    ("default.api.timeout.ms", "5000"),
+    ("request.timeout.ms", "10000"),
+    ("socket.connection.setup.timeout.ms", "2000"),
+    ("retry.backoff.ms", "20"),
+    ("max.partition.fetch.bytes", "262144"),
+    ("enable.idempotence", "false"),
+    ("retries", "0"),
+    ("linger.ms", "0"),
+    ("max.block.ms", "5000"),
+    ("delivery.timeout.ms", "10000"),
+];
+
+pub(super) struct LocalBroker {
+    /// Weak, so that an open connection does not keep the log directories locked.
+    node: Weak<Node>,
+    listener: Listener,
+}
+
+/// The Kafka listener whose users the console has.
+#[derive(Clone)]
+struct Listener {
+    name: Arc<str>,
+    advertised: Address,
+    local: LocalListener,
+    security: Arc<ListenerSecurity>,
+    users: Arc<NodeSecurity>,
+}
+
+impl Listener {
+    /// The first mechanism that knows the user; `None` is PLAIN.
+    fn mechanism(&self, user: &str) -> Option<Mechanism> {
+        let lacks_user = |method: &&Method| match method {
+            Method::Plain(passwords) => !passwords.contains_key(user),
+            Method::Scram(mechanism) => self.users.credential(*mechanism, user).is_none(),
+            Method::OauthBearer(_) => true,
+        };
+        let method = self.security.sasl.as_ref()?.password_methods().min_by_key(lacks_user)?;
+        if let Method::Scram(mechanism) = method { Some(*mechanism) } else { None }
+    }
+}
+
+impl LocalBroker {
+    pub(super) fn new(kafka: &Context, local: LocalListener) -> LocalBroker {
+        let Context { node, listener: name, security, users, .. } = kafka.clone();
+        let (host, port) = node.config().advertised(&name);
+        let listener = Listener { name, advertised: Address { host, port }, local, security, users };
+        LocalBroker { node: Arc::downgrade(&node), listener }
+    }
+
+    fn node(&self) -> Result<Arc<Node>, ApiError> {
+        let node = self.node.upgrade().filter(|node| node.status() == NodeStatus::Ready);
+        node.ok_or_else(|| ApiError::unavailable("the broker is starting or stopping"))
+    }
+}
+
+#[async_trait]
+impl Broker for LocalBroker {
+    fn connect(&self, credentials: Option<&Credentials>, peer: SocketAddr) -> Result<(Client, Permissions), ApiError> {
+        let (node, listener) = (self.node()?, self.listener.clone());
+        let bootstrap = listener.advertised.to_string();
+        let properties = CLIENT_PROPERTIES.into_iter().chain([("bootstrap.servers", &*bootstrap)]);
+        let mut config = ClientConfig::from_properties(properties).map_err(ApiError::unavailable)?;
+
+        let mut session = Session::new(peer, &listener.name, ListenerType::Broker);
+        if let Some(Credentials { user, password }) = credentials {
+            config.security = Security::password(listener.mechanism(user), user.clone(), password.clone());
+            session.principal = Principal::user(user);
+        }
+        let transport = Arc::new(UserTransport { listener, peer, tcp: config.tcp_options() });
+        Ok((Client::with_transport(config, transport), Box::new(node.permission_check(&session, now_ms()))))
+    }
+
+    fn status(&self) -> Result<BrokerStatus, ApiError> {
+        let node = self.node()?;
+        let ((bytes_in, bytes_out), controller) = (node.traffic_bytes(), node.quorum_status().leader);
+        Ok(BrokerStatus {
+            cluster_id: node.cluster_id(),
+            node_id: node.config().node_id,
+            controller,
+            bytes_in,
+            bytes_out,
+        })
+    }
+
+    async fn schemas(&self) -> Result<Arc<State>, ApiError> {
+        let node = self.node()?;
+        registry::catch_up(&node).await;
+        node.schemas().map_err(ApiError::unavailable)
+    }
+}
+
+struct UserTransport {
+    listener: Listener,
+    /// The browser's address.
+    peer: SocketAddr,
+    tcp: TcpOptions,
+}
+
+#[async_trait]
+impl Transport for UserTransport {
+    async fn connect(&self, address: &Address) -> Result<Arc<dyn Connection>, TransportError> {
+        if *address == self.listener.advertised {
+            return Ok(over_stream(self.listener.local.connect(self.peer).await));
+        }
+        let tls = self.listener.security.tls.as_ref().map(|stores| stores.client()).transpose();
+        let tls = tls.map_err(|reason| TransportError::Connect { address: address.clone(), reason: reason.into() })?;
+        TcpTransport::secured(self.tcp.clone(), tls).connect(address).await
+    }
+}

@@ -1,0 +1,81 @@
+//! The console as a client of this node's Spark Connect server.
+
+use async_trait::async_trait;
+
+use andiron_client::Secret;
+use andiron_console::host::{Engine, History, Query, Table};
+use andiron_console::limits::SQL_BYTES_MAX;
+use andiron_console::{ApiError, Code};
+
+use super::progress;
+use crate::queries::{QueriesClient, QueriesError, SparkSession};
+use crate::{QueryMetrics, Token};
+
+pub(crate) struct LocalEngine {
+    /// Has the token, and no TLS.
+    pub(crate) url: Secret,
+    pub(crate) token: Option<Token>,
+    pub(crate) metrics: QueryMetrics,
+}
+
+impl From<QueriesError> for ApiError {
+    fn from(error: QueriesError) -> ApiError {
+        match error {
+            QueriesError::Failed { message } => Code::Sql.with(message),
+            QueriesError::NotFound => Code::NotFound.with(error),
+            _ => ApiError::unavailable(error),
+        }
+    }
+}
+
+#[async_trait]
+impl Engine for LocalEngine {
+    fn token(&self) -> Option<&Secret> {
+        self.token.as_ref().map(|token| &token.0)
+    }
+
+    async fn queries(&self) -> Vec<Query> {
+        self.metrics.queries().await.into_iter().map(progress::query).collect()
+    }
+
+    async fn history(&self, run_id: &str) -> Result<History, ApiError> {
+        if !self.metrics.is_engine_running() {
+            return Ok(History::default());
+        }
+        let described = match QueriesClient::connect(self.url.expose()).await?.describe(run_id).await {
+            Err(QueriesError::NotFound) => return Ok(History::default()),
+            described => described?,
+        };
+        let reports = described.recent_progress_json.iter().filter_map(|json| serde_json::from_str(json).ok());
+        Ok(History {
+            batches: reports.filter_map(|report| progress::batch(&report)).collect(),
+            plan: Some(described.plan),
+        })
+    }
+
+    async fn stop(&self, run_id: &str) -> Result<(), ApiError> {
+        Ok(QueriesClient::connect(self.url.expose()).await?.stop(run_id).await?)
+    }
+
+    async fn sql(&self, user: &str, statement: &str, rows_max: usize) -> Result<Table, ApiError> {
+        let session = SparkSession::connect(self.url.expose(), user).await?;
+        let mut result = session.sql(statement, i32::try_from(rows_max).ok()).await?;
+
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        while let Some(chunk) = result.next_text().await? {
+            bytes += chunk
+                .iter()
+                .flatten()
+                .map(|cell| size_of_val(cell) + cell.as_ref().map_or(0, String::len))
+                .sum::<usize>();
+            if bytes > SQL_BYTES_MAX {
+                let mib = SQL_BYTES_MAX >> 20;
+                return Err(
+                    Code::TooLarge.with(format!("the result exceeds {mib} MiB; select less, or use `andiron sql`"))
+                );
+            }
+            rows.extend(chunk);
+        }
+        Ok(Table { columns: result.columns.into_iter().map(|column| (column.name, column.type_name)).collect(), rows })
+    }
+}
