@@ -220,6 +220,10 @@ impl Sender {
             }
             return wake_at;
         }
+        // If a transaction has ended during this pass, the batches belong to the next one and need its epoch.
+        if transactions.is_some_and(|of| of.machine.lock().producer() != self.producer) {
+            return now;
+        }
         self.turn = self.turn.wrapping_add(1);
         for mut at in ready.into_values().filter(|at| at.ready) {
             let connection = self.nodes.get(&at.leader.node).and_then(|node| node.connection.as_ref());
