@@ -1,6 +1,7 @@
 //! Spark Connect and the worker port on a node: their sockets, their protection and the engine's options, from the node's settings.
 
 mod environment;
+mod tables;
 
 use andiron_broker::Node;
 use andiron_broker::config::{BrokerConfig, Listener};
@@ -54,6 +55,7 @@ impl SparkListener {
         self,
         config: &BrokerConfig,
         kafka: Option<&Node>,
+        registry_url: Option<String>,
         monitoring: &Monitoring,
     ) -> Result<EngineProcess, StartError> {
         let warehouse = config.settings.get("spark.sql.warehouse.dir").unwrap_or_default();
@@ -61,6 +63,8 @@ impl SparkListener {
             memory_bytes_max: usize::try_from(config.settings.long("andiron.query.memory.bytes")).ok(),
             local_dirs: config.settings.list("spark.local.dir").into_iter().map(Into::into).collect(),
             warehouse_dir: warehouse.trim_start_matches("file:").into(),
+            table_options: tables::options(config, registry_url),
+            commits_offsets: config.settings.bool(andiron_engine::conf::COMMIT_OFFSETS),
             ..Default::default()
         };
         let (url, sockets) = self.connect.map(|(address, at)| (address.spark_remote(), at.sockets)).unwrap_or_default();

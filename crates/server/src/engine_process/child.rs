@@ -36,6 +36,8 @@ pub fn run_engine<F: Fn(&str) + Send + 'static>(start_log: impl FnOnce(EngineLog
         memory_bytes_max: start.memory_bytes_max.and_then(|bytes| usize::try_from(bytes).ok()),
         local_dirs: start.local_dirs.into_iter().map(Into::into).collect(),
         warehouse_dir: start.warehouse_dir.into(),
+        table_options: start.table_options,
+        commits_offsets: start.commits_offsets,
         ..Default::default()
     });
     engine.set_connect_url(start.connect_url);

@@ -66,6 +66,12 @@ impl CheckpointStore {
         self.batches(COMMITS).await
     }
 
+    /// The batch that has offsets and no commit.
+    pub async fn uncommitted_batch(&self) -> Result<Option<i64>, SparkError> {
+        let (planned, committed) = (self.batches(OFFSETS).await?.pop(), self.batches(COMMITS).await?.pop());
+        Ok(planned.filter(|_| planned > committed))
+    }
+
     /// Reads the ends of both logs, for recovery.
     pub async fn state(&self, sources: usize) -> Result<CheckpointState, SparkError> {
         // An earlier run may have ended before it synced a name that this run relies on.

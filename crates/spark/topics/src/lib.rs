@@ -1,17 +1,21 @@
 //! The connector `kafka`.
 
+mod batch_log;
+pub mod dead_letters;
 pub mod decode;
+mod group;
 pub mod scan;
 mod sink;
 mod source;
+mod table;
 mod tail;
 mod worker;
 
 use std::sync::Arc;
 
 use andiron_connectors::connector::{
-    Capability, Connector, ConnectorSession, MicroBatchSink, MicroBatchSource, Pending, SinkWrite, SourceRead,
-    StreamWrite, StreamingSource, WriteCodec,
+    Capability, Connector, ConnectorSession, MicroBatchSink, MicroBatchSource, Namespace, Pending, SinkWrite,
+    SourceRead, StreamWrite, StreamingSource, WriteCodec,
 };
 use andiron_execution::Resolved;
 use andiron_execution::codec::Codec;
@@ -38,7 +42,11 @@ impl Connector for Kafka {
         session: &'a dyn ConnectorSession,
         read: &'a SourceRead,
     ) -> Pending<'a, Arc<dyn TableProvider>> {
-        Box::pin(source::table(session, read))
+        Box::pin(async move { Ok(Arc::new(source::table(session, read).await?) as _) })
+    }
+
+    fn namespace(&self) -> Option<&dyn Namespace> {
+        Some(&table::TopicTables)
     }
 
     fn stream_schema<'a>(&'a self, _session: &'a dyn ConnectorSession, read: &'a SourceRead) -> Pending<'a, SchemaRef> {
@@ -64,9 +72,9 @@ impl Connector for Kafka {
 
     fn micro_batch_sink<'a>(
         &'a self,
-        _session: &'a dyn ConnectorSession,
+        session: &'a dyn ConnectorSession,
         request: StreamWrite<'a>,
     ) -> Pending<'a, Box<dyn MicroBatchSink>> {
-        Box::pin(async move { Ok(Box::new(sink::KafkaSink::new(request.options, request.rows)?) as _) })
+        Box::pin(async move { sink::stream(session, &request) })
     }
 }

@@ -1,17 +1,19 @@
 //! The Kafka sink for `write` and `writeStream`. The columns `value`, `key`, `topic`, `headers` and `partition` form
 //! one record for each row. Delivery is at least once: a batch ends when every record is acknowledged, and a rerun
-//! sends it again.
+//! sends it again, unless the sink is [`transactional`].
+
+mod transactional;
 
 use std::sync::Arc;
 
 use andiron_client::{Header, MetadataError, ProduceError, Producer, ProducerRecord, SendError};
 use andiron_connectors::connector::{
     Batch, ConnectorSession, DataWriter, MicroBatchSink, Pending, RealTimeWriter, RepeatableWriter, SinkWrite,
-    WriteInput,
+    StreamWrite, WriteInput,
 };
 use andiron_connectors::kafka_access::NetworkClient;
 use andiron_execution::Resolved;
-use andiron_execution::codec::{Decoder, Encoder};
+use andiron_execution::codec::{Decoder, Encoder, stays};
 use andiron_execution::resolved::BatchStream;
 use andiron_plan::spec::SaveMode;
 use andiron_streaming::kafka::options::sink_client_options;
@@ -25,9 +27,12 @@ use futures::StreamExt;
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
+use self::transactional::{TransactionalSink, TransactionalWriter};
 use crate::scan::client_failed;
 use crate::source::NO_BROKER_AFTER;
 use crate::worker::{ClientSpec, WorkerClient};
+
+const DESCRIPTION: &str = "org.apache.spark.sql.kafka010.KafkaSourceProvider$KafkaTable";
 
 /// The indices of the columns that form a record.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -220,6 +225,7 @@ fn produce_failed(error: &ProduceError) -> SparkError {
 pub(crate) struct KafkaWriter {
     columns: ColumnIndices,
     producer: Producer,
+    /// None keeps the writer in the driver.
     network: Option<NetworkClient>,
 }
 
@@ -245,7 +251,8 @@ impl RepeatableWriter for KafkaWriter {
     type OnWorker = WorkerWriter;
 
     fn encode(&self, _: &Encoder<'_>) -> DataFusionResult<Self::Spec> {
-        Ok((self.columns.clone(), ClientSpec::of(self.network.as_ref())?))
+        let network = self.network.as_ref().ok_or_else(|| stays("a Kafka transaction has one producer"))?;
+        Ok((self.columns.clone(), ClientSpec::of(Some(network))?))
     }
 
     fn decode((columns, client): Self::Spec, decoder: &Decoder<'_>) -> Result<WorkerWriter, SparkError> {
@@ -313,20 +320,26 @@ fn producer_properties(options: &Options) -> Result<Properties, SparkError> {
     sink_client_options(options.iter()).map_err(|e| SparkError::illegal_argument(e.to_string()))
 }
 
-/// The streaming sink.
-pub(crate) struct KafkaSink {
+/// `df.writeStream`.
+pub(crate) fn stream(
+    session: &dyn ConnectorSession,
+    request: &StreamWrite<'_>,
+) -> Result<Box<dyn MicroBatchSink>, SparkError> {
+    let properties = producer_properties(&request.options)?;
+    let columns = ColumnIndices::of(&request.rows.arrow_schema(), request.options.get("topic"))?;
+    Ok(match TransactionalWriter::new(session, &columns, &properties)? {
+        Some(writer) => Box::new(TransactionalSink::new(writer, request.query_id)),
+        None => Box::new(KafkaSink { columns, properties, writer: None }),
+    })
+}
+
+struct KafkaSink {
     columns: ColumnIndices,
     properties: Properties,
     writer: Option<Arc<KafkaWriter>>,
 }
 
 impl KafkaSink {
-    pub(crate) fn new(options: Options, rows: &Resolved) -> Result<Self, SparkError> {
-        let properties = producer_properties(&options)?;
-        let columns = ColumnIndices::of(&rows.arrow_schema(), options.get("topic"))?;
-        Ok(Self { columns, properties, writer: None })
-    }
-
     fn writer(&mut self, session: &dyn ConnectorSession) -> Result<Arc<KafkaWriter>, SparkError> {
         Ok(Arc::clone(match &mut self.writer {
             Some(writer) => writer,
@@ -337,7 +350,7 @@ impl KafkaSink {
 
 impl MicroBatchSink for KafkaSink {
     fn description(&self) -> String {
-        "org.apache.spark.sql.kafka010.KafkaSourceProvider$KafkaTable".to_owned()
+        DESCRIPTION.to_owned()
     }
 
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>> {
@@ -372,6 +385,10 @@ pub(crate) async fn write_batch(
     }
 
     let columns = ColumnIndices::of(&rows.arrow_schema(), request.options.get("topic"))?;
-    let writer = KafkaWriter::new(session, columns, &producer_properties(&request.options)?)?;
+    let properties = producer_properties(&request.options)?;
+    if let Some(writer) = TransactionalWriter::new(session, &columns, &properties)? {
+        return writer.write_batch(WriteInput::new(session, rows).await?).await;
+    }
+    let writer = KafkaWriter::new(session, columns, &properties)?;
     writer.write_all(WriteInput::new(session, rows).await?).await.map(drop)
 }

@@ -11,6 +11,7 @@ use andiron_client::{
 use andiron_connectors::checkpoint::CheckpointStore;
 use andiron_connectors::connector::{BoundedRows, ConnectorSession, MicroBatchSource, SourceRead, linger};
 use andiron_connectors::kafka_access::{KafkaAccess, NetworkClient};
+use andiron_functions::scalar::dead_letters;
 use andiron_streaming::checkpoint::encode_initial_offset;
 use andiron_streaming::kafka::planning::{self, Admission};
 use andiron_streaming::kafka::starting::{self, OffsetLookup};
@@ -23,11 +24,11 @@ use andiron_streaming::machine::OffsetText;
 use andiron_values::{Exception, SparkError};
 use arrow::datatypes::SchemaRef;
 use async_trait::async_trait;
-use datafusion::catalog::TableProvider;
 use datafusion::common::utils::datafusion_strsim::levenshtein;
 use indexmap::IndexMap;
 
 use crate::decode;
+use crate::group::{self, GroupCommitter};
 use crate::scan::{KafkaTable, ReadSettings, data_loss, offsets_failed, topics_failed, unknown_topic};
 use crate::tail::Tail;
 
@@ -42,11 +43,14 @@ fn cluster(session: &dyn ConnectorSession, read: &SourceRead, mode: Mode) -> Res
     Cluster::new(access, session.kafka().network_client(&options.client), options)
 }
 
-fn parse_options(read: &SourceRead, mode: Mode) -> Result<KafkaSourceOptions, SparkError> {
+pub(crate) fn parse_options(read: &SourceRead, mode: Mode) -> Result<KafkaSourceOptions, SparkError> {
     if read.schema.is_some() {
         return Err(SparkError::illegal_argument(
             "Kafka source has a fixed schema and cannot be set with a custom one",
         ));
+    }
+    if mode == Mode::Batch && read.options.get(dead_letters::OPTION).is_some() {
+        return Err(dead_letters::needs_stream());
     }
     KafkaSourceOptions::read(read.options.iter(), mode).map_err(|e| SparkError::illegal_argument(e.to_string()))
 }
@@ -61,14 +65,12 @@ pub(crate) fn stream(
 ) -> Result<Box<dyn MicroBatchSource>, SparkError> {
     let cluster = cluster(session, read, Mode::Stream)?;
     let tail = Tail::new(&*session.kafka(), &cluster.options.client, cluster.settings.isolation)?;
-    Ok(Box::new(KafkaSource::new(cluster, tail)))
+    let commits_offsets = group::is_enabled(&read.options, session.conf())?;
+    Ok(Box::new(KafkaSource::new(cluster, tail, commits_offsets)))
 }
 
 /// Fixes the offset ranges of a batch read.
-pub(crate) async fn table(
-    session: &dyn ConnectorSession,
-    read: &SourceRead,
-) -> Result<Arc<dyn TableProvider>, SparkError> {
+pub(crate) async fn table(session: &dyn ConnectorSession, read: &SourceRead) -> Result<KafkaTable, SparkError> {
     let cluster = cluster(session, read, Mode::Batch)?;
     let options = &cluster.options;
     // Fail fast on a wrong address, because the user is waiting for this query.
@@ -82,7 +84,7 @@ pub(crate) async fn table(
     let plan = planning::ranges(&from, &until, &Offsets::new());
     cluster.report(&plan.losses)?;
     let ranges = planning::divide(plan.ranges, options.min_partitions, options.max_records_per_partition);
-    Ok(Arc::new(KafkaTable::new(cluster.settings.clone(), ranges)))
+    Ok(KafkaTable::new(cluster.settings.clone(), ranges).with_seeks())
 }
 
 /// A cluster with the options of one source.
@@ -92,7 +94,7 @@ struct Cluster {
 }
 
 /// The closest name to a misspelled one, by edit distance.
-fn nearest<'a>(misspelled: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+pub(super) fn nearest<'a>(misspelled: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let distance_max = misspelled.chars().count().div_ceil(3).min(3);
     let lower = misspelled.to_lowercase();
     let near = names.map(|name| (levenshtein(&lower, &name.to_lowercase()), name)).min()?;
@@ -175,7 +177,10 @@ impl Cluster {
         })?;
         let internal =
             self.options.client.get("exclude.internal.topics").is_some_and(|given| given.eq_ignore_ascii_case("false"));
-        Ok(Some(move |topic: &TopicInfo| (internal || !topic.internal) && regex.is_match(&topic.name).unwrap_or(false)))
+        let is_internal = |topic: &TopicInfo| topic.internal || topic.name.starts_with(crate::batch_log::TOPIC_PREFIX);
+        Ok(Some(move |topic: &TopicInfo| {
+            (internal || !is_internal(topic)) && regex.is_match(&topic.name).unwrap_or(false)
+        }))
     }
 
     /// `fetchOffset.retryIntervalMs`.
@@ -361,17 +366,28 @@ pub struct KafkaSource {
     /// Whether a rate limit has ended the last batch before `latest`.
     is_behind: bool,
     tail: Tail,
+    commits_offsets: bool,
+    committer: Option<GroupCommitter>,
 }
 
 impl KafkaSource {
-    fn new(cluster: Cluster, tail: Tail) -> Self {
+    fn new(cluster: Cluster, tail: Tail, commits_offsets: bool) -> Self {
         let options = &cluster.options;
         let admission = Admission::new(
             options.max_offsets_per_trigger,
             options.min_offsets_per_trigger,
             options.max_trigger_delay_ms,
         );
-        Self { cluster, admission, initial: Offsets::new(), latest: Offsets::new(), is_behind: false, tail }
+        Self {
+            cluster,
+            admission,
+            initial: Offsets::new(),
+            latest: Offsets::new(),
+            is_behind: false,
+            tail,
+            commits_offsets,
+            committer: None,
+        }
     }
 
     fn position(&self, text: Option<&str>) -> Result<Offsets, SparkError> {
@@ -477,6 +493,25 @@ impl MicroBatchSource for KafkaSource {
         let table = KafkaTable::new(self.cluster.settings.clone(), ranges).with_fetched(self.tail.take(&from, &until));
         let counted = table.counter();
         Ok(BoundedRows { table: Arc::new(table), counted, rows_max })
+    }
+
+    fn committed(&mut self, query: &str, end: Option<&str>) {
+        let Cluster { options, settings } = &self.cluster;
+        let Some(network) = settings.network.as_ref().filter(|_| self.commits_offsets) else { return };
+        let Ok(position) = self.position(end) else { return };
+        let offsets = position.iter().map(|(at, offset)| (client_partition(at), *offset)).collect();
+        if let Some(committer) = &self.committer {
+            return committer.commit(offsets);
+        }
+        let given = options.client.get("group.id").cloned();
+        let group = given.unwrap_or_else(|| format!("{}-{query}", options.group_id_prefix));
+        self.committer = Some(GroupCommitter::start(&network.client, group, offsets));
+    }
+
+    async fn close(&mut self) {
+        if let Some(committer) = self.committer.take() {
+            committer.close().await;
+        }
     }
 
     fn normalize(&self, offset: &str) -> Result<String, SparkError> {

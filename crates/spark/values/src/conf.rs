@@ -97,6 +97,9 @@ impl SparkVersion {
 /// A snapshot of the settings that change results, as stored with a view or a read.
 pub type Settings = BTreeMap<String, String>;
 
+/// The default of the Kafka source's option `commitOffsets`, in a session and in the server's settings.
+pub const COMMIT_OFFSETS: &str = "spark.andiron.kafka.commitOffsets";
+
 const DUPLICATE_VARIANT_KEYS: &str = "spark.sql.variant.allowDuplicateKeys";
 
 /// The settings with which a worker reads and writes values as the driver would. They have no credentials.

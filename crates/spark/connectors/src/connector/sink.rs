@@ -14,6 +14,7 @@ use futures::StreamExt as _;
 use futures::future::BoxFuture;
 
 use super::{Pending, WriteInput};
+use crate::checkpoint::CheckpointStore;
 use crate::connector::ConnectorSession;
 
 /// A batch write.
@@ -81,6 +82,8 @@ pub fn path_missing() -> SparkError {
 /// One batch for a sink.
 pub struct Batch<'a> {
     pub id: i64,
+    /// When the batch was planned; the same in every run.
+    pub timestamp_ms: i64,
     /// Whether an earlier run may have written the batch.
     pub again: bool,
     /// The rows, as a plan over fixed offsets: running it again gives the same rows.
@@ -120,6 +123,11 @@ pub trait RealTimeWriter: Send + Sync {
 pub trait MicroBatchSink: Send {
     /// The sink's name in progress reports.
     fn description(&self) -> String;
+
+    /// Called before the query recovers from its checkpoint, so that the sink can fence an earlier run first.
+    fn open<'a>(&'a mut self, _checkpoint: &'a CheckpointStore) -> Pending<'a, ()> {
+        Box::pin(async { Ok(()) })
+    }
 
     /// Writes a batch. Returns the number of rows if the sink counts them.
     fn add_batch<'a>(&'a mut self, batch: &'a Batch<'a>) -> Pending<'a, Option<i64>>;

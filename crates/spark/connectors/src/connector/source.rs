@@ -127,6 +127,10 @@ pub trait MicroBatchSource: Send {
         end: &str,
     ) -> Result<BoundedRows, SparkError>;
 
+    /// Reports how far the checkpoint is committed (`None` for the initial offset), at the start of a run and after each
+    /// batch. `query` is the name of the query, or else its id.
+    fn committed(&mut self, _query: &str, _end: Option<&str>) {}
+
     /// Converts a checkpointed offset to canonical form, so that offsets can be compared as strings.
     fn normalize(&self, offset: &str) -> Result<String, SparkError> {
         Ok(offset.to_owned())

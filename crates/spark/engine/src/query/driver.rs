@@ -1,6 +1,7 @@
 //! One task per query: carries out each action of the micro-batch machine and passes it the outcome.
 
 mod batch;
+mod evolution;
 mod real_time;
 
 use std::ops::ControlFlow;
@@ -21,10 +22,12 @@ use andiron_streaming::time::duration_ms;
 use andiron_streaming::trigger::Trigger;
 use andiron_streaming::watermark::{POLICY_CONF, Policy, Watermarks};
 use andiron_streaming::{Action, MicroBatch, Outcome, events};
+use andiron_topics::dead_letters::DeadLetters;
 use andiron_values::SparkError;
 use andiron_values::datetime::now_ms;
 
 pub(super) use self::batch::CurrentBatch;
+pub(super) use self::evolution::Evolution;
 pub(super) use self::real_time::RealTime;
 use super::progress::{BatchStats, ProgressReporter};
 use crate::Session;
@@ -37,6 +40,13 @@ const IDLE_CHECK_INTERVAL_MS: i64 = 3_000;
 pub(super) struct PlannedSource {
     pub leaf: Arc<StreamingSource>,
     pub source: Box<dyn MicroBatchSource>,
+    pub dead_letters: Option<DeadLetters>,
+}
+
+impl PlannedSource {
+    fn for_progress(&self) -> (&dyn MicroBatchSource, Option<&DeadLetters>) {
+        (&*self.source, self.dead_letters.as_ref())
+    }
 }
 
 /// Everything that one run of a query needs.
@@ -52,6 +62,7 @@ pub(super) struct Driver {
     pub state: StatefulQuery,
     pub trigger: Trigger,
     pub real_time: Option<RealTime>,
+    pub evolution: Option<Evolution>,
     /// When the current batch was planned, in milliseconds since the epoch. After a crash it comes from the offset log.
     pub batch_time_ms: i64,
     /// The checkpoint is deleted when the query has stopped without an error.
@@ -87,6 +98,9 @@ impl Driver {
         self.sink.close().await;
         for planned in &mut self.sources {
             planned.source.close().await;
+            if let Some(letters) = &planned.dead_letters {
+                Box::pin(letters.close()).await;
+            }
         }
 
         let (name, id, run_id, batch) = (query.name(), query.id(), query.run_id(), self.batch);
@@ -126,6 +140,7 @@ impl Driver {
             }
         }
 
+        self.sink.open(&self.store).await?;
         let state = self.store.state(self.sources.len()).await?;
         if let Some(metadata) = state.latest_offsets.as_ref().and_then(|(_, seq)| seq.metadata.as_ref()) {
             self.batch_time_ms = metadata.batch_timestamp_ms;
@@ -141,9 +156,27 @@ impl Driver {
         settings.min_batches_to_retain =
             self.long_conf("spark.sql.streaming.minBatchesToRetain", MIN_BATCHES_TO_RETAIN).max(1);
         let retained_batches = settings.min_batches_to_retain;
+        // In real-time mode letters are written before their batch's offsets.
+        let letters_since_ms = match start {
+            Start::NewQuery => self.real_time.is_some().then_some(0),
+            Start::RunAgain { .. } | Start::StartAfter { .. } => Some(self.batch_time_ms),
+        };
         let machine = MicroBatch::new(settings, start, self.sources.len());
+        for planned in &mut self.sources {
+            if let (Some(letters), Some(since_ms)) = (&mut planned.dead_letters, letters_since_ms) {
+                Box::pin(letters.recover(machine.batch(), since_ms)).await?;
+            }
+        }
         self.state.recover(self.store.root(), machine.batch(), watermarks, retained_batches).await?;
+        self.report_committed(&machine);
         Ok(machine)
+    }
+
+    fn report_committed(&mut self, machine: &MicroBatch) {
+        let query = self.query.name().unwrap_or(self.query.id());
+        for (planned, end) in self.sources.iter_mut().zip(machine.committed()) {
+            planned.source.committed(query, end.as_deref());
+        }
     }
 
     fn watermark_policy(&self) -> Result<Policy, SparkError> {
@@ -224,7 +257,7 @@ impl Driver {
             Action::WriteCommit { batch } => {
                 self.write_commit(batch).await?;
                 let session = self.session()?;
-                let sources = self.sources.iter().map(|planned| &*planned.source as &dyn MicroBatchSource);
+                let sources = self.sources.iter().map(PlannedSource::for_progress);
                 self.progress.finish_trigger(batch, sources, Some(session.queries().listeners()));
                 Outcome::CommitWritten
             }
@@ -235,7 +268,11 @@ impl Driver {
             Action::Stop => return Ok(ControlFlow::Break(())),
         };
 
+        let is_commit = matches!(outcome, Outcome::CommitWritten);
         machine.complete(now_ms(), outcome).map_err(|e| SparkError::internal(format!("action {number}: {e}")))?;
+        if is_commit {
+            self.report_committed(machine);
+        }
         if let Some(poll) = poll.filter(|_| machine.nothing_new()) {
             let session = self.session()?;
             self.progress.no_data(session.queries().listeners());
@@ -259,7 +296,7 @@ impl Driver {
             state: self.state.idle_summary(),
             observed_metrics: Vec::new(),
         });
-        let sources = self.sources.iter().map(|planned| &*planned.source as &dyn MicroBatchSource);
+        let sources = self.sources.iter().map(PlannedSource::for_progress);
         self.progress.finish_trigger(machine.batch(), sources, None);
     }
 

@@ -1,7 +1,7 @@
 //! The state that all sessions of a server share. It is cheap to create, because DataFusion is initialized only when a
 //! session needs it.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
@@ -9,6 +9,7 @@ use andiron_catalog::SharedState;
 use andiron_connectors::kafka_access::{KafkaConnector, Sockets};
 use andiron_distributed::{ClusterOptions, Node};
 use andiron_execution::memory::QueryMemory;
+use andiron_values::Options;
 use datafusion::prelude::SessionContext;
 use parking_lot::{Mutex, RwLock};
 
@@ -26,6 +27,10 @@ pub struct EngineOptions {
     pub memory_bytes_max: Option<usize>,
     /// The directories for spill files; Spark's `spark.local.dir`. The default is the system's temporary directory.
     pub local_dirs: Vec<PathBuf>,
+    /// The default options of the tables `kafka.TOPIC`: where the broker and the schema registry are.
+    pub table_options: BTreeMap<String, String>,
+    /// Whether new sessions have `spark.andiron.kafka.commitOffsets` set.
+    pub commits_offsets: bool,
 }
 
 impl Default for EngineOptions {
@@ -35,6 +40,8 @@ impl Default for EngineOptions {
             warehouse_dir: PathBuf::from("spark-warehouse"),
             memory_bytes_max: None,
             local_dirs: Vec::new(),
+            table_options: BTreeMap::new(),
+            commits_offsets: false,
         }
     }
 }
@@ -56,6 +63,7 @@ impl Engine {
             connectors: connectors::ALL,
             default_provider: connectors::DEFAULT_PROVIDER,
             kafka: RwLock::new(Arc::new(Sockets::default())),
+            table_options: Options::new(&options.table_options),
             global_views: RwLock::default(),
             caches: RwLock::default(),
         };

@@ -60,8 +60,9 @@ impl Driver {
         let seq = OffsetSeq { metadata: Some(self.offset_metadata()), sources: end };
         let write = async { store.write_offsets(batch, &seq, prune_below).await.map(|()| started.elapsed()) };
         let run = async {
+            let has_dead_letters = self.sources.iter().any(|planned| planned.dead_letters.is_some());
             // Static tables are read as part of the sink's transaction.
-            if !self.state.varies_by_batch() && !self.state.has_side_effects() {
+            if !self.state.varies_by_batch() && !self.state.has_side_effects() && !has_dead_letters {
                 self.current.for_sink = Some(self.run_operators(batch, start, &seq.sources).await?);
             }
             Ok(())
@@ -93,6 +94,7 @@ impl Driver {
             }
         }
 
+        self.evolve().await?;
         if previous != Some(batch) && self.state.varies_by_batch() {
             let Resolved { plan, columns } = bindings::current(&self.start_session, &self.rows, false).await?;
             let rows = Resolved { plan: self.current.observations.attached_to(plan)?, columns };
@@ -116,7 +118,13 @@ impl Driver {
             };
 
             let rows = planned.source.rows(&self.start_session, start.as_deref(), end);
-            let rows = self.progress.time("getBatch", rows).await?;
+            let mut rows = self.progress.time("getBatch", rows).await?;
+            if let (Some(letters), Some(batch)) = (&mut planned.dead_letters, self.batch) {
+                rows = self
+                    .progress
+                    .time("deadLetters", Box::pin(letters.divert(&self.start_session, batch, rows)))
+                    .await?;
+            }
             tables.add_source(planned.leaf.id, Arc::clone(&rows.table), rows.rows_max);
             self.current.bounded.push(Some(rows));
         }
@@ -179,7 +187,8 @@ impl Driver {
 
         // The new state counts only once the batch is committed, so it need not wait for the sink.
         let (session, query_id) = (&self.start_session, self.query.id());
-        let request = Batch { id: batch, again, rows: &rows, planned, session, query_id };
+        let request =
+            Batch { id: batch, timestamp_ms: self.batch_time_ms, again, rows: &rows, planned, session, query_id };
         let writes = futures::future::join3(self.sink.add_batch(&request), self.state.save(), stage);
         let (written, saved, staged) = self.progress.time("addBatch", writes).await;
         let written = written?;
