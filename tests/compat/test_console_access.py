@@ -176,3 +176,8 @@ def test_a_secured_cluster_is_reached_as_the_user_and_shown_without_a_broker(new
     cluster.nodes[3].kill()
     wait_for("the failover", lambda: ("orders", 3, "3") in column(api.get("topics")["topics"], "name", "underReplicated", "records"))
     assert len(api.read_all(topic="orders")) == 3
+
+    # Without a quorum nothing fences the second broker.
+    cluster.nodes[2].kill()
+    topic = api.get("topic", topic="orders")
+    assert len(topic["partitions"]) == 3 and "could not be established" in topic["groupsError"]

@@ -240,6 +240,7 @@ def test_mistakes_are_refused(api):
     for wrong in {"limit": 0}, {"limit": 1001}, {"cursor": "f.1"}, {"from": "offset"}, {"timestamp": -1}, {"serch": "a"}, {"partition": "x"}:
         assert api.get("records", topic="numbers", **wrong) == "invalid", wrong
     assert api.post("records", topic="numbers", value="!", valueFormat="base64") == api.get("topic") == "invalid"
+    assert api.get("topic", topic="x" * 40_000) == api.get("subject", subject="") == "invalid"
     assert {api.post("records", topic="numbers", partition=3), api.post("records", topic="none"), api.get("broker", id=7),
             api.get("subject", subject="none"), api.get("group/delete", group="live")} == {"not_found"}
     assert {api.post("records", topic="numbers", value="x" * size) for size in (1_500_000, 3_000_000)} == {"too_large"}

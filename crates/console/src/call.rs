@@ -6,6 +6,7 @@ use std::sync::Arc;
 use andiron_client::cluster::BrokerInfo;
 use andiron_client::{Client, MetadataError, TopicInfo};
 use andiron_metadata::acl::{Operation, Resource};
+use andiron_metadata::limits::TOPIC_NAME_BYTES_MAX;
 use serde::Serialize;
 
 use crate::host::{Engine, Permissions, Query};
@@ -95,6 +96,9 @@ impl Call<'_> {
 
     /// A topic on which the user has this permission.
     pub(crate) async fn topic(&self, operation: Operation, name: &str) -> Result<Arc<TopicInfo>, ApiError> {
+        if !(1..=TOPIC_NAME_BYTES_MAX).contains(&name.len()) {
+            return Err(ApiError::invalid(format!("a topic's name has 1 to {TOPIC_NAME_BYTES_MAX} characters")));
+        }
         self.require(operation, Resource::Topic(name))?;
         Ok(self.client.topic(name).await?)
     }

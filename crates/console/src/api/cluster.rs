@@ -151,8 +151,9 @@ pub(super) async fn topic(call: &Call<'_>, OfTopic { topic: name }: OfTopic) -> 
         false => None,
     };
 
-    let groups = groups?;
-    let groups = groups.iter().filter(|group| group.topics().contains_key(&*name));
+    // The partitions matter most while a broker is down, and then the groups cannot be listed.
+    let groups_error = groups.as_ref().err().map(|error| &error.message);
+    let groups = groups.iter().flatten().filter(|group| group.topics().contains_key(&*name));
     let partitions = inventory::partitions(&topic).zip(&topic.partitions).map(|(at, info)| PartitionRow {
         partition: info.partition,
         leader: Some(info.leader).filter(|id| *id >= 0),
@@ -167,6 +168,7 @@ pub(super) async fn topic(call: &Call<'_>, OfTopic { topic: name }: OfTopic) -> 
         "partitions": partitions.collect::<Vec<_>>(),
         "settings": entries.map(settings),
         "groups": groups.map(|group| GroupRow::new(group, &ends)).collect::<Vec<_>>(),
+        "groupsError": groups_error,
     }
 }
 

@@ -43,6 +43,9 @@ fn guarding_topic<'a>(call: &Call<'_>, subject: &'a str) -> Resource<'a> {
 }
 
 async fn client_for(call: &Call<'_>, subject: &str) -> Result<RegistryClient, ApiError> {
+    if subject.is_empty() {
+        return Err(ApiError::invalid("the subject is empty"));
+    }
     call.require(Operation::Read, guarding_topic(call, subject))?;
     Ok(Snapshot::take(call).await.client())
 }
