@@ -17,7 +17,8 @@ async function request(path: string, signal: AbortSignal, body?: object): Promis
   });
   if (response.ok) return response;
 
-  // An error of a proxy need not be JSON.
+  // A refused Host or Origin is plain text, and an error of a proxy can be anything.
+  if (response.headers.get("Content-Type")?.startsWith("text/plain")) throw new Error(await response.text());
   const { error } = await response.json().catch(() => ({}));
   if (["login_required", "spark_forbidden"].includes(error?.code)) dispatchEvent(new Event(SESSION_CHANGED));
   throw new Error(error?.message ?? `The server answered with status ${response.status}.`);

@@ -8,7 +8,7 @@ export type Format = (value: Numeric) => string;
 export const UNKNOWN = "–";
 
 const grouped = new Intl.NumberFormat("en", { maximumFractionDigits: 1 });
-const compact = new Intl.NumberFormat("en", { notation: "compact", maximumFractionDigits: 1 });
+const compact = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
 
 function ifKnown(format: (value: Int64 | number) => string): Format {
   return (value) => (value == null ? UNKNOWN : format(value));

@@ -77,13 +77,12 @@ export interface Data {
 }
 
 export interface DeadLetter {
-  topic: string | null;
-  partition: number | null;
-  offset: Int64 | null;
+  topic: string;
+  partition: number;
+  offset: Int64;
   reason: string;
   message: string;
-  batch: Int64 | null;
-  query: string | null;
+  batch: Int64;
 }
 
 export interface TopicRecord {
@@ -166,7 +165,7 @@ export interface SchemaVersion {
   references: Reference[];
 }
 
-export interface End {
+export interface Dataset {
   kind: "topic" | "table" | "other";
   name: string;
 }
@@ -195,8 +194,8 @@ export interface Query {
   message: string;
   error: string | null;
   started: number;
-  sources: End[];
-  sinks: End[];
+  sources: Dataset[];
+  sinks: Dataset[];
   deadLetterTopics: string[];
   last: Batch | null;
 }
@@ -209,7 +208,7 @@ export interface DeadLetterTopic {
 
 export interface ReasonCount {
   reason: string;
-  topic: string | null;
+  topic: string;
   count: number;
 }
 
@@ -222,7 +221,7 @@ export interface SqlResult {
 
 export interface GraphNode {
   id: string;
-  kind: End["kind"] | "query" | "group";
+  kind: Dataset["kind"] | "query" | "group";
   name: string;
   state: string | null;
   runId: string | null;
@@ -247,7 +246,13 @@ export interface GetRoutes {
   overview: Overview;
   broker: { settings: Setting[] };
   topics: { topics: Topic[] };
-  topic: { topic: Topic; partitions: Partition[]; settings: Setting[] | null; groups: Group[] };
+  topic: {
+    topic: Topic;
+    partitions: Partition[];
+    settings: Setting[] | null;
+    groups: Group[];
+    groupsError: string | null;
+  };
   records: Scan;
   groups: { groups: Group[] };
   group: GroupDetail;

@@ -2,11 +2,12 @@
 
 import { useLayoutEffect, useRef } from "preact/hooks";
 import uPlot from "uplot";
-import { type Format, type Numeric, time } from "../format";
+import { byteRate, bytes, type Format, type Numeric, time } from "../format";
 
 const HEIGHT = 140;
+const POWERS_OF_TWO = Array.from({ length: 50 }, (_, exponent) => 2 ** exponent);
 // The canvas is not drawn again when the theme changes, so these suit both.
-const COLORS = ["#3b82f6", "#e8731a", "#17a67a", "#a56de2", "#d9538c", "#a39420", "#7b8494"];
+const COLORS = ["#3b82f6", "#e8731a", "#17a67a", "#a56de2", "#d9538c", "#a39420", "#7b8494", "#1fb0cc", "#a8704a"];
 const AXIS: uPlot.Axis = {
   stroke: "#7b8494",
   font: "11px system-ui, sans-serif",
@@ -31,18 +32,23 @@ function options(labels: string[], format: Format, width: number): uPlot.Options
     ms: 1,
     cursor: { y: false, drag: { x: false } },
     scales: {
-      x: { range: (_plot, min, max) => [Math.min(min, max - 10_000), max] },
       y: { range: (_plot, min, max) => [Math.min(0, min), Math.max(1, max * 1.1)] },
     },
     axes: [
       { ...AXIS, size: 24, space: 80, grid: { show: false }, values: withoutRepeats(clock) },
-      { ...AXIS, size: 72, values: withoutRepeats(format) },
+      {
+        ...AXIS,
+        size: 72,
+        space: 22,
+        ...([bytes, byteRate].includes(format) && { incrs: POWERS_OF_TWO }),
+        values: withoutRepeats(format),
+      },
     ],
     series: [
       { label: "At", value: legend(clock) },
       ...labels.map((label, index) => {
         const stroke = COLORS[index % COLORS.length];
-        return { label, stroke, fill: `${stroke}14`, width: 1.5, value: legend(format) };
+        return { label, stroke, fill: `${stroke}14`, width: 1.5, points: { space: 40 }, value: legend(format) };
       }),
     ],
   };

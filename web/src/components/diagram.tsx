@@ -7,9 +7,9 @@ import type { Graph, GraphEdge, GraphNode } from "../model";
 import { href } from "../route";
 import { Icon } from "./icon";
 
-const NODE = { width: 164, height: 52 };
-const LABEL = { width: 64, height: 34 };
-const NAME_LENGTH_MAX = 18;
+const NODE = { width: 172, height: 52 };
+const LABEL = { width: 60, height: 34 };
+const NAME_LENGTH_MAX = 20;
 /** A diagram that would have to be smaller is scrolled. */
 const SCALE_MIN = 0.75;
 
@@ -33,24 +33,32 @@ export function nodeHref({ kind, name, runId }: GraphNode): string | undefined {
 
 function arrange({ nodes, edges }: Graph) {
   const graph = new graphlib.Graph({ multigraph: true });
-  graph.setGraph({ rankdir: "LR", nodesep: 20, ranksep: 36, marginx: 16, marginy: 20 });
+  graph.setGraph({ rankdir: "LR", nodesep: 20, ranksep: 56, marginx: 16, marginy: 20 });
   for (const node of nodes) graph.setNode(node.id, { ...NODE });
   for (const edge of edges) graph.setEdge(edge.from, edge.to, { ...LABEL, labelpos: "c" }, edge.kind);
   layout(graph);
   return graph;
 }
 
-/** A curve from the side of one node to the side of another, level at each point. */
+/** A curve from the side of one node to the side of another, level for the width of a label at each point between. */
 function curve(from: Point, through: Point[], to: Point): string {
-  const side = (Math.sign(to.x - from.x) * NODE.width) / 2;
-  let last = { x: from.x + side, y: from.y };
+  const half = Math.sign(to.x - from.x) / 2;
+  const levels = through.flatMap(({ x, y }) => [-half, half].map((side) => ({ x: x + side * LABEL.width, y })));
+  let last = { x: from.x + half * NODE.width, y: from.y };
   let path = `M${last.x},${last.y}`;
-  for (const point of [...through, { x: to.x - side, y: to.y }]) {
+  for (const point of [...levels, { x: to.x - half * NODE.width, y: to.y }]) {
     const middle = (last.x + point.x) / 2;
     path += `C${middle},${last.y} ${middle},${point.y} ${point.x},${point.y}`;
     last = point;
   }
   return path;
+}
+
+/** Long names often differ only at their end, so the middle is left out. */
+function shortName({ kind, name }: GraphNode): string {
+  const text = kind === "table" ? name.replace(/.*\/(?=.)/, "") : name;
+  const half = NAME_LENGTH_MAX / 2;
+  return text.length > NAME_LENGTH_MAX ? shortened(text, half) + text.slice(-half) : text;
 }
 
 function Edge({ edge, path, at }: { edge: GraphEdge; path: string; at: Point }) {
@@ -69,16 +77,15 @@ function Edge({ edge, path, at }: { edge: GraphEdge; path: string; at: Point }) 
 }
 
 function Node({ node, at }: { node: GraphNode; at: Point }) {
-  const name = node.kind === "table" ? node.name.replace(/.*\/(?=.)/, "") : node.name;
   const status = node.state?.toLowerCase() ?? (node.recordsPerSecond != null && rate(node.recordsPerSecond));
   return (
     <a href={nodeHref(node)} class={`node ${node.kind}`} data-state={node.state}>
       <title>{`${node.kind} ${node.name}`}</title>
       <g transform={`translate(${at.x - NODE.width / 2} ${at.y - NODE.height / 2})`}>
         <rect {...NODE} rx="8" />
-        <text x="12" y="21" class="name">
-          {shortened(name, NAME_LENGTH_MAX)}
-        </text>
+        <foreignObject x="12" y="6" width={NODE.width - 18} height="20">
+          <div class="name">{shortName(node)}</div>
+        </foreignObject>
         <Icon name={node.kind} x={11} y={28} />
         <text x="32" y="40">
           {node.kind === "other" ? "connector" : node.kind}

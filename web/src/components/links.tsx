@@ -21,8 +21,6 @@ export function linkColumn<T>(title: string, page: string, id: (row: T) => strin
 export const recordId = ({ partition, offset }: { partition: number; offset: Int64 }) => `${partition}-${offset}`;
 
 export function originLink({ topic, partition, offset }: DeadLetter) {
-  if (topic == null) return UNKNOWN;
-  if (partition == null || offset == null) return topicLink(topic);
   const params = { id: topic, from: "offset", partition, offset, record: recordId({ partition, offset }) };
   return (
     <a href={href("topics", params)}>

@@ -1,7 +1,7 @@
 import { Code } from "../components/code";
 import { Command } from "../components/command";
 import { Page, Section } from "../components/layout";
-import { linkColumn, listed, queryLink, topicLink } from "../components/links";
+import { linkColumn, listed, queryLink } from "../components/links";
 import { Empty, Loaded } from "../components/status";
 import { type Column, numberColumn, Table, textColumn } from "../components/table";
 import { count, plural } from "../format";
@@ -22,11 +22,7 @@ const REASON_COLUMNS: Column<ReasonCount>[] = [
     (row) => row.reason,
     ({ reason }) => <a href={hrefWith({ search: reason, in: "headers" })}>{reason}</a>,
   ),
-  textColumn(
-    "From topic",
-    (row) => row.topic,
-    (row) => row.topic && topicLink(row.topic),
-  ),
+  linkColumn("From topic", "topics", (row) => row.topic),
   numberColumn("Records", (row) => row.count),
 ];
 

@@ -58,7 +58,9 @@ function Queries() {
             {queryLink(query)} failed: {shortened(query.error ?? "", 200)}
           </Notice>
         ))}
-      {data && <Table name="queries" rows={queries} columns={QUERY_COLUMNS} order="-Lag" pageSize={ROWS_MAX} />}
+      {data && (
+        <Table name="queries" rows={queries} columns={QUERY_COLUMNS} order="-Lag after batch" pageSize={ROWS_MAX} />
+      )}
     </Section>
   );
 }
@@ -109,8 +111,13 @@ export function OverviewPage() {
           <>
             <Facts
               values={{
+                // A user who may not describe the cluster sees neither its controller nor its size.
                 Health:
-                  overview.controller == null ? <Badge tone="bad">No controller</Badge> : <HealthBadge {...overview} />,
+                  overview.controller == null && overview.bytes != null ? (
+                    <Badge tone="bad">No controller</Badge>
+                  ) : (
+                    <HealthBadge {...overview} />
+                  ),
                 Brokers: overview.brokers.length,
                 Topics: count(overview.topics),
                 Partitions: count(overview.partitions),

@@ -8,10 +8,11 @@ import { Empty, Loaded, Notice, StateBadge } from "../components/status";
 import { type Column, numberColumn, Table, textColumn } from "../components/table";
 import { bytes, count, duration, plain, rate, rounded, time } from "../format";
 import { useGet } from "../hooks";
-import type { Batch, End, GetRoutes, Query } from "../model";
+import type { Batch, Dataset, GetRoutes, Query } from "../model";
 import { NeedsSpark } from "../session";
 
-const endLinks = (ends: End[]) => ends.map(({ kind, name }) => (kind === "topic" ? topicLink(name) : name));
+const datasetLinks = (datasets: Dataset[]) =>
+  datasets.map(({ kind, name }) => (kind === "topic" ? topicLink(name) : name));
 
 const inputRate = ({ state, last }: Query) => (state === "running" ? last?.inputRowsPerSecond : null);
 
@@ -22,11 +23,11 @@ export const QUERY_COLUMNS: Column<Query>[] = [
     (row) => row.state,
     (row) => <StateBadge state={row.state} />,
   ),
-  { title: "Reads", cell: (row) => listed(endLinks(row.sources)) },
-  { title: "Writes", cell: (row) => listed(endLinks(row.sinks)) },
+  { title: "Reads", cell: (row) => listed(datasetLinks(row.sources)) },
+  { title: "Writes", cell: (row) => listed(datasetLinks(row.sinks)) },
   numberColumn("Input", inputRate, rate),
   numberColumn("Batch time", (row) => row.last?.durationMs, duration),
-  numberColumn("Lag", (row) => row.last?.lag),
+  numberColumn("Lag after batch", (row) => row.last?.lag),
 ];
 
 function QueryList() {
@@ -64,10 +65,16 @@ function Charts({ batches }: { batches: Batch[] }) {
   return (
     <div class="charts">
       <Chart
-        title="Rows per second"
+        title="Input rate"
         samples={batches}
         format={rate}
-        series={{ Input: (batch) => batch.inputRowsPerSecond, Processed: (batch) => batch.processedRowsPerSecond }}
+        series={{ Rows: (batch) => batch.inputRowsPerSecond }}
+      />
+      <Chart
+        title="Processing rate while a batch runs"
+        samples={batches}
+        format={rate}
+        series={{ Rows: (batch) => batch.processedRowsPerSecond }}
       />
       <Chart
         title="Batch time"
@@ -85,7 +92,12 @@ function Charts({ batches }: { batches: Batch[] }) {
         }}
       />
       {has("lag") && (
-        <Chart title="Lag" samples={batches} format={rounded} series={{ Records: (batch) => batch.lag }} />
+        <Chart
+          title="Lag after each batch"
+          samples={batches}
+          format={rounded}
+          series={{ Records: (batch) => batch.lag }}
+        />
       )}
       {has("watermark") && (
         <Chart
@@ -126,14 +138,14 @@ function Detail({ query, plan, lastProgress, batches }: GetRoutes["query"]) {
           "Last batch": plain(last?.batchId),
           Input: rate(inputRate(query)),
           "Batch time": duration(last?.durationMs),
-          Lag: count(last?.lag),
+          "Lag after batch": count(last?.lag),
         }}
       />
       <Facts
         list
         values={{
-          Reads: listed(endLinks(query.sources), 50),
-          Writes: listed(endLinks(query.sinks)),
+          Reads: listed(datasetLinks(query.sources), 50),
+          Writes: listed(datasetLinks(query.sinks)),
           "Dead letters":
             deadLetterTopics.length > 0 && listed(deadLetterTopics.map((topic) => link("dead-letters", topic))),
           Status: !query.error && query.message,

@@ -14,6 +14,8 @@ import type { SqlResult } from "../model";
 import { href, useParams } from "../route";
 import { NeedsSpark, useSession } from "../session";
 
+/** An export runs the statement again, so it is not offered for UPDATE and others that report a change in rows. */
+const READING_STATEMENT = /^(\s|\(|--.*\n)*(select|with|from|table|values|show|desc)/i;
 const NUMERIC_TYPE = /^(tinyint|smallint|int|bigint|float|double|decimal)\b/i;
 
 export const selectFromTopic = (topic: string) =>
@@ -43,9 +45,11 @@ function Result({ sql, columns, rows, truncated, elapsedMs }: SqlResult & { sql:
           {truncated && " The result has more rows, which are left out."}
         </p>
         <div class="toolbar">
-          <ExportButton file="result.csv" path="sql" body={{ sql, format: "csv" }}>
-            Run again as CSV
-          </ExportButton>
+          {READING_STATEMENT.test(sql) && (
+            <ExportButton file="result.csv" path="sql" body={{ sql, format: "csv" }}>
+              Run again as CSV
+            </ExportButton>
+          )}
         </div>
       </div>
       <Table<(string | null)[]>
@@ -105,7 +109,8 @@ export function SqlPage() {
       title="SQL"
       hint={
         <>
-          Spark SQL, one statement at a time. Each topic is a table named <code>kafka.TOPIC</code>.
+          Spark SQL, each statement in a new session. A topic is a table named <code>kafka.TOPIC</code>. Timestamps are
+          in the server's time zone.
         </>
       }
     >

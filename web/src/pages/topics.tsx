@@ -3,7 +3,7 @@ import { ParamCheckbox } from "../components/forms";
 import { Facts, Page, Tabs } from "../components/layout";
 import { linkColumn } from "../components/links";
 import { Settings } from "../components/settings";
-import { Badge, Empty, HealthBadge, Loaded } from "../components/status";
+import { Badge, Empty, HealthBadge, Loaded, Notice } from "../components/status";
 import { type Column, numberColumn, Table, textColumn } from "../components/table";
 import { bytes, count, plain, rate } from "../format";
 import { useGet } from "../hooks";
@@ -88,7 +88,7 @@ export function TopicPage({ id }: { id: string }) {
   return (
     <Page title={id} parent={["topics", "Topics"]} actions={actions}>
       <Loaded from={resource}>
-        {({ topic, partitions, settings, groups }) => (
+        {({ topic, partitions, settings, groups, groupsError }) => (
           <>
             <Facts
               values={{
@@ -105,7 +105,9 @@ export function TopicPage({ id }: { id: string }) {
               tabs={{
                 Records: <RecordBrowser topic={id} />,
                 Partitions: <Table name="partitions" rows={partitions} columns={PARTITION_COLUMNS} />,
-                Groups: (
+                Groups: groupsError ? (
+                  <Notice tone="bad">{groupsError}</Notice>
+                ) : (
                   <Table
                     name="groups"
                     rows={groups}

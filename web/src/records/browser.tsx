@@ -136,9 +136,7 @@ function Results({ filter, start }: { filter: Params; start: Params }) {
       </div>
       <Failure error={error} />
       {live && scan.skipped && (
-        <Notice tone="warning">
-          Records came faster than they can be shown, so some were left out. A search narrows the tail.
-        </Notice>
+        <Notice tone="warning">Records came faster than they can be shown, so some were left out.</Notice>
       )}
       <Table
         name="records"

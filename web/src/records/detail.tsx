@@ -7,7 +7,7 @@ import { Dialog, Facts, Section } from "../components/layout";
 import { originLink } from "../components/links";
 import { Empty, Loaded, Notice } from "../components/status";
 import { Table } from "../components/table";
-import { bytes, plain, time } from "../format";
+import { bytes, time } from "../format";
 import { useGet } from "../hooks";
 import type { Data, TopicRecord } from "../model";
 import { WriteButton } from "../session";
@@ -55,7 +55,7 @@ function RecordDetail({ record, onCopy }: { record: TopicRecord; onCopy(): void 
             Reason: deadLetter.reason,
             Message: deadLetter.message,
             Origin: originLink(deadLetter),
-            Batch: plain(deadLetter.batch),
+            Batch: deadLetter.batch,
           }),
         }}
       />

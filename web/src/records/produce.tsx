@@ -68,12 +68,18 @@ function ProduceForm({ topic, template, onProduced, subjects }: Props & { subjec
   const [partition, setPartition] = useState(String(template?.partition ?? ""));
   const hasValue = value.format !== "tombstone";
 
+  function editKey(text: string) {
+    // Another key need not belong to the partition of the copied record.
+    if (partition === String(template?.partition)) setPartition("");
+    setKey({ ...key, text });
+  }
+
   const produce = useAction(async (signal) => {
     const record = {
       topic,
       headers,
       ...(partition && { partition: Number(partition) }),
-      ...(key.text && { key: key.text, keyFormat: key.format }),
+      ...((key.text || template?.key?.size === 0) && { key: key.text, keyFormat: key.format }),
       ...(hasValue ? { value: value.text, valueFormat: value.format } : { value: null }),
     };
     const written = await post("records", record, signal);
@@ -84,7 +90,7 @@ function ProduceForm({ topic, template, onProduced, subjects }: Props & { subjec
   return (
     <Form class="stack" onSubmit={produce.run}>
       <div class="toolbar">
-        <Input label="Key" value={key.text} onValue={(text) => setKey({ ...key, text })} placeholder="None" />
+        <Input label="Key" value={key.text} onValue={editKey} placeholder="None" />
         <Select
           label="Key format"
           value={key.format}

@@ -30,7 +30,7 @@ async function readMore(scan: ScanState, filter: Params, signal: AbortSignal): P
 
 async function readTail(scan: ScanState, filter: Params, signal: AbortSignal): Promise<ScanState> {
   const tail = await get("records", { ...filter, cursor: scan.tailCursor, limit: TAIL_RECORDS_MAX }, signal);
-  if (tail.stop === "limit") return { ...(await get("records", filter, signal)), skipped: true };
+  if (tail.stop !== "end") return { ...(await get("records", filter, signal)), skipped: true };
 
   const records = [...tail.records.toReversed(), ...scan.records];
   return {
