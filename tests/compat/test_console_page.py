@@ -257,7 +257,7 @@ def test_seek_and_search_say_how_far_they_read(page):
     shows(page, "2023-11-15 19:28:00.000")
 
 
-def test_the_tail_shows_each_new_record_once_or_says_that_it_skipped(page, andiron):
+def test_the_tail_shows_each_new_record_once(page, andiron):
     produce(andiron, "tailed", {"value": "first"})
     visit(page, "topics", id="tailed")
     click(page, "Live tail", "checkbox")
@@ -266,11 +266,18 @@ def test_the_tail_shows_each_new_record_once_or_says_that_it_skipped(page, andir
     produce(andiron, "tailed", {"value": "fourth"})
     expect(column(page, "records", 5)).to_have_text(["fourth", "third", "second", "first"])
 
+
+@pytest.mark.wide
+def test_the_page_recovers_from_an_outage_and_the_tail_says_that_it_skipped(page, andiron):
+    produce(andiron, "bursts", {"value": "kept"})
+    visit(page, "topics", id="bursts", live=1)
+    shows(page, "kept")
     page.context.set_offline(True)
-    shows(page, "The server does not answer")
-    produce(andiron, "tailed", *({"value": f"burst {n}"} for n in range(500)))
+    shows(page, "The server does not answer", "Try again", "kept")
+    produce(andiron, "bursts", *({"value": f"burst {n}"} for n in range(500)))
     page.context.set_offline(False)
     shows(page, "burst 499", "some were left out")
+    expect(page.get_by_role("alert")).to_have_count(0)
 
 
 def test_a_record_produced_again_has_the_same_bytes(page, andiron):
@@ -388,7 +395,7 @@ def test_the_theme_follows_the_system_until_it_is_chosen(open_page, andiron):
     expect(page.locator("body")).to_have_css("background-color", "rgb(246, 247, 249)")
 
 
-def test_an_empty_read_only_or_stopped_server_is_explained(open_page, new_server):
+def test_an_empty_read_only_server_is_explained(open_page, new_server):
     server = new_server("andiron.console.read.only=true")
     page = open_page(server)
     page.goto("/")
@@ -402,11 +409,6 @@ def test_an_empty_read_only_or_stopped_server_is_explained(open_page, new_server
     visit(page, "topics", id="orders")
     shows(page, "kept")
     expect(page.get_by_role("button", name="Produce a record")).to_be_disabled()
-    server.stop()
-    shows(page, "The server does not answer", "kept")
-    picture(page, "stopped")
-    server.start()
-    expect(page.get_by_role("alert")).to_have_count(0)
 
 
 def test_a_login_and_a_token_lead_to_the_linked_page_and_acls_apply(open_page, new_server):

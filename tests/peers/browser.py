@@ -12,8 +12,8 @@ from stores import debian_packages, fetched
 PLAYWRIGHT_VERSION = "1.65.2"
 ARGUMENTS = ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync"]
 FONT_CONFIG = """<fontconfig>
-  <dir prefix="relative">usr/share/fonts</dir>
-  <cachedir prefix="relative">font-cache</cachedir>
+  <dir>{root}/usr/share/fonts</dir>
+  <cachedir>{root}/font-cache</cachedir>
   <alias binding="same"><family>monospace</family><prefer><family>Liberation Mono</family></prefer></alias>
   <match><edit name="family" mode="append_last"><string>Liberation Sans</string></edit></match>
 </fontconfig>
@@ -35,7 +35,7 @@ def program() -> tuple[str, dict[str, str]]:
         return installed, {}
 
     root = debian_packages("chromium", "chromium-headless-shell", "fonts-liberation")
-    (root / "fonts.conf").write_text(FONT_CONFIG)
+    (root / "fonts.conf").write_text(FONT_CONFIG.format(root=root))
     libraries = ":".join(sorted({str(library.parent) for library in root.rglob("lib*.so*")}))
     return str(root / "usr/lib/chromium/chromium-headless-shell"), {"LD_LIBRARY_PATH": libraries, "FONTCONFIG_FILE": str(root / "fonts.conf")}
 
