@@ -13,7 +13,6 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use crate::tools::print::{print_json, say};
-#[cfg(feature = "spark")]
 pub(crate) use kafka::admin;
 use kafka::{Kafka, Topic};
 use table::{Cell, bytes, table};
@@ -54,7 +53,7 @@ impl Status {
     pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         runtime.block_on(async {
-            let admin = kafka::admin(&self.server)?;
+            let admin = admin(&self.server)?;
             let kafka = Kafka::ask(&admin).await?;
             #[cfg(feature = "spark")]
             let (remote, queries) = {

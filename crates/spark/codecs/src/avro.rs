@@ -21,6 +21,7 @@ use arrow::datatypes::DataType;
 use parking_lot::Mutex;
 
 use crate::columns::Column;
+use crate::failures::Failures;
 use crate::input::{DecodeError, Input, Read};
 use crate::kernel::BoundKernel;
 use crate::records::{Mode, corrupt_row, read_each};
@@ -116,7 +117,12 @@ impl Reader {
 
     /// Decodes a column of records.
     pub fn read(&self, values: &ArrayRef) -> Result<ArrayRef, SparkError> {
-        let corrupt = corrupt_row(self.mode, "MALFORMED_AVRO_MESSAGE", "KD000", "Avro", Column::append_corrupt);
+        self.decode(values, None)
+    }
+
+    fn decode(&self, values: &ArrayRef, failures: Option<&mut Failures>) -> Result<ArrayRef, SparkError> {
+        let corrupt =
+            corrupt_row(self.mode, "MALFORMED_AVRO_MESSAGE", "KD000", "Avro", Column::append_corrupt, failures);
         let decode = |resolution: &Resolution, input: &mut Input<'_>, column: &mut Column| {
             resolution.step.read(Schemas { writer: &resolution.writer, reader: &self.schema }, input, column)
         };
@@ -154,6 +160,12 @@ impl BoundKernel for Reader {
 
     fn run(&self, args: &[ArrayRef], _rows: usize) -> Result<ArrayRef, SparkError> {
         self.read(args.first().ok_or_else(|| SparkError::internal("from_avro without a column"))?)
+    }
+
+    fn failures(&self, records: &ArrayRef) -> Result<Failures, SparkError> {
+        let mut failures = Failures::default();
+        self.decode(records, Some(&mut failures))?;
+        Ok(failures)
     }
 
     fn with_fields(&self, wanted: &dyn Fn(&str) -> bool) -> Option<(Arc<dyn BoundKernel>, DataType)> {

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use andiron_client::dead_letter::Reason;
 use arrow::array::{BinaryViewArray, ByteView, MAX_INLINE_VIEW_LEN};
 
 /// Why a record cannot be read.
@@ -11,6 +12,8 @@ pub struct DecodeError(Box<(Cause, String)>);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Cause {
     Malformed,
+    NoSchemaId,
+    UnknownSchema,
     /// The record is valid, but the reader's schema cannot hold it. Spark treats it as malformed.
     Unresolved,
     /// The same for a record whose schema came from a registry, which fails the query in every mode.
@@ -21,6 +24,16 @@ impl DecodeError {
     #[cold]
     pub fn new(why: impl Into<String>) -> Self {
         Self(Box::new((Cause::Malformed, why.into())))
+    }
+
+    #[cold]
+    pub(crate) fn no_schema_id(why: impl Into<String>) -> Self {
+        Self(Box::new((Cause::NoSchemaId, why.into())))
+    }
+
+    #[cold]
+    pub(crate) fn unknown_schema(why: &str) -> Self {
+        Self(Box::new((Cause::UnknownSchema, why.to_owned())))
     }
 
     /// The error for a decoder whose plan does not match the column that it was given.
@@ -43,6 +56,15 @@ impl DecodeError {
         }
         let why = format!("a record with the schema id {id} cannot be read with the query's schema: {self}");
         Self(Box::new((Cause::UnresolvedVersion, why)))
+    }
+
+    pub(crate) fn reason(&self) -> Reason {
+        match self.0.0 {
+            Cause::Malformed => Reason::Malformed,
+            Cause::NoSchemaId => Reason::NoSchemaId,
+            Cause::UnknownSchema => Reason::UnknownSchema,
+            Cause::Unresolved | Cause::UnresolvedVersion => Reason::IncompatibleSchema,
+        }
     }
 
     /// Whether the query fails even in PERMISSIVE mode.

@@ -10,6 +10,7 @@ use arrow::array::{Array, ArrayRef, AsArray, BinaryViewBuilder};
 use arrow::datatypes::DataType;
 use serde_json::{Value, json};
 
+use crate::failures::Failures;
 use crate::json::{JsonMode, JsonReader};
 use crate::kernel::BoundKernel;
 use crate::records::records;
@@ -72,9 +73,14 @@ pub struct Reader {
 }
 
 impl Reader {
-    fn texts(&self, values: &ArrayRef, schemas: &mut BatchSchemas<'_, ()>) -> Result<ArrayRef, SparkError> {
+    fn texts(
+        &self,
+        values: &ArrayRef,
+        schemas: &mut BatchSchemas<'_, ()>,
+        mut failures: Option<&mut Failures>,
+    ) -> Result<ArrayRef, SparkError> {
         let mut texts = BinaryViewBuilder::with_capacity(values.len());
-        for record in &records(values)? {
+        for (row, record) in records(values)?.iter().enumerate() {
             // A record without an id prefix may have its id in a header. A record with an unusable id keeps its prefix,
             // which makes it malformed.
             let Some((SchemaId::Number(id), text)) = record.and_then(SchemaId::split) else {
@@ -83,6 +89,10 @@ impl Reader {
             };
             match schemas.get(id, |_: Arc<DataSchema>| Ok(())) {
                 Ok(()) => texts.append_value(text),
+                Err(why) if let Some(failures) = &mut failures => {
+                    failures.add(row, why.reason(), why);
+                    texts.append_null();
+                }
                 Err(_) if self.mode == JsonMode::Permissive => texts.append_option(record),
                 Err(why) => {
                     let message =
@@ -112,8 +122,14 @@ impl BoundKernel for Reader {
     fn run(&self, args: &[ArrayRef], _rows: usize) -> Result<ArrayRef, SparkError> {
         let values = args.first().ok_or_else(|| SparkError::internal("from_json without a column"))?;
         let mut schemas = BatchSchemas::new(&self.registry);
-        let texts = self.texts(values, &mut schemas);
+        let texts = self.texts(values, &mut schemas, None);
         self.json.read(&schemas.finish(texts)?)
+    }
+
+    fn failures(&self, records: &ArrayRef) -> Result<Failures, SparkError> {
+        let (mut schemas, mut failures) = (BatchSchemas::new(&self.registry), Failures::default());
+        let texts = self.texts(records, &mut schemas, Some(&mut failures));
+        self.json.failures(&schemas.finish(texts)?, failures)
     }
 
     fn with_fields(&self, wanted: &dyn Fn(&str) -> bool) -> Option<(Arc<dyn BoundKernel>, DataType)> {

@@ -6,6 +6,8 @@ use andiron_values::SparkError;
 use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
 
+use crate::failures::Failures;
+
 pub trait BoundKernel: Send + Sync {
     fn name(&self) -> &'static str;
 
@@ -13,6 +15,11 @@ pub trait BoundKernel: Send + Sync {
     fn key(&self) -> &str;
 
     fn run(&self, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SparkError>;
+
+    /// Finds the records that a decoder rejects, whatever its mode.
+    fn failures(&self, _records: &ArrayRef) -> Result<Failures, SparkError> {
+        Err(SparkError::internal(format!("{} decodes no records", self.name())))
+    }
 
     /// Returns a kernel that computes only the wanted fields of its struct, and that kernel's result type.
     fn with_fields(&self, _wanted: &dyn Fn(&str) -> bool) -> Option<(Arc<dyn BoundKernel>, DataType)> {

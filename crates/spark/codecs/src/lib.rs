@@ -4,6 +4,7 @@
 pub mod avro;
 pub mod columns;
 pub mod csv;
+pub mod failures;
 #[cfg(test)]
 mod fuzz;
 pub mod input;

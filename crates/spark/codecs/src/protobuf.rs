@@ -18,6 +18,7 @@ use arrow::array::ArrayRef;
 use arrow::datatypes::DataType;
 
 use crate::columns::{Column, Decoded};
+use crate::failures::Failures;
 use crate::input::{DecodeError, Input, Read};
 use crate::kernel::BoundKernel;
 use crate::records::{Mode, corrupt_row, read_each};
@@ -60,6 +61,16 @@ pub fn find_message(schema: &Schema, name: &str) -> Result<usize, SparkError> {
     })
 }
 
+/// The name of a record's message; none if its prefix is malformed or has an unknown id.
+pub fn message_name(registry: &SchemaRegistry, record: &[u8]) -> Result<Option<String>, SparkError> {
+    let (mut input, mut indexes) = (Input::of_bytes(record, 0), Vec::new());
+    let (Ok(id), Ok(())) = (framed_id(&mut input), read_message_indexes(&mut input, &mut indexes)) else {
+        return Ok(None);
+    };
+    let schema = registry.by_id::<Schema>(id)?.ok();
+    Ok(schema.and_then(|schema| Some(schema.name(schema.message_at(&indexes)?).to_owned())))
+}
+
 /// The kernel of `from_protobuf`.
 pub struct Reader {
     schema: Arc<Schema>,
@@ -96,19 +107,28 @@ impl Reader {
     }
 
     fn read(&self, values: &ArrayRef) -> Result<ArrayRef, SparkError> {
-        let decoded = self.decode(values, self.plan.clone())?;
+        let decoded = self.decode(values, self.plan.clone(), None)?;
         if !decoded.has_invalid_text {
             return Ok(decoded.values);
         }
 
         // Strings are validated once for each column. Only if that fails is each one checked, to find the malformed
         // records.
-        let choices = Choices { checks_utf8: true, ..self.choices };
-        Ok(self.decode(values, Plan::new(&self.schema, self.message, &self.target, choices)?)?.values)
+        Ok(self.decode(values, self.plan_that_checks_text()?, None)?.values)
     }
 
-    fn decode(&self, values: &ArrayRef, mut plan: Plan) -> Result<Decoded, SparkError> {
-        let corrupt = corrupt_row(self.mode, "MALFORMED_PROTOBUF_MESSAGE", "XX000", "Protobuf", Column::append_null);
+    fn plan_that_checks_text(&self) -> Result<Plan, SparkError> {
+        Plan::new(&self.schema, self.message, &self.target, Choices { checks_utf8: true, ..self.choices })
+    }
+
+    fn decode(
+        &self,
+        values: &ArrayRef,
+        mut plan: Plan,
+        failures: Option<&mut Failures>,
+    ) -> Result<Decoded, SparkError> {
+        let corrupt =
+            corrupt_row(self.mode, "MALFORMED_PROTOBUF_MESSAGE", "XX000", "Protobuf", Column::append_null, failures);
         let decode_message = |plan: &mut Plan, input: &mut Input<'_>, column: &mut Column| -> Read<()> {
             let message = input.take(input.left())?;
             let Column::Struct(struct_column) = column else {
@@ -179,6 +199,12 @@ impl BoundKernel for Reader {
 
     fn run(&self, args: &[ArrayRef], _rows: usize) -> Result<ArrayRef, SparkError> {
         self.read(args.first().ok_or_else(|| SparkError::internal("from_protobuf without a column"))?)
+    }
+
+    fn failures(&self, records: &ArrayRef) -> Result<Failures, SparkError> {
+        let mut failures = Failures::default();
+        self.decode(records, self.plan_that_checks_text()?, Some(&mut failures))?;
+        Ok(failures)
     }
 
     fn with_fields(&self, wanted: &dyn Fn(&str) -> bool) -> Option<(Arc<dyn BoundKernel>, DataType)> {

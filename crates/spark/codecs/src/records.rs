@@ -6,6 +6,7 @@ use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray};
 use arrow::datatypes::DataType;
 
 use crate::columns::{Column, Decoded};
+use crate::failures::Failures;
 use crate::input::{DecodeError, Input, Read};
 
 /// The maximum nesting depth of a schema.
@@ -62,7 +63,7 @@ pub(crate) fn read_each(
     values: &ArrayRef,
     returns: &DataType,
     mut read: impl FnMut(&mut Input<'_>, &mut Column) -> Read<()>,
-    corrupt: impl Fn(DecodeError, &mut Column) -> Result<(), SparkError>,
+    mut corrupt: impl FnMut(usize, DecodeError, &mut Column) -> Result<(), SparkError>,
 ) -> Result<Decoded, SparkError> {
     let records = records(values)?;
     let mut column = Column::new(returns)?;
@@ -77,11 +78,8 @@ pub(crate) fn read_each(
 
         let mut input = Input::of_row(&records, row, free + FREE_ELEMENTS_PER_RECORD);
         if let Err(error) = read(&mut input, &mut column) {
-            if error.fails_query() {
-                return Err(SparkError::plain(Exception::Spark, error.to_string()));
-            }
             column.truncate(row);
-            corrupt(error, &mut column)?;
+            corrupt(row, error, &mut column)?;
         } else {
             free = free.min(input.free);
         }
@@ -90,15 +88,25 @@ pub(crate) fn read_each(
     column.finish(records.data_buffers())
 }
 
-/// Handles a malformed record: PERMISSIVE mode calls `append`, FAILFAST mode returns the error.
+/// Handles a malformed record: PERMISSIVE mode calls `append`, FAILFAST mode returns the error. With `failures`
+/// it is added to them, and no record is an error.
 pub(crate) fn corrupt_row(
     mode: Mode,
     class: &'static str,
     state: &'static str,
     format_name: &'static str,
     append: fn(&mut Column),
-) -> impl Fn(DecodeError, &mut Column) -> Result<(), SparkError> {
-    move |error, column| {
+    mut failures: Option<&mut Failures>,
+) -> impl FnMut(usize, DecodeError, &mut Column) -> Result<(), SparkError> {
+    move |row, error, column| {
+        if let Some(failures) = &mut failures {
+            failures.add(row, error.reason(), error);
+            column.append_null();
+            return Ok(());
+        }
+        if error.fails_query() {
+            return Err(SparkError::plain(Exception::Spark, error.to_string()));
+        }
         if mode == Mode::Permissive {
             append(column);
             return Ok(());

@@ -209,7 +209,7 @@ impl SchemaRegistry {
         Ok(Ok(Arc::new(parsed.map_err(unusable)?)))
     }
 
-    fn by_id<T: Language>(&self, id: i32) -> Result<Lookup<T>, SparkError> {
+    pub(crate) fn by_id<T: Language>(&self, id: i32) -> Result<Lookup<T>, SparkError> {
         if let Some(known) = T::cache(self).lock().get(&id) {
             return Ok(known.clone());
         }
@@ -273,6 +273,11 @@ impl SchemaRegistry {
         self.latest_for(subject, RuleMode::Read)
     }
 
+    /// The `schemaType` of a subject's latest version; none if the subject does not exist.
+    pub fn latest_kind(&self, subject: &str) -> Result<Option<String>, SparkError> {
+        Ok(optional(self.client.version(subject, -1))?.map(|version| version.schema.kind))
+    }
+
     /// The version that is used as the subject's latest, as the REST API returned it.
     pub fn pinned(&self) -> Option<&Value> {
         self.latest.get()
@@ -304,10 +309,10 @@ fn no_schema() -> RegistryError {
 pub(crate) fn framed_id(input: &mut Input<'_>) -> Read<i32> {
     match input.array::<5>() {
         Ok([0, id @ ..]) => Ok(i32::from_be_bytes(id)),
-        Ok([first, ..]) => {
-            Err(DecodeError::new(format!("the record begins with {first}, not with 0 and the id of its schema")))
-        }
-        Err(_) => Err(DecodeError::new("the record is too short to begin with the id of its schema")),
+        Ok([first, ..]) => Err(DecodeError::no_schema_id(format!(
+            "the record begins with {first}, not with 0 and the id of its schema"
+        ))),
+        Err(_) => Err(DecodeError::no_schema_id("the record is too short to begin with the id of its schema")),
     }
 }
 
@@ -340,12 +345,12 @@ impl<'a, P> BatchSchemas<'a, P> {
     #[cold]
     fn fetch<T: Language>(&mut self, id: i32) -> Read<Arc<T>> {
         if let Some(why) = self.unusable.get(&id) {
-            return Err(DecodeError::new(why));
+            return Err(DecodeError::unknown_schema(why));
         }
         if self.failure.is_none() {
             match self.registry.by_id(id) {
                 Ok(Ok(schema)) => return Ok(schema),
-                Ok(Err(why)) => return Err(DecodeError::new(self.unusable.entry(id).or_insert(why).as_str())),
+                Ok(Err(why)) => return Err(DecodeError::unknown_schema(self.unusable.entry(id).or_insert(why))),
                 Err(error) => self.failure = Some(error),
             }
         }

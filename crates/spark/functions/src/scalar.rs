@@ -11,6 +11,7 @@ pub mod compiled;
 pub mod conditional;
 pub mod conversion;
 pub mod csv;
+pub mod dead_letters;
 pub mod digests;
 pub mod effects;
 mod finish;

@@ -113,7 +113,7 @@ impl ResolverSession {
         &self.kept
     }
 
-    pub(crate) fn registry_clients(&self) -> &RegistryClients {
+    pub fn registry_clients(&self) -> &RegistryClients {
         &self.registry_clients
     }
 

@@ -1,6 +1,7 @@
 //! Decodes Kafka record batches to Arrow. Keys and values are zero-copy views into the fetch or decompression buffers.
 //! Only projected columns are built.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
 use andiron_client::BatchRun;
@@ -93,12 +94,23 @@ pub struct Decoder {
     partition: i32,
     columns: Vec<Column>,
     schema: SchemaRef,
+    skipped: BTreeSet<i64>,
 }
 
 impl Decoder {
     /// Creates a decoder for one partition. `schema` must match `columns`.
     pub fn new(topic: Arc<str>, partition: i32, columns: Vec<Column>, schema: SchemaRef) -> Self {
-        Self { topic, partition, columns, schema }
+        Self { topic, partition, columns, schema, skipped: BTreeSet::new() }
+    }
+
+    /// Leaves out the records at these offsets.
+    pub(crate) fn skipping(self, skipped: BTreeSet<i64>) -> Self {
+        Self { skipped, ..self }
+    }
+
+    #[inline]
+    fn wants(&self, run: &BatchRun, offset: i64) -> bool {
+        offset >= run.from && offset < run.until && (self.skipped.is_empty() || !self.skipped.contains(&offset))
     }
 
     /// Decodes the next in-range records of `run` into batches of up to [`BATCH_ROWS`] rows and advances the byte
@@ -126,7 +138,7 @@ impl Decoder {
         run: &BatchRun,
         position: usize,
     ) -> Result<(Vec<Bytes>, Vec<LocatedBatch>, usize, usize), SparkError> {
-        let counts_only = self.columns.is_empty();
+        let counts_only = self.columns.is_empty() && self.skipped.is_empty();
         let mut decompressed: Vec<u8> = Vec::new();
         let mut batches = Vec::new();
         let (mut position, mut rows) = (position, 0);
@@ -177,7 +189,7 @@ impl Decoder {
                 let mut in_range = 0;
                 for record in Records::new(&located.header, &blocks[located.block][located.start..located.end]) {
                     let record = record.map_err(|e| self.malformed(&e))?;
-                    in_range += usize::from(record.offset >= run.from && record.offset < run.until);
+                    in_range += usize::from(self.wants(run, record.offset));
                 }
                 count = count - claimed + in_range;
             }
@@ -192,7 +204,7 @@ impl Decoder {
             let log_append = i32::from(located.header.attributes.timestamp_type() == TimestampType::LogAppendTime);
             for record in Records::new(&located.header, &block[located.start..located.end]) {
                 let record = record.map_err(|e| self.malformed(&e))?;
-                if record.offset >= run.from && record.offset < run.until {
+                if self.wants(run, record.offset) {
                     builders.push(&record, located.block, base, log_append).map_err(|e| self.record_error(&e))?;
                 }
             }

@@ -1,9 +1,12 @@
 //! A repeatable scan of fixed offset ranges. Each range is one plan partition, described only by (topic, partition,
 //! start, end), so that the plan can be sent to another node.
 
+mod bounds;
 mod codec;
+mod sample;
+mod seek;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -13,7 +16,7 @@ use andiron_client::{BatchRun, FetchError, Isolation, ReadRange, TopicPartition}
 use andiron_connectors::kafka_access::{KafkaAccess, NetworkClient, RunStream};
 use andiron_protocol::batch::BatchHeader;
 use andiron_streaming::kafka::{DataLoss, OffsetRange};
-use andiron_values::{Exception, SparkError};
+use andiron_values::SparkError;
 use arrow::datatypes::SchemaRef;
 use async_trait::async_trait;
 use datafusion::catalog::{Session, TableProvider};
@@ -21,7 +24,7 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{DataFusionError, Result as DataFusionResult};
 use datafusion::datasource::TableType;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown};
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
@@ -31,6 +34,7 @@ use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 
 use crate::decode::{Column, Decoder, schema};
+use crate::errors::{data_loss, fetch_failed, offsets_failed};
 use crate::worker::WorkerClient;
 
 /// Read settings shared by all ranges of a source.
@@ -59,6 +63,9 @@ impl ReadSettings {
 /// The runs of each partition, in order.
 pub(crate) type FetchedRuns = BTreeMap<andiron_streaming::kafka::TopicPartition, Vec<BatchRun>>;
 
+/// The offsets of records that went to a dead-letter topic.
+pub(crate) type Skipped = BTreeMap<andiron_streaming::kafka::TopicPartition, BTreeSet<i64>>;
+
 /// Fixed ranges as a table.
 #[derive(Debug, Clone)]
 pub struct KafkaTable {
@@ -66,17 +73,37 @@ pub struct KafkaTable {
     ranges: Arc<[OffsetRange]>,
     counts: Arc<[AtomicI64]>,
     fetched: Option<Arc<FetchedRuns>>,
+    skipped: Arc<Skipped>,
+    seeks: bool,
 }
 
 impl KafkaTable {
     pub fn new(settings: ReadSettings, ranges: Vec<OffsetRange>) -> Self {
         let counts = ranges.iter().map(|_| AtomicI64::new(0)).collect();
-        Self { settings, ranges: ranges.into(), counts, fetched: None }
+        Self { settings, ranges: ranges.into(), counts, fetched: None, skipped: Arc::default(), seeks: false }
     }
 
     /// Reads from these runs instead of the brokers. They must have all records of the ranges, and may have others.
     pub(crate) fn with_fetched(self, fetched: Option<FetchedRuns>) -> Self {
         Self { fetched: fetched.map(Arc::new), ..self }
+    }
+
+    /// Lets filters narrow the ranges. A micro-batch does not, since it counts all its records as input.
+    pub(super) fn with_seeks(self) -> Self {
+        Self { seeks: true, ..self }
+    }
+
+    pub(crate) fn skipping(&self, skipped: Skipped) -> Self {
+        Self { skipped: Arc::new(skipped), ..self.clone() }
+    }
+
+    pub(crate) fn with_headers(mut self) -> Self {
+        self.settings.include_headers = true;
+        self
+    }
+
+    pub(crate) fn ranges(&self) -> &[OffsetRange] {
+        &self.ranges
     }
 
     /// One stream for each range.
@@ -108,11 +135,16 @@ impl TableProvider for KafkaTable {
         TableType::Base
     }
 
+    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> DataFusionResult<Vec<TableProviderFilterPushDown>> {
+        use TableProviderFilterPushDown::{Inexact, Unsupported};
+        Ok(vec![if self.seeks { Inexact } else { Unsupported }; filters.len()])
+    }
+
     async fn scan(
         &self,
         _state: &dyn Session,
         projection: Option<&Vec<usize>>,
-        _filters: &[Expr],
+        filters: &[Expr],
         limit: Option<usize>,
     ) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
         let full = self.schema();
@@ -128,7 +160,11 @@ impl TableProvider for KafkaTable {
             // Operators expect at least one partition.
             return Ok(Arc::new(EmptyExec::new(schema)));
         }
-        Ok(Arc::new(KafkaScan { is_limited: limit.is_some(), ..KafkaScan::new(self.clone(), columns, schema) }))
+        let mut table = self.clone();
+        if !filters.is_empty() {
+            table.ranges = seek::narrowed(&*self.settings.access, &self.ranges, filters).await.into();
+        }
+        Ok(Arc::new(KafkaScan { is_limited: limit.is_some(), ..KafkaScan::new(table, columns, schema) }))
     }
 }
 
@@ -196,8 +232,13 @@ impl fmt::Debug for KafkaScan {
 
 impl DisplayAs for KafkaScan {
     fn fmt_as(&self, _t: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ranges: Vec<String> =
-            self.table.ranges.iter().map(|r| format!("{} [{}, {})", r.at, r.start, r.end)).collect();
+        let ranges: Vec<String> = self
+            .table
+            .ranges
+            .iter()
+            .filter(|r| r.size() > 0)
+            .map(|r| format!("{} [{}, {})", r.at, r.start, r.end))
+            .collect();
         write!(f, "KafkaScan: columns={:?}, ranges=[{}]", self.columns, ranges.join(", "))
     }
 }
@@ -233,14 +274,19 @@ impl ExecutionPlan for KafkaScan {
         let stream = self.stream(partition)?;
         let range = self.table.ranges.get(partition).cloned().ok_or_else(|| no_partition(partition))?;
         let schema = self.properties.eq_properties.schema();
+        let skipped = self.table.skipped.get(&range.at).map(|all| all.range(range.start..range.end).copied().collect());
+        let skipped: BTreeSet<i64> = skipped.unwrap_or_default();
+        // Dead letters count as input.
+        let read = skipped.len() as i64;
         let decoder =
-            Decoder::new(Arc::clone(&range.at.topic), range.at.partition, self.columns.clone(), Arc::clone(schema));
+            Decoder::new(Arc::clone(&range.at.topic), range.at.partition, self.columns.clone(), Arc::clone(schema))
+                .skipping(skipped);
         let reader = RangeReader {
             settings: self.table.settings.clone(),
             position: range.start,
             range,
             stream,
-            read: 0,
+            read,
             index: partition,
             counts: Arc::clone(&self.table.counts),
             finished: false,
@@ -355,53 +401,4 @@ impl RangeReader {
         }
         Ok(())
     }
-}
-
-/// Converts data loss to a query error.
-pub(crate) fn data_loss(loss: &DataLoss) -> SparkError {
-    SparkError::new(Exception::Spark, loss.class(), andiron_streaming::kafka::loss::DATA_LOSS_SQL_STATE, loss.failure())
-}
-
-/// The query error for an error of the client, under the name of Kafka's exception.
-pub(crate) fn client_failed(class: &str, error: &dyn std::fmt::Display) -> SparkError {
-    let mut message = format!("{class}: {error}");
-    if let Some((_, rest)) = message.split_once("Couldn't resolve server ") {
-        let address = rest.split(' ').next().unwrap_or_default();
-        message += &format!(
-            "\nIf {address} stands for the local broker, run the program with `andiron run --alias {address}`."
-        );
-    }
-    SparkError::plain(Exception::Spark, message)
-}
-
-fn fetch_failed(error: &FetchError) -> SparkError {
-    let class = match error {
-        FetchError::TimedOut { .. } => "org.apache.kafka.common.errors.TimeoutException",
-        _ => "org.apache.kafka.common.KafkaException",
-    };
-    client_failed(class, error)
-}
-
-/// Converts an offset lookup error to a query error.
-pub(crate) fn offsets_failed(error: &andiron_client::ListOffsetsError) -> SparkError {
-    client_failed("org.apache.kafka.common.KafkaException", error)
-}
-
-/// The query error for an unknown topic.
-pub(crate) fn unknown_topic(text: &str) -> SparkError {
-    let class = "org.apache.kafka.common.errors.UnknownTopicOrPartitionException";
-    SparkError::plain(Exception::Spark, format!("{class}: {text}"))
-}
-
-/// Converts a metadata error to a query error.
-pub(crate) fn topics_failed(error: &andiron_client::MetadataError) -> SparkError {
-    let class = match error {
-        andiron_client::MetadataError::UnknownTopic { .. } => {
-            "org.apache.kafka.common.errors.UnknownTopicOrPartitionException"
-        }
-        andiron_client::MetadataError::TimedOut { .. } => "org.apache.kafka.common.errors.TimeoutException",
-        andiron_client::MetadataError::Authentication(error) => error.class(),
-        _ => "org.apache.kafka.common.KafkaException",
-    };
-    client_failed(class, error)
 }

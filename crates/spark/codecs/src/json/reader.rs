@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use andiron_client::dead_letter::Reason;
 use andiron_plan::spec::{DataType as SparkType, StructType};
+use andiron_plan::types::sql_string;
 use andiron_values::{SparkError, types};
 use arrow::array::{Array, ArrayRef, AsArray};
 use arrow::datatypes::DataType;
@@ -13,6 +15,7 @@ use super::lenient;
 use super::options::{JsonMode, JsonReadOptions};
 use super::strict::StrictParser;
 use super::tape::{TapeNode, Token};
+use crate::failures::Failures;
 use crate::parse_mode::malformed;
 
 /// Parses JSON with a schema, which is a struct, an array, a map or a variant.
@@ -49,10 +52,7 @@ impl JsonReader {
             return Err(SparkError::analysis(
                 "DATATYPE_MISMATCH.INVALID_JSON_SCHEMA",
                 "42K09",
-                format!(
-                    "Input schema {} must be a struct, an array, a map or a variant.",
-                    andiron_plan::types::sql_string(&schema)
-                ),
+                format!("Input schema {} must be a struct, an array, a map or a variant.", sql_string(&schema)),
             ));
         }
         // Reject unsupported types before the query runs.
@@ -126,6 +126,56 @@ impl JsonReader {
     }
 
     fn read_rows<'a>(&self, rows: impl Iterator<Item = Option<&'a [u8]>>, len: usize) -> Result<ArrayRef, SparkError> {
+        match self.append_rows(rows, len, |_, error| Err(error))? {
+            Root::Struct(mut columns) => Ok(Arc::new(columns.finish()?)),
+            Root::Other(mut column) => column.finish(),
+        }
+    }
+
+    /// Adds the rows that are blank, or that FAILFAST mode rejects, to `failures`.
+    pub fn failures(&self, input: &ArrayRef, mut failures: Failures) -> Result<Failures, SparkError> {
+        let (rows, mut reader) = (crate::records::records(input)?, self.clone());
+        reader.options.mode = JsonMode::FailFast;
+        reader.append_rows(rows.iter(), rows.len(), |index, _| {
+            let text = String::from_utf8_lossy(rows.value(index));
+            match lenient::parse(&text, &self.options).filter(|tape| !tape.is_empty()) {
+                Some(tape) => failures.add(index, Reason::WrongType, self.mismatch(&tape)?),
+                None => failures.add(index, Reason::Malformed, "the record is not valid JSON"),
+            }
+            Ok(())
+        })?;
+        for (index, _) in rows.iter().enumerate().filter(|(_, row)| row.is_some_and(is_blank)) {
+            failures.add(index, Reason::Malformed, "the record is empty");
+        }
+        Ok(failures)
+    }
+
+    /// Says which part of a row does not fit the schema.
+    fn mismatch<N: TapeNode>(&self, tape: &[N]) -> Result<String, SparkError> {
+        let SparkType::Struct(schema) = &self.schema else {
+            return Ok(format!("the record cannot be read as {}", sql_string(&self.schema)));
+        };
+        if let Token::Object(len) = tape[0].token() {
+            let (mut shared, mut at) = (Shared::new(self.options.clone()), 1);
+            for _ in 0..len {
+                if let Some(field) = schema.fields.iter().find(|field| tape[at].token() == Token::Text(&field.name))
+                    && Column::new(&field.data_type, 1)?.append(tape, at + 1, &mut shared) != Fit::Full
+                {
+                    return Ok(format!("the field {} cannot be read as {}", field.name, sql_string(&field.data_type)));
+                }
+                at += 1 + tape[at + 1].size();
+            }
+        }
+        Ok("the record is not a JSON object with the schema's fields".to_owned())
+    }
+
+    /// If `on_error` lets it continue, the columns may differ in length and cannot be finished.
+    fn append_rows<'a>(
+        &self,
+        rows: impl Iterator<Item = Option<&'a [u8]>>,
+        len: usize,
+        mut on_error: impl FnMut(usize, SparkError) -> Result<(), SparkError>,
+    ) -> Result<Root, SparkError> {
         let mut root = match &self.schema {
             SparkType::Struct(schema) => Root::Struct(StructColumn::new(schema, self.corrupt_field(schema), len)?),
             other => Root::Other(Column::new(other, len)?),
@@ -137,36 +187,29 @@ impl JsonReader {
             _ => None,
         };
 
-        for row in rows {
+        for (index, row) in rows.enumerate() {
             // A blank string gives null, as a null does.
-            let Some(row) = row.filter(|row| row.iter().any(|b| !b.is_ascii_whitespace())) else {
+            let Some(row) = row.filter(|row| !is_blank(row)) else {
                 root.append_null();
                 continue;
             };
-            if let (Some(flat), Root::Struct(columns)) = (&mut flat, &mut root)
+            let appended = if let (Some(flat), Root::Struct(columns)) = (&mut flat, &mut root)
                 && let Some(fit) = columns.append_flat(flat, row, &mut shared)
             {
-                self.end_struct(columns, fit, row, &mut shared)?;
-                continue;
-            }
-            if !self.exact
+                self.end_struct(columns, fit, row, &mut shared)
+            } else if !self.exact
                 && let Some(appended) = strict.parse(row, |tape| self.append(&mut root, tape, row, &mut shared))
             {
-                appended?;
-                continue;
-            }
-
-            let text = String::from_utf8_lossy(row);
-            match lenient::parse(&text, &self.options) {
-                Some(tape) => self.append(&mut root, &tape, row, &mut shared)?,
-                None => self.append_malformed(&mut root, row)?,
-            }
+                appended
+            } else {
+                match lenient::parse(&String::from_utf8_lossy(row), &self.options) {
+                    Some(tape) => self.append(&mut root, &tape, row, &mut shared),
+                    None => self.append_malformed(&mut root, row),
+                }
+            };
+            appended.or_else(|error| on_error(index, error))?;
         }
-
-        match root {
-            Root::Struct(mut columns) => Ok(Arc::new(columns.finish()?)),
-            Root::Other(mut column) => column.finish(),
-        }
+        Ok(root)
     }
 
     #[inline]
@@ -239,6 +282,11 @@ impl Root {
             Self::Other(column) => column.append_null(),
         }
     }
+}
+
+#[inline]
+fn is_blank(row: &[u8]) -> bool {
+    row.iter().all(u8::is_ascii_whitespace)
 }
 
 fn has_decimal(data_type: &SparkType) -> bool {

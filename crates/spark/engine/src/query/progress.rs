@@ -11,6 +11,7 @@ use andiron_streaming::limits::NO_DATA_EVENT_INTERVAL_MS;
 use andiron_streaming::machine::OffsetText;
 use andiron_streaming::progress::{Progress, SinkProgress, SourceProgress, rows_per_second};
 use andiron_streaming::time::iso_utc;
+use andiron_topics::dead_letters::DeadLetters;
 use andiron_values::datetime::now_ms;
 use indexmap::IndexMap;
 
@@ -130,7 +131,7 @@ impl ProgressReporter {
     pub fn finish_trigger<'a>(
         &mut self,
         batch_id: i64,
-        sources: impl Iterator<Item = &'a dyn MicroBatchSource>,
+        sources: impl Iterator<Item = (&'a dyn MicroBatchSource, Option<&'a DeadLetters>)>,
         listeners: Option<&ListenerBus>,
     ) {
         let elapsed_ms = self.trigger_clock.elapsed().as_millis() as i64;
@@ -140,17 +141,22 @@ impl ProgressReporter {
             self.last_trigger_ms.replace(self.trigger_start_ms).map(|last| self.trigger_start_ms - last);
 
         let BatchStats { start, end, input_rows, sink, state, observed_metrics } = std::mem::take(&mut self.stats);
-        let sources =
-            sources.zip(start).zip(end).zip(input_rows).map(|(((source, start), end), rows)| SourceProgress {
+        let sources = sources.zip(start).zip(end).zip(input_rows).map(|((((source, letters), start), end), rows)| {
+            SourceProgress {
                 description: source.description(),
                 start_offset: start,
                 latest_offset: source.reported_latest().or_else(|| end.clone()),
-                metrics: source.metrics(end.as_deref()),
+                metrics: source
+                    .metrics(end.as_deref())
+                    .into_iter()
+                    .chain(letters.into_iter().flat_map(DeadLetters::metrics))
+                    .collect(),
                 end_offset: end,
                 num_input_rows: rows,
                 input_rows_per_second: rows_per_second(rows, since_last_ms),
                 processed_rows_per_second: rows_per_second(rows, Some(elapsed_ms)),
-            });
+            }
+        });
 
         let progress = Progress {
             id: self.query.id().to_owned(),

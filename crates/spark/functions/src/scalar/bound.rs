@@ -68,7 +68,9 @@ pub enum KernelSpec {
 pub struct Binding {
     spec: KernelSpec,
     /// The subject's latest version when the call was resolved, if it uses that.
-    latest_version: Option<Value>,
+    pub latest_version: Option<Value>,
+    /// Whether the call returns why each record cannot be decoded, instead of its value.
+    pub(super) finds_failures: bool,
 }
 
 /// A kernel and its binding. Two calls are equal if their kernels have equal keys.
@@ -83,11 +85,11 @@ pub struct BoundCall {
 
 impl BoundCall {
     pub fn new(spec: KernelSpec, clients: &RegistryClients, user_code: &UserCode) -> Result<Self, SparkError> {
-        Self::bind(Binding { spec, latest_version: None }, clients, user_code)
+        Self::bind(Binding { spec, latest_version: None, finds_failures: false }, clients, user_code)
     }
 
     pub fn bind(binding: Binding, clients: &RegistryClients, user_code: &UserCode) -> Result<Self, SparkError> {
-        let Binding { spec, latest_version } = binding;
+        let Binding { spec, latest_version, finds_failures } = binding;
         let mut binder = Binder::new(clients, latest_version);
         let mut python = None;
         let (kernel, returns) = match &spec {
@@ -115,8 +117,20 @@ impl BoundCall {
             }
         };
 
-        let binding = Arc::new(Binding { spec, latest_version: binder.latest_version() });
+        let binding = Arc::new(Binding { spec, latest_version: binder.latest_version(), finds_failures });
+        let returns = if finds_failures { DataType::Utf8View } else { returns };
         Ok(Self { binding, kernel, returns, python })
+    }
+
+    pub(super) fn for_failures(&self) -> Self {
+        let binding = Arc::new(Binding { finds_failures: true, ..Binding::clone(&self.binding) });
+        Self { binding, returns: DataType::Utf8View, ..self.clone() }
+    }
+
+    /// Asks the registry whether the call would now get another version of its subject.
+    pub fn is_outdated(&self, clients: &RegistryClients, user_code: &UserCode) -> Result<bool, SparkError> {
+        let current = Self::new(self.binding.spec.clone(), clients, user_code)?;
+        Ok(current.binding.latest_version != self.binding.latest_version)
     }
 
     pub fn kernel(&self) -> &dyn BoundKernel {
@@ -129,7 +143,7 @@ impl BoundCall {
 
     /// Prunes the call's struct result to the wanted fields. Returns `None` if nothing can be pruned.
     pub fn with_fields(&self, wanted: &dyn Fn(&str) -> bool) -> Option<Self> {
-        let (kernel, returns) = self.kernel.with_fields(wanted)?;
+        let (kernel, returns) = self.kernel.with_fields(wanted).filter(|_| !self.binding.finds_failures)?;
         Some(Self { kernel, returns, ..self.clone() })
     }
 

@@ -174,6 +174,7 @@ fn call_effects(call: &ScalarFunction) -> Effects {
         Some(ScalarKernel::Arithmetic(..)) => Effects::default(),
         Some(ScalarKernel::FromJson(reader, _)) if reader.is_permissive() => expensive(Failure::Never),
         Some(ScalarKernel::FromJson(..) | ScalarKernel::Csv(_)) => expensive(Failure::Common),
+        Some(ScalarKernel::JsonFailures(_) | ScalarKernel::DeadLetterMark(_)) => expensive(Failure::Rare),
         Some(ScalarKernel::ToJson(_) | ScalarKernel::CastForInsert(..)) => failing(Failure::Rare),
         Some(ScalarKernel::Bound(call)) => Effects {
             determinism: if call.kernel().is_deterministic() {

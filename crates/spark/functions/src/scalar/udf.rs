@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
+use andiron_codecs::failures::Failures;
 use andiron_codecs::json::{JsonReader, JsonWriter};
 use andiron_kernel::partition_state::PartitionState;
 use andiron_values::SparkError;
@@ -33,6 +34,9 @@ pub enum ScalarKernel {
     Cast(DataType, CastRules),
     CastForInsert(Conversion, CastRules),
     FromJson(JsonReader, DataType),
+    /// See [`super::dead_letters`] for these two.
+    JsonFailures(JsonReader),
+    DeadLetterMark(String),
     ToJson(JsonWriter),
     Arithmetic(Operator, Mode),
     Table(TableKernel),
@@ -100,7 +104,7 @@ impl SparkFunction {
     pub fn new(name: Cow<'static, str>, kernel: ScalarKernel, returns: DataType, arity: usize) -> Self {
         let volatility = match &kernel {
             // Keeps constant folding from calling Python or a schema registry while a query is planned.
-            ScalarKernel::FromJson(..) | ScalarKernel::Bound(_) => Volatility::Volatile,
+            ScalarKernel::FromJson(..) | ScalarKernel::JsonFailures(_) | ScalarKernel::Bound(_) => Volatility::Volatile,
             ScalarKernel::Table(_) if is_random(&name) => Volatility::Volatile,
             ScalarKernel::Lambda(call) if call.lambdas.iter().any(|lambda| lambda.body.is_volatile()) => {
                 Volatility::Volatile
@@ -226,6 +230,8 @@ impl SparkFunction {
             ScalarKernel::Cast(to, rules) => cast_array(first()?, to, *rules),
             ScalarKernel::CastForInsert(cast, rules) => cast.apply(first()?, *rules).map_err(insert_overflow),
             ScalarKernel::FromJson(reader, _) => reader.read(first()?),
+            ScalarKernel::JsonFailures(reader) => Ok(reader.failures(first()?, Failures::default())?.to_column(rows)),
+            ScalarKernel::DeadLetterMark(_) => Err(super::dead_letters::needs_stream()),
             ScalarKernel::ToJson(writer) => Ok(Arc::new(writer.write(first()?)?)),
             ScalarKernel::Arithmetic(operator, mode) => match args {
                 [left, right] => operator.run(*mode, left, right, &self.returns),
@@ -244,6 +250,9 @@ impl SparkFunction {
                 self.function.ok_or_else(unknown)?(&call, args)
             }
             ScalarKernel::Csv(kernel) => kernel.run(first()?),
+            ScalarKernel::Bound(call) if call.binding.finds_failures => {
+                Ok(call.kernel().failures(first()?)?.to_column(rows))
+            }
             ScalarKernel::Bound(call) => call.kernel().run(args, rows),
             ScalarKernel::Lambda(LambdaCall { kind, lambdas, settings, .. }) => {
                 super::lambda::Evaluation { kind: *kind, lambdas, settings: *settings, returns: &self.returns }

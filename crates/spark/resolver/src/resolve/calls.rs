@@ -187,10 +187,10 @@ impl Scope<'_> {
             }
             (_, arguments) => {
                 if let Some(found) = self.record_call(name, arguments, call_expr)? {
-                    return Ok(Some(found));
+                    return Ok(Some(self.with_dead_letters(name, arguments, found)));
                 }
                 if let Some(found) = self.format_call(name, arguments, call_expr)? {
-                    return Ok(Some(found));
+                    return Ok(Some(self.with_dead_letters(name, arguments, found)));
                 }
                 return self.lambda_call(name, arguments, call_expr);
             }

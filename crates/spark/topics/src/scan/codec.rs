@@ -1,11 +1,12 @@
 //! The form in which a Kafka scan is sent to workers, and what they report of it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use andiron_client::Isolation;
-use andiron_execution::codec::{Blob, Decoder, Encoder, Locality, NodeCodec, Plan, ReportId};
+use andiron_execution::codec::{Blob, Decoder, Encoder, Locality, NodeCodec, Plan, ReportId, stays};
 use andiron_streaming::kafka::{OffsetRange, TopicPartition};
 use andiron_values::SparkError;
 use datafusion::common::Result;
@@ -19,6 +20,9 @@ use crate::worker::ClientSpec;
 /// The size of a record until its source has read one.
 const ASSUMED_RECORD_BYTES: u64 = 256;
 
+/// The most offsets of dead letters that are sent to workers with a plan.
+const SKIPPED_MAX: usize = 100_000;
+
 #[derive(Serialize, Deserialize)]
 pub struct ScanSpec {
     client: ClientSpec,
@@ -28,6 +32,7 @@ pub struct ScanSpec {
     group: String,
     /// Topic, partition, start and end.
     ranges: Vec<(String, i32, i64, i64)>,
+    skipped: Vec<(String, i32, BTreeSet<i64>)>,
     columns: Vec<Column>,
     schema: Blob,
     report: ReportId,
@@ -63,7 +68,10 @@ impl NodeCodec for KafkaScan {
     }
 
     fn encode(node: &Self, encoder: &Encoder<'_>) -> Result<ScanSpec> {
-        let KafkaTable { settings, ranges, counts, .. } = &node.table;
+        let KafkaTable { settings, ranges, counts, skipped, .. } = &node.table;
+        if skipped.values().map(BTreeSet::len).sum::<usize>() > SKIPPED_MAX {
+            return Err(stays("the batch has too many dead letters"));
+        }
         let (counts, record_bytes) = (Arc::clone(counts), Arc::clone(&settings.record_bytes));
         let report = encoder.receive(move |report: Report| {
             counts.iter().zip(report.counts).for_each(|(count, read)| _ = count.fetch_max(read, Relaxed));
@@ -79,6 +87,10 @@ impl NodeCodec for KafkaScan {
             fail_on_data_loss: settings.fail_on_data_loss,
             group: settings.group.clone(),
             ranges: ranges.iter().map(range).collect(),
+            skipped: skipped
+                .iter()
+                .map(|(at, offsets)| (at.topic.to_string(), at.partition, offsets.clone()))
+                .collect(),
             columns: node.columns.clone(),
             schema: encoder.schema(&node.schema())?,
             report,
@@ -99,7 +111,11 @@ impl NodeCodec for KafkaScan {
         };
         let range =
             |(topic, partition, start, end)| OffsetRange { at: TopicPartition::new(topic, partition), start, end };
-        let table = KafkaTable::new(settings, spec.ranges.into_iter().map(range).collect());
+        let skipped = spec
+            .skipped
+            .into_iter()
+            .map(|(topic, partition, offsets)| (TopicPartition::new(topic, partition), offsets));
+        let table = KafkaTable::new(settings, spec.ranges.into_iter().map(range).collect()).skipping(skipped.collect());
         let read = table.clone();
         decoder.report(spec.report, move || Report {
             counts: read.counts.iter().map(|count| count.load(Relaxed)).collect(),

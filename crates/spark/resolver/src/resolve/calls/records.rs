@@ -4,6 +4,7 @@
 use andiron_codecs::avro::{self, Shape};
 use andiron_codecs::registry::option;
 use andiron_functions::scalar::bound::{BoundCall, KernelSpec};
+use andiron_functions::scalar::dead_letters;
 use andiron_plan::spec;
 use andiron_plan::types::sql_string;
 use andiron_values::{Options, SparkError};
@@ -43,6 +44,16 @@ impl Scope<'_> {
             }
             _ => return Ok(None),
         }))
+    }
+
+    pub(super) fn with_dead_letters(&self, name: &str, arguments: &[spec::Expr], mut call: Typed) -> Typed {
+        if dead_letters::DECODERS.contains(&name)
+            && let Ok(options) = self.option_map(&arguments[arguments.len() - 1..])
+            && let Some(topic) = options.get(dead_letters::OPTION)
+        {
+            call.expr = dead_letters::marked(call.expr, call.data_type.clone(), topic);
+        }
+        call
     }
 
     fn has_registry_url(&self, options: &[spec::Expr]) -> bool {

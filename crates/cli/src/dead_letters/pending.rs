@@ -1,0 +1,82 @@
+//! Reads the letters that have not been replayed. For each reason, a consumer group has the offsets up to which they were.
+
+use std::collections::HashMap;
+
+use andiron_client::admin::CommittedOffset;
+use andiron_client::dead_letter::{DeadLetter, Reason};
+use andiron_client::{Admin, ConsumerRecord, Isolation, PartitionReader, ReadRange, TopicPartition};
+use andiron_protocol::batch::BatchError;
+use anyhow::anyhow;
+
+use super::{DEFAULT_SUFFIX, Selection, counted, partitions};
+
+pub(super) fn group(topic: &str, reason: &str) -> String {
+    format!("andiron-replay-{topic}-{reason}")
+}
+
+/// The selected letters, up to the end that the topic had when it was opened.
+pub(super) struct Pending {
+    /// By selected reason.
+    replayed: HashMap<&'static str, HashMap<TopicPartition, CommittedOffset>>,
+    /// The last one is being read.
+    readers: Vec<PartitionReader>,
+    records: Box<dyn Iterator<Item = Result<ConsumerRecord, BatchError>>>,
+    other_records: u64,
+}
+
+impl Pending {
+    pub async fn open(admin: &Admin, selection: &Selection) -> anyhow::Result<Self> {
+        let (client, mut replayed) = (admin.client(), HashMap::new());
+        let partitions = partitions(client, &selection.topic).await?;
+        for reason in Reason::ALL.map(Reason::name) {
+            if selection.reason.as_ref().is_none_or(|wanted| wanted == reason) {
+                let group = group(&selection.topic, reason);
+                let offsets = admin.group_offsets(&group).await?;
+                replayed
+                    .insert(reason, offsets.map_err(|(code, _)| anyhow!("cannot read the group {group}: {code:?}"))?);
+            }
+        }
+        let ranges = client.offset_ranges(&partitions, Isolation::ReadCommitted).await?;
+        let ranges = partitions.into_iter().zip(ranges).rev();
+        let ranges = ranges.map(|(partition, range)| ReadRange { partition, start: range.start, end: range.end });
+        let readers = client.read(ranges.collect(), Isolation::ReadCommitted);
+        Ok(Self { replayed, readers, records: Box::new(std::iter::empty()), other_records: 0 })
+    }
+
+    pub async fn next(&mut self) -> anyhow::Result<Option<(ConsumerRecord, DeadLetter)>> {
+        while let Some(record) = self.next_record().await? {
+            let Some(letter) = DeadLetter::of(&record) else {
+                self.other_records += 1;
+                continue;
+            };
+            if let Some(replayed) = self.replayed.get(&*letter.reason)
+                && replayed.get(&record.partition).is_none_or(|until| record.offset >= until.offset)
+            {
+                return Ok(Some((record, letter)));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn next_record(&mut self) -> anyhow::Result<Option<ConsumerRecord>> {
+        while let Some(reader) = self.readers.last_mut() {
+            if let Some(record) = self.records.next() {
+                return Ok(Some(record?));
+            }
+            match reader.next().await {
+                Some(run) => self.records = Box::new(run?.decode(&reader.range().partition)),
+                None => _ = self.readers.pop(),
+            }
+        }
+        Ok(None)
+    }
+
+    pub fn warn_of_other_records(&self, Selection { topic, .. }: &Selection) {
+        if self.other_records > 0 {
+            let records = counted(self.other_records, "record");
+            eprintln!(
+                "andiron: skipped {records} without the headers of a dead letter; a mirror of {topic} uses {topic}{DEFAULT_SUFFIX}"
+            );
+        }
+    }
+}

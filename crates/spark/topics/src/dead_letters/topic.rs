@@ -1,0 +1,86 @@
+//! The topic to which a query writes dead letters.
+
+use std::fmt::Display;
+
+use andiron_client::admin::NewTopic;
+use andiron_client::dead_letter::{BYTES_MAX, DeadLetter};
+use andiron_client::{Client, Isolation, MetadataError, OffsetSpec, ReadRange, TopicPartition, Topics};
+use andiron_protocol::ErrorCode;
+use andiron_streaming::kafka::Subscription;
+use andiron_values::{Exception, SparkError};
+
+/// How much earlier than its batch a letter's timestamp may be, because of another clock.
+const CLOCK_SKEW_MS_MAX: i64 = 3_600_000;
+
+pub(super) fn failed(action: &str, name: &str, error: &dyn Display) -> SparkError {
+    SparkError::plain(Exception::Spark, format!("cannot {action} the dead-letter topic '{name}': {error}"))
+}
+
+/// A source that read its own letters would reject them again, without end.
+pub(super) fn refuse_loop(name: &str, subscription: &Subscription) -> Result<(), SparkError> {
+    let is_read = match subscription {
+        Subscription::Topics(names) => names.iter().any(|read| read == name),
+        Subscription::Assign(partitions) => partitions.iter().any(|at| &*at.topic == name),
+        Subscription::Pattern(pattern) => {
+            fancy_regex::Regex::new(pattern).is_ok_and(|regex| regex.is_match(name).unwrap_or(false))
+        }
+    };
+    if is_read {
+        return Err(SparkError::illegal_argument(format!(
+            "the query reads its own dead-letter topic '{name}'; choose another name"
+        )));
+    }
+    Ok(())
+}
+
+/// Creates the topic if it is missing.
+pub(super) async fn create(client: &Client, name: &str) -> Result<(), SparkError> {
+    match client.topics(&Topics::Names(vec![name.to_owned()])).await {
+        Err(MetadataError::UnknownTopic { .. }) => {}
+        found => return found.map(drop).map_err(|error| failed("use", name, &error)),
+    }
+    let configs = vec![
+        ("cleanup.policy".to_owned(), "delete".to_owned()),
+        ("max.message.bytes".to_owned(), BYTES_MAX.to_string()),
+    ];
+    let topic = NewTopic { name: name.to_owned(), configs, ..NewTopic::default() };
+    let outcomes =
+        client.admin().create_topics(&[topic], false).await.map_err(|error| failed("create", name, &error))?;
+    match outcomes.into_iter().find_map(|outcome| outcome.result.err()) {
+        None | Some((ErrorCode::TopicAlreadyExists, _)) => Ok(()),
+        Some((code, message)) => Err(failed("create", name, &format_args!("{message} ({code:?})"))),
+    }
+}
+
+/// Visits at least the letters that were written since a time.
+pub(super) async fn read_since(
+    client: &Client,
+    name: &str,
+    since_ms: i64,
+    mut visit: impl FnMut(DeadLetter),
+) -> Result<(), SparkError> {
+    let read = async {
+        let topic = match client.topic(name).await {
+            // Not every broker knows yet a topic that was just created.
+            Err(MetadataError::UnknownTopic { .. }) => return Ok(()),
+            topic => topic?,
+        };
+        let partitions: Vec<_> = topic.partitions.iter().map(|it| TopicPartition::new(name, it.partition)).collect();
+        let (isolation, since) =
+            (Isolation::ReadUncommitted, OffsetSpec::Timestamp((since_ms - CLOCK_SKEW_MS_MAX).max(0)));
+        let starts = client.offsets_or_ends(&partitions, since, isolation).await?;
+        let ends = client.offsets_or_ends(&partitions, OffsetSpec::Latest, isolation).await?;
+
+        let ranges = partitions.into_iter().zip(starts).zip(ends);
+        let ranges = ranges.map(|((partition, (start, _)), (end, _))| ReadRange { partition, start, end }).collect();
+        for mut reader in client.read(ranges, isolation) {
+            while let Some(run) = reader.next().await {
+                for record in run?.decode(&reader.range().partition) {
+                    DeadLetter::of(&record?).into_iter().for_each(&mut visit);
+                }
+            }
+        }
+        Ok::<_, Box<dyn std::error::Error + Send + Sync>>(())
+    };
+    read.await.map_err(|error| failed("read", name, &error))
+}
