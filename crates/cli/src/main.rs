@@ -2,14 +2,19 @@
 
 mod advice;
 mod data_folder;
+mod dead_letters;
 mod from_env;
 mod health;
 mod logging;
+#[cfg(feature = "spark")]
+mod mirror;
 #[cfg(feature = "spark")]
 mod queries;
 mod run;
 mod schema;
 mod serve;
+#[cfg(feature = "spark")]
+mod sql;
 mod status;
 mod takeover;
 mod tools;
@@ -31,10 +36,15 @@ struct Andiron {
 enum Command {
     Run(Box<run::Run>),
     Serve(serve::Serve),
+    #[cfg(feature = "spark")]
+    Sql(sql::Sql),
     Status(status::Status),
     Health(health::Health),
     #[cfg(feature = "spark")]
     Queries(queries::Queries),
+    #[cfg(feature = "spark")]
+    Mirror(Box<mirror::Mirror>),
+    DeadLetters(dead_letters::DeadLetters),
     Schema(schema::SchemaTool),
     Tools(tools::Links),
     Completions(tools::Completions),
@@ -71,10 +81,15 @@ fn main() -> std::process::ExitCode {
             run.run()
         }
         Command::Serve(serve) => serve.with_image_defaults().run(log, || {}).map(|()| std::process::ExitCode::SUCCESS),
+        #[cfg(feature = "spark")]
+        Command::Sql(sql) => sql.run(),
         Command::Status(status) => status.run(),
         Command::Health(health) => health.run(),
         #[cfg(feature = "spark")]
         Command::Queries(queries) => queries.run(),
+        #[cfg(feature = "spark")]
+        Command::Mirror(mirror) => mirror.run(),
+        Command::DeadLetters(letters) => letters.run(),
         Command::Schema(schema) => Ok(schema.run()),
         Command::Tools(links) => links.run(),
         Command::Completions(completions) => completions.run(),

@@ -45,7 +45,7 @@ mod sending;
 mod server_start;
 mod server_stop;
 mod session;
-mod signals;
+pub(crate) mod signals;
 mod simple_date;
 mod splittable_random;
 mod storage;

@@ -67,14 +67,15 @@ pub(super) async fn write_deletions(
 }
 
 impl<'a> DmlTransaction<'a> {
-    /// Begins a transaction; none if the session's `txnAppId` and `txnVersion` are committed already.
+    /// Begins a transaction; none if `txn`, or else the session's `txnAppId` and `txnVersion`, are committed already.
     pub(super) async fn begin(
         session: &'a dyn ConnectorSession,
         target: &'a TargetTable,
         table: Table,
         plan: WritePlan,
+        txn: Option<super::Txn>,
     ) -> Result<Option<Self>, SparkError> {
-        let txn = options::txn(session, &Options::default())?;
+        let txn = txn.or(options::txn(session, &Options::default())?);
         let Some(transaction) = Transaction::begin(session, &table, txn).await? else {
             options::reset_txn_version(session, &Options::default());
             return Ok(None);
@@ -160,7 +161,7 @@ pub(super) async fn delete(
         session.resolved_over(columns, |rows| replace::filtered(rows, condition.clone())).await?;
     }
 
-    let Some(mut dml) = DmlTransaction::begin(session, target, table, plan).await? else { return Ok(None) };
+    let Some(mut dml) = DmlTransaction::begin(session, target, table, plan, None).await? else { return Ok(None) };
     Properties::of(&dml.plan.after).check_removable()?;
     dml.record_read(condition, ReadFiles::Removed);
 

@@ -25,8 +25,19 @@ pub(super) async fn merge(
     merge: &MergeIntoTable,
 ) -> Result<Option<RowCounts>, SparkError> {
     check_clauses(merge)?;
+    merge_rows(session, target_table, merge, session.resolve(&merge.source).await?, None).await
+}
+
+/// [`merge`] of `source` instead of the statement's source. `txn` takes the place of the session's.
+pub(super) async fn merge_rows(
+    session: &dyn ConnectorSession,
+    target_table: &TargetTable,
+    merge: &MergeIntoTable,
+    source: Resolved,
+    txn: Option<super::Txn>,
+) -> Result<Option<RowCounts>, SparkError> {
     let now_ms = andiron_values::datetime::now_ms();
-    let source = session.resolve(&merge.source).await?.at_time(now_ms)?;
+    let source = source.at_time(now_ms)?;
     andiron_execution::resolved::refuse_streaming(&source)?;
     let (table, mut plan) = super::dml::open(session, target_table).await?;
 
@@ -48,7 +59,7 @@ pub(super) async fn merge(
         writers.push(Clause::new(session, &plan, clause.action, &clause.items, evolves).await?);
     }
 
-    let Some(mut dml) = DmlTransaction::begin(session, target_table, table, plan).await? else { return Ok(None) };
+    let Some(mut dml) = DmlTransaction::begin(session, target_table, table, plan, txn).await? else { return Ok(None) };
     let condition = join_condition(&dml, &target, &merge.condition, &clauses).await;
     let source = source::store(session, &source).await?;
     let queries = Queries { session, table: &dml.table, target: target_table, source: &source.rows, condition, now_ms };

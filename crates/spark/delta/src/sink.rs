@@ -1,13 +1,16 @@
 //! The streaming sink. Each batch is one commit with the query id and batch id, so a batch that runs again after a
 //! crash is recognised and skipped. In complete mode that commit also removes all earlier rows.
 
+mod upsert;
+
 use andiron_connectors::connector::{
-    Batch, ConnectorSession, MicroBatchSink, OutputMode, Pending, StreamWrite, TableWrite, path_missing,
+    Batch, ConnectorSession, MicroBatchSink, OutputMode, Pending, StreamWrite, TableWrite, WriteInput, path_missing,
 };
-use andiron_plan::spec::SaveMode;
+use andiron_plan::spec::{SaveMode, StructType};
 use andiron_values::{Options, SparkError};
 
 use super::log::Log;
+use super::table_format::schema_at;
 use super::write::prepare_at;
 use super::{Assignment, DeltaOutcome, DeltaWrite, Txn, options, transaction};
 
@@ -21,11 +24,14 @@ pub(super) struct DeltaSink {
     merge_schema: bool,
     overwrite_schema: bool,
     user_metadata: Option<String>,
+    upserts: bool,
+    /// The columns of the last batch that was merged, and those of the table.
+    merged_columns: Option<(StructType, StructType)>,
 }
 
 impl DeltaSink {
     pub(super) fn new(session: &dyn ConnectorSession, request: StreamWrite) -> Result<Self, SparkError> {
-        let StreamWrite { path, options, partition_by, mode, .. } = request;
+        let StreamWrite { path, options, partition_by, mode, rows, .. } = request;
         let path = path.ok_or_else(path_missing)?;
         let mode = match mode {
             OutputMode::Append => SaveMode::Append,
@@ -42,7 +48,41 @@ impl DeltaSink {
         let merge_schema = options::merge_schema(session, &options)?;
         let overwrite_schema = mode == SaveMode::Overwrite && options.bool("overwriteSchema")?.unwrap_or(false);
         let user_metadata = options::user_metadata(session, &options);
-        Ok(Self { path, log, options, partition_by, mode, merge_schema, overwrite_schema, user_metadata })
+        let upserts = options.bool(upsert::OPTION)?.unwrap_or(false);
+        if upserts {
+            upsert::check(rows, mode)?;
+        }
+        Ok(Self {
+            path,
+            log,
+            options,
+            partition_by,
+            mode,
+            merge_schema,
+            overwrite_schema,
+            user_metadata,
+            upserts,
+            merged_columns: None,
+        })
+    }
+
+    async fn upsert(&mut self, batch: &Batch<'_>, mut write: DeltaWrite) -> Result<Option<i64>, SparkError> {
+        let (txn, incoming) = (write.txn.take(), batch.rows.schema()?);
+        let table = match self.merged_columns.take() {
+            Some((last, table)) if last == incoming => table,
+            _ => {
+                // An append of no rows creates the table or adds columns, by the rules for streams.
+                let empty = upsert::columns(batch).await?;
+                if let Some(prepared) =
+                    prepare_at(batch.session, &self.log, &empty.schema()?.without_udts(), &write).await?
+                {
+                    prepared.run(WriteInput::new(batch.session, &empty).await?).await?;
+                }
+                schema_at(&self.path, batch.session.conf()).await?.unwrap_or_default()
+            }
+        };
+        let (_, table) = self.merged_columns.insert((incoming, table));
+        upsert::write(batch, &self.path, table, txn).await
     }
 }
 
@@ -75,6 +115,9 @@ impl MicroBatchSink for DeltaSink {
                 options: self.options.clone(),
             };
 
+            if self.upserts {
+                return Box::pin(self.upsert(batch, write)).await;
+            }
             let Some(prepared) =
                 prepare_at(batch.session, &self.log, &batch.rows.schema()?.without_udts(), &write).await?
             else {

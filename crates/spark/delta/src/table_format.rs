@@ -186,7 +186,7 @@ fn same_columns(a: &StructType, b: &StructType) -> bool {
         })
 }
 
-async fn schema_at(path: &str, conf: &Conf) -> Result<Option<StructType>, SparkError> {
+pub(super) async fn schema_at(path: &str, conf: &Conf) -> Result<Option<StructType>, SparkError> {
     let Some(table) = open(path, conf).await? else { return Ok(None) };
     let schema = TableState::of(&table)?.schema()?;
     let declared = |field: &StructField| StructField {

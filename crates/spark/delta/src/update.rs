@@ -34,7 +34,7 @@ pub(super) async fn update(
     session.resolved_over(columns.clone(), |rows| replace::filtered(rows, chosen.clone())).await?;
     let clause = Clause::new(session, &plan, Action::Update, &items, false).await?;
 
-    let Some(mut dml) = DmlTransaction::begin(session, target_table, table, plan).await? else { return Ok(None) };
+    let Some(mut dml) = DmlTransaction::begin(session, target_table, table, plan, None).await? else { return Ok(None) };
     Properties::of(&dml.plan.after).check_removable()?;
     dml.record_read(condition, ReadFiles::Removed);
     let removed = replace::files_with(session, &dml.table, Some(target_table), &chosen).await?;

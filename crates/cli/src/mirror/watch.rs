@@ -1,0 +1,69 @@
+//! Starts the query of a mirror through Spark Connect, and prints a line for each batch.
+
+use andiron_server::queries::SparkSession;
+use andiron_server::queries::proto::command::CommandType;
+use andiron_server::queries::proto::execute_plan_response::ResponseType;
+use andiron_server::queries::proto::streaming_query_command::{AwaitTerminationCommand, Command};
+use andiron_server::queries::proto::streaming_query_command_result::ResultType;
+use andiron_server::queries::proto::{StreamingQueryCommand, StreamingQueryInstanceId, WriteStreamOperationStart};
+use anyhow::Context as _;
+use serde_json::Value;
+
+use crate::dead_letters::counted;
+use crate::tools::print::say;
+
+const REPORT_INTERVAL_MS: i64 = 500;
+
+pub(super) async fn start(
+    session: &SparkSession,
+    query: WriteStreamOperationStart,
+) -> anyhow::Result<StreamingQueryInstanceId> {
+    let responses = session.command(CommandType::WriteStreamOperationStart(query)).await?;
+    let id = responses.into_iter().find_map(|response| match response {
+        ResponseType::WriteStreamOperationStartResult(started) => started.query_id,
+        _ => None,
+    });
+    id.context("the server did not start the query")
+}
+
+/// Returns when the query has ended, with its error if it failed.
+pub(super) async fn report(session: &SparkSession, id: StreamingQueryInstanceId) -> anyhow::Result<()> {
+    let ask = async |command| {
+        let command = StreamingQueryCommand { query_id: Some(id.clone()), command: Some(command) };
+        let responses = session.command(CommandType::StreamingQueryCommand(command)).await?;
+        anyhow::Ok(responses.into_iter().find_map(|response| match response {
+            ResponseType::StreamingQueryCommandResult(result) => result.result_type,
+            _ => None,
+        }))
+    };
+    let mut reported = -1;
+    loop {
+        let waited =
+            ask(Command::AwaitTermination(AwaitTerminationCommand { timeout_ms: Some(REPORT_INTERVAL_MS) })).await?;
+        if let Some(ResultType::RecentProgress(recent)) = ask(Command::RecentProgress(true)).await? {
+            for text in &recent.recent_progress_json {
+                if let Some((batch, line)) =
+                    summary(&serde_json::from_str(text)?).filter(|(batch, _)| *batch > reported)
+                {
+                    say(format_args!("Batch {batch}: {line}"));
+                    reported = batch;
+                }
+            }
+        }
+        if matches!(waited, Some(ResultType::AwaitTermination(result)) if result.terminated) {
+            say(if reported < 0 { "Stopped; there were no new records" } else { "Stopped" });
+            return Ok(());
+        }
+    }
+}
+
+/// None for a trigger without records.
+fn summary(progress: &Value) -> Option<(i64, String)> {
+    let source = &progress["sources"][0];
+    let mut line = counted(source["numInputRows"].as_u64().filter(|records| *records > 0)?, "record");
+    let metric = |name: &str| source["metrics"][name].as_str();
+    if let Some(letters) = metric("numDeadLetters").filter(|letters| *letters != "0") {
+        line += &format!(", {letters} of them to {}", metric("deadLetterTopics")?);
+    }
+    Some((progress["batchId"].as_i64()?, line))
+}
