@@ -10,7 +10,7 @@ use andiron_protocol::error::ErrorCode;
 use andiron_values::SparkError;
 use serde::{Deserialize, Serialize};
 
-use crate::scan::client_failed;
+use crate::errors::client_failed;
 
 pub(crate) const TOPIC_PREFIX: &str = "_andiron-sink-";
 const TOPIC_LENGTH_MAX: usize = 249;

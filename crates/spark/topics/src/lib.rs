@@ -3,6 +3,7 @@
 mod batch_log;
 pub mod dead_letters;
 pub mod decode;
+mod errors;
 mod group;
 pub mod scan;
 mod sink;

@@ -28,8 +28,7 @@ use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
 use self::transactional::{TransactionalSink, TransactionalWriter};
-use crate::scan::client_failed;
-use crate::source::NO_BROKER_AFTER;
+use crate::errors::{NO_BROKER_AFTER, client_failed};
 use crate::worker::{ClientSpec, WorkerClient};
 
 const DESCRIPTION: &str = "org.apache.spark.sql.kafka010.KafkaSourceProvider$KafkaTable";

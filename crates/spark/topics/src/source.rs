@@ -28,12 +28,11 @@ use datafusion::common::utils::datafusion_strsim::levenshtein;
 use indexmap::IndexMap;
 
 use crate::decode;
+use crate::errors::{NO_BROKER_AFTER, data_loss, offsets_failed, topics_failed, unknown_topic};
 use crate::group::{self, GroupCommitter};
-use crate::scan::{KafkaTable, ReadSettings, data_loss, offsets_failed, topics_failed, unknown_topic};
+use crate::scan::{KafkaTable, ReadSettings};
 use crate::tail::Tail;
 
-/// A batch query fails if no broker is reachable within this time.
-pub(crate) const NO_BROKER_AFTER: Duration = Duration::from_secs(10);
 /// The timeout for listing topics to suggest a name in an error message.
 const SUGGESTION_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -12,8 +12,7 @@ use indexmap::IndexMap;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::scan::topics_failed;
-use crate::source::NO_BROKER_AFTER;
+use crate::errors::{NO_BROKER_AFTER, topics_failed};
 
 const IDLE_PRODUCERS_MAX: usize = 256;
 

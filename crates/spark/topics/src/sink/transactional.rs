@@ -14,8 +14,7 @@ use futures::future::BoxFuture;
 
 use super::{ColumnIndices, DESCRIPTION, KafkaWriter, Properties, send_failed};
 use crate::batch_log::{BatchLog, WrittenBatch};
-use crate::scan::{client_failed, topics_failed};
-use crate::source::NO_BROKER_AFTER;
+use crate::errors::{NO_BROKER_AFTER, client_failed, topics_failed};
 
 /// After this time an open transaction is left to its timeout, or to the next run.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(5);
