@@ -174,3 +174,10 @@ pub(crate) const DENIALS_LOGGED_PER_SECOND_MAX: usize = 100;
 
 /// Characters of a user's or resource's name in the log line of a denial.
 pub(crate) const LOGGED_NAME_CHARS_MAX: usize = 300;
+
+/// The stored bytes for which a leader keeps one minimum timestamp, and how many of those it keeps for a partition.
+pub(crate) const TIME_BLOCK_BYTES: usize = 512 * 1024;
+pub(crate) const TIME_BLOCKS_MAX: usize = 100_000;
+
+/// Bytes that one request for a time bound reads and decompresses.
+pub(crate) const TIME_BOUND_BYTES_MAX: usize = 16 * 1024 * 1024;

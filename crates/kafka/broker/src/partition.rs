@@ -7,6 +7,7 @@ mod gauges;
 mod leader;
 mod maintenance;
 mod read;
+mod time_bound;
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -207,6 +208,7 @@ struct State {
     leader_high_watermark: i64,
     /// The timestamps that scrapes have read, by leader epoch and offset, the newest first.
     timestamps: VecDeque<((i32, i64), i64)>,
+    time_blocks: time_bound::TimeBlocks,
     followers: FollowerListeners,
     /// The offset of a corrupt batch that is being repaired.
     corrupt_offset: Option<i64>,
@@ -375,6 +377,7 @@ impl Partition {
                 following: None,
                 leader_high_watermark: 0,
                 timestamps: VecDeque::new(),
+                time_blocks: time_bound::TimeBlocks::default(),
                 followers: None,
                 truncating_to: Vec::new(),
                 failure_reported: false,

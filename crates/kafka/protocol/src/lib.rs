@@ -19,6 +19,7 @@ mod kafka_uuid;
 pub mod limits;
 pub mod schema;
 pub mod scram;
+pub mod time_bound;
 pub mod topic;
 
 pub use error::ErrorCode;

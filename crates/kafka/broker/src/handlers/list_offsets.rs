@@ -9,6 +9,7 @@ use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use andiron_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use andiron_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use andiron_protocol::time_bound::{TIME_BOUND_TAG, TimeBoundRequest};
 
 use super::{Call, Responder, duplicates};
 use crate::authorize::{Operation, Resource};
@@ -49,6 +50,12 @@ pub(super) fn handle(call: &Call<'_>, mut request: ListOffsetsRequest, responder
         && call.permissions.allows(Operation::ClusterAction, Resource::Cluster)
     {
         return lag::respond(call.node, positions, responder);
+    }
+    if let Some((partition, request)) = time_bound_request(call, &request) {
+        return call.node.spawn_disk_job(move |_, _| {
+            let field = partition.time_bound(request).encode();
+            responder.send(&ListOffsetsResponse::default().with_unknown_tagged_field(TIME_BOUND_TAG, field));
+        });
     }
 
     let snapshot = call.node.snapshot();
@@ -113,6 +120,14 @@ pub(super) fn handle(call: &Call<'_>, mut request: ListOffsetsRequest, responder
             gather.put(slot, ErrorCode::None);
         }
     }
+}
+
+/// The search reads records, so it needs the right to read them.
+fn time_bound_request(call: &Call<'_>, request: &ListOffsetsRequest) -> Option<(Arc<Partition>, TimeBoundRequest)> {
+    let bound = TimeBoundRequest::decode(request.unknown_tagged_fields.get(&TIME_BOUND_TAG)?)?;
+    let (snapshot, topic) = (call.node.snapshot(), request.topics.first()?);
+    let partition = snapshot.topic(&topic.name)?.partition(topic.partitions.first()?.partition_index)?;
+    call.permissions.allows(Operation::Read, Resource::Topic(&topic.name)).then(|| (Arc::clone(partition), bound))
 }
 
 impl CommitListener for Gather<ErrorCode> {
