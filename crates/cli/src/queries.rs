@@ -50,13 +50,7 @@ impl Queries {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         runtime.block_on(async {
             let remote = remote(&self.server, None).await;
-            let missing = |error: QueriesError| match error {
-                QueriesError::Unreachable { .. } => {
-                    anyhow::anyhow!("{error}; start one with `andiron serve`, or name another with --remote")
-                }
-                error => error.into(),
-            };
-            let queries = list(&remote).await.map_err(missing)?;
+            let queries = list(&remote).await.map_err(with_remedy)?;
             match self.command {
                 Some(Command::Stop { ids }) => {
                     let chosen = ids.iter().map(|id| choose(&queries, id)).collect::<anyhow::Result<Vec<&Query>>>()?;
@@ -71,6 +65,15 @@ impl Queries {
             }
             Ok(ExitCode::SUCCESS)
         })
+    }
+}
+
+pub(crate) fn with_remedy(error: QueriesError) -> anyhow::Error {
+    match error {
+        QueriesError::Unreachable { .. } => {
+            anyhow::anyhow!("{error}; start one with `andiron serve`, or name another with --remote")
+        }
+        error => error.into(),
     }
 }
 
@@ -102,8 +105,7 @@ fn choose<'a>(queries: &'a [Query], id: &str) -> anyhow::Result<&'a Query> {
 /// Where the queries are: `--remote`, `$SPARK_REMOTE`, what the broker tells of its own process, or Spark's default port.
 pub(crate) async fn remote(server: &Server, admin: Option<&Admin>) -> String {
     const DEFAULT: &str = "sc://localhost:15002";
-    let of_environment = || std::env::var("SPARK_REMOTE").ok().filter(|remote| remote.starts_with("sc://"));
-    if let Some(remote) = server.remote.clone().or_else(of_environment) {
+    if let Some(remote) = given_remote(server) {
         return remote;
     }
     let own = match admin {
@@ -116,8 +118,23 @@ pub(crate) async fn remote(server: &Server, admin: Option<&Admin>) -> String {
     }
 }
 
+/// Like [`remote`] for commands that change data: a mistaken address must not lead to the server on the default port.
+pub(crate) async fn named_remote(server: &Server) -> anyhow::Result<String> {
+    if let Some(remote) = given_remote(server) {
+        return Ok(remote);
+    }
+    beside_broker(&crate::status::admin(server)?).await.ok_or_else(|| {
+        anyhow::anyhow!("the broker {} names no Spark Connect server; name one with --remote", server.bootstrap_server)
+    })
+}
+
+fn given_remote(server: &Server) -> Option<String> {
+    let of_environment = || std::env::var("SPARK_REMOTE").ok().filter(|remote| remote.starts_with("sc://"));
+    server.remote.clone().or_else(of_environment)
+}
+
 /// Spark Connect in the process of the broker that is asked, by the host where this one was reached.
-async fn beside_broker(admin: &Admin) -> Option<String> {
+pub(crate) async fn beside_broker(admin: &Admin) -> Option<String> {
     let host = &admin.client().config().bootstrap.first()?.host;
     let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
     for (broker, _) in admin.describe_cluster(false).await.ok()?.brokers {

@@ -70,7 +70,7 @@ impl Run {
                 ended.with_context(|| format!("cannot run {}", script.command.as_std().get_program().display()))
             };
             let ended = match listener {
-                Some(listener) => beside_spark(listener, remote, token, folder, program).await,
+                Some(listener) => beside_spark(listener, remote, token, folder, &kafka, program).await,
                 None => program.await,
             };
             kafka.stop().await;
@@ -102,9 +102,12 @@ async fn beside_spark(
     remote: String,
     token: Option<Token>,
     folder: Option<&Path>,
+    kafka: &Kafka,
     program: impl Future<Output = anyhow::Result<ExitCode>>,
 ) -> anyhow::Result<ExitCode> {
-    let mut options = andiron_server::EngineOptions::default();
+    let addresses = [("kafka.bootstrap.servers", &kafka.bootstrap), ("schema.registry.url", &kafka.registry)];
+    let table_options = addresses.map(|(option, address)| (option.to_owned(), address.clone())).into();
+    let mut options = andiron_server::EngineOptions { table_options, ..Default::default() };
     if let Some(folder) = folder {
         options.warehouse_dir = folder.join("warehouse");
     }
@@ -122,6 +125,7 @@ async fn beside_spark(
     _: String,
     _: Option<Token>,
     _: Option<&Path>,
+    _: &Kafka,
     _: impl Future,
 ) -> anyhow::Result<ExitCode> {
     bail!("this binary was built without Spark Connect (feature `spark`)")

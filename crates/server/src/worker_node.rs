@@ -24,7 +24,7 @@ impl WorkerNode {
         let listener = SparkListener::bind(&mut config)?;
         let listener = listener.ok_or_else(|| StartError::Workers("the node has no worker port".to_owned()))?;
         let (addresses, monitoring) = (listener.addresses(), Monitoring::open(&config)?);
-        let engine = listener.serve(&config, None, &monitoring)?;
+        let engine = listener.serve(&config, None, None, &monitoring)?;
 
         monitoring.set_state(BrokerState::Running);
         tracing::info!(version = env!("CARGO_PKG_VERSION"), pid = std::process::id(), "started as a worker");

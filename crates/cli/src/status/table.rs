@@ -35,7 +35,7 @@ pub(crate) fn table(headers: &[&str], rows: &[Vec<Cell>]) {
     lines(headers, rows).iter().for_each(say);
 }
 
-fn lines(headers: &[&str], rows: &[Vec<Cell>]) -> Vec<String> {
+pub(crate) fn lines(headers: &[&str], rows: &[Vec<Cell>]) -> Vec<String> {
     let width = |at: usize| {
         let cells = rows.iter().filter_map(|row| row.get(at)).map(|cell| cell.text.chars().count());
         cells.chain([headers[at].len()]).max().unwrap_or(0)

@@ -5,6 +5,6 @@ mod metastore;
 mod session;
 mod temporary;
 
-pub use metastore::{databases, tables, views};
+pub use metastore::{databases, namespaces, tables, views};
 pub use session::{CatalogSession, SharedState};
 pub use temporary::{Catalog, DEFAULT_DATABASE, Definition, GLOBAL_DATABASE, TemporaryView};

@@ -7,8 +7,8 @@ use std::sync::{Arc, Weak};
 use andiron_connectors::connector::Connectors;
 use andiron_connectors::kafka_access::KafkaConnector;
 use andiron_store::Location;
-use andiron_values::SparkError;
 use andiron_values::conf::{Conf, Settings};
+use andiron_values::{Options, SparkError};
 use parking_lot::RwLock;
 
 use crate::cache::Cache;
@@ -22,6 +22,8 @@ pub struct SharedState {
     /// The provider of a table that is created without one.
     pub default_provider: &'static str,
     pub kafka: RwLock<Arc<dyn KafkaConnector>>,
+    /// The defaults for the tables of [`crate::namespaces`].
+    pub table_options: Options,
     /// The views of [`crate::GLOBAL_DATABASE`].
     pub global_views: Views,
     /// The caches of all sessions, which a write of any of them invalidates.

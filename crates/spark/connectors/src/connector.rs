@@ -1,6 +1,7 @@
 //! The interface of a data source, for batch and streaming reads and writes. `format(name)` selects one.
 
 mod counted;
+mod namespace;
 mod session;
 mod sink;
 mod source;
@@ -16,6 +17,7 @@ use datafusion::catalog::TableProvider;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
 
+pub use self::namespace::{NamedRead, Namespace};
 pub use self::session::ConnectorSession;
 pub use self::sink::{
     Batch, MicroBatchSink, RealTimeWriter, Replaced, SinkWrite, StreamWrite, TableWrite, path_missing,
@@ -137,6 +139,11 @@ pub trait Connector: Debug + Send + Sync {
 
     /// The columns as the writer of a table's files declared them, with their user-defined types.
     fn stored_schema(&self, _table: &dyn TableProvider) -> Option<StructType> {
+        None
+    }
+
+    /// The tables that are found under the connector's name, as in `kafka.orders`.
+    fn namespace(&self) -> Option<&dyn Namespace> {
         None
     }
 

@@ -45,6 +45,11 @@ pub trait KafkaAccess: Send + Sync + Debug {
         None
     }
 
+    /// An offset from which on all records of the range are later than `timestamp`.
+    async fn end_of_time(&self, range: &ReadRange, _timestamp: i64) -> i64 {
+        range.end
+    }
+
     /// Fails if no broker can be connected to within this time.
     async fn reach(&self, _within: Duration) -> Result<(), MetadataError> {
         Ok(())
@@ -70,6 +75,10 @@ impl KafkaAccess for Client {
         let waits = config.fetch_min_bytes > 0 && i64::from(config.fetch_max_wait_ms) >= POLLING_DELAY_MS;
         let timeout = Duration::from_millis(config.default_api_timeout_ms.unsigned_abs().into());
         waits.then(|| KafkaAccess::read(self, ranges, isolation, timeout))
+    }
+
+    async fn end_of_time(&self, range: &ReadRange, timestamp: i64) -> i64 {
+        Client::end_of_time(self, range, timestamp).await
     }
 
     async fn reach(&self, within: Duration) -> Result<(), MetadataError> {

@@ -10,6 +10,7 @@ pub mod ipc;
 pub mod observed;
 pub mod query;
 mod query_manager;
+pub mod result_text;
 mod session;
 #[cfg(test)]
 mod tests;

@@ -19,6 +19,7 @@ mod rows;
 mod statement;
 mod table_arguments;
 mod table_operations;
+mod table_options;
 mod time_travel;
 mod tokens;
 mod variant_path;
@@ -58,7 +59,7 @@ pub fn statement(text: &str, parameters: &Parameters) -> Result<Statement, PlanE
         if let Some(statement) = table_operations::parse(text, &tokens) {
             return statement;
         }
-        let tokens = time_travel::as_arguments(tokens);
+        let tokens = table_options::as_arguments(time_travel::as_arguments(tokens));
         if let Some(statement) = statement::without_parser(text, &tokens) {
             return statement;
         }

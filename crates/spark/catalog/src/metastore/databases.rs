@@ -4,12 +4,12 @@ use andiron_store::{Location, catalog};
 use andiron_values::{Exception, SparkError};
 
 use super::tables::{self, CATALOG};
-use super::views;
+use super::{namespaces, views};
 use crate::session::CatalogSession;
 use crate::temporary::DEFAULT_DATABASE;
 
 /// The name of a database without its catalog, in lower case.
-fn normalized_name(name: &[String]) -> String {
+pub fn normalized_name(name: &[String]) -> String {
     match name {
         [catalog, database] if catalog.eq_ignore_ascii_case(CATALOG) => database.to_lowercase(),
         other => other.join(".").to_lowercase(),
@@ -63,8 +63,10 @@ fn is_valid(name: &str) -> bool {
 /// USE. The name of the catalog alone changes nothing.
 pub async fn set_current(session: &CatalogSession, name: &[String]) -> Result<(), SparkError> {
     if !matches!(name, [catalog] if catalog.eq_ignore_ascii_case(CATALOG)) {
-        let database = get(session, name).await?;
-        session.catalog().set_database(database);
+        if namespaces::find(session, name).await?.is_none() {
+            get(session, name).await?;
+        }
+        session.catalog().set_database(normalized_name(name));
     }
     Ok(())
 }

@@ -9,7 +9,7 @@ use andiron_values::{Exception, SparkError};
 use futures::{StreamExt, TryStreamExt};
 use serde::{Deserialize, Serialize};
 
-use super::databases;
+use super::{databases, namespaces};
 use crate::session::CatalogSession;
 use crate::temporary::DEFAULT_DATABASE;
 
@@ -21,6 +21,8 @@ const SUFFIX: &str = ".json";
 const CONCURRENT_CHECKS: usize = 16;
 /// The prefixes of Hadoop's settings for object stores, which include credentials.
 const STORE_SETTINGS: [&str; 4] = ["fs.s3", "fs.azure.", "fs.gs.", "google.cloud.auth."];
+const READ_ONLY: &str = "The tables of topics can only be read. Write to a topic with format(\"kafka\").";
+
 /// The only catalog name that may qualify a table.
 pub const CATALOG: &str = "spark_catalog";
 
@@ -159,6 +161,7 @@ pub async fn not_found(session: &CatalogSession, name: &[String]) -> SparkError 
     let error = SparkError::table_not_found(&name.join("."));
     match bare_name_note(session, name).await {
         Some(note) => error.with_note(&note),
+        None if matches!(namespaces::of_table(session, name).await, Ok(Some(_))) => error.with_note(READ_ONLY),
         None => error,
     }
 }
@@ -185,6 +188,10 @@ async fn bare_name_note(session: &CatalogSession, name: &[String]) -> Option<Str
 /// old table.
 pub async fn check_database(session: &CatalogSession, name: &[String]) -> Result<(), SparkError> {
     let (database, _) = parts(session, name)?;
+    // After USE kafka, a new table would create a database that hides all topics.
+    if name.len() == 1 && namespaces::of_table(session, name).await?.is_some() {
+        return Err(databases::not_found(&database).with_note(READ_ONLY));
+    }
     match bare_name_note(session, name).await {
         Some(note) => Err(databases::not_found(&database).with_note(&note)),
         None if database == crate::temporary::GLOBAL_DATABASE => Err(databases::not_found(&database)),

@@ -2,7 +2,7 @@
 
 use andiron_catalog::tables::{self, CATALOG};
 use andiron_catalog::{DEFAULT_DATABASE, GLOBAL_DATABASE};
-use andiron_catalog::{databases, views};
+use andiron_catalog::{databases, namespaces, views};
 use andiron_plan::spec::{
     CatalogOperation as Op, CreateTable, DataType, Expr, Literal, LocalRelation, NameParts, Relation, RelationNode,
     SaveMode, StructField, StructType, clustering,
@@ -99,7 +99,13 @@ pub(crate) async fn run(session: &ResolverSession, operation: &Op) -> Rows {
             }
             rows(TABLE, found)
         }
-        Op::GetTable { table, database } => rows(TABLE, [table_row(session, &qualified(database, table)).await?]),
+        Op::GetTable { table, database } => {
+            let name = qualified(database, table);
+            if is_topic(session, &name).await? {
+                session.resolve(&read(&name)).await?;
+            }
+            rows(TABLE, [table_row(session, &name).await?])
+        }
         Op::TableExists { table, .. } if table_command::as_path(session, table).is_some() => {
             flag(session.resolve(&read(table)).await.is_ok())
         }
@@ -183,12 +189,17 @@ fn is_temporary(session: &ResolverSession, name: &[String]) -> bool {
     views::temporary(session, name).is_some()
 }
 
-/// The catalog entry of a table; none for a view.
+/// Whether the name is one for a topic, which need not exist.
+async fn is_topic(session: &ResolverSession, name: &[String]) -> Result<bool, SparkError> {
+    Ok(!is_temporary(session, name) && namespaces::of_table(session, name).await?.is_some())
+}
+
+/// The catalog entry of a table; none for a view or a topic.
 pub(crate) async fn entry(
     session: &ResolverSession,
     name: &[String],
 ) -> Result<Option<tables::TableEntry>, SparkError> {
-    if is_temporary(session, name) || views::is_stored(session, name).await? {
+    if is_temporary(session, name) || views::is_stored(session, name).await? || is_topic(session, name).await? {
         return Ok(None);
     }
     table_command::get(session, name).await.map(Some)
@@ -202,7 +213,8 @@ async fn exists(session: &ResolverSession, name: &[String]) -> Result<bool, Spar
         {
             Err(error)
         }
-        found => Ok(found.is_ok()),
+        // A program that asks before it creates its own database `kafka` must not find a topic.
+        found => Ok(found.is_ok() && !is_topic(session, name).await?),
     }
 }
 
@@ -229,6 +241,7 @@ async fn listed(
 ) -> Result<Vec<NameParts>, SparkError> {
     let database = match database {
         Some(name) if name.join(".").eq_ignore_ascii_case(GLOBAL_DATABASE) => GLOBAL_DATABASE.to_owned(),
+        Some(name) if namespaces::find(session, name).await?.is_some() => databases::normalized_name(name),
         Some(name) => databases::get(session, name).await?,
         None => session.catalog().database(),
     };
@@ -237,7 +250,10 @@ async fn listed(
     if database == GLOBAL_DATABASE {
         names.extend(session.shared().global_views.read().keys().cloned());
     } else if !only_views {
-        names.extend(tables::names(session, &database).await?);
+        names.extend(match namespaces::find(session, std::slice::from_ref(&database)).await? {
+            Some(namespace) => namespace.table_names(session, &session.shared().table_options).await?,
+            None => tables::names(session, &database).await?,
+        });
     }
 
     let temporary = matching(session.catalog().view_names(), pattern).into_iter().map(|name| vec![name]);

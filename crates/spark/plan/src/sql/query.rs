@@ -291,12 +291,15 @@ impl Lower<'_> {
 
     fn lower_factor(&mut self, factor: &TableFactor) -> Lowered {
         match factor {
+            TableFactor::Table { with_hints, .. } if !with_hints.is_empty() => {
+                Err(PlanError::unsupported("options of a table, other than constants directly after its name"))
+            }
             TableFactor::Table { name, alias, args, version: None, sample: None, .. } => {
                 let name = object_name(name)?;
                 if let [unqualified] = name.as_slice() {
                     self.tables.push(unqualified.clone());
                 }
-                let options = Vec::from_iter(args.as_ref().and_then(super::time_travel::option));
+                let options = args.as_ref().and_then(super::time_travel::options).unwrap_or_default();
                 let relation = match args.as_ref().filter(|_| options.is_empty()) {
                     None => RelationNode::ReadTable { name, options, is_streaming: false },
                     Some(args) => RelationNode::TableFunction {

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use andiron_catalog::Definition;
 use andiron_catalog::cache::Source;
-use andiron_catalog::{tables, views};
-use andiron_connectors::connector::{Capability, SourceRead};
+use andiron_catalog::{namespaces, tables, views};
+use andiron_connectors::connector::{Capability, NamedRead, SourceRead};
 use andiron_execution::Resolved;
 use andiron_execution::column_ids::ColumnIds;
 use andiron_functions::scalar::cast_rules::is_up_cast;
@@ -82,6 +82,13 @@ impl Resolver<'_> {
             return self.alias(self.view(&view, names, depth).await?, last, &[]);
         }
 
+        if let Some(namespace) = namespaces::of_table(self.session, &qualified).await? {
+            check_no_time_travel(name, options)?;
+            let read = NamedRead { table: last, options: Options::new(options.iter().cloned()), is_streaming };
+            let query = namespace.query(self.session, &self.session.shared().table_options, read).await?;
+            return self.alias(self.relation(&query, names, depth).await?, last, &[]);
+        }
+
         let request = |format: &str, path: &str, table_options: &[(String, String)], schema| SourceRead {
             format: format.to_owned(),
             options: Options::new(table_options.iter().chain(options).cloned()),
@@ -93,6 +100,7 @@ impl Resolver<'_> {
         // A path after a format, as in delta.`path`, unless a database has the name of the format.
         if let [format, path] = name
             && let Ok(connector) = self.session.connectors().get(format, Capability::Read)
+            && connector.namespace().is_none()
             && (path.contains('/') || !matches!(tables::find(self.session, name).await, Ok(Some(_))))
         {
             if !connector.has(Capability::TimeTravel) {

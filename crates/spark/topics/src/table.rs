@@ -1,0 +1,155 @@
+//! Topics as the tables of the database `kafka`. A table stands for a query over the Kafka source, so it is optimized,
+//! streamed and distributed like one that the user wrote.
+
+mod format;
+mod query;
+
+use std::sync::Arc;
+
+use andiron_client::{ConsumerRecord, MetadataError, Topics};
+use andiron_connectors::connector::{ConnectorSession, NamedRead, Namespace, Pending, SourceRead};
+use andiron_connectors::kafka_access::KafkaAccess;
+use andiron_plan::spec::{ReadSource, Relation, RelationNode};
+use andiron_values::{Options, SparkError};
+
+use crate::errors::{NO_BROKER_AFTER, topics_failed};
+use crate::source::{self, nearest};
+use format::Part;
+
+/// The prefix of the settings that give an option to all tables.
+const SETTING_PREFIX: &str = "spark.andiron.kafka.table.";
+const BOOTSTRAP_SERVERS: &str = "kafka.bootstrap.servers";
+const SAMPLE_SIZE: u32 = 1_000;
+const SAMPLE_SIZE_MAX: u32 = 1_000_000;
+/// Small, because a sample needs few records of each partition.
+const SAMPLE_FETCH_BYTES: &str = "32768";
+
+pub(crate) struct TopicTables;
+
+impl Namespace for TopicTables {
+    fn table_names<'a>(&'a self, session: &'a dyn ConnectorSession, defaults: &'a Options) -> Pending<'a, Vec<String>> {
+        Box::pin(async move {
+            let access = connect(session, &table_options(session, defaults, &Options::default())).await?;
+            topic_names(&*access).await
+        })
+    }
+
+    fn query<'a>(
+        &'a self,
+        session: &'a dyn ConnectorSession,
+        defaults: &'a Options,
+        read: NamedRead<'a>,
+    ) -> Pending<'a, Relation> {
+        Box::pin(table_query(session, NamedRead { options: table_options(session, defaults, &read.options), ..read }))
+    }
+}
+
+/// The options of a read take precedence over the session's, and those over the server's.
+fn table_options(session: &dyn ConnectorSession, of_server: &Options, of_read: &Options) -> Options {
+    let settings = session.conf().all();
+    let of_session = settings.iter().filter_map(|(key, value)| Some((key.strip_prefix(SETTING_PREFIX)?, &**value)));
+    let given = Options::new(of_session.chain(of_read.iter()));
+    // This server's registry knows nothing of another cluster's topics.
+    let is_own = given.get(BOOTSTRAP_SERVERS).is_none_or(|servers| of_server.get(BOOTSTRAP_SERVERS) == Some(servers));
+    let defaults = [("startingOffsets", "earliest"), ("kafka.isolation.level", "read_committed")];
+    let listener = given.get("kafka.security.protocol").and_then(|name| of_server.get(&format!("listener.{name}")));
+    let of_server = of_server.iter().chain(listener.map(|address| (BOOTSTRAP_SERVERS, address)));
+    Options::new(defaults.into_iter().chain(of_server.filter(|_| is_own)).chain(given.iter()))
+}
+
+async fn table_query(session: &dyn ConnectorSession, read: NamedRead<'_>) -> Result<Relation, SparkError> {
+    let NamedRead { table, mut options, is_streaming } = read;
+    if let Some(name) = ["subscribe", "subscribePattern", "assign"].iter().find(|name| options.get(name).is_some()) {
+        return Err(SparkError::unsupported(format!("the option `{name}` for the table of a topic")));
+    }
+    let is_latest = options.bool("latestPerKey")?.unwrap_or(false);
+    if is_latest && is_streaming {
+        return Err(SparkError::unsupported("the option `latestPerKey` in a stream"));
+    }
+
+    let topic = find_topic(&*connect(session, &options).await?, table).await?;
+    let sample = sample(session, &topic, &options).await?;
+    let decoded = |part| format::decoded(part, &topic, &sample, &options, session.conf());
+    let (key, value) = (decoded(Part::Key)?, decoded(Part::Value)?);
+
+    options.set("subscribe", topic);
+    options.set("includeHeaders", "true");
+    // The calls have this option. On the source it would also apply to those of the user's query.
+    let of_source = options.iter().filter(|(key, _)| !key.eq_ignore_ascii_case(crate::dead_letters::OPTION));
+    let source = ReadSource {
+        format: Some("kafka".to_owned()),
+        options: of_source.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+        is_streaming,
+        ..ReadSource::default()
+    };
+    let records = RelationNode::ReadSource(source).into();
+    let records = if is_latest { query::latest_per_key(records)? } else { records };
+    let rows = query::decoded(records, key, value, options.bool("includeRaw")?.unwrap_or(false));
+    let schema = session.resolve(&rows).await?.schema()?;
+    Ok(query::flattened(rows, &schema))
+}
+
+async fn connect(session: &dyn ConnectorSession, options: &Options) -> Result<Arc<dyn KafkaAccess>, SparkError> {
+    let property = |(key, value): (&str, &str)| Some((key.strip_prefix("kafka.")?.to_owned(), value.to_owned()));
+    let note = |error: SparkError| {
+        error.with_note(&format!("The tables of topics connect with the settings {SETTING_PREFIX}kafka.*."))
+    };
+    let access = session.kafka().access(&options.iter().filter_map(property).collect()).map_err(note)?;
+    access.reach(NO_BROKER_AFTER).await.map_err(|error| note(topics_failed(&error)))?;
+    Ok(access)
+}
+
+/// By convention, the names of the topics that tools keep for themselves begin with an underscore.
+async fn topic_names(access: &dyn KafkaAccess) -> Result<Vec<String>, SparkError> {
+    let topics = access.topics(&Topics::All).await.map_err(|error| topics_failed(&error))?;
+    Ok(topics
+        .iter()
+        .filter(|topic| !topic.internal && !topic.name.starts_with('_'))
+        .map(|topic| topic.name.to_string())
+        .collect())
+}
+
+/// The topic of exactly this name, or else the only one that differs in case.
+async fn find_topic(access: &dyn KafkaAccess, table: &str) -> Result<String, SparkError> {
+    match access.topics(&Topics::Names(vec![table.to_owned()])).await {
+        Ok(_) => return Ok(table.to_owned()),
+        Err(MetadataError::UnknownTopic { .. } | MetadataError::InvalidTopic { .. }) => {}
+        Err(error) => return Err(topics_failed(&error)),
+    }
+    let names = topic_names(access).await?;
+    if let [only] = names.iter().filter(|name| name.eq_ignore_ascii_case(table)).collect::<Vec<_>>()[..] {
+        return Ok(only.clone());
+    }
+    let note = match nearest(table, names.iter().map(String::as_str)) {
+        Some(near) => format!("There is no topic {table}; did you mean {near}?"),
+        None => format!("There is no topic {table}; SHOW TABLES IN kafka lists the topics."),
+    };
+    Err(SparkError::table_not_found(&format!("kafka.{table}")).with_note(&note))
+}
+
+/// Samples the whole topic, so that the columns do not depend on the offsets that are read.
+async fn sample(
+    session: &dyn ConnectorSession,
+    topic: &str,
+    options: &Options,
+) -> Result<Vec<ConsumerRecord>, SparkError> {
+    let size = match options.integer("sampleSize")?.map_or(Ok(SAMPLE_SIZE), u32::try_from) {
+        Ok(0) => return Ok(Vec::new()),
+        Ok(size @ ..=SAMPLE_SIZE_MAX) => size,
+        _ => {
+            return Err(SparkError::illegal_argument(format!(
+                "the option `sampleSize` is from 0 to {SAMPLE_SIZE_MAX}"
+            )));
+        }
+    };
+    let own = [("subscribe", topic), ("kafka.max.partition.fetch.bytes", SAMPLE_FETCH_BYTES)];
+    let read = SourceRead {
+        format: "kafka".to_owned(),
+        options: Options::new(options.iter().filter(|(key, _)| key.starts_with("kafka.")).chain(own)),
+        schema: None,
+        paths: Vec::new(),
+        predicates: Vec::new(),
+        source_name: None,
+    };
+    source::table(session, &read).await?.sample(size).await
+}
