@@ -45,6 +45,11 @@ pub trait KafkaAccess: Send + Sync + Debug {
         None
     }
 
+    /// An offset from which on all records of the range are later than `timestamp`.
+    async fn end_of_time(&self, range: &ReadRange, _timestamp: i64) -> i64 {
+        range.end
+    }
+
     /// Fails if no broker can be connected to within this time.
     async fn reach(&self, _within: Duration) -> Result<(), MetadataError> {
         Ok(())
@@ -70,6 +75,10 @@ impl KafkaAccess for Client {
         let waits = config.fetch_min_bytes > 0 && i64::from(config.fetch_max_wait_ms) >= POLLING_DELAY_MS;
         let timeout = Duration::from_millis(config.default_api_timeout_ms.unsigned_abs().into());
         waits.then(|| KafkaAccess::read(self, ranges, isolation, timeout))
+    }
+
+    async fn end_of_time(&self, range: &ReadRange, timestamp: i64) -> i64 {
+        Client::end_of_time(self, range, timestamp).await
     }
 
     async fn reach(&self, within: Duration) -> Result<(), MetadataError> {
@@ -105,8 +114,8 @@ pub trait KafkaConnector: Send + Sync {
 /// A client with the properties from which it was built. They have credentials.
 #[derive(Clone)]
 pub struct NetworkClient {
-    pub(crate) client: Client,
-    pub(crate) properties: Arc<IndexMap<String, String>>,
+    pub client: Client,
+    pub properties: Arc<IndexMap<String, String>>,
 }
 
 impl Debug for NetworkClient {
@@ -123,7 +132,7 @@ pub struct Sockets {
 
 impl Sockets {
     #[expect(clippy::disallowed_methods, reason = "key stores are local files")]
-    pub(crate) fn client(&self, properties: &IndexMap<String, String>) -> Result<Client, SparkError> {
+    pub fn client(&self, properties: &IndexMap<String, String>) -> Result<Client, SparkError> {
         let mut key: Vec<(String, String)> = properties.iter().map(|(k, v)| (k.clone(), v.clone())).collect();
         // A client reads its key stores once, so a changed file needs a new client.
         let stores = properties.iter().filter(|(name, _)| name.ends_with(".location"));
@@ -211,7 +220,7 @@ impl KafkaConnector for Aliased {
     }
 }
 
-pub(crate) fn config_error(error: &andiron_client::ConfigError) -> SparkError {
+pub fn config_error(error: &andiron_client::ConfigError) -> SparkError {
     SparkError::plain(
         andiron_values::Exception::Spark,
         format!("org.apache.kafka.common.config.ConfigException: {error}"),

@@ -76,7 +76,7 @@ pub fn refuse_schema(read: &SourceRead) -> Result<(), SparkError> {
 }
 
 /// Waits after the record that has woken a source, so that those which were sent with it get into the same batch.
-pub(crate) async fn linger(polling_delay: Duration) {
+pub async fn linger(polling_delay: Duration) {
     // Even a sleep of zero lasts until the timer's next millisecond.
     if !polling_delay.is_zero() {
         tokio::time::sleep(polling_delay).await;
@@ -126,6 +126,10 @@ pub trait MicroBatchSource: Send {
         start: Option<&str>,
         end: &str,
     ) -> Result<BoundedRows, SparkError>;
+
+    /// Reports how far the checkpoint is committed (`None` for the initial offset), at the start of a run and after each
+    /// batch. `query` is the name of the query, or else its id.
+    fn committed(&mut self, _query: &str, _end: Option<&str>) {}
 
     /// Converts a checkpointed offset to canonical form, so that offsets can be compared as strings.
     fn normalize(&self, offset: &str) -> Result<String, SparkError> {
