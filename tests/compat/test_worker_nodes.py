@@ -259,8 +259,11 @@ def test_a_worker_that_reaches_no_other_is_dropped_instead_of_them(binary, tmp_p
         isolated = cluster.workers[0]
         isolated.prefix = ["unshare", "--mount", "sh", "-c", f'mount --bind {tmp_path}/hosts /etc/hosts && exec "$@"', "sh"]
         isolated.properties = {key: str(value).replace("localhost", "127.0.0.1") for key, value in isolated.properties.items()}
-        shuffle(cluster.start().session())
-        assert (cluster.retries(), cluster.fallbacks()) == (2, 0)
+        counts = cluster.start().session().range(0, 1_000_000, 1, 10).selectExpr("id % 2 k").groupBy("k").count()
+        plan = counts._explain_string()
+        assert ", shuffled: " in plan, plan
+        assert sorted(counts.collect()) == [(0, 500_000), (1, 500_000)]
+        assert (cluster.retries(), cluster.fallbacks()) == (2, 0), plan
         assert re.search(f"{isolated.address}.*it cannot reach other workers", cluster.driver.said())
 
 
