@@ -5,3 +5,4 @@ pub mod checkpoint;
 pub mod connector;
 pub mod formats;
 pub mod kafka_access;
+pub mod latest_per_key;

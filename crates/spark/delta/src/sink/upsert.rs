@@ -1,10 +1,11 @@
 //! The sink's option `latestPerKey`: the rows of a topic's table are merged by key, and a tombstone deletes its key.
 
 use andiron_connectors::connector::{Batch, TargetTable};
+use andiron_connectors::latest_per_key;
 use andiron_execution::Resolved;
 use andiron_plan::spec::{
-    ChangedTable, Expr, Literal, MergeAction, MergeActionKind, MergeIntoTable, NamedExpr, Relation, RelationNode,
-    SaveMode, StructType,
+    ChangedTable, Expr, Literal, MergeAction, MergeActionKind, MergeIntoTable, Relation, RelationNode, SaveMode,
+    StructType,
 };
 use andiron_plan::sql::expression;
 use andiron_values::SparkError;
@@ -45,22 +46,13 @@ pub(super) async fn columns(batch: &Batch<'_>) -> Result<Resolved, SparkError> {
     batch.session.resolved_over(batch.rows.clone(), none).await
 }
 
-/// The last record of each key, and all records without a key. Between partitions the timestamp decides.
+/// The last record of each key, and all records without a key.
 async fn changes(batch: &Batch<'_>) -> Result<Resolved, SparkError> {
     let (session, is_tombstone) = (batch.session, expression("raw_value IS NULL")?.alias("__is_tombstone"));
     let mut rows = session
         .resolved_over(batch.rows.clone(), |rows| with_stored_columns(rows, batch.rows, Some(is_tombstone)))
         .await?;
-    for window in ["raw_key, `partition` ORDER BY `offset` DESC", "raw_key ORDER BY `timestamp` DESC, `partition` DESC"]
-    {
-        let expr = expression(&format!("row_number() OVER (PARTITION BY {window})"))?;
-        let (columns, is_last) = (
-            vec![NamedExpr { name: "__age".to_owned(), expr, metadata: None }],
-            expression("__age = 1 OR raw_key IS NULL")?,
-        );
-        let last = |rows| filtered(RelationNode::WithColumns { input: Box::new(rows), columns }.into(), is_last);
-        rows = session.resolved_over(rows, last).await?;
-    }
+    rows = session.resolved_over(rows, latest_per_key::by_column("raw_key")?).await?;
     rows.columns.iter_mut().for_each(|column| column.qualifiers = vec!["s".to_owned()]);
     Ok(rows)
 }

@@ -2,20 +2,15 @@
 
 use std::collections::HashSet;
 
-use andiron_plan::spec::{DataType, Expr, NamedExpr, Relation, RelationNode, StructType};
+use andiron_connectors::latest_per_key;
+use andiron_plan::spec::{DataType, Expr, Relation, RelationNode, StructType};
 use andiron_plan::sql::expression;
 use andiron_values::SparkError;
 
-/// Keeps what compaction would keep. Of a key that is in several partitions, as after partitions were added, the record
-/// with the latest timestamp counts.
+/// Keeps what compaction would keep.
 pub(super) fn latest_per_key(records: Relation) -> Result<Relation, SparkError> {
-    let mut records = filtered(records, "key IS NOT NULL")?;
-    for window in ["key, `partition` ORDER BY `offset` DESC", "key ORDER BY `timestamp` DESC, `partition` DESC"] {
-        let expr = expression(&format!("row_number() OVER (PARTITION BY {window})"))?;
-        let columns = vec![NamedExpr { name: "age".to_owned(), expr, metadata: None }];
-        records = filtered(RelationNode::WithColumns { input: Box::new(records), columns }.into(), "age = 1")?;
-    }
-    filtered(records, "value IS NOT NULL")
+    let latest = latest_per_key::by_column("key")?;
+    filtered(latest(filtered(records, "key IS NOT NULL")?), "value IS NOT NULL")
 }
 
 fn filtered(input: Relation, condition: &str) -> Result<Relation, SparkError> {
