@@ -76,10 +76,9 @@ impl Mirror {
 
         tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
             let admin = crate::status::admin(&self.server)?;
-            let remote = crate::queries::remote(&self.server, Some(&admin)).await;
             let few_files = ["optimizeWrite", "autoCompact"]
                 .map(|feature| (format!("spark.databricks.delta.{feature}.enabled"), true.to_string()));
-            let session = open_session(&self.server, &[&few_files[..], &self.conf].concat()).await?;
+            let (session, remote) = open_session(&self.server, &[&few_files[..], &self.conf].concat()).await?;
             let outcome = tokio::select! {
                 outcome = self.mirror(&admin, &remote, &session) => outcome.map(|()| ExitCode::SUCCESS),
                 code = crate::tools::signals::stopped() => Ok(code.into()),

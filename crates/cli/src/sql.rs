@@ -60,7 +60,7 @@ impl Sql {
         let script = self.script()?;
         // A thread of its own keeps the connection alive while the shell waits for a key.
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        let session = runtime.block_on(open_session(&self.server, &self.conf))?;
+        let (session, _) = runtime.block_on(open_session(&self.server, &self.conf))?;
         let run = |script: &str| runtime.block_on(self.run_script(&session, script));
         let result = match script {
             Some(script) => run(&script),
@@ -110,8 +110,11 @@ impl Sql {
     }
 }
 
-/// Opens a session whose tables of topics connect with the properties of `--command-config`.
-pub(crate) async fn open_session(server: &Server, settings: &[(String, String)]) -> anyhow::Result<SparkSession> {
+/// Opens a session whose tables of topics connect with the properties of `--command-config`. Also returns its URL.
+pub(crate) async fn open_session(
+    server: &Server,
+    settings: &[(String, String)],
+) -> anyhow::Result<(SparkSession, String)> {
     let properties = match &server.command_config {
         Some(file) => load_properties(&file.to_string_lossy())
             .map_err(|why| anyhow!("cannot read {}: {}", file.display(), why.text()))?,
@@ -130,5 +133,5 @@ pub(crate) async fn open_session(server: &Server, settings: &[(String, String)])
     for (key, value) in settings {
         session.set(key, value).await?;
     }
-    Ok(session)
+    Ok((session, remote))
 }
