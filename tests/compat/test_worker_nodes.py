@@ -54,6 +54,12 @@ def shuffle(spark):
     assert sorted(map(tuple, spark.range(0, 1000, 1, 12).selectExpr("id % 2 k").groupBy("k").count().collect())) == [(0, 500), (1, 500)]
 
 
+def shuffle_between_workers(spark):
+    counts = spark.range(0, 1_000_000, 1, 10).selectExpr("id % 2 k").groupBy("k").count()
+    assert ", shuffled: " in counts._explain_string()
+    assert sorted(counts.collect()) == [(0, 500_000), (1, 500_000)]
+
+
 @pytest.fixture
 def authority(tmp_path):
     return Authority(tmp_path / "ca")
@@ -259,11 +265,8 @@ def test_a_worker_that_reaches_no_other_is_dropped_instead_of_them(binary, tmp_p
         isolated = cluster.workers[0]
         isolated.prefix = ["unshare", "--mount", "sh", "-c", f'mount --bind {tmp_path}/hosts /etc/hosts && exec "$@"', "sh"]
         isolated.properties = {key: str(value).replace("localhost", "127.0.0.1") for key, value in isolated.properties.items()}
-        counts = cluster.start().session().range(0, 1_000_000, 1, 10).selectExpr("id % 2 k").groupBy("k").count()
-        plan = counts._explain_string()
-        assert ", shuffled: " in plan, plan
-        assert sorted(counts.collect()) == [(0, 500_000), (1, 500_000)]
-        assert (cluster.retries(), cluster.fallbacks()) == (2, 0), plan
+        shuffle_between_workers(cluster.start().session())
+        assert (cluster.retries(), cluster.fallbacks()) == (2, 0)
         assert re.search(f"{isolated.address}.*it cannot reach other workers", cluster.driver.said())
 
 
@@ -272,6 +275,7 @@ def test_queries_run_over_tls_and_no_log_has_a_credential(start_workers, authori
     cluster = start_workers(count=2, settings=tls(authority.issue("CN=node"), authority, "PKCS12"))
     spark, secret = cluster.session(), "correct-horse"
     shuffle(spark)
+    shuffle_between_workers(spark)
 
     kafka = {"kafka.bootstrap.servers": cluster.driver.bootstrap, "kafka.ssl.key.password": secret}
     spark.range(10).selectExpr("string(id) value").write.format("kafka").options(topic="t", **kafka).save()
