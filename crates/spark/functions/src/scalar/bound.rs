@@ -70,6 +70,7 @@ pub struct Binding {
     /// The subject's latest version when the call was resolved, if it uses that.
     pub latest_version: Option<Value>,
     /// Whether the call returns why each record cannot be decoded, instead of its value.
+    #[serde(default)]
     pub(super) finds_failures: bool,
 }
 
