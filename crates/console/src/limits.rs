@@ -54,3 +54,19 @@ pub(crate) const SQL_ROWS_DEFAULT: usize = 1_000;
 pub(crate) const SQL_ROWS_MAX: usize = 100_000;
 /// Of the cells of a result.
 pub const SQL_BYTES_MAX: usize = 32 * MIB;
+
+/// A person waits for the response, so the Kafka client gives up early.
+pub const CLIENT_PROPERTIES: [(&str, &str); 12] = [
+    ("client.id", "andiron-console"),
+    ("allow.auto.create.topics", "false"),
+    ("default.api.timeout.ms", "5000"),
+    ("request.timeout.ms", "10000"),
+    ("socket.connection.setup.timeout.ms", "2000"),
+    ("retry.backoff.ms", "20"),
+    ("max.partition.fetch.bytes", "262144"),
+    ("enable.idempotence", "false"),
+    ("retries", "0"),
+    ("linger.ms", "0"),
+    ("max.block.ms", "5000"),
+    ("delivery.timeout.ms", "10000"),
+];

@@ -10,6 +10,7 @@ use andiron_client::transport::{TcpOptions, TcpTransport, over_stream};
 use andiron_client::{Address, Client, ClientConfig, Connection, Security, Transport, TransportError};
 use andiron_console::ApiError;
 use andiron_console::host::{Broker, BrokerStatus, Credentials, Permissions};
+use andiron_console::limits::CLIENT_PROPERTIES;
 use andiron_protocol::scram::Mechanism;
 use andiron_registry::State;
 use andiron_security::sasl::{Method, ScramUsers as _};
@@ -17,22 +18,6 @@ use andiron_security::sasl::{Method, ScramUsers as _};
 use crate::net::{Context, LocalListener};
 use crate::security::{ListenerSecurity, NodeSecurity};
 use crate::{now_ms, registry};
-
-/// A person waits for the response, so the client gives up early.
-const CLIENT_PROPERTIES: [(&str, &str); 12] = [
-    ("client.id", "andiron-console"),
-    ("allow.auto.create.topics", "false"),
-    ("default.api.timeout.ms", "5000"),
-    ("request.timeout.ms", "10000"),
-    ("socket.connection.setup.timeout.ms", "2000"),
-    ("retry.backoff.ms", "20"),
-    ("max.partition.fetch.bytes", "262144"),
-    ("enable.idempotence", "false"),
-    ("retries", "0"),
-    ("linger.ms", "0"),
-    ("max.block.ms", "5000"),
-    ("delivery.timeout.ms", "10000"),
-];
 
 pub(super) struct LocalBroker {
     /// Weak, so that an open connection does not keep the log directories locked.
