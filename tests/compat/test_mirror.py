@@ -145,6 +145,21 @@ def test_inferred_columns_keep_their_types_after_a_restart(andiron, spark, tmp_p
     assert "MALFORMED_RECORD" in catch_up(topic, tmp_path / "strict", "--no-dead-letters", "--schema", "id INT", code=1)
 
 
+def test_a_record_with_a_field_outside_the_sample_keeps_its_text(andiron, spark, tmp_path):
+    topic = Topic(andiron)
+    complete = ['{"id": 1, "o": {"x": 1}, "l": [{"x": 1}], "s": "a"}', '{"id": 2, "new": null}', '{"s": {"kept": "as text"}}']
+    wider = ['{"l": [], "new": 1}', '{"o": {"x": 1, "y": 2}}', '{"l": [{"x": 1}, {"y": 2}]}', "{'lenient': 1}", '{"_rescued_record": "own"}']
+    topic.send([complete[0].encode()])
+    with mirroring(topic, tmp_path) as process:
+        wait_for_records(process, 1)
+        topic.send([text.encode() for text in complete[1:] + wider])
+        wait_for_records(process, len(complete + wider) - 1)
+    topic.send([b'{"new": 2}'])
+    catch_up(topic, tmp_path)
+    assert rows(spark, tmp_path, "offset", "_rescued_record") == list(enumerate([None] * len(complete) + wider + [None]))
+    assert (2,) in rows(spark, tmp_path, "new")
+
+
 def test_text_is_mirrored_from_the_broker_of_another_server(andiron, start, spark, tmp_path):
     topic = Topic(start())
     topic.send([b"x", b"y", ("k", b"old"), ("k", b"new")])

@@ -151,6 +151,7 @@ impl Mirror {
             ("deadLetterTopic", Some(dead_letters).filter(|_| !self.no_dead_letters)),
             ("valueSchema", self.schema.clone()),
             ("schemaHints", value_columns(existing)),
+            ("rescuedRecordColumn", Some("_rescued_record".to_owned())),
         ];
         let is_given = |name: &str| self.option.iter().any(|(key, _)| key.eq_ignore_ascii_case(name));
         let defaults = options.into_iter().filter(move |(name, _)| !is_given(name));

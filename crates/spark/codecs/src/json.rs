@@ -13,6 +13,7 @@ mod lenient;
 mod options;
 mod reader;
 mod records;
+mod rescued;
 mod strict;
 mod tape;
 mod variant;

@@ -18,6 +18,8 @@ pub struct JsonReadOptions {
     pub mode: JsonMode,
     /// The name of the column that receives the text of a malformed row.
     pub corrupt_record_column: String,
+    /// The name of the column that receives the text of a row with a field that the schema lacks.
+    pub rescued_record_column: Option<String>,
     pub times: TimeFormats,
     /// Accepts `{a: 1}`.
     pub unquoted_names: bool,
@@ -49,6 +51,7 @@ impl JsonReadOptions {
         Self {
             mode: JsonMode::Permissive,
             corrupt_record_column: "_corrupt_record".to_owned(),
+            rescued_record_column: None,
             times: TimeFormats::new(zone),
             unquoted_names: false,
             single_quotes: true,
@@ -87,6 +90,7 @@ impl JsonReadOptions {
         if let Some(name) = options.get("columnNameOfCorruptRecord") {
             name.clone_into(&mut read.corrupt_record_column);
         }
+        read.rescued_record_column = options.get("rescuedRecordColumn").map(str::to_owned);
 
         for (key, flag) in [
             ("allowUnquotedFieldNames", &mut read.unquoted_names),

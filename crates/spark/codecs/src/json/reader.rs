@@ -6,7 +6,7 @@ use andiron_client::dead_letter::Reason;
 use andiron_plan::spec::{DataType as SparkType, StructType};
 use andiron_plan::types::sql_string;
 use andiron_values::{SparkError, types};
-use arrow::array::{Array, ArrayRef, AsArray};
+use arrow::array::{Array, ArrayRef, AsArray, StructArray};
 use arrow::datatypes::DataType;
 use serde::{Deserialize, Serialize};
 
@@ -73,7 +73,7 @@ impl JsonReader {
     /// result.
     pub fn with_fields(&self, wanted: impl Fn(&str) -> bool) -> Option<Self> {
         let SparkType::Struct(schema) = &self.schema else { return None };
-        if self.options.mode != JsonMode::Permissive || self.corrupt_field(schema).is_some() {
+        if self.options.mode != JsonMode::Permissive || self.corrupt_field(schema).or(self.rescued_field()).is_some() {
             return None;
         }
         let fields: Vec<_> = schema.fields.iter().filter(|f| wanted(&f.name)).cloned().collect();
@@ -99,14 +99,26 @@ impl JsonReader {
     }
 
     pub(super) fn corrupt_field(&self, schema: &StructType) -> Option<usize> {
-        schema
-            .fields
-            .iter()
-            .position(|f| f.name == self.options.corrupt_record_column && f.data_type == SparkType::String)
+        text_field(schema, &self.options.corrupt_record_column)
+    }
+
+    fn rescued_field(&self) -> Option<usize> {
+        let SparkType::Struct(schema) = &self.schema else { return None };
+        text_field(schema, self.options.rescued_record_column.as_ref()?)
     }
 
     /// Parses a string or binary column.
     pub fn read(&self, input: &dyn Array) -> Result<ArrayRef, SparkError> {
+        let values = self.read_values(input)?;
+        let Some(at) = self.rescued_field() else { return Ok(values) };
+
+        let rows = crate::records::records(&input.slice(0, input.len()))?;
+        let (fields, mut columns, nulls) = values.as_struct().clone().into_parts();
+        columns[at] = super::rescued::column(rows.iter(), &self.schema, &self.options);
+        Ok(Arc::new(StructArray::try_new(fields, columns, nulls)?))
+    }
+
+    fn read_values(&self, input: &dyn Array) -> Result<ArrayRef, SparkError> {
         match input.data_type() {
             DataType::Utf8View => {
                 self.read_rows(input.as_string_view().iter().map(|v| v.map(str::as_bytes)), input.len())
@@ -287,6 +299,10 @@ impl Root {
 #[inline]
 fn is_blank(row: &[u8]) -> bool {
     row.iter().all(u8::is_ascii_whitespace)
+}
+
+fn text_field(schema: &StructType, name: &str) -> Option<usize> {
+    schema.fields.iter().position(|field| field.name == name && field.data_type == SparkType::String)
 }
 
 fn has_decimal(data_type: &SparkType) -> bool {

@@ -5,7 +5,7 @@ use andiron_codecs::json::{InferRules, Inference, JsonReadOptions};
 use andiron_codecs::parse_mode::ParseMode;
 use andiron_codecs::protobuf;
 use andiron_codecs::registry::{self, RegistryClients, SchemaRegistry};
-use andiron_plan::spec::{CastMode, DataType, Expr, Literal};
+use andiron_plan::spec::{CastMode, DataType, Expr, Literal, StructField};
 use andiron_plan::types::to_json;
 use andiron_values::conf::Conf;
 use andiron_values::{Exception, Options, SparkError};
@@ -156,6 +156,10 @@ impl<'a> Column<'a> {
             schema = hinted;
         }
         let has_fields = schema.fields.iter().any(|field| field.name != rules.options.corrupt_record_column);
+        if let Some(name) = rules.options.rescued_record_column.as_ref().filter(|_| self.name == "value") {
+            schema.fields.retain(|field| field.name != *name);
+            schema.fields.push(StructField::new(name, DataType::String, true));
+        }
         Ok(has_fields.then(|| to_json(&DataType::Struct(schema))))
     }
 }
