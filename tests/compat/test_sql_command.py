@@ -43,6 +43,12 @@ def test_csv_and_json_keep_values_exact(andiron):
         "a,b": 2**63 - 1, "s": 'é"\n', "e": "", "n": None, "l": [1], "t": "1970-01-01T09:00:00.000+09:00"}
 
 
+def test_csv_has_no_formula_unless_it_is_raw(andiron):
+    query = "SELECT '=1+1' AS `@a`, -5 AS b, '+a,b' AS c"
+    assert run(andiron, "--format=csv", query)[0].splitlines() == ["'@a,b,c", "'=1+1,-5,\"'+a,b\""]
+    assert run(andiron, "--format=raw-csv", query)[0].splitlines() == ["@a,b,c", '=1+1,-5,"+a,b"']
+
+
 def test_only_a_table_is_cut(andiron):
     table, note = run(andiron, "SELECT * FROM range(30000)")
     assert len(table.splitlines()) == 1001 and "top 1000 rows" in note

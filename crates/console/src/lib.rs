@@ -25,7 +25,7 @@ use tokio::sync::Semaphore;
 pub use error::{ApiError, Code};
 use host::{Broker, Engine};
 use limits::{BODY_BYTES_MAX, LOGIN_BODY_BYTES_MAX, REQUEST_TIME_MAX, SCANS_MAX};
-pub use reply::{Exact, Reply};
+pub use reply::{Exact, Reply, without_formula};
 
 type Request = hyper::Request<Vec<u8>>;
 

@@ -1,5 +1,7 @@
 //! Responses, and the forms in which users' data stays intact in them.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use hyper::header::{CONTENT_DISPOSITION, HeaderValue};
 use serde::{Deserialize, Serialize, Serializer};
@@ -83,10 +85,13 @@ pub(crate) fn csv<'a>(
     new("text/csv; charset=utf-8", text)
 }
 
-/// Puts an apostrophe before what a spreadsheet would run as a formula.
 fn cell(text: &str) -> String {
-    let is_number = text.parse().is_ok_and(f64::is_finite);
+    format!("\"{}\"", without_formula(text).replace('"', "\"\""))
+}
+
+/// Puts an apostrophe before what a spreadsheet would run as a formula.
+pub fn without_formula(text: &str) -> Cow<'_, str> {
     let is_formula = text.starts_with(['\t', '\r', '\n'])
         || text.trim_start().starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
-    format!("\"{}{}\"", if is_formula && !is_number { "'" } else { "" }, text.replace('"', "\"\""))
+    if is_formula && !text.parse().is_ok_and(f64::is_finite) { format!("'{text}").into() } else { text.into() }
 }

@@ -33,6 +33,7 @@ mod workers;
 
 pub use andiron_broker::config::{BrokerConfig, ConfigError};
 pub use andiron_broker::{Level, Loggers, ROOT_LOGGER};
+pub use andiron_console::without_formula;
 #[cfg(feature = "spark")]
 pub use andiron_engine::EngineOptions;
 pub use clock::now_ms;

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::io::{self, BufWriter, Write};
 
 use andiron_server::queries::{Column, Rows, SparkSession};
+use andiron_server::without_formula;
 
 use crate::status::table::{self, Cell, printable};
 use crate::tools::print::complain;
@@ -16,8 +17,10 @@ pub(super) enum Format {
     /// Aligned columns
     #[default]
     Table,
-    /// With a header line; null is an empty field
+    /// With a header line; null is an empty field, and text that looks like a formula gets an apostrophe
     Csv,
+    /// CSV with unchanged text, for programs
+    RawCsv,
     /// One object a line
     Json,
 }
@@ -35,10 +38,10 @@ pub(super) async fn print(
     match format {
         _ if rows.columns.is_empty() => {}
         Format::Table => write_table(&mut out, rows, table_rows.unsigned_abs() as usize).await?,
-        Format::Csv => {
-            write_csv(&mut out, rows.columns.iter().map(|column| Some(&*column.name)))?;
+        Format::Csv | Format::RawCsv => {
+            write_csv(&mut out, format, rows.columns.iter().map(|column| Some(&*column.name)))?;
             while let Some(chunk) = rows.next_text().await? {
-                chunk.iter().try_for_each(|row| write_csv(&mut out, row.iter().map(Option::as_deref)))?;
+                chunk.iter().try_for_each(|row| write_csv(&mut out, format, row.iter().map(Option::as_deref)))?;
             }
         }
         Format::Json => {
@@ -83,12 +86,18 @@ async fn write_table(out: &mut impl Write, mut rows: Rows, rows_max: usize) -> a
 }
 
 /// An empty string is quoted to tell it from null, as Spark and PostgreSQL do.
-fn write_csv<'a>(out: &mut impl Write, fields: impl Iterator<Item = Option<&'a str>>) -> io::Result<()> {
-    let quoted = |field: Option<&'a str>| match field {
-        Some(text) if text.is_empty() || text.contains([',', '"', '\n', '\r']) => {
-            Cow::Owned(format!("\"{}\"", text.replace('"', "\"\"")))
+fn write_csv<'a>(
+    out: &mut impl Write,
+    format: Format,
+    fields: impl Iterator<Item = Option<&'a str>>,
+) -> io::Result<()> {
+    let quoted = |text: &'a str| {
+        let text = if format == Format::RawCsv { Cow::Borrowed(text) } else { without_formula(text) };
+        if text.is_empty() || text.contains([',', '"', '\n', '\r']) {
+            format!("\"{}\"", text.replace('"', "\"\"")).into()
+        } else {
+            text
         }
-        _ => Cow::Borrowed(field.unwrap_or_default()),
     };
-    writeln!(out, "{}", fields.map(quoted).collect::<Vec<_>>().join(","))
+    writeln!(out, "{}", fields.map(|field| field.map(quoted).unwrap_or_default()).collect::<Vec<_>>().join(","))
 }
