@@ -128,6 +128,7 @@ def test_a_users_database_hides_the_topics(andiron, spark):
     assert rows(spark, "SHOW DATABASES") == [("default",)]
     assert not spark.catalog.databaseExists("kafka") and not spark.catalog.tableExists("kafka.events")
     assert rows(spark, "SHOW TABLES IN kafka LIKE 'ev*|_*'") == [("kafka", "Events", False)]
+    assert [(table.name, table.tableType) for table in spark.catalog.listTables("kafka", "ev*")] == [("Events", "EXTERNAL")]
     assert [row[0] for row in rows(spark, "DESCRIBE kafka.events")] == ["value", *METADATA]
     spark.sql("DROP TABLE IF EXISTS kafka.events")
 

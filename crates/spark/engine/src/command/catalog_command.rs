@@ -278,10 +278,14 @@ async fn table_row(session: &ResolverSession, name: &[String]) -> Result<Vec<Exp
     };
 
     let (is_temporary, (database, table_name)) = (is_temporary(session, name), tables::parts(session, name)?);
+    let is_topic = is_topic(session, name).await?;
+    // Topics may differ only in case.
+    let table_name = name.last().filter(|_| is_topic).cloned().unwrap_or(table_name);
     let kind = match &table {
         Some(table) if table.external => "EXTERNAL",
         Some(_) => "MANAGED",
         None if is_temporary => "TEMPORARY",
+        None if is_topic => "EXTERNAL",
         None => "VIEW",
     };
     let elements = if is_temporary && name.len() == 1 { Vec::new() } else { vec![Literal::String(database)] };
