@@ -34,5 +34,5 @@ pub fn failures_of(expr: &Expr) -> Option<Expr> {
 }
 
 pub fn needs_stream() -> SparkError {
-    SparkError::unsupported(format!("the option `{OPTION}` in a batch query or within foreachBatch"))
+    SparkError::unsupported(format!("the option `{OPTION}` in a batch query, within foreachBatch or in a lambda"))
 }
