@@ -4,8 +4,7 @@ use std::collections::HashMap;
 
 use andiron_client::admin::CommittedOffset;
 use andiron_client::dead_letter::{DeadLetter, Reason};
-use andiron_client::{Admin, ConsumerRecord, Isolation, PartitionReader, ReadRange, TopicPartition};
-use andiron_protocol::batch::BatchError;
+use andiron_client::{Admin, ConsumerRecord, Isolation, ReadRange, RecordReader, TopicPartition};
 use anyhow::anyhow;
 
 use super::{DEFAULT_SUFFIX, Selection, counted, partitions};
@@ -18,9 +17,7 @@ pub(super) fn group(topic: &str, reason: &str) -> String {
 pub(super) struct Pending {
     /// By selected reason.
     replayed: HashMap<&'static str, HashMap<TopicPartition, CommittedOffset>>,
-    /// The last one is being read.
-    readers: Vec<PartitionReader>,
-    records: Box<dyn Iterator<Item = Result<ConsumerRecord, BatchError>>>,
+    records: RecordReader,
     other_records: u64,
 }
 
@@ -37,14 +34,14 @@ impl Pending {
             }
         }
         let ranges = client.offset_ranges(&partitions, Isolation::ReadCommitted).await?;
-        let ranges = partitions.into_iter().zip(ranges).rev();
+        let ranges = partitions.into_iter().zip(ranges);
         let ranges = ranges.map(|(partition, range)| ReadRange { partition, start: range.start, end: range.end });
-        let readers = client.read(ranges.collect(), Isolation::ReadCommitted);
-        Ok(Self { replayed, readers, records: Box::new(std::iter::empty()), other_records: 0 })
+        let records = client.read_records(ranges.collect(), Isolation::ReadCommitted);
+        Ok(Self { replayed, records, other_records: 0 })
     }
 
     pub async fn next(&mut self) -> anyhow::Result<Option<(ConsumerRecord, DeadLetter)>> {
-        while let Some(record) = self.next_record().await? {
+        while let Some(record) = self.records.next().await? {
             let Some(letter) = DeadLetter::of(&record) else {
                 self.other_records += 1;
                 continue;
@@ -53,19 +50,6 @@ impl Pending {
                 && replayed.get(&record.partition).is_none_or(|until| record.offset >= until.offset)
             {
                 return Ok(Some((record, letter)));
-            }
-        }
-        Ok(None)
-    }
-
-    async fn next_record(&mut self) -> anyhow::Result<Option<ConsumerRecord>> {
-        while let Some(reader) = self.readers.last_mut() {
-            if let Some(record) = self.records.next() {
-                return Ok(Some(record?));
-            }
-            match reader.next().await {
-                Some(run) => self.records = Box::new(run?.decode(&reader.range().partition)),
-                None => _ = self.readers.pop(),
             }
         }
         Ok(None)

@@ -63,30 +63,22 @@ impl PartitionScan {
         }
 
         let mut bytes = 0;
-        'window: for mut reader in
-            client.read(vec![ReadRange { partition: self.partition.clone(), start, end }], ISOLATION)
-        {
-            while let Some(run) = reader.next().await {
-                for record in run?.decode(&self.partition) {
-                    let record =
-                        detach(record.map_err(|error| {
-                            ApiError::unavailable(format!("cannot read {}: {error}", self.partition))
-                        })?);
-                    bytes += size(&record);
-                    if self.is_backwards {
-                        while bytes > bytes_max
-                            && let Some(oldest) = self.fetched.pop_back()
-                        {
-                            (start, bytes) = (oldest.offset + 1, bytes - size(&oldest));
-                        }
-                        self.fetched.push_front(record);
-                    } else if bytes > bytes_max && !self.fetched.is_empty() {
-                        end = record.offset;
-                        break 'window;
-                    } else {
-                        self.fetched.push_back(record);
-                    }
+        let mut records =
+            client.read_records(vec![ReadRange { partition: self.partition.clone(), start, end }], ISOLATION);
+        while let Some(record) = records.next().await?.map(detach) {
+            bytes += size(&record);
+            if self.is_backwards {
+                while bytes > bytes_max
+                    && let Some(oldest) = self.fetched.pop_back()
+                {
+                    (start, bytes) = (oldest.offset + 1, bytes - size(&oldest));
                 }
+                self.fetched.push_front(record);
+            } else if bytes > bytes_max && !self.fetched.is_empty() {
+                end = record.offset;
+                break;
+            } else {
+                self.fetched.push_back(record);
             }
         }
 

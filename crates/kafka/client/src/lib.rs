@@ -27,6 +27,7 @@ mod offsets;
 mod pool;
 pub mod producer;
 mod reader;
+mod record_reader;
 mod sasl;
 pub mod schema_registry;
 mod security;
@@ -56,6 +57,7 @@ pub use error::{
 };
 pub use login::NodeLogin;
 pub use producer::{Delivery, Header, Producer, ProducerRecord, RecordMetadata};
+pub use record_reader::RecordReader;
 pub use secret::Secret;
 pub use security::Security;
 pub use transport::{Address, Connection, Transport, TransportError};

@@ -2,11 +2,9 @@
 //! group could be part of a transaction too, but they expire, and tools would show them as lag.
 
 use std::ops::Range;
-use std::time::Duration;
 
 use andiron_client::admin::NewTopic;
-use andiron_client::{Client, Isolation, MetadataError, ProducerRecord, ReadRange, TopicPartition, Topics};
-use andiron_protocol::error::ErrorCode;
+use andiron_client::{Client, Isolation, ProducerRecord, ReadRange, TopicPartition};
 use andiron_values::SparkError;
 use serde::{Deserialize, Serialize};
 
@@ -20,8 +18,6 @@ const CONFIGS: [(&str, &str); 3] =
     [("cleanup.policy", "compact"), ("segment.bytes", "8388608"), ("delete.retention.ms", "3600000")];
 /// The last batch is nearly always within so many offsets of the end.
 const TAIL_OFFSETS: i64 = 100;
-const METADATA_ATTEMPTS: usize = 300;
-const METADATA_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The value of a record; its key is the id of the query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,18 +65,6 @@ impl BatchLog {
     }
 
     pub(crate) async fn create_if_missing(&self) -> Result<(), SparkError> {
-        let names = Topics::Names(vec![self.topic().to_owned()]);
-        for attempt in 0..METADATA_ATTEMPTS {
-            match self.client.topics(&names).await {
-                Err(MetadataError::UnknownTopic { .. }) if attempt == 0 => self.create().await?,
-                Err(MetadataError::UnknownTopic { .. }) => tokio::time::sleep(METADATA_INTERVAL).await,
-                found => return found.map(drop).map_err(|e| self.failed("describe", &e)),
-            }
-        }
-        Err(self.failed("create", &"it has not appeared in the metadata"))
-    }
-
-    async fn create(&self) -> Result<(), SparkError> {
         let brokers = self.client.brokers().await.map_err(|e| self.failed("create", &e))?;
         let topic = NewTopic {
             name: self.topic().to_owned(),
@@ -89,14 +73,10 @@ impl BatchLog {
             assignments: Vec::new(),
             configs: CONFIGS.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
         };
-        let created = self.client.admin().create_topics(&[topic], false).await;
-        match created.map_err(|e| self.failed("create", &e))?.pop().and_then(|outcome| outcome.result.err()) {
-            None | Some((ErrorCode::TopicAlreadyExists, _)) => Ok(()),
-            Some((code, message)) => Err(self.failed(
-                "create",
-                &format!("{code}: {message}\nCreate it with one partition and cleanup.policy=compact."),
-            )),
-        }
+        let remedy = "Create it with one partition and cleanup.policy=compact.";
+        crate::create::if_missing(&self.client, topic)
+            .await
+            .map_err(|e| self.failed("create", &format!("{e}\n{remedy}")))
     }
 
     /// The query's last committed record. Waits for the transactions that are open at the time of the call.
@@ -113,14 +93,10 @@ impl BatchLog {
     async fn last_within(&self, Range { start, end }: Range<i64>) -> Result<Option<WrittenBatch>, SparkError> {
         let range = (start < end).then(|| ReadRange { partition: self.partition.clone(), start, end });
         let mut last = None;
-        for mut reader in self.client.read(Vec::from_iter(range), Isolation::ReadCommitted) {
-            while let Some(run) = reader.next().await {
-                for record in run.map_err(|e| self.failed("read", &e))?.decode(&self.partition) {
-                    let record = record.map_err(|e| self.failed("read", &e))?;
-                    if record.key.as_deref() == Some(self.query_id.as_bytes()) {
-                        last = record.value;
-                    }
-                }
+        let mut records = self.client.read_records(Vec::from_iter(range), Isolation::ReadCommitted);
+        while let Some(record) = records.next().await.map_err(|e| self.failed("read", &e))? {
+            if record.key.as_deref() == Some(self.query_id.as_bytes()) {
+                last = record.value;
             }
         }
         last.map(|value| serde_json::from_slice(&value).map_err(|e| self.failed("read", &e))).transpose()

@@ -1,6 +1,7 @@
 //! The connector `kafka`.
 
 mod batch_log;
+mod create;
 pub mod dead_letters;
 pub mod decode;
 mod errors;

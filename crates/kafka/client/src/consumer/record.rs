@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::positions::Position;
 use crate::cluster::TopicPartition;
 use crate::consume::BatchRun;
+use crate::error::FetchError;
 use crate::visible::VisibleRun;
 
 /// One record.
@@ -178,7 +179,7 @@ impl BatchRun {
     pub fn decode(
         self,
         partition: &TopicPartition,
-    ) -> impl Iterator<Item = Result<ConsumerRecord, BatchError>> + use<> {
+    ) -> impl Iterator<Item = Result<ConsumerRecord, FetchError>> + use<> {
         let BatchRun { records, from, until, .. } = self;
         let (run, end) =
             (VisibleRun { bytes: 0..records.len(), until }, Position { offset: until, offset_epoch: None });
@@ -187,7 +188,8 @@ impl BatchRun {
             if fetch.ready.is_empty()
                 && let Err(error) = fetch.unfold()
             {
-                return Some(Err(error));
+                let (partition, reason) = (fetch.partition.clone(), error.to_string());
+                return Some(Err(FetchError::Corrupt { partition, offset: from, reason }));
             }
             fetch.ready.pop_front().filter(|record| record.offset < until).map(Ok)
         })

@@ -4,8 +4,7 @@ use std::fmt::Display;
 
 use andiron_client::admin::NewTopic;
 use andiron_client::dead_letter::{BYTES_MAX, DeadLetter};
-use andiron_client::{Client, Isolation, MetadataError, OffsetSpec, ReadRange, TopicPartition, Topics};
-use andiron_protocol::ErrorCode;
+use andiron_client::{Client, Isolation, MetadataError, OffsetSpec, ReadRange, TopicPartition};
 use andiron_streaming::kafka::Subscription;
 use andiron_values::{Exception, SparkError};
 
@@ -35,21 +34,12 @@ pub(super) fn refuse_loop(name: &str, subscription: &Subscription) -> Result<(),
 
 /// Creates the topic if it is missing.
 pub(super) async fn create(client: &Client, name: &str) -> Result<(), SparkError> {
-    match client.topics(&Topics::Names(vec![name.to_owned()])).await {
-        Err(MetadataError::UnknownTopic { .. }) => {}
-        found => return found.map(drop).map_err(|error| failed("use", name, &error)),
-    }
     let configs = vec![
         ("cleanup.policy".to_owned(), "delete".to_owned()),
         ("max.message.bytes".to_owned(), BYTES_MAX.to_string()),
     ];
     let topic = NewTopic { name: name.to_owned(), configs, ..NewTopic::default() };
-    let outcomes =
-        client.admin().create_topics(&[topic], false).await.map_err(|error| failed("create", name, &error))?;
-    match outcomes.into_iter().find_map(|outcome| outcome.result.err()) {
-        None | Some((ErrorCode::TopicAlreadyExists, _)) => Ok(()),
-        Some((code, message)) => Err(failed("create", name, &format_args!("{message} ({code:?})"))),
-    }
+    crate::create::if_missing(client, topic).await.map_err(|error| failed("create", name, &error))
 }
 
 /// Visits at least the letters that were written since a time.
@@ -73,12 +63,9 @@ pub(super) async fn read_since(
 
         let ranges = partitions.into_iter().zip(starts).zip(ends);
         let ranges = ranges.map(|((partition, (start, _)), (end, _))| ReadRange { partition, start, end }).collect();
-        for mut reader in client.read(ranges, isolation) {
-            while let Some(run) = reader.next().await {
-                for record in run?.decode(&reader.range().partition) {
-                    DeadLetter::of(&record?).into_iter().for_each(&mut visit);
-                }
-            }
+        let mut records = client.read_records(ranges, isolation);
+        while let Some(record) = records.next().await? {
+            DeadLetter::of(&record).into_iter().for_each(&mut visit);
         }
         Ok::<_, Box<dyn std::error::Error + Send + Sync>>(())
     };

@@ -6,7 +6,6 @@ use andiron_values::SparkError;
 use futures::StreamExt;
 
 use super::{KafkaTable, fetch_failed, read_range};
-use crate::errors::client_failed;
 
 /// The partitions that are sampled, unless the whole topic fits the sample.
 const PARTITIONS_MAX: usize = 16;
@@ -60,7 +59,7 @@ async fn take(
             Some(run) => run.map_err(|error| fetch_failed(&error))?,
         };
         for record in run.decode(&range.partition) {
-            let record = record.map_err(|e| client_failed("org.apache.kafka.common.KafkaException", &e))?;
+            let record = record.map_err(|error| fetch_failed(&error))?;
             let Some(value) = &record.value else { continue };
             bytes += value.len() + record.key.as_ref().map_or(0, |key| key.len());
             records.push(record);
