@@ -221,6 +221,25 @@ def test_filters_narrow_what_is_fetched(spark, broker, apache):
     assert start == 300 and (end == RECORDS if apache else 400 < end < 600)
 
 
+def test_workers_read_a_table_as_the_driver_does(three_workers):
+    spread, driver = three_workers.session(), three_workers.driver
+    schema = {"type": "record", "name": "R", "fields": [{"name": "n", "type": "int"}]}
+    fill(driver, "spread", [{"key": str(n % 4), "value": avro(driver, "spread-value", schema, {"n": n}), "partition": n % 3, "timestamp": START_MS + n}
+                            for n in range(12)], 3)
+    plans = three_workers.plans()
+    assert rows(spread, f"SELECT sum(n) FROM kafka.spread WHERE timestamp < timestamp_millis({START_MS + 5})") == [(10,)]
+    assert rows(spread, "SELECT sum(n) FROM kafka.spread WITH (latestPerKey = true)") == [(8 + 9 + 10 + 11,)]
+    assert (three_workers.plans() - plans, three_workers.fallbacks()) == (2, 0)
+
+
+def test_options_in_sql_apply_to_files_and_tables_but_not_to_views(spark, tmp_path):
+    (path := tmp_path / "rows.csv").write_text("a;b\n1;2\n")
+    spark.sql(f"CREATE TABLE semicolons (a STRING, b STRING) USING csv LOCATION '{path}'")
+    spark.sql(f"CREATE TEMP VIEW lines (a STRING, b STRING) USING csv OPTIONS (path '{path}')")
+    found = [rows(spark, f"SELECT * FROM {name} WITH (sep = ';', header = TRUE)") for name in [f"csv.`{path}`", "semicolons", "lines"]]
+    assert found == [[("1", "2")], [("1", "2")], [("a;b", None), ("1;2", None)]]
+
+
 def test_a_seek_hides_no_data_loss(spark, broker):
     lost = source(spark, broker, startingOffsets=json.dumps({"times": dict.fromkeys(range(5), 0)}))
     with pytest.raises(Exception, match="failOnDataLoss"):

@@ -59,7 +59,7 @@ pub fn statement(text: &str, parameters: &Parameters) -> Result<Statement, PlanE
         if let Some(statement) = table_operations::parse(text, &tokens) {
             return statement;
         }
-        let tokens = table_options::as_arguments(time_travel::as_arguments(tokens));
+        let tokens = table_options::as_arguments(text, time_travel::as_arguments(tokens))?;
         if let Some(statement) = statement::without_parser(text, &tokens) {
             return statement;
         }
