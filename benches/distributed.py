@@ -1,7 +1,7 @@
 """The same jobs in one process, on one worker and on three, each process limited to half a core by its own control group.
 
-The broker is a further process, whose CPU time is not counted. The parts `batch` and `costs` run without the limit, whose pauses
-they would measure. Needs Linux and `ss`. Exits with 1 if results differ or a job does not run on the workers.
+The broker is a further process, whose CPU time is not counted. The parts `batch`, `state` and `costs` run without the limit,
+whose pauses they would measure. Needs Linux and `ss`. Exits with 1 if results differ or a job does not run on the workers.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ import measure
 from nodes import wait_for
 from peers import CACHE
 from server import with_engine
-from workers import WorkerCluster
+from workers import THRESHOLD, WorkerCluster
 
 SETUPS = {"one process": 0, "one worker": 1, "three workers": 3}
-LIMITED, UNLIMITED = ["flights", "stateful", "tpch"], ["batch", "costs"]
+LIMITED, UNLIMITED = ["flights", "stateful", "tpch"], ["batch", "state", "costs"]
 # With the usual period of 100 ms a short stage would run at full speed.
 PERIOD_MICROS = 20_000
 
@@ -71,11 +71,13 @@ def half_a_core() -> Iterator[list[str]]:
 
 
 @contextlib.contextmanager
-def started(options: argparse.Namespace, folder: pathlib.Path, count: int, is_limited: bool) -> Iterator[WorkerCluster]:
-    settings = {"andiron.query.shared.paths": f"{folder},{CACHE}", **dict(setting.split("=", 1) for setting in options.override)}
+def started(options: argparse.Namespace, folder: pathlib.Path, count: int, part: str) -> Iterator[WorkerCluster]:
+    # A threshold of 0 spreads every step. With 1 a small batch runs as it does by default over large state.
+    settings = {"andiron.query.shared.paths": f"{folder},{CACHE}", THRESHOLD: int(part == "state")}
+    settings.update(setting.split("=", 1) for setting in options.override)
     cluster = WorkerCluster(options.binary, folder, count, settings=settings)
     with contextlib.ExitStack() as groups:
-        for node in [cluster.driver, *cluster.workers] if is_limited else []:
+        for node in [cluster.driver, *cluster.workers] if part in LIMITED else []:
             node.prefix = groups.enter_context(half_a_core())
         with cluster:
             yield cluster.start()
@@ -158,7 +160,7 @@ def shuffle_cost(job: jobs.Job, run: Run, runs: list[Run]) -> dict[str, str]:
 
 def run_part(part: str, options: argparse.Namespace) -> None:
     with tempfile.TemporaryDirectory(prefix="andiron-bench-") as folder, contextlib.ExitStack() as running:
-        broker, *clusters = (running.enter_context(started(options, pathlib.Path(folder), count, part in LIMITED)) for count in [0, *SETUPS.values()])
+        broker, *clusters = (running.enter_context(started(options, pathlib.Path(folder), count, part)) for count in [0, *SETUPS.values()])
         if part == "flights":
             measured = [(jobs.flights(broker, options.flights), scaling)]
         elif part == "stateful":
@@ -167,6 +169,9 @@ def run_part(part: str, options: argparse.Namespace) -> None:
             measured = [(jobs.tpch(clusters, options.scale, options.queries), scaling)]
         elif part == "batch":
             measured = [(job, overhead) for job in jobs.small_batches(broker, options.batches)]
+        elif part == "state":
+            _, job = jobs.small_batches(broker, options.batches)
+            measured = [(job._replace(title=f"{job.title}, with only the state on workers"), overhead)]
         else:
             measured = [(jobs.small_queries(options.batches), overhead), *((job, shuffle_cost) for job in jobs.shuffles(options.events))]
 

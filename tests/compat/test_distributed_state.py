@@ -5,6 +5,8 @@ import random
 
 import pyspark
 import pytest
+from confluent_kafka import Producer
+from load import create
 from nodes import wait_for
 from pyspark.sql import functions as F
 from test_stateful import FAMILIES, replay, stateful_cases
@@ -14,6 +16,7 @@ pytestmark = [pytest.mark.spark, pytest.mark.usefixtures("no_cloud")]
 if not pyspark.__version__.startswith("3."):
     pytestmark.append(pytest.mark.wide)
 
+COLUMNS = "key string, time timestamp, value long"
 ON_WORKERS = "has its state on workers"
 LOADING = "loading a shard of state"
 COUNTS = ["operatorName", "numRowsTotal", "numRowsUpdated", "numRowsRemoved", "numRowsDroppedByWatermark", "numStateStoreInstances", "customMetrics"]
@@ -69,14 +72,38 @@ class Source:
         keys = [None, *(f"key {number}" for number in range(30))]
         events = [{"key": numbers.choice(keys), "time": 1000 + 10 * self.batches - numbers.randrange(25), "value": self.batches * rows + row}
                   for row in range(rows)]
-        staged = self.path.with_name("staged")
-        staged.write_text("\n".join(map(json.dumps, events)))
-        staged.rename(self.path / f"{self.batches}.json")
+        self.write(map(json.dumps, events))
         self.batches += 1
 
+    def write(self, lines):
+        staged = self.path.with_name("staged")
+        staged.write_text("\n".join(lines))
+        staged.rename(self.path / f"{self.batches}.json")
+
     def events(self, spark, files="*"):
-        events = spark.readStream.schema("key string, time timestamp, value long").json(str(self.path), pathGlobFilter=files)
+        events = spark.readStream.schema(COLUMNS).json(str(self.path), pathGlobFilter=files)
         return events.withWatermark("time", "5 seconds")
+
+
+class TopicSource(Source):
+    """The same in two partitions of a topic, of whose batches the driver knows that they are small."""
+
+    def __init__(self, bootstrap, topic):
+        self.bootstrap, self.topic, self.batches = bootstrap, topic, 0
+        create(bootstrap, topic, len(SIDES))
+
+    def write(self, lines):
+        """One record, so that all queries see the same batches."""
+        producer = Producer({"bootstrap.servers": self.bootstrap})
+        producer.produce(self.topic, "\n".join(lines), partition=self.batches % len(SIDES))
+        assert producer.flush(60) == 0
+
+    def events(self, spark, files="*"):
+        partitions = [number for number, side in enumerate(SIDES) if files in ("*", side)]
+        reader = spark.readStream.option("kafka.bootstrap.servers", self.bootstrap)
+        records = reader.load(format="kafka", assign=json.dumps({self.topic: partitions}), startingOffsets="earliest")
+        lines = records.select(F.explode(F.split(F.col("value").cast("string"), "\n")).alias("line"))
+        return lines.select(F.from_json("line", COLUMNS).alias("event")).select("event.*").withWatermark("time", "5 seconds")
 
 
 class Run:
@@ -231,6 +258,35 @@ def test_small_state_stays_in_the_driver_until_a_large_batch(start_workers, sour
         advance(source, run, rows=rows)
         assert ON_WORKERS in explain(run.query)
     assert sum(json.loads(row)["count"] for row in run.rows()) == 10_240
+
+
+@pytest.mark.parametrize("name", [name if name in ("windows", "outer_join") else pytest.param(name, marks=pytest.mark.wide) for name in QUERIES])
+def test_the_driver_routes_a_small_batch_to_the_shards(name, start_workers, alone, tmp_path, explain):
+    cluster = start_workers(count=2, settings={THRESHOLD: 1})
+    source = TopicSource(cluster.driver.bootstrap, name)
+    source.add()
+    run, expected = (Run(tmp_path / folder, source, *QUERIES[name]).start(spark) for folder, spark in [("spread", cluster.session()), ("alone", alone)])
+    run.finish()
+    expected.finish()
+    for _ in range(5):
+        advance(source, run, expected)
+
+    assert ON_WORKERS in explain(run.query) and cluster.fallbacks() == 0
+    assert "ShuffleExec" not in explain(run.query)
+    assert_equal(run, expected)
+
+
+def test_a_few_large_rows_are_shuffled_by_the_workers(start_workers, tmp_path, explain):
+    def padded(events):
+        return events.withColumn("text", F.expr("repeat(string(value), 10000)")).dropDuplicates(["value"]).select("value", F.length("text"))
+
+    cluster = start_workers(count=2, settings={THRESHOLD: 1})
+    source = TopicSource(cluster.driver.bootstrap, "padded")
+    run = Run(tmp_path / "run", source, "append", padded).start(cluster.session())
+    for rows in [1, 1, 1, 120]:
+        advance(source, run, rows=rows)
+    assert "ShuffleExec" in explain(run.query) and len(run.rows()) == 123
+    assert sum(records for records, *_ in run.progress.values()) == 4
 
 
 def test_state_in_a_checkpoint_that_is_not_shared_stays_in_the_driver(start_workers, source, tmp_path, explain):

@@ -44,6 +44,8 @@ pub(crate) struct Shards {
     placement: Placement,
     /// After the last batch on workers.
     size: StateSize,
+    /// Whether the few rows of a batch were too large for the driver to route. They were then computed twice.
+    has_large_rows: bool,
 }
 
 /// What an operator has done, apart from its rows.
@@ -69,6 +71,7 @@ impl Shards {
             run: Uuid::new_v4().as_u64_pair().1,
             placement: Placement::default(),
             size: StateSize::default(),
+            has_large_rows: false,
         }
     }
 
@@ -143,12 +146,27 @@ impl Shards {
             return in_driver("no worker is usable");
         }
 
+        // Until the state is on workers, its plan may yet be refused, and the driver would compute the input again.
+        let is_on_workers = shards > 0;
         let shards = self.placement.shard_count(shards, cores);
-        let (session, table) = (for_workers(executor.session, cores), only(&self.spec.tables)?);
+        let table = only(&self.spec.tables)?;
         let key_types: Vec<_> = only(&keys)?.iter().map(|key| table.keys[*key].clone()).collect();
         let mut inputs = Vec::new();
         for (index, input) in stage.inputs.iter().enumerate() {
-            let rows = input.undistributed_plan(batch, &session).await?;
+            if is_on_workers
+                && !self.has_large_rows
+                && let Some(rows) = input.kept_plan(batch, executor.session).await?
+            {
+                let keyed = stage.operator.keyed(index, rows, executor)?;
+                if let Some(routed) =
+                    routing::in_driver(keyed, key_types.clone(), shards, executor.task_context).await?
+                {
+                    inputs.push(routed);
+                    continue;
+                }
+                self.has_large_rows = true;
+            }
+            let rows = input.undistributed_plan(batch, &for_workers(executor.session, cores)).await?;
             inputs.push(routing::to_shards(stage.operator.keyed(index, rows, executor)?, key_types.clone(), shards));
         }
         let spec = TaskSpec {

@@ -5,30 +5,58 @@ use std::sync::Arc;
 use andiron_execution::codec::{Blob, Decoder, Encoder, NodeCodec, Plan};
 use andiron_execution::operator::{Exec, Operator, partition_count, partitions_of, properties};
 use andiron_execution::physical::stages::by_number;
+use andiron_execution::physical::{MemoryTable, execute_in_order, used_bytes};
 use andiron_state::{Codec, Shard};
 use andiron_values::{SparkError, types};
 use arrow::array::{Int32Array, RecordBatch};
+use arrow::compute::concat_batches;
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::common::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::Column;
-use datafusion::physical_plan::ExecutionPlan as _;
 use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use futures::StreamExt as _;
+use datafusion::physical_plan::{ExecutionPlan as _, collect_partitioned};
+use futures::{StreamExt as _, TryStreamExt as _};
 
 use crate::batch_tables::batch_of;
 use crate::operator::Keyed;
 
 const SHARD_COLUMN: &str = "shard";
 
+/// The most rows that the driver routes itself. Every worker gets all of them with its plan.
+const DRIVER_BYTES_MAX: usize = 2 << 20;
+
 /// A plan with a partition for each shard.
 pub(super) fn to_shards(Keyed { rows, keys }: Keyed, key_types: Vec<DataType>, shards: usize) -> Plan {
     let rows = if partition_count(&rows) == 0 { Arc::new(EmptyExec::new(rows.schema())) } else { rows };
     let number = Arc::new(Column::new(SHARD_COLUMN, rows.schema().fields().len()));
     by_number(Routing { keys, key_types, shards }.over(rows), shards, number)
+}
+
+/// Runs [`to_shards`] in the driver, which saves a small batch a stage and its shuffle. None if the rows are too large.
+pub(super) async fn in_driver(
+    Keyed { rows, keys }: Keyed,
+    key_types: Vec<DataType>,
+    shards: usize,
+    context: &Arc<TaskContext>,
+) -> Result<Option<Plan>, SparkError> {
+    let (schema, mut batches, mut bytes) = (rows.schema(), Vec::new(), 0);
+    let mut stream = execute_in_order(rows, Arc::clone(context))?;
+    while let Some(batch) = stream.try_next().await? {
+        bytes += used_bytes(&batch);
+        if bytes > DRIVER_BYTES_MAX {
+            return Ok(None);
+        }
+        batches.push(batch_of(&schema, batch.columns(), batch.num_rows())?);
+    }
+    let all = concat_batches(&schema, &batches)?;
+    let routed =
+        to_shards(Keyed { rows: MemoryTable::new(schema, vec![vec![all]]).plan(None)?, keys }, key_types, shards);
+    let partitions = collect_partitioned(Arc::clone(&routed), Arc::clone(context)).await?;
+    Ok(Some(MemoryTable::new(routed.schema(), partitions).plan(None)?))
 }
 
 /// One partition of [`to_shards`], with the original columns.
