@@ -268,7 +268,11 @@ async fn create_files(
     }
 
     if !sink.has(Capability::Database) {
-        catalog::create_directory(&entry.folder(session)?).await?;
+        let location = entry.folder(session)?;
+        // An external table may be a single file.
+        if !(entry.external && location.local().is_some_and(|path| path.is_file())) {
+            catalog::create_directory(&location).await?;
+        }
     }
     Ok(text(&schema))
 }
