@@ -64,6 +64,15 @@ def test_json_is_inferred_from_both_ends_of_the_topic(andiron, spark):
     assert table.where("n IS NULL").select("offset", "_corrupt_record").collect() == [(0, None), (1, "broken"), (1502, None)]
 
 
+def test_a_value_of_another_type_than_the_samples_is_null_only_on_request(andiron, spark):
+    fill(andiron, "amounts", [json.dumps({"amount": amount}) for amount in [1, 1, 2.5, 1, 1]])
+    total = "SELECT sum(amount) FROM kafka.amounts WITH (sampleSize = 2{})".format
+    with pytest.raises(Exception, match=r"(?s)MALFORMED_RECORD.*2\.5.*PERMISSIVE"):
+        rows(spark, total(""))
+    assert rows(spark, total(", schemaHints = 'amount DOUBLE'")) == [(6.5,)]
+    assert rows(spark, total(", mode = 'PERMISSIVE'")) == [(4,)]
+
+
 @pytest.mark.parametrize("topic, values, kind", [("empty", [], "string"), ("lines", ["é", "1"], "string"), ("blobs", [b"a", b"\xff"], "binary")])
 def test_other_values_are_one_column(andiron, spark, topic, values, kind):
     fill(andiron, topic, values)

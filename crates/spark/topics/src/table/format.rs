@@ -125,12 +125,17 @@ impl<'a> Column<'a> {
 
     /// Decodes JSON without a registry. None if no field is known.
     fn json(&self, conf: &Conf) -> Result<Option<Expr>, SparkError> {
-        let schema = self.schema.map_or_else(|| self.inferred(conf), |given| Ok(Some(given.to_owned())))?;
         let options = self.options.iter().filter(|(key, _)| !key.to_lowercase().contains("schema.registry."));
-        Ok(schema.map(|schema| call("from_json", self.text(), &schema, options)))
+        if let Some(given) = self.schema {
+            return Ok(Some(call("from_json", self.text(), given, options)));
+        }
+        let Some((schema, mode)) = self.inferred(conf)? else { return Ok(None) };
+        let mode = self.options.get("mode").is_none().then_some(("mode", mode));
+        Ok(Some(call("from_json", self.text(), &schema, options.chain(mode))))
     }
 
-    fn inferred(&self, conf: &Conf) -> Result<Option<String>, SparkError> {
+    /// The schema, and the default of `mode`: without a column that shows them, values of other types must not become null.
+    fn inferred(&self, conf: &Conf) -> Result<Option<(String, &'static str)>, SparkError> {
         let mut read = JsonReadOptions::parse(&self.options, conf.time_settings()?)?;
         if self.options.get("columnNameOfCorruptRecord").is_none()
             && let Some(name) = conf.get("spark.sql.columnNameOfCorruptRecord")
@@ -160,7 +165,8 @@ impl<'a> Column<'a> {
             schema.fields.retain(|field| field.name != *name);
             schema.fields.push(StructField::new(name, DataType::String, true));
         }
-        Ok(has_fields.then(|| to_json(&DataType::Struct(schema))))
+        let mode = if schema.field(&rules.options.corrupt_record_column).is_some() { "PERMISSIVE" } else { "FAILFAST" };
+        Ok(has_fields.then(|| (to_json(&DataType::Struct(schema)), mode)))
     }
 }
 
