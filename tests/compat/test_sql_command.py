@@ -33,6 +33,11 @@ def test_a_topic_is_printed_as_a_table(andiron):
     assert "can only be read" in run(andiron, "USE kafka; CREATE TABLE t (n INT)", code=1)[1]
 
 
+def test_errors_say_how_a_topic_is_named(andiron):
+    assert "SHOW TABLES IN kafka" in run(andiron, "SELECT * FROM clicks", code=1)[1]
+    assert "backticks" in run(andiron, "SELECT * FROM kafka.web-clicks", code=1)[1]
+
+
 def test_csv_and_json_keep_values_exact(andiron):
     query = r"""SELECT 9223372036854775807 AS `a,b`, 'é"\n' AS s, '' AS e, NULL AS n, array(1) AS l, timestamp_seconds(0) AS t"""
     arguments = ["--conf", "spark.sql.session.timeZone=Asia/Tokyo", "-e", query]

@@ -76,6 +76,10 @@ impl SparkSession {
 
     /// Runs a statement, and returns at most `limit` of its rows.
     pub async fn sql(&self, text: &str, limit: Option<i32>) -> Result<Rows, QueriesError> {
+        self.rows(text, limit).await.map_err(with_hint)
+    }
+
+    async fn rows(&self, text: &str, limit: Option<i32>) -> Result<Rows, QueriesError> {
         let relation = |node| proto::Relation { common: None, rel_type: Some(node) };
         let input = Some(relation(RelType::Sql(proto::Sql { query: text.to_owned(), ..Default::default() })));
         let results = self.command(CommandType::SqlCommand(proto::SqlCommand { input, ..Default::default() })).await?;
@@ -204,6 +208,19 @@ impl Caller {
 
 fn failed(message: &str) -> QueriesError {
     QueriesError::Failed { message: message.to_owned() }
+}
+
+/// Spark's messages know nothing of topics.
+fn with_hint(mut error: QueriesError) -> QueriesError {
+    if let QueriesError::Failed { message } = &mut error {
+        let names_topic = message.to_lowercase().contains("kafka");
+        if message.starts_with("[TABLE_OR_VIEW_NOT_FOUND]") && !names_topic {
+            message.push_str("\nThe table of a topic is kafka.TOPIC; SHOW TABLES IN kafka lists them.");
+        } else if message.starts_with("[PARSE_SYNTAX_ERROR] Syntax error at or near '-'") && names_topic {
+            message.push_str("\nA name with hyphens or dots goes in backticks: kafka.`page-views`.");
+        }
+    }
+    error
 }
 
 fn column(field: StructField) -> Column {
