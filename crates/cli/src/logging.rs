@@ -41,7 +41,8 @@ struct Output {
 impl Output {
     fn install(filter: &str, format: Format, colours: bool) -> Self {
         let (layer, handle) = reload::Layer::new(parse_filter(filter));
-        let registry = tracing_subscriber::registry().with(layer).with(filter_fn(|event| !may_show_plans(event)));
+        let wanted = filter_fn(|event| !may_show_plans(event) && !is_returned_error(event));
+        let registry = tracing_subscriber::registry().with(layer).with(wanted);
         let layer = fmt::layer().with_writer(std::io::stderr).with_ansi(colours);
         match format {
             Format::Text => registry.with(layer).init(),
@@ -71,6 +72,11 @@ impl Output {
 fn may_show_plans(event: &tracing::Metadata<'_>) -> bool {
     let libraries = ["datafusion", "sqlparser", "deltalake", "buoyant_kernel", "tokio_postgres"];
     *event.level() > tracing::Level::INFO && libraries.iter().any(|name| event.target().starts_with(name))
+}
+
+/// Delta's kernel also logs the errors that it returns, among them that a table does not exist yet.
+fn is_returned_error(event: &tracing::Metadata<'_>) -> bool {
+    *event.level() == tracing::Level::ERROR && event.target() == "buoyant_kernel::snapshot::builder"
 }
 
 /// Crates whose level also applies to the crates that are their parts, unless those are named themselves.
