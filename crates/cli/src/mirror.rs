@@ -35,7 +35,7 @@ pub(crate) struct Mirror {
     /// Stop at the current end of the topic
     #[arg(long, conflicts_with = "interval")]
     available_now: bool,
-    /// Time between commits to the table
+    /// Time between commits to the table, such as 30s or "5 minutes"
     #[arg(long, value_name = "TIME", default_value = "10 seconds")]
     interval: String,
     /// Keep the latest value of each key (default for a compacted topic)
@@ -175,12 +175,25 @@ impl Mirror {
             query_name: format!("mirror {} to {}", self.topic, self.path),
             trigger: Some(match self.available_now {
                 true => Trigger::AvailableNow(true),
-                false => Trigger::ProcessingTimeInterval(self.interval.clone()),
+                false => Trigger::ProcessingTimeInterval(spark_interval(&self.interval)),
             }),
             sink_destination: Some(SinkDestination::Path(self.path.clone())),
             ..Default::default()
         }
     }
+}
+
+/// Spells out a unit as Spark needs it.
+fn spark_interval(time: &str) -> String {
+    let unit = time.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
+    let word = match unit.trim() {
+        "ms" => "milliseconds",
+        "" | "s" => "seconds",
+        "m" | "min" => "minutes",
+        "h" => "hours",
+        _ => return time.to_owned(),
+    };
+    format!("{} {word}", &time[..time.len() - unit.len()])
 }
 
 fn quoted(name: &str) -> String {
