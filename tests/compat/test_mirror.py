@@ -27,7 +27,7 @@ def optional(name, **fields):
 
 @contextlib.contextmanager
 def mirroring(topic, path, *words):
-    command = topic.command("mirror", topic.name, path, "--interval", "0 seconds", *words)
+    command = topic.command("mirror", topic.name, path, "--interval", "0s", *words)
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
         try:
             yield process
@@ -154,10 +154,21 @@ def test_a_record_with_a_field_outside_the_sample_keeps_its_text(andiron, spark,
         wait_for_records(process, 1)
         topic.send([text.encode() for text in complete[1:] + wider])
         wait_for_records(process, len(complete + wider) - 1)
+    assert "Stopped an earlier run" in catch_up(topic, tmp_path)
     topic.send([b'{"new": 2}'])
     catch_up(topic, tmp_path)
     assert rows(spark, tmp_path, "offset", "_rescued_record") == list(enumerate([None] * len(complete) + wider + [None]))
     assert (2,) in rows(spark, tmp_path, "new")
+
+
+def test_a_record_that_two_mirrors_reject_is_replayed_once(andiron, tmp_path):
+    topic = Topic(andiron)
+    topic.send([b'{"id": 1}', b"{"])
+    for name in "ab":
+        catch_up(topic, tmp_path / name)
+    assert len(topic.read(topic.dead)) == 2
+    assert topic.run("dead-letters", "replay", topic.dead) == f"Sent 1 record to {topic.name}\n"
+    assert topic.listed() == [] and "No files in log segment" not in andiron.said()
 
 
 def test_text_is_mirrored_from_the_broker_of_another_server(andiron, start, spark, tmp_path):

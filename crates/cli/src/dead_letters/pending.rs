@@ -1,6 +1,6 @@
 //! Reads the letters that have not been replayed. For each reason, a consumer group has the offsets up to which they were.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use andiron_client::admin::CommittedOffset;
 use andiron_client::dead_letter::{DeadLetter, Reason};
@@ -18,6 +18,8 @@ pub(super) struct Pending {
     /// By selected reason.
     replayed: HashMap<&'static str, HashMap<TopicPartition, CommittedOffset>>,
     records: RecordReader,
+    /// By topic and partition, the offsets and timestamps of the letters so far. Several queries may reject one record.
+    origins: HashMap<(String, i32), HashSet<(i64, i64)>>,
     other_records: u64,
 }
 
@@ -37,7 +39,7 @@ impl Pending {
         let ranges = partitions.into_iter().zip(ranges);
         let ranges = ranges.map(|(partition, range)| ReadRange { partition, start: range.start, end: range.end });
         let records = client.read_records(ranges.collect(), Isolation::ReadCommitted);
-        Ok(Self { replayed, records, other_records: 0 })
+        Ok(Self { replayed, records, origins: HashMap::new(), other_records: 0 })
     }
 
     pub async fn next(&mut self) -> anyhow::Result<Option<(ConsumerRecord, DeadLetter)>> {
@@ -46,7 +48,9 @@ impl Pending {
                 self.other_records += 1;
                 continue;
             };
-            if let Some(replayed) = self.replayed.get(&*letter.reason)
+            let seen = self.origins.entry((letter.topic.clone(), letter.partition)).or_default();
+            if seen.insert((letter.offset, letter.timestamp))
+                && let Some(replayed) = self.replayed.get(&*letter.reason)
                 && replayed.get(&record.partition).is_none_or(|until| record.offset >= until.offset)
             {
                 return Ok(Some((record, letter)));
