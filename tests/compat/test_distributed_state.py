@@ -265,7 +265,8 @@ def test_the_driver_routes_a_small_batch_to_the_shards(name, start_workers, alon
     cluster = start_workers(count=2, settings={THRESHOLD: 1})
     source = TopicSource(cluster.driver.bootstrap, name)
     source.add()
-    run, expected = (Run(tmp_path / folder, source, *QUERIES[name]).start(spark) for folder, spark in [("spread", cluster.session()), ("alone", alone)])
+    sessions = {"spread": cluster.session(), "alone": alone}
+    run, expected = (Run(tmp_path / folder, source, *QUERIES[name]).start(spark) for folder, spark in sessions.items())
     run.finish()
     expected.finish()
     for _ in range(5):

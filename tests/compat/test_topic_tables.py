@@ -233,8 +233,8 @@ def test_filters_narrow_what_is_fetched(spark, broker, apache):
 def test_workers_read_a_table_as_the_driver_does(three_workers):
     spread, driver = three_workers.session(), three_workers.driver
     schema = {"type": "record", "name": "R", "fields": [{"name": "n", "type": "int"}]}
-    fill(driver, "spread", [{"key": str(n % 4), "value": avro(driver, "spread-value", schema, {"n": n}), "partition": n % 3, "timestamp": START_MS + n}
-                            for n in range(12)], 3)
+    values = enumerate(avro(driver, "spread-value", schema, {"n": n}) for n in range(12))
+    fill(driver, "spread", [{"key": str(n % 4), "value": value, "partition": n % 3, "timestamp": START_MS + n} for n, value in values], 3)
     plans = three_workers.plans()
     assert rows(spread, f"SELECT sum(n) FROM kafka.spread WHERE timestamp < timestamp_millis({START_MS + 5})") == [(10,)]
     assert rows(spread, "SELECT sum(n) FROM kafka.spread WITH (latestPerKey = true)") == [(8 + 9 + 10 + 11,)]
