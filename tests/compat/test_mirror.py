@@ -71,17 +71,16 @@ def test_every_flight_is_in_the_table_or_a_dead_letter_once(start, spark, tmp_pa
     topic.send(map(encoded, range(half)))
     limit = ["--option", f"maxOffsetsPerTrigger={count // (8 * kills)}"]
     for _ in range(kills):
-        batch = len(list(table.glob("_checkpoint/*/offsets/[0-9]*")))
         with mirroring(topic, table, *limit) as process:
-            wait_for("a batch", (table / f"_checkpoint/{topic.name}/offsets/{batch}").exists)
-            time.sleep(draw.uniform(0, 1.5))
+            assert process.stdout.readline().startswith("Mirroring")
+            time.sleep(draw.uniform(0, 1.5 / kills))
             server.kill()
             assert process.wait(60) == 1
         server.start()
 
     def has_read(records):
         letters = sum(it["count"] for it in topic.listed())
-        return any(table.glob("_checkpoint/*/commits/0")) and spark.read.load(str(table), "delta").count() + letters >= records
+        return any(table.glob("_delta_log/*.json")) and spark.read.load(str(table), "delta").count() + letters >= records
 
     with mirroring(topic, table, *limit) as process:
         assert process.stdout.readline().startswith("Mirroring")
