@@ -270,7 +270,7 @@ async fn create_files(
     if !sink.has(Capability::Database) {
         let location = entry.folder(session)?;
         // An external table may be a single file.
-        if !(entry.external && location.local().is_some_and(|path| path.is_file())) {
+        if !(entry.external && location.local().is_some_and(andiron_store::local::is_file)) {
             catalog::create_directory(&location).await?;
         }
     }
