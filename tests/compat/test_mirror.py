@@ -147,7 +147,7 @@ def test_inferred_columns_keep_their_types_after_a_restart(andiron, spark, tmp_p
 def test_a_record_with_a_field_outside_the_sample_keeps_its_text(andiron, spark, tmp_path):
     topic = Topic(andiron)
     complete = ['{"id": 1, "o": {"x": 1}, "l": [{"x": 1}], "s": "a"}', '{"id": 2, "new": null}', '{"s": {"kept": "as text"}}']
-    wider = ['{"l": [], "new": 1}', '{"o": {"x": 1, "y": 2}}', '{"l": [{"x": 1}, {"y": 2}]}', "{'lenient': 1}", '{"_rescued_record": "own"}']
+    wider = ['{"l": [], "new": 1}', '{"o": {"x": 1, "y": 2}}', '{"l": [{"x": 1}, {"y": 2}]}', '{} {"id": 2}', '{"_rescued_record": "own"}']
     topic.send([complete[0].encode()])
     with mirroring(topic, tmp_path) as process:
         wait_for_records(process, 1)
@@ -162,10 +162,10 @@ def test_a_record_with_a_field_outside_the_sample_keeps_its_text(andiron, spark,
 
 def test_a_record_that_two_mirrors_reject_is_replayed_once(andiron, tmp_path):
     topic = Topic(andiron)
-    topic.send([b'{"id": 1}', b"{"])
+    topic.send([b'{"id": 1}', "\ufeff{}".encode()])
     for name in "ab":
         catch_up(topic, tmp_path / name)
-    assert len(topic.read(topic.dead)) == 2
+    assert [origin(letter)["message"] for letter in topic.read(topic.dead)] == ["the record begins with a byte order mark"] * 2
     assert topic.run("dead-letters", "replay", topic.dead) == f"Sent 1 record to {topic.name}\n"
     assert topic.listed() == [] and "No files in log segment" not in andiron.said()
 

@@ -152,6 +152,9 @@ impl JsonReader {
             let text = String::from_utf8_lossy(rows.value(index));
             match lenient::parse(&text, &self.options).filter(|tape| !tape.is_empty()) {
                 Some(tape) => failures.add(index, Reason::WrongType, self.mismatch(&tape)?),
+                None if text.starts_with('\u{feff}') => {
+                    failures.add(index, Reason::Malformed, "the record begins with a byte order mark")
+                }
                 None => failures.add(index, Reason::Malformed, "the record is not valid JSON"),
             }
             Ok(())

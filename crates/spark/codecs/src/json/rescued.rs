@@ -6,7 +6,6 @@ use std::sync::Arc;
 use andiron_plan::spec::DataType;
 use arrow::array::{ArrayRef, StringViewArray};
 
-use super::lenient;
 use super::options::JsonReadOptions;
 use super::strict::StrictParser;
 use super::tape::{TapeNode, Token};
@@ -64,11 +63,8 @@ pub(super) fn column<'a>(
     if let (Known::Fields(fields), Some(name)) = (&mut known, &options.rescued_record_column) {
         fields.remove(name.as_str());
     }
-    let mut is_rescued = |row: &[u8]| {
-        strict.parse(row, |tape| known.lacks_field_of(tape)).unwrap_or_else(|| {
-            lenient::parse(&String::from_utf8_lossy(row), options).is_some_and(|tape| known.lacks_field_of(&tape))
-        })
-    };
+    // The lenient parser would ignore whatever follows the first value.
+    let mut is_rescued = |row: &[u8]| strict.parse(row, |tape| known.lacks_field_of(tape)).unwrap_or(true);
     let texts = rows.map(|row| row.filter(|row| is_rescued(row)).map(String::from_utf8_lossy));
     Arc::new(texts.collect::<StringViewArray>())
 }

@@ -26,7 +26,7 @@ use crate::operator::Keyed;
 
 const SHARD_COLUMN: &str = "shard";
 
-/// The most rows that the driver routes itself. Every worker gets all of them with its plan.
+/// The most bytes that the driver routes itself. Every worker gets all of them with its plan.
 const DRIVER_BYTES_MAX: usize = 2 << 20;
 
 /// A plan with a partition for each shard.
