@@ -43,7 +43,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("nosql", &["connectors"]),
     ("catalog", &["connectors"]),
     ("names", &["functions"]),
-    ("resolver", &["catalog", "names"]),
+    ("coercion", &["functions"]),
+    ("resolver", &["catalog", "coercion", "names"]),
     ("stateful", &["execution", "state", "streaming"]),
     ("engine", &["resolver", "delta", "jdbc", "topics", "nosql", "stateful", "distributed"]),
     ("server", &["broker", "engine", "console"]),
@@ -85,6 +86,8 @@ const RESTRICTED: [(&[&str], &[&str], &str); 2] = [
         &["datafusion", "deltalake", "buoyant_kernel", "arrow", "parquet", "ballista"],
         &[
             "values",
+            "coercion",
+            "catalog",
             "sketches",
             "xml",
             "variant",

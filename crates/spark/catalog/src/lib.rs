@@ -1,11 +1,12 @@
 //! The databases, tables and views of a session.
 
+pub mod bindings;
 pub mod cache;
 mod metastore;
 pub mod restriction;
 mod session;
 mod temporary;
 
-pub use metastore::{databases, namespaces, tables, views};
+pub use metastore::{catalogs, databases, namespaces, partitions, tables, views};
 pub use session::{CatalogSession, SharedState};
 pub use temporary::{Catalog, DEFAULT_DATABASE, Definition, GLOBAL_DATABASE, TemporaryView};

@@ -16,9 +16,10 @@ use andiron_plan::spec::{
 };
 use andiron_plan::sql::clustering_property;
 use andiron_resolver::ResolverSession;
-use andiron_resolver::show::ExplainMode;
 use andiron_values::conf::SparkVersion;
 use andiron_values::{Options, SparkError};
+
+use crate::explain::{ExplainMode, explain};
 
 use self::table_command::ColumnMatching;
 
@@ -298,7 +299,7 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
         Statement::Use { name } => databases::use_database(session, name).await.map(done),
         Statement::Explain { query, extended } => {
             let mode = if *extended { ExplainMode::Extended } else { ExplainMode::Simple };
-            let text = andiron_resolver::show::explain(session, query, mode).await?;
+            let text = explain(session, query, mode).await?;
             catalog_command::rows("plan string", [vec![catalog_command::text(text)]]).map(rows)
         }
         Statement::Truncate { table } => {
@@ -326,7 +327,7 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
             catalog_command::drop_function(session, name, *is_temporary, *if_exists).map(done)
         }
         Statement::CreateDatabase { name, if_not_exists } => {
-            databases::create(session, name, *if_not_exists).await.map(done)
+            databases::create(session, name, Default::default(), *if_not_exists).await.map(done)
         }
         Statement::ShowDatabases { pattern } => {
             catalog_command::show_databases(session, pattern.as_deref()).await.map(rows)

@@ -4,6 +4,7 @@
 
 mod command;
 mod connectors;
+mod explain;
 #[cfg(test)]
 mod golden;
 pub mod ipc;
@@ -21,8 +22,8 @@ pub use andiron_catalog::tables::make_entries_private;
 pub use andiron_distributed as distributed;
 pub use andiron_execution::physical::observe::Observations;
 pub use andiron_execution::resolved::{BatchStream, OutputColumn, Resolved, StreamingSource};
-pub use andiron_resolver::show::ExplainMode;
 pub use andiron_values::{Exception, Options, SparkError, conf, settings};
 pub use command::CommandOutcome;
+pub use explain::ExplainMode;
 pub use panics::without_panic;
 pub use session::{Engine, EngineOptions, Execution, Session};

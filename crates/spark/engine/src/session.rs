@@ -12,7 +12,6 @@ use andiron_plan::proto::StorageLevel;
 use andiron_plan::spec::{Command, Relation, RelationNode, StructType};
 use andiron_python::{UserCode, WorkerSetup};
 use andiron_resolver::ResolverSession;
-use andiron_resolver::show::{self, ExplainMode};
 use andiron_values::{SparkError, types};
 use arrow::datatypes::SchemaRef;
 use bytes::Bytes;
@@ -21,6 +20,7 @@ use futures::StreamExt;
 pub use self::engine::{Engine, EngineOptions};
 use self::runner::Runner;
 use crate::command::{CommandOutcome, cache_command};
+use crate::explain::{ExplainMode, explain};
 use crate::query_manager::QueryManager;
 
 /// A client's session. It dereferences to its settings and catalog, which are all that the layers below get of it.
@@ -100,7 +100,7 @@ impl Session {
 
     /// The URIs of the files that a relation reads.
     pub async fn input_files(&self, relation: &Relation) -> Result<Vec<String>, SparkError> {
-        andiron_resolver::bindings::input_files(self.connectors(), &self.resolve(relation).await?.plan)
+        andiron_catalog::bindings::input_files(self.connectors(), &self.resolve(relation).await?.plan)
     }
 
     /// The output of `printSchema`.
@@ -110,7 +110,7 @@ impl Session {
 
     /// The output of `explain`.
     pub async fn explain(&self, relation: &Relation, mode: ExplainMode) -> Result<String, SparkError> {
-        show::explain(self, relation, mode).await
+        explain(self, relation, mode).await
     }
 
     /// Caches the rows of a relation when they are first computed.

@@ -1,5 +1,7 @@
 //! The default names of columns: expressions printed as Spark prints them.
 
+mod functions;
+
 use std::borrow::Cow;
 
 use andiron_functions::aggregates::summarized;
@@ -9,6 +11,8 @@ use andiron_plan::spec::{DataType, Expr, FrameBound, Function, Literal, SortOrde
 use andiron_plan::types::sql_string;
 use andiron_values::SparkError;
 use andiron_values::print::interval_text;
+
+pub use functions::{canonical, cast_by_name, is_unsupported};
 
 /// The qualifier of hidden columns, which the resolver adds and a star does not expand to.
 pub const HIDDEN: &str = "\u{1}";

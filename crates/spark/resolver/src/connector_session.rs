@@ -4,13 +4,14 @@ use std::hash::RandomState;
 use std::sync::Arc;
 
 use andiron_catalog::CatalogSession;
+use andiron_catalog::bindings::BindingSession;
 use andiron_connectors::connector::{ConnectorSession, Pending};
 use andiron_connectors::kafka_access::{KafkaConnector, with_aliases};
 use andiron_execution::resolved::{BatchStream, Resolved};
 use andiron_plan::spec::{Expr, GroupKind, Relation, RelationNode, StructType};
 use andiron_python::UserCode;
 use andiron_values::SparkError;
-use andiron_values::conf::Conf;
+use andiron_values::conf::{Conf, Settings};
 use datafusion::catalog::TableProvider;
 use datafusion::execution::context::SessionContext;
 use datafusion::physical_plan::ExecutionPlan;
@@ -64,6 +65,12 @@ impl ResolverSession {
     /// Forgets a relation that [`Self::keep`] has kept.
     pub fn release(&self, plan_id: i64) {
         self.kept().remove(plan_id);
+    }
+}
+
+impl BindingSession for ResolverSession {
+    fn for_read(&self, settings: &Settings) -> Box<dyn ConnectorSession> {
+        Box::new(self.with_settings(settings))
     }
 }
 

@@ -1,11 +1,10 @@
 //! Turns Spark's unresolved plans into DataFusion plans: names, types, functions, tables and views.
 
-pub mod bindings;
 mod connector_session;
 pub mod create_view;
 mod kept;
 pub mod resolve;
 mod session;
-pub mod show;
+mod show;
 
 pub use session::{PlanRunner, ResolverSession};

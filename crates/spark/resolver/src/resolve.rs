@@ -44,6 +44,7 @@ mod zip;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use andiron_catalog::bindings;
 use andiron_catalog::cache::Source;
 use andiron_connectors::formats::files;
 use andiron_execution::Resolved;
@@ -62,7 +63,6 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
-use crate::bindings;
 use crate::kept::Kept;
 use crate::session::ResolverSession;
 pub use cached::keyed;
@@ -84,7 +84,7 @@ pub async fn action(session: &ResolverSession, relation: &Relation) -> Result<Re
     Resolver::new(session)?.relation(relation, &Names { refuses_products, ..Names::default() }, 0).await
 }
 
-/// Resolves a relation whose plan is kept, and brought up to date by [`crate::bindings::current`] whenever it runs.
+/// Resolves a relation whose plan is kept, and brought up to date by [`bindings::current`] whenever it runs.
 pub async fn stored(session: &ResolverSession, relation: &Relation) -> Result<Resolved, SparkError> {
     Resolver::new(session)?.relation(relation, &Names { is_stored: true, ..Names::default() }, 0).await
 }

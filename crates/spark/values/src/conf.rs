@@ -200,6 +200,11 @@ impl Conf {
         }
     }
 
+    /// Whether TIMESTAMP stands for TIMESTAMP_NTZ.
+    pub fn prefers_ntz(&self) -> bool {
+        self.value(settings::TIMESTAMP_TYPE) == "TIMESTAMP_NTZ"
+    }
+
     pub fn time_settings(&self) -> Result<TimeSettings, SparkError> {
         Ok(TimeSettings { zone: Zone::of_session(&self.time_zone_name())?, policy: self.parser_policy() })
     }

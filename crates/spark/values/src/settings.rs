@@ -50,6 +50,9 @@ constants! {
     CASE_SENSITIVE: bool = "spark.sql.caseSensitive";
     TIME_ZONE: Option<String> = "spark.sql.session.timeZone";
     TIME_PARSER_POLICY: String = "spark.sql.legacy.timeParserPolicy";
+    TIMESTAMP_TYPE: String = "spark.sql.timestampType";
+    LEGACY_INTERVAL: bool = "spark.sql.legacy.interval.enabled";
+    DECIMAL_PRECISION_LOSS: bool = "spark.sql.decimalOperations.allowPrecisionLoss";
     WAREHOUSE_DIR: String = "spark.sql.warehouse.dir";
     SHUFFLE_PARTITIONS: i64 = "spark.sql.shuffle.partitions";
     CROSS_JOINS: bool = "spark.sql.crossJoin.enabled";

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use andiron_catalog::bindings;
 use andiron_catalog::cache::{CacheEntry, Source, is_named};
 use andiron_catalog::{tables, views};
 use andiron_plan::proto::StorageLevel;
 use andiron_plan::spec::{NameParts, Relation};
-use andiron_resolver::{ResolverSession, bindings, resolve};
+use andiron_resolver::{ResolverSession, resolve};
 use andiron_values::SparkError;
 use futures::TryStreamExt as _;
 

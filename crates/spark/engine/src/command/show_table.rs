@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use andiron_catalog::bindings;
 use andiron_catalog::{tables, views};
 use andiron_plan::spec::{NameParts, Options, Relation, StructType, clustering};
 use andiron_plan::types::{quote_if_needed, to_ddl, tree_string};
-use andiron_resolver::{ResolverSession, bindings};
+use andiron_resolver::ResolverSession;
 use andiron_values::SparkError;
 use andiron_values::options::redacted;
 

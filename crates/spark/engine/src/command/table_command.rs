@@ -1,5 +1,6 @@
 //! CREATE, INSERT, TRUNCATE, DROP and DESCRIBE of tables, and writes to a named table.
 
+use andiron_catalog::bindings;
 use andiron_catalog::tables::{self, TableEntry};
 use andiron_catalog::views;
 use andiron_connectors::connector::{
@@ -12,7 +13,7 @@ use andiron_plan::spec::{
 };
 use andiron_plan::sql::clustering_property;
 use andiron_plan::types::{schema_from_json, simple_string, to_json};
-use andiron_resolver::{ResolverSession, bindings};
+use andiron_resolver::ResolverSession;
 use andiron_store::{Location, catalog};
 use andiron_values::{Options, SparkError, settings};
 
@@ -196,14 +197,14 @@ pub(crate) async fn create_table(
         location: match (location, &existing) {
             (Some(location), _) => location,
             (None, Some(existing)) => existing.location.clone(),
-            (None, None) => tables::managed_location(session, &create.name)?.plain(),
+            (None, None) => tables::managed_location(session, &create.name).await?.plain(),
         },
         options: create.options.clone(),
         partition_by: create.partitioning.clone(),
         comment: create.comment.clone(),
         properties: create.properties.clone(),
-        schema: None,
-        buckets: None,
+        created_ms: Some(andiron_values::datetime::now_ms()),
+        ..TableEntry::new("", "", false)
     };
 
     Location::check_options(&entry.location, &options, "a table")?;
@@ -327,7 +328,7 @@ pub(crate) async fn save_as_table(
     let location = match (&external, &existing) {
         (Some(path), _) => path.clone(),
         (None, Some(existing)) => existing.location.clone(),
-        (None, None) => tables::managed_location(session, name)?.plain(),
+        (None, None) => tables::managed_location(session, name).await?.plain(),
     };
     options.set("path", &location);
 
@@ -605,12 +606,7 @@ pub(crate) async fn drop_table(
     }
 
     match tables::find(session, name).await? {
-        Some(entry) => {
-            if !entry.external && catalog::is_directory(&entry.folder(session)?).await? {
-                catalog::remove_directory(&entry.folder(session)?).await?;
-            }
-            tables::forget(session, name).await?;
-        }
+        Some(entry) => tables::remove(session, name, &entry).await?,
         None if if_exists => {}
         None => return Err(tables::not_found(session, name).await),
     }

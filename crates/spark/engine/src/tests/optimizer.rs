@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use andiron_plan::spec::Command;
 use andiron_plan::sql::{Parameters, statement};
-use andiron_resolver::show::ExplainMode;
 use andiron_values::SparkError;
 use arrow::array::RecordBatch;
 use arrow::util::display::array_value_to_string;
 use futures::TryStreamExt as _;
 
 use super::query;
+use crate::ExplainMode;
 use crate::{Engine, EngineOptions, Session};
 
 fn session(warehouse: &tempfile::TempDir, memory_bytes_max: Option<usize>) -> Arc<Session> {

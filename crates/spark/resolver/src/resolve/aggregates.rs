@@ -6,6 +6,7 @@ mod reduced;
 
 use std::sync::Arc;
 
+use andiron_coercion::check_arity;
 use andiron_functions::aggregates::registers::RegisterKind;
 use andiron_functions::aggregates::summarized;
 use andiron_functions::scalar::effects::Effects;
@@ -21,7 +22,6 @@ use datafusion::logical_expr::{AggregateUDF, Expr, when};
 use self::Input::{Any, Binary, Boolean, Double, Integral, Number, Quantity, Sortable, Summand};
 use super::coerce::sql_name;
 use super::names::{defaults, positional, pretty};
-use super::operands::check_arity;
 use super::scope::{Scope, Typed, column, is_bytes};
 use super::walk::parts;
 

@@ -33,19 +33,9 @@ use arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 
 use super::aggregates::is_aggregate;
-use super::names::{column_name, defaults, pretty};
+use super::names::{canonical, column_name, defaults, is_unsupported, pretty};
 use super::scope::{Scope, Typed, column, is_visible};
 use arguments::Args;
-
-/// Whether an unknown name is a Spark function that is not implemented, which gets a more specific error.
-fn is_unsupported(name: &str) -> bool {
-    const FAMILIES: [&str; 2] = ["nanos", "st"];
-    const OTHERS: &str = "approx_top_k collate collations current_time localtime make_time measure \
-        python_worker_logs sql_keywords time_diff time_from_ time_to_ time_trunc to_time";
-    name == "time"
-        || name.split('_').any(|word| FAMILIES.contains(&word))
-        || OTHERS.split(' ').any(|start| name.trim_start_matches("try_").starts_with(start))
-}
 
 /// A function whose types a `FunctionDef` cannot express. It takes precedence over a `FunctionDef` of the same name.
 struct Rule {
@@ -79,47 +69,6 @@ static RULES: LazyLock<HashMap<&'static str, &'static Rule>> = LazyLock::new(|| 
     tables.into_iter().flatten().flat_map(|rule| rule.names.iter().map(move |name| (*name, rule))).collect()
 });
 
-/// Maps Spark's aliases of functions to one name.
-pub(super) fn canonical(name: &str) -> &str {
-    match name {
-        "ucase" => "upper",
-        "lcase" => "lower",
-        "ifnull" => "nvl",
-        "ceiling" => "ceil",
-        "pow" => "power",
-        "char" => "chr",
-        "sign" => "signum",
-        "character_length" | "char_length" | "len" => "length",
-        "substr" => "substring",
-        "position" => "locate",
-        "cardinality" => "size",
-        "sha" => "sha1",
-        "day" => "dayofmonth",
-        "now" => "current_timestamp",
-        "curdate" => "current_date",
-        "to_varchar" => "to_char",
-        "dateadd" => "date_add",
-        "date_diff" => "datediff",
-        "datepart" | "extract" => "date_part",
-        "getbit" => "bit_get",
-        "mod" => "%",
-        "printf" => "format_string",
-        "regexp" | "regexp_like" => "rlike",
-        "random" => "rand",
-        "reduce" => "aggregate",
-        "~" => "bitwise_not",
-        "<<" => "shiftleft",
-        ">>" => "shiftright",
-        ">>>" => "shiftrightunsigned",
-        "current_schema" => "current_database",
-        "create_map" => "map",
-        "contains_key" => "map_contains_key",
-        "timestamp_add" => "timestampadd",
-        "timestamp_diff" => "timestampdiff",
-        other => other,
-    }
-}
-
 impl Scope<'_> {
     pub(crate) fn function(&self, call: &Function, call_expr: &spec::Expr) -> Result<Typed, SparkError> {
         let lower = call.name.to_lowercase();
@@ -144,7 +93,7 @@ impl Scope<'_> {
         if super::generators::is_generator(name) {
             return Err(super::generators::nested(&pretty(call_expr)));
         }
-        match (super::typed_names::cast_by_name(name), call.arguments.as_slice()) {
+        match (super::names::cast_by_name(name), call.arguments.as_slice()) {
             (Some(target), [value]) => return self.explicit_cast(value, &target, spec::CastMode::Session),
             (Some(_), arguments) => return Err(SparkError::wrong_num_args(name, "1", arguments.len())),
             _ => {}

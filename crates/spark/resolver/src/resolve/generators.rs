@@ -1,5 +1,6 @@
 //! Generator functions such as `explode`, in a select list, in LATERAL VIEW and in FROM.
 
+use andiron_coercion::{check_arity, tightest};
 use andiron_execution::column_ids::ColumnIds;
 use andiron_execution::plans::projected;
 use andiron_execution::{Resolved, decorrelate};
@@ -12,9 +13,9 @@ use arrow::datatypes::{DataType, Field};
 use datafusion::common::{Column, ScalarValue, UnnestOptions};
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 
-use super::coerce::{sql_name, tightest};
+use super::coerce::sql_name;
 use super::names::pretty;
-use super::operands::{check_arity, mismatch};
+use super::operands::mismatch;
 use super::project::Item;
 use super::scope::{Scope, Typed, column};
 use super::{Resolver, windows};

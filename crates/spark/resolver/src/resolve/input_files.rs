@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use andiron_catalog::bindings;
 use andiron_connectors::connector::{Connectors, FileProperty};
 use andiron_execution::Resolved;
 use andiron_execution::column_ids::ColumnIds;
@@ -20,7 +21,6 @@ use super::hidden::propagate_column;
 use super::project::Item;
 use super::scope::{HIDDEN, Scope, Typed, column};
 use super::walk::parts;
-use crate::bindings;
 
 fn calls(expr: &spec::Expr, function: &str) -> bool {
     matches!(expr, spec::Expr::Function(call) if call.name.eq_ignore_ascii_case(function))

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use andiron_catalog::Definition;
+use andiron_catalog::bindings;
 use andiron_catalog::cache::Source;
 use andiron_catalog::{namespaces, restriction, tables, views};
 use andiron_connectors::connector::{Capability, NamedRead, Namespace, SourceRead};
@@ -20,7 +21,6 @@ use futures::future::BoxFuture;
 use super::coerce::sql_name;
 use super::project::{Item, renamed};
 use super::{Names, Resolver};
-use crate::bindings;
 use crate::session::ResolverSession;
 
 /// Spark's `spark.sql.view.maxNestedViewDepth`.

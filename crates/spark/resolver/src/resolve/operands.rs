@@ -19,17 +19,6 @@ use super::coerce::sql_name;
 use super::names::pretty;
 use super::scope::{Scope, Typed};
 
-/// Rejects a call with too few or too many arguments.
-pub(super) fn check_arity(name: &str, min: usize, max: usize, count: usize) -> Result<(), SparkError> {
-    let expected = match max {
-        _ if (min..=max).contains(&count) => return Ok(()),
-        usize::MAX => format!("> {}", min - 1),
-        _ if min == max => min.to_string(),
-        _ => format!("{:?}", (min..=max).collect::<Vec<_>>()),
-    };
-    Err(SparkError::wrong_num_args(name, &expected, count))
-}
-
 impl Scope<'_> {
     /// Evaluates an expression that is the same for every row and at every time. `None` for any other.
     pub(super) fn constant_value(&self, expr: &Expr) -> Result<Option<ScalarValue>, SparkError> {
@@ -94,10 +83,10 @@ impl Scope<'_> {
         }
 
         let nullable = self.may_be_null(&value);
-        let variable = Conditional::call(Form::Variable { nullable }, value.data_type.clone(), Vec::new());
+        let variable = Conditional::call(Form::Variable { nullable, name: 0 }, value.data_type.clone(), Vec::new());
         let Typed { expr, data_type } = body(Typed { expr: variable, data_type: value.data_type })?;
         Ok(Typed {
-            expr: Conditional::call(Form::Let { nullable }, data_type.clone(), vec![value.expr, expr]),
+            expr: Conditional::call(Form::Let { nullable, name: 0 }, data_type.clone(), vec![value.expr, expr]),
             data_type,
         })
     }

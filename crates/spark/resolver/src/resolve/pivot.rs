@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use andiron_coercion::tightest;
 use andiron_execution::Resolved;
 use andiron_plan::spec::{self, Function, GroupKind, Literal};
 use andiron_values::SparkError;
@@ -14,7 +15,7 @@ use futures::TryStreamExt;
 
 use super::Resolver;
 use super::aggregates::is_aggregate;
-use super::coerce::{sql_name, tightest};
+use super::coerce::sql_name;
 use super::names::{column_name, pretty};
 use super::project::Item;
 use super::scope::{Scope, Typed};

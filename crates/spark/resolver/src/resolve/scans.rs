@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use andiron_catalog::bindings::{self, BoundTable};
 use andiron_catalog::cache::Source;
 use andiron_catalog::tables::TableEntry;
 use andiron_connectors::connector::{Capability, SourceRead};
@@ -23,7 +24,6 @@ use datafusion::logical_expr::{EmptyRelation, Expr, LogicalPlan, LogicalPlanBuil
 use super::project::Item;
 use super::scope::Typed;
 use super::{Names, Resolver};
-use crate::bindings::{self, BoundTable};
 
 /// The table functions for the change feed of a Delta table, by its name and by its path.
 pub(super) const TABLE_CHANGES: [&str; 2] = ["table_changes", "table_changes_by_path"];
@@ -313,7 +313,7 @@ impl Resolver<'_> {
         depth: usize,
     ) -> Result<Resolved, SparkError> {
         andiron_catalog::restriction::require_unconfined(self.session, &format!("The function {function}"))?;
-        super::operands::check_arity(function, 2, 3, arguments.len())?;
+        andiron_coercion::check_arity(function, 2, 3, arguments.len())?;
         let mut options = vec![("readChangeFeed".into(), "true".into()), (TABLE_CHANGES[0].into(), function.into())];
         let table = {
             let empty = DFSchema::empty();
@@ -349,7 +349,7 @@ impl Resolver<'_> {
             return Err(SparkError::analysis("UNRESOLVABLE_TABLE_VALUED_FUNCTION", "42883", message));
         }
 
-        super::operands::check_arity(name, 1, 4, arguments.len())?;
+        andiron_coercion::check_arity(name, 1, 4, arguments.len())?;
         let schema = DFSchema::empty();
         let scope = self.scope_of(&[], &schema);
         let numbers = arguments

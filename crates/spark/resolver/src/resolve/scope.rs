@@ -13,6 +13,7 @@ use andiron_functions::scalar::words::distance;
 pub(crate) use andiron_names::HIDDEN;
 use andiron_values::SparkError;
 use andiron_values::types::struct_fields;
+pub(crate) use andiron_values::types::{is_bytes, is_text};
 use arrow::datatypes::{DataType, Field, Fields};
 use datafusion::common::tree_node::TreeNode as _;
 use datafusion::common::{DFSchema, ScalarValue};
@@ -75,14 +76,6 @@ impl Typed {
     pub(crate) fn is_text(&self) -> bool {
         is_text(&self.data_type)
     }
-}
-
-pub(crate) fn is_text(data_type: &DataType) -> bool {
-    matches!(data_type, DataType::Utf8 | DataType::LargeUtf8 | DataType::Utf8View)
-}
-
-pub(crate) fn is_bytes(data_type: &DataType) -> bool {
-    matches!(data_type, DataType::Binary | DataType::LargeBinary | DataType::BinaryView | DataType::FixedSizeBinary(_))
 }
 
 /// The aggregate calls found in a select list, each with the name and type of its result column.

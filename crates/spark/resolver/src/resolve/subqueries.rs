@@ -261,8 +261,9 @@ impl Scope<'_> {
             let (value, output) = (self.expr(value)?, inner.column_value(output)?);
             // As in an IN list, and unlike with `=`, a string and a number may be compared as strings.
             let common = self.wider_type(&value.data_type, &output.data_type, true);
-            let common =
-                common.or_else(|| self.comparison_type(&value.data_type, &output.data_type)).ok_or_else(|| {
+            let common = common
+                .or_else(|| self.coercion().comparison_type(&value.data_type, &output.data_type))
+                .ok_or_else(|| {
                     let reason = format!(
                         "\"{}\" is not compatible with the subquery's \"{}\"",
                         sql_name(&value.data_type),
@@ -270,7 +271,7 @@ impl Scope<'_> {
                     );
                     mismatch("IN_SUBQUERY_DATA_TYPE_MISMATCH", sql, reason)
                 })?;
-            super::coerce::check_ordered(&common, sql)?;
+            andiron_coercion::check_ordered(&common, sql)?;
             left.push(self.key(self.cast(value, &common)?).expr);
             right.push(inner.key(inner.cast(output, &common)?).expr);
         }

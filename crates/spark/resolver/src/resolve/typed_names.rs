@@ -7,31 +7,12 @@ use arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr as Planned;
 
 use super::coerce::sql_name;
-use super::names::{column_name, pretty};
+use super::names::{cast_by_name, column_name, pretty};
 use super::scope::{Scope, is_bytes, is_text};
 use super::walk::map_children;
 
 const DEFAULT_COMPARATOR: &str = "lambdafunction((IF(((x IS NULL) AND (x IS NULL)), 0, (IF((x IS NULL), 1, (IF((x IS NULL), -1, \
     (IF((x < x), -1, (IF((x > x), 1, 0)))))))))), x, x)";
-
-/// The target type of a function that is a cast, such as `int(x)`.
-pub(super) fn cast_by_name(name: &str) -> Option<andiron_plan::spec::DataType> {
-    const NAMES: &[&str] = &[
-        "binary",
-        "string",
-        "int",
-        "bigint",
-        "double",
-        "float",
-        "boolean",
-        "smallint",
-        "tinyint",
-        "date",
-        "timestamp",
-        "decimal",
-    ];
-    NAMES.contains(&name).then(|| andiron_plan::types::from_ddl(name).ok()).flatten()
-}
 
 impl Scope<'_> {
     /// The column name of an element of a select list.

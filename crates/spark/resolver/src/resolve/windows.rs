@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use andiron_coercion::check_arity;
 use andiron_execution::column_ids::ColumnIds;
 use andiron_functions::aggregates::sliding::Sliding;
 use andiron_functions::scalar::kernels::KernelId;
@@ -24,7 +25,7 @@ use datafusion::logical_expr::{
 use super::aggregates::{is_aggregate, unsupported_syntax};
 use super::coerce::sql_name;
 use super::names::pretty;
-use super::operands::{check_arity, mismatch};
+use super::operands::mismatch;
 use super::scope::{Scope, Typed, column, is_text};
 use super::walk::parts;
 

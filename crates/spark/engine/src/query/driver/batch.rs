@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use andiron_catalog::bindings;
 use andiron_connectors::checkpoint::StagedCommit;
 use andiron_connectors::connector::{Batch, BoundedRows, WriteInput};
 use andiron_execution::cluster;
 use andiron_execution::physical::observe::Observations;
 use andiron_execution::resolved::Resolved;
-use andiron_resolver::bindings;
 use andiron_stateful::{BatchTables, SinkRows};
 use andiron_streaming::checkpoint::{CommitMetadata, OffsetSeq, OffsetSeqMetadata, pinned_confs};
 use andiron_streaming::machine::OffsetText;

@@ -1,6 +1,7 @@
 //! Aggregate functions that collect all values of a group in a list, from which a kernel of `scalar::finish` computes
 //! the result.
 
+use andiron_coercion::check_arity;
 use andiron_functions::aggregates::collect::Collect;
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::{Nulls, element_of, full_list_of, list_of};
@@ -11,7 +12,7 @@ use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Expr, lit};
 
 use super::{Aggregation, Built, Input, literal};
-use crate::resolve::operands::{check_arity, mismatch};
+use crate::resolve::operands::mismatch;
 use crate::resolve::scope::{Typed, is_bytes};
 
 /// The largest number of values that `max_by` and `min_by` return.

@@ -1,5 +1,6 @@
 //! Arithmetic operators on numbers, dates, timestamps and intervals, with Spark's result types.
 
+use andiron_coercion::{TIMESTAMP_NTZ, decimal_for, decimal_type, tightest};
 use andiron_functions::scalar::arithmetic::{Mode, Operator as Arithmetic};
 use andiron_functions::scalar::intervals::{DAY_TIME, WHOLE_DAYS, YEAR_MONTH, is_ansi_interval, is_interval};
 use andiron_functions::scalar::kernels::KernelId;
@@ -8,9 +9,7 @@ use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::{Operator, binary_expr};
 
-use super::super::coerce::{decimal_for, tightest};
 use super::super::scope::{Scope, Typed, is_text};
-use super::times::TIMESTAMP_NTZ;
 use super::{Args, Resolution, Rule, rule};
 
 pub(super) const RULES: &[Rule] = &[
@@ -48,24 +47,6 @@ fn arithmetic(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     }
 }
 
-/// The result type of decimal arithmetic. If it needs more than 38 digits, the scale is reduced, but not below six.
-fn decimal_type(operator: Arithmetic, (p1, s1): (i32, i32), (p2, s2): (i32, i32)) -> DataType {
-    let larger = s1.max(s2);
-    let (precision, scale) = match operator {
-        Arithmetic::Add | Arithmetic::Subtract => ((p1 - s1).max(p2 - s2) + larger + 1, larger),
-        Arithmetic::Multiply => (p1 + p2 + 1, s1 + s2),
-        Arithmetic::Divide => {
-            let scale = (s1 + p2 + 1).max(6);
-            (p1 - s1 + s2 + scale, scale)
-        }
-        Arithmetic::Whole | Arithmetic::Remainder | Arithmetic::Modulus => ((p1 - s1).min(p2 - s2) + larger, larger),
-    };
-
-    let (precision, scale) =
-        if precision <= 38 { (precision, scale) } else { (38, (38 - (precision - scale)).max(scale.min(6))) };
-    DataType::Decimal128(u8::try_from(precision).unwrap_or(38), i8::try_from(scale).unwrap_or(38))
-}
-
 struct Operation<'a> {
     scope: &'a Scope<'a>,
     args: &'a Args<'a>,
@@ -75,7 +56,7 @@ struct Operation<'a> {
 
 impl Operation<'_> {
     fn refuse(&self, left: &Typed, right: &Typed) -> Resolution {
-        Err(self.scope.operand_error(&self.args.sql(), &left.data_type, &right.data_type))
+        Err(self.scope.coercion().operand_error(&self.args.sql(), &left.data_type, &right.data_type))
     }
 
     fn nulls(&self) -> Nulls {

@@ -1,5 +1,6 @@
 //! Functions of arrays, maps and structs whose type depends on their arguments.
 
+use andiron_coercion::check_ordered;
 use andiron_functions::scalar::intervals::is_interval;
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::{
@@ -9,7 +10,6 @@ use andiron_plan::spec;
 use andiron_values::{SparkError, settings};
 use arrow::datatypes::{DataType, Field};
 
-use super::super::coerce::check_ordered;
 use super::super::names::column_name;
 use super::super::scope::{Scope, Typed};
 use super::arguments::type_of_first;

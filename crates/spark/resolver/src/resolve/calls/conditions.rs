@@ -1,12 +1,12 @@
 //! Conditional functions and null tests.
 
+use andiron_coercion::check_ordered;
 use andiron_functions::scalar::conditional;
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::Nulls;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Operator;
 
-use super::super::coerce::check_ordered;
 use super::super::scope::{Scope, Typed};
 use super::arguments::type_of_first;
 use super::operators::boolean_value;

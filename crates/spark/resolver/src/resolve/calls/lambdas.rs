@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use andiron_coercion::{deeply_nullable, same_shape};
 use andiron_execution::decorrelate::subquery_of;
 use andiron_functions::scalar::lambda::{Kind, Lambda, LambdaCall};
 use andiron_functions::scalar::table::{
@@ -11,7 +12,6 @@ use andiron_functions::scalar::table::{
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
 use andiron_plan::spec;
 use andiron_values::SparkError;
-use andiron_values::types::is_variant;
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
@@ -19,7 +19,7 @@ use datafusion::logical_expr::Expr;
 
 use super::super::coerce::sql_name;
 use super::super::names::pretty;
-use super::super::scope::{Scope, Typed, Variable, is_text};
+use super::super::scope::{Scope, Typed, Variable};
 use super::Args;
 
 /// Each entry has the name, the kernel, and the kinds of the arguments before the lambdas.
@@ -234,34 +234,4 @@ fn with_captures(body: Expr, parameters: &[Variable]) -> Result<(Expr, BTreeMap<
         Ok(Transformed::new(super::column(&name), true, TreeNodeRecursion::Jump))
     })?;
     Ok((body.data, inputs))
-}
-
-/// Makes all nested types nullable, as the accumulator of `aggregate` may become null at any level.
-fn deeply_nullable(data_type: &DataType) -> DataType {
-    match data_type {
-        DataType::List(element) => list_of(deeply_nullable(element.data_type())),
-        DataType::Map(..) => {
-            let (key, value) = pair_of(data_type);
-            map_of(key, deeply_nullable(&value))
-        }
-        DataType::Struct(fields) if !is_variant(data_type) => DataType::Struct(
-            fields.iter().map(|f| Field::new(f.name(), deeply_nullable(f.data_type()), true)).collect(),
-        ),
-        other => other.clone(),
-    }
-}
-
-/// Whether two types differ only in field names and nullability.
-fn same_shape(a: &DataType, b: &DataType) -> bool {
-    match (a, b) {
-        (DataType::List(a), DataType::List(b)) => same_shape(a.data_type(), b.data_type()),
-        (DataType::Map(..), DataType::Map(..)) => {
-            let ((k1, v1), (k2, v2)) = (pair_of(a), pair_of(b));
-            same_shape(&k1, &k2) && same_shape(&v1, &v2)
-        }
-        (DataType::Struct(a), DataType::Struct(b)) => {
-            a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same_shape(a.data_type(), b.data_type()))
-        }
-        _ => a == b || (is_text(a) && is_text(b)),
-    }
 }

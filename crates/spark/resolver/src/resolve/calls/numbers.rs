@@ -1,11 +1,11 @@
 //! Numeric functions whose type depends on their arguments, and random functions, which take a seed.
 
+use andiron_coercion::{decimal_for, rounded_type};
 use andiron_functions::scalar::intervals::{is_ansi_interval, is_interval};
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::{Arg, Nulls};
 use arrow::datatypes::DataType;
 
-use super::super::coerce::decimal_for;
 use super::super::scope::{Scope, Typed};
 use super::arguments::type_of_first;
 use super::{Args, Resolution, Rule, rule};
@@ -30,18 +30,6 @@ pub(super) const RULES: &[Rule] = &[
 
 fn log(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     if args.count == 1 { scope.call("ln", args.rest(), args.call_expr) } else { scope.call_definition(args) }
-}
-
-/// The type of a decimal that is rounded to `places` digits. Rounding up may need one more integer digit.
-fn rounded_type(precision: u8, scale: i8, places: i64) -> DataType {
-    let (precision, scale) = (i64::from(precision), i64::from(scale));
-    let integer_digits = precision - scale + 1;
-    let (precision, scale) = if places < 0 {
-        (integer_digits.max(1 - places), 0)
-    } else {
-        (integer_digits + scale.min(places), scale.min(places))
-    };
-    DataType::Decimal128(u8::try_from(precision.min(38)).unwrap_or(38), i8::try_from(scale).unwrap_or(38))
 }
 
 fn round(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {

@@ -1,5 +1,6 @@
 //! Logical, comparison and bitwise operators.
 
+use andiron_coercion::operand_mismatch;
 use andiron_functions::scalar::effects::Effects;
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::{Arg, Nulls};
@@ -8,7 +9,6 @@ use arrow::datatypes::DataType;
 use datafusion::logical_expr::utils::{split_binary, split_binary_owned};
 use datafusion::logical_expr::{Expr, Operator, binary_expr};
 
-use super::super::coerce::operand_mismatch;
 use super::super::scope::{Scope, Typed};
 use super::{Args, MANY, Resolution, Rule, rule};
 
@@ -66,7 +66,7 @@ fn operands(
         Some(DataType::Null) => default,
         Some(common) if test(&common) => common,
         _ if scope.rules.ansi || default.is_integer() => {
-            return Err(scope.operand_error(&args.sql(), &left.data_type, &right.data_type));
+            return Err(scope.coercion().operand_error(&args.sql(), &left.data_type, &right.data_type));
         }
         _ => return Err(operand_mismatch(&args.sql(), &left.data_type, &right.data_type)),
     };

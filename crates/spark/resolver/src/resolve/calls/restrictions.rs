@@ -1,14 +1,15 @@
 //! Calls that Spark rejects although the usual implicit casts would make them valid. Only calls that a user wrote are
 //! checked.
 
+use andiron_coercion::{has_exact_common_type, wrong_type};
 use andiron_functions::scalar::table::{element_of, invalid_parameter, pair_of};
 use andiron_plan::spec;
 use andiron_values::SparkError;
-use andiron_values::types::{has_variant, is_variant};
+use andiron_values::types::has_variant;
 use arrow::datatypes::DataType as T;
 
-use super::super::coerce::{has_exact_common_type, sql_name};
-use super::super::scope::{Scope, Typed, is_text};
+use super::super::coerce::sql_name;
+use super::super::scope::{Scope, Typed};
 use super::Args;
 
 pub(super) fn check(scope: &Scope<'_>, name: &str, values: &[Typed], call_expr: &spec::Expr) -> Result<(), SparkError> {
@@ -56,30 +57,6 @@ pub(super) fn check(scope: &Scope<'_>, name: &str, values: &[Typed], call_expr: 
         }
         _ => Ok(()),
     }
-}
-
-/// The position of an argument that Spark does not cast, and the type that it must have.
-fn wrong_type(name: &str, types: &[&T]) -> Option<(usize, &'static str)> {
-    let is_string = |data_type: &T| is_text(data_type) || data_type.is_null();
-    let is_int = |data_type: &T| matches!(data_type, T::Int8 | T::Int16 | T::Int32);
-    Some(match (name, types) {
-        ("array_sort", [T::Null])
-        | ("array_append" | "array_prepend" | "element_at" | "try_element_at" | "get", [T::Null, _]) => (0, "ARRAY"),
-        // Spark rejects this too; programs written for Andiron may rely on it.
-        ("element_at", [T::List(_), T::Int64]) => return None,
-        ("element_at" | "try_element_at", [T::List(_), index]) if !is_int(index) => (1, "INT"),
-        ("array_repeat", [_, count]) if !is_int(count) && !count.is_null() => (1, "INT"),
-        ("soundex" | "mask" | "json_array_length" | "json_object_keys", [value, ..]) if !is_string(value) => {
-            (0, "STRING")
-        }
-        ("unix_timestamp" | "to_unix_timestamp", [value, ..]) if value.is_numeric() => (0, "STRING"),
-        ("map_from_entries", [entries]) if is_variant(&element_of(entries)) => (0, "ARRAY<STRUCT>"),
-        ("format_number", [value, _]) if is_text(value) => (0, "NUMERIC"),
-        ("vector_norm" | "vector_normalize", [_, degree]) if !matches!(degree, T::Float32 | T::Null) => (1, "FLOAT"),
-        ("isunknown" | "isnotunknown", [value]) if !matches!(value, T::Boolean | T::Null) => (0, "BOOLEAN"),
-        ("+", [T::Date32, days]) if is_text(days) => (1, "INT"),
-        _ => return None,
-    })
 }
 
 /// The subclass of DATATYPE_MISMATCH for arguments whose types are incompatible with each other.

@@ -1,5 +1,6 @@
 //! String functions whose type depends on their arguments, and functions that describe the session.
 
+use andiron_coercion::decimal_for;
 use andiron_connectors::connector::FileProperty;
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::number_format::NumberFormat;
@@ -8,7 +9,6 @@ use andiron_values::types;
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 
-use super::super::coerce::decimal_for;
 use super::super::scope::{Scope, Typed, is_bytes, is_text};
 use super::arguments::type_of_first;
 use super::{Args, MANY, Resolution, Rule, rule};

@@ -1,20 +1,19 @@
 //! Date, timestamp and interval functions that need more than a table entry.
 
+use andiron_coercion::TIMESTAMP_NTZ;
 use andiron_execution::streaming::WINDOW_TIME;
 use andiron_functions::scalar::intervals::{CALENDAR, DAY_TIME, YEAR_MONTH, is_ansi_interval, is_interval};
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::Arg::{self, Int, Seconds, Text};
 use andiron_functions::scalar::table::{Nulls, instant};
 use andiron_values::SparkError;
-use arrow::datatypes::{DataType, TimeUnit};
+use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::cast;
 
 use super::super::names::pretty;
 use super::super::scope::{Scope, Typed};
 use super::{Args, Resolution, Rule, rule};
-
-pub(super) const TIMESTAMP_NTZ: DataType = DataType::Timestamp(TimeUnit::Microsecond, None);
 
 pub(super) const RULES: &[Rule] = &[
     rule(&["current_timestamp"], 0..=0, |_, _| Ok(now())),

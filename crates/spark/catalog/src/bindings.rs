@@ -6,9 +6,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-use andiron_catalog::tables::TableEntry;
 use andiron_connectors::connector::{
-    Capability, Connector, Connectors, FileProperty, Pending, SourceRead, TableFormat,
+    Capability, Connector, ConnectorSession, Connectors, FileProperty, Pending, SourceRead, TableFormat,
 };
 use andiron_execution::Resolved;
 use andiron_execution::cached::unmarked;
@@ -28,7 +27,13 @@ use datafusion::logical_expr::{
 };
 use parking_lot::Mutex;
 
-use crate::session::ResolverSession;
+use crate::metastore::tables::TableEntry;
+
+/// A session in which reads are opened again.
+pub trait BindingSession: ConnectorSession {
+    /// The same session with the settings of an earlier read.
+    fn for_read(&self, settings: &Settings) -> Box<dyn ConnectorSession>;
+}
 
 /// A batch read that can be opened again.
 #[derive(Debug, Clone)]
@@ -53,7 +58,7 @@ struct Opened {
 
 /// The leaf of a stored plan. [`current`] replaces it before the plan runs.
 #[derive(Debug)]
-pub(crate) struct BoundTable {
+pub struct BoundTable {
     binding: Binding,
     schema: SchemaRef,
     opened: Mutex<Opened>,
@@ -66,7 +71,7 @@ impl Binding {
     }
 
     /// A fingerprint that changes when the read must be opened again. `None` if it must be opened every time.
-    fn state(&self, session: &ResolverSession) -> Option<u64> {
+    fn state(&self, session: &dyn BindingSession) -> Option<u64> {
         if self.connector.has(Capability::ListsFiles) && self.entry.is_none() {
             // Spark lists the files of a path once.
             return Some(0);
@@ -79,14 +84,14 @@ impl Binding {
 
         // An opened table belongs to the DataFusion context of its session.
         let mut hasher = DefaultHasher::new();
-        (fingerprint, session.runner().context().session_id()).hash(&mut hasher);
+        (fingerprint, session.context().session_id()).hash(&mut hasher);
         Some(hasher.finish())
     }
 
-    async fn open(&self, session: &ResolverSession) -> Result<Opened, SparkError> {
+    async fn open(&self, session: &dyn BindingSession) -> Result<Opened, SparkError> {
         let state = self.state(session);
-        let read_session = session.with_settings(&self.settings);
-        let mut table = self.connector.table(&read_session, &self.read).await?;
+        let read_session = session.for_read(&self.settings);
+        let mut table = self.connector.table(&*read_session, &self.read).await?;
         for (property, name) in &self.properties {
             table = self.connector.with_file_property(&*table, *property, name).await?.unwrap_or(table);
         }
@@ -96,8 +101,8 @@ impl Binding {
 
 impl BoundTable {
     /// Opens a read for a plan that is stored.
-    pub(crate) async fn open(
-        session: &ResolverSession,
+    pub async fn open(
+        session: &dyn BindingSession,
         connector: &'static dyn Connector,
         read: SourceRead,
         entry: Option<TableEntry>,
@@ -140,7 +145,7 @@ impl BoundTable {
     }
 
     /// Opens the table again if it has changed. Fails if its new schema cannot be read as the old one.
-    async fn latest(&self, session: &ResolverSession) -> Result<Opened, SparkError> {
+    async fn latest(&self, session: &dyn BindingSession) -> Result<Opened, SparkError> {
         let cached = self.opened.lock().clone();
         let is_unchanged = cached.state.is_some() && cached.state == self.binding.state(session);
         if is_unchanged && self.binding.latest_format().is_none_or(|format| format.reuse(&*cached.table)) {
@@ -194,7 +199,7 @@ impl TableProvider for BoundTable {
 }
 
 /// The connector's own table, which a stored plan has wrapped.
-pub(crate) fn opened(table: &Arc<dyn TableProvider>) -> Arc<dyn TableProvider> {
+pub fn opened(table: &Arc<dyn TableProvider>) -> Arc<dyn TableProvider> {
     match (&**table as &dyn Any).downcast_ref::<BoundTable>() {
         Some(bound) => Arc::clone(&bound.opened.lock().table),
         None => Arc::clone(table),
@@ -215,7 +220,7 @@ pub fn input_files(connectors: Connectors, plan: &LogicalPlan) -> Result<Vec<Str
 }
 
 /// Appends a file property as the last column, under a `name` that no column has yet. `None` if the table has no files.
-pub(crate) async fn with_file_property(
+pub async fn with_file_property(
     connectors: Connectors,
     table: &dyn TableProvider,
     property: FileProperty,
@@ -293,7 +298,7 @@ fn leaves(plan: &LogicalPlan) -> Result<Vec<Arc<BoundTable>>, SparkError> {
 }
 
 /// Binds a stored plan to the current rows of its tables. With `is_stored`, the result can itself be bound again.
-pub async fn current(session: &ResolverSession, rows: &Resolved, is_stored: bool) -> Result<Resolved, SparkError> {
+pub async fn current(session: &dyn BindingSession, rows: &Resolved, is_stored: bool) -> Result<Resolved, SparkError> {
     // A table that the plan reads twice is read in one version.
     let key = |leaf: &BoundTable| format!("{:?}", leaf.binding);
     let mut latest: HashMap<String, (SchemaRef, Opened)> = HashMap::new();
