@@ -164,6 +164,11 @@ impl Cache {
         self.matching(|entry| entry.hash == hash)
     }
 
+    /// The entry of a whole table, which need not exist any more.
+    pub fn of_table(&self, table: &Source) -> Option<Arc<CacheEntry>> {
+        self.matching(|entry| entry.key.frame.is_none() && entry.key.sources.first() == Some(table)).pop()
+    }
+
     pub fn reading(&self, source: &Source) -> Vec<Arc<CacheEntry>> {
         self.matching(|entry| entry.reads(source))
     }

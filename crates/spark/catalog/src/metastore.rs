@@ -1,6 +1,11 @@
 //! Databases, tables and views by name. The permanent ones are files in the warehouse directory.
 
+pub mod catalogs;
 pub mod databases;
+mod entry;
 pub mod namespaces;
+pub mod partitions;
+mod renames;
 pub mod tables;
 pub mod views;
+mod warehouse;

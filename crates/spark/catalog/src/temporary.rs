@@ -53,6 +53,7 @@ pub struct Definition {
 pub struct Catalog {
     views: Views,
     remembered: RwLock<HashMap<String, Resolved>>,
+    catalog_name: RwLock<Option<&'static str>>,
     database: RwLock<Option<String>>,
     /// The database of the last USE, if that did not exist.
     missing_database: RwLock<Option<String>>,
@@ -65,6 +66,7 @@ impl Clone for Catalog {
         Self {
             views: RwLock::new(self.views.read().clone()),
             remembered: RwLock::new(self.remembered.read().clone()),
+            catalog_name: RwLock::new(self.catalog_name()),
             database: RwLock::new(self.database.read().clone()),
             missing_database: RwLock::new(self.missing_database.read().clone()),
             cache: Arc::clone(&self.cache),
@@ -81,6 +83,16 @@ impl Catalog {
     /// Whether names resolve as in a new session.
     pub fn is_initial(&self) -> bool {
         self.views.read().is_empty() && self.remembered.read().is_empty() && self.database() == DEFAULT_DATABASE
+    }
+
+    /// The catalog of the last SET CATALOG.
+    pub(crate) fn catalog_name(&self) -> Option<&'static str> {
+        *self.catalog_name.read()
+    }
+
+    pub(crate) fn set_catalog_name(&self, name: &'static str) {
+        *self.catalog_name.write() = Some(name);
+        self.set_database(DEFAULT_DATABASE.to_owned());
     }
 
     pub(crate) fn set_database(&self, name: String) {

@@ -4,6 +4,9 @@ mod buckets;
 pub(crate) mod cache_command;
 pub(crate) mod catalog_command;
 mod show_table;
+pub(crate) mod create_table;
+mod insert;
+mod partition_write;
 pub(crate) mod table_command;
 
 use andiron_catalog::cache::Source;
@@ -21,7 +24,7 @@ use andiron_values::{Options, SparkError};
 
 use crate::explain::{ExplainMode, explain};
 
-use self::table_command::ColumnMatching;
+use self::insert::ColumnMatching;
 
 #[derive(Debug)]
 pub enum CommandOutcome {
@@ -95,11 +98,11 @@ async fn save(session: &ResolverSession, write: &Write) -> Result<CommandOutcome
         WriteTarget::None => {}
         WriteTarget::Path(path) => options.set("path", path),
         WriteTarget::SaveAsTable(name) => {
-            return table_command::save_as_table(session, write, name, &[], false).await;
+            return create_table::save_as_table(session, write, name, &[], false).await;
         }
         WriteTarget::InsertInto(name) => {
             let entry = table_command::target(session, name, "INSERT").await?;
-            return table_command::insert(session, write, &entry, ColumnMatching::ByPosition).await;
+            return insert::insert(session, write, &entry, ColumnMatching::ByPosition).await;
         }
     }
 
@@ -180,12 +183,12 @@ async fn save_v2(session: &ResolverSession, write: &WriteV2) -> Result<CommandOu
     match (mode, existing) {
         (WriteV2Mode::Overwrite(condition), Some(entry)) => {
             let replaced = Replaced { sql: "overwrite(condition)".to_owned(), condition: condition.clone() };
-            table_command::insert_where(session, &request, &entry, ColumnMatching::ByName, Some(replaced)).await
+            insert::insert_where(session, &request, &entry, ColumnMatching::ByName, Some(replaced)).await
         }
         (WriteV2Mode::OverwritePartitions, Some(entry)) => {
-            table_command::insert(session, &request, &entry, ColumnMatching::ByName).await
+            insert::insert(session, &request, &entry, ColumnMatching::ByName).await
         }
-        _ => table_command::save_as_table(session, &request, &write.table, &write.properties, replaces).await,
+        _ => create_table::save_as_table(session, &request, &write.table, &write.properties, replaces).await,
     }
 }
 
@@ -266,7 +269,7 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
         Statement::CreateViewUsing { name, read, is_global, replace } => {
             andiron_resolver::create_view::from_dataframe(session, read, name, *is_global, *replace).await.map(done)
         }
-        Statement::CreateTable(create) => table_command::create_table(session, create).await,
+        Statement::CreateTable(create) => create_table::create_table(session, create).await,
         Statement::Drop { kind: DropKind::View, name, if_exists, .. } => {
             cache_command::uncache(session, name)?;
             views::drop(session, name, *if_exists).await.map(done)
@@ -275,7 +278,7 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
             table_command::drop_table(session, name, *if_exists).await
         }
         Statement::Insert { table, columns, partition, query, overwrite } => {
-            table_command::insert_statement(session, table, columns, partition, query, *overwrite).await
+            insert::insert_statement(session, table, columns, partition, query, *overwrite).await
         }
         Statement::ShowTables { database, pattern } | Statement::ShowViews { database, pattern } => {
             let only_views = matches!(statement, Statement::ShowViews { .. });

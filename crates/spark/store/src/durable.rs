@@ -107,6 +107,25 @@ pub fn remove_file(path: &Path) -> Result<(), SparkError> {
     }
 }
 
+/// Renames a file or directory atomically; false if the new name is taken. After an error it may have either name.
+/// Blocks.
+pub fn rename(from: &Path, to: &Path) -> Result<bool, SparkError> {
+    create_directory(parent(to))?;
+    match rename_if_absent(from, to) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(false),
+        result => result.map_err(|error| io_error("rename", from, &error))?,
+    }
+    sync_names(&[to, from])?;
+    // The old name stays if the new one is a hard link.
+    remove_file(from).map(|()| true)
+}
+
+/// Syncs the directories of files, those that exist. Blocks.
+pub fn sync_names(paths: &[&Path]) -> Result<(), SparkError> {
+    let directories = BTreeSet::from_iter(paths.iter().map(|path| parent(path)));
+    directories.into_iter().filter(|directory| directory.is_dir()).try_for_each(sync)
+}
+
 /// Content under a hidden name. It is removed on drop unless it was published.
 pub struct StagedFile {
     path: PathBuf,

@@ -33,6 +33,16 @@ pub fn open(path: &Path) -> io::Result<File> {
     File::open(path)
 }
 
+/// Waits until no other thread or process has the lock of a directory, and holds it until the result is dropped. A file
+/// system without locks excludes nothing.
+pub fn lock(directory: &Path) -> io::Result<File> {
+    let file = File::open(directory)?;
+    if let Err(error) = file.lock() {
+        tracing::debug!(%error, "cannot lock a directory; other processes are not excluded");
+    }
+    Ok(file)
+}
+
 pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     std::fs::read(path)
 }

@@ -1,38 +1,73 @@
-//! Databases. Each is a directory `NAME.db` in the warehouse.
+//! Databases. Each is a directory `NAME.db` in the warehouse, and has an entry file if it has a location, a
+//! comment or properties.
 
+use andiron_connectors::formats::files::partitions::escaped;
 use andiron_store::{Location, catalog};
 use andiron_values::{Exception, SparkError};
+use serde::{Deserialize, Serialize};
 
 use super::tables::{self, CATALOG};
-use super::{namespaces, views};
+use super::{catalogs, namespaces, views};
 use crate::session::CatalogSession;
 use crate::temporary::DEFAULT_DATABASE;
+
+/// What CREATE DATABASE and ALTER DATABASE have set.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DatabaseEntry {
+    pub comment: Option<String>,
+    /// The directory of new managed tables, if it is not in the warehouse.
+    pub location: Option<String>,
+    pub properties: Vec<(String, String)>,
+}
+
+impl DatabaseEntry {
+    /// The directory of new managed tables. `name` is normalized.
+    pub fn folder(&self, session: &CatalogSession, name: &str) -> Result<Location, SparkError> {
+        self.location
+            .as_ref()
+            .map_or_else(|| folder(session, name), |path| Location::parse_catalog(path, session.conf()))
+    }
+}
+
+fn entry_file(session: &CatalogSession, name: &str) -> Result<Location, SparkError> {
+    Ok(tables::entries_directory(session)?.join(format!("{}.database", escaped(name))))
+}
+
+/// The entry of a database, which need not exist. `name` is normalized.
+pub async fn entry(session: &CatalogSession, name: &str) -> Result<DatabaseEntry, SparkError> {
+    let stored = tables::load(&entry_file(session, name)?, &format!("the database {name}")).await?;
+    let comment = (name == DEFAULT_DATABASE).then(|| "default database".to_owned());
+    Ok(stored.unwrap_or(DatabaseEntry { comment, ..DatabaseEntry::default() }))
+}
+
+/// Replaces the entry of a database. `name` is normalized.
+pub async fn set_entry(session: &CatalogSession, name: &str, mut entry: DatabaseEntry) -> Result<(), SparkError> {
+    entry.properties.retain(|(key, _)| !tables::is_store_setting(key));
+    let file = entry_file(session, name)?;
+    if entry == DatabaseEntry::default() {
+        catalog::remove_file(&file).await
+    } else {
+        tables::store(&file, &entry).await
+    }
+}
 
 /// The name of a database without its catalog, in lower case.
 pub fn normalized_name(name: &[String]) -> String {
     match name {
-        [catalog, database] if catalog.eq_ignore_ascii_case(CATALOG) => database.to_lowercase(),
+        [catalog, database] if catalogs::named(catalog).is_some() => database.to_lowercase(),
         other => other.join(".").to_lowercase(),
     }
 }
 
+/// The directory of a database in the warehouse.
 pub fn folder(session: &CatalogSession, name: &str) -> Result<Location, SparkError> {
     let warehouse = session.warehouse()?;
     Ok(if name == DEFAULT_DATABASE { warehouse } else { warehouse.join(format!("{name}.db")) })
 }
 
 pub async fn names(session: &CatalogSession) -> Result<Vec<String>, SparkError> {
-    let warehouse = session.warehouse()?;
-    let mut names = vec![DEFAULT_DATABASE.to_owned()];
-    for entry in catalog::names(&warehouse).await? {
-        if let Some(name) = entry.strip_suffix(".db")
-            && catalog::is_directory(&warehouse.join(&entry)).await?
-        {
-            names.push(name.to_owned());
-        }
-    }
-    names.sort();
-    Ok(names)
+    catalogs::current(session).databases(session).await
 }
 
 /// Whether a database has a directory or a table.
@@ -74,18 +109,27 @@ pub async fn use_database(session: &CatalogSession, name: &[String]) -> Result<(
     }
 }
 
-/// `setCurrentDatabase`. The name of the catalog alone changes nothing.
+/// `setCurrentDatabase`. The name of a catalog alone selects that.
 pub async fn set_current(session: &CatalogSession, name: &[String]) -> Result<(), SparkError> {
-    if !matches!(name, [catalog] if catalog.eq_ignore_ascii_case(CATALOG)) {
-        if namespaces::find(session, name).await?.is_none() {
-            get(session, name).await?;
-        }
-        session.catalog().set_database(normalized_name(name));
+    if let [catalog] = name
+        && catalogs::named(catalog).is_some()
+    {
+        catalogs::set_current(session, catalog);
+        return Ok(());
     }
+    if namespaces::find(session, name).await?.is_none() {
+        get(session, name).await?;
+    }
+    session.catalog().set_database(normalized_name(name));
     Ok(())
 }
 
-pub async fn create(session: &CatalogSession, name: &[String], if_not_exists: bool) -> Result<(), SparkError> {
+pub async fn create(
+    session: &CatalogSession,
+    name: &[String],
+    entry: DatabaseEntry,
+    if_not_exists: bool,
+) -> Result<(), SparkError> {
     let database = normalized_name(name);
     if !is_valid(&database) {
         let message = format!(
@@ -99,7 +143,12 @@ pub async fn create(session: &CatalogSession, name: &[String], if_not_exists: bo
         return Err(SparkError::plain(Exception::Analysis, message));
     }
 
-    if !if_not_exists && exists(session, name).await? {
+    if !exists(session, name).await? {
+        if entry.location.is_some() {
+            catalog::create_directory(&entry.folder(session, &database)?).await?;
+        }
+        set_entry(session, &database, entry).await?;
+    } else if !if_not_exists {
         return Err(SparkError::analysis(
             "SCHEMA_ALREADY_EXISTS",
             "42P06",
@@ -140,8 +189,18 @@ pub async fn remove(
     for object in contents {
         let object = [name.clone(), object];
         views::drop_stored(session, &object).await?;
-        tables::forget(session, &object).await?;
+        // An entry that cannot be read must not keep the database.
+        match tables::find(session, &object).await {
+            Ok(Some(table)) => tables::remove(session, &object, &table).await?,
+            _ => tables::forget(session, &object).await?,
+        }
     }
+    // Other files at a location of the user's stay.
+    let location = entry(session, &name).await?.folder(session, &name)?;
+    if location != folder && catalog::is_directory(&location).await? && catalog::is_empty(&location).await? {
+        catalog::remove_directory(&location).await?;
+    }
+    set_entry(session, &name, DatabaseEntry::default()).await?;
     if catalog::is_directory(&folder).await? {
         catalog::remove_directory(&folder).await?;
     }

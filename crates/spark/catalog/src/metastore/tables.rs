@@ -1,116 +1,41 @@
-//! Tables by name. A Delta table in the warehouse describes itself. Any other table has an entry file in the warehouse
-//! with its location and schema, so that it survives a restart.
+//! Tables by name, in whichever catalog, and the entry files of the warehouse.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use andiron_connectors::connector::{Capability, TableFormat};
+use andiron_connectors::connector::Capability;
 use andiron_connectors::formats::files::partitions::{escaped, unescaped};
-use andiron_plan::spec::StructType;
 use andiron_store::{Location, catalog, durable};
 use andiron_values::{Exception, SparkError};
-use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
-use super::{databases, namespaces};
+use super::catalogs::{self, TableName};
+pub use super::entry::{Buckets, ColumnStatistics, PartitionEntry, Statistics, TableEntry};
+use super::{databases, namespaces, renames, views};
 use crate::session::CatalogSession;
 use crate::temporary::DEFAULT_DATABASE;
 
 /// The warehouse directory of entry files. Table listings skip names with its leading underscore.
 const ENTRIES_DIRECTORY: &str = "_andiron_tables";
-/// The file name suffix of a table's entry.
-const SUFFIX: &str = ".json";
-/// The number of directories that are checked for a table concurrently.
-const CONCURRENT_CHECKS: usize = 16;
 /// The prefixes of Hadoop's settings for object stores, which include credentials.
 const STORE_SETTINGS: [&str; 4] = ["fs.s3", "fs.azure.", "fs.gs.", "google.cloud.auth."];
 const READ_ONLY: &str = "The tables of topics can only be read. Write to a topic with format(\"kafka\").";
 
-/// The only catalog name that may qualify a table.
+/// Held while an entry that exists is changed, renamed or removed, so that no change brings back an older state.
+static CHANGES: futures::lock::Mutex<()> = futures::lock::Mutex::new(());
+
+/// The name of the warehouse's catalog.
 pub const CATALOG: &str = "spark_catalog";
-
-/// The catalog entry of a table.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TableEntry {
-    /// The format: `delta`, `parquet`, `csv`, `json`, `text`.
-    pub provider: String,
-    /// The table's directory.
-    pub location: String,
-    /// Whether DROP TABLE keeps the directory.
-    pub external: bool,
-    /// The schema in Spark's JSON form; `None` if it is inferred from the files.
-    pub schema: Option<String>,
-    #[serde(default)]
-    pub partition_by: Vec<String>,
-    /// Options for reading and writing its files.
-    #[serde(default)]
-    pub options: Vec<(String, String)>,
-    /// COMMENT.
-    #[serde(default)]
-    pub comment: Option<String>,
-    /// TBLPROPERTIES.
-    #[serde(default)]
-    pub properties: Vec<(String, String)>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub buckets: Option<Buckets>,
-}
-
-/// `bucketBy` and `sortBy`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Buckets {
-    pub count: i32,
-    pub columns: Vec<String>,
-    pub order: Vec<String>,
-}
-
-impl TableEntry {
-    /// An entry without metadata, which is all that a table with a transaction log needs.
-    pub fn new(provider: impl Into<String>, location: impl Into<String>, external: bool) -> Self {
-        Self {
-            provider: provider.into(),
-            location: location.into(),
-            external,
-            schema: None,
-            partition_by: Vec::new(),
-            options: Vec::new(),
-            comment: None,
-            properties: Vec::new(),
-            buckets: None,
-        }
-    }
-
-    /// The table format, if the table has a transaction log.
-    pub fn format(&self, session: &CatalogSession) -> Option<&'static dyn TableFormat> {
-        session.connectors().table_format(&self.provider)
-    }
-
-    /// The parsed location, with the session's credentials.
-    pub fn folder(&self, session: &CatalogSession) -> Result<Location, SparkError> {
-        Location::parse_catalog(&self.location, session.conf())
-    }
-
-    /// The schema, if the entry has one.
-    pub fn columns(&self) -> Result<Option<StructType>, SparkError> {
-        Ok(self.schema.as_deref().map(andiron_plan::types::schema_from_json).transpose()?)
-    }
-}
 
 /// Splits a name into database and table, both in lower case.
 pub fn parts(session: &CatalogSession, name: &[String]) -> Result<(String, String), SparkError> {
-    let without_catalog = match name {
-        [catalog, rest @ ..] if rest.len() > 1 && catalog.eq_ignore_ascii_case(CATALOG) => rest,
-        all => all,
-    };
-    match without_catalog {
-        [table] => Ok((session.catalog().database(), table.to_lowercase())),
-        [database, table] => Ok((database.to_lowercase(), table.to_lowercase())),
-        _ => Err(SparkError::table_not_found(&name.join("."))),
-    }
+    catalogs::table_name(session, name).map(|name| (name.database, name.table))
 }
 
-/// The location of a managed table. As in Spark, it is `warehouse/table` or `warehouse/database.db/table`.
-pub fn managed_location(session: &CatalogSession, name: &[String]) -> Result<Location, SparkError> {
+/// The directory that a table has in the warehouse. As in Spark, it is `table` or `database.db/table`.
+pub(super) fn warehouse_location(session: &CatalogSession, name: &[String]) -> Result<Location, SparkError> {
     let (database, table) = parts(session, name)?;
     // Names come from users and must not escape the warehouse.
     if table.is_empty() || [&database, &table].iter().any(|part| part.contains('/') || part.starts_with('.')) {
@@ -123,6 +48,15 @@ pub fn managed_location(session: &CatalogSession, name: &[String]) -> Result<Loc
     Ok(databases::folder(session, &database)?.join(&table))
 }
 
+/// The location of a new managed table, which is below that of its database.
+pub async fn managed_location(session: &CatalogSession, name: &[String]) -> Result<Location, SparkError> {
+    let (in_warehouse, (database, table)) = (warehouse_location(session, name)?, parts(session, name)?);
+    match databases::entry(session, &database).await?.location {
+        Some(location) => Ok(Location::parse_catalog(&location, session.conf())?.join(table)),
+        None => Ok(in_warehouse),
+    }
+}
+
 /// Makes the entries private that an earlier version stored in a local warehouse. It looks at each warehouse once. Blocks.
 pub fn make_entries_private(warehouse: &Path) {
     static DONE: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
@@ -133,10 +67,11 @@ pub fn make_entries_private(warehouse: &Path) {
     }
 }
 
-fn entries_directory(session: &CatalogSession) -> Result<Location, SparkError> {
+pub(super) fn entries_directory(session: &CatalogSession) -> Result<Location, SparkError> {
     let warehouse = session.warehouse()?;
     if let Some(path) = warehouse.local() {
         make_entries_private(path);
+        renames::recover(&path.join(ENTRIES_DIRECTORY))?;
     }
     Ok(warehouse.join(ENTRIES_DIRECTORY))
 }
@@ -148,7 +83,10 @@ pub(crate) fn entry_file(session: &CatalogSession, name: &[String], suffix: &str
 }
 
 /// The provider of the table with a transaction log in a directory, if there is one.
-async fn provider_at(session: &CatalogSession, directory: &Location) -> Result<Option<&'static str>, SparkError> {
+pub(super) async fn provider_at(
+    session: &CatalogSession,
+    directory: &Location,
+) -> Result<Option<&'static str>, SparkError> {
     for connector in session.connectors().iter() {
         if let Some(format) = connector.table_format()
             && format.is_table(directory).await?
@@ -161,13 +99,8 @@ async fn provider_at(session: &CatalogSession, directory: &Location) -> Result<O
 
 /// Looks up a table.
 pub async fn find(session: &CatalogSession, name: &[String]) -> Result<Option<TableEntry>, SparkError> {
-    if let Some(text) = catalog::read(&entry_file(session, name, SUFFIX)?).await? {
-        return serde_json::from_slice(&text).map(Some).map_err(|error| {
-            SparkError::internal(format!("the catalog entry of the table {} is damaged: {error}", name.join(".")))
-        });
-    }
-    let location = managed_location(session, name)?;
-    Ok(provider_at(session, &location).await?.map(|provider| TableEntry::new(provider, location.plain(), false)))
+    let name = catalogs::table_name(session, name)?;
+    name.catalog.table(session, &name).await
 }
 
 /// Looks up a table; fails with Spark's error if it does not exist.
@@ -192,7 +125,7 @@ pub async fn not_found(session: &CatalogSession, name: &[String]) -> SparkError 
 /// `name` may refer to such a table.
 async fn bare_name_note(session: &CatalogSession, name: &[String]) -> Option<String> {
     let (table, database) = name.split_last()?;
-    let bare = managed_location(session, &[DEFAULT_DATABASE.to_owned(), table.clone()]).ok()?;
+    let bare = warehouse_location(session, &[DEFAULT_DATABASE.to_owned(), table.clone()]).ok()?;
     let may_be_meant = !database.is_empty()
         && provider_at(session, &bare).await.ok()?.is_some()
         && !databases::exists(session, database).await.ok()?;
@@ -209,7 +142,7 @@ async fn bare_name_note(session: &CatalogSession, name: &[String]) -> Option<Str
 /// Checks the database of a new table. One that does not exist is created with the table, unless the name may mean an
 /// old table.
 pub async fn check_database(session: &CatalogSession, name: &[String]) -> Result<(), SparkError> {
-    let (database, _) = parts(session, name)?;
+    let (database, _) = parts(session, name).map_err(|_| catalogs::nested_namespace(name))?;
     // After USE kafka, a new table would create a database that hides all topics.
     if name.len() == 1 && namespaces::of_table(session, name).await?.is_some() {
         return Err(databases::not_found(&database).with_note(READ_ONLY));
@@ -221,13 +154,8 @@ pub async fn check_database(session: &CatalogSession, name: &[String]) -> Result
     }
 }
 
-/// Registers a table under its name. A managed table with a transaction log needs no entry.
+/// Registers a table under its name, or replaces its entry.
 pub async fn remember(session: &CatalogSession, name: &[String], mut entry: TableEntry) -> Result<(), SparkError> {
-    let file = entry_file(session, name, SUFFIX)?;
-    if entry.format(session).is_some() && !entry.external {
-        return forget(session, name).await;
-    }
-
     if session.connectors().get(&entry.provider, Capability::Database).is_ok() {
         (entry.external, entry.schema) = (true, None);
     }
@@ -235,43 +163,106 @@ pub async fn remember(session: &CatalogSession, name: &[String], mut entry: Tabl
     // Credentials come from the session, so a table has no use for them.
     entry.options.retain(|(key, _)| !is_store_setting(key));
     entry.properties.retain(|(key, _)| !is_store_setting(key));
-    store(&file, &entry).await
+    let name = catalogs::table_name(session, name)?;
+    name.catalog.set_table(session, &name, Some(&entry)).await
 }
 
-fn is_store_setting(key: &str) -> bool {
+pub(super) fn is_store_setting(key: &str) -> bool {
     let key = key.to_ascii_lowercase();
     STORE_SETTINGS.iter().any(|prefix| key.trim_start_matches("spark.hadoop.").starts_with(prefix))
 }
 
 /// Writes a JSON file atomically and durably. It is private, because options, URLs and queries can hold passwords.
 pub(crate) async fn store(file: &Location, entry: &(impl Serialize + Sync)) -> Result<(), SparkError> {
-    let text = serde_json::to_vec_pretty(entry)
-        .map_err(|e| SparkError::internal(format!("cannot serialize a catalog entry: {e}")))?;
+    let text = serialized(entry)?;
     match file.local() {
         Some(path) => durable::replace_private(path, &text),
         None => catalog::replace(file, text).await,
     }
 }
 
+pub(super) fn serialized(entry: &impl Serialize) -> Result<Vec<u8>, SparkError> {
+    serde_json::to_vec_pretty(entry).map_err(|e| SparkError::internal(format!("cannot serialize a catalog entry: {e}")))
+}
+
+/// Reads a file that [`store`] wrote; none if it does not exist. `what` names the object in the error.
+pub(super) async fn load<T: DeserializeOwned>(file: &Location, what: &str) -> Result<Option<T>, SparkError> {
+    let entry = catalog::read(file).await?.map(|text| serde_json::from_slice(&text)).transpose();
+    entry.map_err(|error| SparkError::internal(format!("the catalog entry of {what} is damaged: {error}")))
+}
+
 /// Removes the entry of a table, but not its directory.
 pub async fn forget(session: &CatalogSession, name: &[String]) -> Result<(), SparkError> {
-    catalog::remove_file(&entry_file(session, name, SUFFIX)?).await
+    let name = catalogs::table_name(session, name)?;
+    name.catalog.set_table(session, &name, None).await
+}
+
+/// Changes the present entry of a table, which may be newer than the one that a statement has read at its start.
+pub async fn update(
+    session: &CatalogSession,
+    name: &[String],
+    change: impl FnOnce(&mut TableEntry) -> Result<(), SparkError>,
+) -> Result<(), SparkError> {
+    let _changing = CHANGES.lock().await;
+    let mut entry = get(session, name).await?;
+    change(&mut entry)?;
+    remember(session, name, entry).await
+}
+
+/// DROP TABLE, which also removes the directory of a managed table.
+pub async fn remove(session: &CatalogSession, name: &[String], entry: &TableEntry) -> Result<(), SparkError> {
+    if !entry.external && catalog::is_directory(&entry.folder(session)?).await? {
+        catalog::remove_directory(&entry.folder(session)?).await?;
+    }
+    let _changing = CHANGES.lock().await;
+    forget(session, name).await
+}
+
+/// ALTER TABLE .. RENAME TO.
+pub async fn rename(session: &CatalogSession, from: &[String], to: &[String]) -> Result<(), SparkError> {
+    let _changing = CHANGES.lock().await;
+    let (entry, to) = (get(session, from).await?, new_name(session, from, to).await?);
+    let from = catalogs::table_name(session, from)?;
+    from.catalog.rename_table(session, &from, &to, entry).await
+}
+
+/// Renames the entry file of a table or view atomically; `suffix` selects which.
+pub async fn rename_entry(
+    session: &CatalogSession,
+    from: &[String],
+    to: &[String],
+    suffix: &str,
+) -> Result<(), SparkError> {
+    let to = new_name(session, from, to).await?.parts();
+    let renamed = renames::rename_file(&entry_file(session, from, suffix)?, &entry_file(session, &to, suffix)?)?;
+    if renamed { Ok(()) } else { Err(exists(&to[1..])) }
+}
+
+/// The name after RENAME TO, which must be free. As in Spark, an object stays in its database.
+async fn new_name(session: &CatalogSession, from: &[String], to: &[String]) -> Result<TableName, SparkError> {
+    let old = catalogs::table_name(session, from)?;
+    let new = match to {
+        [table] => TableName { table: table.to_lowercase(), ..old.clone() },
+        _ => catalogs::table_name(session, to).map_err(|_| catalogs::nested_namespace(to))?,
+    };
+    if (old.catalog.name(), &old.database) != (new.catalog.name(), &new.database) {
+        let message = format!(
+            "RENAME TABLE source and destination databases do not match: '{}' != '{}'.",
+            old.database, new.database
+        );
+        return Err(SparkError::plain(Exception::Analysis, message));
+    }
+
+    let parts = new.parts();
+    if find(session, &parts).await?.is_some() || views::is_stored(session, &parts).await? {
+        return Err(exists(&parts[1..]));
+    }
+    Ok(new)
 }
 
 /// The sorted names of the tables in a database.
 pub async fn names(session: &CatalogSession, database: &str) -> Result<Vec<String>, SparkError> {
-    let database = database.to_lowercase();
-    let folder = &databases::folder(session, &database)?;
-    let if_table =
-        |name: String| async move { provider_at(session, &folder.join(&name)).await.map(|found| found.map(|_| name)) };
-    let checks = futures::stream::iter(catalog::names(folder).await?).map(if_table);
-    let with_log: Vec<_> = checks.buffered(CONCURRENT_CHECKS).try_collect().await?;
-
-    let mut names = entry_names(session, &database, SUFFIX).await?;
-    names.extend(with_log.into_iter().flatten());
-    names.sort();
-    names.dedup();
-    Ok(names)
+    catalogs::current(session).tables(session, &database.to_lowercase()).await
 }
 
 /// The names in a database that have an entry file with this suffix.

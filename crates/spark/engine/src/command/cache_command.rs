@@ -59,6 +59,18 @@ pub(super) fn uncache_source(session: &ResolverSession, source: &Source) {
     session.all_caches().iter().for_each(|cache| cache.uncache(source));
 }
 
+/// After a change of a table's definition or name: what was cached of it is dropped, and a table that was cached as a
+/// whole is cached again.
+pub(super) async fn recache(session: &ResolverSession, old: &[String], new: &[String]) -> Result<(), SparkError> {
+    let (source, table) = (Source::Table(tables::parts(session, old)?), super::table_command::read(&new.to_vec()));
+    let cached = session.catalog().cache.of_table(&source);
+    uncache_source(session, &source);
+    match cached {
+        Some(cached) => Box::pin(persist(session, &table, Some(cached.level), false)).await,
+        None => Ok(()),
+    }
+}
+
 /// REFRESH TABLE.
 pub(super) async fn refresh_table(session: &ResolverSession, name: &NameParts) -> Result<(), SparkError> {
     if let Some(view) = views::temporary(session, name) {

@@ -155,7 +155,7 @@ pub(crate) async fn run(session: &ResolverSession, operation: &Op) -> Rows {
                 // The client sends the operation again whenever its DataFrame is used.
                 mode: SaveMode::Ignore,
             };
-            table_command::create_table(session, &create).await?;
+            crate::command::create_table::create_table(session, &create).await?;
             Ok(read(table))
         }
         other => run_without_result(session, other).await.map(|()| RelationNode::OneRow.into()),
@@ -185,7 +185,7 @@ async fn run_without_result(session: &ResolverSession, operation: &Op) -> Result
             cache_command::refresh_table(session, table).await?
         }
         Op::RefreshByPath { path } => cache_command::refresh_path(session, path)?,
-        Op::SetCurrentCatalog { .. } => {}
+        Op::SetCurrentCatalog { catalog } => andiron_catalog::catalogs::set_current(session, catalog),
         Op::Statement(statement) => drop(crate::command::boxed_statement(session, statement).await?),
         Op::Other { name } => return Err(SparkError::unsupported(format!("the catalog operation {name}"))),
         other => return Err(SparkError::unsupported(format!("the catalog operation {other:?}"))),

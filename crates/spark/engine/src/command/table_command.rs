@@ -1,24 +1,24 @@
-//! CREATE, INSERT, TRUNCATE, DROP and DESCRIBE of tables, and writes to a named table.
+//! Finds the table of a statement. TRUNCATE, DROP, and the statements of tables with a transaction log.
 
-use andiron_catalog::bindings;
 use andiron_catalog::tables::{self, TableEntry};
-use andiron_catalog::views;
-use andiron_connectors::connector::{
-    Capability, Connector, Replaced, SinkWrite, TableDetails, TableFormat, TableWrite, TargetTable,
-};
-use andiron_execution::resolved::{Resolved, refuse_streaming};
+use andiron_catalog::{bindings, views};
+use andiron_connectors::connector::{Capability, TableDetails, TableFormat, TargetTable};
+use andiron_execution::resolved::Resolved;
 use andiron_plan::spec::{
-    CastMode, ChangedTable, CreateTable, DataType, Expr, Literal, NameParts, ReadSource, Relation, RelationNode,
-    SaveMode, StructField, StructType, TableChange, TableOperation, Write, WriteTarget, clustering,
+    CastMode, ChangedTable, DataType, Expr, Literal, NameParts, ReadSource, Relation, RelationNode, StructField,
+    StructType, TableChange, TableOperation, clustering,
 };
-use andiron_plan::sql::clustering_property;
-use andiron_plan::types::{schema_from_json, simple_string, to_json};
+use andiron_plan::types::{schema_from_json, simple_string};
 use andiron_resolver::ResolverSession;
-use andiron_store::{Location, catalog};
-use andiron_values::{Options, SparkError, settings};
+use andiron_store::catalog;
+use andiron_values::SparkError;
+use andiron_values::datetime::Zone;
+use andiron_values::print::to_text;
+use arrow::array::Array as _;
+use futures::TryStreamExt as _;
 
-use super::catalog_command::{self, text};
-use super::{buckets, cache_command, write_to};
+use super::catalog_command::text;
+use super::{cache_command, catalog_command};
 use crate::CommandOutcome;
 
 /// The format and path of a name such as ``delta.`/path` ``.
@@ -148,337 +148,20 @@ pub(crate) fn read(name: &NameParts) -> Relation {
     Relation::new(RelationNode::ReadTable { name: name.clone(), options: Vec::new(), is_streaming: false })
 }
 
-/// Moves the partition columns to the end, as in file-based tables.
-fn partitions_last(schema: &StructType, partition_by: &[String]) -> StructType {
-    let is_partition = |field: &&StructField| partition_by.iter().any(|name| name.eq_ignore_ascii_case(&field.name));
-    let data_columns = schema.fields.iter().filter(|field| !is_partition(field));
-    StructType::new(data_columns.chain(schema.fields.iter().filter(is_partition)).cloned())
-}
-
-pub(crate) async fn create_table(
+/// Runs a small result, and returns its values as the names of partitions have them.
+pub(super) async fn text_rows(
     session: &ResolverSession,
-    create: &CreateTable,
-) -> Result<CommandOutcome, SparkError> {
-    if views::is_stored(session, &create.name).await? {
-        return if create.mode == SaveMode::Ignore {
-            Ok(CommandOutcome::Done)
-        } else {
-            Err(tables::exists(&create.name))
-        };
+    rows: &Resolved,
+) -> Result<Vec<Vec<Option<String>>>, SparkError> {
+    let zone = Zone::of_session(&session.conf().time_zone_name())?;
+    let (mut batches, mut texts) = (session.runner().run(rows).await?, Vec::new());
+    while let Some(batch) = batches.try_next().await? {
+        let columns = batch.columns().iter().map(|column| to_text(column, zone)).collect::<Result<Vec<_>, _>>()?;
+        let row =
+            |row| columns.iter().map(|column| column.is_valid(row).then(|| column.value(row).to_owned())).collect();
+        texts.extend((0..batch.num_rows()).map(row));
     }
-
-    let path = as_path(session, &create.name);
-    let provider = create.provider.clone().or_else(|| path.as_ref().map(|(format, _)| format.clone()));
-    let provider = provider.unwrap_or_else(|| session.shared().default_provider.to_owned()).to_lowercase();
-    let sink = session.connectors().get(&provider, Capability::Write)?;
-
-    let existing = if path.is_some() { None } else { tables::find(session, &create.name).await? };
-    if path.is_none() && existing.is_none() {
-        tables::check_database(session, &create.name).await?;
-    }
-    if create.must_exist {
-        columns(session, &get(session, &create.name).await?).await?;
-    }
-    match (&existing, create.mode) {
-        (Some(_), SaveMode::Ignore) => return Ok(CommandOutcome::Done),
-        (Some(_), SaveMode::ErrorIfExists) => return Err(tables::exists(&create.name)),
-        (_, SaveMode::Overwrite) if sink.table_format().is_none() => {
-            return Err(SparkError::unsupported(format!("CREATE OR REPLACE TABLE USING {provider}")));
-        }
-        _ => {}
-    }
-
-    let mut options = Options::new(create.options.iter().cloned());
-    let location = create.location.clone().or_else(|| options.get("path").map(str::to_owned));
-    let location = location.or_else(|| path.as_ref().map(|(_, path)| path.clone()));
-    let mut entry = TableEntry {
-        provider: provider.clone(),
-        external: location.is_some(),
-        location: match (location, &existing) {
-            (Some(location), _) => location,
-            (None, Some(existing)) => existing.location.clone(),
-            (None, None) => tables::managed_location(session, &create.name).await?.plain(),
-        },
-        options: create.options.clone(),
-        partition_by: create.partitioning.clone(),
-        comment: create.comment.clone(),
-        properties: create.properties.clone(),
-        created_ms: Some(andiron_values::datetime::now_ms()),
-        ..TableEntry::new("", "", false)
-    };
-
-    Location::check_options(&entry.location, &options, "a table")?;
-    options.set("path", &entry.location);
-    let request = SinkWrite {
-        format: entry.provider.clone(),
-        options,
-        mode: create.mode,
-        partition_by: create.partitioning.clone(),
-        table: TableWrite {
-            replaces: create.mode == SaveMode::Overwrite,
-            comment: create.comment.clone(),
-            properties: create.properties.clone(),
-            ..TableWrite::default()
-        },
-    };
-
-    if let Some(format) = sink.table_format() {
-        format.create(session, create, request, path.is_none()).await?;
-        entry = TableEntry::new(provider, entry.location, entry.external);
-    } else {
-        entry.schema = Some(create_files(session, create, &entry, &request, sink).await?);
-    }
-    cache_command::refresh_path(session, &entry.location)?;
-    if path.is_none() {
-        tables::remember(session, &create.name, entry).await?;
-    }
-    Ok(CommandOutcome::Done)
-}
-
-/// Creates a file-based table and returns its schema as JSON.
-async fn create_files(
-    session: &ResolverSession,
-    create: &CreateTable,
-    entry: &TableEntry,
-    request: &SinkWrite,
-    sink: &dyn Connector,
-) -> Result<String, SparkError> {
-    let text = |schema: &StructType| to_json(&DataType::Struct(partitions_last(schema, &create.partitioning)));
-    if let Some(query) = &create.query {
-        let rows = session.resolve(query).await?;
-        write_to(session, sink, &rows, request).await?;
-        return Ok(text(&rows.schema()?));
-    }
-
-    let schema = match &create.schema {
-        Some(schema) => schema.clone(),
-        None => inferred_columns(session, entry).await?,
-    };
-
-    let clusters = clustering::columns(&create.properties);
-    for name in create.partitioning.iter().chain(clusters.iter().filter(|name| !name.contains('.'))) {
-        if !schema.fields.iter().any(|field| field.name.eq_ignore_ascii_case(name)) {
-            return Err(SparkError::unresolved_column(
-                name,
-                &schema.fields.iter().map(|field| field.name.clone()).collect::<Vec<_>>(),
-            ));
-        }
-    }
-    if schema.fields.iter().any(|field| !field.nullable) {
-        return Err(SparkError::unsupported(format!("NOT NULL in a table of the format {}", entry.provider)));
-    }
-
-    if !sink.has(Capability::Database) {
-        let location = entry.folder(session)?;
-        // An external table may be a single file.
-        if !(entry.external && location.local().is_some_and(andiron_store::local::is_file)) {
-            catalog::create_directory(&location).await?;
-        }
-    }
-    Ok(text(&schema))
-}
-
-/// `saveAsTable`.
-pub(crate) async fn save_as_table(
-    session: &ResolverSession,
-    write: &Write,
-    name: &NameParts,
-    properties: &[(String, String)],
-    replaces: bool,
-) -> Result<CommandOutcome, SparkError> {
-    if views::is_stored(session, name).await? {
-        return Err(tables::exists(name));
-    }
-    let existing = find(session, name).await?;
-    if existing.is_none() {
-        tables::check_database(session, name).await?;
-    }
-
-    let requested = write.source.clone().filter(|format| !format.is_empty()).map(|format| format.to_lowercase());
-    if let Some(existing) = existing.as_ref().filter(|_| as_path(session, name).is_none()) {
-        match write.mode {
-            SaveMode::Ignore => return Ok(CommandOutcome::Done),
-            SaveMode::ErrorIfExists => return Err(tables::exists(name)),
-            SaveMode::Append
-                if requested.as_ref().is_some_and(|requested| !requested.eq_ignore_ascii_case(&existing.provider)) =>
-            {
-                return Err(SparkError::plain(
-                    andiron_values::Exception::Analysis,
-                    format!(
-                        "The format of the existing table {} is `{}`. It doesn't match the specified format `{}`.",
-                        name.join("."),
-                        existing.provider,
-                        requested.unwrap_or_default()
-                    ),
-                ));
-            }
-            SaveMode::Append => return insert(session, write, existing, ColumnMatching::ByName).await,
-            SaveMode::Overwrite => {}
-        }
-    }
-
-    let default = || {
-        let provider = if write.bucket_by.is_some() { "parquet" } else { session.shared().default_provider };
-        session.conf().given(settings::DEFAULT_FORMAT).unwrap_or_else(|| provider.to_owned())
-    };
-    let provider =
-        requested.or_else(|| existing.as_ref().map(|existing| existing.provider.clone())).unwrap_or_else(default);
-    let mut options = Options::new(write.options.iter().cloned());
-    let external = options.get("path").map(str::to_owned);
-    let location = match (&external, &existing) {
-        (Some(path), _) => path.clone(),
-        (None, Some(existing)) => existing.location.clone(),
-        (None, None) => tables::managed_location(session, name).await?.plain(),
-    };
-    options.set("path", &location);
-
-    let rows = session.resolve(&write.input).await?;
-    refuse_streaming(&rows)?;
-    let properties = properties.iter().cloned().chain(clustering_property(&write.clustering_columns)?).collect();
-    let buckets = buckets::of(write)?;
-    let rows = buckets::divided(session, rows, buckets.as_ref(), &provider).await?;
-    let request = SinkWrite {
-        format: provider.clone(),
-        options,
-        mode: write.mode,
-        partition_by: write.partitioning_columns.clone(),
-        table: TableWrite { by_name: true, replaces, properties, ..TableWrite::default() },
-    };
-    write_to(session, session.connector(&provider, Capability::Write)?, &rows, &request).await?;
-    if as_path(session, name).is_some() {
-        return Ok(CommandOutcome::Done);
-    }
-
-    let is_external = external.is_some() || existing.as_ref().is_some_and(|existing| existing.external);
-    let mut entry = TableEntry::new(provider, location, is_external);
-    if entry.format(session).is_none() {
-        let schema = partitions_last(&rows.schema()?, &write.partitioning_columns);
-        entry.schema = Some(to_json(&DataType::Struct(schema)));
-        entry.buckets = buckets;
-        entry.properties = request.table.properties;
-        entry.partition_by = write.partitioning_columns.clone();
-        entry.options = write.options.iter().filter(|(key, _)| !key.eq_ignore_ascii_case("path")).cloned().collect();
-    }
-    tables::remember(session, name, entry).await?;
-    Ok(CommandOutcome::Done)
-}
-
-/// How the columns of inserted rows are matched with the table's.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ColumnMatching {
-    ByName,
-    ByPosition,
-}
-
-/// Appends rows to a table or overwrites it.
-pub(crate) async fn insert(
-    session: &ResolverSession,
-    write: &Write,
-    entry: &TableEntry,
-    matching: ColumnMatching,
-) -> Result<CommandOutcome, SparkError> {
-    insert_where(session, write, entry, matching, None).await
-}
-
-pub(crate) async fn insert_where(
-    session: &ResolverSession,
-    write: &Write,
-    entry: &TableEntry,
-    matching: ColumnMatching,
-    replaced: Option<Replaced>,
-) -> Result<CommandOutcome, SparkError> {
-    let mut rows = session.resolve(&write.input).await?;
-    if matching == ColumnMatching::ByPosition {
-        let schema = columns(session, entry).await?;
-        let names: Vec<String> = schema.fields.iter().map(|field| field.name.clone()).collect();
-        rows = match entry.format(session) {
-            Some(format) => format.inserted_rows(session, rows, &schema, &names)?,
-            None => renamed(rows, &names, &entry.location)?,
-        };
-    }
-    write_rows(session, write, entry, rows, replaced).await
-}
-
-/// Renames all columns. Fails if the number of names differs.
-fn renamed(mut rows: Resolved, names: &[String], table: &str) -> Result<Resolved, SparkError> {
-    if names.len() != rows.columns.len() {
-        return Err(arity_mismatch(table, names.len(), rows.columns.len()));
-    }
-    for (column, name) in rows.columns.iter_mut().zip(names) {
-        column.name.clone_from(name);
-        column.qualifiers.clear();
-    }
-    Ok(rows)
-}
-
-/// Writes rows whose columns have the table's names.
-async fn write_rows(
-    session: &ResolverSession,
-    write: &Write,
-    entry: &TableEntry,
-    mut rows: Resolved,
-    replaced: Option<Replaced>,
-) -> Result<CommandOutcome, SparkError> {
-    let mut options = Options::new(entry.options.iter().chain(&write.options).cloned());
-    // The temporary view of a database's table has no location.
-    if !entry.location.is_empty() {
-        options.set("path", &entry.location);
-    }
-    refuse_streaming(&rows)?;
-
-    let has_log = entry.format(session).is_some();
-    if !has_log {
-        if replaced.is_some() {
-            return Err(SparkError::unsupported(format!("INSERT OVERWRITE PARTITION of a {} table", entry.provider)));
-        }
-        rows = as_stored(session, rows, &columns(session, entry).await?).await?;
-    }
-    if write.bucket_by.is_some() && buckets::of(write)? != entry.buckets {
-        let message = "Specified bucketing does not match that of the existing table.";
-        return Err(SparkError::plain(andiron_values::Exception::Analysis, message));
-    }
-    let rows = buckets::divided(session, rows, entry.buckets.as_ref(), &entry.provider).await?;
-
-    let mode = if write.mode == SaveMode::Overwrite { SaveMode::Overwrite } else { SaveMode::Append };
-    let partition_by = if has_log { write.partitioning_columns.clone() } else { entry.partition_by.clone() };
-    let table = TableWrite { by_name: true, replaced, ..TableWrite::default() };
-    let request = SinkWrite { format: entry.provider.clone(), options, mode, partition_by, table };
-    let sink = session.connector(&entry.provider, Capability::Write)?;
-    write_to(session, sink, &rows, &request).await?;
-    if let (WriteTarget::InsertInto(name), true) = (&write.target, sink.has(Capability::Database)) {
-        cache_command::refresh_table(session, name).await?;
-    }
-    Ok(CommandOutcome::Done)
-}
-
-fn arity_mismatch(table: &str, expected: usize, actual: usize) -> SparkError {
-    let which = if actual > expected { "TOO_MANY_DATA_COLUMNS" } else { "NOT_ENOUGH_DATA_COLUMNS" };
-    SparkError::analysis(
-        &format!("INSERT_COLUMN_ARITY_MISMATCH.{which}"),
-        "21S01",
-        format!("Cannot write to {table}: the table has {expected} columns and the data {actual}."),
-    )
-}
-
-/// Reorders and casts the columns to the schema of a file-based table. Missing columns are null.
-async fn as_stored(session: &ResolverSession, rows: Resolved, schema: &StructType) -> Result<Resolved, SparkError> {
-    let provided: Vec<String> = rows.columns.iter().map(|column| column.name.to_lowercase()).collect();
-    if let Some(extra) = provided.iter().find(|name| !schema.fields.iter().any(|f| f.name.eq_ignore_ascii_case(name))) {
-        let names: Vec<_> = schema.fields.iter().map(|field| field.name.clone()).collect();
-        return Err(SparkError::unresolved_column(extra, &names));
-    }
-
-    let expressions = schema.fields.iter().map(|field| {
-        let value = match provided.contains(&field.name.to_lowercase()) {
-            true => Expr::attribute([field.name.clone()]),
-            false => Expr::Literal(Literal::Null(DataType::Null)),
-        };
-        let cast = Expr::Cast { expr: Box::new(value), data_type: field.data_type.clone(), mode: CastMode::Ansi };
-        cast.alias(&field.name)
-    });
-    let expressions = expressions.collect();
-    let make = |input| Relation::new(RelationNode::Project { input: Box::new(input), expressions });
-    session.resolved_over(rows, make).await
+    Ok(texts)
 }
 
 /// The columns of a table.
@@ -493,7 +176,7 @@ pub(crate) async fn columns(session: &ResolverSession, entry: &TableEntry) -> Re
     inferred_columns(session, entry).await
 }
 
-async fn inferred_columns(session: &ResolverSession, entry: &TableEntry) -> Result<StructType, SparkError> {
+pub(super) async fn inferred_columns(session: &ResolverSession, entry: &TableEntry) -> Result<StructType, SparkError> {
     let read = ReadSource {
         format: Some(entry.provider.clone()),
         options: entry.options.clone(),
@@ -510,72 +193,6 @@ pub(crate) async fn details(session: &ResolverSession, entry: &TableEntry) -> Re
     }
     let TableEntry { partition_by, comment, properties, .. } = entry.clone();
     Ok(TableDetails { partition_by, comment, properties })
-}
-
-/// INSERT INTO and INSERT OVERWRITE.
-pub(crate) async fn insert_statement(
-    session: &ResolverSession,
-    table: &NameParts,
-    names: &[String],
-    partition: &[(String, Option<Expr>)],
-    query: &Relation,
-    overwrite: bool,
-) -> Result<CommandOutcome, SparkError> {
-    let entry = target(session, table, "INSERT").await?;
-    let schema = columns(session, &entry).await?;
-    let typed = |name: &str, value: Expr| match schema.fields.iter().find(|field| field.name.eq_ignore_ascii_case(name))
-    {
-        Some(field) => Expr::Cast { expr: Box::new(value), data_type: field.data_type.clone(), mode: CastMode::Ansi },
-        None => value,
-    };
-    let static_partitions: Vec<(&str, Expr)> =
-        partition.iter().filter_map(|(name, value)| Some((name.as_str(), typed(name, value.clone()?)))).collect();
-    let is_listed = !names.is_empty();
-    let is_static = |name: &str| static_partitions.iter().any(|(column, _)| column.eq_ignore_ascii_case(name));
-    let names: Vec<String> = match names {
-        [] => schema.fields.iter().map(|field| field.name.clone()).filter(|name| !is_static(name)).collect(),
-        names => names.to_vec(),
-    };
-
-    let mut rows = session.resolve(query).await?;
-    let format = entry.format(session);
-    if is_listed || format.is_none() {
-        rows = renamed(rows, &names, &table.join("."))?;
-    }
-    if let Some(format) = format {
-        rows = format.inserted_rows(session, rows, &schema, &names)?;
-    }
-    if !static_partitions.is_empty() {
-        let mut expressions = vec![Expr::Star { target: Vec::new(), plan_id: None, except: Vec::new() }];
-        expressions.extend(static_partitions.iter().map(|(name, value)| value.clone().alias(*name)));
-        let make = |input| Relation::new(RelationNode::Project { input: Box::new(input), expressions });
-        rows = session.resolved_over(rows, make).await?;
-    }
-
-    // In dynamic mode only the partitions that get rows are replaced, whatever PARTITION says.
-    let is_dynamic = format.is_some() && session.conf().overwrites_dynamically();
-    let replaced = (overwrite && !static_partitions.is_empty() && !is_dynamic).then(|| {
-        let equal = |(name, value): &(&str, Expr)| Expr::function("<=>", vec![Expr::attribute([*name]), value.clone()]);
-        let condition = static_partitions.iter().map(equal).reduce(|a, b| Expr::function("and", vec![a, b]));
-        let sql: Vec<&str> = static_partitions.iter().map(|(name, _)| *name).collect();
-        Replaced {
-            sql: format!("PARTITION ({})", sql.join(", ")),
-            condition: condition.unwrap_or_else(|| Expr::Literal(Literal::Boolean(true))),
-        }
-    });
-
-    let write = Write {
-        input: query.clone(),
-        source: None,
-        target: WriteTarget::InsertInto(table.clone()),
-        mode: if overwrite { SaveMode::Overwrite } else { SaveMode::Append },
-        sort_columns: Vec::new(),
-        partitioning_columns: Vec::new(),
-        bucket_by: None,
-        options: Vec::new(),
-        clustering_columns: Vec::new(),
-    };
-    write_rows(session, &write, &entry, rows, replaced).await
 }
 
 /// TRUNCATE TABLE.

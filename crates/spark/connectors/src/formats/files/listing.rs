@@ -1,5 +1,7 @@
 //! The files and partition columns of a read, from which a format builds its table.
 
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use andiron_plan::spec::StructType;
@@ -11,7 +13,8 @@ use datafusion::catalog::TableProvider;
 
 use super::format::FileFormat;
 use super::ignored::IgnoredFiles;
-use super::partitions;
+use super::options::{OPTIONAL_PATH, PARTITION_LOCATIONS};
+use super::partitions::{self, Folder};
 use super::paths::{self, FoundFile};
 use super::scan::{FileTable, TableFile};
 use super::spec::FormatSpec;
@@ -31,7 +34,10 @@ pub struct Listing {
 impl Listing {
     pub async fn new(session: &dyn ConnectorSession, read: &SourceRead) -> Result<Self, SparkError> {
         let zone = Zone::of_session(&session.conf().time_zone_name())?;
-        let files = paths::files_of(&read.all_paths(), &read.options, session.conf(), zone).await?;
+        let mut files = paths::files_of(&read.all_paths(), &read.options, session.conf(), zone).await?;
+        if let Some(locations) = read.options.get(PARTITION_LOCATIONS) {
+            relocate(&mut files, locations, &read.options, session.conf(), zone).await?;
+        }
         Self::of_files(session, files, read.schema.as_ref(), &read.options)
     }
 
@@ -102,6 +108,29 @@ impl Listing {
             ignored,
         )))
     }
+}
+
+/// Replaces the files in the folders of [`PARTITION_LOCATIONS`] with those at their locations.
+async fn relocate(
+    files: &mut Vec<FoundFile>,
+    locations: &str,
+    options: &Options,
+    conf: &Conf,
+    zone: Zone,
+) -> Result<(), SparkError> {
+    let locations: BTreeMap<PathBuf, Option<String>> = serde_json::from_str(locations)
+        .map_err(|error| SparkError::illegal_argument(format!("invalid option {PARTITION_LOCATIONS}: {error}")))?;
+    let locations = Vec::from_iter(locations.into_iter().map(|(path, location)| (Folder::all_of(&path), location)));
+    // A location may be below the table's directory.
+    files.retain(|file| !file.folders.is_empty() && locations.iter().all(|(folders, _)| *folders != file.folders));
+
+    let mut options = options.clone();
+    options.set(OPTIONAL_PATH, "true");
+    for (folders, location) in locations {
+        let found = paths::files_of(location.as_slice(), &options, conf, zone).await?;
+        files.extend(found.into_iter().map(|file| FoundFile { folders: folders.clone(), ..file }));
+    }
+    Ok(())
 }
 
 /// The files from which a schema is inferred: those that have any bytes.

@@ -70,6 +70,10 @@ pub const AVRO_READ: &OptionTable = &[
 /// The option by which a path that does not exist has no files.
 pub const OPTIONAL_PATH: &str = "andiron.optionalPath";
 
+/// The option with the partitions of a table that are not in their folders: a JSON object of folders such as `k=1/j=2`,
+/// each with its location, or null if it has none.
+pub const PARTITION_LOCATIONS: &str = "andiron.partitionLocations";
+
 /// Options that select files, for every format.
 pub const FILE_SELECTION: &OptionTable = &[
     ("basePath", Honoured),

@@ -61,7 +61,7 @@ pub(super) async fn resolve(session: &ResolverSession, request: &mut StreamWrite
             comment: None,
             query: None,
         };
-        table_command::create_table(session, &create).await?;
+        crate::command::create_table::create_table(session, &create).await?;
     }
 
     let table = table_command::get(session, name).await?;

@@ -1,0 +1,99 @@
+//! Catalogs, which the first of a name's three parts selects.
+
+use andiron_connectors::connector::Pending;
+use andiron_values::SparkError;
+use andiron_values::error::quote_name;
+
+use super::entry::TableEntry;
+use super::warehouse::Warehouse;
+use crate::session::CatalogSession;
+
+/// The databases and tables of one catalog. All names are in lower case.
+pub trait TableCatalog: Sync {
+    fn name(&self) -> &'static str;
+
+    /// The sorted names of the databases.
+    fn databases<'a>(&'a self, session: &'a CatalogSession) -> Pending<'a, Vec<String>>;
+
+    /// The sorted names of the tables in a database.
+    fn tables<'a>(&'a self, session: &'a CatalogSession, database: &'a str) -> Pending<'a, Vec<String>>;
+
+    fn table<'a>(&'a self, session: &'a CatalogSession, name: &'a TableName) -> Pending<'a, Option<TableEntry>>;
+
+    /// Adds, replaces or removes the entry of a table. Its files stay as they are.
+    fn set_table<'a>(
+        &'a self,
+        session: &'a CatalogSession,
+        name: &'a TableName,
+        entry: Option<&'a TableEntry>,
+    ) -> Pending<'a, ()>;
+
+    /// Gives a table a free name. If it is interrupted, the table is whole under one of the names.
+    fn rename_table<'a>(
+        &'a self,
+        session: &'a CatalogSession,
+        from: &'a TableName,
+        to: &'a TableName,
+        entry: TableEntry,
+    ) -> Pending<'a, ()>;
+}
+
+/// The full name of a table or view, in lower case.
+#[derive(Clone)]
+pub struct TableName {
+    pub catalog: &'static dyn TableCatalog,
+    pub database: String,
+    pub table: String,
+}
+
+impl TableName {
+    pub fn parts(&self) -> Vec<String> {
+        vec![self.catalog.name().to_owned(), self.database.clone(), self.table.clone()]
+    }
+}
+
+const ALL: [&dyn TableCatalog; 1] = [&Warehouse];
+
+pub fn names() -> Vec<String> {
+    ALL.iter().map(|catalog| catalog.name().to_owned()).collect()
+}
+
+/// Finds a catalog by its name, in any case.
+pub fn named(name: &str) -> Option<&'static dyn TableCatalog> {
+    ALL.into_iter().find(|catalog| catalog.name().eq_ignore_ascii_case(name))
+}
+
+/// The catalog of names that have none.
+pub fn current(session: &CatalogSession) -> &'static dyn TableCatalog {
+    session.catalog().catalog_name().and_then(named).unwrap_or(&Warehouse)
+}
+
+/// SET CATALOG. With a catalog that does not exist it has no effect, so that a program that was written for another
+/// catalog runs in the current one.
+pub fn set_current(session: &CatalogSession, name: &str) {
+    match named(name) {
+        Some(catalog) if catalog.name() == current(session).name() => {}
+        Some(catalog) => session.catalog().set_catalog_name(catalog.name()),
+        None => tracing::warn!(catalog = name, "the catalog does not exist; the current catalog stays"),
+    }
+}
+
+/// Completes a name with the session's current catalog and database.
+pub fn table_name(session: &CatalogSession, name: &[String]) -> Result<TableName, SparkError> {
+    let (catalog, database, table) = match name {
+        [table] => (current(session), session.catalog().database(), table),
+        [database, table] => (current(session), database.to_lowercase(), table),
+        [catalog, database, table] if let Some(catalog) = named(catalog) => (catalog, database.to_lowercase(), table),
+        _ => return Err(SparkError::table_not_found(&name.join("."))),
+    };
+    Ok(TableName { catalog, database, table: table.to_lowercase() })
+}
+
+/// Spark's error for the name of a new table that has too many parts.
+pub(super) fn nested_namespace(name: &[String]) -> SparkError {
+    let namespace = quote_name(&name[..name.len().saturating_sub(1)].join("."));
+    let message = format!("{} requires a single-part namespace, but got {namespace}.", Warehouse.name());
+    SparkError::analysis("REQUIRES_SINGLE_PART_NAMESPACE", "42K05", message)
+        .with("sessionCatalog", Warehouse.name())
+        .with("namespace", namespace)
+}
