@@ -22,6 +22,7 @@ use crate::{
     depth::Depth,
     proto,
     spec::{Command, Expr, Options, Relation},
+    sql::Dialect,
 };
 
 pub use types::{data_type_from_proto, data_type_to_proto, schema_to_proto};
@@ -40,13 +41,21 @@ pub fn command(message: &proto::Command) -> Result<Command, PlanError> {
 }
 
 /// Like [`relation`], and replaces cached local relations by their uploaded rows.
-pub fn relation_with(message: &proto::Relation, artifacts: &Artifacts<'_>) -> Result<Relation, PlanError> {
-    Lower { artifacts: Some(artifacts), ..Lower::default() }.relation(message)
+pub fn relation_with(
+    message: &proto::Relation,
+    artifacts: &Artifacts<'_>,
+    dialect: Dialect,
+) -> Result<Relation, PlanError> {
+    Lower { artifacts: Some(artifacts), dialect, ..Lower::default() }.relation(message)
 }
 
 /// Like [`command`], and replaces cached local relations by their uploaded rows.
-pub fn command_with(message: &proto::Command, artifacts: &Artifacts<'_>) -> Result<Command, PlanError> {
-    Lower { artifacts: Some(artifacts), ..Lower::default() }.command(message)
+pub fn command_with(
+    message: &proto::Command,
+    artifacts: &Artifacts<'_>,
+    dialect: Dialect,
+) -> Result<Command, PlanError> {
+    Lower { artifacts: Some(artifacts), dialect, ..Lower::default() }.command(message)
 }
 
 pub fn expression(message: &proto::Expression) -> Result<Expr, PlanError> {
@@ -58,6 +67,7 @@ pub fn expression(message: &proto::Expression) -> Result<Expr, PlanError> {
 struct Lower<'a> {
     depth: Depth,
     artifacts: Option<&'a Artifacts<'a>>,
+    dialect: Dialect,
 }
 
 /// Sorts a protobuf map, which has no order, so that a message is always lowered to the same plan.

@@ -26,6 +26,12 @@ pub enum PlanError {
         /// The position and the text, in Spark's form `(line 1, pos 7)\n\n== SQL ==\n...`.
         context: String,
     },
+    /// Any other error of Spark's parser. `context` is as for [`Self::Syntax`].
+    #[error("[{class}] {message} SQLSTATE: {sql_state} {context}")]
+    Parse { class: &'static str, sql_state: &'static str, message: String, context: String },
+    /// An error that Spark finds after parsing, although the text alone shows it.
+    #[error("[{class}] {message} SQLSTATE: {sql_state}")]
+    Analysis { class: &'static str, sql_state: &'static str, message: String },
     /// An unknown type name in a schema.
     #[error("[UNSUPPORTED_DATATYPE] Unsupported data type {name}. SQLSTATE: 0A000")]
     DataType {
@@ -85,20 +91,17 @@ impl PlanError {
 
     /// Creates a syntax error at a byte offset of the text, in Spark's format.
     pub(crate) fn syntax(text: &str, offset: usize, near: impl Into<String>, hint: impl Into<String>) -> Self {
-        let offset = (0..=offset.min(text.len())).rev().find(|&i| text.is_char_boundary(i)).unwrap_or(0);
-        let before = &text[..offset];
-        let line = before.matches('\n').count() + 1;
-        let line_start = before.rfind('\n').map_or(0, |i| i + 1);
-        let line_end = text[offset..].find('\n').map_or(text.len(), |i| offset + i);
-        let position = before[line_start..].chars().count();
+        Self::Syntax { near: near.into(), hint: hint.into(), context: excerpt(text, offset) }
+    }
 
-        let context = format!(
-            "(line {line}, pos {position})\n\n== SQL ==\n{}\n{}^^^{}",
-            &text[..line_end],
-            "-".repeat(position),
-            &text[line_end..]
-        );
-        Self::Syntax { near: near.into(), hint: hint.into(), context }
+    pub(crate) fn parse(
+        class: &'static str,
+        sql_state: &'static str,
+        message: &str,
+        text: &str,
+        offset: usize,
+    ) -> Self {
+        Self::Parse { class, sql_state, message: message.to_owned(), context: excerpt(text, offset) }
     }
 
     #[must_use]
@@ -108,6 +111,7 @@ impl PlanError {
             Self::JavaClass { .. } => "CANNOT_LOAD_FUNCTION_CLASS",
             Self::Invalid { .. } => "CONNECT_INVALID_PLAN",
             Self::Syntax { .. } => "PARSE_SYNTAX_ERROR",
+            Self::Parse { class, .. } | Self::Analysis { class, .. } => class,
             Self::DataType { .. } => "UNSUPPORTED_DATATYPE",
             Self::JsonDataType { .. } => "INVALID_JSON_DATA_TYPE",
             Self::TypedLiteral { .. } => "INVALID_TYPED_LITERAL",
@@ -127,6 +131,7 @@ impl PlanError {
             Self::Unsupported { .. } => "0A000",
             Self::Invalid { .. } => "56K00",
             Self::Syntax { .. } => "42601",
+            Self::Parse { sql_state, .. } | Self::Analysis { sql_state, .. } => sql_state,
             Self::DataType { .. } => "0A000",
             Self::JsonDataType { .. } => "2203G",
             Self::TypedLiteral { .. } => "42604",
@@ -134,53 +139,6 @@ impl PlanError {
             Self::NumberRange { .. } | Self::DecimalPrecision { .. } => "22003",
             Self::AttributeName { .. } => "42604",
             Self::UnboundParameter { .. } => "42P02",
-        }
-    }
-
-    /// The Java classes a client maps to its own exceptions, most specific first.
-    #[must_use]
-    pub fn java_classes(&self) -> &'static [&'static str] {
-        const PARSE: &[&str] = &[
-            "org.apache.spark.sql.catalyst.parser.ParseException",
-            "org.apache.spark.sql.AnalysisException",
-            "java.lang.Exception",
-            "java.lang.Throwable",
-            "java.lang.Object",
-        ];
-        const ANALYSIS: &[&str] = &[
-            "org.apache.spark.sql.AnalysisException",
-            "java.lang.Exception",
-            "java.lang.Throwable",
-            "java.lang.Object",
-        ];
-        const UNSUPPORTED: &[&str] = &[
-            "org.apache.spark.SparkUnsupportedOperationException",
-            "java.lang.UnsupportedOperationException",
-            "java.lang.RuntimeException",
-            "java.lang.Exception",
-            "java.lang.Throwable",
-            "java.lang.Object",
-        ];
-        const INVALID: &[&str] = &[
-            "org.apache.spark.sql.connect.common.InvalidPlanInput",
-            "java.lang.RuntimeException",
-            "java.lang.Exception",
-            "java.lang.Throwable",
-            "java.lang.Object",
-        ];
-
-        match self {
-            Self::Unsupported { .. } => UNSUPPORTED,
-            Self::Invalid { .. } | Self::TooDeep { .. } => INVALID,
-            Self::Syntax { .. }
-            | Self::DataType { .. }
-            | Self::TypedLiteral { .. }
-            | Self::NumberRange { .. }
-            | Self::DecimalPrecision { .. } => PARSE,
-            Self::JavaClass { .. }
-            | Self::JsonDataType { .. }
-            | Self::AttributeName { .. }
-            | Self::UnboundParameter { .. } => ANALYSIS,
         }
     }
 
@@ -194,6 +152,7 @@ impl PlanError {
             Self::Syntax { near, hint, .. } => {
                 vec![("error", near.clone()), ("hint", hint.clone())]
             }
+            Self::Parse { .. } | Self::Analysis { .. } => Vec::new(),
             Self::DataType { name } => vec![("typeName", name.clone())],
             Self::JsonDataType { json } => vec![("invalidType", json.clone())],
             Self::TypedLiteral { type_name, value } => {
@@ -206,4 +165,13 @@ impl PlanError {
         };
         pairs.into_iter().map(|(k, v)| (k.to_owned(), v)).collect()
     }
+}
+
+/// The line and position of a byte offset, and the text with a mark below it.
+fn excerpt(text: &str, offset: usize) -> String {
+    let before = &text[..offset];
+    let line = before.matches('\n').count() + 1;
+    let position = before[before.rfind('\n').map_or(0, |i| i + 1)..].chars().count();
+    let (above, below) = text.split_at(text[offset..].find('\n').map_or(text.len(), |i| offset + i));
+    format!("(line {line}, pos {position})\n\n== SQL ==\n{above}\n{}^^^{below}", "-".repeat(position))
 }

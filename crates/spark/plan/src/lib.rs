@@ -9,6 +9,7 @@ pub mod limits;
 pub mod proto;
 pub mod spec;
 pub mod sql;
+mod syntax;
 pub mod types;
 
 pub use depth::with_stack;

@@ -20,15 +20,17 @@ pub const STACK_RED_ZONE_BYTES: usize = 256 * 1024;
 /// The size of a new stack segment.
 pub const STACK_SEGMENT_BYTES: usize = 4 * 1024 * 1024;
 
-/// The maximum nesting depth of parentheses, subqueries and similar constructs in SQL text.
-pub const SQL_NESTING_MAX: usize = 300;
+/// How often SQL text is parsed again with a keyword as a name, without getting further than before.
+pub const SQL_RETRIES_MAX: usize = 32;
 
-/// The maximum number of operators and keywords in one chain of SQL text. sqlparser builds a tree of the chain and
-/// drops it recursively.
-pub const SQL_OPERATORS_MAX: usize = 50_000;
+/// How many tokens all failed attempts to parse one text may read.
+pub const SQL_RETRY_TOKENS_MAX: usize = 2_000_000;
 
-/// The size of the stack for such a tree. Only the part that is used is ever touched.
-pub const SQL_STACK_BYTES: usize = 128 * 1024 * 1024;
+/// How many tokens the parser may repeat in one plan, for named windows, grouping sets and LIKE ANY.
+pub const SQL_COPIED_TOKENS_MAX: usize = 4_000_000;
+
+/// The maximum number of grouping sets in one query.
+pub const GROUPING_SETS_MAX: usize = 4096;
 
 /// The maximum nesting depth of protobuf messages. One level of a plan takes up to four.
 pub const MESSAGE_DEPTH_MAX: usize = 4 * PLAN_DEPTH_MAX;

@@ -8,6 +8,7 @@ mod expression;
 mod literal;
 mod node;
 mod relation;
+mod routine;
 mod statement;
 mod table_operation;
 pub mod walk;
@@ -18,6 +19,7 @@ pub use expression::*;
 pub use literal::Literal;
 pub(crate) use literal::parse_decimal;
 pub use relation::*;
+pub use routine::*;
 pub use statement::*;
 pub use table_operation::*;
 

@@ -1,36 +1,42 @@
-//! Parses SQL text with sqlparser's Spark dialect and lowers it to the unresolved plan.
+//! A recursive-descent parser of Spark's SQL, with Delta's statements. It builds the unresolved plan directly.
 
 mod alter_table;
-mod clauses;
+mod calls;
+mod columns;
 mod create_table;
+mod databases;
 mod dml;
 mod expression;
+mod functions;
 mod grouping;
 mod identifiers;
 mod interval;
-mod keywords;
+mod interval_literal;
 mod literals;
 mod names;
-mod nesting;
-mod parse;
+mod operands;
+mod pipes;
+mod pivot;
 mod query;
-mod query_tokens;
-mod rows;
+mod refused;
+mod relations;
+mod select;
+mod settings;
+mod show;
 mod statement;
-mod table_arguments;
 mod table_operations;
-mod table_options;
-mod time_travel;
-mod tokens;
-mod variant_path;
+mod variables;
+mod views;
+mod windows;
 
 use crate::{
     PlanError,
-    depth::Depth,
     spec::{Expr, Statement},
+    syntax::{self, Parsed},
 };
 
-pub(crate) use clauses::GENERATED;
+pub use crate::syntax::{Dialect, Leniency};
+pub(crate) use columns::GENERATED;
 pub use interval::{day_time_text, delay_ms, interval_of_type};
 pub use names::name_parts;
 
@@ -41,70 +47,105 @@ pub struct Parameters {
     pub positional: Vec<Expr>,
 }
 
+static NO_PARAMETERS: Parameters = Parameters { named: Vec::new(), positional: Vec::new() };
+
 /// Parses the argument of `expr`, `selectExpr` or `filter`: an expression or a star, possibly with an alias.
 pub fn expression(text: &str) -> Result<Expr, PlanError> {
-    parse::on_deep_stack(text, |tokens| {
-        let none = Parameters::default();
-        let mut lower = Lower::new(&none);
-        let item = parse::one(text, lower.with_identifiers(tokens)?, |parser| parser.parse_select_item())?;
-        lower.select_item(&item)
-    })
+    expression_in(text, Dialect::default())
+}
+
+/// Like [`expression`], with a session's settings.
+pub fn expression_in(text: &str, dialect: Dialect) -> Result<Expr, PlanError> {
+    parse(text, &NO_PARAMETERS, dialect, Parser::select_item)
 }
 
 /// Parses the argument of `spark.sql`.
 pub fn statement(text: &str, parameters: &Parameters) -> Result<Statement, PlanError> {
-    parse::on_deep_stack(text, |tokens| {
-        let mut lower = Lower::new(parameters);
-        let tokens = lower.with_identifiers(query_tokens::with_numbered_markers(tokens))?;
-        if let Some(statement) = table_operations::parse(text, &tokens) {
-            return statement;
-        }
-        let tokens = table_options::as_arguments(text, time_travel::as_arguments(tokens))?;
-        if let Some(statement) = statement::without_parser(text, &tokens) {
-            return statement;
-        }
-
-        if let Some(view) = create_table::parse_view_using(text, &tokens) {
-            return view;
-        }
-
-        if let Some(table) = create_table::parse(text, &tokens, &mut lower) {
-            return Ok(Statement::CreateTable(Box::new(table?)));
-        }
-
-        let (tokens, global) = parse::without_global(query_tokens::rewritten(tokens));
-        let (tokens, with_schema_evolution) = dml::without_schema_evolution(dml::with_stars(tokens));
-        let parsed = parse::one(text, tokens, |parser| parser.parse_statement())?;
-        let mut statement = lower.statement(&parsed, global, text)?;
-        if let Statement::Merge(merge) = &mut statement {
-            merge.with_schema_evolution = with_schema_evolution;
-        }
-        Ok(statement)
-    })
+    statement_in(text, parameters, Dialect::default())
 }
 
-/// The state of lowering one syntax tree.
-struct Lower<'a> {
-    depth: Depth,
-    parameters: &'a Parameters,
-    /// The parameters of the enclosing lambdas.
-    lambda_names: Vec<String>,
-    /// The `WINDOW name AS (..)` definitions of the enclosing SELECT.
-    windows: Vec<(String, sqlparser::ast::WindowSpec)>,
-    /// The unqualified names of the tables read so far.
-    tables: Vec<String>,
-}
-
-impl<'a> Lower<'a> {
-    fn new(parameters: &'a Parameters) -> Self {
-        Self { depth: Depth::default(), parameters, lambda_names: Vec::new(), windows: Vec::new(), tables: Vec::new() }
+/// Like [`statement`], with a session's settings.
+pub fn statement_in(text: &str, parameters: &Parameters, dialect: Dialect) -> Result<Statement, PlanError> {
+    let tokens = identifiers::replaced(syntax::tokens(text, dialect)?, text, parameters)?;
+    match identifiers::computed(text, &tokens, parameters, dialect)? {
+        Some(statement) => Ok(Statement::Routine(statement)),
+        None => parse_tokens(text, tokens, parameters, dialect, Parser::statement),
     }
 }
 
-#[cfg(test)]
-mod tests;
+/// Parses the text of a permanent view or function, in which nothing remains to be evaluated.
+pub fn stored_statement(text: &str, dialect: Dialect) -> Result<Statement, PlanError> {
+    parse(text, &NO_PARAMETERS, dialect, Parser::statement)
+}
+
+/// The number of markers `?` in a statement.
+pub fn positional_markers(text: &str, dialect: Dialect) -> Result<usize, PlanError> {
+    Ok(syntax::tokens(text, dialect)?.iter().filter(|token| token.is("?")).count())
+}
+
+/// The forms in a statement that Spark's parser refuses.
+pub fn leniencies(text: &str, parameters: &Parameters) -> Vec<Leniency> {
+    let found = std::cell::Cell::new(Vec::new());
+    let rule = |parser: &mut Parser<'_>| parser.statement().map(|_| found.set(parser.leniencies.clone()));
+    match parse(text, parameters, Dialect::default(), rule) {
+        Err(PlanError::Syntax { .. }) => Vec::new(),
+        _ => found.take(),
+    }
+}
 
 /// The table property for the arguments of `clusterBy`.
 pub fn clustering_property(names: &[String]) -> Result<Option<(String, String)>, PlanError> {
     Ok(crate::spec::clustering::property(&names.iter().map(|name| name_parts(name)).collect::<Result<Vec<_>, _>>()?))
 }
+
+type Parser<'a> = syntax::Parser<'a, State<'a>>;
+
+/// What a rule needs to know of the text around it.
+struct State<'a> {
+    parameters: &'a Parameters,
+    /// The parameters of the enclosing lambdas.
+    lambda_names: Vec<String>,
+    is_in_select_list: bool,
+    is_insert: bool,
+    /// The unqualified names of the tables read so far.
+    tables: Vec<String>,
+    /// The WITH before a statement that changes a table.
+    definitions: Option<query::Definitions>,
+    windows: windows::Windows,
+}
+
+fn parse<'a, T>(
+    text: &'a str,
+    parameters: &'a Parameters,
+    dialect: Dialect,
+    rule: impl Fn(&mut Parser<'a>) -> Parsed<T>,
+) -> Parsed<T> {
+    let tokens = identifiers::replaced(syntax::tokens(text, dialect)?, text, parameters)?;
+    parse_tokens(text, tokens, parameters, dialect, rule)
+}
+
+fn parse_tokens<'a, T>(
+    text: &'a str,
+    tokens: Vec<syntax::Token<'a>>,
+    parameters: &'a Parameters,
+    dialect: Dialect,
+    rule: impl Fn(&mut Parser<'a>) -> Parsed<T>,
+) -> Parsed<T> {
+    let state = || State {
+        parameters,
+        lambda_names: Vec::new(),
+        is_in_select_list: false,
+        is_insert: false,
+        tables: Vec::new(),
+        definitions: None,
+        windows: windows::Windows::default(),
+    };
+    syntax::parse(text, tokens, dialect, state, |parser| {
+        let parsed = parser.with_named_windows(&rule)?;
+        while parser.eat(";") {}
+        Ok(parsed)
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,11 +1,12 @@
 //! Spark's data types and their text forms: JSON, DDL, simple string, catalog string and tree.
 
 pub(crate) mod ddl;
+pub mod collation;
 mod json;
 mod text;
 mod udt;
 
-pub use ddl::{from_ddl, schema_from_ddl};
+pub use ddl::{from_ddl, from_ddl_in, schema_from_ddl};
 pub use json::{from_json, schema_from_json, schema_from_text, struct_from_text, to_json};
 pub use text::{catalog_string, quote_if_needed, simple_string, sql_string, to_ddl, tree_string};
 
@@ -35,6 +36,8 @@ pub enum DataType {
     },
     /// A string in Spark's default collation, UTF8_BINARY.
     String,
+    /// A string in another collation, by Spark's spelling of its name.
+    Collated(String),
     Char(i32),
     VarChar(i32),
     Date,

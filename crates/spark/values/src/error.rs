@@ -503,11 +503,13 @@ impl From<andiron_plan::PlanError> for SparkError {
             PlanError::Unsupported { .. } => Exception::Unsupported,
             PlanError::Invalid { .. } | PlanError::TooDeep { .. } => Exception::InvalidPlan,
             PlanError::Syntax { .. }
+            | PlanError::Parse { .. }
             | PlanError::DataType { .. }
             | PlanError::TypedLiteral { .. }
             | PlanError::NumberRange { .. }
             | PlanError::DecimalPrecision { .. } => Exception::Parse,
             PlanError::JavaClass { .. }
+            | PlanError::Analysis { .. }
             | PlanError::JsonDataType { .. }
             | PlanError::AttributeName { .. }
             | PlanError::UnboundParameter { .. } => Exception::Analysis,

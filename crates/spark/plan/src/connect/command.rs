@@ -96,7 +96,7 @@ impl Lower<'_> {
         for expr in pos_arguments {
             parameters.positional.push(self.expression(expr)?);
         }
-        sql::statement(query, &parameters)
+        sql::statement_in(query, &parameters, self.dialect)
     }
 
     fn create_dataframe_view(&mut self, message: &proto::CreateDataFrameViewCommand) -> Result<Command, PlanError> {
@@ -269,6 +269,10 @@ impl Lower<'_> {
                 // Wrap the query in an empty WITH, so that its plan id stays distinct from the id of the SQL relation.
                 numbered => Ok(RelationNode::With { definitions: Vec::new(), input: Box::new(numbered) }),
             },
+            Statement::Routine(routine) if routine.is_indirect() => {
+                let statement = Box::new(Statement::Routine(routine));
+                Ok(RelationNode::Catalog(crate::spec::CatalogOperation::IndirectQuery(statement)))
+            }
             _ => Err(PlanError::unsupported("a SQL command as a relation")),
         }
     }

@@ -55,7 +55,9 @@ impl Lower<'_> {
                 Some(tree) => tree,
                 None => self.function(function)?,
             },
-            ExprType::ExpressionString(message::ExpressionString { expression }) => sql::expression(expression)?,
+            ExprType::ExpressionString(message::ExpressionString { expression }) => {
+                sql::expression_in(expression, self.dialect)?
+            }
             ExprType::UnresolvedStar(message::UnresolvedStar { unparsed_target, plan_id }) => Expr::Star {
                 target: match unparsed_target {
                     Some(target) => sql::name_parts(target.strip_suffix(".*").unwrap_or(target))?,
@@ -69,7 +71,7 @@ impl Lower<'_> {
             ExprType::UnresolvedRegex(message::UnresolvedRegex { col_name, plan_id }) => {
                 let pattern = col_name.trim();
                 let pattern = pattern.strip_prefix('`').and_then(|p| p.strip_suffix('`')).unwrap_or(pattern);
-                Expr::Regex { pattern: pattern.to_owned(), plan_id: *plan_id }
+                Expr::Regex { pattern: pattern.to_owned(), table: None, plan_id: *plan_id }
             }
             ExprType::SortOrder(order) => Expr::SortOrder(Box::new(self.sort_order(order)?)),
             ExprType::LambdaFunction(m) => self.lambda_function(m)?,
@@ -208,7 +210,7 @@ impl Lower<'_> {
             expr: self.boxed(expr.as_deref(), "a cast's expression")?,
             data_type: match required(cast_to_type.as_ref(), "a cast's type")? {
                 CastToType::Type(data_type) => data_type_from_proto(data_type)?,
-                CastToType::TypeStr(text) => types::ddl::single_type(text)?,
+                CastToType::TypeStr(text) => types::ddl::single_type_in(text, self.dialect)?,
             },
             mode: match EvalMode::try_from(*eval_mode).unwrap_or(EvalMode::Unspecified) {
                 EvalMode::Unspecified => CastMode::Session,

@@ -140,7 +140,7 @@ fn a_long_chain_of_conditions_is_not_too_deep() {
     let chain = (0..1_500).fold(column("a"), |left, _| function("or", vec![left, column("a")]));
     assert!(expression(&chain).is_ok());
     // The message is dropped recursively.
-    stacker::grow(crate::limits::SQL_STACK_BYTES, || drop(chain));
+    stacker::grow(128 * 1024 * 1024, || drop(chain));
 }
 
 #[test]

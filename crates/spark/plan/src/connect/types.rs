@@ -43,8 +43,8 @@ fn read(message: &proto::DataType, depth: usize) -> Result<DataType, PlanError> 
             types::ddl::decimal(precision.unwrap_or(10), scale.unwrap_or(0))?
         }
         Kind::String(p::String { type_variation_reference: _, collation }) => match collation.as_str() {
-            "" | "UTF8_BINARY" => DataType::String,
-            collation => return Err(PlanError::unsupported(format!("collation {collation}"))),
+            "" => DataType::String,
+            name => types::collation::string_type(types::collation::named(name)?),
         },
         Kind::Char(p::Char { length, type_variation_reference: _ }) => DataType::Char(*length),
         Kind::VarChar(p::VarChar { length, type_variation_reference: _ }) => DataType::VarChar(*length),
@@ -130,6 +130,7 @@ pub fn data_type_to_proto(data_type: &DataType) -> proto::DataType {
             type_variation_reference: 0,
         }),
         DataType::String => Kind::String(p::String::default()),
+        DataType::Collated(name) => Kind::String(p::String { collation: name.clone(), type_variation_reference: 0 }),
         DataType::Char(length) => Kind::Char(p::Char { length: *length, type_variation_reference: 0 }),
         DataType::VarChar(length) => Kind::VarChar(p::VarChar { length: *length, type_variation_reference: 0 }),
         DataType::Date => Kind::Date(p::Date::default()),

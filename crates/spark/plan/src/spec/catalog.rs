@@ -114,6 +114,8 @@ pub enum CatalogOperation {
     Statement(Box<super::Statement>),
     /// A statement that changes nothing, and whose rows are the result.
     Report(Box<super::Statement>),
+    /// The query that an [indirect](super::RoutineStatement::is_indirect) statement stands for.
+    IndirectQuery(Box<super::Statement>),
     /// Whether a Delta table is at a path.
     IsDeltaTable {
         path: String,

@@ -28,6 +28,8 @@ pub enum Expr {
     Regex {
         /// The regular expression, without its backticks.
         pattern: String,
+        /// The qualifier of the columns.
+        table: Option<String>,
         /// The relation that the client took the columns from.
         plan_id: Option<i64>,
     },
@@ -234,11 +236,10 @@ impl PythonUdf {
     }
 }
 
-impl Expr {
-    /// Creates a call without DISTINCT, FILTER or other modifiers.
+impl Function {
     #[must_use]
-    pub fn function(name: impl Into<String>, arguments: Vec<Expr>) -> Self {
-        Self::Function(Function {
+    pub fn new(name: impl Into<String>, arguments: Vec<Expr>) -> Self {
+        Self {
             name: name.into(),
             arguments,
             is_distinct: false,
@@ -247,7 +248,15 @@ impl Expr {
             filter: None,
             ignore_nulls: false,
             collects_nulls: false,
-        })
+        }
+    }
+}
+
+impl Expr {
+    /// Creates a call without DISTINCT, FILTER or other modifiers.
+    #[must_use]
+    pub fn function(name: impl Into<String>, arguments: Vec<Expr>) -> Self {
+        Self::Function(Function::new(name, arguments))
     }
 
     #[must_use]

@@ -1,6 +1,6 @@
 //! Accessors for the input, the expressions and the name of any relation.
 
-use super::{Expr, Join, Relation, RelationNode, Statistic};
+use super::{Expr, Join, PipeOperator, Relation, RelationNode, Statistic};
 
 impl RelationNode {
     /// The input of a unary node.
@@ -29,6 +29,8 @@ impl RelationNode {
             | Self::Sample { input, .. }
             | Self::Hint { input, .. }
             | Self::Unpivot { input, .. }
+            | Self::UnpivotSeveral { input, .. }
+            | Self::Pipe { input, .. }
             | Self::Transpose { input, .. }
             | Self::WithWatermark { input, .. }
             | Self::CollectMetrics { input, .. }
@@ -70,6 +72,10 @@ impl RelationNode {
             Self::GroupMap { grouping, .. } => grouping.iter().collect(),
             Self::GroupMapWithState(map) => map.grouping.iter().collect(),
             Self::Filter { condition: expr, .. } | Self::LateralView { generator: expr, .. } => vec![expr],
+            Self::Pipe { operator: PipeOperator::Set { value, .. }, .. } => vec![value],
+            Self::Pipe { operator: PipeOperator::Aggregate { grouping, aggregates }, .. } => {
+                grouping.iter().chain(aggregates).collect()
+            }
             Self::Sort { order, .. } => order.iter().map(|order| &order.child).collect(),
             Self::WithColumns { columns, .. } => columns.iter().map(|column| &column.expr).collect(),
             Self::Aggregate(own) => own.aggregates.iter().chain(&own.grouping).chain(&own.having).collect(),
@@ -117,7 +123,8 @@ impl RelationNode {
             Self::HtmlString { .. } => "HtmlString",
             Self::Sample { .. } => "Sample",
             Self::Hint { .. } => "Hint",
-            Self::Unpivot { .. } => "Unpivot",
+            Self::Unpivot { .. } | Self::UnpivotSeveral { .. } => "Unpivot",
+            Self::Pipe { .. } => "PipeOperator",
             Self::Transpose { .. } => "Transpose",
             Self::WithWatermark { .. } => "WithWatermark",
             Self::CollectMetrics { .. } => "CollectMetrics",

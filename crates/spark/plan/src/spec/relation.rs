@@ -268,6 +268,20 @@ pub enum RelationNode {
         variable_column: String,
         value_column: String,
     },
+    /// UNPIVOT into several columns of values.
+    UnpivotSeveral {
+        input: Box<Relation>,
+        ids: Vec<Expr>,
+        /// For each row that an input row becomes: a column for each of `value_columns`, and the variable's value if it is given.
+        groups: Vec<(Vec<Expr>, Option<String>)>,
+        variable_column: String,
+        value_columns: Vec<String>,
+    },
+    /// An operator after `|>` that needs the columns of its input.
+    Pipe {
+        input: Box<Relation>,
+        operator: PipeOperator,
+    },
     Transpose {
         input: Box<Relation>,
         /// The column whose values become the column names.
@@ -349,6 +363,14 @@ pub enum RelationNode {
         /// Its name in the protocol, such as `AsOfJoin`.
         name: &'static str,
     },
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum PipeOperator {
+    /// Replaces a column, which must exist.
+    Set { column: String, value: Expr },
+    /// The output is `grouping` followed by `aggregates`. An ordinal refers to a column of the input.
+    Aggregate { grouping: Vec<Expr>, aggregates: Vec<Expr> },
 }
 
 /// An encoded message of a Spark Connect extension.

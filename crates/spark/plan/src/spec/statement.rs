@@ -104,6 +104,9 @@ pub enum Statement {
         key: Option<String>,
         value: Option<String>,
     },
+    /// SET TIME ZONE LOCAL.
+    SetLocalTimeZone,
+    Routine(super::RoutineStatement),
     /// `RESET key`. Without a key it resets all settings.
     Reset {
         key: Option<String>,

@@ -66,6 +66,10 @@ pub fn map_children(expr: &E, change: &dyn Fn(&E) -> E) -> E {
             branches: branches.iter().map(|(condition, value)| (change(condition), change(value))).collect(),
             otherwise: optional(otherwise),
         },
+        E::Subquery { kind: SubqueryKind::In { values, negated }, query } => E::Subquery {
+            kind: SubqueryKind::In { values: values.iter().map(change).collect(), negated: *negated },
+            query: query.clone(),
+        },
         other => other.clone(),
     }
 }

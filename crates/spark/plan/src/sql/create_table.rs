@@ -1,55 +1,35 @@
-//! A parser for CREATE TABLE. Spark accepts its clauses in any order; sqlparser does not.
+//! CREATE, DROP and TRUNCATE of tables.
 
-use sqlparser::tokenizer::{Token, TokenWithSpan};
+use super::Parser;
+use crate::spec::{CreateTable, DropKind, SaveMode, Statement, StructType, clustering};
+use crate::syntax::Parsed;
 
-use super::{Lower, clauses::Clauses, parse::one};
-use crate::{
-    PlanError,
-    spec::{CreateTable, ReadSource, RelationNode, SaveMode, Statement, StructType, clustering},
-};
+const CREATE: [&str; 5] = [
+    "CREATE TABLE",
+    "CREATE EXTERNAL TABLE",
+    "CREATE OR REPLACE TABLE",
+    "CREATE OR REPLACE EXTERNAL TABLE",
+    "REPLACE TABLE",
+];
 
-/// Returns `None` if the text is not a CREATE or REPLACE TABLE statement.
-pub(super) fn parse(
-    text: &str,
-    tokens: &[TokenWithSpan],
-    lower: &mut Lower<'_>,
-) -> Option<Result<CreateTable, PlanError>> {
-    let mut clauses = Clauses::new(text, tokens);
-    let must_exist = clauses.skip("REPLACE");
-    if !must_exist && !clauses.skip("CREATE") {
-        return None;
+impl Parser<'_> {
+    pub(super) fn table_statement(&mut self) -> Parsed<Option<Statement>> {
+        Ok(Some(if let Some(opening) = self.eat_any(&CREATE) {
+            let table = self.create_table(opening.contains("REPLACE"))?;
+            Statement::CreateTable(Box::new(CreateTable { must_exist: opening == "REPLACE TABLE", ..table }))
+        } else if self.eat("DROP TABLE") {
+            self.dropped(DropKind::Table)?
+        } else if self.eat_any(&["TRUNCATE TABLE", "TRUNCATE"]).is_some() {
+            Statement::Truncate { table: self.dotted_name()? }
+        } else {
+            return Ok(None);
+        }))
     }
-    let replace = must_exist || clauses.skip_all(&["OR", "REPLACE"]);
-    clauses.skip("EXTERNAL");
-    clauses.skip("TABLE").then(|| Ok(CreateTable { must_exist, ..clauses.create_table(replace, lower)? }))
-}
 
-/// Returns `None` if the text is not CREATE TEMPORARY VIEW .. USING, or its older form with TABLE.
-pub(super) fn parse_view_using(text: &str, tokens: &[TokenWithSpan]) -> Option<Result<Statement, PlanError>> {
-    let mut clauses = Clauses::new(text, tokens);
-    clauses.skip("CREATE").then_some(())?;
-    let (replace, is_global) = (clauses.skip_all(&["OR", "REPLACE"]), clauses.skip("GLOBAL"));
-    let is_temporary = clauses.skip("TEMPORARY") || clauses.skip("TEMP");
-    (is_temporary && (clauses.skip("VIEW") || clauses.skip("TABLE"))).then_some(())?;
-
-    let name = clauses.word().ok()?;
-    let schema = if clauses.skip_token(&Token::LParen) { Some(StructType::new(clauses.columns().ok()?)) } else { None };
-    clauses.skip("USING").then(|| {
-        let format = Some(clauses.name()?.join("."));
-        let options = if clauses.skip("OPTIONS") { clauses.properties()? } else { Vec::new() };
-        if !clauses.is_at_end() {
-            return clauses.error("");
-        }
-        let read = RelationNode::ReadSource(ReadSource { format, schema, options, ..ReadSource::default() });
-        Ok(Statement::CreateViewUsing { name, read: Box::new(read.into()), is_global, replace })
-    })
-}
-
-impl Clauses<'_> {
-    fn create_table(&mut self, replace: bool, lower: &mut Lower<'_>) -> Result<CreateTable, PlanError> {
-        let if_not_exists = self.skip("IF") && self.skip("NOT") && self.skip("EXISTS");
+    fn create_table(&mut self, replace: bool) -> Parsed<CreateTable> {
+        let if_not_exists = self.eat("IF NOT EXISTS");
         let mut table = CreateTable {
-            name: self.name()?,
+            name: self.dotted_name()?,
             schema: None,
             provider: None,
             location: None,
@@ -66,73 +46,52 @@ impl Clauses<'_> {
             must_exist: false,
         };
 
-        if self.skip_token(&Token::LParen) {
-            table.schema = Some(StructType::new(self.columns()?));
+        if self.is("(") && !self.is_subquery() {
+            table.schema = Some(StructType::new(self.column_definitions()?));
         }
-        while self.clause(&mut table)? {}
-
-        if !self.is_at_end() {
-            let has_as = self.skip("AS");
-            let is_query = ["SELECT", "WITH", "VALUES", "FROM", "TABLE"].iter().any(|word| self.is(self.at, word));
-            if !(is_query || has_as && self.token(self.at) == &Token::LParen) {
-                return self.error("");
-            }
-            let query = one(self.text, self.tokens.split_off(self.at), |parser| parser.parse_query())?;
-            table.query = Some(Box::new(lower.query(&query)?));
+        while self.table_clause(&mut table)? {}
+        if self.eat("AS") || self.is_query_at(0) {
+            table.query = Some(Box::new(self.query()?));
         }
         Ok(table)
     }
 
     /// Parses the next clause. Returns false if there is none.
-    fn clause(&mut self, table: &mut CreateTable) -> Result<bool, PlanError> {
-        if self.skip("USING") {
-            table.provider = Some(self.name()?.join("."));
-        } else if self.skip("OPTIONS") {
+    fn table_clause(&mut self, table: &mut CreateTable) -> Parsed<bool> {
+        if self.eat("USING") {
+            table.provider = Some(self.dotted_name()?.join("."));
+        } else if self.eat("OPTIONS") {
             table.options.extend(self.properties()?);
-        } else if self.skip("TBLPROPERTIES") {
+        } else if self.eat("TBLPROPERTIES") {
             table.properties.extend(self.properties()?);
-        } else if self.skip_all(&["CLUSTER", "BY"]) {
-            table.properties.extend(clustering::property(&self.list(Self::name)?));
-        } else if self.skip("LOCATION") {
-            table.location = Some(self.literal()?);
-        } else if self.skip("COMMENT") {
-            table.comment = Some(self.literal()?);
-        } else if self.skip("PARTITIONED") {
-            if !self.skip("BY") {
-                return self.error("expected BY");
-            }
-            self.expect(&Token::LParen)?;
-            self.partitioning(table)?;
+        } else if self.eat("CLUSTER BY") {
+            table.properties.extend(clustering::property(&self.loose_list(Self::dotted_name)?));
+        } else if self.eat("LOCATION") {
+            table.location = Some(self.string()?);
+        } else if self.eat("COMMENT") {
+            table.comment = Some(self.string()?);
+        } else if self.eat("PARTITIONED BY") {
+            table.partitioning = self.enclosed_list(|parser| parser.partition_column(&mut table.schema))?;
+        } else if let Some(clause) =
+            self.eat_any(&["CLUSTERED", "SKEWED", "STORED", "ROW", "LIKE", "DEFAULT", "SHALLOW", "DEEP"])
+        {
+            self.rest();
+            self.refuse(format!("CREATE TABLE with {clause}"));
         } else {
-            for clause in ["CLUSTERED", "SKEWED", "STORED", "ROW", "LIKE", "DEFAULT", "WITH", "SHALLOW", "DEEP"] {
-                if self.is(self.at, clause) && !(clause == "WITH" && table.schema.is_none()) {
-                    return Err(PlanError::unsupported(format!("CREATE TABLE with {clause}")));
-                }
-            }
             return Ok(false);
         }
         Ok(true)
     }
 
-    /// Parses column names, or column definitions, which are then added to the table's schema.
-    fn partitioning(&mut self, table: &mut CreateTable) -> Result<(), PlanError> {
-        let start = self.at;
-        loop {
-            let name = self.word()?;
-            match self.token(self.at) {
-                Token::Comma | Token::RParen => table.partitioning.push(name),
-                Token::LParen => return Err(PlanError::unsupported(format!("PARTITIONED BY {name}(..)"))),
-                _ => {
-                    self.at = start;
-                    let columns = self.columns()?;
-                    table.partitioning = columns.iter().map(|column| column.name.clone()).collect();
-                    table.schema.get_or_insert_default().fields.extend(columns);
-                    return Ok(());
-                }
-            }
-            if !self.skip_token(&Token::Comma) {
-                return self.expect(&Token::RParen);
-            }
+    /// A column's name, or its definition, which is then added to the schema.
+    fn partition_column(&mut self, schema: &mut Option<StructType>) -> Parsed<String> {
+        let name = self.identifier()?;
+        if self.is("(") {
+            self.enclosed(Self::expressions)?;
+            self.refuse(format!("PARTITIONED BY {name}(..)"));
+        } else if !self.is_any(&[",", ")"]) {
+            schema.get_or_insert_default().fields.push(self.column_definition(name.clone())?);
         }
+        Ok(name)
     }
 }

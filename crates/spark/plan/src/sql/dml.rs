@@ -1,223 +1,240 @@
 //! INSERT, DELETE, UPDATE and MERGE.
 
-use sqlparser::{
-    ast::{self, AssignmentTarget, FromTable, MergeClauseKind, MergeInsertKind, TableFactor, TableObject},
-    keywords::Keyword,
-    tokenizer::{Token, TokenWithSpan},
+use super::Parser;
+use crate::spec::{
+    ChangedTable, Expr, MergeAction, MergeActionKind, MergeIntoTable, Relation, RelationNode, Statement,
 };
+use crate::syntax::{Leniency, Parsed};
 
-use super::{Lower, expression::object_name};
-use crate::{
-    PlanError,
-    spec::{ChangedTable, Expr, MergeAction, MergeActionKind, MergeIntoTable, Statement},
-};
+/// The columns of a PARTITION clause, each with its value if it has one.
+pub(super) type Partition = Vec<(String, Option<Expr>)>;
 
-/// A column name that replaces the star of `UPDATE SET *` and `INSERT *`, which sqlparser does not support.
-const STAR: &str = "\u{1}*";
+impl Parser<'_> {
+    /// A query or a change of rows. Both may begin with WITH.
+    pub(super) fn query_or_change(&mut self) -> Parsed<Statement> {
+        let (start, definitions) = (self.at, self.definitions()?);
+        if self.is_any(&["INSERT", "DELETE", "UPDATE", "MERGE"]) {
+            self.state.definitions = definitions;
+            let change = self.change();
+            self.state.definitions = None;
+            return change;
+        }
 
-/// Rewrites the stars of a MERGE to syntax that sqlparser accepts.
-pub(super) fn with_stars(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
-    let is_merge = tokens.iter().find_map(|token| match &token.token {
-        Token::Whitespace(_) => None,
-        Token::Word(word) => Some(word.keyword == Keyword::MERGE),
-        _ => Some(false),
-    });
-    if is_merge != Some(true) {
-        return tokens;
+        let (body, query) = (self.at, self.query_after(definitions)?);
+        if !self.is("INSERT") || !self.text_since(body).get(..4).is_some_and(|first| first.eq_ignore_ascii_case("FROM"))
+        {
+            return Ok(Statement::Query(Box::new(query)));
+        }
+        self.at = start;
+        self.inserts_from()
     }
 
-    let mut out: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
-    let mut last = Keyword::NoKeyword;
-    for token in tokens {
-        let span = token.span;
-        let with_span = |token| TokenWithSpan { token, span };
-        match &token.token {
-            Token::Whitespace(_) => {}
-            Token::Mul if matches!(last, Keyword::SET | Keyword::INSERT) => {
-                let name = Token::make_word(STAR, Some('`'));
-                let one = || Token::Number("1".to_owned(), false);
-                if last == Keyword::SET {
-                    out.extend([name, Token::Eq, one()].map(with_span));
-                } else {
-                    let values = Token::make_word("VALUES", None);
-                    out.extend(
-                        [Token::LParen, name, Token::RParen, values, Token::LParen, one(), Token::RParen]
-                            .map(with_span),
-                    );
-                }
-                last = Keyword::NoKeyword;
-                continue;
+    fn change(&mut self) -> Parsed<Statement> {
+        match self.expect_any(&["INSERT", "DELETE", "UPDATE", "MERGE"])? {
+            "INSERT" => self.insert(Self::query),
+            "DELETE" => {
+                self.expect("FROM")?;
+                Ok(Statement::Delete {
+                    target: self.changed_table()?,
+                    condition: self.after("WHERE", Self::expression)?,
+                })
             }
-            Token::Word(word) => last = word.keyword,
-            _ => last = Keyword::NoKeyword,
+            "UPDATE" => {
+                let target = self.changed_table()?;
+                self.expect("SET")?;
+                let assignments = self.assignments()?;
+                Ok(Statement::Update { target, assignments, condition: self.after("WHERE", Self::expression)? })
+            }
+            _ => self.merge(),
         }
-        out.push(token);
     }
-    out
-}
 
-/// Removes `WITH SCHEMA EVOLUTION` after MERGE. Returns whether it was there.
-pub(super) fn without_schema_evolution(mut tokens: Vec<TokenWithSpan>) -> (Vec<TokenWithSpan>, bool) {
-    let words = tokens.iter().enumerate().filter(|(_, token)| !matches!(token.token, Token::Whitespace(_)));
-    let is_word =
-        |token: &Token, wanted: &str| matches!(token, Token::Word(word) if word.value.eq_ignore_ascii_case(wanted));
-    let found: Vec<usize> = words
-        .zip(["MERGE", "WITH", "SCHEMA", "EVOLUTION"])
-        .map_while(|((at, token), wanted)| is_word(&token.token, wanted).then_some(at))
-        .collect();
-
-    let [_, first, _, last] = found[..] else { return (tokens, false) };
-    tokens.drain(first..=last);
-    (tokens, true)
-}
-
-fn table(factor: &TableFactor) -> Result<ChangedTable, PlanError> {
-    match factor {
-        TableFactor::Table { name, alias, args: None, version: None, .. } => Ok(ChangedTable {
-            alias: alias.as_ref().map(|alias| alias.name.value.clone()),
-            ..object_name(name)?.into()
-        }),
-        _ => Err(PlanError::unsupported("changing anything but a table")),
-    }
-}
-
-impl Lower<'_> {
-    pub(super) fn insert(&mut self, insert: &ast::Insert) -> Result<Statement, PlanError> {
-        let TableObject::TableName(table) = &insert.table else {
-            return Err(PlanError::unsupported("INSERT into anything but a table"));
+    /// `FROM t INSERT INTO u SELECT ..`.
+    fn inserts_from(&mut self) -> Parsed<Statement> {
+        self.state.definitions = self.definitions()?;
+        self.expect("FROM")?;
+        let from = self.within_definitions(Self::relations)?;
+        let insert = |parser: &mut Self, from: Relation| {
+            parser.expect("INSERT")?;
+            parser.insert(|parser| if parser.is_select() { parser.selects_from(from) } else { parser.error() })
         };
-        let Some(source) = &insert.source else { return Err(PlanError::unsupported("INSERT without rows")) };
 
-        let mut partition = Vec::new();
-        for part in insert.partitioned.iter().flatten() {
-            partition.push(match self.expr(part)? {
-                Expr::Attribute { name, .. } => (name.join("."), None),
-                Expr::Function(call) if call.name == "=" || call.name == "==" => match call.arguments.as_slice() {
-                    [Expr::Attribute { name, .. }, value] => (name.join("."), Some(value.clone())),
-                    _ => return Err(PlanError::unsupported("this form of PARTITION")),
-                },
-                _ => return Err(PlanError::unsupported("this form of PARTITION")),
-            });
+        let first = insert(self, from)?;
+        while self.is("INSERT") {
+            self.refuse("several INSERTs after one FROM");
+            insert(self, RelationNode::OneRow.into())?;
+        }
+        self.state.definitions = None;
+        Ok(first)
+    }
+
+    fn insert(&mut self, rows: impl FnOnce(&mut Self) -> Parsed<Relation>) -> Parsed<Statement> {
+        if self.eat("WITH SCHEMA EVOLUTION") {
+            self.refuse("INSERT WITH SCHEMA EVOLUTION");
+        }
+        let overwrite = self.eat("OVERWRITE");
+        if overwrite && self.is_any(&["DIRECTORY", "LOCAL DIRECTORY"]) {
+            self.directory()?;
+            return Ok(Statement::Query(Box::new(rows(self)?)));
+        }
+        if self.eat("INTO") == overwrite {
+            self.lenient(Leniency::OmittedKeyword);
+        }
+        self.eat("TABLE");
+        let table = self.dotted_name()?;
+        if self.is("WITH (") && self.after("WITH", Self::properties)?.is_some() {
+            self.refuse("INSERT with options");
         }
 
-        let mut columns: Vec<String> =
-            insert.columns.iter().map(|column| Ok(object_name(column)?.join("."))).collect::<Result<_, PlanError>>()?;
-        columns.extend(insert.after_columns.iter().map(|column| column.value.clone()));
-        Ok(Statement::Insert {
-            table: object_name(table)?,
-            columns,
-            partition,
-            query: Box::new(self.query(source)?),
-            overwrite: insert.overwrite,
+        let mut columns = self.inserted_columns()?;
+        let partition = self.after("PARTITION", Self::partition)?.unwrap_or_default();
+        if !columns.is_empty() && !partition.is_empty() {
+            self.lenient(Leniency::ClauseOrder);
+        }
+        if self.eat("IF NOT EXISTS") {
+            self.refuse("INSERT with IF NOT EXISTS");
+        }
+        let by_name = columns.is_empty() && self.eat("BY NAME");
+        if columns.is_empty() && !by_name {
+            columns = self.inserted_columns()?;
+        }
+        if by_name {
+            self.refuse("INSERT BY NAME");
+        }
+        if self.after("REPLACE WHERE", Self::expression)?.is_some() {
+            self.refuse("INSERT with REPLACE WHERE");
+        }
+
+        self.state.is_insert = self.is("VALUES");
+        let query = Box::new(rows(self)?);
+        self.state.is_insert = false;
+        Ok(Statement::Insert { table, columns, partition, query, overwrite })
+    }
+
+    fn inserted_columns(&mut self) -> Parsed<Vec<String>> {
+        if self.is("(") && !self.is_subquery() { self.identifiers() } else { Ok(Vec::new()) }
+    }
+
+    /// The target of INSERT OVERWRITE DIRECTORY.
+    fn directory(&mut self) -> Parsed<()> {
+        self.refuse("INSERT OVERWRITE DIRECTORY");
+        self.eat_any(&["DIRECTORY", "LOCAL DIRECTORY"]);
+        if !self.is("USING") {
+            self.string()?;
+        }
+        if self.after("USING", Self::dotted_name)?.is_some() {
+            self.after("OPTIONS", Self::properties)?;
+            return Ok(());
+        }
+        self.row_format()?;
+        self.file_format().map(drop)
+    }
+
+    /// Hive's STORED AS and STORED BY. Returns whether one was there.
+    pub(super) fn file_format(&mut self) -> Parsed<bool> {
+        if self.after("STORED AS INPUTFORMAT", Self::string)?.is_some() {
+            self.expect("OUTPUTFORMAT")?;
+            self.string()?;
+        } else if self.after("STORED BY", Self::string)?.is_some() {
+            self.after("WITH SERDEPROPERTIES", Self::properties)?;
+        } else {
+            return Ok(self.after("STORED AS", Self::name)?.is_some());
+        }
+        Ok(true)
+    }
+
+    /// What follows PARTITION.
+    pub(super) fn partition(&mut self) -> Parsed<Partition> {
+        self.enclosed_list(|parser| {
+            let name = parser.name()?;
+            let value = parser.eat_any(&["=", "=="]).map(|_| parser.expression()).transpose()?;
+            Ok((name, value))
         })
     }
 
-    pub(super) fn delete(&mut self, delete: &ast::Delete) -> Result<Statement, PlanError> {
-        let (FromTable::WithFromKeyword(from) | FromTable::WithoutKeyword(from)) = &delete.from;
-        let [ast::TableWithJoins { relation, joins }] = from.as_slice() else {
-            return Err(PlanError::unsupported("DELETE from anything but a table"));
-        };
-        if !joins.is_empty() {
-            return Err(PlanError::unsupported("DELETE from a join"));
+    fn changed_table(&mut self) -> Parsed<ChangedTable> {
+        let name = self.dotted_name()?;
+        // Spark would take the WHERE of `DELETE FROM t WHERE` for an alias, and delete all rows.
+        let (start, alias) = (self.at, if self.peek(0).is_spelled(&["WHERE"]) { None } else { self.table_alias()? });
+        if alias.as_ref().is_some_and(|(_, columns)| !columns.is_empty()) {
+            self.reject(start, "COLUMN_ALIASES_NOT_ALLOWED", "42601", "The changed table cannot have column aliases.");
         }
-        // sqlparser accepts these clauses of other dialects. Ignoring them would delete too many rows.
-        if delete.using.is_some() || delete.limit.is_some() {
-            return Err(PlanError::unsupported("DELETE with USING or LIMIT"));
+        if self.is("WITH (") && self.after("WITH", Self::properties)?.is_some() {
+            self.refuse("options of a changed table");
         }
-
-        let target = table(relation)?;
-        let condition = delete.selection.as_ref().map(|condition| self.expr(condition)).transpose()?;
-        Ok(Statement::Delete { target, condition })
+        Ok(ChangedTable { alias: alias.map(|(alias, _)| alias), ..name.into() })
     }
 
-    pub(super) fn update(&mut self, update: &ast::Update) -> Result<Statement, PlanError> {
-        if !update.table.joins.is_empty() || update.from.is_some() {
-            return Err(PlanError::unsupported("UPDATE of a join"));
-        }
-        if update.limit.is_some() {
-            return Err(PlanError::unsupported("UPDATE with LIMIT"));
-        }
-
-        let target = table(&update.table.relation)?;
-        let condition = update.selection.as_ref().map(|condition| self.expr(condition)).transpose()?;
-        Ok(Statement::Update { target, assignments: self.assignments(&update.assignments)?, condition })
+    fn assignments(&mut self) -> Parsed<Vec<(Expr, Expr)>> {
+        self.list(|parser| {
+            let column = Expr::attribute(parser.dotted_name()?);
+            parser.expect_any(&["=", "=="])?;
+            Ok((column, parser.expression()?))
+        })
     }
 
-    fn assignments(&mut self, assignments: &[ast::Assignment]) -> Result<Vec<(Expr, Expr)>, PlanError> {
-        let assignment = |assignment: &ast::Assignment| match &assignment.target {
-            AssignmentTarget::ColumnName(name) => {
-                Ok((Expr::attribute(object_name(name)?), self.expr(&assignment.value)?))
-            }
-            AssignmentTarget::Tuple(_) => Err(PlanError::unsupported("an assignment to several columns at once")),
-        };
-        assignments.iter().map(assignment).collect()
-    }
+    fn merge(&mut self) -> Parsed<Statement> {
+        let (start, with_schema_evolution) = (self.at - 1, self.eat("WITH SCHEMA EVOLUTION"));
+        if !self.eat("INTO") {
+            self.lenient(Leniency::OmittedKeyword);
+        }
+        let target = self.changed_table()?;
+        self.expect("USING")?;
+        let source = self.within_definitions(Self::primary_relation)?;
+        self.expect("ON")?;
+        let condition = self.expression()?;
 
-    pub(super) fn merge(&mut self, merge: &ast::Merge, text: &str) -> Result<Statement, PlanError> {
-        let target = table(&merge.table)?;
-        let source = self.factor(&merge.source)?;
-        let condition = self.expr(&merge.on)?;
-        let mut lowered = MergeIntoTable {
+        let matched = self.merge_actions(&["WHEN MATCHED"], &["DELETE", "UPDATE SET *", "UPDATE SET"])?;
+        let not_matched =
+            self.merge_actions(&["WHEN NOT MATCHED BY TARGET", "WHEN NOT MATCHED"], &["INSERT *", "INSERT"])?;
+        let not_matched_by_source = self.merge_actions(&["WHEN NOT MATCHED BY SOURCE"], &["DELETE", "UPDATE SET"])?;
+        if self.is("WHEN") {
+            return Err(self.syntax_error(": the order of clauses is MATCHED, NOT MATCHED, NOT MATCHED BY SOURCE"));
+        }
+        if matched.is_empty() && not_matched.is_empty() && not_matched_by_source.is_empty() {
+            let message = "There must be at least one WHEN clause in a MERGE statement.";
+            self.reject(start, "MERGE_WITHOUT_WHEN", "42601", message);
+        }
+
+        let merge = MergeIntoTable {
             target,
             source,
             condition,
-            matched: Vec::new(),
-            not_matched: Vec::new(),
-            not_matched_by_source: Vec::new(),
-            with_schema_evolution: false,
+            matched,
+            not_matched,
+            not_matched_by_source,
+            with_schema_evolution,
         };
-
-        for clause in &merge.clauses {
-            let condition = clause.predicate.as_ref().map(|condition| self.expr(condition)).transpose()?;
-            let action = MergeAction { condition, kind: self.merge_action(&clause.action)? };
-            let has_no_by_source_clause = lowered.not_matched_by_source.is_empty();
-            match clause.clause_kind {
-                MergeClauseKind::Matched if has_no_by_source_clause && lowered.not_matched.is_empty() => {
-                    lowered.matched.push(action);
-                }
-                MergeClauseKind::NotMatched | MergeClauseKind::NotMatchedByTarget if has_no_by_source_clause => {
-                    lowered.not_matched.push(action);
-                }
-                MergeClauseKind::NotMatchedBySource => lowered.not_matched_by_source.push(action),
-                _ => {
-                    let hint = "the order of clauses is MATCHED, NOT MATCHED, NOT MATCHED BY SOURCE";
-                    return Err(super::parse::error_at(text, &clause.when_token.0, hint));
-                }
-            }
-        }
-        Ok(Statement::Merge(Box::new(lowered)))
+        Ok(Statement::Merge(Box::new(merge)))
     }
 
-    fn merge_action(&mut self, action: &ast::MergeAction) -> Result<MergeActionKind, PlanError> {
-        let is_star = |name: &Expr| matches!(name, Expr::Attribute { name, .. } if name == &[STAR]);
-        Ok(match action {
-            ast::MergeAction::Delete { .. } => MergeActionKind::Delete,
-            ast::MergeAction::Update(update) => {
-                let assignments = self.assignments(&update.assignments)?;
-                match assignments.as_slice() {
-                    [(name, _)] if is_star(name) => MergeActionKind::UpdateStar,
-                    _ => MergeActionKind::Update(assignments),
-                }
-            }
-            ast::MergeAction::Insert(insert) => {
-                let MergeInsertKind::Values(values) = &insert.kind else {
-                    return Err(PlanError::unsupported("INSERT ROW"));
-                };
-                let names = insert.columns.iter().map(|column| Ok(Expr::attribute(object_name(column)?)));
-                let names = names.collect::<Result<Vec<_>, PlanError>>()?;
-                let [values] = values.rows.as_slice() else {
-                    return Err(PlanError::unsupported("an INSERT of a MERGE with several rows"));
-                };
+    /// The clauses that begin with one of `openings` and have one of `actions`.
+    fn merge_actions(&mut self, openings: &[&str], actions: &[&str]) -> Parsed<Vec<MergeAction>> {
+        const BY_SOURCE: &str = "WHEN NOT MATCHED BY SOURCE";
+        let mut clauses = Vec::new();
+        while self.is(BY_SOURCE) == openings.contains(&BY_SOURCE) && self.eat_any(openings).is_some() {
+            let condition = self.after("AND", Self::expression)?;
+            self.expect("THEN")?;
+            let kind = match self.expect_any(actions)? {
+                "DELETE" => MergeActionKind::Delete,
+                "UPDATE SET *" => MergeActionKind::UpdateStar,
+                "UPDATE SET" => MergeActionKind::Update(self.assignments()?),
+                "INSERT *" => MergeActionKind::InsertStar,
+                _ => MergeActionKind::Insert(self.merge_insert()?),
+            };
+            clauses.push(MergeAction { condition, kind });
+        }
+        Ok(clauses)
+    }
 
-                if matches!(names.as_slice(), [name] if is_star(name)) {
-                    return Ok(MergeActionKind::InsertStar);
-                }
-                if names.len() != values.content.len() {
-                    return Err(PlanError::unsupported("an INSERT of a MERGE without a name for each value"));
-                }
-                let values = values.content.iter().map(|value| self.expr(value)).collect::<Result<Vec<_>, _>>()?;
-                MergeActionKind::Insert(names.into_iter().zip(values).collect())
-            }
-        })
+    fn merge_insert(&mut self) -> Parsed<Vec<(Expr, Expr)>> {
+        let (start, names) = (self.at, self.enclosed_list(Self::dotted_name)?);
+        self.expect("VALUES")?;
+        let values = self.enclosed(Self::expressions)?;
+        if names.len() != values.len() {
+            let message = "The number of inserted values cannot match the fields.";
+            self.reject(start, "_LEGACY_ERROR_TEMP_0006", "42601", message);
+        }
+        Ok(names.into_iter().map(Expr::attribute).zip(values).collect())
     }
 }

@@ -1,57 +1,91 @@
-//! `IDENTIFIER(..)`, which makes a name of strings and parameters wherever a name may stand.
+//! `IDENTIFIER(..)`, which makes a name of a string wherever a name may stand. The parser joins constant strings and
+//! parameters; any other argument is left to the session.
 
-use sqlparser::tokenizer::{Token, TokenWithSpan};
-
-use super::tokens::is_word;
-use super::{Lower, name_parts};
+use super::{Parameters, Parser, name_parts, parse_tokens};
 use crate::PlanError;
-use crate::spec::{Expr, Literal};
+use crate::limits::SQL_RETRIES_MAX;
+use crate::spec::{Expr, Literal, RoutineStatement};
+use crate::syntax::{Dialect, Kind, Token};
 
-impl Lower<'_> {
-    /// Replaces each clause with a quoted name, so that a parameter cannot add anything else to the statement.
-    pub(super) fn with_identifiers(&mut self, tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, PlanError> {
-        let (mut out, mut rest) = (Vec::with_capacity(tokens.len()), tokens.into_iter());
-        while let Some(first) = rest.next() {
-            let clause = if is_word(&first.token, "identifier") { self.identifier(rest.as_slice())? } else { None };
-            let Some((name, last)) = clause else {
-                out.push(first);
-                continue;
-            };
-            rest.nth(last);
-            let parts = name_parts(name.trim())?
-                .into_iter()
-                .flat_map(|part| [Token::Period, Token::make_word(&part, Some('`'))]);
-            out.extend(parts.skip(1).map(|token| TokenWithSpan { token, span: first.span }));
-        }
-        Ok(out)
+/// Replaces each clause with a quoted name, so that a parameter cannot add anything else to the statement.
+pub(super) fn replaced<'a>(tokens: Vec<Token<'a>>, text: &str, parameters: &Parameters) -> Result<Vec<Token<'a>>, PlanError> {
+    if !tokens.iter().any(|token| token.is("IDENTIFIER")) {
+        return Ok(tokens);
     }
 
-    /// The text of `('a' || :b)`, and the index of its last token. `None` if the tokens begin with anything else.
-    fn identifier(&mut self, tokens: &[TokenWithSpan]) -> Result<Option<(String, usize)>, PlanError> {
-        let mut tokens = tokens
-            .iter()
-            .map(|token| &token.token)
-            .enumerate()
-            .filter(|(_, token)| !matches!(token, Token::Whitespace(_)));
-        if !matches!(tokens.next(), Some((_, Token::LParen))) {
-            return Ok(None);
+    let (mut out, mut rest) = (Vec::with_capacity(tokens.len()), tokens.into_iter());
+    while let Some(first) = rest.next() {
+        let clause = if first.is("IDENTIFIER") { argument(rest.as_slice(), parameters)? } else { None };
+        let Some((name, last)) = clause else {
+            out.push(first);
+            continue;
+        };
+        if name.trim().is_empty() {
+            let message = "Syntax error, unexpected empty statement.";
+            return Err(PlanError::parse("PARSE_EMPTY_STATEMENT", "42617", message, text, first.start));
         }
-
-        let mut name = String::new();
-        while let Some((at, token)) = tokens.next() {
-            let value = match token {
-                Token::RParen if !name.is_empty() => return Ok(Some((name, at))),
-                Token::StringConcat => continue,
-                Token::SingleQuotedString(text) | Token::DoubleQuotedString(text) => {
-                    Expr::Literal(Literal::String(text.clone()))
-                }
-                Token::Placeholder(marker) if marker.starts_with('?') => self.parameter(marker)?,
-                Token::Colon if let Some((_, Token::Word(word))) = tokens.next() => self.parameter(&word.value)?,
-                _ => break,
-            };
-            let Expr::Literal(Literal::String(text)) = value else { break };
-            name += &text;
-        }
-        Ok(None)
+        let end = rest.nth(last).map_or(first.end, |last| last.end);
+        let token = |kind, text: String| Token { kind, text: text.into(), start: first.start, end, link: 0 };
+        let parts = name_parts(name.trim())?.into_iter();
+        out.extend(parts.flat_map(|part| [token(Kind::Symbol, ".".to_owned()), token(Kind::Quoted, part)]).skip(1));
     }
+    Ok(out)
+}
+
+/// The text of `('a' || :b)`, and the index of its last token. `None` if the tokens begin with anything else.
+fn argument(tokens: &[Token<'_>], parameters: &Parameters) -> Result<Option<(String, usize)>, PlanError> {
+    let mut tokens = tokens.iter().enumerate();
+    if !tokens.next().is_some_and(|(_, first)| first.is("(")) {
+        return Ok(None);
+    }
+
+    let mut name = String::new();
+    while let Some((at, token)) = tokens.next() {
+        let value = match (token.kind, &*token.text) {
+            (Kind::Symbol, ")") if at > 1 => return Ok(Some((name, at))),
+            (Kind::Symbol, "||") => continue,
+            (Kind::String, text) => Expr::Literal(Literal::String(text.to_owned())),
+            (Kind::Symbol, "?") => parameters.value(token)?,
+            (Kind::Symbol, ":") if let Some((_, name)) = tokens.next() => parameters.value(name)?,
+            _ => break,
+        };
+        let Expr::Literal(Literal::String(text)) = value else { break };
+        name += &text;
+    }
+    Ok(None)
+}
+
+/// Finds the last clause that [`replaced`] has left, and whose argument is an expression.
+pub(super) fn computed(
+    text: &str,
+    tokens: &[Token<'_>],
+    parameters: &Parameters,
+    dialect: Dialect,
+) -> Result<Option<RoutineStatement>, PlanError> {
+    if matches!(tokens, [set, next, ..] if set.is("SET") && !next.is_spelled(&["VAR", "VARIABLE"])) {
+        return Ok(None);
+    }
+    let starts = (1..tokens.len()).rev().filter(|at| tokens[*at].is("(") && tokens[at - 1].is("IDENTIFIER"));
+    for open in starts.take(SQL_RETRIES_MAX) {
+        let mut depth = 0;
+        let is_closed = |token: &Token<'_>| {
+            depth += i32::from(token.is("(")) - i32::from(token.is(")"));
+            depth == 0
+        };
+        let Some(close) = tokens[open..].iter().position(is_closed).map(|length| open + length) else { continue };
+        let inner = [&tokens[open + 1..close], &[Token { kind: Kind::End, ..tokens[close].clone() }]].concat();
+        let argument = match parse_tokens(text, inner, parameters, dialect, Parser::expression) {
+            Err(PlanError::Syntax { .. }) => continue,
+            argument => argument?,
+        };
+
+        // Markers in clauses that were replaced are in the text too.
+        let span = tokens[open - 1].start..tokens[close].end;
+        let markers = |end: usize| super::positional_markers(&text[..end], dialect);
+        let (used, mut parameters) = (markers(span.start)?..markers(span.end)?, parameters.clone());
+        let positional = parameters.positional.into_iter().enumerate().filter(|(at, _)| !used.contains(at));
+        parameters.positional = positional.map(|(_, value)| value).collect();
+        return Ok(Some(RoutineStatement::WithIdentifier { text: text.to_owned(), argument, span, parameters }));
+    }
+    Ok(None)
 }

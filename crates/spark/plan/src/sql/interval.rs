@@ -26,7 +26,7 @@ impl Parts {
             return Some(());
         }
 
-        let number: i64 = number.trim_start_matches('+').parse().ok()?;
+        let number: i64 = number.parse().ok()?;
         let (field, factor) = match unit {
             "year" | "yr" => (&mut self.months, 12),
             "quarter" => (&mut self.months, 3),
@@ -75,7 +75,7 @@ fn seconds(text: &str) -> Option<i64> {
         None => (false, text.strip_prefix('+').unwrap_or(text)),
     };
     let (integer, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    if fraction.len() > 9 || !fraction.bytes().all(|b| b.is_ascii_digit()) {
+    if fraction.len() > 9 || !integer.bytes().chain(fraction.bytes()).all(|b| b.is_ascii_digit()) {
         return None;
     }
     let integer: i64 = if integer.is_empty() { 0 } else { integer.parse().ok()? };

@@ -334,7 +334,7 @@ fn ddl_and_dml_statements_are_lowered() {
     let fields = table.schema.unwrap().fields;
     assert_eq!(fields.iter().map(|field| field.name.as_str()).collect::<Vec<_>>(), ["a", "b", "d", "e"]);
     assert_eq!(fields[0].metadata["comment"], "x");
-    assert_eq!(fields[1].metadata["CURRENT_DEFAULT"], "NULL");
+    assert_eq!(fields[1].metadata["CURRENT_DEFAULT"], "null");
     assert_eq!(fields[2].metadata["delta.generationExpression"], "a > 1 and b.c is null");
     assert_eq!(table.partitioning, ["a", "e"]);
     let pair = |key: &str, value: &str| (key.to_owned(), value.to_owned());

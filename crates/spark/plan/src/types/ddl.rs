@@ -1,19 +1,24 @@
-//! The parser for types and schemas in DDL, such as `a INT NOT NULL COMMENT 'x', b STRUCT<c: STRING>`.
+//! The grammar of types, and of schemas in DDL, such as `a INT NOT NULL COMMENT 'x', b STRUCT<c: STRING>`.
 
-use super::{DataType, StructField, StructType};
+use super::{DataType, StructField, StructType, collation};
+use crate::syntax::{self, Dialect, Kind, Leniency, Parsed, Parser};
 use crate::{PlanError, limits::TYPE_DEPTH_MAX};
 
 /// Parses a data type, such as `decimal(10,2)`. Like Spark, also accepts a column list as a struct.
 pub fn from_ddl(text: &str) -> Result<DataType, PlanError> {
-    match Parser::new(text).and_then(Parser::columns) {
-        Ok(schema) => Ok(DataType::Struct(schema)),
-        Err(as_columns) => match Parser::new(text).and_then(Parser::single_type) {
-            Ok(data_type) => Ok(data_type),
-            // Report the error of the more plausible reading: `fooo` as a type, `a fooo` as a column list.
-            Err(as_type) if is_one_type(text) => Err(as_type),
-            Err(_) => Err(as_columns),
-        },
-    }
+    from_ddl_in(text, Dialect::default())
+}
+
+/// Like [`from_ddl`], with a session's settings.
+pub fn from_ddl_in(text: &str, dialect: Dialect) -> Result<DataType, PlanError> {
+    let columns = parse(text, dialect, |parser| match parser.peek(0).kind {
+        Kind::End => Ok(Vec::new()),
+        _ => parser.list(|parser| parser.field(0)),
+    });
+    // Report the error of the more plausible reading: `fooo` as a type, `a fooo` as a column list.
+    columns.map(DataType::structure).or_else(|as_columns| {
+        single_type_in(text, dialect).map_err(|as_type| if is_one_type(text) { as_type } else { as_columns })
+    })
 }
 
 /// Parses a column list or a struct type.
@@ -26,7 +31,15 @@ pub fn schema_from_ddl(text: &str) -> Result<StructType, PlanError> {
 
 /// Parses exactly one type, such as the target of a CAST.
 pub(crate) fn single_type(text: &str) -> Result<DataType, PlanError> {
-    Parser::new(text).and_then(Parser::single_type)
+    single_type_in(text, Dialect::default())
+}
+
+pub(crate) fn single_type_in(text: &str, dialect: Dialect) -> Result<DataType, PlanError> {
+    parse(text, dialect, Parser::data_type)
+}
+
+fn parse<'a, T>(text: &'a str, dialect: Dialect, rule: impl Fn(&mut Parser<'a, ()>) -> Parsed<T>) -> Parsed<T> {
+    syntax::parse(text, syntax::tokens(text, dialect)?, dialect, || (), rule)
 }
 
 fn is_one_type(text: &str) -> bool {
@@ -34,243 +47,136 @@ fn is_one_type(text: &str) -> bool {
     text.split_once(['<', '(']).map_or(text, |(head, _)| head).split_whitespace().count() <= 1
 }
 
-#[derive(Debug, Clone, PartialEq)]
-enum Token {
-    /// A bare word or number, or a name in backticks.
-    Word {
-        text: String,
-        quoted: bool,
-    },
-    Text(String),
-    Symbol(char),
-    End,
-}
-
-struct Parser<'a> {
-    text: &'a str,
-    tokens: Vec<(usize, Token)>,
-    position: usize,
-    depth: usize,
-}
-
-impl<'a> Parser<'a> {
-    fn new(text: &'a str) -> Result<Self, PlanError> {
-        Ok(Self { text, tokens: tokens(text)?, position: 0, depth: 0 })
+impl<S> Parser<'_, S> {
+    pub(crate) fn data_type(&mut self) -> Parsed<DataType> {
+        self.type_at(0)
     }
 
-    fn peek(&self) -> &Token {
-        self.tokens.get(self.position).map_or(&Token::End, |(_, token)| token)
-    }
-
-    fn next(&mut self) -> Token {
-        let token = self.peek().clone();
-        self.position += 1;
-        token
-    }
-
-    /// Returns a syntax error at the next token.
-    fn error<T>(&self, hint: &str) -> Result<T, PlanError> {
-        let offset = self.tokens.get(self.position).map_or(self.text.len(), |(offset, _)| *offset);
-        let near = match self.peek() {
-            Token::Word { text, .. } | Token::Text(text) => format!("'{text}'"),
-            Token::Symbol(symbol) => format!("'{symbol}'"),
-            Token::End => "end of input".to_owned(),
-        };
-        Err(PlanError::syntax(self.text, offset, near, hint))
-    }
-
-    fn symbol(&mut self, symbol: char) -> bool {
-        let found = *self.peek() == Token::Symbol(symbol);
-        self.position += usize::from(found);
-        found
-    }
-
-    fn expect(&mut self, symbol: char) -> Result<(), PlanError> {
-        if self.symbol(symbol) { Ok(()) } else { self.error(&format!(": expected '{symbol}'")) }
-    }
-
-    fn keyword(&mut self, word: &str) -> bool {
-        let found = matches!(self.peek(), Token::Word { text, quoted: false } if text.eq_ignore_ascii_case(word));
-        self.position += usize::from(found);
-        found
-    }
-
-    fn end(&mut self) -> Result<(), PlanError> {
-        if *self.peek() == Token::End { Ok(()) } else { self.error("") }
-    }
-
-    fn columns(mut self) -> Result<StructType, PlanError> {
-        let mut fields = Vec::new();
-        if *self.peek() != Token::End {
-            loop {
-                fields.push(self.field()?);
-                if !self.symbol(',') {
-                    break;
-                }
-            }
-        }
-        self.end()?;
-        Ok(StructType { fields })
-    }
-
-    fn single_type(mut self) -> Result<DataType, PlanError> {
-        let data_type = self.data_type()?;
-        self.end()?;
-        Ok(data_type)
-    }
-
-    fn field(&mut self) -> Result<StructField, PlanError> {
-        let Token::Word { text: name, .. } = self.peek().clone() else { return self.error("") };
-        self.position += 1;
-        self.symbol(':');
-        let data_type = self.data_type()?;
-        let mut field = StructField::new(name, data_type, true);
-
-        loop {
-            if self.keyword("not") {
-                if !self.keyword("null") {
-                    return self.error("");
-                }
-                field.nullable = false;
-            } else if self.keyword("null") {
-                field.nullable = true;
-            } else if self.keyword("comment") {
-                let Token::Text(comment) = self.peek().clone() else { return self.error("") };
-                self.position += 1;
-                field.metadata.insert("comment".to_owned(), serde_json::Value::String(comment));
-            } else {
-                return Ok(field);
-            }
-        }
-    }
-
-    fn data_type(&mut self) -> Result<DataType, PlanError> {
-        self.depth += 1;
-        if self.depth > TYPE_DEPTH_MAX {
+    fn type_at(&mut self, depth: usize) -> Parsed<DataType> {
+        if depth >= TYPE_DEPTH_MAX {
             return Err(PlanError::TooDeep { depth_max: TYPE_DEPTH_MAX });
         }
-        let Token::Word { text: name, quoted: false } = self.peek().clone() else { return self.error("") };
-        self.position += 1;
 
-        let data_type = match name.to_ascii_lowercase().as_str() {
-            "array" => {
-                self.expect('<')?;
-                let element = self.data_type()?;
-                self.expect('>')?;
-                DataType::array(element, true)
-            }
-            "map" => {
-                self.expect('<')?;
-                let key = self.data_type()?;
-                self.expect(',')?;
-                let value = self.data_type()?;
-                self.expect('>')?;
-                DataType::map(key, value, true)
-            }
-            "struct" => self.structure()?,
-            "decimal" | "dec" | "numeric" => self.decimal()?,
-            "char" | "character" => DataType::Char(self.length()?),
-            "varchar" => DataType::VarChar(self.length()?),
-            "interval" => self.interval()?,
-            "time" => {
-                let precision = if self.symbol('(') { self.number_and_close()? } else { 6 };
-                match u8::try_from(precision) {
-                    Ok(precision @ 0..=6) => DataType::Time { precision },
-                    _ => return self.error(": time precision must be 0 to 6"),
-                }
-            }
-            "string" => {
-                if self.keyword("collate") {
-                    let Token::Word { text: collation, .. } = self.next() else { return self.error("") };
-                    if !collation.eq_ignore_ascii_case("utf8_binary") {
-                        return Err(PlanError::unsupported(format!("collation {collation}")));
-                    }
-                }
-                DataType::String
-            }
-            other => simple(other)
-                .ok_or_else(|| PlanError::DataType { name: format!("\"{}\"", name.to_ascii_uppercase()) })?,
+        let inner = |parser: &mut Self| crate::with_stack(|| parser.type_at(depth + 1));
+        let data_type = if self.eat("ARRAY <") {
+            DataType::array(inner(self)?, true)
+        } else if self.eat("MAP <") {
+            let key = inner(self)?;
+            self.expect(",")?;
+            DataType::map(key, inner(self)?, true)
+        } else if self.eat_any(&["STRUCT <>", "STRUCT < >"]).is_some() {
+            return Ok(DataType::structure([]));
+        } else if self.eat("STRUCT <") {
+            DataType::structure(self.list(|parser| crate::with_stack(|| parser.field(depth + 1)))?)
+        } else if self.eat("INTERVAL") {
+            return self.interval_type();
+        } else {
+            return self.named_type();
         };
-
-        self.depth -= 1;
+        self.expect(">")?;
         Ok(data_type)
     }
 
-    fn structure(&mut self) -> Result<DataType, PlanError> {
-        let mut fields = Vec::new();
-        self.expect('<')?;
-        if !self.symbol('>') {
-            loop {
-                fields.push(self.field()?);
-                if !self.symbol(',') {
-                    break;
-                }
-            }
-            self.expect('>')?;
-        }
-        Ok(DataType::structure(fields))
-    }
-
-    fn number(&mut self) -> Result<i32, PlanError> {
-        let Token::Word { text, quoted: false } = self.peek() else { return self.error("") };
-        let Ok(number) = text.parse::<i32>() else { return self.error("") };
-        self.position += 1;
-        Ok(number)
-    }
-
-    fn number_and_close(&mut self) -> Result<i32, PlanError> {
-        let number = self.number()?;
-        self.expect(')')?;
-        Ok(number)
-    }
-
-    fn length(&mut self) -> Result<i32, PlanError> {
-        self.expect('(')?;
-        self.number_and_close()
-    }
-
-    fn decimal(&mut self) -> Result<DataType, PlanError> {
-        if !self.symbol('(') {
-            return Ok(DataType::DECIMAL_DEFAULT);
-        }
-        let precision = self.number()?;
-        let scale = if self.symbol(',') {
-            let minus = self.symbol('-');
-            let scale = self.number()?;
-            if minus { -scale } else { scale }
+    /// A field of a struct, or a column of a schema, which has the depth 0.
+    fn field(&mut self, depth: usize) -> Parsed<StructField> {
+        let name = if self.peek(0).kind == Kind::Number {
+            self.lenient(Leniency::ColumnDefinition);
+            self.take()
         } else {
-            0
+            self.identifier()?
         };
-        self.expect(')')?;
-        decimal(precision, scale)
+        self.eat(":");
+        let mut field = StructField::new(name, self.type_at(depth)?, true);
+        while self.field_option(&mut field)? {}
+        Ok(field)
     }
 
-    fn interval(&mut self) -> Result<DataType, PlanError> {
-        const FIELDS: [(&str, bool, u8); 6] = [
-            ("year", true, 0),
-            ("month", true, 1),
-            ("day", false, 0),
-            ("hour", false, 1),
-            ("minute", false, 2),
-            ("second", false, 3),
-        ];
-
-        let field = |parser: &mut Self| FIELDS.iter().find(|(word, ..)| parser.keyword(word)).copied();
-        let Some((_, months, start)) = field(self) else { return Ok(DataType::CalendarInterval) };
-        let end = if self.keyword("to") {
-            match field(self) {
-                Some((_, same, end)) if same == months && end > start => end,
-                _ => return self.error(""),
-            }
+    /// NOT NULL or COMMENT. Returns false if neither follows.
+    pub(crate) fn field_option(&mut self, field: &mut StructField) -> Parsed<bool> {
+        if self.eat("NOT") {
+            self.expect("NULL")?;
+            field.nullable = false;
+        } else if self.eat_lenient("NULL", Leniency::ColumnDefinition) {
+            field.nullable = true;
+        } else if self.eat("COMMENT") {
+            field.metadata.insert("comment".to_owned(), self.string()?.into());
         } else {
-            start
-        };
-        Ok(if months { DataType::YearMonthInterval { start, end } } else { DataType::DayTimeInterval { start, end } })
+            return Ok(false);
+        }
+        Ok(true)
     }
+
+    /// A name, with numbers in parentheses or without.
+    fn named_type(&mut self) -> Parsed<DataType> {
+        if !matches!(self.peek(0).kind, Kind::Word | Kind::Name) {
+            return self.error();
+        }
+        let (start, name) = (self.at, self.take().to_ascii_lowercase());
+        let signed = |parser: &mut Self| if parser.eat("-") { Ok(-parser.number::<i32>()?) } else { parser.number() };
+        let numbers = if self.is("(") { self.enclosed_list(signed)? } else { Vec::new() };
+
+        let found = match (name.as_str(), numbers.as_slice()) {
+            ("decimal" | "dec" | "numeric", []) => Ok(DataType::DECIMAL_DEFAULT),
+            ("decimal" | "dec" | "numeric", &[precision]) => decimal(precision, 0),
+            ("decimal" | "dec" | "numeric", &[precision, scale]) => decimal(precision, scale),
+            ("string", []) if self.eat("COLLATE") => {
+                collation::named(&self.dotted_name()?.join(".")).map(collation::string_type)
+            }
+            ("char" | "character" | "varchar", [_]) if self.eat("COLLATE") => {
+                Err(PlanError::unsupported(format!("CHAR and VARCHAR with the collation {}", self.dotted_name()?.join("."))))
+            }
+            ("char" | "character", &[length @ (0..)]) => Ok(DataType::Char(length)),
+            ("varchar", &[length @ (0..)]) => Ok(DataType::VarChar(length)),
+            ("time", [] | [0..=6]) => {
+                self.eat("WITHOUT TIME ZONE");
+                Ok(DataType::Time { precision: numbers.first().map_or(6, |precision| *precision as u8) })
+            }
+            ("timestamp", []) if self.eat("WITH LOCAL TIME ZONE") => Ok(DataType::Timestamp),
+            ("timestamp", []) if self.eat("WITHOUT TIME ZONE") || self.dialect.timestamp_is_ntz => {
+                Ok(DataType::TimestampNtz)
+            }
+            (name, []) if let Some(found) = simple(name) => Ok(found),
+            (name, []) if let Some((class, example)) = incomplete(name) => {
+                let message = format!("The type \"{}\" is incomplete. Write it like {example}.", name.to_uppercase());
+                self.reject(start, class, "42K01", &message);
+                Ok(DataType::Null)
+            }
+            _ => Err(PlanError::DataType { name: format!("\"{}\"", self.text_since(start).to_ascii_uppercase()) }),
+        };
+        Ok(found.unwrap_or_else(|error| {
+            self.defer(error);
+            DataType::Null
+        }))
+    }
+
+    fn interval_type(&mut self) -> Parsed<DataType> {
+        const FIELDS: [&str; 6] = ["YEAR", "MONTH", "DAY", "HOUR", "MINUTE", "SECOND"];
+        let Some(start) = (0..6_u8).find(|field| self.eat(FIELDS[usize::from(*field)])) else {
+            return Ok(DataType::CalendarInterval);
+        };
+        let mut later = start + 1..if start < 2 { 2 } else { 6 };
+        let end = if self.eat("TO") { later.find(|field| self.eat(FIELDS[usize::from(*field)])) } else { Some(start) };
+        match end {
+            Some(end @ ..2) => Ok(DataType::YearMonthInterval { start, end }),
+            Some(end) => Ok(DataType::DayTimeInterval { start: start - 2, end: end - 2 }),
+            None => self.error(),
+        }
+    }
+}
+
+/// The error class and an example for a type that needs parameters.
+fn incomplete(lower: &str) -> Option<(&'static str, &'static str)> {
+    Some(match lower {
+        "char" | "character" | "varchar" => ("DATATYPE_MISSING_SIZE", "VARCHAR(10)"),
+        "array" => ("INCOMPLETE_TYPE_DEFINITION.ARRAY", "ARRAY<INT>"),
+        "map" => ("INCOMPLETE_TYPE_DEFINITION.MAP", "MAP<STRING, INT>"),
+        "struct" => ("INCOMPLETE_TYPE_DEFINITION.STRUCT", "STRUCT<a: INT>"),
+        _ => return None,
+    })
 }
 
 /// Parses the types whose name is a single word.
-pub(super) fn simple(lower: &str) -> Option<DataType> {
+pub(crate) fn simple(lower: &str) -> Option<DataType> {
     Some(match lower {
         "boolean" => DataType::Boolean,
         "tinyint" | "byte" => DataType::Byte,
@@ -299,64 +205,6 @@ pub(crate) fn decimal(precision: i32, scale: i32) -> Result<DataType, PlanError>
         (Ok(precision @ 39..), _) => Err(PlanError::DecimalPrecision { precision: precision.into() }),
         _ => Err(PlanError::DataType { name: format!("\"DECIMAL({precision},{scale})\"") }),
     }
-}
-
-fn tokens(text: &str) -> Result<Vec<(usize, Token)>, PlanError> {
-    let mut tokens = Vec::new();
-    let mut chars = text.char_indices().peekable();
-    while let Some((offset, first)) = chars.next() {
-        if first.is_whitespace() {
-            continue;
-        }
-        let token = match first {
-            '`' | '\'' | '"' => {
-                let mut content = String::new();
-                loop {
-                    match chars.next() {
-                        Some((_, c)) if c == first => {
-                            // A doubled backtick within a name is a literal backtick.
-                            if first == '`' && chars.peek().is_some_and(|(_, c)| *c == '`') {
-                                chars.next();
-                                content.push('`');
-                            } else {
-                                break;
-                            }
-                        }
-                        Some((_, '\\')) if first != '`' => {
-                            if let Some((_, escaped)) = chars.next() {
-                                content.push(match escaped {
-                                    'n' => '\n',
-                                    't' => '\t',
-                                    'r' => '\r',
-                                    other => other,
-                                });
-                            }
-                        }
-                        Some((_, c)) => content.push(c),
-                        None => return Err(PlanError::syntax(text, offset, format!("'{first}'"), "")),
-                    }
-                }
-                if first == '`' { Token::Word { text: content, quoted: true } } else { Token::Text(content) }
-            }
-            c if is_word(c) => {
-                let mut word = String::from(c);
-                while let Some((_, c)) = chars.next_if(|(_, c)| is_word(*c)) {
-                    word.push(c);
-                }
-                Token::Word { text: word, quoted: false }
-            }
-            '<' | '>' | '(' | ')' | ',' | ':' | '-' => Token::Symbol(first),
-            other => return Err(PlanError::syntax(text, offset, format!("'{other}'"), "")),
-        };
-        tokens.push((offset, token));
-    }
-
-    tokens.push((text.len(), Token::End));
-    Ok(tokens)
-}
-
-fn is_word(c: char) -> bool {
-    c.is_alphanumeric() || c == '_'
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{DataType, StructField, StructType, Udt, ddl};
+use super::{DataType, StructField, StructType, Udt, collation, ddl};
 use crate::PlanError;
 
 /// The maximum number of characters of an invalid text that an error quotes.
@@ -75,7 +75,7 @@ fn read(value: &Value) -> Option<DataType> {
 
 fn read_field(value: &Value) -> Option<StructField> {
     let object = value.as_object()?;
-    Some(StructField {
+    Some(collation::from_metadata(StructField {
         name: object.get("name")?.as_str()?.to_owned(),
         data_type: read(object.get("type")?)?,
         nullable: match object.get("nullable") {
@@ -86,7 +86,7 @@ fn read_field(value: &Value) -> Option<StructField> {
             None | Some(Value::Null) => Map::new(),
             Some(metadata) => metadata.as_object()?.clone(),
         },
-    })
+    }))
 }
 
 /// Parses the types that are written as strings, such as `integer` or `interval day to second`.
@@ -99,17 +99,14 @@ fn named(name: &str) -> Option<DataType> {
     }
 }
 
+fn write_field(field: &StructField) -> Value {
+    let (data_type, metadata) = collation::to_metadata(field);
+    json!({"name": field.name, "type": write(&data_type), "nullable": field.nullable, "metadata": metadata})
+}
+
 fn write(data_type: &DataType) -> Value {
     match data_type {
-        DataType::Struct(schema) => json!({
-            "type": "struct",
-            "fields": schema.fields.iter().map(|field| json!({
-                "name": field.name,
-                "type": write(&field.data_type),
-                "nullable": field.nullable,
-                "metadata": field.metadata,
-            })).collect::<Vec<_>>(),
-        }),
+        DataType::Struct(schema) => json!({"type": "struct", "fields": Vec::from_iter(schema.fields.iter().map(write_field))}),
         DataType::Array { element, contains_null } => {
             json!({"type": "array", "elementType": write(element), "containsNull": contains_null})
         }

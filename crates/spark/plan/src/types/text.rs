@@ -119,6 +119,7 @@ fn compact(data_type: &DataType, fields_max: usize) -> String {
         DataType::Double => "double".to_owned(),
         DataType::Decimal { precision, scale } => format!("decimal({precision},{scale})"),
         DataType::String => "string".to_owned(),
+        DataType::Collated(collation) => format!("string collate {collation}"),
         DataType::Char(length) => format!("char({length})"),
         DataType::VarChar(length) => format!("varchar({length})"),
         DataType::Date => "date".to_owned(),

@@ -54,9 +54,13 @@ impl DataType {
         }
     }
 
+    /// Whether Arrow's type lacks a part of it: a refinement, or the metadata of a field.
     #[must_use]
     pub fn has_refinement(&self) -> bool {
-        self.has_part(Self::is_refinement)
+        self.has_part(|part| match part {
+            Self::Struct(schema) => schema.fields.iter().any(|field| !field.metadata.is_empty()),
+            other => other.is_refinement(),
+        })
     }
 
     /// Replaces the outermost parts for which `replacement` returns a type.
@@ -78,12 +82,13 @@ impl DataType {
         self.replaced(&|part| if let Self::Udt(udt) = part { Some(udt.sql_type.without_udts()) } else { None })
     }
 
-    /// Takes over the user-defined types and interval fields of `declared`, wherever this type has their SQL type.
+    /// Takes over the user-defined types, interval fields and collations of `declared`, wherever this type stores them.
     #[must_use]
     pub fn with_udts_of(&self, declared: &Self) -> Self {
         match (self, declared) {
             (_, Self::Udt(_)) if catalog_string(self) == catalog_string(&declared.without_udts()) => declared.clone(),
-            (Self::DayTimeInterval { start: 0, end: 3 }, Self::DayTimeInterval { .. })
+            (Self::String, Self::Collated(_))
+            | (Self::DayTimeInterval { start: 0, end: 3 }, Self::DayTimeInterval { .. })
             | (Self::YearMonthInterval { start: 0, end: 1 }, Self::YearMonthInterval { .. }) => declared.clone(),
             (Self::Array { element, contains_null }, Self::Array { element: declared, .. }) => {
                 Self::array(element.with_udts_of(declared), *contains_null)
@@ -109,16 +114,19 @@ impl StructType {
         self.with_types(|field| field.data_type.without_udts())
     }
 
-    /// See [`DataType::with_udts_of`]. Fields are matched by name.
+    /// See [`DataType::with_udts_of`]. Fields are matched by name, and take over the metadata too.
     #[must_use]
     pub fn with_udts_of(&self, declared: &Self) -> Self {
-        self.with_types(|field| match declared.field(&field.name) {
-            Some(declared) => field.data_type.with_udts_of(&declared.data_type),
-            None => field.data_type.clone(),
-        })
+        Self::new(self.fields.iter().cloned().map(|mut field| {
+            if let Some(declared) = declared.field(&field.name) {
+                field.data_type = field.data_type.with_udts_of(&declared.data_type);
+                field.metadata.extend(declared.metadata.clone());
+            }
+            field
+        }))
     }
 
-    fn with_types(&self, new_type: impl Fn(&StructField) -> DataType) -> Self {
+    pub(super) fn with_types(&self, new_type: impl Fn(&StructField) -> DataType) -> Self {
         Self::new(self.fields.iter().map(|field| StructField { data_type: new_type(field), ..field.clone() }))
     }
 }

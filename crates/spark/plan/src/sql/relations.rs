@@ -1,0 +1,300 @@
+//! The clause FROM: tables, joins, samples and lateral views.
+
+use super::Parser;
+use super::query::closed;
+use super::select::CLAUSES;
+use crate::spec::{DataType, Expr, Join, JoinCriteria, JoinKind, Literal, Options, Relation, RelationNode};
+use crate::syntax::{Kind, Leniency, Parsed};
+
+/// The keywords that can follow a table, beside [`CLAUSES`] and [`NO_ALIASES`].
+const AFTER_TABLE: [&str; 7] = ["PIVOT", "UNPIVOT", "TABLESAMPLE", "SET", "WITH", "MAP", "REDUCE"];
+
+/// The words that are never the alias of a table.
+const NO_ALIASES: [&str; 16] = [
+    "ANTI",
+    "CROSS",
+    "EXCEPT",
+    "FULL",
+    "INNER",
+    "INTERSECT",
+    "JOIN",
+    "LATERAL",
+    "LEFT",
+    "MINUS",
+    "NATURAL",
+    "ON",
+    "RIGHT",
+    "SEMI",
+    "UNION",
+    "USING",
+];
+
+const JOINS: [(&str, JoinKind); 13] = [
+    ("JOIN", JoinKind::Inner),
+    ("INNER", JoinKind::Inner),
+    ("CROSS", JoinKind::Cross),
+    ("LEFT SEMI", JoinKind::LeftSemi),
+    ("SEMI", JoinKind::LeftSemi),
+    ("LEFT ANTI", JoinKind::LeftAnti),
+    ("ANTI", JoinKind::LeftAnti),
+    ("LEFT OUTER", JoinKind::LeftOuter),
+    ("LEFT", JoinKind::LeftOuter),
+    ("RIGHT OUTER", JoinKind::RightOuter),
+    ("RIGHT", JoinKind::RightOuter),
+    ("FULL OUTER", JoinKind::FullOuter),
+    ("FULL", JoinKind::FullOuter),
+];
+
+/// A table's alias, and the new names of its columns.
+type Alias = (String, Vec<String>);
+
+fn join(left: Relation, right: Relation, kind: JoinKind, criteria: JoinCriteria, is_lateral: bool) -> Relation {
+    RelationNode::Join(Join { left: Box::new(left), right: Box::new(right), kind, criteria, is_lateral }).into()
+}
+
+pub(super) fn with_alias(input: Relation, alias: Option<Alias>) -> Relation {
+    match alias {
+        Some((alias, columns)) => RelationNode::SubqueryAlias { input: Box::new(input), alias, columns }.into(),
+        None => input,
+    }
+}
+
+impl Parser<'_> {
+    /// What follows FROM. By default `a, b JOIN c` joins `c` to the product of `a` and `b`.
+    pub(super) fn relations(&mut self) -> Parsed<Relation> {
+        let mut relation = self.relation()?;
+        while self.eat(",") {
+            let is_lateral = self.eat("LATERAL");
+            let right =
+                if self.dialect.join_precedes_comma { self.nested(Self::relation)? } else { self.primary_relation()? };
+            self.grow(1)?;
+            relation = self.joins(join(relation, right, JoinKind::Cross, JoinCriteria::None, is_lateral))?;
+        }
+        relation = self.lateral_views(relation)?;
+        // After the lateral views there can only be PIVOT and UNPIVOT.
+        if self.is_pivot() { self.pivoted(relation) } else { Ok(relation) }
+    }
+
+    fn relation(&mut self) -> Parsed<Relation> {
+        self.eat("LATERAL");
+        let first = self.primary_relation()?;
+        self.joins(first)
+    }
+
+    /// The joins and pivots that follow a relation.
+    fn joins(&mut self, mut relation: Relation) -> Parsed<Relation> {
+        loop {
+            relation = match (self.is_join(), self.is_pivot()) {
+                (true, _) => self.join(relation)?,
+                (_, true) => self.pivoted(relation)?,
+                _ => return Ok(relation),
+            };
+            self.grow(1)?;
+        }
+    }
+
+    pub(super) fn is_join(&self) -> bool {
+        self.peek(0).kind == Kind::Word && (self.is("NATURAL") || JOINS.iter().any(|(words, _)| self.is(words)))
+    }
+
+    pub(super) fn join(&mut self, left: Relation) -> Parsed<Relation> {
+        let (start, is_natural) = (self.at, self.eat("NATURAL"));
+        let Some((words, kind)) = JOINS.into_iter().find(|(words, _)| self.eat(words)) else { return self.error() };
+        if words != "JOIN" {
+            self.expect("JOIN")?;
+        }
+        if is_natural && kind == JoinKind::Cross {
+            self.reject(
+                start,
+                "INCOMPATIBLE_JOIN_TYPES",
+                "42613",
+                "The join types NATURAL and CROSS are incompatible.",
+            );
+        }
+
+        let (is_lateral, right) = (self.eat("LATERAL"), self.primary_relation()?);
+        let criteria = if is_natural {
+            JoinCriteria::Natural
+        } else if self.eat("USING") {
+            JoinCriteria::Using(self.identifiers()?)
+        } else {
+            self.after("ON", Self::expression)?.map_or(JoinCriteria::None, JoinCriteria::On)
+        };
+        Ok(join(left, right, kind, criteria, is_lateral))
+    }
+
+    /// A table, a function, VALUES or something in parentheses, with its sample and alias.
+    pub(super) fn primary_relation(&mut self) -> Parsed<Relation> {
+        self.nested(|parser| {
+            if !parser.is_table_name() && parser.eat("VALUES") {
+                return parser.inline_table();
+            }
+            let is_query = parser.is_subquery();
+            let mut relation = match (is_query, parser.is("(")) {
+                (true, _) => parser.enclosed(Self::query)?,
+                (_, true) => parser.enclosed(Self::relation)?,
+                _ => parser.table_or_function()?,
+            };
+
+            let is_sampled = parser.eat("TABLESAMPLE");
+            if is_sampled {
+                relation = parser.sampled(relation)?;
+            }
+            relation = match parser.table_alias()? {
+                None if is_query => closed(relation),
+                alias => with_alias(relation, alias),
+            };
+            let is_late = !is_sampled && parser.eat_lenient("TABLESAMPLE", Leniency::ClauseOrder);
+            if is_late { parser.sampled(relation) } else { Ok(relation) }
+        })
+    }
+
+    /// Whether the next word, which may be a keyword, is followed by a clause, or by an alias and no more of an expression.
+    fn is_table_name(&self) -> bool {
+        let ends_table = |ahead: usize| {
+            let token = self.peek(ahead);
+            let is_join = token.is_spelled(&NO_ALIASES) && !self.peek(ahead + 1).is("(");
+            is_join || token.is_spelled(&CLAUSES) || token.kind == Kind::End || token.is(")") || token.is(";")
+        };
+        let is_constant = self.peek(1).is_spelled(&["NULL", "TRUE", "FALSE", "CURRENT_DATE", "CURRENT_TIMESTAMP"]);
+        self.peek(0).is("VALUES")
+            && (ends_table(1) || self.peek(1).is("AS") || self.peek(1).is_name() && !is_constant && ends_table(2))
+    }
+
+    pub(super) fn table_alias(&mut self) -> Parsed<Option<Alias>> {
+        let has_as = self.eat("AS");
+        if !has_as && (self.peek(0).is_spelled(&NO_ALIASES) || !self.is_alias(&AFTER_TABLE)) {
+            return Ok(None);
+        }
+        Ok(Some((self.name()?, if self.is("(") && !self.is_subquery() { self.identifiers()? } else { Vec::new() })))
+    }
+
+    fn table_or_function(&mut self) -> Parsed<Relation> {
+        let mut length = 1;
+        while self.is_at(length, ".") {
+            length += 2;
+        }
+        if !self.is_at(length, "(") {
+            return self.table();
+        }
+        let name = self.dotted_name()?.join(".").to_lowercase();
+        Ok(RelationNode::TableFunction { name, arguments: self.arguments(Self::argument)? }.into())
+    }
+
+    /// A table's name, with time travel and options.
+    pub(super) fn table(&mut self) -> Parsed<Relation> {
+        let name = self.dotted_name()?;
+        if let [unqualified] = name.as_slice() {
+            self.state.tables.push(unqualified.clone());
+        }
+        let mut options = self.time_travel()?;
+        if self.is("WITH (") && self.eat("WITH") {
+            options.extend(self.properties()?);
+        }
+        Ok(RelationNode::ReadTable { name, options, is_streaming: false }.into())
+    }
+
+    /// `VERSION AS OF` or `TIMESTAMP AS OF`, as an option of the reader.
+    pub(super) fn time_travel(&mut self) -> Parsed<Options> {
+        let ahead = usize::from(self.peek(0).is("FOR"));
+        let is_kind = |kinds: [&str; 2]| kinds.iter().any(|kind| self.is_at(ahead, kind));
+        let option = match self.is_at(ahead + 1, "AS OF") {
+            true if is_kind(["VERSION", "SYSTEM_VERSION"]) => "versionAsOf",
+            true if is_kind(["TIMESTAMP", "SYSTEM_TIME"]) => "timestampAsOf",
+            _ => return Ok(Vec::new()),
+        };
+        self.at += ahead + 3;
+
+        let point = match option {
+            "versionAsOf" => self.constant()?.map_or_else(|| self.error(), Ok)?,
+            _ => self.value()?,
+        };
+        let point = match point {
+            Expr::Cast { expr, data_type: DataType::Date | DataType::Timestamp, .. } => *expr,
+            other => other,
+        };
+        let point = match point {
+            Expr::Literal(Literal::String(text)) => text,
+            Expr::Literal(Literal::Integer(number)) => number.to_string(),
+            Expr::Literal(Literal::Long(number)) => number.to_string(),
+            _ => {
+                self.refuse("time travel by anything but a literal");
+                String::new()
+            }
+        };
+        Ok(vec![(option.to_owned(), point)])
+    }
+
+    /// What follows VALUES. As in Spark, a struct is a row, unless it is inserted or gets one name.
+    pub(super) fn inline_table(&mut self) -> Parsed<Relation> {
+        let (rows, alias) = (self.expressions()?, self.table_alias()?);
+        let has_one_column = self.state.is_insert || alias.as_ref().is_some_and(|(_, columns)| columns.len() == 1);
+        let unnamed = |value| if let Expr::Alias { expr, .. } = value { *expr } else { value };
+        let row = |row| match row {
+            Expr::Function(row)
+                if row.name == "row" || row.name == "struct" && (row.is_internal || !has_one_column) =>
+            {
+                row.arguments.into_iter().map(unnamed).collect()
+            }
+            value => vec![value],
+        };
+        Ok(with_alias(RelationNode::Values { rows: rows.into_iter().map(row).collect() }.into(), alias))
+    }
+
+    /// What follows TABLESAMPLE.
+    pub(super) fn sampled(&mut self, input: Relation) -> Parsed<Relation> {
+        let (start, input) = (self.at - 1, Box::new(input));
+        self.eat_any(&["SYSTEM", "BERNOULLI"]);
+        self.expect("(")?;
+        let (mut fraction, mut rows) = (1.0, None);
+        if self.eat("BUCKET") {
+            fraction = self.number()?;
+            self.expect("OUT OF")?;
+            fraction /= self.number::<f64>()?;
+            if self.after("ON", Self::operand)?.is_some() {
+                self.refuse("TABLESAMPLE with BUCKET and ON");
+            }
+        } else if self.is_at(1, "PERCENT") || self.is("-") && self.is_at(2, "PERCENT") {
+            fraction = if self.eat("-") { -self.number::<f64>()? } else { self.number()? } / 100.0;
+            self.expect("PERCENT")?;
+        } else {
+            rows = (!self.is(")")).then(|| self.expression()).transpose()?;
+            if !self.eat("ROWS") {
+                let message = "TABLESAMPLE needs a number of ROWS, PERCENT or a BUCKET.";
+                self.reject(start, "_LEGACY_ERROR_TEMP_0015", "0A000", message);
+            }
+        }
+        self.expect(")")?;
+        let seed = self.after("REPEATABLE", |parser| parser.enclosed(Self::number))?;
+
+        if !(0.0..=1.0).contains(&fraction) {
+            let message = format!("Sampling fraction ({fraction}) must be on interval [0, 1].");
+            self.reject(start, "_LEGACY_ERROR_TEMP_0064", "42601", &message);
+        }
+        Ok(Relation::new(match rows {
+            Some(limit) => RelationNode::Limit { input, limit },
+            None => RelationNode::Sample {
+                input,
+                lower_bound: 0.0,
+                upper_bound: fraction,
+                with_replacement: false,
+                seed,
+                deterministic_order: false,
+            },
+        }))
+    }
+
+    pub(super) fn lateral_views(&mut self, mut input: Relation) -> Parsed<Relation> {
+        while self.eat("LATERAL VIEW") {
+            let (outer, name) = (self.eat("OUTER"), self.separated(".", Self::name)?.join("."));
+            let generator = Expr::function(name.to_lowercase(), self.arguments(Self::argument)?);
+            // `explode(xs) AS x` names no table: Spark takes AS for its name.
+            let alias = if self.is("AS") { None } else { Some(self.name()?) };
+            let has_columns = self.eat("AS") || self.is_alias(&AFTER_TABLE);
+            let columns = if has_columns { self.list(Self::name)? } else { Vec::new() };
+            input = RelationNode::LateralView { input: Box::new(input), generator, outer, alias, columns }.into();
+            self.grow(1)?;
+        }
+        Ok(input)
+    }
+}
