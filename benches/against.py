@@ -1,8 +1,10 @@
-"""Two builds of Andiron in turns, ten pairs after a warm-up: CPU per row of flights or per record of the broker, or the cost of small batches.
+"""Two builds of Andiron in turns, ten pairs after a warm-up: CPU per row of flights, per record of the broker, per small batch or per plan.
 
 A build is slower when it takes over 5 % more than the old one in the median pair and more in at least three pairs of four; less than that is the
 machine's noise. Exits with 1 then.
 """
+import functools
+import math
 import pathlib
 import re
 import shutil
@@ -13,6 +15,7 @@ import tempfile
 from collections.abc import Callable
 
 import measure
+import tpc
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from demo import send
@@ -22,6 +25,7 @@ from server import Andiron, engine_pid, free_port
 
 PAIRS, ALLOWED, HERE = 10, 1.05, pathlib.Path(__file__).resolve().parent
 ROWS, RECORDS, RECORD_BYTES = 336_776, 300_000, 1024
+PLANS, TPC_SCALES = 100, {"tpch": 0.01, "tpcds": 0.1}
 
 Figures = dict[str, float]
 
@@ -65,6 +69,19 @@ def broker(server: Andiron, folder: pathlib.Path) -> Figures:
     return {"CPU per produced record, us": (between - before) * 1e6 / RECORDS, "CPU per consumed record, us": (after - between) * 1e6 / RECORDS}
 
 
+def planning(suite: str, server: Andiron, folder: pathlib.Path) -> Figures:
+    """Milliseconds of the server's CPU to parse, resolve and optimize a query of the suite."""
+    spark, texts = SparkSession.builder.remote(server.remote).create(), tpc.queries(suite)
+    tpc.create_views(spark, tpc.tables(suite, TPC_SCALES[suite]))
+    statements = [f"EXPLAIN {text}" for text in texts.values()] * math.ceil(PLANS / len(texts))
+    before = measure.cpu_seconds(server.process.pid)
+    for statement in statements:
+        spark.sql(statement)
+    spent = measure.cpu_seconds(server.process.pid) - before
+    spark.stop()
+    return {"CPU per planned query, ms": spent * 1e3 / len(statements)}
+
+
 def pipeline(server: Andiron, folder: pathlib.Path) -> Figures:
     """The micro-batches of bench pipeline, each kind for a second after a warm-up."""
     spark = SparkSession.builder.remote(server.remote).create()
@@ -81,7 +98,8 @@ def pipeline(server: Andiron, folder: pathlib.Path) -> Figures:
 
 def main() -> None:
     what, new, old = sys.argv[1:]
-    measured: Callable[[Andiron, pathlib.Path], Figures] = {"flights": flights, "broker": broker, "pipeline": pipeline}[what]
+    others = {"flights": flights, "broker": broker, "pipeline": pipeline}
+    measured: Callable[[Andiron, pathlib.Path], Figures] = functools.partial(planning, what) if what in TPC_SCALES else others[what]
     folder = pathlib.Path(tempfile.mkdtemp(prefix="andiron-bench-"))
     # An older build may have no schema registry.
     servers = {name: Andiron(binary, folder / name, kafka_port=free_port(), overrides=["schema.registry.listeners="]).start()

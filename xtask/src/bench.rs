@@ -19,7 +19,7 @@ pub struct Bench {
     options: Vec<String>,
 }
 
-#[derive(Clone, Copy, ValueEnum)]
+#[derive(Clone, Copy, PartialEq, ValueEnum)]
 enum Benchmark {
     /// From exec to answers on both ports, memory idle and after a first query; beside Apache Kafka and Spark Connect
     Start,
@@ -94,8 +94,9 @@ impl Benchmark {
 pub fn run(bench: &Bench) -> anyhow::Result<()> {
     let what = bench.what.to_possible_value().context("every benchmark has a name")?;
     let what = what.get_name();
-    if bench.against.is_some() && !matches!(bench.what, Benchmark::Flights | Benchmark::Broker | Benchmark::Pipeline) {
-        bail!("--against measures flights, broker and pipeline, not {what}");
+    let has_pairs = [Benchmark::Flights, Benchmark::Broker, Benchmark::Pipeline, Benchmark::Tpch, Benchmark::Tpcds];
+    if bench.against.is_some() && !has_pairs.contains(&bench.what) {
+        bail!("--against measures flights, broker, pipeline, tpch and tpcds, not {what}");
     }
     let has_options = bench.against.is_none() && bench.what.has_options();
     if !bench.options.is_empty() && !has_options {
