@@ -49,7 +49,7 @@ VALUES = [
     (f"{SQL}session.timeZone", "Europe/Atlantis", "INVALID_CONF_VALUE.TIME_ZONE"),
     (f"{DELTA}maxCommitAttempts", "-1", "INVALID_CONF_VALUE.REQUIREMENT"),
     (f"{SQL}globalTempDatabase", "global", "CANNOT_MODIFY_STATIC_CONFIG"),
-    (f"{SQL}legacy.interval.enabled", "true", "UNSUPPORTED_FEATURE"),
+    (f"{SQL}legacy.statisticalAggregate", "true", "UNSUPPORTED_FEATURE"),
     (f"{SQL}caseSensitive", "TRUE", None),
     (f"{SQL}shuffle.partitions", "auto", None),
     (f"{SQL}streaming.pollingDelay", "1s", None),
@@ -132,7 +132,7 @@ def operations(session, folder):
         "SHOW TABLES": sql("SHOW TABLES"),
         "UPDATE": sql(f"UPDATE {delta} SET n = 2"),
         "VACUUM": sql(f"VACUUM {delta}"),
-        "a nested WITH that repeats a name": sql("WITH t AS (SELECT 1) SELECT * FROM (WITH t AS (SELECT 2) SELECT * FROM t)"),
+        "an aggregation in a correlated subquery": sql("SELECT (SELECT count(*) FROM range(2) b WHERE a.id = b.id) FROM range(3) a"),
         "explain": sql("EXPLAIN SELECT 1"),
         "jdbc": lambda: session.read.format("jdbc").load().collect(),
         "replaceWhere": lambda: rows.write.format("delta").mode("overwrite").option("replaceWhere", "n = 1").save(f"{folder}/t"),
@@ -152,7 +152,7 @@ def test_each_operation_refuses_its_settings(session, tmp_path):
         for operation in setting.operations.split(","):
             with pytest.raises(PySparkException, match=re.escape(f"`{setting.key}` for {operation}:")):
                 examples[operation]()
-        assert session.sql("WITH t AS (SELECT 1) SELECT * FROM t").collect() == [(1,)]
+        assert session.sql("SELECT (SELECT count(*) FROM range(1))").collect() == [(1,)]
         session.conf.unset(setting.key)
 
 

@@ -29,6 +29,11 @@ impl ColumnIds {
         format!("#{}", self.next())
     }
 
+    /// The internal name of a column that a select list has a second time. See [`original`].
+    pub fn repeated(&self, internal: &str) -> String {
+        format!("{}={}", self.column(), original(internal))
+    }
+
     /// A column name that cannot collide with the user's names.
     pub fn alias(&self) -> String {
         format!("__andiron_{}", self.next())
@@ -41,7 +46,8 @@ impl ColumnIds {
 
     /// Advances the counter past the ids that these fields have as names.
     pub fn skip(&self, fields: &Fields) {
-        let ids = fields.iter().filter_map(|field| field.name().strip_prefix('#')?.parse::<i64>().ok());
+        let ids =
+            fields.iter().filter_map(|field| field.name().strip_prefix('#')?.split('=').next()?.parse::<i64>().ok());
         self.last.fetch_max(ids.max().unwrap_or(0).max(0).cast_unsigned(), Ordering::Relaxed);
     }
 
@@ -69,6 +75,11 @@ impl ColumnIds {
         })?;
         Ok(Resolved { plan: plan.data, columns: rows.columns })
     }
+}
+
+/// The name of the column that this one repeats, or else its own.
+pub fn original(internal: &str) -> &str {
+    internal.split_once('=').map_or(internal, |(_, repeated)| repeated)
 }
 
 /// Only the columns of scans have qualifiers.

@@ -34,7 +34,8 @@ pub struct OutputColumn {
     pub name: String,
     /// The name in the plan.
     pub internal: String,
-    /// The relation names that can qualify it: `t` in `t.a`.
+    /// The relation names that can qualify it: `t` in `t.a`. The full name of its table is one of them, with its parts
+    /// joined by a character that no name has.
     pub qualifiers: Vec<String>,
     /// The client's plan ids of the relations that have this column.
     pub plan_ids: Vec<i64>,
@@ -46,7 +47,30 @@ pub struct OutputColumn {
     pub udt: Option<Arc<SparkType>>,
 }
 
+const NAME_SEPARATOR: &str = "\0";
+
 impl OutputColumn {
+    /// Makes it a column of the table or view with this name, which may include the catalog and the database.
+    pub fn qualify(&mut self, table: &[String]) {
+        let full_name = (table.len() > 1).then(|| table.join(NAME_SEPARATOR));
+        self.qualifiers = table.last().cloned().into_iter().chain(full_name).collect();
+    }
+
+    /// The longest name of its relation.
+    pub fn relation_name(&self) -> Vec<&str> {
+        let full_name = self.qualifiers.iter().find(|name| name.contains(NAME_SEPARATOR));
+        full_name.or(self.qualifiers.first()).iter().flat_map(|name| name.split(NAME_SEPARATOR)).collect()
+    }
+
+    /// Whether a name of its relation ends with these parts. True for no parts.
+    pub fn has_qualifier(&self, parts: &[String], is_same: impl Fn(&str, &str) -> bool) -> bool {
+        let has_parts = |name: &String| {
+            let mut known = name.rsplit(NAME_SEPARATOR);
+            parts.iter().rev().all(|part| known.next().is_some_and(|known| is_same(known, part)))
+        };
+        parts.is_empty() || self.qualifiers.iter().any(has_parts)
+    }
+
     /// Under another name it is no longer a column of the DataFrames below.
     pub fn rename(&mut self, name: &str) {
         if !self.name.eq_ignore_ascii_case(name) {

@@ -29,7 +29,8 @@ pub fn cells_of(
             .columns()
             .iter()
             .zip(columns)
-            .map(|(c, column)| Printer::of_column(c, zone, column.interval_fields))
+            .zip(batch.schema_ref().fields())
+            .map(|((c, column), field)| Printer::of_column(c, zone, &column.spark_type(field)?))
             .collect::<Result<Vec<_>, _>>()?;
         for row in 0..batch.num_rows() {
             if rows.len() == row_limit {

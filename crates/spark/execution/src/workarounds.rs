@@ -5,6 +5,7 @@
 //! DataFusion does not, such as the order of rows, is no defect: that is in `optimizer` and `physical`.
 
 mod aggregate_statistics;
+mod empty_structs;
 mod field_filters;
 pub mod names;
 mod properties;
@@ -20,6 +21,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 
 use aggregate_statistics::UnfilteredAggregateStatistics;
+pub(crate) use empty_structs::without_empty_keys;
 use field_filters::PushFieldFilters;
 use properties::HideProperties;
 pub(crate) use properties::NoPropertiesExec;

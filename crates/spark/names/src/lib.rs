@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use andiron_functions::aggregates::summarized;
 use andiron_functions::scalar::kernels;
 use andiron_functions::scalar::table::DefaultArg;
-use andiron_plan::spec::{DataType, Expr, FrameBound, Function, Literal, SortOrder, Window};
+use andiron_plan::spec::{DataType, Expr, FrameBound, Function, Literal, SortOrder, SubqueryKind, Window};
 use andiron_plan::types::sql_string;
 use andiron_values::SparkError;
 use andiron_values::print::interval_text;
@@ -95,25 +95,42 @@ pub fn positional<'a>(function: &str, arguments: &'a [Expr]) -> Result<Cow<'a, [
         (Some(scalar), _) => (scalar.parameters, scalar.least),
         (_, summary) => summary.map(|it| (it.parameters, it.least)).unwrap_or_default(),
     };
-    if !(required.max(1)..=parameters.len()).contains(&arguments.len()) {
+    let is_named = |argument: &Expr| matches!(argument, Expr::NamedArgument { .. });
+    let first_named = arguments.iter().position(is_named).unwrap_or(arguments.len());
+    let fits = first_named < arguments.len() || arguments.len() >= required.max(1);
+    if !fits || parameters.is_empty() || first_named > parameters.len() {
         return Ok(arguments.into());
     }
 
-    let mut all = [vec![Expr::Literal(Literal::Null(DataType::Null)); required], defaults(function, required)].concat();
+    let refuse = |class: &str, fault: String| {
+        SparkError::analysis(class, "4274K", format!("Cannot invoke routine `{function}`: {fault}."))
+    };
+    let mut given: Vec<Option<&Expr>> = vec![None; parameters.len()];
     for (mut index, argument) in arguments.iter().enumerate() {
         if let Expr::NamedArgument { name, .. } = argument {
-            let unknown = || {
-                SparkError::analysis(
-                    "UNRECOGNIZED_PARAMETER_NAME",
-                    "4274K",
-                    format!("`{function}` has no parameter `{name}`."),
-                )
-            };
-            index = parameters.iter().position(|known| known.eq_ignore_ascii_case(name)).ok_or_else(unknown)?;
+            let found = parameters.iter().position(|known| known.eq_ignore_ascii_case(name));
+            index =
+                found.ok_or_else(|| refuse("UNRECOGNIZED_PARAMETER_NAME", format!("it has no parameter `{name}`")))?;
+        } else if given.get(index) != Some(&None) {
+            return Err(refuse(
+                "UNEXPECTED_POSITIONAL_ARGUMENT",
+                "a positional argument follows a named one".to_owned(),
+            ));
         }
-        all[index] = argument.clone();
+        if let Some(earlier) = given[index].replace(argument) {
+            let kind = if is_named(earlier) { "DOUBLE_NAMED_ARGUMENT_REFERENCE" } else { "BOTH_POSITIONAL_AND_NAMED" };
+            let fault = format!("the parameter `{}` has several arguments", parameters[index]);
+            return Err(refuse(&format!("DUPLICATE_ROUTINE_PARAMETER_ASSIGNMENT.{kind}"), fault));
+        }
     }
-    Ok(all.into())
+
+    let defaults = defaults(function, required);
+    let value = |(index, argument): (usize, Option<&Expr>)| {
+        let found = argument.or_else(|| defaults.get(index.checked_sub(required)?)).cloned();
+        let fault = || format!("the parameter `{}` is required", parameters[index]);
+        found.ok_or_else(|| refuse("REQUIRED_PARAMETER_NOT_FOUND", fault()))
+    };
+    given.into_iter().take(required + defaults.len()).enumerate().map(value).collect()
 }
 
 /// The spelling of a function in column names, where it differs from the call.
@@ -164,8 +181,10 @@ pub fn pretty(expr: &Expr) -> String {
             if matches!(**expr, Expr::Literal(_)) =>
         {
             match **expr {
+                _ if let DataType::Collated(collation) = data_type => format!("'{}' collate {collation}", pretty(expr)),
                 Expr::Literal(Literal::YearMonthInterval(months)) => interval_text(months.into(), data_type),
                 Expr::Literal(Literal::DayTimeInterval(us)) => interval_text(us, data_type),
+                Expr::Literal(Literal::CalendarInterval { .. }) => pretty(expr),
                 _ => format!("{} '{}'", cast_type(data_type), pretty(expr)),
             }
         }
@@ -209,9 +228,30 @@ pub fn pretty(expr: &Expr) -> String {
             text.push_str(" END");
             text
         }
-        Expr::Subquery { .. } => "scalarsubquery()".to_owned(),
+        Expr::Subquery { kind, .. } => subquery_text(kind, &[], pretty),
         Expr::Extension(_) => "extension".to_owned(),
     }
+}
+
+/// The text of a subquery that refers to these columns of the outer query. `print` prints the values of IN.
+pub fn subquery_text(kind: &SubqueryKind, outer: &[String], print: impl Fn(&Expr) -> String) -> String {
+    let outer = outer.join(", ");
+    let (text, negated) = match kind {
+        SubqueryKind::Exists { negated } => (format!("exists({outer})"), *negated),
+        SubqueryKind::In { values, negated } => {
+            let field = |(index, value): (usize, &Expr)| match value {
+                Expr::Attribute { .. } => format!("'{}', {}", column_name(value), print(value)),
+                _ => format!("'_{index}', {}", print(value)),
+            };
+            let value = match values.as_slice() {
+                [one] => print(one),
+                all => format!("named_struct({})", Vec::from_iter(all.iter().enumerate().map(field)).join(", ")),
+            };
+            (format!("({value} IN (listquery({outer})))"), *negated)
+        }
+        SubqueryKind::Scalar | SubqueryKind::TableArgument(_) => (format!("scalarsubquery({outer})"), false),
+    };
+    if negated { format!("(NOT {text})") } else { text }
 }
 
 /// Elides the text of a long operand that a name repeats. Nested, such names would grow exponentially.
@@ -274,14 +314,10 @@ fn frame_text(window: &Window) -> String {
     let bound = |bound: &FrameBound, unbounded: &str| match bound {
         FrameBound::CurrentRow => "CURRENT ROW".to_owned(),
         FrameBound::Unbounded => format!("UNBOUNDED {unbounded}"),
-        FrameBound::Value(Expr::Function(call)) if call.name == "negative" => match list(&call.arguments) {
-            size if size.starts_with("INTERVAL") => format!("{size} PRECEDING"),
-            size => format!("(- {size}) FOLLOWING"),
-        },
-        FrameBound::Value(value) => {
-            let text = pretty(value);
-            text.strip_prefix('-').map_or_else(|| format!("{text} FOLLOWING"), |size| format!("{size} PRECEDING"))
+        FrameBound::Value(Expr::Function(call)) if call.name == "negative" => {
+            format!("{} PRECEDING", list(&call.arguments))
         }
+        FrameBound::Value(value) => format!("{} FOLLOWING", pretty(value)),
     };
     let units = if frame.is_rows { "ROWS" } else { "RANGE" };
     format!("{units} BETWEEN {} AND {}", bound(&frame.lower, "PRECEDING"), bound(&frame.upper, "FOLLOWING"))
@@ -446,6 +482,9 @@ fn literal_text(literal: &Literal) -> String {
         }
         Literal::YearMonthInterval(months) => interval_text((*months).into(), &literal.data_type()),
         Literal::DayTimeInterval(us) => interval_text(*us, &literal.data_type()),
+        Literal::CalendarInterval { months, days, microseconds } => {
+            format!("INTERVAL '{}'", andiron_values::print::calendar_interval_text(*months, *days, *microseconds))
+        }
         Literal::Array { elements, .. } => {
             format!("array({})", elements.iter().map(literal_text).collect::<Vec<_>>().join(", "))
         }

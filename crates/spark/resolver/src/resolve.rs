@@ -5,32 +5,39 @@ mod aggregates;
 mod cached;
 mod calls;
 mod coerce;
+mod definitions;
 mod expression;
 mod filters;
 mod frame_columns;
 mod generators;
 mod grouping;
+mod grouping_sets;
 mod hidden;
 mod input_files;
 mod interval_fields;
 mod joins;
+mod metadata;
 mod missing_values;
 mod named;
 mod nearest;
 mod observe;
 mod operands;
 mod partitions;
+mod pipes;
 mod pivot;
 mod project;
 mod python;
 mod python_state;
 mod recursion;
+mod routines;
 mod scans;
 mod scope;
 mod set_operations;
 mod size;
 mod sorting;
+mod stars;
 mod statistics;
+mod strings;
 mod subqueries;
 mod time_windows;
 mod to_schema;
@@ -53,6 +60,8 @@ use andiron_execution::resolved::OutputColumn;
 use andiron_functions::scalar::cast::CastRules;
 use andiron_names as names;
 use andiron_plan::spec::{self, GroupKind, Relation, RelationNode as Node, walk};
+use andiron_routines::Routines;
+use andiron_routines::references::References;
 use andiron_values::datetime::Zone;
 use andiron_values::limits::PLAN_DEPTH_MAX;
 use andiron_values::{Exception, SparkError, settings};
@@ -69,6 +78,7 @@ pub use cached::keyed;
 use hidden::Hidden;
 pub(crate) use names::pretty;
 pub use python::foreach;
+pub use routines::new_function;
 use scope::Scope;
 use subqueries::{Outer, ResolvedSubquery};
 
@@ -90,10 +100,7 @@ pub async fn stored(session: &ResolverSession, relation: &Relation) -> Result<Re
 }
 
 /// Resolves the query of CREATE VIEW.
-pub(crate) async fn new_view(
-    session: &ResolverSession,
-    view: &andiron_catalog::Definition,
-) -> Result<Resolved, SparkError> {
+pub async fn new_view(session: &ResolverSession, view: &andiron_catalog::Definition) -> Result<Resolved, SparkError> {
     Resolver::new(session)?.view_query(view, true, &Names { is_stored: true, ..Names::default() }, 0).await
 }
 
@@ -129,6 +136,8 @@ pub fn function_exists(session: &ResolverSession, name: &str) -> Result<bool, Sp
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Names {
     definitions: HashMap<String, Resolved>,
+    /// The definitions that a WITH here does not simply hide: see [`Resolver::with_definitions`].
+    contested: Vec<String>,
     /// The relations that subqueries refer to by plan id.
     references: Vec<Relation>,
     view: Option<named::ViewContext>,
@@ -145,9 +154,11 @@ pub(crate) struct Resolver<'a> {
     state: SessionState,
     rules: CastRules,
     case_sensitive: bool,
+    default_collation: Option<String>,
     ids: ColumnIds,
     outer: Outer,
     known: Mutex<Vec<ResolvedSubquery>>,
+    routines: Routines,
     size: size::PlanSize,
 }
 
@@ -159,9 +170,11 @@ impl<'a> Resolver<'a> {
             state: session.runner().context().state(),
             rules: CastRules { ansi: session.conf().ansi(), zone },
             case_sensitive: session.conf().case_sensitive(),
+            default_collation: session.conf().get(strings::DEFAULT_COLLATION),
             ids: ColumnIds::default(),
             outer: Outer::default(),
             known: Mutex::default(),
+            routines: Routines::default(),
             size: size::PlanSize::default(),
         })
     }
@@ -179,10 +192,12 @@ impl<'a> Resolver<'a> {
             schema,
             rules: self.rules,
             case_sensitive: self.case_sensitive,
+            default_collation: self.default_collation.as_deref(),
             aggregates: None,
             variables: &[],
             outer: &self.outer,
             known: &self.known,
+            routines: &self.routines,
         }
     }
 
@@ -256,18 +271,24 @@ impl<'a> Resolver<'a> {
             }
 
             let (node, depth) = (&relation.node, depth + 1);
+            self.bind(References::of_node(node), names, depth).await?;
             let lenient = (names.refuses_products && joins::may_add_condition(node))
                 .then(|| Box::new(Names { refuses_products: false, ..names.clone() }));
             let (refuses_product, names) = (names.refuses_products, lenient.as_deref().unwrap_or(names));
-            let size_before = self.size.get();
+            let (size_before, noted) = (self.size.get(), self.outer.noted());
             let (mut resolved, mut hidden) = match (node, node.input()) {
+                (Node::Aggregate(aggregate), _) if let Some(filter) = self.having_as_where(aggregate) => {
+                    self.with_hidden(&filter, names, depth).await?
+                }
                 (Node::Join(join), _) => self.join(join, refuses_product, names, depth).boxed().await?,
                 (Node::CollectMetrics { input, name, metrics }, _) => {
                     let (input, hidden) = self.with_hidden(input, names, depth).await?;
+                    andiron_strings::groups::check_input(node, &input.plan)?;
                     (self.observe(input, name, metrics, relation.plan_id)?, Hidden { aggregated: None, ..hidden })
                 }
                 (_, Some(below)) => {
                     let (input, hidden) = self.with_hidden(below, names, depth).await?;
+                    self.note_outer_columns(noted, &input, &node.expressions());
                     self.over_input(node, input, hidden, names, depth).await?
                 }
                 _ => (self.source(node, names, depth).boxed().await?, Hidden::default()),
@@ -307,6 +328,7 @@ impl<'a> Resolver<'a> {
 
             let input = self.reveal_hidden(input, &hidden, node, &expressions)?;
             self.check_frame_columns(node, &input)?;
+            andiron_strings::groups::check_input(node, &input.plan)?;
             let input = self.with_file_properties(input, &expressions).boxed().await?;
             let aggregate = if let Node::Aggregate(aggregate) = node { Some(&**aggregate) } else { None };
             self.subqueries(&input, &expressions, aggregate, names, depth).boxed().await?;
@@ -335,18 +357,7 @@ impl<'a> Resolver<'a> {
                 let left = self.relation(left, names, depth).await?;
                 self.nearest_by_join(left, self.relation(right, names, depth).await?, ranking, *count, *is_outer)
             }
-            Node::With { definitions, input } => {
-                let mut inner = names.clone();
-                for (name, definition) in definitions {
-                    let size = self.size.get();
-                    let resolved = self.relation(definition, &inner, depth).await?;
-                    self.size.set(size)?;
-                    if inner.definitions.insert(name.to_lowercase(), resolved).is_some() {
-                        self.session.conf().check("a nested WITH that repeats a name")?;
-                    }
-                }
-                self.relation(input, &inner, depth).await
-            }
+            Node::With { definitions, input } => self.with_definitions(definitions, input, names, depth).boxed().await,
             Node::Recursive { name, anchor, step } => self.recursive(name, anchor, step, names, depth).await,
             Node::WithRelations { root, references } => {
                 let mut inner = names.clone();
@@ -381,7 +392,11 @@ impl<'a> Resolver<'a> {
             }
             Node::TableFunction { name, arguments } => {
                 let values = Vec::from_iter(arguments.iter().filter(|argument| python::as_table(argument).is_none()));
+                self.note_outer_columns(self.outer.noted(), &self.one_row()?, &values);
                 self.subqueries(&self.one_row()?, &values, None, names, depth).boxed().await?;
+                if let Some(rows) = self.sql_table_function(name, arguments)? {
+                    return Ok(rows);
+                }
                 let rows = self.over_table_argument(name, arguments, names, depth).boxed().await?;
                 rows.map_or_else(|| self.table_function(name, arguments), Ok)
             }
@@ -405,14 +420,12 @@ impl<'a> Resolver<'a> {
         depth: usize,
     ) -> Result<Resolved, SparkError> {
         match node {
-            Node::Filter { input: below, condition } => {
-                let (input, conditions) =
-                    self.over_aggregate(input, (below, aggregated), vec![condition.clone()], names, depth).await?;
+            Node::Filter { .. } => {
+                let (input, conditions) = self.over_aggregate(node, input, aggregated, names, depth).await?;
                 self.filter(input, &conditions[0])
             }
-            Node::Sort { input: below, order, is_global } => {
-                let keys = order.iter().map(|order| order.child.clone()).collect();
-                let (input, keys) = self.over_aggregate(input, (below, aggregated), keys, names, depth).await?;
+            Node::Sort { order, is_global, .. } => {
+                let (input, keys) = self.over_aggregate(node, input, aggregated, names, depth).await?;
                 self.sort(input, &keys, order, *is_global)
             }
             Node::Tail { limit, .. } => self.tail(input, usize::try_from(*limit).unwrap_or(0)).await,
@@ -446,13 +459,18 @@ impl<'a> Resolver<'a> {
         match node {
             Node::Project { expressions, .. } => self.project(input, expressions),
             Node::Limit { limit, .. } => {
-                Ok(Resolved { plan: limited(input.plan, 0, Some(self.row_count(limit)?))?, ..input })
+                let count = self.row_count(&input, limit)?;
+                Ok(Resolved { plan: limited(input.plan, 0, Some(count))?, ..input })
             }
             Node::Offset { offset, .. } => {
-                Ok(Resolved { plan: limited(input.plan, self.row_count(offset)?, None)?, ..input })
+                let count = self.row_count(&input, offset)?;
+                Ok(Resolved { plan: limited(input.plan, count, None)?, ..input })
             }
             Node::Distinct { .. } => self.distinct(input),
-            Node::SubqueryAlias { alias, columns, .. } => self.alias(input, alias, columns),
+            Node::SubqueryAlias { input: below, alias, columns } => {
+                project::check_aliases(&below.node, input.columns.len(), columns)?;
+                Ok(project::aliased(input, std::slice::from_ref(alias), columns))
+            }
             Node::Deduplicate { within_watermark: true, .. } if !input.is_streaming() => {
                 Err(SparkError::unsupported("dropDuplicatesWithinWatermark in a batch query"))
             }
@@ -460,6 +478,7 @@ impl<'a> Resolver<'a> {
                 self.deduplicate(input, if *all_columns { &[] } else { columns }, *within_watermark)
             }
             Node::WithColumns { columns, .. } => self.with_columns(input, columns),
+            Node::Pipe { operator, .. } => self.pipe(input, operator),
             Node::WithColumnsRenamed { renames, .. } => {
                 for (from, to) in renames {
                     for column in input.columns.iter_mut().filter(|column| self.same_name(&column.name, from)) {
@@ -499,6 +518,9 @@ impl<'a> Resolver<'a> {
             Node::Unpivot { ids, values, variable_column, value_column, .. } => {
                 self.unpivot(input, ids, values.as_deref(), variable_column, value_column)
             }
+            Node::UnpivotSeveral { ids, groups, variable_column, value_columns, .. } => {
+                self.unpivot_several(&input, ids, groups, variable_column, value_columns)
+            }
             Node::MapPartitions { is_barrier: true, .. } => Err(SparkError::unsupported("the barrier mode of tasks")),
             Node::MapPartitions { function, .. } => self.map_partitions(input, function),
             Node::GroupMap { grouping, function, .. } => self.group_map(input, grouping, function),
@@ -514,9 +536,8 @@ impl<'a> Resolver<'a> {
     }
 
     /// Evaluates the argument of LIMIT or OFFSET, which must be a non-negative constant.
-    fn row_count(&self, expr: &spec::Expr) -> Result<usize, SparkError> {
-        let schema = DFSchema::empty();
-        let scope = self.scope_of(&[], &schema);
+    fn row_count(&self, input: &Resolved, expr: &spec::Expr) -> Result<usize, SparkError> {
+        let scope = self.scope(input);
         let value = scope.expr(expr)?;
         let (subclass, rule) =
             match scope.constant_value(&value.expr)?.map(|value| scope::Typed::literal(value).as_integer()) {

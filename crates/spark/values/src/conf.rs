@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use andiron_plan::sql::Dialect;
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
@@ -80,6 +81,18 @@ impl Conf {
         let read = |text: &str| T::read(text, &definition.value_type);
         let given = self.get(setting.key).and_then(|text| read(&text));
         given.or_else(|| read(definition.default(self.version())?)).unwrap_or_default()
+    }
+
+    /// How SQL text is parsed with these settings.
+    pub fn dialect(&self) -> Dialect {
+        Dialect {
+            double_quoted_names: self.value(settings::DOUBLE_QUOTED_NAMES) && self.value(settings::ANSI),
+            regex_columns: self.value(settings::REGEX_COLUMNS),
+            timestamp_is_ntz: self.value(settings::TIMESTAMP_TYPE) == "TIMESTAMP_NTZ",
+            legacy_intervals: self.value(settings::LEGACY_INTERVAL),
+            legacy_set_precedence: self.value(settings::LEGACY_SET_PRECEDENCE),
+            join_precedes_comma: self.value(settings::RELATION_PRECEDENCE) && self.value(settings::ANSI),
+        }
     }
 
     /// The value of a setting if it was set.
@@ -183,6 +196,12 @@ impl Conf {
         self.value(settings::CASE_SENSITIVE)
     }
 
+    /// Whether `NULL IN ()` is null instead of false. From Spark 4.0 the default is the opposite of ANSI mode.
+    pub fn null_in_empty_list_is_null(&self) -> bool {
+        let value = self.get_or_default("spark.sql.legacy.nullInEmptyListBehavior");
+        value.map_or(!self.ansi(), |text| text.trim().eq_ignore_ascii_case("true"))
+    }
+
     pub fn allows_duplicate_variant_keys(&self) -> bool {
         self.value(settings::DUPLICATE_VARIANT_KEYS)
     }
@@ -206,7 +225,11 @@ impl Conf {
     }
 
     pub fn time_settings(&self) -> Result<TimeSettings, SparkError> {
-        Ok(TimeSettings { zone: Zone::of_session(&self.time_zone_name())?, policy: self.parser_policy() })
+        Ok(TimeSettings {
+            zone: Zone::of_session(&self.time_zone_name())?,
+            policy: self.parser_policy(),
+            prefers_ntz: self.prefers_ntz(),
+        })
     }
 
     /// The format of reads and writes that specify none.

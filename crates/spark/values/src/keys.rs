@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, make_array};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, StructArray, make_array};
+use arrow::buffer::BooleanBuffer;
 use arrow::compute::cast;
-use arrow::datatypes::{DataType, Float32Type, Float64Type};
+use arrow::datatypes::{DataType, FieldRef, Float32Type, Float64Type};
 
 use crate::SparkError;
 use crate::types::type_name;
@@ -45,8 +46,9 @@ pub fn check_set_column(column: &str, data_type: &DataType) -> Result<(), SparkE
     })
 }
 
-/// Refuses a variant as the key of `repartition`.
+/// Refuses a variant or a collated string as the key of `repartition`.
 pub fn check_partition_key(sql: &str, data_type: &DataType) -> Result<(), SparkError> {
+    crate::collation::refuse("repartition by a string", [data_type])?;
     refuse_variant(data_type, "UNSUPPORTED_FEATURE.PARTITION_BY_VARIANT", "0A000", |name| {
         format!(
             "The feature is not supported: Cannot use VARIANT producing expressions to partition a DataFrame, but the type of expression \"{sql}\" is {name}."
@@ -103,8 +105,34 @@ pub fn sortable(values: &ArrayRef) -> Result<ArrayRef, SparkError> {
     Ok(Arc::new(arrow::array::BinaryArray::try_new(offsets, bytes, values.logical_nulls())?))
 }
 
-/// A cast that treats dates, timestamps and intervals as their underlying integers.
+/// The type with BOOLEAN in place of each struct without fields.
+pub fn without_empty_structs(data_type: &DataType) -> DataType {
+    let field =
+        |field: &FieldRef| Arc::new(field.as_ref().clone().with_data_type(without_empty_structs(field.data_type())));
+    match data_type {
+        DataType::Struct(fields) if fields.is_empty() => DataType::Boolean,
+        DataType::Struct(fields) => DataType::Struct(fields.iter().map(field).collect()),
+        DataType::List(element) => DataType::List(field(element)),
+        other => other.clone(),
+    }
+}
+
+/// A cast that treats dates, timestamps and intervals as their underlying integers, and a struct without fields as true.
 pub fn reinterpreted(values: &ArrayRef, to: &DataType) -> Result<ArrayRef, SparkError> {
+    let (rows, nulls) = (values.len(), values.nulls().cloned());
+    match (values.data_type(), to) {
+        (from, to) if from == to => return Ok(Arc::clone(values)),
+        (DataType::Struct(_), DataType::Boolean) => {
+            return Ok(Arc::new(BooleanArray::new(BooleanBuffer::new_set(rows), nulls)));
+        }
+        (DataType::Boolean, DataType::Struct(_)) => return Ok(Arc::new(StructArray::new_empty_fields(rows, nulls))),
+        (DataType::Struct(_), DataType::Struct(fields)) => {
+            let columns = values.as_struct().columns().iter().zip(fields);
+            let columns = columns.map(|(column, field)| reinterpreted(column, field.data_type()));
+            return Ok(Arc::new(StructArray::try_new(fields.clone(), columns.collect::<Result<_, _>>()?, nulls)?));
+        }
+        _ => {}
+    }
     if let (Some(lists), DataType::List(field)) = (values.as_list_opt::<i32>(), to) {
         let (_, offsets, elements, nulls) = lists.clone().into_parts();
         let elements = reinterpreted(&elements, field.data_type())?;

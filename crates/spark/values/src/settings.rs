@@ -51,13 +51,35 @@ constants! {
     TIME_ZONE: Option<String> = "spark.sql.session.timeZone";
     TIME_PARSER_POLICY: String = "spark.sql.legacy.timeParserPolicy";
     TIMESTAMP_TYPE: String = "spark.sql.timestampType";
+    DOUBLE_QUOTED_NAMES: bool = "spark.sql.ansi.doubleQuotedIdentifiers";
+    RELATION_PRECEDENCE: bool = "spark.sql.ansi.relationPrecedence";
+    REGEX_COLUMNS: bool = "spark.sql.parser.quotedRegexColumnNames";
+    LEGACY_SET_PRECEDENCE: bool = "spark.sql.legacy.setopsPrecedence.enabled";
     LEGACY_INTERVAL: bool = "spark.sql.legacy.interval.enabled";
     DECIMAL_PRECISION_LOSS: bool = "spark.sql.decimalOperations.allowPrecisionLoss";
+    LEGACY_ARRAY_INSERT: bool = "spark.sql.legacy.negativeIndexInArrayInsert";
+    LEGACY_PERCENTILE_DISC: bool = "spark.sql.legacy.percentileDiscCalculation";
+    JAVA_CHARSETS: bool = "spark.sql.legacy.javaCharsets";
+    REPLACE_CODING_ERRORS: bool = "spark.sql.legacy.codingErrorAction";
+    CONCAT_BINARY_AS_STRING: bool = "spark.sql.function.concatBinaryAsString";
+    ELT_OUTPUT_AS_STRING: bool = "spark.sql.function.eltOutputAsString";
+    ENFORCE_RESERVED_KEYWORDS: bool = "spark.sql.ansi.enforceReservedKeywords";
     WAREHOUSE_DIR: String = "spark.sql.warehouse.dir";
     SHUFFLE_PARTITIONS: i64 = "spark.sql.shuffle.partitions";
     CROSS_JOINS: bool = "spark.sql.crossJoin.enabled";
     STRICT_COLUMN_RESOLUTION: bool = "spark.sql.analyzer.strictDataFrameColumnResolution";
     CURRENT_SETTINGS_FOR_VIEWS: bool = "spark.sql.legacy.useCurrentConfigsForView";
+    GROUP_BY_ALIASES: bool = "spark.sql.groupByAliases";
+    GROUP_BY_ORDINAL: bool = "spark.sql.groupByOrdinal";
+    ORDER_BY_ORDINAL: bool = "spark.sql.orderByOrdinal";
+    HAVING_AS_WHERE: bool = "spark.sql.legacy.parser.havingWithoutGroupByAsWhere";
+    COUNT_WITHOUT_ARGUMENTS: bool = "spark.sql.legacy.allowParameterlessCount";
+    COUNT_OF_TABLE_STAR: bool = "spark.sql.legacy.allowStarWithSingleTableIdentifierInCount";
+    EXISTS_SKIPS_EMPTY_GROUPS: bool =
+        "spark.sql.optimizer.decorrelateExistsSubqueryLegacyIncorrectCountHandling.enabled";
+    CTE_PRECEDENCE_POLICY: String = "spark.sql.legacy.ctePrecedencePolicy";
+    VIEW_SCHEMA_MODES: bool = "spark.sql.legacy.viewSchemaBindingMode";
+    VIEW_SCHEMA_COMPENSATION: bool = "spark.sql.legacy.viewSchemaCompensation";
     RECURSION_LEVELS_MAX: i64 = "spark.sql.cteRecursionLevelLimit";
     RECURSION_ROWS_MAX: i64 = "spark.sql.cteRecursionRowLimit";
     PIVOT_VALUES_MAX: i64 = "spark.sql.pivotMaxValues";
@@ -65,6 +87,8 @@ constants! {
     MAP_KEY_DEDUP_POLICY: String = "spark.sql.mapKeyDedupPolicy";
     HASH_OF_MAPS: bool = "spark.sql.legacy.allowHashOnMapType";
     CHUNK_BASE64: bool = "spark.sql.chunkBase64String.enabled";
+    READ_SIDE_CHAR_PADDING: bool = "spark.sql.readSideCharPadding";
+    NO_CHAR_PADDING_IN_PREDICATE: bool = "spark.sql.legacy.noCharPaddingInPredicate";
     DUPLICATE_VARIANT_KEYS: bool = "spark.sql.variant.allowDuplicateKeys";
 
     DEFAULT_FORMAT: String = "spark.sql.sources.default";

@@ -20,6 +20,8 @@ use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
 use super::Rule;
 use crate::exact_filters::ExactFilters;
+use crate::once::Shared;
+use crate::streaming::extension;
 use crate::workarounds::with_constant_last;
 
 /// Replaces DataFusion's rule, and calls it for single steps.
@@ -146,6 +148,7 @@ impl OptimizerRule for PushDownFilters {
             LogicalPlan::TableScan(scan) => with_scan_filters(scan, conditions)?,
             // A global aggregation has a row even for empty input, so a false condition below it would be lost.
             LogicalPlan::Aggregate(ref aggregate) if aggregate.group_expr.is_empty() => with_filter(input, conditions),
+            ref shared if extension::<Shared>(shared).is_some() => with_filter(input, conditions),
             other => self.through_other(conditions, other, config)?,
         }))
     }

@@ -11,6 +11,7 @@ use datafusion::logical_expr::utils::{conjunction, merge_schema};
 use datafusion::logical_expr::{Expr, Filter, Join, LogicalPlan};
 
 use super::filters::{Condition, filtered};
+use crate::workarounds::without_empty_keys;
 
 /// Prepares an optimized plan for DataFusion's physical planner.
 pub fn lowered(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -25,14 +26,16 @@ pub fn lowered(plan: LogicalPlan) -> Result<LogicalPlan> {
             LogicalPlan::TableScan(_) => Ok(Transformed::no(node)),
             LogicalPlan::Filter(filter) => lowered_filter(filter, &schema).map(Transformed::yes),
             LogicalPlan::Join(join) => lowered_join(join, &schema).map(Transformed::yes),
-            other => other.map_expressions(|expr| {
-                if let Expr::Column(_) = expr {
-                    return Ok(Transformed::no(expr));
-                }
-                let name = names.save(&expr);
-                let expr = if is_projection { output(expr, &schema)? } else { lazy(expr, &schema)? };
-                Ok(Transformed::yes(name.restore(expr)))
-            }),
+            other => other
+                .map_expressions(|expr| {
+                    if let Expr::Column(_) = expr {
+                        return Ok(Transformed::no(expr));
+                    }
+                    let name = names.save(&expr);
+                    let expr = if is_projection { output(expr, &schema)? } else { lazy(expr, &schema)? };
+                    Ok(Transformed::yes(name.restore(expr)))
+                })?
+                .transform_data(without_empty_keys),
         }
     };
     plan.transform_up_with_subqueries(lower).data()

@@ -2,6 +2,7 @@
 //!
 //! The optimized plan is searched, so each use has had its own filters pushed down, and only what is still equal is
 //! shared. Other operators are computed again: their results are seldom smaller than their inputs.
+//! The relations that [`crate::once`] has marked are shared in the same way.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -11,11 +12,11 @@ use andiron_functions::scalar::effects::Effects;
 use async_trait::async_trait;
 use datafusion::catalog::Session;
 use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNodeRecursion};
-use datafusion::common::{DFSchemaRef, Result, Statistics};
+use datafusion::common::{Result, Statistics};
 use datafusion::datasource::source_as_provider;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
-use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, UserDefinedLogicalNode, UserDefinedLogicalNodeCore};
+use datafusion::logical_expr::{Aggregate, LogicalPlan, UserDefinedLogicalNode};
 use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_plan::execution_plan::EmissionType;
 use datafusion::physical_plan::{
@@ -27,13 +28,14 @@ use parking_lot::Mutex;
 
 use super::stored::{PendingRows, Rows, filled};
 use crate::codec::{Decoder, Encoder, NodeCodec};
-use crate::streaming::plan_of;
+use crate::once::Shared;
+use crate::streaming::{extension, plan_of};
 
 type Plan = Arc<dyn ExecutionPlan>;
 
 /// Marks the aggregations that occur more than once.
 pub(super) fn marked(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let (mut seen, mut repeated) = (Vec::new(), Vec::new());
+    let (mut seen, mut repeated, mut has_marks) = (Vec::new(), Vec::new(), false);
     let end = plan.apply_with_subqueries(|node| match node {
         // Each iteration has other rows.
         LogicalPlan::RecursiveQuery(_) => Ok(TreeNodeRecursion::Stop),
@@ -45,8 +47,12 @@ pub(super) fn marked(plan: LogicalPlan) -> Result<LogicalPlan> {
             seen.push(aggregate.clone());
             Ok(TreeNodeRecursion::Continue)
         }
-        _ => Ok(TreeNodeRecursion::Continue),
+        other => {
+            has_marks |= extension::<Shared>(other).is_some();
+            Ok(TreeNodeRecursion::Continue)
+        }
     })?;
+    let plan = if has_marks { with_equal_inputs(plan, repeated.len())? } else { plan };
     if end == TreeNodeRecursion::Stop || repeated.is_empty() {
         return Ok(plan);
     }
@@ -59,10 +65,27 @@ pub(super) fn marked(plan: LogicalPlan) -> Result<LogicalPlan> {
         Ok(Transformed::no(node))
     };
     let mark = |input: LogicalPlan| match numbers.borrow_mut().pop().flatten() {
-        Some(number) => Ok(Transformed::yes(plan_of(Shared { input, number }))),
+        Some(number) => Ok(Transformed::yes(plan_of(Shared { input, number: number as u64 }))),
         None => Ok(Transformed::no(input)),
     };
     plan.transform_down_up_with_subqueries(compare, mark).data()
+}
+
+/// Numbers the marks that the plan came with, from `first`. All of one number get the input of the first, because their
+/// own may have been given other seeds.
+fn with_equal_inputs(plan: LogicalPlan, first: usize) -> Result<LogicalPlan> {
+    let mut known: Vec<Shared> = Vec::new();
+    let renumbered = |node: LogicalPlan| {
+        let Some(Shared { input, number }) = extension(&node) else { return Ok(Transformed::no(node)) };
+        // A hidden column may have been added to one of them.
+        let is_same = |it: &Shared| it.number == *number && it.input.schema().columns() == input.schema().columns();
+        let index = known.iter().position(is_same).unwrap_or(known.len());
+        if index == known.len() {
+            known.push(Shared { input: input.clone(), number: *number });
+        }
+        Ok(Transformed::yes(plan_of(Shared { input: known[index].input.clone(), number: (first + index) as u64 })))
+    };
+    plan.transform_down_with_subqueries(renumbered).data()
 }
 
 /// Finds an aggregation that has the same result.
@@ -90,42 +113,9 @@ fn tables(aggregate: &Aggregate) -> Option<Vec<usize>> {
     (end.ok()? != TreeNodeRecursion::Stop).then_some(addresses)
 }
 
-/// The nodes with one number have equal inputs.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Hash)]
-struct Shared {
-    input: LogicalPlan,
-    number: usize,
-}
-
-impl UserDefinedLogicalNodeCore for Shared {
-    fn name(&self) -> &str {
-        "Shared"
-    }
-
-    fn inputs(&self) -> Vec<&LogicalPlan> {
-        vec![&self.input]
-    }
-
-    fn schema(&self) -> &DFSchemaRef {
-        self.input.schema()
-    }
-
-    fn expressions(&self) -> Vec<Expr> {
-        Vec::new()
-    }
-
-    fn fmt_for_explain(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Shared: {}", self.number)
-    }
-
-    fn with_exprs_and_inputs(&self, _exprs: Vec<Expr>, mut inputs: Vec<LogicalPlan>) -> Result<Self> {
-        Ok(Self { input: inputs.swap_remove(0), number: self.number })
-    }
-}
-
-/// Plans the shared aggregations of one query.
+/// Plans the shared relations of one query.
 #[derive(Default)]
-pub(super) struct SharedPlanner(Mutex<HashMap<usize, Rows>>);
+pub(super) struct SharedPlanner(Mutex<HashMap<u64, Rows>>);
 
 #[async_trait]
 impl ExtensionPlanner for SharedPlanner {
@@ -149,14 +139,14 @@ impl ExtensionPlanner for SharedPlanner {
 /// Of the operators with one number, the first that is read runs its input and stores the rows for all.
 pub(super) struct SharedExec {
     input: Plan,
-    number: usize,
+    number: u64,
     rows: Rows,
     pending: OnceLock<PendingRows>,
     properties: Arc<PlanProperties>,
 }
 
 impl SharedExec {
-    fn above(input: Plan, number: usize, rows: Rows) -> Plan {
+    fn above(input: Plan, number: u64, rows: Rows) -> Plan {
         // The rows may come from an input that is partitioned and ordered differently.
         let properties = PlanProperties::new(
             EquivalenceProperties::new(input.schema()),

@@ -4,6 +4,7 @@
 //!   would then drop the column from the keys of sorts and windows.
 //! - It moves the sort of a window below a join or union, drops such columns from its keys, and then rejects its own plan.
 //!   The cases are in `random.txt` of the golden corpus.
+//! - It drops the repartitioning below a window whose keys are constant, and then rejects its own plan.
 
 use std::fmt;
 use std::sync::Arc;
@@ -35,8 +36,7 @@ pub(crate) struct HideProperties;
 impl PhysicalOptimizerRule for HideProperties {
     fn optimize(&self, plan: Plan, _config: &ConfigOptions) -> Result<Plan> {
         plan.transform_up(|step| {
-            if (step.is::<BoundedWindowAggExec>() || step.is::<WindowAggExec>()) && is_join_or_union(step.children()[0])
-            {
+            if window_keys(&step).is_some_and(|keys| misleads_window(step.children()[0], keys)) {
                 let input = NoPropertiesExec::above(Arc::clone(step.children()[0]));
                 return replace_children_if_necessary(step, vec![input]).map(Transformed::yes);
             }
@@ -55,6 +55,17 @@ impl PhysicalOptimizerRule for HideProperties {
     fn schema_check(&self) -> bool {
         true
     }
+}
+
+fn window_keys(plan: &Plan) -> Option<&[Arc<dyn PhysicalExpr>]> {
+    let bounded = plan.downcast_ref::<BoundedWindowAggExec>().map(BoundedWindowAggExec::window_expr);
+    let calls = bounded.or_else(|| plan.downcast_ref::<WindowAggExec>().map(WindowAggExec::window_expr))?;
+    Some(calls.first()?.partition_by())
+}
+
+fn misleads_window(input: &Plan, keys: &[Arc<dyn PhysicalExpr>]) -> bool {
+    let is_constant = |key| input.properties().eq_properties.is_expr_constant(key).is_some();
+    is_join_or_union(input) || (!keys.is_empty() && keys.iter().all(is_constant))
 }
 
 fn is_join_or_union(mut plan: &Plan) -> bool {

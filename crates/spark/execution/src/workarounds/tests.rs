@@ -262,3 +262,11 @@ fn comparisons_that_start_with_a_constant_are_merged_wrongly() {
 fn workarounds_without_a_test_were_reviewed_for_this_version() {
     assert_eq!(datafusion::DATAFUSION_VERSION.split('.').next(), Some("55"));
 }
+
+#[tokio::test]
+async fn a_struct_without_fields_cannot_be_a_grouping_key() {
+    let keys = Arc::new(StructArray::new_empty_fields(2, None)) as ArrayRef;
+    let rows = RecordBatch::try_from_iter([("key", keys)]).unwrap();
+    let groups = SessionContext::new().read_batch(rows).unwrap().distinct().unwrap();
+    assert!(tokio::spawn(groups.collect()).await.is_err_and(|error| error.is_panic()));
+}

@@ -1,6 +1,7 @@
-//! OVER, and the clause WINDOW. A window is defined after its use, so a text with that clause is parsed twice.
+//! OVER, and the clause WINDOW. A window is defined after its use, so a text with that clause is parsed twice, and
+//! a third time if a definition uses a later one.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use super::Parser;
 use crate::PlanError;
@@ -29,7 +30,10 @@ pub(super) struct Windows {
 impl Parser<'_> {
     pub(super) fn with_named_windows<T>(&mut self, rule: impl Fn(&mut Self) -> Parsed<T>) -> Parsed<T> {
         let mut parsed = rule(self)?;
-        if !self.state.windows.defined.is_empty() {
+        for pass in 0..2 {
+            if self.state.windows.defined.is_empty() || pass > 0 && self.state.windows.undefined.is_none() {
+                break;
+            }
             (self.state.windows.scope_count, self.state.windows.undefined) = (0, None);
             self.restart();
             parsed = rule(self)?;
@@ -54,17 +58,20 @@ impl Parser<'_> {
     /// Returns whether the clause was there.
     pub(super) fn window_clause(&mut self) -> Parsed<bool> {
         let scope = self.state.windows.scopes.last().copied().unwrap_or_default();
-        let mut names = Vec::new();
+        let mut names = HashSet::new();
         let definition = |parser: &mut Self| {
             let (start, name) = (parser.at, parser.identifier()?.to_lowercase());
             parser.expect("AS")?;
-            if names.contains(&name) {
+            if !names.insert(name.clone()) {
                 let message = format!("Invalid SQL syntax: The definition of window `{name}` is repetitive.");
                 parser.reject(start, "INVALID_SQL_SYNTAX.REPETITIVE_WINDOW_DEFINITION", "42000", &message);
             }
-            let specification = parser.specification()?;
-            parser.state.windows.defined.insert((scope, name.clone()), specification);
-            names.push(name);
+            let (undefined, specification) = (parser.state.windows.undefined.take(), parser.specification()?);
+            let windows = &mut parser.state.windows;
+            if windows.undefined.is_none() {
+                windows.defined.insert((scope, name), specification);
+                windows.undefined = undefined;
+            }
             Ok(())
         };
         Ok(self.after("WINDOW", |parser| parser.list(definition))?.is_some())

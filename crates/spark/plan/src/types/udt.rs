@@ -34,7 +34,7 @@ impl DataType {
         self.has_part(|part| matches!(part, Self::Udt(_)))
     }
 
-    fn has_part(&self, test: fn(&Self) -> bool) -> bool {
+    pub(super) fn has_part(&self, test: fn(&Self) -> bool) -> bool {
         match self {
             _ if test(self) => true,
             Self::Array { element, .. } => element.has_part(test),

@@ -11,8 +11,8 @@ use andiron_functions::aggregates::registers::RegisterKind;
 use andiron_functions::aggregates::summarized;
 use andiron_functions::scalar::effects::Effects;
 use andiron_plan::spec::{self, Function, SortOrder};
-use andiron_values::SparkError;
 use andiron_values::conf::SparkVersion;
+use andiron_values::{SparkError, settings};
 use arrow::datatypes::{DataType, IntervalUnit};
 use datafusion::common::ScalarValue;
 use datafusion::functions_aggregate::{bit_and_or_xor as bits, bool_and_or as booleans};
@@ -270,21 +270,26 @@ impl Scope<'_> {
         let found = find(&call.name).map(|found| (found, found.names[0])).or(summary.map(|of| (&SUMMARIZED, of.name)));
         let (definition, name) = found.ok_or_else(|| SparkError::unresolved_routine(&call.name))?;
         self.session.conf().check(&format!("{name}()"))?;
+        let filter = call.filter.as_ref().map(|filter| self.aggregate_filter(filter, window.is_some())).transpose()?;
         if window.is_none() {
             check_not_nested(call_expr)?;
         }
 
-        let filter = call.filter.as_ref().map(|f| self.boolean(self.expr(f)?, &sql)).transpose()?;
         let (arguments, mut args, mut order) = (positional(name, &call.arguments)?, Vec::new(), Vec::new());
         for argument in arguments.iter() {
             match argument {
-                spec::Expr::Star { .. } if name == "count" && !call.is_distinct => args.push(literal(1i64)),
+                spec::Expr::Star { .. } if name == "count" && self.counts_rows(call) => args.push(literal(1i64)),
                 spec::Expr::Star { .. } => args.extend(self.star(argument)?.into_iter().map(|(_, value)| value)),
                 spec::Expr::SortOrder(by) => order.push((self.expr(&by.child)?, by.as_ref())),
                 other => args.push(self.expr(other)?),
             }
         }
 
+        if name == "count" && args.is_empty() && self.session.conf().value(settings::COUNT_WITHOUT_ARGUMENTS) {
+            args.push(literal(None::<i64>));
+        }
+        let all = args.iter().chain(order.iter().map(|(key, _)| key));
+        andiron_strings::calls::check_aggregate(name, all.map(|value| &value.data_type))?;
         check_arity(
             name,
             definition.min_args,
@@ -338,6 +343,28 @@ impl Scope<'_> {
             }
         }
         (definition.build)(aggregation)
+    }
+
+    /// Whether a call of `count` stands for `count(1)`. Any other star is expanded, and rows with a null do not count.
+    pub(super) fn counts_rows(&self, call: &Function) -> bool {
+        let is_table = |target| !self.is_column(target) && !self.session.conf().value(settings::COUNT_OF_TABLE_STAR);
+        !call.is_distinct
+            && matches!(call.arguments.as_slice(), [spec::Expr::Star { target, .. }] if target.is_empty() || is_table(target))
+    }
+
+    fn aggregate_filter(&self, filter: &spec::Expr, is_over_window: bool) -> Result<Expr, SparkError> {
+        let sql = pretty(filter);
+        let invalid = |subclass: &str, reason: &str| {
+            let message = format!("The FILTER expression \"{sql}\" in an aggregate function is invalid. It {reason}.");
+            SparkError::analysis(&format!("INVALID_AGGREGATE_FILTER.{subclass}"), "42903", message)
+        };
+        if !is_over_window && has_aggregate(filter) {
+            return Err(invalid("CONTAINS_AGGREGATE", "has an aggregate function"));
+        }
+        if !is_over_window && super::windows::check_no_windows(filter, "FILTER").is_err() {
+            return Err(invalid("CONTAINS_WINDOW_FUNCTION", "has a window function"));
+        }
+        self.boolean(self.expr(filter)?, &sql).map_err(|_| invalid("NOT_BOOLEAN", "must have the type \"BOOLEAN\""))
     }
 }
 

@@ -26,15 +26,13 @@ use andiron_functions::scalar::kernels::{self, KernelId};
 use andiron_functions::scalar::table::{Nulls, Settings};
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction, TableKernel};
 use andiron_plan::spec::{self, Function};
-use andiron_values::error::quote_name;
-use andiron_values::types::struct_fields;
 use andiron_values::{SparkError, settings};
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 
 use super::aggregates::is_aggregate;
 use super::names::{canonical, column_name, defaults, is_unsupported, pretty};
-use super::scope::{Scope, Typed, column, is_visible};
+use super::scope::{Scope, Typed};
 use arguments::Args;
 
 /// A function whose types a `FunctionDef` cannot express. It takes precedence over a `FunctionDef` of the same name.
@@ -69,8 +67,26 @@ static RULES: LazyLock<HashMap<&'static str, &'static Rule>> = LazyLock::new(|| 
     tables.into_iter().flatten().flat_map(|rule| rule.names.iter().map(move |name| (*name, rule))).collect()
 });
 
+/// Whether a name in lower case is that of an operator or a built-in function, which no function in SQL hides.
+pub(super) fn is_built_in(name: &str) -> bool {
+    let (name, format) = (canonical(name), ["from_", "to_", "schema_of_"].iter().find_map(|it| name.strip_prefix(it)));
+    RULES.contains_key(name)
+        || kernels::definition(name).is_some()
+        || !name.contains(char::is_alphanumeric)
+        || is_aggregate(name)
+        || super::windows::is_window_function(name)
+        || super::generators::is_generator(name)
+        || lambdas::FUNCTIONS.iter().any(|(known, ..)| *known == name)
+        || matches!(name, "struct" | "when" | "window" | "session_window" | "distributed_sequence_id")
+        || matches!(format, Some("json" | "csv" | "avro" | "protobuf"))
+        || super::names::cast_by_name(name).is_some()
+}
+
 impl Scope<'_> {
     pub(crate) fn function(&self, call: &Function, call_expr: &spec::Expr) -> Result<Typed, SparkError> {
+        if let Some(value) = self.sql_call(call)? {
+            return Ok(value);
+        }
         let lower = call.name.to_lowercase();
         if let Some(udf) = self.session.user_code().function(&lower) {
             if call.is_distinct || call.filter.is_some() {
@@ -122,14 +138,21 @@ impl Scope<'_> {
             args.push(self.expr(&default)?);
         }
 
-        restrictions::check(self, name, &args, call_expr)?;
+        if !super::strings::has_collation(&args) {
+            restrictions::check(self, name, &args, call_expr)?;
+        }
         let is_base64 = match (name, args.as_slice()) {
             ("to_char" | "to_varchar", [_, format]) => {
                 format.as_text().is_some_and(|text| text.eq_ignore_ascii_case("base64"))
             }
             _ => name == "base64",
         };
-        let value = self.call(name, args, call_expr)?;
+        let value = self.call(name, args, call_expr).map_err(|error| match call.arguments.last() {
+            Some(spec::Expr::SortOrder(_)) => {
+                super::aggregates::unsupported_syntax(name, "WITHIN GROUP (ORDER BY ...)")
+            }
+            _ => error,
+        })?;
         if is_base64 && !self.session.conf().value(settings::CHUNK_BASE64) {
             return self.call_named("replace", vec![value, Typed::text("\r\n"), Typed::text("")]);
         }
@@ -194,52 +217,16 @@ impl Scope<'_> {
         self.case(conditions, values, &pretty(call_expr))
     }
 
-    /// Expands a star to named columns or struct fields.
-    pub(crate) fn star(&self, star: &spec::Expr) -> Result<Vec<(String, Typed)>, SparkError> {
-        let spec::Expr::Star { target, plan_id, except } = star else { return Ok(Vec::new()) };
-        let is_excepted = |name: &str| except.iter().any(|e| e.last().is_some_and(|e| self.same_name(e, name)));
-        let columns: Vec<_> = match target.last() {
-            Some(qualifier) => self.columns.iter().filter(|c| self.has_qualifier(c, qualifier)).collect(),
-            None => self
-                .columns
-                .iter()
-                .filter(|c| is_visible(c) && plan_id.is_none_or(|id| c.plan_ids.contains(&id)))
-                .collect(),
-        };
-
-        let mut found = Vec::new();
-        if columns.is_empty() && !target.is_empty() {
-            if let Some(outer) = self.outer_star(target) {
-                return outer;
-            }
-            // The target is not a qualifier, so it must be a struct.
-            let (value, _) = self.attribute(target, *plan_id)?;
-            let Some(fields) = struct_fields(&value.data_type) else { return Err(self.cannot_expand_star(target)) };
-            for (index, field) in fields.iter().enumerate().filter(|(_, field)| !is_excepted(field.name())) {
-                found.push((field.name().clone(), self.field_at(value.clone(), fields, index)?));
-            }
-            return Ok(found);
-        }
-
-        for c in columns {
-            found.push((c.name.clone(), Typed { expr: column(&c.internal), data_type: self.type_of(c)? }));
-        }
-        found.retain(|(name, _)| !is_excepted(name));
-        Ok(found)
-    }
-
-    fn cannot_expand_star(&self, target: &[String]) -> SparkError {
-        let columns: Vec<_> = self.suggestions("").iter().map(|name| quote_name(name)).collect();
-        let message = format!(
-            "Cannot resolve {}.* given input columns {}. Please check that the specified table or struct exists and is accessible in the input columns.",
-            quote_name(&target.join(".")),
-            columns.join(", ")
-        );
-        SparkError::analysis("CANNOT_RESOLVE_STAR_EXPAND", "42704", message)
-    }
-
     /// Resolves a call whose arguments are already resolved.
     pub(super) fn call(&self, name: &str, values: Vec<Typed>, call_expr: &spec::Expr) -> Resolution {
+        if name == "collate" || super::strings::has_collation(&values) {
+            return self.collated_call(name, values, call_expr);
+        }
+        self.call_by_rule(name, values, call_expr)
+    }
+
+    /// Like [`Self::call`], but does not check that the function knows the collations of its arguments.
+    pub(super) fn call_by_rule(&self, name: &str, values: Vec<Typed>, call_expr: &spec::Expr) -> Resolution {
         if let Some((name, rule)) = RULES.get_key_value(name) {
             let mut args = Args::new(name, values, call_expr);
             args.check_arity(&rule.arity)?;

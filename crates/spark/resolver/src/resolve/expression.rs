@@ -22,19 +22,27 @@ impl Scope<'_> {
     pub(crate) fn expr(&self, expr: &spec::Expr) -> Result<Typed, SparkError> {
         use spec::Expr as E;
         match expr {
-            E::Literal(literal) => Ok(Typed::literal(self.literal(literal)?)),
+            E::Literal(literal) => Ok(self.in_default_collation(Typed::literal(self.literal(literal)?), "")),
             E::Attribute { name, plan_id, is_metadata } => {
                 if *is_metadata {
                     return Err(SparkError::unsupported("the column _metadata"));
                 }
                 match self.bare_function(name) {
-                    Some(function) => self.call_named(function, Vec::new()),
+                    Some(function) => self.expr(&E::function(function, Vec::new())),
                     None => Ok(self.attribute(name, *plan_id)?.0),
                 }
             }
-            E::Function(function) => self.function(function, expr),
+            E::Function(function) => Ok(self.in_default_collation(self.function(function, expr)?, &function.name)),
             E::Cast { expr, data_type, mode } => self.explicit_cast(expr, data_type, *mode),
             E::Alias { expr, .. } => self.expr(expr),
+            // SQL's `ARRAY[1]`, unless there is a column of that name.
+            E::ExtractValue { child, extraction }
+                if let E::Attribute { name, plan_id: None, .. } = &**child
+                    && matches!(name.as_slice(), [word] if word.eq_ignore_ascii_case("array"))
+                    && self.expr(child).is_err() =>
+            {
+                self.expr(&E::function("array", vec![E::clone(extraction)]))
+            }
             E::ExtractValue { child, extraction } => self.extract(self.expr(child)?, extraction),
             E::Case { operand: None, branches, otherwise } => {
                 self.case_expression(None, branches, otherwise.as_deref(), expr)
@@ -46,7 +54,10 @@ impl Scope<'_> {
             E::NamedArgument { value, .. } => self.expr(value),
             E::SortOrder(order) => self.expr(&order.child),
             E::Window(window) => self.window(window),
-            E::UpdateFields { child, field, value } => self.update_fields(self.expr(child)?, field, value.as_deref()),
+            E::UpdateFields { child, field, value } => {
+                let path: Vec<_> = field.split('.').map(str::to_owned).collect();
+                self.update_fields(self.expr(child)?, &path, value.as_deref())
+            }
             E::Star { .. } | E::Regex { .. } => Err(SparkError::analysis(
                 "INVALID_USAGE_OF_STAR_OR_REGEX",
                 "42000",
@@ -57,7 +68,7 @@ impl Scope<'_> {
                 Some(found) => Ok(Typed { expr: column(&found.internal), data_type: found.data_type.clone() }),
                 None => Err(SparkError::unresolved_column(name, &[])),
             },
-            E::Subquery { kind, .. } => self.subquery(expr, kind),
+            E::Subquery { kind, query } => self.subquery(expr, kind, query),
             E::Lambda { .. } => Err(SparkError::analysis(
                 "INVALID_LAMBDA_FUNCTION_CALL.NON_HIGHER_ORDER_FUNCTION",
                 "42K0D",
@@ -69,12 +80,12 @@ impl Scope<'_> {
 
     /// The function that a name without parentheses calls, unless a column has that name.
     pub(super) fn bare_function(&self, name: &[String]) -> Option<&'static str> {
-        let is_called = |function: &&str| {
-            matches!(name, [word] if word.eq_ignore_ascii_case(function)) && self.attribute(name, None).is_err()
-        };
-        ["current_user", "session_user", "current_date", "current_timestamp", "localtimestamp"]
-            .into_iter()
-            .find(is_called)
+        let [word] = name else { return None };
+        let mut functions =
+            ["current_user", "session_user", "current_date", "current_timestamp", "localtimestamp"].into_iter();
+        let function = functions.find(|function| word.eq_ignore_ascii_case(function));
+        let function = function.or(word.eq_ignore_ascii_case("grouping__id").then_some("grouping_id"));
+        function.filter(|_| self.attribute(name, None).is_err())
     }
 
     fn case_expression(
@@ -120,7 +131,7 @@ impl Scope<'_> {
 
     fn extract(&self, child: Typed, extraction: &spec::Expr) -> Result<Typed, SparkError> {
         match &child.data_type {
-            DataType::Struct(_) => match self.expr(extraction)?.as_text() {
+            DataType::Struct(_) => match self.expr(extraction)?.plain().as_text() {
                 Some(name) => self.field(child, name),
                 None => Err(SparkError::analysis(
                     "INVALID_EXTRACT_FIELD_TYPE",
@@ -169,8 +180,14 @@ impl Scope<'_> {
         Ok(self.run("map_value", KernelId::MapValue, Nulls::Always, value_type, vec![map.expr, key.expr]))
     }
 
-    fn update_fields(&self, parent: Typed, field: &str, value: Option<&spec::Expr>) -> Result<Typed, SparkError> {
-        let Some(fields) = types::struct_fields(&parent.data_type).cloned() else {
+    /// Sets the nested field of a struct, or drops it if there is no value.
+    pub(super) fn update_fields(
+        &self,
+        parent: Typed,
+        path: &[String],
+        value: Option<&spec::Expr>,
+    ) -> Result<Typed, SparkError> {
+        let (Some(fields), [field, inner @ ..]) = (types::struct_fields(&parent.data_type).cloned(), path) else {
             return Err(SparkError::unexpected_input_type(
                 "update_fields",
                 "first",
@@ -181,10 +198,10 @@ impl Scope<'_> {
         };
 
         self.with_shared_value(parent, |parent| {
-            if let Some((outer, inner)) = field.split_once('.') {
+            if !inner.is_empty() {
                 // Update the nested struct, then replace the field that holds it.
-                let updated = self.update_fields(self.field(parent.clone(), outer)?, inner, value)?;
-                return self.with_field(parent, &fields, outer, Some(updated));
+                let updated = self.update_fields(self.field(parent.clone(), field)?, inner, value)?;
+                return self.with_field(parent, &fields, field, Some(updated));
             }
             let value = value.map(|v| self.expr(v)).transpose()?;
             self.with_field(parent, &fields, field, value)

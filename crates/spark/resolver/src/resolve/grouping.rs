@@ -3,27 +3,38 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
+use andiron_execution::Resolved;
 use andiron_execution::plans::projected;
 use andiron_execution::resolved::OutputColumn;
 use andiron_execution::streaming::{
     Deduplicate, SessionAggregate, is_session_window, plan_of, row_count, with_column_names, with_key_names,
 };
-use andiron_execution::{Resolved, decorrelate};
-use andiron_plan::spec::{self, GroupKind};
-use andiron_values::SparkError;
+use andiron_plan::spec::{self, GroupKind, RelationNode as Node};
+use andiron_rewrites::decorrelate;
+use andiron_rewrites::equivalence::is_same;
+use andiron_rewrites::grouping_sets::keys_of_sessions;
+use andiron_strings::groups as collated;
+use andiron_values::conf::SparkVersion;
 use andiron_values::keys::{check_group_key, check_set_column};
+use andiron_values::{SparkError, settings};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
-use datafusion::logical_expr::{Aggregate, Distinct, Expr, Filter, GroupingSet, LogicalPlan, LogicalPlanBuilder, lit};
+use datafusion::logical_expr::{Aggregate, Expr, GroupingSet, LogicalPlan, LogicalPlanBuilder, lit};
 
 use super::aggregates::{has_aggregate, is_aggregate};
+use super::grouping_sets::bind_grouping_call;
 use super::names::pretty;
 use super::project::Item;
-use super::scope::{Aggregates, Scope, Typed, column};
+use super::python::has_part;
+use super::scope::{Aggregates, HIDDEN, Scope, Typed, column, contains};
+use super::sorting::is_all;
 use super::walk::map_children;
-use super::{Resolver, subqueries, windows};
+use super::{Resolver, subqueries, time_windows, windows};
+
+/// Follows the plan ids that a key had before grouping sets. In Spark 4 `drop` does not find it by those.
+pub(super) const SET_KEY: i64 = -1;
 
 /// A grouping expression, and its column.
-type Key = (Expr, OutputColumn);
+pub(super) type Key = (Expr, OutputColumn);
 
 impl Resolver<'_> {
     /// A global aggregation: a select list of aggregates without GROUP BY.
@@ -48,65 +59,66 @@ impl Resolver<'_> {
         })
     }
 
+    /// With a legacy setting, HAVING without GROUP BY filters the select list.
+    pub(super) fn having_as_where(&self, aggregate: &spec::Aggregate) -> Option<Box<spec::Relation>> {
+        let is_global = aggregate.kind == GroupKind::GroupBy && aggregate.grouping.is_empty();
+        let condition =
+            aggregate.having.as_ref().filter(|_| is_global && self.session.conf().value(settings::HAVING_AS_WHERE))?;
+        let list = Node::Project { input: aggregate.input.clone(), expressions: aggregate.aggregates.clone() };
+        Some(Box::new(Node::Filter { input: Box::new(list.into()), condition: condition.clone() }.into()))
+    }
+
     fn aggregate_list(&self, input: Resolved, aggregate: &spec::Aggregate) -> Result<Resolved, SparkError> {
         let (input, windowed) = self.windowed(input, [&aggregate.grouping, &aggregate.aggregates])?;
         if let Some([grouping, aggregates]) = windowed {
-            return self.aggregate_list(input, &spec::Aggregate { grouping, aggregates, ..aggregate.clone() });
+            let kind = time_windows::in_sets(aggregate, &grouping);
+            return self.aggregate_list(input, &spec::Aggregate { kind, grouping, aggregates, ..aggregate.clone() });
+        }
+        // Each empty set is a group of its own, like that of a constant. In Spark 4.3 a single one is no grouping at all.
+        if let (GroupKind::GroupingSets(sets), []) = (&aggregate.kind, aggregate.grouping.as_slice())
+            && (sets.len() > 1
+                || !input.is_streaming() && self.session.conf().version() < SparkVersion { major: 4, minor: 3 })
+        {
+            let grouping = vec![spec::Expr::Literal(spec::Literal::Boolean(true))];
+            let kind = GroupKind::GroupingSets(vec![grouping.clone(); sets.len().max(1)]);
+            return self
+                .aggregate_list(input, &spec::Aggregate { kind, grouping, is_select_list: true, ..aggregate.clone() });
         }
 
         let scope = self.scope(&input);
         let is_plain =
             aggregate.grouping.is_empty() || matches!(aggregate.kind, GroupKind::GroupBy | GroupKind::Pivot { .. });
-        let keys_by_expression = self.grouping_keys(&scope, aggregate, is_plain)?;
+        let mut keys_by_expression = self.grouping_keys(&scope, aggregate, is_plain)?;
+        let set_keys: Vec<_> =
+            keys_by_expression.iter().flatten().filter(|_| !is_plain).map(|(key, _)| key.clone()).collect();
+        let has_nested_keys = set_keys.iter().any(|key| set_keys.iter().any(|part| part != key && contains(key, part)));
+        let aggregates = RefCell::new(Aggregates::over_sets(set_keys));
+        let aggregate_scope = scope.with_aggregates(&aggregates);
+        if has_nested_keys {
+            // A key must have the type that it has in the select list, where the keys inside it may be null.
+            keys_by_expression = self.grouping_keys(&aggregate_scope, aggregate, is_plain)?;
+        }
         let mut keys = keys_by_expression.concat();
         let mut seen = std::collections::HashSet::new();
         keys.retain(|(_, key_column)| seen.insert(key_column.internal.clone()));
 
-        let aggregates = RefCell::new(Aggregates::over_sets(keys.iter().map(|(key, _)| key).filter(|_| !is_plain)));
-        let aggregate_scope = scope.with_aggregates(&aggregates);
-        let mut items: Vec<Item> = Vec::new();
-        for expression in &aggregate.aggregates {
-            items.extend(self.items(&aggregate_scope, expression)?);
-        }
+        let items = self.all_items(&aggregate_scope, &aggregate.aggregates)?;
         let having = aggregate
             .having
             .as_ref()
             .map(|having| self.having(&aggregate_scope, having, aggregate, &keys))
             .transpose()?;
 
-        let calls = aggregates
-            .into_inner()
-            .found
-            .into_iter()
-            .map(|(expr, name, _)| Ok(bind_grouping_call(expr, &keys, is_plain)?.alias(name)));
-        let mut calls = calls.collect::<Result<Vec<_>, SparkError>>()?;
-        let count = self.ids.column();
-        if !is_plain || keys.is_empty() && calls.is_empty() {
-            calls.push(row_count().alias(&count));
-        }
-
-        let mut keyed = self.aggregation_input(&input, &keys, &mut calls)?;
-        let mut session = session_key(&input, &keys);
-        if let Some(position) = session.take_if(|_| !input.is_streaming()) {
-            let mut names: Vec<&str> = keys.iter().map(|(_, key_column)| key_column.internal.as_str()).collect();
-            let window = names.remove(position);
-            keyed = self.with_merged_sessions(keyed, window, &names)?;
-        }
-
-        let groups = if is_plain { key_columns(&keys) } else { vec![grouping_sets(aggregate, &keys_by_expression)] };
-        let grouped = Aggregate::try_new(Arc::new(keyed), groups, calls)?;
-        let mut plan = match (session, is_plain) {
-            (None, true) => named(LogicalPlan::Aggregate(grouped), &input, &keys),
-            (None, false) => self.finish_grouping_sets(grouped, &input, &keys, &count)?,
-            (Some(window), true) => named(plan_of(SessionAggregate { aggregate: grouped, window }), &input, &keys),
-            (Some(_), false) => return Err(SparkError::unsupported("session windows in grouping sets of a stream")),
-        };
-
+        let calls = aggregates.take().found.into_iter();
+        let calls = calls.map(|(expr, name, _)| Ok(bind_grouping_call(expr, &keys, is_plain)?.alias(name)));
+        let sets = (!is_plain).then(|| self.grouping_sets(&scope, aggregate, &keys_by_expression)).transpose()?;
+        let mut plan = self.grouped(&input, &keys, sets, calls.collect::<Result<_, SparkError>>()?)?;
+        plan = collated::with_representatives(plan)?;
         if aggregate.aggregates.iter().chain(&aggregate.having).any(subqueries::occurs_in) {
             plan = with_input_names(plan, &keys)?;
         }
         if let Some(having) = having {
-            plan = decorrelate::filter(&self.ids, plan, self.over_groups(having, &keys, &input, "HAVING")?)?;
+            plan = decorrelate::filter(&self.ids, plan, self.over_groups(having, &keys, &input, aggregate, None)?)?;
         }
 
         let mut output = Vec::new();
@@ -114,10 +126,57 @@ impl Resolver<'_> {
             output.push(Item::kept(key_column, scope.typed(expr.clone())?.data_type));
         }
         for mut item in items {
-            item.value.expr = self.over_groups(item.value.expr, &keys, &input, &item.name)?;
+            item.value.expr = self.over_groups(item.value.expr, &keys, &input, aggregate, Some(&item.name))?;
             output.push(item);
         }
+        for item in output.iter_mut().filter(|_| !is_plain) {
+            item.plan_ids.push(SET_KEY);
+        }
         self.projection(plan, output)
+    }
+
+    /// The plan that has a row for each group, with its keys and the results of the aggregate `calls`.
+    fn grouped(
+        &self,
+        input: &Resolved,
+        keys: &[Key],
+        sets: Option<GroupingSet>,
+        mut calls: Vec<Expr>,
+    ) -> Result<LogicalPlan, SparkError> {
+        let conf = self.session.conf();
+        let is_correlated = self.outer.noted() > 0 && !input.plan.all_out_ref_exprs().is_empty();
+        if is_correlated {
+            conf.check("an aggregation in a correlated subquery")?;
+        }
+        let skips_empty = is_correlated && self.outer.is_predicate && conf.value(settings::EXISTS_SKIPS_EMPTY_GROUPS);
+        let count = (sets.is_none() && keys.is_empty() && (calls.is_empty() || skips_empty)).then(|| self.ids.column());
+        calls.extend(count.iter().map(|count| row_count().alias(count)));
+
+        for (key, key_column) in keys {
+            let value = self.scope(input).typed(key.clone())?;
+            calls.extend(collated::representative(&input.plan, value.into(), &key_column.internal)?);
+        }
+
+        let mut keyed = self.aggregation_input(input, keys, &mut calls)?;
+        let mut session = session_key(input, keys);
+        if let Some(position) = session.take_if(|_| !input.is_streaming()) {
+            let window = &keys[position].1.internal;
+            let others = sets.as_ref().map_or(Ok(key_columns(keys)), |sets| keys_of_sessions(sets, &column(window)))?;
+            let others = others.iter().filter_map(Expr::try_as_col).map(|key| key.name.as_str());
+            keyed = self.with_merged_sessions(keyed, window, &Vec::from_iter(others.filter(|key| key != window)))?;
+        }
+
+        let aggregate = match (sets, session) {
+            (Some(_), Some(_)) => return Err(SparkError::unsupported("session windows in grouping sets of a stream")),
+            (Some(sets), None) => return self.aggregate_sets((input, keyed), keys, sets, calls),
+            (None, _) => Aggregate::try_new(Arc::new(keyed), key_columns(keys), calls)?,
+        };
+        let plan = match session {
+            Some(window) => named(plan_of(SessionAggregate { aggregate, window }), input, keys),
+            None => named(LogicalPlan::Aggregate(aggregate), input, keys),
+        };
+        let Some(count) = count.filter(|_| skips_empty) else { return Ok(plan) };
+        decorrelate::filter(&self.ids, plan, column(&count).gt(lit(0i64)))
     }
 
     /// Computes the grouping expressions as columns, so that everything afterwards compares columns, and the subqueries
@@ -135,51 +194,6 @@ impl Resolver<'_> {
             keyed = self.in_local_partitions(&keyed).unwrap_or(keyed);
         }
         Ok(keyed)
-    }
-
-    /// Adapts DataFusion's grouping sets to Spark's: not even the empty set has a row for empty input, and a key that
-    /// is in every set does not become nullable.
-    fn finish_grouping_sets(
-        &self,
-        grouped: Aggregate,
-        input: &Resolved,
-        keys: &[Key],
-        count: &str,
-    ) -> Result<LogicalPlan, SparkError> {
-        let scope = self.scope_of(&[], &grouped.schema);
-        let is_required = |name: &str| match grouped.group_expr.as_slice() {
-            [Expr::GroupingSet(GroupingSet::GroupingSets(sets))] => {
-                sets.iter().all(|set| set.contains(&column(name)))
-                    && grouped.input.schema().field_with_unqualified_name(name).is_ok_and(|field| !field.is_nullable())
-            }
-            _ => false,
-        };
-
-        let mut exprs = Vec::new();
-        for name in grouped
-            .schema
-            .fields()
-            .iter()
-            .map(|field| field.name())
-            .filter(|name| *name != Aggregate::INTERNAL_GROUPING_ID)
-        {
-            exprs.push(if is_required(name) {
-                scope.with_nullability(scope.typed(column(name))?, false).expr.alias(name)
-            } else {
-                column(name)
-            });
-        }
-
-        for (_, unused) in
-            keys.iter().filter(|(_, key_column)| !grouped.schema.has_column_with_unqualified_name(&key_column.internal))
-        {
-            let field = grouped.input.schema().field_with_unqualified_name(&unused.internal)?;
-            exprs.push(lit(datafusion::common::ScalarValue::try_new_null(field.data_type())?).alias(&unused.internal));
-        }
-
-        let grouped = named(LogicalPlan::Aggregate(grouped), input, keys);
-        let found = Filter::try_new(column(count).gt(lit(0i64)), Arc::new(grouped))?;
-        projected(LogicalPlan::Filter(found), exprs)
     }
 
     /// The keys of each grouping expression. Equal keys share a column.
@@ -206,11 +220,12 @@ impl Resolver<'_> {
                 _ => error,
             })?;
 
+            items.iter().try_for_each(|item| windows::check_none_in(&item.value.expr, &item.name))?;
             items.iter().try_for_each(|item| check_group_key(&item.name, &item.value.data_type))?;
             let keys =
                 items.into_iter().map(|Item { value, name, qualifiers, plan_ids, metadata, interval_fields, udt }| {
                     let internal = match (
-                        all.iter().flatten().find(|(known, _)| *known == value.expr),
+                        all.iter().flatten().find(|(known, _)| is_same(known, &value.expr)),
                         scope.key(value.clone()).expr,
                     ) {
                         (Some((_, known)), _) => known.internal.clone(),
@@ -231,45 +246,36 @@ impl Resolver<'_> {
         expression: &spec::Expr,
         aggregate: &spec::Aggregate,
     ) -> Result<Vec<Item>, SparkError> {
-        if aggregate.is_select_list {
-            if let spec::Expr::Literal(spec::Literal::Integer(position)) = expression {
-                return match selected(aggregate, *position) {
-                    Some(element) => self.items(scope, element),
-                    None => Err(SparkError::analysis(
-                        "GROUP_BY_POS_OUT_OF_RANGE",
-                        "42805",
-                        format!(
-                            "GROUP BY position {position} is not in select list (valid range is [1, {}]).",
-                            aggregate.aggregates.len()
-                        ),
-                    )),
+        let (conf, list) = (self.session.conf(), &aggregate.aggregates);
+        let is_column = |name: &[String]| scope.is_column(name) || name.first().is_some_and(|first| first == HIDDEN);
+        let is_other = |part: &spec::Expr| matches!(part, spec::Expr::Attribute { name, .. } if !is_column(name));
+        match expression {
+            _ if !aggregate.is_select_list => self.items(scope, expression),
+            spec::Expr::Literal(spec::Literal::Integer(position)) if conf.value(settings::GROUP_BY_ORDINAL) => {
+                let element = usize::try_from(*position).ok().and_then(|position| list.get(position.checked_sub(1)?));
+                let size = list.len();
+                let message =
+                    format!("GROUP BY position {position} is not in select list (valid range is [1, {size}]).");
+                self.items(
+                    scope,
+                    element.ok_or_else(|| SparkError::analysis("GROUP_BY_POS_OUT_OF_RANGE", "42805", message))?,
+                )
+            }
+            _ if is_all(scope, expression) => self.all_items(scope, list.iter().filter(|e| !has_aggregate(e))),
+            _ if has_part(expression, &is_other) && conf.value(settings::GROUP_BY_ALIASES) => {
+                let aliased = |element: &spec::Expr| match element {
+                    spec::Expr::Alias { .. } | spec::Expr::Star { .. } => element.clone(),
+                    _ => element.clone().alias(scope.name_of(element)),
                 };
+                let key = replace_aliases(expression, &Vec::from_iter(list.iter().map(aliased)), &is_column);
+                let named = list.iter().find(|it| {
+                    matches!(it, spec::Expr::Alias { expr, names, .. }
+                    if **expr == key && scope.same_name(&names.concat(), &pretty(expression)))
+                });
+                self.items(scope, named.unwrap_or(&key))
             }
-
-            if super::sorting::is_all(expression) && scope.expr(expression).is_err() {
-                let plain = aggregate.aggregates.iter().filter(|e| !has_aggregate(e));
-                return Ok(plain
-                    .map(|e| self.items(scope, e))
-                    .collect::<Result<Vec<_>, _>>()?
-                    .into_iter()
-                    .flatten()
-                    .collect());
-            }
-
-            if let spec::Expr::Attribute { name, .. } = expression
-                && let [name] = name.as_slice()
-                && scope.attribute(std::slice::from_ref(name), None).is_err()
-            {
-                for element in &aggregate.aggregates {
-                    if let spec::Expr::Alias { names, .. } = element
-                        && names.iter().any(|n| scope.same_name(n, name))
-                    {
-                        return self.items(scope, element);
-                    }
-                }
-            }
+            _ => self.items(scope, expression),
         }
-        self.items(scope, expression)
     }
 
     /// Resolves HAVING, which may use the aliases of the select list.
@@ -282,7 +288,7 @@ impl Resolver<'_> {
     ) -> Result<Expr, SparkError> {
         windows::check_no_windows(having, "HAVING clause")?;
         let is_key = |name: &[String]| {
-            scope.attribute(name, None).is_ok_and(|(value, _)| keys.iter().any(|(key, _)| *key == value.expr))
+            scope.attribute(name, None).is_ok_and(|(value, _)| keys.iter().any(|(key, _)| is_same(key, &value.expr)))
         };
         let replaced = replace_aliases(having, &aggregate.aggregates, &is_key);
         let value: Typed = scope.expr(&replaced)?;
@@ -290,10 +296,17 @@ impl Resolver<'_> {
     }
 
     /// Rewrites an expression over the input into one over groups. Grouping expressions become their columns; any other
-    /// input column is an error.
-    fn over_groups(&self, expr: Expr, keys: &[Key], input: &Resolved, name: &str) -> Result<Expr, SparkError> {
+    /// input column is an error. `name` is that of its column; HAVING has none.
+    fn over_groups(
+        &self,
+        expr: Expr,
+        keys: &[Key],
+        input: &Resolved,
+        aggregate: &spec::Aggregate,
+        name: Option<&str>,
+    ) -> Result<Expr, SparkError> {
         let rewritten = expr
-            .transform_down(|e| match keys.iter().find(|(key, _)| *key == e) {
+            .transform_down(|e| match keys.iter().find(|(key, _)| is_same(key, &e)) {
                 Some((_, key_column)) => {
                     Ok(Transformed::new(column(&key_column.internal), true, TreeNodeRecursion::Jump))
                 }
@@ -303,18 +316,25 @@ impl Resolver<'_> {
 
         let mut ungrouped = None;
         rewritten.apply(|e| {
-            if let Expr::Column(c) = e
-                && !keys.iter().any(|(_, key_column)| key_column.internal == c.name)
-                && let Some(input_column) = input.columns.iter().find(|key_column| key_column.internal == c.name)
-            {
-                ungrouped = Some(input_column.name.clone());
+            let outer = decorrelate::subquery_of(e).into_iter().flat_map(|subquery| &subquery.outer_ref_columns);
+            for part in outer.chain([e]) {
+                if let Expr::Column(c) | Expr::OuterReferenceColumn(_, c) = part
+                    && !keys
+                        .iter()
+                        .any(|(key, key_column)| key_column.internal == c.name || key.try_as_col() == Some(c))
+                    && let Some(input_column) = input.columns.iter().find(|key_column| key_column.internal == c.name)
+                    && (part != e || e.try_as_col().is_some())
+                {
+                    ungrouped = Some(input_column.name.clone());
+                }
             }
             Ok(TreeNodeRecursion::Continue)
         })?;
 
         match ungrouped {
             None => Ok(rewritten),
-            Some(ungrouped) if name == "HAVING" => Err(SparkError::unresolved_column(&ungrouped, &keys.iter().map(|(_, key_column)| key_column.name.clone()).collect::<Vec<_>>())),
+            Some(ungrouped) if name.is_none() => Err(SparkError::unresolved_column(&ungrouped, &keys.iter().map(|(_, key_column)| key_column.name.clone()).collect::<Vec<_>>())),
+            Some(_) if keys.is_empty() && aggregate.grouping.iter().any(|key| is_all(&self.scope(input), key)) => Err(SparkError::analysis("UNRESOLVED_ALL_IN_GROUP_BY", "42803", "Cannot infer grouping columns for GROUP BY ALL based on the select clause. Please explicitly specify the grouping columns.")),
             Some(_) if keys.is_empty() => Err(SparkError::analysis("MISSING_GROUP_BY", "42803", "The query does not include a GROUP BY clause. Add GROUP BY or turn it into the window functions using OVER clauses.")),
             Some(ungrouped) => Err(SparkError::analysis(
                 "MISSING_AGGREGATION",
@@ -324,7 +344,7 @@ impl Resolver<'_> {
                      Add the columns or the expression to the GROUP BY, aggregate the expression, or use \"any_value({ungrouped})\" if you do not care which of the values within a group is returned."
                 ),
             )
-            .with("expression", format!("\"{name}\""))
+            .with("expression", format!("\"{}\"", name.unwrap_or_default()))
             .with("expressionAnyValue", format!("\"any_value({ungrouped})\""))),
         }
     }
@@ -345,6 +365,7 @@ impl Resolver<'_> {
         let is_key = |column_name: &str| names.is_empty() || names.iter().any(|name| self.same_name(name, column_name));
         for item in items.iter().filter(|item| is_key(&item.name)) {
             check_set_column(&item.name, &item.value.data_type)?;
+            collated::check_keys(&input.plan, [&item.value.data_type])?;
         }
         if input.is_streaming() {
             // In a stream Spark does not normalize the keys, so 0.0 and -0.0 differ.
@@ -357,21 +378,18 @@ impl Resolver<'_> {
         }
 
         for item in items.iter_mut().filter(|item| is_key(&item.name)) {
-            item.value = scope.key(item.value.clone());
+            item.value = scope.normalized(item.value.clone());
         }
-        let Resolved { plan, columns } = self.projection(input.plan.clone(), items)?;
+        let rows = self.projection(input.plan.clone(), items)?;
+        let Resolved { plan, columns } = self.with_sessions_of(rows, is_key)?;
         if names.is_empty() {
-            return Ok(Resolved { plan: LogicalPlan::Distinct(Distinct::All(Arc::new(plan))), columns });
+            return Ok(Resolved { plan: collated::distinct(plan)?, columns });
         }
-        let keys = columns.iter().filter(|c| is_key(&c.name)).map(|c| column(&c.internal)).collect();
+        let keys =
+            columns.iter().zip(collated::keys(&plan)).filter(|(c, _)| is_key(&c.name)).map(|(_, key)| key).collect();
         let everything = columns.iter().map(|c| column(&c.internal)).collect();
         Ok(Resolved { plan: LogicalPlanBuilder::from(plan).distinct_on(keys, everything, None)?.build()?, columns })
     }
-}
-
-/// The element of the select list at a position, counted from 1.
-fn selected(aggregate: &spec::Aggregate, position: i32) -> Option<&spec::Expr> {
-    aggregate.aggregates.get(usize::try_from(position).ok()?.checked_sub(1)?)
 }
 
 /// The position of the key that is a session window.
@@ -384,59 +402,14 @@ fn uses_moments(call: &Expr) -> bool {
 }
 
 /// Notes the names of the input and the keys of a streaming aggregation.
-fn named(aggregation: LogicalPlan, input: &Resolved, keys: &[Key]) -> LogicalPlan {
+pub(super) fn named(aggregation: LogicalPlan, input: &Resolved, keys: &[Key]) -> LogicalPlan {
     let columns: Vec<_> = input.columns.iter().chain(keys.iter().map(|(_, key_column)| key_column)).cloned().collect();
     let computed = keys.iter().filter(|(expr, _)| expr.try_as_col().is_none());
     with_key_names(aggregation, &columns, computed.map(|(_, key_column)| key_column.internal.clone()).collect())
 }
 
-fn key_columns(keys: &[Key]) -> Vec<Expr> {
+pub(super) fn key_columns(keys: &[Key]) -> Vec<Expr> {
     keys.iter().map(|(_, key_column)| column(&key_column.internal)).collect()
-}
-
-fn grouping_sets(aggregate: &spec::Aggregate, keys: &[Vec<Key>]) -> Expr {
-    let of_set = |set: &Vec<spec::Expr>| {
-        let members =
-            aggregate.grouping.iter().zip(keys).filter(|(key, _)| set.iter().any(|e| pretty(e) == pretty(key)));
-        members.flat_map(|(_, keys)| key_columns(keys)).collect()
-    };
-    Expr::GroupingSet(match &aggregate.kind {
-        GroupKind::GroupingSets(sets) => GroupingSet::GroupingSets(sets.iter().map(of_set).collect()),
-        GroupKind::Cube => GroupingSet::Cube(key_columns(&keys.concat())),
-        _ => GroupingSet::Rollup(key_columns(&keys.concat())),
-    })
-}
-
-pub(super) fn no_grouping_sets() -> SparkError {
-    let message = "grouping()/grouping_id() can only be used with GroupingSets/Cube/Rollup.";
-    SparkError::analysis("UNSUPPORTED_GROUPING_EXPRESSION", "42K0E", message)
-}
-
-/// Binds the arguments of `grouping(..)` to key columns; without arguments it refers to all keys. Other aggregates are
-/// unchanged.
-fn bind_grouping_call(expr: Expr, keys: &[Key], is_plain: bool) -> Result<Expr, SparkError> {
-    let Expr::AggregateFunction(mut call) = expr else { return Ok(expr) };
-    if call.func.name() != "grouping" {
-        return Ok(Expr::AggregateFunction(call));
-    }
-    if is_plain {
-        return Err(no_grouping_sets());
-    }
-
-    call.params.args = if matches!(call.params.args.as_slice(), [] | [Expr::Literal(..)]) {
-        keys.iter().map(|(_, key_column)| column(&key_column.internal)).collect()
-    } else {
-        let of_key =
-            |arg: &Expr| keys.iter().find(|(key, _)| key == arg).map(|(_, key_column)| column(&key_column.internal));
-        call.params.args.iter().map(of_key).collect::<Option<Vec<_>>>().ok_or_else(|| {
-            SparkError::analysis(
-                "GROUPING_COLUMN_MISMATCH",
-                "42803",
-                "Column of grouping can't be found in grouping columns.",
-            )
-        })?
-    };
-    Ok(Expr::AggregateFunction(call))
 }
 
 /// Replaces aliases with their select-list elements, except in the arguments of aggregate functions.

@@ -10,6 +10,7 @@ use andiron_execution::column_ids::ColumnIds;
 use andiron_execution::plans::projected;
 use andiron_functions::scalar::conditional::coalesce;
 use andiron_plan::spec;
+use andiron_rewrites::columns::propagate_column;
 use andiron_values::SparkError;
 use datafusion::datasource::{provider_as_source, source_as_provider};
 use datafusion::logical_expr::{Expr, JoinType, LogicalPlan, LogicalPlanBuilder, Union, cast, lit};
@@ -17,7 +18,6 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
 use super::Resolver;
-use super::hidden::propagate_column;
 use super::project::Item;
 use super::scope::{HIDDEN, Scope, Typed, column};
 use super::walk::parts;

@@ -1,10 +1,11 @@
 //! Joins.
 
+use andiron_execution::Resolved;
 use andiron_execution::plans::joined;
 use andiron_execution::resolved::OutputColumn;
 use andiron_execution::streaming::{is_stream, with_column_names};
-use andiron_execution::{Resolved, decorrelate};
 use andiron_plan::spec::{self, JoinCriteria, JoinKind, RelationNode as Node};
+use andiron_rewrites::decorrelate;
 use andiron_values::{Exception, SparkError};
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
@@ -15,7 +16,7 @@ use super::hidden::{Hidden, trimmed};
 use super::project::Item;
 use super::python::as_table;
 use super::scope::{column, is_visible};
-use super::{Names, Resolver, pretty};
+use super::{Names, Resolver, pretty, windows};
 
 /// The left and the right column for one name in USING.
 type KeyPair = [OutputColumn; 2];
@@ -51,6 +52,7 @@ impl Resolver<'_> {
         };
 
         let on = if let JoinCriteria::On(condition) = &join.criteria { vec![condition] } else { Vec::new() };
+        let noted = self.outer.noted();
         let (left, hidden) = self.with_hidden(&join.left, names, depth).await?;
         let mut hidden = Hidden { dropped: Vec::new(), aggregated: None, ..hidden };
         let left = self.add_referenced(left, &Vec::from_iter(&hidden.keys_for(&on)), &on)?;
@@ -69,6 +71,7 @@ impl Resolver<'_> {
 
         let columns = left.columns.iter().chain(&right.columns).cloned().collect();
         let both = Resolved { plan: joined(left.plan.clone(), right.plan.clone(), JoinType::Inner, None)?, columns };
+        self.note_outer_columns(noted, &both, &on);
         self.subqueries(&both, &on, None, names, depth).await?;
         let keys = self.using(&join.criteria, &left, &right)?;
         let condition = self.join_condition(&both, &keys, &on)?;
@@ -160,6 +163,7 @@ impl Resolver<'_> {
 
         for condition in on {
             let (value, sql) = (scope.expr(condition)?, pretty(condition));
+            windows::check_none_in(&value.expr, &sql)?;
             if !matches!(value.data_type, DataType::Boolean | DataType::Null) {
                 let message = format!(
                     "The join condition \"{sql}\" has the invalid type \"{}\", expected \"BOOLEAN\".",

@@ -5,21 +5,24 @@ use std::collections::BTreeSet;
 use andiron_catalog::Definition;
 use andiron_catalog::bindings;
 use andiron_catalog::cache::Source;
-use andiron_catalog::{namespaces, restriction, tables, views};
+use andiron_catalog::routines::Function;
+use andiron_catalog::{catalogs, namespaces, restriction, tables, views};
 use andiron_connectors::connector::{Capability, NamedRead, Namespace, SourceRead};
 use andiron_connectors::formats::files::options::OPTIONAL_PATH;
 use andiron_execution::Resolved;
 use andiron_execution::column_ids::ColumnIds;
 use andiron_functions::scalar::cast_rules::is_up_cast;
-use andiron_plan::spec::{self, StructType};
+use andiron_plan::spec::{self, SchemaMode, StructType};
 use andiron_plan::types::simple_string;
+use andiron_routines::lookup;
 use andiron_values::error::quote_name;
 use andiron_values::{Exception, Options, SparkError, settings, types};
 use datafusion::common::runtime::SpawnedTask;
 use futures::future::BoxFuture;
 
 use super::coerce::sql_name;
-use super::project::{Item, renamed};
+use super::project::{Item, aliased, renamed};
+use super::strings::DEFAULT_COLLATION;
 use super::{Names, Resolver};
 use crate::session::ResolverSession;
 
@@ -29,7 +32,7 @@ const VIEW_DEPTH_MAX: usize = 100;
 /// The number of nested views that are resolved on one stack before a new task is spawned.
 const VIEWS_PER_TASK: usize = 8;
 
-/// The SQL view whose query is being resolved.
+/// The SQL view or function whose definition is being resolved.
 #[derive(Debug, Clone)]
 pub(super) struct ViewContext {
     /// The full names of the enclosing views, followed by this view's.
@@ -39,6 +42,48 @@ pub(super) struct ViewContext {
     temporary_views: Option<BTreeSet<String>>,
     /// Whether the view is being created.
     is_new: bool,
+    is_function: bool,
+}
+
+impl ViewContext {
+    pub(super) fn of_function(function: &Function, is_new: bool, names: &Names) -> Result<Self, SparkError> {
+        // The parentheses tell it from a view of the same name.
+        let name = format!("{}()", function.name.join(".").to_lowercase());
+        let path = path_to(&name, names)?;
+        if path.iter().filter(|other| **other == name).count() > 1 {
+            return Err(lookup::cycle(&path));
+        }
+        let (database, temporary_views) = (function.database.clone(), function.temporary_views.clone());
+        Ok(Self { path, database, temporary_views, is_new, is_function: true })
+    }
+
+    pub(super) fn owner(&self) -> lookup::Owner<'_> {
+        let Self { path, database, temporary_views, is_new, is_function } = self;
+        let name = path.last().map_or("", |name| name.trim_end_matches("()"));
+        let is_permanent = temporary_views.is_none();
+        lookup::Owner { name, is_function: *is_function, database, is_permanent, is_new: *is_new }
+    }
+}
+
+/// The enclosing views and functions, followed by `name`.
+fn path_to(name: &str, names: &Names) -> Result<Vec<String>, SparkError> {
+    let outer = names.view.as_ref().map_or(&[][..], |outer| &outer.path);
+    if outer.len() >= VIEW_DEPTH_MAX {
+        let message = format!("The depth of a view exceeds the maximum view resolution depth ({VIEW_DEPTH_MAX}).");
+        return Err(SparkError::analysis("VIEW_EXCEED_MAX_NESTED_DEPTH", "54K00", message));
+    }
+    Ok([outer, &[name.to_owned()]].concat())
+}
+
+/// Resolves a definition within those of `names`, on a new stack after every few.
+pub(super) fn nested<T: Send + 'static>(
+    resolve: BoxFuture<'static, Result<T, SparkError>>,
+    names: &Names,
+) -> BoxFuture<'static, Result<T, SparkError>> {
+    if !names.view.as_ref().is_some_and(|outer| (outer.path.len() + 1).is_multiple_of(VIEWS_PER_TASK)) {
+        return resolve;
+    }
+    Box::pin(async { SpawnedTask::spawn(resolve).await.map_err(SparkError::unexpected)? })
 }
 
 impl Resolver<'_> {
@@ -63,7 +108,7 @@ impl Resolver<'_> {
                 return Err(SparkError::plain(Exception::Analysis, message));
             }
             for column in &mut view.columns {
-                column.qualifiers = vec![last.clone()];
+                column.qualify(name);
                 column.plan_ids.clear();
             }
             return self.distinct_from_outer(view);
@@ -73,6 +118,9 @@ impl Resolver<'_> {
             ([table], Some(view)) => vec![view.database.clone(), table.clone()],
             _ => name.to_vec(),
         };
+        // The parts that the query has written keep their case.
+        let mut full_name = catalogs::table_name(self.session, &qualified).map_or(Vec::new(), |name| name.parts());
+        full_name.splice(full_name.len().saturating_sub(qualified.len()).., qualified.clone());
         names.sources.add(tables::parts(self.session, &qualified).ok().map(Source::Table));
         if let Some(view) = views::stored(self.session, &qualified).await? {
             check_no_time_travel(name, options)?;
@@ -83,13 +131,13 @@ impl Resolver<'_> {
                 );
                 return Err(SparkError::plain(Exception::Analysis, message));
             }
-            return self.alias(self.view(&view, names, depth).await?, last, &[]);
+            return Ok(aliased(self.view(&view, names, depth).await?, &full_name, &[]));
         }
 
         if let Some(namespace) = namespaces::of_table(self.session, &qualified).await? {
             check_no_time_travel(name, options)?;
             let read = NamedRead { table: last, options: Options::new(options.iter().cloned()), is_streaming };
-            return self.alias(Box::pin(self.namespace_table(namespace, read, names, depth)).await?, last, &[]);
+            return Ok(aliased(Box::pin(self.namespace_table(namespace, read, names, depth)).await?, &full_name, &[]));
         }
 
         let request = |format: &str, path: &str, table_options: &[(String, String)], schema| SourceRead {
@@ -117,6 +165,9 @@ impl Resolver<'_> {
             check_no_time_travel(name, options)?;
         }
         let mut request = request(&table.provider, &table.location, &table.options, table.columns()?);
+        if !is_streaming && let Some((key, value)) = andiron_catalog::partitions::read_option(self.session, &table)? {
+            request.options.set(key, value);
+        }
         // As in Spark, a table of files whose directory is gone has no rows, but a view of it fails.
         if !is_streaming
             && !names.is_stored
@@ -124,7 +175,7 @@ impl Resolver<'_> {
         {
             request.options.set(OPTIONAL_PATH, "true");
         }
-        self.alias(self.read(request, Some(table), is_streaming, names).await?, last, &[])
+        Ok(aliased(self.read(request, Some(table), is_streaming, names).await?, &full_name, &[]))
     }
 
     async fn namespace_table(
@@ -159,8 +210,8 @@ impl Resolver<'_> {
 
         // A view does not see the temporary views that were created after it.
         match (name, &names.view) {
-            (_, Some(ViewContext { temporary_views: None, is_new: true, path, .. })) => {
-                return Err(temporary_in_permanent(&path.concat(), name));
+            (_, Some(context @ ViewContext { temporary_views: None, is_new: true, .. })) => {
+                return Err(context.owner().refers_to_temporary("VIEW", &name.join(".")));
             }
             (_, Some(ViewContext { temporary_views: None, .. })) => return Ok(None),
             ([view_name], Some(ViewContext { temporary_views: Some(visible), .. }))
@@ -185,10 +236,27 @@ impl Resolver<'_> {
     /// Resolves a SQL view and projects it to the columns that it was created with.
     async fn view(&self, view: &Definition, names: &Names, depth: usize) -> Result<Resolved, SparkError> {
         let mut rows = self.view_query(view, false, names, depth).await?;
-        if let Some(columns) = &view.columns {
-            rows = self.in_view_columns(view, rows, columns)?;
+        let mode = view.schema_mode(self.session.conf());
+        if mode == SchemaMode::Evolution {
+            let names = Vec::from_iter(rows.columns.iter().map(|column| &column.name));
+            if let Some(at) =
+                (0..names.len()).find(|at| names[..*at].iter().any(|name| self.same_name(name, names[*at])))
+            {
+                let message = format!("The column {} already exists.", quote_name(names[at]));
+                return Err(SparkError::analysis("COLUMN_ALREADY_EXISTS", "42711", message));
+            }
+        } else if let Some(columns) = &view.columns {
+            rows = self.in_view_columns(view, rows, columns, mode)?;
         }
-        if view.aliases.is_empty() { Ok(rows) } else { renamed(rows, &view.aliases) }
+
+        let aliases = &view.view.aliases;
+        if !aliases.is_empty() {
+            rows = renamed(rows, &Vec::from_iter(aliases.iter().map(|(name, _)| name.clone())))?;
+        }
+        for (column, (_, comment)) in rows.columns.iter_mut().zip(aliases) {
+            column.metadata.extend(comment.clone().map(|comment| ("comment".to_owned(), comment.into())));
+        }
+        Ok(rows)
     }
 
     /// Resolves the query of a view with the database and the settings of its creation.
@@ -200,19 +268,12 @@ impl Resolver<'_> {
         depth: usize,
     ) -> Result<Resolved, SparkError> {
         check_cycle(&view.name, names)?;
-        let mut path = names.view.as_ref().map(|outer| outer.path.clone()).unwrap_or_default();
-        if path.len() >= VIEW_DEPTH_MAX {
-            let message = format!("The depth of a view exceeds the maximum view resolution depth ({VIEW_DEPTH_MAX}).");
-            return Err(SparkError::analysis("VIEW_EXCEED_MAX_NESTED_DEPTH", "54K00", message));
-        }
-        path.push(view.name.clone());
-        let needs_task = path.len().is_multiple_of(VIEWS_PER_TASK);
-
         let context = ViewContext {
-            path,
+            path: path_to(&view.name, names)?,
             database: view.database.clone(),
             temporary_views: view.temporary_views.clone(),
             is_new,
+            is_function: false,
         };
         let inner = Names {
             view: Some(context),
@@ -222,16 +283,21 @@ impl Resolver<'_> {
         };
         let stored = view.settings.clone().filter(|_| !self.session.conf().value(settings::CURRENT_SETTINGS_FOR_VIEWS));
         let settings = stored.unwrap_or_else(|| self.session.conf().settings());
-        let rows =
-            resolve_owned(self.session.with_settings(&settings), self.ids.clone(), view.query.clone(), inner, depth);
-        if !needs_task {
-            return rows.await;
-        }
-        SpawnedTask::spawn(rows).await.map_err(SparkError::unexpected)?
+        let session = self.session.with_settings(&settings);
+        session.conf().unset(DEFAULT_COLLATION);
+        view.view.collation.iter().for_each(|collation| session.conf().insert(DEFAULT_COLLATION, collation));
+        let rows = resolve_owned(session, self.ids.clone(), view.view.query.clone(), inner, depth);
+        nested(rows, names).await
     }
 
     /// Matches the stored columns of a view by name with the current columns of its query.
-    fn in_view_columns(&self, view: &Definition, rows: Resolved, columns: &StructType) -> Result<Resolved, SparkError> {
+    fn in_view_columns(
+        &self,
+        view: &Definition,
+        rows: Resolved,
+        columns: &StructType,
+        mode: SchemaMode,
+    ) -> Result<Resolved, SparkError> {
         let described = |schema: &StructType| -> Vec<_> {
             schema.fields.iter().map(|field| (field.name.clone(), simple_string(&field.data_type))).collect()
         };
@@ -253,10 +319,9 @@ impl Resolver<'_> {
                 return Err(missing_view_column(&view.name, &field.name));
             };
 
-            if actual[index].1 != expected[position].1 {
+            if actual[index].1 != expected[position].1 && mode != SchemaMode::TypeEvolution {
                 let target = types::to_arrow(&types::nullable(&field.data_type))?;
-                // Since Spark 4, a permanent view allows any valid cast.
-                let casts_freely = view.temporary_views.is_none() && self.session.conf().version().major >= 4;
+                let casts_freely = mode == SchemaMode::Compensation;
                 if !casts_freely && !is_up_cast(&item.value.data_type, &target) {
                     let (name, from, to) = (&field.name, sql_name(&item.value.data_type), sql_name(&target));
                     let message = format!("Cannot up cast {name} from \"{from}\" to \"{to}\".");
@@ -309,16 +374,6 @@ fn check_cycle(view: &str, names: &Names) -> Result<(), SparkError> {
     let cycle: Vec<String> = outer.path.iter().map(String::as_str).chain([view]).map(quote_name).collect();
     let message = format!("Recursive view {} detected (cycle: {}).", quote_name(view), cycle.join(" -> "));
     Err(SparkError::analysis("RECURSIVE_VIEW", "42K0H", message))
-}
-
-fn temporary_in_permanent(permanent: &str, temporary: &[String]) -> SparkError {
-    let (permanent, temporary) = (quote_name(permanent), quote_name(&temporary.join(".")));
-    let message = format!(
-        "Cannot create the persistent object {permanent} of the type VIEW because it references to the temporary object \
-         {temporary} of the type VIEW. Please make the temporary object {temporary} persistent, or make the persistent object \
-         {permanent} temporary."
-    );
-    SparkError::analysis("INVALID_TEMP_OBJ_REFERENCE", "42K0F", message)
 }
 
 fn missing_view_column(view: &str, column: &str) -> SparkError {

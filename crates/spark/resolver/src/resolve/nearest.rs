@@ -4,11 +4,12 @@ use andiron_execution::Resolved;
 use andiron_execution::plans::{column, joined, numbered};
 use andiron_functions::scalar::effects::Effects;
 use andiron_plan::spec::SortOrder;
+use andiron_rewrites::columns::evaluated_once;
 use andiron_values::{SparkError, settings};
 use datafusion::logical_expr::{JoinType, LogicalPlanBuilder, lit};
 
 use super::Resolver;
-use super::hidden::{evaluated_once, trimmed};
+use super::hidden::trimmed;
 
 impl Resolver<'_> {
     pub(super) fn nearest_by_join(

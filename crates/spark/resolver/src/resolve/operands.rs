@@ -28,7 +28,7 @@ impl Scope<'_> {
         let varies = |part: &Expr| match part {
             Expr::ScalarFunction(call) => call.func.signature().volatility != Volatility::Immutable,
             Expr::Column(_) | Expr::OuterReferenceColumn(..) | Expr::WindowFunction(_) => true,
-            other => andiron_execution::decorrelate::subquery_of(other).is_some(),
+            other => andiron_rewrites::decorrelate::subquery_of(other).is_some(),
         };
         if expr.exists(|part| Ok(varies(part)))? {
             return Ok(None);
@@ -91,8 +91,13 @@ impl Scope<'_> {
         })
     }
 
-    /// Normalizes a value for use as a grouping or join key; see [`keys::normalized`].
+    /// What a value is compared by. Of a collated string that is not the value itself.
     pub(super) fn key(&self, value: Typed) -> Typed {
+        andiron_strings::Value::from(self.normalized(value)).key().into()
+    }
+
+    /// See [`keys::normalized`].
+    pub(super) fn normalized(&self, value: Typed) -> Typed {
         if !keys::contains(&value.data_type, DataType::is_floating) {
             return value;
         }

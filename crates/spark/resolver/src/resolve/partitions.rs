@@ -3,13 +3,13 @@
 use andiron_execution::Resolved;
 use andiron_execution::physical::layout;
 use andiron_plan::spec::{Expr, Literal, PARTITION_ID};
+use andiron_rewrites::columns::evaluated_once;
 use andiron_values::keys::check_partition_key;
 use andiron_values::limits::SHUFFLE_PARTITIONS_MAX;
 use andiron_values::{SparkError, settings};
 use arrow::datatypes::DataType;
 
 use super::coerce::sql_name;
-use super::hidden::evaluated_once;
 use super::scope::column;
 use super::{Resolver, pretty};
 

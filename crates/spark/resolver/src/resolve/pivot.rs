@@ -37,12 +37,13 @@ fn filter_aggregates(expr: &spec::Expr, condition: &spec::Expr) -> spec::Expr {
     }
 }
 
-/// Collects the names of the columns that an expression refers to.
-fn collect_column_names(expr: &spec::Expr, names: &mut Vec<String>) {
+/// Collects the internal names of the columns that an expression refers to.
+fn collect_columns<'s>(scope: &'s Scope<'_>, expr: &spec::Expr, found: &mut Vec<&'s str>) {
     if let spec::Expr::Attribute { name, .. } = expr {
-        names.extend(name.last().cloned());
+        let column = (1..=name.len()).rev().find_map(|end| scope.attribute(&name[..end], None).ok()?.1);
+        found.extend(column.map(|column| column.internal.as_str()));
     }
-    parts(expr).into_iter().for_each(|part| collect_column_names(part, names));
+    parts(expr).into_iter().for_each(|part| collect_columns(scope, part, found));
 }
 
 impl Resolver<'_> {
@@ -60,11 +61,12 @@ impl Resolver<'_> {
     ) -> Result<Resolved, SparkError> {
         if matches!(aggregate.grouping.as_slice(), [spec::Expr::Star { .. }]) {
             // SQL's PIVOT groups by all columns that it does not mention.
-            let mut mentioned = Vec::new();
-            collect_column_names(column, &mut mentioned);
-            aggregate.aggregates.iter().for_each(|a| collect_column_names(a, &mut mentioned));
-            let rest = input.columns.iter().filter(|c| !mentioned.iter().any(|m| self.same_name(m, &c.name)));
-            let grouping = rest.map(|c| spec::Expr::attribute([&c.name])).collect();
+            let grouping = {
+                let (scope, mut mentioned) = (self.scope(&input), Vec::new());
+                aggregate.aggregates.iter().chain([column]).for_each(|it| collect_columns(&scope, it, &mut mentioned));
+                let rest = input.columns.iter().filter(|c| !mentioned.contains(&c.internal.as_str()));
+                rest.map(|c| spec::Expr::attribute(c.relation_name().into_iter().chain([&*c.name]))).collect()
+            };
             let aggregate = spec::Aggregate { grouping, ..aggregate.clone() };
             return Box::pin(self.pivot(input, &aggregate, column, values)).await;
         }
@@ -117,8 +119,18 @@ impl Resolver<'_> {
         }
 
         let scope = self.scope(input);
-        let column_type = andiron_values::types::from_arrow_type(&scope.expr(column)?.data_type)?;
+        let (sql, key_type) = (pretty(column), scope.expr(column)?.data_type);
+        if !andiron_values::keys::is_orderable(&key_type) {
+            let message = format!("Invalid pivot column \"{sql}\". Pivot columns must be comparable.");
+            return Err(SparkError::analysis("INCOMPARABLE_PIVOT_COLUMN", "42818", message));
+        }
+        let column_type = andiron_values::types::from_arrow_type(&key_type)?;
         let given = values.iter().map(|value| {
+            if scope.expr(value).is_ok() && scope.expr(&cast(value, column_type.clone())).is_err() {
+                let message =
+                    format!("Invalid pivot value '{}': it does not have the type of \"{sql}\".", pretty(value));
+                return Err(SparkError::analysis("PIVOT_VALUE_DATA_TYPE_MISMATCH", "42K09", message));
+            }
             let Some(text) = scope.constant_value(&scope.to_text(scope.expr(value)?)?.expr)? else {
                 let message = format!("Literal expressions required for pivot values, found \"{}\".", pretty(value));
                 return Err(SparkError::analysis("NON_LITERAL_PIVOT_VALUES", "42K08", message));
@@ -175,14 +187,10 @@ impl Resolver<'_> {
         value: &str,
     ) -> Result<Resolved, SparkError> {
         let scope = self.scope(&input);
-        let mut kept = Vec::new();
-        for id in ids {
-            kept.extend(self.items(&scope, id)?);
-        }
-
         let unpivoted: Vec<spec::Expr> = match values {
             Some(values) => values.to_vec(),
             None => {
+                let kept = self.all_items(&scope, ids)?;
                 let is_id = |name: &str| kept.iter().any(|item| self.same_name(&item.name, name));
                 input.columns.iter().filter(|c| !is_id(&c.name)).map(|c| spec::Expr::attribute([&c.name])).collect()
             }
@@ -204,16 +212,53 @@ impl Resolver<'_> {
             return Err(SparkError::analysis("UNPIVOT_REQUIRES_VALUE_COLUMNS", "42K0A", message));
         }
 
-        let (names, values): (Vec<_>, Vec<_>) =
-            items.into_iter().map(|item| (Typed::text(&item.name), item.value)).unzip();
-        let values = to_common_type(&scope, values, "UNPIVOT_VALUE_DATA_TYPE_MISMATCH", "Unpivot")?;
-        let columns =
-            vec![(variable.to_owned(), false), (value.to_owned(), values.iter().any(|value| scope.may_be_null(value)))];
-        let rows = scope
-            .generated_rows(names.into_iter().zip(values).map(|(name, value)| vec![name, value]).collect(), columns)?;
-        let (plan, generated) = self.unnest(input.plan.clone(), rows, false, &[])?;
-        kept.extend(generated);
-        self.projection(plan, kept)
+        let rows = items.into_iter().map(|item| (item.name, vec![item.value])).collect();
+        self.stacked(&input, ids, rows, variable, &[value.to_owned()])
+    }
+
+    /// Like [`Self::unpivot`], for groups of columns. A group without a name is named after its columns.
+    pub(super) fn unpivot_several(
+        &self,
+        input: &Resolved,
+        ids: &[spec::Expr],
+        groups: &[(Vec<spec::Expr>, Option<String>)],
+        variable: &str,
+        values: &[String],
+    ) -> Result<Resolved, SparkError> {
+        let (scope, mut rows) = (self.scope(input), Vec::new());
+        for (columns, name) in groups {
+            if columns.len() != values.len() {
+                let message = format!(
+                    "All unpivot value columns must have the same size as there are value column names ({}).",
+                    values.len()
+                );
+                return Err(SparkError::analysis("UNPIVOT_VALUE_SIZE_MISMATCH", "428C4", message));
+            }
+            let name = name.clone().unwrap_or_else(|| Vec::from_iter(columns.iter().map(column_name)).join("_"));
+            rows.push((name, columns.iter().map(|column| scope.expr(column)).collect::<Result<_, _>>()?));
+        }
+        self.stacked(input, ids, rows, variable, values)
+    }
+
+    /// Repeats the `ids` of each input row for each of `rows`, which have a name and a value for each of `values`.
+    fn stacked(
+        &self,
+        input: &Resolved,
+        ids: &[spec::Expr],
+        rows: Vec<(String, Vec<Typed>)>,
+        variable: &str,
+        values: &[String],
+    ) -> Result<Resolved, SparkError> {
+        let (scope, mut columns) = (self.scope(input), vec![(variable.to_owned(), false)]);
+        let mut stacked: Vec<_> = rows.iter().map(|(name, _)| vec![Typed::text(name)]).collect();
+        for (index, name) in values.iter().enumerate() {
+            let column = rows.iter().map(|(_, row)| row[index].clone()).collect();
+            let column = to_common_type(&scope, column, "UNPIVOT_VALUE_DATA_TYPE_MISMATCH", "Unpivot")?;
+            columns.push((name.clone(), column.iter().any(|value| scope.may_be_null(value))));
+            stacked.iter_mut().zip(column).for_each(|(row, value)| row.push(value));
+        }
+        let (plan, generated) = self.unnest(input.plan.clone(), scope.generated_rows(stacked, columns)?, false, &[])?;
+        self.projection(plan, self.all_items(&scope, ids)?.into_iter().chain(generated).collect())
     }
 
     /// Turns rows into columns, named by the values of the index column in ascending order.

@@ -3,22 +3,25 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use andiron_execution::Resolved;
+use andiron_execution::column_ids::original;
 use andiron_execution::resolved::OutputColumn;
-use andiron_execution::{Resolved, decorrelate, shared_calls};
 use andiron_functions::scalar::regex::Patterns;
-use andiron_plan::spec::{self, NamedExpr};
+use andiron_plan::spec::{self, NamedExpr, RelationNode as Node};
 use andiron_plan::types::Metadata;
+use andiron_rewrites::{decorrelate, shared_calls};
 use andiron_values::limits::{COPIED_OPERAND_NODES_MAX, EXPANDED_ALIAS_NODES_MAX};
 use andiron_values::{SparkError, types};
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 
 use super::Resolver;
-use super::grouping::replace_aliases;
+use super::grouping::{SET_KEY, replace_aliases};
 use super::names::{column_name, pretty};
+use super::python::has_part;
 use super::scope::{Scope, Typed, column, is_visible};
 use super::walk::{map_children, parts};
-use super::{size, windows};
+use super::{size, time_windows, windows};
 
 /// A column of a projection that is being built: its value and its attributes.
 pub(super) struct Item {
@@ -65,40 +68,13 @@ impl Scope<'_> {
 
     /// The item for an expression and its resolved value.
     fn item(&self, name: String, expr: &spec::Expr, value: Typed) -> Item {
-        Item { interval_fields: self.interval_fields([expr], &value.data_type), ..Item::new(name, value) }
-    }
-
-    /// An alias without metadata of its own has that of the alias or column below it.
-    fn metadata(&self, expr: &spec::Expr) -> Result<Metadata, SparkError> {
-        Ok(match expr {
-            spec::Expr::Alias { metadata: Some(text), .. } => serde_json::from_str(text)
-                .map_err(|e| SparkError::illegal_argument(format!("Metadata is not a JSON object: {e}")))?,
-            spec::Expr::Alias { expr, .. } => self.metadata(expr)?,
-            spec::Expr::Attribute { name, plan_id, .. }
-                if let Ok((_, Some(source))) = self.attribute(name, *plan_id) =>
-            {
-                source.metadata.clone()
-            }
-            _ => Metadata::new(),
-        })
-    }
-
-    /// The columns that a star selects, with their attributes. A qualified star includes hidden columns.
-    fn star_columns(&self, target: &[String], plan_id: Option<i64>) -> Result<Vec<Item>, SparkError> {
-        let mut selected: Vec<_> = self
-            .columns
-            .iter()
-            .filter(|c| is_visible(c) || !target.is_empty() || plan_id.is_some())
-            .filter(|c| target.last().is_none_or(|q| self.has_qualifier(c, q)))
-            .filter(|c| plan_id.is_none_or(|id| c.plan_ids.contains(&id)))
-            .collect();
-        // The hidden keys of a join come first.
-        selected.sort_by_key(|c| is_visible(c));
-
-        let item = |c: &OutputColumn| {
-            Ok(if is_visible(c) { Item::kept(c, self.type_of(c)?) } else { Item::new(&c.name, self.column_value(c)?) })
-        };
-        selected.into_iter().map(item).collect()
+        let declared = self.with_interval_fields([expr], &value.data_type);
+        let interval_fields = declared.as_ref().and_then(types::interval_fields);
+        Item {
+            interval_fields,
+            udt: declared.filter(|_| interval_fields.is_none()).map(Arc::new),
+            ..Item::new(name, value)
+        }
     }
 
     /// All input columns, unchanged.
@@ -148,17 +124,32 @@ impl Resolver<'_> {
         is_grouped: bool,
         select: impl Fn(Resolved, &[spec::Expr]) -> Result<Resolved, SparkError>,
     ) -> Result<Resolved, SparkError> {
-        let before_last = list.split_last().map_or(&[][..], |(_, before)| before);
-        if !before_last.iter().any(|e| matches!(e, spec::Expr::Alias { .. })) {
+        let scope = self.scope(&input);
+        // An outer column or a variable of the alias's name does not take precedence.
+        let is_column =
+            |name: &[String]| scope.is_column(name) || name.len() > 1 && scope.attribute(name, None).is_ok();
+        let mut aliases = HashSet::new();
+        let may_be_lateral = list.iter().any(|element| {
+            let is_alias = |part: &spec::Expr| {
+                matches!(part, spec::Expr::Attribute { name, .. }
+                    if name.first().is_some_and(|first| aliases.contains(&first.to_lowercase())) && !is_column(name))
+            };
+            let found = !aliases.is_empty() && has_part(element, &is_alias);
+            if let spec::Expr::Alias { names, .. } = element {
+                aliases.extend(names.iter().map(|name| name.to_lowercase()));
+            }
+            found
+        });
+        if !may_be_lateral {
             return select(input, list);
         }
-        let error = match select(input.clone(), list) {
-            Err(error) if error.class().is_some_and(|class| class.starts_with("UNRESOLVED_COLUMN")) => error,
-            selected => return selected,
-        };
 
-        let scope = self.scope(&input);
-        let is_column = |name: &[String]| scope.attribute(name, None).is_ok();
+        // The column of a time window is added later, and some functions need no parentheses.
+        let has_window = list.iter().any(|element| time_windows::find(element).is_some());
+        let is_column = |name: &[String]| is_column(name) || scope.bare_function(name).is_some();
+        if has_window && let Ok(rows) = select(input.clone(), list) {
+            return Ok(rows);
+        }
         let (mut rows, mut expanded, mut is_lateral) = (input.clone(), Vec::with_capacity(list.len()), false);
         for element in list {
             let replaced = replace_aliases(element, &expanded, &is_column);
@@ -182,7 +173,7 @@ impl Resolver<'_> {
             // generator, which then stays as it is.
             if let spec::Expr::Alias { expr, .. } = &mut replaced
                 && !is_grouped
-                && (is_random(expr) || node_count(expr) > COPIED_OPERAND_NODES_MAX)
+                && (is_random(expr) || self.routines.is_random(expr) || node_count(expr) > COPIED_OPERAND_NODES_MAX)
                 && let Ok((extended, column)) = self.with_hidden_column(rows.clone(), &self.ids.alias(), expr)
             {
                 (rows, **expr) = (extended, column);
@@ -191,9 +182,9 @@ impl Resolver<'_> {
         }
 
         if !is_lateral {
-            return Err(error);
+            return select(input, list);
         }
-        if expanded.iter().any(is_random) {
+        if expanded.iter().any(|element| is_random(element) || self.routines.is_random(element)) {
             return Err(SparkError::unsupported("a lateral column alias in a select list with random values"));
         }
         select(rows, &expanded)
@@ -216,24 +207,39 @@ impl Resolver<'_> {
         scope.set_udts(&mut items, expression, |scope, expression| {
             Ok(self.sql_items(scope, expression)?.into_iter().map(|item| item.value.data_type).collect())
         });
+        for item in &mut items {
+            match expression {
+                spec::Expr::Star { target, .. } if !target.is_empty() && item.qualifiers.is_empty() => {
+                    scope.set_metadata(item, &spec::Expr::attribute(target.iter().chain([&item.name.clone()])))?
+                }
+                spec::Expr::Attribute { .. } if item.value.expr.try_as_col().is_some() => {}
+                other => scope.set_metadata(item, other)?,
+            }
+        }
         Ok(items)
+    }
+
+    /// The columns of several elements.
+    pub(super) fn all_items<'e>(
+        &self,
+        scope: &Scope<'_>,
+        list: impl IntoIterator<Item = &'e spec::Expr>,
+    ) -> Result<Vec<Item>, SparkError> {
+        let items = list.into_iter().map(|element| self.items(scope, element)).collect::<Result<Vec<_>, _>>()?;
+        Ok(items.into_iter().flatten().collect())
     }
 
     /// Like [`Self::items`], but does not derive user-defined types.
     fn sql_items(&self, scope: &Scope<'_>, expression: &spec::Expr) -> Result<Vec<Item>, SparkError> {
         match expression {
-            spec::Expr::Star { target, plan_id, except } => {
-                let selects_columns = except.is_empty()
-                    && target.last().is_none_or(|q| scope.columns.iter().any(|c| scope.has_qualifier(c, q)));
-                if selects_columns {
-                    return scope.star_columns(target, *plan_id);
-                }
-                Ok(scope.star(expression)?.into_iter().map(|(name, value)| Item::new(name, value)).collect())
-            }
-            spec::Expr::Regex { pattern, .. } => {
+            spec::Expr::Star { .. } => scope.star_items(expression),
+            spec::Expr::Regex { pattern, table, .. } => {
                 let mut patterns = Patterns::default();
                 let regex = patterns.get("colRegex", &format!("(?i)^(?:{pattern})$"))?;
-                let matching = scope.columns.iter().filter(|c| regex.is_match(&c.name).unwrap_or(false));
+                let matching = scope.columns.iter().filter(|c| {
+                    let is_of_table = |table: &String| c.qualifiers.last().is_some_and(|it| self.same_name(it, table));
+                    table.as_ref().is_none_or(is_of_table) && regex.is_match(&c.name).unwrap_or(false)
+                });
                 matching.map(|c| Ok(Item::kept(c, scope.type_of(c)?))).collect()
             }
             spec::Expr::Attribute { name, plan_id, .. } if scope.bare_function(name).is_none() => {
@@ -244,13 +250,13 @@ impl Resolver<'_> {
                     // A hidden column that is selected by name becomes visible.
                     Some(source) if !is_visible(source) => Item::new(requested_name, value),
                     Some(source) => Item { value, name: requested_name, ..Item::kept(source, DataType::Null) },
-                    None => Item::new(requested_name, value),
+                    None => scope.item(requested_name, expression, value),
                 }])
             }
             spec::Expr::Alias { expr, names, .. } => {
                 let value = scope.expr(expr)?;
                 let name = names.first().cloned().unwrap_or_else(|| pretty(expr));
-                Ok(vec![Item { metadata: scope.metadata(expression)?, ..scope.item(name, expr, value) }])
+                Ok(vec![scope.item(name, expr, value)])
             }
             other => {
                 let value = scope.expr(other)?;
@@ -270,12 +276,15 @@ impl Resolver<'_> {
 
         let mut used = HashSet::new();
         let mut exprs = Vec::with_capacity(items.len());
-        let mut columns = Vec::with_capacity(items.len());
+        let mut columns: Vec<OutputColumn> = Vec::with_capacity(items.len());
         for item in items {
             let value = item.value.expr;
             let internal = match &value {
                 Expr::Column(c) if c.relation.is_none() && c.name.starts_with('#') && used.insert(c.name.clone()) => {
                     c.name.clone()
+                }
+                Expr::Column(c) if columns.iter().any(|it| it.internal == c.name && it.name == item.name) => {
+                    self.ids.repeated(&c.name)
                 }
                 _ => self.ids.column(),
             };
@@ -356,9 +365,12 @@ impl Resolver<'_> {
                 match scope.attribute(name, *plan_id) {
                     // The column of that DataFrame is gone, and this is another of its name.
                     Ok((_, Some(source)))
-                        if scope.settings().spark_4 && plan_id.is_some_and(|id| !source.plan_ids.contains(&id)) => {}
+                        if scope.settings().spark_4
+                            && plan_id.is_some_and(|id| {
+                                !source.plan_ids.iter().rev().take_while(|it| **it != SET_KEY).any(|it| *it == id)
+                            }) => {}
                     Ok((_, Some(source))) => {
-                        dropped.insert(source.internal.clone());
+                        dropped.insert(original(&source.internal).to_owned());
                     }
                     // Dropping a column that does not exist is not an error.
                     Ok((_, None)) => {}
@@ -371,33 +383,39 @@ impl Resolver<'_> {
             }
         }
 
-        let keep =
-            |c: &&OutputColumn| !dropped.contains(&c.internal) && !names.iter().any(|n| self.same_name(n, &c.name));
+        let keep = |c: &&OutputColumn| {
+            !dropped.contains(original(&c.internal)) && !names.iter().any(|n| self.same_name(n, &c.name))
+        };
         let items = input.columns.iter().filter(keep).map(|c| Ok(Item::kept(c, scope.type_of(c)?)));
         let items = items.collect::<Result<Vec<_>, SparkError>>()?;
         self.projection(input.plan.clone(), items)
     }
+}
 
-    pub(super) fn alias(&self, mut input: Resolved, alias: &str, columns: &[String]) -> Result<Resolved, SparkError> {
-        if !columns.is_empty() && columns.len() != input.columns.len() {
-            return Err(SparkError::analysis(
-                "ASSIGNMENT_ARITY_MISMATCH",
-                "42802",
-                format!(
-                    "The number of columns or variables assigned or aliased: {} does not match the number of source expressions: {}.",
-                    columns.len(),
-                    input.columns.len()
-                ),
-            ));
+/// Checks that a relation with `count` columns gets as many `aliases`, or none.
+pub(super) fn check_aliases(relation: &Node, count: usize, aliases: &[String]) -> Result<(), SparkError> {
+    let (class, state) = match relation {
+        _ if aliases.is_empty() || aliases.len() == count => return Ok(()),
+        Node::Values { .. } => ("INVALID_INLINE_TABLE.NUM_COLUMNS_MISMATCH", "42000"),
+        Node::TableFunction { .. } => ("NUM_TABLE_VALUE_ALIASES_MISMATCH", "42826"),
+        _ => ("ASSIGNMENT_ARITY_MISMATCH", "42802"),
+    };
+    let message = format!(
+        "The number of columns or variables assigned or aliased: {} does not match the number of source expressions: {count}.",
+        aliases.len()
+    );
+    Err(SparkError::analysis(class, state, message))
+}
+
+/// Gives a relation a name, and its leading columns new ones.
+pub(super) fn aliased(mut input: Resolved, name: &[String], columns: &[String]) -> Resolved {
+    for (i, c) in input.columns.iter_mut().enumerate() {
+        c.qualify(name);
+        if let Some(name) = columns.get(i) {
+            c.name.clone_from(name);
         }
-        for (i, c) in input.columns.iter_mut().enumerate() {
-            c.qualifiers = vec![alias.to_owned()];
-            if let Some(name) = columns.get(i) {
-                c.name.clone_from(name);
-            }
-        }
-        Ok(input)
     }
+    input
 }
 
 /// `toDF`.

@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
+use andiron_execution::Resolved;
 use andiron_execution::column_ids::ColumnIds;
 use andiron_execution::physical::python::PythonMap;
 use andiron_execution::plans::{joined, projected};
 use andiron_execution::resolved::udt_of;
 use andiron_execution::streaming::plan_of;
-use andiron_execution::{Resolved, decorrelate};
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
-use andiron_plan::spec::{self, PythonUdf, Relation, RelationNode as Node, SubqueryRef, TablePartitioning};
+use andiron_plan::spec::{self, PythonUdf, Relation, SubqueryRef, TablePartitioning};
 use andiron_python::{Argument, Grouping, Mode, PythonFunction};
+use andiron_rewrites::decorrelate;
 use andiron_values::{Exception, SparkError, settings, types};
 use arrow::datatypes::{Field, Fields};
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
@@ -45,29 +46,12 @@ pub(super) fn positional(index: usize) -> String {
     format!("_{index}")
 }
 
-/// The relation and its partitioning, if an argument is a table. SQL's `TABLE(..)` is parsed as a call, and
-/// its partitioning as a window.
+/// The relation and its partitioning, if an argument is a table.
 pub(super) fn as_table(argument: &spec::Expr) -> Option<(SubqueryRef, TablePartitioning)> {
     match argument {
         spec::Expr::NamedArgument { value, .. } => as_table(value),
         spec::Expr::Subquery { kind: spec::SubqueryKind::TableArgument(partitioning), query } => {
             Some((query.clone(), partitioning.clone()))
-        }
-        spec::Expr::Window(window) => {
-            let (partition_by, order_by) = (window.partition_by.clone(), window.order_by.clone());
-            let is_single_partition = partition_by.is_empty();
-            Some((as_table(&window.function)?.0, TablePartitioning { partition_by, order_by, is_single_partition }))
-        }
-        spec::Expr::Function(call) if call.name.eq_ignore_ascii_case("table") => {
-            let query = match call.arguments.as_slice() {
-                [spec::Expr::Subquery { query, .. }] => query.clone(),
-                [spec::Expr::Attribute { name, .. }] => {
-                    let table = Node::ReadTable { name: name.clone(), options: Vec::new(), is_streaming: false };
-                    SubqueryRef::Relation(Box::new(table.into()))
-                }
-                _ => return None,
-            };
-            Some((query, TablePartitioning::default()))
         }
         _ => None,
     }

@@ -12,6 +12,7 @@ use andiron_execution::resolved::{OutputColumn, StreamingSource, StreamingTable,
 use andiron_functions::scalar::cast::cast_array;
 use andiron_plan::spec::{self, LocalRelation, ReadSource};
 use andiron_plan::sql::name_parts;
+use andiron_strings::tables::{Reading, scanned};
 use andiron_values::{Options, SparkError, types};
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
@@ -118,7 +119,12 @@ impl Resolver<'_> {
         self.session.conf().check(&format!("reading {}", connector.name()))?;
         names.sources.add(read.all_paths().iter().map(|path| Source::path(path, self.session.conf())));
         let declared = read.schema.take();
-        read.schema = declared.as_ref().map(spec::StructType::without_udts);
+        read.schema = declared.as_ref().map(|declared| declared.without_udts().without_collations());
+        let reading = match entry.is_some() || connector.table_format().is_some() {
+            true if self.session.conf().value(andiron_values::settings::READ_SIDE_CHAR_PADDING) => Reading::Pads,
+            true => Reading::Notes,
+            false => Reading::Ignores,
+        };
 
         let table: Arc<dyn TableProvider> = if is_streaming {
             let schema = connector.stream_schema(self.session, &read).await?;
@@ -130,10 +136,12 @@ impl Resolver<'_> {
         };
 
         let declared = declared.or_else(|| connector.stored_schema(&*bindings::opened(&table)));
-        let mut rows = self.table_rows(table)?;
-        if let Some(declared) = declared.filter(spec::StructType::has_udt) {
+        let Some(declared) = declared else { return self.table_rows(table) };
+        let mut rows = scanned(self.table_rows(table)?, &declared, reading)?;
+        if declared.fields.iter().any(|field| field.data_type.has_refinement()) {
             for column in &mut rows.columns {
                 column.udt = declared.field(&column.name).and_then(|field| udt_of(&field.data_type));
+                column.interval_fields = column.udt.as_deref().and_then(types::interval_fields);
             }
         }
         Ok(rows)
@@ -221,6 +229,12 @@ impl Resolver<'_> {
                 ));
             }
             for (column, value) in by_column.iter_mut().zip(row) {
+                if super::aggregates::has_aggregate(value) {
+                    let message =
+                        format!("Invalid inline table. Cannot evaluate the expression \"{}\".", super::pretty(value));
+                    let class = "INVALID_INLINE_TABLE.CANNOT_EVALUATE_EXPRESSION_IN_INLINE_TABLE";
+                    return Err(SparkError::analysis(class, "42000", message));
+                }
                 column.push(scope.expr(value)?);
             }
         }
@@ -233,7 +247,11 @@ impl Resolver<'_> {
         let mut arrays = Vec::with_capacity(width);
         for (i, column) in by_column.iter().enumerate() {
             let values =
-                column.iter().map(|value| scope.constant_value(&value.expr)).collect::<Result<Option<Vec<_>>, _>>()?;
+                column.iter().map(|value| scope.constant_value(&value.expr)).collect::<Result<Option<Vec<_>>, _>>();
+            let values = values.map_err(|error| {
+                let message = format!("Invalid inline table. Failed to evaluate an expression: {}", error.message());
+                SparkError::analysis("INVALID_INLINE_TABLE.FAILED_SQL_EXPRESSION_EVALUATION", "42000", message)
+            })?;
             let Some(values) = values else { break };
             let array = ScalarValue::iter_to_array(values)?;
             let nullable = array.logical_null_count() > 0 || column.iter().any(|value| scope.may_be_null(value));
@@ -244,8 +262,10 @@ impl Resolver<'_> {
             let batch = RecordBatch::try_from_iter_with_nullable(arrays)?;
             let mut table = self.rows(batch.schema(), vec![batch])?;
             for (index, column) in table.columns.iter_mut().enumerate() {
-                column.interval_fields =
-                    scope.interval_fields(rows.iter().map(|row| &row[index]), &by_column[index][0].data_type);
+                let declared =
+                    scope.with_interval_fields(rows.iter().map(|row| &row[index]), &by_column[index][0].data_type);
+                column.interval_fields = declared.as_ref().and_then(types::interval_fields);
+                column.udt = declared.filter(|_| column.interval_fields.is_none()).map(Arc::new);
             }
             return Ok(table);
         }
@@ -334,15 +354,33 @@ impl Resolver<'_> {
         self.read_table(&name, &options, false, names, depth).await
     }
 
+    fn keywords(&self) -> Result<Resolved, SparkError> {
+        let conf = self.session.conf();
+        let is_enforced = conf.ansi() && conf.value(andiron_values::settings::ENFORCE_RESERVED_KEYWORDS);
+        let all = andiron_plan::sql::keywords(conf.version().major >= 4);
+        let words = arrow::array::StringViewArray::from_iter_values(all.iter().map(|(word, _)| word));
+        let reserved = arrow::array::BooleanArray::from_iter(all.iter().map(|(_, reserved)| *reserved && is_enforced));
+        let columns: [(_, ArrayRef, _); 2] =
+            [("keyword", Arc::new(words), true), ("reserved", Arc::new(reserved), true)];
+        let batch = RecordBatch::try_from_iter_with_nullable(columns)?;
+        self.rows(batch.schema(), vec![batch])
+    }
+
     pub(super) fn table_function(&self, name: &str, arguments: &[spec::Expr]) -> Result<Resolved, SparkError> {
         if let Some(call) = self.generator_call(name, arguments) {
             return self.lateral_view(self.one_row()?, &call, false, None, &[]);
         }
-        if matches!(
-            name,
-            "collations" | "python_worker_logs" | "sql_keywords" | "variant_explode" | "variant_explode_outer"
-        ) {
+        if name == "collations" {
+            andiron_coercion::check_arity(name, 0, 0, arguments.len())?;
+            let batch = andiron_strings::tables::collations()?;
+            return self.rows(batch.schema(), vec![batch]);
+        }
+        if matches!(name, "python_worker_logs" | "variant_explode" | "variant_explode_outer") {
             return Err(SparkError::unsupported(format!("the table function {name}")));
+        }
+        if name == "sql_keywords" {
+            andiron_coercion::check_arity(name, 0, 0, arguments.len())?;
+            return self.keywords();
         }
         if name != "range" {
             let message = format!("Could not resolve `{name}` to a table-valued function.");
@@ -355,23 +393,25 @@ impl Resolver<'_> {
         let numbers = arguments
             .iter()
             .map(|a| {
-                let value = scope.foldable(&scope.cast(scope.expr(a)?, &DataType::Int64)?, "argument", name)?;
-                value.as_integer().ok_or_else(|| {
-                    SparkError::analysis(
-                        "UNEXPECTED_INPUT_TYPE",
-                        "42K09",
-                        "The arguments of `range` require the \"BIGINT\" type.",
-                    )
-                })
+                let wrong = |class: &str, expected: &str| {
+                    SparkError::analysis(class, "42K09", format!("The arguments of `range` must be {expected}."))
+                };
+                let wrong_type = || wrong("UNEXPECTED_INPUT_TYPE", "of the type \"BIGINT\"");
+                let value = scope.cast(scope.expr(a)?, &DataType::Int64).map_err(|_| wrong_type())?;
+                let value =
+                    scope.constant_value(&value.expr)?.ok_or_else(|| wrong("NON_FOLDABLE_ARGUMENT", "foldable"))?;
+                Typed::literal(value).as_integer().ok_or_else(wrong_type)
             })
             .collect::<Result<Vec<_>, _>>()?;
 
         match numbers.as_slice() {
             [end] => self.range(0, *end, 1),
             [start, end] => self.range(*start, *end, 1),
-            [start, end, step, parts @ 2..=64] if *step != 0 => {
-                self.partitioned_range(*start, *end, *step, *parts as i32)
+            [_, _, 0, ..] => {
+                let message = "Failed preparing of the function `range` for call: its step cannot be 0.";
+                Err(SparkError::analysis("FAILED_FUNCTION_CALL", "38000", message))
             }
+            [start, end, step, parts @ 2..=64] => self.partitioned_range(*start, *end, *step, *parts as i32),
             [start, end, step, ..] => self.range(*start, *end, *step),
             [] => Err(SparkError::wrong_num_args("range", "1 to 4", 0)),
         }

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use andiron_execution::column_ids::ColumnIds;
+use andiron_execution::column_ids::{ColumnIds, original};
 pub(crate) use andiron_execution::plans::column;
 use andiron_execution::resolved::OutputColumn;
 use andiron_functions::scalar::cast::CastRules;
@@ -11,6 +11,7 @@ use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::{Nulls, list_of};
 use andiron_functions::scalar::words::distance;
 pub(crate) use andiron_names::HIDDEN;
+use andiron_rewrites::equivalence::is_same;
 use andiron_values::SparkError;
 use andiron_values::types::struct_fields;
 pub(crate) use andiron_values::types::{is_bytes, is_text};
@@ -87,10 +88,8 @@ pub(crate) struct Aggregates {
 }
 
 impl Aggregates {
-    pub(crate) fn over_sets<'k>(keys: impl Iterator<Item = &'k Expr> + Clone) -> Self {
-        // A key inside another must not change the type of that one, which would no longer be recognized.
-        let is_outermost = |key: &&Expr| !keys.clone().any(|other| other != *key && contains(other, key));
-        Self { found: Vec::new(), set_keys: keys.clone().filter(is_outermost).cloned().collect() }
+    pub(crate) fn over_sets(set_keys: Vec<Expr>) -> Self {
+        Self { found: Vec::new(), set_keys }
     }
 
     pub(crate) fn has_set_key(&self, expr: &Expr) -> bool {
@@ -107,8 +106,8 @@ impl Aggregates {
     }
 }
 
-fn contains(expr: &Expr, part: &Expr) -> bool {
-    expr.exists(|inner| Ok(inner == part)).unwrap_or(false)
+pub(super) fn contains(expr: &Expr, part: &Expr) -> bool {
+    expr.exists(|inner| Ok(is_same(inner, part))).unwrap_or(false)
 }
 
 /// A lambda variable.
@@ -127,6 +126,8 @@ pub(crate) struct Scope<'a> {
     pub(crate) schema: &'a DFSchema,
     pub(crate) rules: CastRules,
     pub(crate) case_sensitive: bool,
+    /// DEFAULT COLLATION of the view whose query this is.
+    pub(crate) default_collation: Option<&'a str>,
     /// Set if aggregate functions are allowed here.
     pub(crate) aggregates: Option<&'a RefCell<Aggregates>>,
     /// The variables of the enclosing lambdas, innermost first.
@@ -135,6 +136,7 @@ pub(crate) struct Scope<'a> {
     pub(crate) outer: &'a Outer,
     /// The subqueries that are resolved already.
     pub(crate) known: &'a Mutex<Vec<ResolvedSubquery>>,
+    pub(crate) routines: &'a andiron_routines::Routines,
 }
 
 impl Scope<'_> {
@@ -142,8 +144,22 @@ impl Scope<'_> {
         if self.case_sensitive { a == b } else { a == b || a.to_lowercase() == b.to_lowercase() }
     }
 
-    pub(crate) fn has_qualifier(&self, column: &OutputColumn, qualifier: &str) -> bool {
-        column.qualifiers.iter().any(|actual| self.same_name(actual, qualifier))
+    pub(crate) fn has_qualifier(&self, column: &OutputColumn, qualifier: &[String]) -> bool {
+        column.has_qualifier(qualifier, |a, b| self.same_name(a, b))
+    }
+
+    /// Whether a name refers to a column of the input, and not to one of an outer query or to anything else.
+    pub(super) fn is_column(&self, name: &[String]) -> bool {
+        !self.candidates(name, None).0.is_empty()
+    }
+
+    /// Drops the catalog and database before the name of a relation whose columns do not know them, such as an alias.
+    pub(super) fn without_database<'n>(&self, name: &'n [String]) -> Option<&'n [String]> {
+        let is_relation = |rest: &&[String]| {
+            let mut columns = self.columns.iter().chain(self.outer.columns());
+            columns.any(|c| c.relation_name().len() == 1 && self.has_qualifier(c, &rest[..1]))
+        };
+        (1..name.len().min(3)).map(|skipped| &name[skipped..]).find(is_relation)
     }
 
     pub(crate) fn type_of(&self, column: &OutputColumn) -> Result<DataType, SparkError> {
@@ -184,20 +200,17 @@ impl Scope<'_> {
         };
 
         for qualifier_parts in (0..name.len()).rev() {
-            let qualifier = name[..qualifier_parts].last();
+            let qualifier = &name[..qualifier_parts];
             let mut found: Vec<_> = of_plan
                 .iter()
                 .copied()
-                .filter(|c| {
-                    self.same_name(&c.name, &name[qualifier_parts])
-                        && qualifier.is_none_or(|q| self.has_qualifier(c, q))
-                })
+                .filter(|c| self.same_name(&c.name, &name[qualifier_parts]) && self.has_qualifier(c, qualifier))
                 .collect();
             // A visible column takes precedence over a hidden one. In a self-join, the side closer to the DataFrame
             // does.
             let depth = |c: &OutputColumn| c.plan_ids.iter().rev().position(|id| Some(*id) == plan_id);
             let rank = |c: &OutputColumn| {
-                (qualifier.is_none() && !is_visible(c), depth(c).unwrap_or(usize::MAX), !is_visible(c))
+                (qualifier.is_empty() && !is_visible(c), depth(c).unwrap_or(usize::MAX), !is_visible(c))
             };
             if let Some(best) = found.iter().map(|c| rank(c)).min() {
                 found.retain(|c| rank(c) == best);
@@ -219,16 +232,14 @@ impl Scope<'_> {
             [] => {
                 return match self.outer_attribute(name) {
                     Some(found) => Ok((found?, None)),
+                    None if let Some(rest @ [_, _, ..]) = self.without_database(name) => self.attribute(rest, plan_id),
                     None => Err(SparkError::unresolved_column(&name.join("."), &self.suggestions(&name.join(".")))),
                 };
             }
             [one] => *one,
-            [first, rest @ ..] if rest.iter().all(|c| c.internal == first.internal) => *first,
+            [first, rest @ ..] if rest.iter().all(|c| original(&c.internal) == original(&first.internal)) => *first,
             several => {
-                let names: Vec<_> = several
-                    .iter()
-                    .map(|c| c.qualifiers.first().map_or_else(|| c.name.clone(), |q| format!("{q}.{}", c.name)))
-                    .collect();
+                let names: Vec<_> = several.iter().map(|c| qualified_name(c)).collect();
                 return Err(SparkError::ambiguous_reference(&name.join("."), &names));
             }
         };
@@ -312,6 +323,11 @@ impl Scope<'_> {
             )),
         }
     }
+}
+
+/// The name of a column after the longest name of its relation.
+pub(super) fn qualified_name(column: &OutputColumn) -> String {
+    [column.relation_name(), vec![&column.name]].concat().join(".")
 }
 
 fn display_name(expr: &Expr, scope: &Scope<'_>) -> String {

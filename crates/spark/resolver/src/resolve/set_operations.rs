@@ -11,20 +11,23 @@ use andiron_execution::resolved::OutputColumn;
 use andiron_execution::streaming::with_column_names;
 use andiron_functions::scalar::conditional::coalesce;
 use andiron_plan::spec::SetOperationKind;
+use andiron_strings::groups;
+use andiron_strings::precedence::is_indeterminate;
+use andiron_values::intervals::{widest, widest_fields};
 use andiron_values::keys::check_set_column;
 use andiron_values::types::struct_fields;
 use andiron_values::{Exception, SparkError};
 use arrow::array::RecordBatch;
 use arrow::datatypes::Fields;
 use datafusion::common::ScalarValue;
-use datafusion::logical_expr::{Distinct, JoinType, LogicalPlan, LogicalPlanBuilder};
+use datafusion::logical_expr::{JoinType, LogicalPlan, LogicalPlanBuilder};
 use futures::TryStreamExt;
 
 use super::Resolver;
 use super::coerce::sql_name;
 use super::hidden::trimmed;
 use super::project::Item;
-use super::scope::{Scope, Typed, column};
+use super::scope::{Scope, Typed};
 
 impl Resolver<'_> {
     pub(super) fn set_operation(
@@ -57,9 +60,11 @@ impl Resolver<'_> {
         for (position, (Item { value, name, qualifiers, plan_ids, metadata, interval_fields, udt }, other)) in
             pairs.into_iter().enumerate()
         {
-            let udt = if udt == other.udt { udt } else { udt.or(other.udt).filter(|declared| declared.has_udt()) };
-            let (interval_fields, other) =
-                (super::interval_fields::widest(interval_fields, other.interval_fields), other.value);
+            let udt = match (udt, other.udt) {
+                (Some(a), Some(b)) if !a.has_udt() && !b.has_udt() => Some(widest(&a, &b).into()),
+                (a, b) => a.or(b).filter(|declared| declared.has_udt()),
+            };
+            let (interval_fields, other) = (widest_fields(interval_fields, other.interval_fields), other.value);
             let (first, second) = (sql_name(&value.data_type), sql_name(&other.data_type));
             if is_compared && andiron_values::keys::has_map(&value.data_type) {
                 let message = format!(
@@ -67,7 +72,8 @@ impl Resolver<'_> {
                 );
                 return Err(SparkError::analysis("UNSUPPORTED_FEATURE.SET_OPERATION_ON_MAP_TYPE", "0A000", message));
             }
-            let values = scope.unify(vec![value, other], operator).map_err(|_| {
+            let values = scope.unify(vec![value, other], operator).ok();
+            let values = values.filter(|values| !is_indeterminate(&values[0].data_type)).ok_or_else(|| {
                 let position = ordinal(position);
                 let message = format!("{operator} can only be performed on tables with compatible column types. The {position} column of the second table is \"{second}\" type which is not compatible with \"{first}\" at the same column of the first table.");
                 SparkError::analysis("INCOMPATIBLE_COLUMN_TYPE", "42825", message)
@@ -80,7 +86,7 @@ impl Resolver<'_> {
             let names =
                 [internal.clone(), if kind == SetOperationKind::Union { internal.clone() } else { self.ids.column() }];
             for ((side, value), name) in sides.iter_mut().zip(values).zip(names) {
-                side.push(if is_compared { scope.key(value) } else { value }.expr.alias(name));
+                side.push(if is_compared { scope.normalized(value) } else { value }.expr.alias(name));
             }
             columns.push(OutputColumn { name, internal, qualifiers, plan_ids, metadata, interval_fields, udt });
         }
@@ -100,9 +106,11 @@ impl Resolver<'_> {
     pub(super) fn distinct(&self, input: Resolved) -> Result<Resolved, SparkError> {
         let scope = self.scope(&input);
         scope.kept_items()?.iter().try_for_each(|item| check_set_column(&item.name, &item.value.data_type))?;
-        let items = scope.kept_items()?.into_iter().map(|item| Item { value: scope.key(item.value.clone()), ..item });
-        let Resolved { plan, columns } = self.projection(input.plan.clone(), items.collect())?;
-        let plan = with_column_names(LogicalPlan::Distinct(Distinct::All(Arc::new(plan))), &columns);
+        let items =
+            scope.kept_items()?.into_iter().map(|item| Item { value: scope.normalized(item.value.clone()), ..item });
+        let rows = self.projection(input.plan.clone(), items.collect())?;
+        let Resolved { plan, columns } = self.with_sessions_of(rows, |_| true)?;
+        let plan = with_column_names(groups::distinct(plan)?, &columns);
         Ok(Resolved { plan, columns })
     }
 
@@ -219,16 +227,14 @@ fn combined(
     kind: SetOperationKind,
     all: bool,
 ) -> Result<LogicalPlan, SparkError> {
-    let columns =
-        |plan: &LogicalPlan| plan.schema().fields().iter().map(|field| column(field.name())).collect::<Vec<_>>();
     let plan = if kind == SetOperationKind::Union {
         LogicalPlanBuilder::from(left).union(right)?.build()?
     } else {
         // With ALL, equal rows are numbered, so that each matches at most one row of the other side.
         for side in [&mut left, &mut right].into_iter().filter(|_| all) {
-            *side = numbered(side.clone(), columns(side), Vec::new(), &ids.column())?;
+            *side = numbered(side.clone(), groups::keys(side), Vec::new(), &ids.column())?;
         }
-        let condition = not_distinct(columns(&left), columns(&right));
+        let condition = not_distinct(groups::keys(&left), groups::keys(&right));
         joined(
             left,
             right,
@@ -236,7 +242,7 @@ fn combined(
             condition,
         )?
     };
-    Ok(if all { plan } else { LogicalPlan::Distinct(Distinct::All(Arc::new(plan))) })
+    if all { Ok(plan) } else { groups::distinct(plan) }
 }
 
 fn column_count(operator: &str, left: usize, right: usize) -> SparkError {

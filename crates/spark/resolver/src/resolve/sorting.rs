@@ -2,16 +2,19 @@
 
 use std::sync::Arc;
 
+use andiron_execution::Resolved;
 use andiron_execution::physical::layout;
-use andiron_execution::{Resolved, decorrelate};
 use andiron_plan::spec::{self, Literal, RelationNode as Node, SortOrder};
-use andiron_values::SparkError;
+use andiron_rewrites::columns::evaluated_once;
+use andiron_rewrites::decorrelate;
+use andiron_values::{SparkError, settings};
 use datafusion::logical_expr::{LogicalPlan, Sort};
 
 use super::aggregates::has_aggregate;
 use super::grouping::replace_aliases;
-use super::hidden::{Hidden, evaluated_once};
-use super::scope::{HIDDEN, is_visible};
+use super::hidden::Hidden;
+use super::python::has_part;
+use super::scope::{HIDDEN, Scope, is_visible};
 use super::{Names, Resolver, windows};
 
 impl Resolver<'_> {
@@ -28,11 +31,13 @@ impl Resolver<'_> {
         let mut sorts = Vec::with_capacity(keys.len());
         for (key, order) in keys.iter().zip(order) {
             let values = match key {
-                spec::Expr::Literal(Literal::Integer(position)) => {
+                spec::Expr::Literal(Literal::Integer(position))
+                    if self.session.conf().value(settings::ORDER_BY_ORDINAL) =>
+                {
                     let found = usize::try_from(*position).ok().and_then(|p| visible.get(p.checked_sub(1)?));
                     vec![scope.column_value(found.ok_or_else(|| out_of_range(*position, visible.len()))?)?]
                 }
-                _ if keys.len() == 1 && is_all(key) && scope.expr(key).is_err() => {
+                _ if keys.len() == 1 && is_all(&scope, key) => {
                     visible.iter().map(|c| scope.column_value(c)).collect::<Result<_, _>>()?
                 }
                 _ => vec![scope.expr(key)?],
@@ -40,6 +45,15 @@ impl Resolver<'_> {
             for value in values {
                 sorts.push(scope.sort_key(value, order)?);
             }
+        }
+
+        // Spark keeps a sort below a generator, so its order decides between equal keys.
+        if is_global
+            && generates_from_sorted(&input.plan, false)
+            && !input.is_streaming()
+            && self.outer.columns().next().is_none()
+        {
+            sorts.push(scope.call_named("monotonically_increasing_id", Vec::new())?.expr.sort(true, true));
         }
 
         let plan = decorrelate::computed(&self.ids, input.plan, sorts.iter_mut().map(|sort| &mut sort.expr))?;
@@ -56,16 +70,25 @@ impl Resolver<'_> {
     /// aggregation then computes these expressions as hidden columns.
     pub(super) async fn over_aggregate(
         &self,
+        node: &Node,
         input: Resolved,
-        (relation, aggregated): (&spec::Relation, Option<Box<(Resolved, Hidden)>>),
-        mut exprs: Vec<spec::Expr>,
+        aggregated: Option<Box<(Resolved, Hidden)>>,
         names: &Names,
         depth: usize,
     ) -> Result<(Resolved, Vec<spec::Expr>), SparkError> {
-        let is_missing = |expr: &spec::Expr| !is_all(expr) && self.scope(&input).expr(expr).is_err();
-        let Some((rows, hidden)) = aggregated.filter(|_| exprs.iter().any(is_missing)).map(|both| *both) else {
+        let mut exprs: Vec<_> = node.expressions().into_iter().cloned().collect();
+        let (Some(relation), Some((rows, hidden))) = (node.input(), aggregated.map(|both| *both)) else {
             return Ok((input, exprs));
         };
+        let is_missing = |expr: &spec::Expr| {
+            let (scope, below) = (self.scope(&input), self.scope(&rows));
+            // A key that is not selected takes precedence over an outer column.
+            let is_below = |part: &spec::Expr| matches!(part, spec::Expr::Attribute { name, .. } if !scope.is_column(name) && below.is_column(name));
+            !is_all(&scope, expr) && (has_part(expr, &is_below) || scope.expr(expr).is_err())
+        };
+        if !exprs.iter().any(is_missing) {
+            return Ok((input, exprs));
+        }
 
         let (mut extended, original) = (relation.clone(), exprs.clone());
         let list = match &mut extended.node {
@@ -91,6 +114,17 @@ impl Resolver<'_> {
     }
 }
 
+fn generates_from_sorted(plan: &LogicalPlan, is_below_generator: bool) -> bool {
+    match plan {
+        LogicalPlan::Sort(_) => is_below_generator,
+        LogicalPlan::Unnest(unnest) => generates_from_sorted(&unnest.input, true),
+        LogicalPlan::Projection(_) | LogicalPlan::Filter(_) => {
+            generates_from_sorted(plan.inputs()[0], is_below_generator)
+        }
+        _ => false,
+    }
+}
+
 /// Whether a filter or sort above a node may add aggregates to it.
 pub(super) fn is_aggregation(node: &Node) -> bool {
     match node {
@@ -101,8 +135,9 @@ pub(super) fn is_aggregation(node: &Node) -> bool {
 }
 
 /// Whether an expression is the keyword of `ORDER BY ALL` or `GROUP BY ALL`. A column of that name takes precedence.
-pub(super) fn is_all(expr: &spec::Expr) -> bool {
-    matches!(expr, spec::Expr::Attribute { name, .. } if name.len() == 1 && name[0].eq_ignore_ascii_case("all"))
+pub(super) fn is_all(scope: &Scope<'_>, expr: &spec::Expr) -> bool {
+    matches!(expr, spec::Expr::Attribute { name, .. }
+        if name.len() == 1 && name[0].eq_ignore_ascii_case("all") && !scope.is_column(name))
 }
 
 fn out_of_range(position: i32, size: usize) -> SparkError {

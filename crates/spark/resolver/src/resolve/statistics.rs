@@ -175,7 +175,7 @@ impl Resolver<'_> {
             // Only the statistics' names are left.
             let rows = statistics.iter().map(|s| vec![text(s)]).collect::<Vec<_>>();
             let values = self.values(&rows)?;
-            return self.alias(values, "summary", &["summary".to_owned()]);
+            return Ok(super::project::aliased(values, &[], &["summary".to_owned()]));
         }
 
         let row = self.project(input.clone(), &aggregates)?;

@@ -4,12 +4,12 @@
 use std::sync::Arc;
 
 use andiron_execution::Resolved;
-use andiron_execution::decorrelate::{always_has_a_row, has_one_row_at_most, membership, subquery};
 use andiron_execution::plans::projected;
 use andiron_execution::resolved::OutputColumn;
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::Nulls;
 use andiron_plan::spec::{self, GroupKind, SubqueryKind, SubqueryRef};
+use andiron_rewrites::decorrelate::{always_has_a_row, has_one_row_at_most, membership, subquery};
 use andiron_values::SparkError;
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::Column;
@@ -36,10 +36,31 @@ pub(crate) struct Outer {
     aggregates: Option<Arc<Mutex<Aggregates>>>,
     /// For a subquery in HAVING: the select list, whose aliases it may use.
     select_list: Vec<spec::Expr>,
+    /// The columns that the subquery refers to, which are part of its name.
+    noted: Arc<Mutex<Vec<String>>>,
+    /// Whether it is the subquery of EXISTS or IN.
+    pub(super) is_predicate: bool,
 }
 
-/// A subquery expression, its resolved plan, and the aggregates that the outer query computes for it.
-pub(crate) type ResolvedSubquery = (spec::Expr, Resolved, Aggregates);
+impl Outer {
+    pub(super) fn columns(&self) -> impl Iterator<Item = &OutputColumn> {
+        self.columns.iter().map(|(column, _)| column)
+    }
+
+    /// The number of references so far.
+    pub(super) fn noted(&self) -> usize {
+        self.noted.lock().len()
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct ResolvedSubquery {
+    query: SubqueryRef,
+    rows: Resolved,
+    /// The aggregates that the outer query computes for it.
+    aggregates: Aggregates,
+    outer_columns: Vec<String>,
+}
 
 /// Collects the subqueries of an expression, but not those nested in other subqueries.
 fn find<'e>(expr: &'e spec::Expr, found: &mut Vec<&'e spec::Expr>) {
@@ -86,16 +107,34 @@ impl Resolver<'_> {
         expressions.iter().for_each(|e| find(e, &mut found));
         aggregate.into_iter().flat_map(|it| &it.having).for_each(|having| find(having, &mut in_having));
         for expr in found {
-            let spec::Expr::Subquery { query, .. } = expr else { continue };
+            let spec::Expr::Subquery { query, kind } = expr else { continue };
             let (mut inner, aggregates) = (self.subquery_resolver(over)?, Arc::default());
             if let Some(aggregate) = aggregate.filter(|_| in_having.contains(&expr)) {
                 inner.outer.aggregates = Some(Arc::clone(&aggregates));
                 inner.outer.select_list = aggregate.aggregates.iter().map(|item| per_group(item, aggregate)).collect();
             }
-            let resolved = inner.relation(relation_of(query, names)?, names, depth + 1).await?;
-            self.known.lock().push((expr.clone(), resolved, aggregates.lock().clone()));
+            inner.outer.is_predicate = *kind != SubqueryKind::Scalar;
+            let rows = inner.relation(relation_of(query, names)?, &names.in_subquery(), depth + 1).await?;
+            let (aggregates, outer_columns) = (aggregates.lock().clone(), inner.outer.noted.lock().clone());
+            self.known.lock().push(ResolvedSubquery { query: query.clone(), rows, aggregates, outer_columns });
         }
         Ok(())
+    }
+
+    /// Notes the outer columns in an operator's expressions. Spark lists them before those of its inputs, which were
+    /// noted from `position` on.
+    pub(super) fn note_outer_columns(&self, position: usize, over: &Resolved, expressions: &[&spec::Expr]) {
+        let (scope, mut found) = (self.scope(over), Vec::new());
+        let mut pending = Vec::from_iter(expressions.iter().rev().copied().filter(|_| !self.outer.columns.is_empty()));
+        while let Some(expr) = pending.pop() {
+            pending.extend(parts(expr).into_iter().rev());
+            if let spec::Expr::Attribute { name, .. } = expr
+                && let Some((_, _, index)) = scope.outer_column(name).filter(|_| !scope.is_column(name))
+            {
+                found.push(name[index].clone());
+            }
+        }
+        self.outer.noted.lock().splice(position..position, found);
     }
 }
 
@@ -113,6 +152,11 @@ fn per_group(item: &spec::Expr, aggregate: &spec::Aggregate) -> spec::Expr {
     }
 }
 
+fn outer_value(column: &OutputColumn, field: &FieldRef) -> Typed {
+    let expr = Expr::OuterReferenceColumn(Arc::clone(field), Column::new_unqualified(&column.internal));
+    Typed { expr, data_type: field.data_type().clone() }
+}
+
 pub(super) fn relation_of<'r>(query: &'r SubqueryRef, names: &'r Names) -> Result<&'r spec::Relation, SparkError> {
     match query {
         SubqueryRef::Relation(relation) => Ok(relation),
@@ -124,23 +168,26 @@ pub(super) fn relation_of<'r>(query: &'r SubqueryRef, names: &'r Names) -> Resul
 }
 
 impl Scope<'_> {
+    /// The column of the outer query that a name refers to, and the index of the part that names it.
+    pub(super) fn outer_column(&self, name: &[String]) -> Option<(&OutputColumn, &FieldRef, usize)> {
+        (0..name.len()).rev().find_map(|index| {
+            let is_named =
+                |c: &OutputColumn| self.same_name(&c.name, &name[index]) && self.has_qualifier(c, &name[..index]);
+            self.outer.columns.iter().find(|(c, _)| is_named(c)).map(|(c, field)| (c, field, index))
+        })
+    }
+
     /// Resolves a name against the columns of the outer query.
     pub(super) fn outer_attribute(&self, name: &[String]) -> Option<Result<Typed, SparkError>> {
-        for qualifier_parts in (0..name.len()).rev() {
-            let qualifier = name[..qualifier_parts].last();
-            let found = self.outer.columns.iter().find(|(c, _)| {
-                self.same_name(&c.name, &name[qualifier_parts]) && qualifier.is_none_or(|q| self.has_qualifier(c, q))
-            });
-            if let Some((c, field)) = found {
-                let expr = Expr::OuterReferenceColumn(Arc::clone(field), Column::new_unqualified(c.internal.clone()));
-                let root = Typed { expr, data_type: field.data_type().clone() };
-                return Some(name[qualifier_parts + 1..].iter().try_fold(root, |value, part| self.field(value, part)));
-            }
+        if let Some((c, field, index)) = self.outer_column(name) {
+            return Some(
+                name[index + 1..].iter().try_fold(outer_value(c, field), |value, part| self.field(value, part)),
+            );
         }
 
         let aliased = replace_aliases(&spec::Expr::attribute(name), &self.outer.select_list, &|_| false);
         if matches!(&aliased, spec::Expr::Attribute { name: same, .. } if same == name) {
-            return None;
+            return self.session_variable(name);
         }
         let outer = Outer { select_list: Vec::new(), ..self.outer.clone() };
         Some(Scope { columns: &[], aggregates: None, outer: &outer, ..*self }.expr(&aliased))
@@ -148,6 +195,11 @@ impl Scope<'_> {
 
     /// In a subquery of HAVING, a call whose columns are all of the outer query aggregates that query's groups.
     pub(super) fn outer_aggregate(&self, call: &Typed) -> Result<Option<Typed>, SparkError> {
+        if self.aggregates.is_none() && call.expr.contains_outer() && call.expr.any_column_refs() {
+            let class = "UNSUPPORTED_SUBQUERY_EXPRESSION_CATEGORY.AGGREGATE_FUNCTION_MIXED_OUTER_LOCAL_REFERENCES";
+            let message = "Unsupported subquery expression: An aggregate function has both outer and local references.";
+            return Err(SparkError::analysis(class, "0A000", message));
+        }
         let is_of_alias = self.columns.is_empty() && self.aggregates.is_none();
         let is_outer = (is_of_alias || call.expr.contains_outer()) && !call.expr.any_column_refs();
         let Some(aggregates) = self.outer.aggregates.as_ref().filter(|_| is_outer) else { return Ok(None) };
@@ -163,20 +215,29 @@ impl Scope<'_> {
     }
 
     /// The columns of a relation of the outer query.
-    pub(super) fn outer_star(&self, target: &[String]) -> Option<Result<Vec<(String, Typed)>, SparkError>> {
-        let qualifier = target.last()?;
-        let mut columns = self.outer.columns.iter().filter(|(c, _)| self.has_qualifier(c, qualifier)).peekable();
-        columns.peek()?;
-        columns
-            .map(|(c, _)| {
-                Some(self.outer_attribute(&[qualifier.clone(), c.name.clone()])?.map(|value| (c.name.clone(), value)))
-            })
-            .collect()
+    pub(super) fn outer_star(&self, target: &[String]) -> Option<Vec<(String, Typed)>> {
+        let columns = self.outer.columns.iter().filter(|(c, _)| self.has_qualifier(c, target));
+        Some(Vec::from_iter(columns.map(|(c, field)| (c.name.clone(), outer_value(c, field)))))
+            .filter(|all| !all.is_empty())
     }
 
-    pub(super) fn subquery(&self, expr: &spec::Expr, kind: &SubqueryKind) -> Result<Typed, SparkError> {
-        let known = self.known.lock().iter().rev().find(|(known, ..)| known == expr).cloned();
-        let (_, query, needed) = known.ok_or_else(|| SparkError::unsupported("a subquery in this position"))?;
+    fn resolved_subquery(&self, query: &SubqueryRef) -> Option<ResolvedSubquery> {
+        self.known.lock().iter().rev().find(|known| known.query == *query).cloned()
+    }
+
+    /// The names of the outer columns that a subquery refers to.
+    pub(super) fn outer_columns_of(&self, query: &SubqueryRef) -> Vec<String> {
+        self.resolved_subquery(query).map(|known| known.outer_columns).unwrap_or_default()
+    }
+
+    pub(super) fn subquery(
+        &self,
+        expr: &spec::Expr,
+        kind: &SubqueryKind,
+        query: &SubqueryRef,
+    ) -> Result<Typed, SparkError> {
+        let ResolvedSubquery { rows: query, aggregates: needed, .. } =
+            self.resolved_subquery(query).ok_or_else(|| SparkError::unsupported("a subquery in this position"))?;
         if let Some(aggregates) = self.aggregates {
             let found = &mut aggregates.borrow_mut().found;
             found.retain(|call| !needed.found.contains(call));
@@ -258,7 +319,7 @@ impl Scope<'_> {
         let inner = Scope { schema: query.plan.schema(), columns: &query.columns, ..*self };
         let (mut left, mut right) = (Vec::new(), Vec::new());
         for (value, output) in values.iter().zip(&query.columns) {
-            let (value, output) = (self.expr(value)?, inner.column_value(output)?);
+            let [value, output] = self.comparable(vec![self.expr(value)?, inner.column_value(output)?], sql)?;
             // As in an IN list, and unlike with `=`, a string and a number may be compared as strings.
             let common = self.wider_type(&value.data_type, &output.data_type, true);
             let common = common
@@ -274,6 +335,12 @@ impl Scope<'_> {
             andiron_coercion::check_ordered(&common, sql)?;
             left.push(self.key(self.cast(value, &common)?).expr);
             right.push(inner.key(inner.cast(output, &common)?).expr);
+        }
+
+        if matches!(values, [spec::Expr::Literal(spec::Literal::Null(_))])
+            && self.session.conf().null_in_empty_list_is_null()
+        {
+            return Ok(lit(datafusion::common::ScalarValue::Boolean(None)));
         }
 
         let rows = match right.iter().all(|expr| matches!(expr, Expr::Column(_))) {

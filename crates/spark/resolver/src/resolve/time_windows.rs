@@ -4,7 +4,7 @@
 
 use andiron_execution::Resolved;
 use andiron_execution::plans::projected;
-use andiron_execution::streaming::SESSION_WINDOW;
+use andiron_execution::streaming::{SESSION_WINDOW, is_session_window};
 use andiron_functions::scalar::calendar;
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::{Nulls, instant, list_of};
@@ -21,7 +21,7 @@ use super::scope::{HIDDEN, Scope, Typed, column};
 use super::walk::{map_children, parts};
 
 /// Finds the call of `window` or `session_window` in an expression.
-fn find(expr: &spec::Expr) -> Option<&Function> {
+pub(super) fn find(expr: &spec::Expr) -> Option<&Function> {
     match expr {
         spec::Expr::Function(f) if f.name.eq_ignore_ascii_case("window") && (2..=4).contains(&f.arguments.len()) => {
             Some(f)
@@ -36,6 +36,19 @@ fn replaced(expr: &spec::Expr, call: &Function) -> spec::Expr {
     match expr {
         spec::Expr::Function(f) if f == call => spec::Expr::attribute([HIDDEN, &f.name.to_lowercase()]),
         other => map_children(other, &|part| replaced(part, call)),
+    }
+}
+
+/// The kind of an aggregation whose grouping expressions were rewritten, with the same changes in its sets.
+pub(super) fn in_sets(aggregate: &spec::Aggregate, rewritten: &[spec::Expr]) -> spec::GroupKind {
+    let member = |old: &spec::Expr| {
+        aggregate.grouping.iter().position(|key| key == old).map_or(old, |at| &rewritten[at]).clone()
+    };
+    match &aggregate.kind {
+        spec::GroupKind::GroupingSets(sets) => {
+            spec::GroupKind::GroupingSets(sets.iter().map(|set| set.iter().map(member).collect()).collect())
+        }
+        other => other.clone(),
     }
 }
 
@@ -100,6 +113,20 @@ impl Resolver<'_> {
         let window = session_window(&scope, start, end)?;
         items.push(Item { qualifiers: vec![HIDDEN.to_owned()], ..Item::new(SESSION_WINDOW, window) });
         self.projection(rows.plan.clone(), items)
+    }
+
+    /// Merges the sessions of a batch query, if a session window is among the columns by which its rows are deduplicated.
+    pub(super) fn with_sessions_of(
+        &self,
+        rows: Resolved,
+        is_key: impl Fn(&str) -> bool,
+    ) -> Result<Resolved, SparkError> {
+        let mut keys: Vec<&str> =
+            rows.columns.iter().filter(|c| is_key(&c.name)).map(|c| c.internal.as_str()).collect();
+        let session = keys.iter().position(|key| is_session_window(&rows.plan, key));
+        let Some(window) = session.filter(|_| !rows.is_streaming()).map(|at| keys.remove(at)) else { return Ok(rows) };
+        let merged = self.with_merged_sessions(rows.plan.clone(), window, &keys)?;
+        Ok(Resolved { plan: projected(merged, rows.columns.iter().map(|c| column(&c.internal)))?, ..rows })
     }
 
     /// Merges the session windows in the column `window` that overlap or touch, among the rows with the same `keys`.

@@ -2,13 +2,13 @@
 //! [`pretty`] prints the rest.
 
 use andiron_functions::scalar::intervals::{CALENDAR, WHOLE_DAYS, is_interval};
-use andiron_plan::spec::{CastMode, Expr, Function, Literal};
+use andiron_plan::spec::{CastMode, Expr, FrameBound, Function, Literal, Window};
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr as Planned;
 
 use super::coerce::sql_name;
-use super::names::{cast_by_name, column_name, pretty};
-use super::scope::{Scope, is_bytes, is_text};
+use super::names::{cast_by_name, column_name, pretty, subquery_text};
+use super::scope::{Scope, is_bytes, is_text, qualified_name};
 use super::walk::map_children;
 
 const DEFAULT_COMPARATOR: &str = "lambdafunction((IF(((x IS NULL) AND (x IS NULL)), 0, (IF((x IS NULL), 1, (IF((x IS NULL), -1, \
@@ -22,9 +22,11 @@ impl Scope<'_> {
             inner = match inner {
                 Expr::Cast { expr, .. } => expr,
                 Expr::Function(f) if f.arguments.len() == 1 && cast_by_name(&f.name).is_some() => &f.arguments[0],
-                Expr::Attribute { name, .. } if self.bare_function(name).is_some() => return self.printed(expr),
+                Expr::Attribute { name, .. } if self.bare_function(name).is_some() || self.is_variable(name) => {
+                    return self.printed(expr);
+                }
                 Expr::Attribute { .. } | Expr::Alias { .. } => return column_name(inner),
-                _ => return self.printed(expr),
+                _ => return self.printed(self.with_collated_literals(expr).as_ref().unwrap_or(expr)),
             };
         }
     }
@@ -54,6 +56,23 @@ impl Scope<'_> {
 
     fn special_name(&self, expr: &Expr) -> Option<String> {
         match expr {
+            Expr::Attribute { name, .. } if self.is_variable(name) => {
+                self.routines.variable_text(name, self.rules.zone)
+            }
+            Expr::Function(call) if let Some(body) = self.routines.function(&call.name, false) => {
+                let arguments = self.without_stars(&call.arguments).ok()?;
+                andiron_routines::calls::printed(&body.function, &arguments, &|part| self.printed(part))
+            }
+            Expr::Attribute { name, .. }
+                if let Some((column, _, index)) = self.outer_column(name).filter(|_| !self.is_column(name)) =>
+            {
+                let (text, fields) = (format!("outer({})", qualified_name(column)), &name[index + 1..]);
+                Some(fields.last().map_or(text.clone(), |last| format!("{text}.{} AS {last}", fields.join("."))))
+            }
+            Expr::Subquery { kind, query } => {
+                Some(subquery_text(kind, &self.outer_columns_of(query), |value| self.printed(value)))
+            }
+            Expr::Window(window) => self.range_name(window),
             Expr::Attribute { name, plan_id, .. } if name.len() > 1 => {
                 // Omit the table qualifier.
                 let column = (1..=name.len()).find(|end| self.attribute(&name[..*end], *plan_id).is_ok())?;
@@ -73,7 +92,8 @@ impl Scope<'_> {
                 Some(format!("{} '{}'", sql_name(&value.data_type), text.value(0)))
             }
             Expr::Attribute { name, .. } => {
-                self.bare_function(name).map(|function| format!("{}()", function.replace("session_", "current_")))
+                let function = self.bare_function(name).filter(|function| *function != "grouping_id");
+                function.map(|function| format!("{}()", function.replace("session_", "current_")))
             }
             Expr::PythonUdf(udf) => Some(self.python_name(&udf.name, &udf.arguments)),
             Expr::Function(call) => match self.session.user_code().function(&call.name.to_lowercase()) {
@@ -82,6 +102,23 @@ impl Scope<'_> {
             },
             _ => None,
         }
+    }
+
+    /// Spark prints `1 PRECEDING` as `(- 1) FOLLOWING` if it casts the bound to the type of the order.
+    fn range_name(&self, window: &Window) -> Option<String> {
+        let mut frame = window.frame.clone().filter(|frame| !frame.is_rows)?;
+        let key = Some(self.type_or_null(&window.order_by.first()?.child)).filter(DataType::is_numeric)?;
+        for bound in [&mut frame.lower, &mut frame.upper] {
+            if let FrameBound::Value(value) = bound
+                && self.type_or_null(value) != key
+                && let Expr::Function(Function { name, arguments, .. }) = value
+                && name == "negative"
+            {
+                *value = Expr::function("-", std::mem::take(arguments));
+            }
+        }
+        let window = Expr::Window(Box::new(Window { frame: Some(frame), ..window.clone() }));
+        Some(pretty(&map_children(&window, &|part| self.with_printed_parts(part))))
     }
 
     fn python_name(&self, name: &str, arguments: &[Expr]) -> String {
@@ -154,7 +191,7 @@ impl Scope<'_> {
             ("between", _) if self.settings().spark_4 => format!("between({})", all()),
             ("lpad" | "rpad", [value, _]) if is_bytes(&self.type_or_null(value)) => format!("{name}({}, X'00')", all()),
             ("convert_timezone", [_, _]) => format!("{name}(current_timezone(), {})", all()),
-            ("count", _) => return None,
+            ("count", _) if self.counts_rows(call) => return None,
             ("*" | "/", [a, _])
                 if !matches!(a, Expr::Function(f) if matches!(&*f.name, "*" | "/"))
                     && self.type_or_null(a) == CALENDAR =>
@@ -195,7 +232,9 @@ impl Scope<'_> {
                     }
                     other => vec![self.printed(other)],
                 });
-                format!("{name}({})", expanded.collect::<Vec<_>>().join(", "))
+                let arguments = expanded.map(|text| Expr::attribute([text])).collect();
+                let filter = call.filter.as_ref().map(|filter| Box::new(self.with_printed_parts(filter)));
+                pretty(&Expr::Function(Function { arguments, filter, ..call.clone() }))
             }
             _ => return None,
         })
@@ -214,11 +253,11 @@ impl Scope<'_> {
                 format!("date_add({a}, extractansiintervaldays({b}))")
             }
             DataType::Date32 if r == WHOLE_DAYS => format!("date_add({a}, (- extractansiintervaldays({b})))"),
-            DataType::Date32 if r.is_integer() || (r.is_null() && sign == "+" && !self.settings().spark_4) => {
+            DataType::Date32 if r.is_integer() || (r.is_null() && self.takes_null_for_days()) => {
                 format!("date_{}({a}, {b})", if sign == "+" { "add" } else { "sub" })
             }
             _ if sign == "+" && is_time(&l) && r.is_null() => format!("{a} + {b}"),
-            _ if is_interval(&r) && !is_interval(&l) => format!("{a} {sign} {b}"),
+            _ if is_interval(&r) && !is_interval(&l) && !l.is_null() => format!("{a} {sign} {b}"),
             _ => format!("({a} {sign} {b})"),
         })
     }

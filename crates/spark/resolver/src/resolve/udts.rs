@@ -18,11 +18,13 @@ use super::project::Item;
 use super::scope::{HIDDEN, Scope, Typed};
 use super::walk::{map_children, parts};
 
-/// A placeholder is a struct whose only field is named after the type's JSON.
+/// A placeholder is a struct whose fields are named after the type's JSON. Their number differs between intervals, so
+/// that those have no common type, which would be the first of them.
 fn with_placeholders(data_type: &SparkType) -> SparkType {
     data_type.replaced(&|part| {
         let field = || StructField::new(format!("{HIDDEN}{}", to_json(part)), SparkType::Boolean, true);
-        part.is_refinement().then(|| SparkType::structure([field()]))
+        let count = types::interval_fields(part).map_or(1, |[start, end]| usize::from(start * 4 + end + 1));
+        part.is_refinement().then(|| SparkType::structure(vec![field(); count]))
     })
 }
 
@@ -49,7 +51,7 @@ impl Scope<'_> {
         resolve: impl FnOnce(&Scope<'_>, &Expr) -> Result<Vec<DataType>, SparkError>,
     ) {
         for (item, udt) in items.iter_mut().zip(self.udts(expr, resolve)) {
-            item.udt = udt;
+            item.udt = item.udt.take().or(udt);
         }
     }
 
@@ -88,6 +90,7 @@ impl Scope<'_> {
             Expr::Cast { data_type, .. } | Expr::Literal(Literal::Null(data_type)) if data_type.has_udt() => {
                 Some(data_type.clone())
             }
+            _ if let Some(declared) = self.routine_type(expr) => Some(declared),
             Expr::PythonUdf(udf) if udf.is_table_function() => Some(SparkType::array(udf.output_type.clone()?, false)),
             Expr::PythonUdf(udf) => udf.output_type.clone(),
             Expr::Function(call) if call.name == "unwrap_udt" => Some(SparkType::Null),

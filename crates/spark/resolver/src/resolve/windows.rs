@@ -1,4 +1,4 @@
-//! Window functions: their table, frames, and the plan nodes that compute them.
+//! Window functions: their table and their frames.
 
 use std::sync::Arc;
 
@@ -13,20 +13,19 @@ use andiron_values::datetime::SECOND_US;
 use andiron_values::{Exception, SparkError};
 use arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::TreeNode;
 use datafusion::functions_aggregate::min_max;
 use datafusion::functions_window::{cume_dist, lead_lag, nth_value, ntile, rank, row_number};
 use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment, Sort, WindowFunction};
 use datafusion::logical_expr::{
-    AggregateUDF, Expr, LogicalPlan, Window, WindowFrame, WindowFrameBound, WindowFrameUnits, WindowUDF, cast, lit,
-    when,
+    AggregateUDF, Expr, LogicalPlan, WindowFrame, WindowFrameBound, WindowFrameUnits, WindowUDF, cast, lit, when,
 };
 
 use super::aggregates::{is_aggregate, unsupported_syntax};
 use super::coerce::sql_name;
 use super::names::pretty;
 use super::operands::mismatch;
-use super::scope::{Scope, Typed, column, is_text};
+use super::scope::{Scope, Typed, is_text};
 use super::walk::parts;
 
 type Built = Result<Typed, SparkError>;
@@ -63,6 +62,15 @@ pub(super) fn check_no_windows(expr: &spec::Expr, clause: &str) -> Result<(), Sp
         return Err(SparkError::analysis("WINDOW_FUNCTION_NOT_ALLOWED_IN_CLAUSE", "42601", message));
     }
     parts(expr).into_iter().try_for_each(|part| check_no_windows(part, clause))
+}
+
+/// Refuses a window function in a join's condition or a grouping key.
+pub(super) fn check_none_in(expr: &Expr, sql: &str) -> Result<(), SparkError> {
+    if !expr.exists(|part| Ok(matches!(part, Expr::WindowFunction(_))))? {
+        return Ok(());
+    }
+    let message = format!("A query operator contains the window function \"{sql}\", which it does not support.");
+    Err(SparkError::analysis("UNSUPPORTED_EXPR_FOR_OPERATOR", "42K0E", message))
 }
 
 struct WindowCall<'a> {
@@ -109,7 +117,14 @@ impl WindowCall<'_> {
 
     /// `lead` and `lag`: the value `offset` rows ahead, or the default if there is no such row.
     fn shifted(&self, offset: i64) -> Built {
-        if self.window.frame.is_some() {
+        let is_offset = |bound: &FrameBound| match bound {
+            FrameBound::Value(rows) => {
+                let rows = self.scope.expr(rows).and_then(|rows| self.scope.foldable(&rows, "bound", &self.sql));
+                rows.is_ok_and(|rows| rows.as_integer() == Some(offset))
+            }
+            other => *other == FrameBound::CurrentRow && offset == 0,
+        };
+        if self.window.frame.as_ref().is_some_and(|it| !(it.is_rows && is_offset(&it.lower) && is_offset(&it.upper))) {
             return Err(SparkError::plain(
                 Exception::Analysis,
                 format!("Cannot specify window frame for {} function.", self.sql),
@@ -351,6 +366,7 @@ impl Scope<'_> {
             (offset_type, Some(key)) if offset_type.is_numeric() && key.is_integer() => {
                 self.cast(offset, &DataType::Int64)?
             }
+            (offset_type, Some(key)) if is_text(offset_type) && key.is_numeric() => self.cast(offset, key)?,
             _ => offset,
         };
         let Some(value) = self.constant_value(&offset.expr)?.filter(|value| !value.is_null()) else {
@@ -407,45 +423,10 @@ impl Scope<'_> {
 /// does the same for the Python functions that need an operator.
 pub(super) fn computed<'e>(
     ids: &ColumnIds,
-    mut plan: LogicalPlan,
+    plan: LogicalPlan,
     exprs: impl Iterator<Item = &'e mut Expr>,
 ) -> Result<LogicalPlan, SparkError> {
-    let mut calls: Vec<(WindowFunction, String)> = Vec::new();
     let mut exprs: Vec<_> = exprs.collect();
-    for expr in &mut exprs {
-        let replaced = std::mem::take(*expr).transform_up(|part| {
-            let Expr::WindowFunction(call) = part else { return Ok(Transformed::no(part)) };
-            let index = calls.iter().position(|(known, _)| *known == *call).unwrap_or(calls.len());
-            if index == calls.len() {
-                calls.push((*call, ids.column()));
-            }
-            Ok(Transformed::yes(column(&calls[index].1)))
-        });
-        **expr = replaced?.data;
-    }
-
-    // A node has one partitioning and order, and its functions cannot use each other's results.
-    while let Some(mut first) = calls.first().map(|(call, _)| call.params.clone()) {
-        let pending: Vec<String> = calls.iter().map(|(_, name)| name.clone()).collect();
-        let fits = |(call, _): &mut (WindowFunction, String)| {
-            call.params.partition_by == first.partition_by
-                && call.params.order_by == first.order_by
-                && Expr::from(call.clone()).column_refs().iter().all(|c| !pending.contains(&c.name))
-        };
-        let mut node: Vec<_> = calls.extract_if(.., fits).collect();
-
-        let keys = first.partition_by.iter_mut().chain(first.order_by.iter_mut().map(|sort| &mut sort.expr));
-        plan = super::hidden::evaluated_once(
-            ids,
-            plan,
-            keys.chain(node.iter_mut().flat_map(|(call, _)| &mut call.params.args)),
-        )?;
-        let with_keys = |(mut call, name): (WindowFunction, String)| {
-            (call.params.partition_by, call.params.order_by) = (first.partition_by.clone(), first.order_by.clone());
-            Expr::from(call).alias(name)
-        };
-        let node = node.into_iter().map(with_keys).collect();
-        plan = LogicalPlan::Window(Window::try_new(node, Arc::new(plan))?);
-    }
+    let plan = andiron_rewrites::windows::computed(ids, plan, &mut exprs)?;
     exprs.into_iter().try_fold(plan, |plan, expr| super::python::computed(ids, plan, expr))
 }

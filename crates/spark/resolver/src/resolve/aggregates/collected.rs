@@ -1,11 +1,11 @@
 //! Aggregate functions that collect all values of a group in a list, from which a kernel of `scalar::finish` computes
 //! the result.
 
-use andiron_coercion::check_arity;
 use andiron_functions::aggregates::collect::Collect;
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::{Nulls, element_of, full_list_of, list_of};
-use andiron_values::{SparkError, keys};
+use andiron_values::collation;
+use andiron_values::{SparkError, keys, settings};
 use arrow::array::AsArray;
 use arrow::datatypes::{DataType, Float64Type};
 use datafusion::common::ScalarValue;
@@ -33,7 +33,7 @@ impl Aggregation<'_> {
     /// Collects the non-null values.
     fn collect(&self, value: Typed) -> Result<Expr, SparkError> {
         let (function, value) =
-            (Collect::function(self.distinct), if self.distinct { self.scope.key(value) } else { value });
+            (Collect::function(self.distinct), if self.distinct { self.scope.normalized(value) } else { value });
         Ok(Self { distinct: false, ..self.clone() }.accumulate(function, vec![value])?.expr)
     }
 
@@ -125,7 +125,12 @@ pub(super) fn list(a: Aggregation<'_>) -> Built {
     let (name, kernel) =
         if a.distinct { ("sorted_values", KernelId::SortedValues) } else { ("all_values", KernelId::AllValues) };
     let returns = full_list_of(a.args[0].data_type.clone());
-    Ok(a.scope.run(name, kernel, Nulls::Never, returns, vec![a.collect(a.args[0].clone())?]))
+    let values = a.scope.run(name, kernel, Nulls::Never, returns, vec![a.collect(a.args[0].clone())?]);
+    // The accumulator tells values apart by their bytes.
+    match a.distinct && collation::occurs_in(&values.data_type) {
+        true => a.scope.call_named("array_distinct", vec![values]),
+        false => Ok(values),
+    }
 }
 
 pub(super) fn set(a: Aggregation<'_>) -> Built {
@@ -158,7 +163,8 @@ pub(super) fn union(a: Aggregation<'_>) -> Built {
 }
 
 pub(super) fn listagg(mut a: Aggregation<'_>) -> Built {
-    if a.args[0].data_type.is_nested() {
+    let is_collated = collation::is_collated(&a.args[0].data_type);
+    if a.args[0].data_type.is_nested() && !is_collated {
         return Err(a.wrong_type(0, "STRING\" or \"BINARY"));
     }
     if a.distinct && a.filter.is_none() && a.order.iter().any(|(key, _)| key.expr != a.args[0].expr) {
@@ -171,11 +177,13 @@ pub(super) fn listagg(mut a: Aggregation<'_>) -> Built {
     let returns = if is_bytes(&a.args[0].data_type) { DataType::BinaryView } else { DataType::Utf8View };
     let delimiter = a.scope.cast(a.args.get(1).cloned().unwrap_or_else(|| Typed::text("")), &returns)?;
     let delimiter = a.scope.foldable(&delimiter, "delimiter", &a.sql)?;
-    a.args[0] = a.scope.cast(a.args[0].clone(), &returns)?;
+    let element = if is_collated { a.args[0].data_type.clone() } else { returns.clone() };
+    a.args[0] = a.scope.cast(a.args[0].clone(), &element)?;
     a.skip_nulls(0);
 
     let order = a.order.iter().map(|(key, order)| (key.clone(), !order.ascending, order.nulls_first));
-    Ok(a.finish(KernelId::Joined, returns, vec![a.collect_in_order(order.collect())?, delimiter.expr]))
+    let values = Typed { expr: a.collect_in_order(order.collect())?, data_type: list_of(element.clone()) }.plain();
+    a.scope.cast(a.finish(KernelId::Joined, returns, vec![values.expr, delimiter.expr]), &element)
 }
 
 /// `max_by` and `min_by` with a number of values.
@@ -187,14 +195,21 @@ pub(super) fn top(mut a: Aggregation<'_>) -> Built {
 }
 
 pub(super) fn mode(mut a: Aggregation<'_>) -> Built {
+    if a.args.get(1).map(|flag| a.scope.folded(flag)).transpose()?.is_some_and(|flag| flag.is_none()) {
+        let message = "The function `mode` requires the parameter `deterministic` to be a foldable expression.";
+        return Err(SparkError::analysis("NON_FOLDABLE_ARGUMENT", "42K08", message));
+    }
     let is_sorted = a.args.is_empty() || a.flag(1, "deterministic")?;
     if a.args.is_empty() || !a.order.is_empty() {
-        check_arity(a.name, 0, 0, a.args.len())?;
+        if !a.args.is_empty() && !a.distinct {
+            return Err(a.invalid_order("WRONG_NUM_ORDERINGS", "With an argument the function takes no ordering."));
+        }
         a.take_order()?;
     }
     a.skip_nulls(0);
     let value = a.args[0].clone();
     let values = if is_sorted { a.collect_in_order(vec![(value, a.descending(), true)])? } else { a.collect(value)? };
+    a.name = if is_sorted { "sorted_mode" } else { a.name };
     Ok(a.finish(KernelId::Mode, a.args[0].data_type.clone(), vec![values]))
 }
 
@@ -220,7 +235,9 @@ pub(super) fn percentile(mut a: Aggregation<'_>) -> Built {
     let returns = if value.data_type.is_numeric() { DataType::Float64 } else { value.data_type.clone() };
     let pairs = a.collect(a.tuple(vec![a.scope.key(a.scope.reinterpret(value, DataType::Float64)), frequency])?)?;
 
-    if a.name != "percentile_disc" && a.scope.session.conf().version().major >= 4 {
+    if a.name == "percentile_disc" && a.scope.session.conf().value(settings::LEGACY_PERCENTILE_DISC) {
+        a.name = "percentile_below";
+    } else if a.name != "percentile_disc" && a.scope.session.conf().version().major >= 4 {
         // Spark 4.3 and 3.5 interpolate with different formulas, whose results differ in the last digits.
         a.name = "percentile_by_difference";
     }

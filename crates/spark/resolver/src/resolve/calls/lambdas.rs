@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use andiron_coercion::{deeply_nullable, same_shape};
-use andiron_execution::decorrelate::subquery_of;
 use andiron_functions::scalar::lambda::{Kind, Lambda, LambdaCall};
 use andiron_functions::scalar::table::{
     Arg, element_of, full_list_of, has_nullable_values, list_of, map_of, map_with, pair_of,
 };
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
 use andiron_plan::spec;
+use andiron_rewrites::decorrelate::subquery_of;
 use andiron_values::SparkError;
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::DFSchema;
@@ -23,7 +23,7 @@ use super::super::scope::{Scope, Typed, Variable};
 use super::Args;
 
 /// Each entry has the name, the kernel, and the kinds of the arguments before the lambdas.
-const FUNCTIONS: &[(&str, Kind, &[Arg])] = &[
+pub(super) const FUNCTIONS: &[(&str, Kind, &[Arg])] = &[
     ("transform", Kind::Transform, &[Arg::List]),
     ("filter", Kind::Filter, &[Arg::List]),
     ("exists", Kind::Exists, &[Arg::List]),
@@ -76,7 +76,7 @@ impl Scope<'_> {
             let key =
                 key.ok_or_else(|| args.mismatch("MAP_ZIP_WITH_DIFF_TYPES", "the maps' keys have no common type"))?;
             for map in [a, b] {
-                *map = self.cast(map.clone(), &map_of(key.clone(), pair_of(&map.data_type).1))?;
+                *map = self.cast_with_mode(map.clone(), &map_of(key.clone(), pair_of(&map.data_type).1), true)?;
             }
         }
 
@@ -231,7 +231,7 @@ fn with_captures(body: Expr, parameters: &[Variable]) -> Result<(Expr, BTreeMap<
                 .into_datafusion());
         }
         inputs.insert(name.clone(), part);
-        Ok(Transformed::new(super::column(&name), true, TreeNodeRecursion::Jump))
+        Ok(Transformed::new(crate::resolve::scope::column(&name), true, TreeNodeRecursion::Jump))
     })?;
     Ok((body.data, inputs))
 }

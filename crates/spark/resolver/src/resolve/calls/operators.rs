@@ -103,12 +103,15 @@ fn between(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 
 fn is_in(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let (sql, mut list) = (args.sql(), Vec::with_capacity(args.count));
-    for value in scope.unify(args.rest(), &sql)? {
+    for value in scope.unify(scope.padded(args.rest()), &sql)? {
         list.push(scope.ordered_key(value, &sql)?);
     }
 
     // DataFusion merges two IN lists as sets, which is wrong if they contain columns or nulls.
     let value = list.remove(0);
+    if list.is_empty() && scope.session.conf().null_in_empty_list_is_null() {
+        return scope.case(vec![value.expr.is_not_null()], vec![Typed::literal(false.into())], &sql);
+    }
     let is_constant = |item: &Expr| matches!(scope.constant_value(item), Ok(Some(constant)) if !constant.is_null());
     let (constants, others): (Vec<_>, Vec<_>) = list.into_iter().map(|item| item.expr).partition(is_constant);
     if others.is_empty() && (constants.is_empty() || Effects::of(&value.expr).is_deterministic()) {

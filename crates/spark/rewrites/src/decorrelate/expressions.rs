@@ -19,10 +19,11 @@ use datafusion::logical_expr::{
 };
 
 use super::operators::{aggregated, columns, extended, filtered, first_row, is_correlated, provides, rewritten};
-use super::{DependentJoin, is_over_one_row};
-use crate::column_ids::ColumnIds;
-use crate::plans::{column, joined, projected};
-use crate::streaming::is_stream;
+use super::{DependentJoin, arguments, is_over_one_row};
+use andiron_execution::column_ids::ColumnIds;
+use andiron_execution::once::Once;
+use andiron_execution::plans::{column, joined, projected};
+use andiron_execution::streaming::is_stream;
 
 const NULL: Expr = Expr::Literal(ScalarValue::Boolean(None), None);
 
@@ -59,20 +60,29 @@ pub fn computed<'e>(
     plan: LogicalPlan,
     exprs: impl Iterator<Item = &'e mut Expr>,
 ) -> Result<LogicalPlan, SparkError> {
-    let mut query = OuterQuery::new(ids, plan);
-    for expr in exprs.filter(|expr| needs_rewrite(expr)) {
+    let exprs: Vec<_> = exprs.filter(|expr| needs_rewrite(expr)).collect();
+    if exprs.is_empty() {
+        return Ok(plan);
+    }
+    let mut query = OuterQuery::new(ids, plan)?;
+    for expr in exprs {
         *expr = match has_stream(expr)? {
             true => with_scalars_only(ids, std::mem::take(expr), query.input.schema())?,
             false => query.value(std::mem::take(expr))?,
         };
     }
-    Ok(query.plan)
+    query.finish()
 }
 
 /// Filters by a condition that may have subqueries. The result may have additional columns.
 pub fn filter(ids: &ColumnIds, plan: LogicalPlan, condition: Expr) -> Result<LogicalPlan, SparkError> {
-    if !needs_rewrite(&condition) || has_stream(&condition)? {
+    if !needs_rewrite(&condition) {
         return filtered(plan, [condition]);
+    }
+    if has_stream(&condition)? {
+        let conjuncts = split_conjunction_owned(condition).into_iter().map(|part| with_in_at_top(ids, part, &plan));
+        let conjuncts = conjuncts.collect::<Result<Vec<_>, _>>()?;
+        return filtered(plan, conjuncts);
     }
 
     // The conjuncts that join and filter the tables go below the subqueries, and so into each domain. Those that refer
@@ -84,7 +94,7 @@ pub fn filter(ids: &ColumnIds, plan: LogicalPlan, condition: Expr) -> Result<Log
         if !needs_rewrite(&conjunct) && may_precede(&conjunct, &late) { &mut early } else { &mut late }.push(conjunct);
     }
 
-    let mut query = OuterQuery::new(ids, filtered(plan, early)?);
+    let mut query = OuterQuery::new(ids, filtered(plan, early)?)?;
     for conjunct in late {
         // As in Spark, such a filter moves below a watermark or a stateful operator, which a join does not.
         if matches!(&conjunct, Expr::InSubquery(test) if test.subquery.outer_ref_columns.is_empty() && !needs_rewrite(&test.expr))
@@ -96,7 +106,18 @@ pub fn filter(ids: &ColumnIds, plan: LogicalPlan, condition: Expr) -> Result<Log
         let condition = query.two_valued(conjunct)?;
         split_conjunction_owned(condition).into_iter().try_for_each(|part| query.filter(part))?;
     }
-    filtered(query.plan, correlated)
+    filtered(query.finish()?, correlated)
+}
+
+/// Expresses IN by EXISTS, unless it is the whole conjunct. DataFusion cannot plan it beside OR.
+fn with_in_at_top(ids: &ColumnIds, conjunct: Expr, input: &LogicalPlan) -> Result<Expr, SparkError> {
+    if matches!(if let Expr::Not(inner) = &conjunct { inner } else { &conjunct }, Expr::InSubquery(_)) {
+        return Ok(conjunct);
+    }
+    rewritten(conjunct, |part| match part {
+        Expr::InSubquery(test) => membership(ids, &[*test.expr], &test.subquery.subquery, test.negated, input.schema()),
+        other => Ok(other),
+    })
 }
 
 /// Whether a conjunct may be evaluated before `earlier` ones. One that can fail passes only subqueries, as in Spark, and
@@ -127,19 +148,25 @@ pub fn join(
         return filter(ids, joined(left, right, kind, None)?, condition);
     }
 
-    let mut sides = [left, right].map(|side| OuterQuery::new(ids, side));
+    let mut sides = [OuterQuery::new(ids, left)?, OuterQuery::new(ids, right)?];
+    let condition = arguments::as_columns(condition, &mut |value| {
+        let side = sides.iter_mut().find(|side| side.has_columns_of(&value));
+        side.ok_or_else(refers_to_both_sides)?.add_column(value)
+    })?;
     let condition = rewritten(condition, |part| {
         let Some(rows) = subquery_of(&part) else { return Ok(part) };
-        let side = sides.iter_mut().find(|side| {
-            provides(&side.plan, &rows.outer_ref_columns)
-                && part.column_refs().into_iter().all(|column| side.plan.schema().has_column(column))
-        });
-        let class = "UNSUPPORTED_SUBQUERY_EXPRESSION_CATEGORY.UNSUPPORTED_CORRELATED_EXPRESSION_IN_JOIN_CONDITION";
-        let message = "Unsupported subquery expression: Correlated subqueries in the join predicate cannot reference both join inputs.";
-        side.ok_or_else(|| SparkError::analysis(class, "0A000", message))?.value(part)
+        let side =
+            sides.iter_mut().find(|side| provides(&side.plan, &rows.outer_ref_columns) && side.has_columns_of(&part));
+        side.ok_or_else(refers_to_both_sides)?.value(part)
     })?;
     let [left, right] = sides;
-    joined(left.plan, right.plan, kind, Some(condition))
+    joined(left.finish()?, right.finish()?, kind, Some(condition))
+}
+
+fn refers_to_both_sides() -> SparkError {
+    let class = "UNSUPPORTED_SUBQUERY_EXPRESSION_CATEGORY.UNSUPPORTED_CORRELATED_EXPRESSION_IN_JOIN_CONDITION";
+    let message = "Unsupported subquery expression: Correlated subqueries in the join predicate cannot reference both join inputs.";
+    SparkError::analysis(class, "0A000", message)
 }
 
 /// IN: true if a row equals the values, otherwise null if a comparison is null.
@@ -168,7 +195,7 @@ pub fn membership(
 
     let unknown = match (values, outputs.as_slice()) {
         // This form needs no comparison of all pairs. `has_null` is null without rows, and true is greater than false.
-        ([value], [output]) => {
+        ([value], [output]) if !is_stream(rows) => {
             let has_null = scalar(ids, rows.clone(), bool_or(output.clone().is_null()))?;
             has_null.gt_eq(value.clone().is_not_null()).is_true()
         }
@@ -233,11 +260,21 @@ struct OuterQuery<'a> {
     plan: LogicalPlan,
     /// The plan before the first join. Domains are taken from it, or each would double the plan.
     input: LogicalPlan,
+    once: Once,
 }
 
 impl<'a> OuterQuery<'a> {
-    fn new(ids: &'a ColumnIds, plan: LogicalPlan) -> Self {
-        Self { ids, input: plan.clone(), plan }
+    fn new(ids: &'a ColumnIds, mut plan: LogicalPlan) -> Result<Self, SparkError> {
+        let once = Once::mark(&mut plan)?;
+        Ok(Self { ids, input: plan.clone(), plan, once })
+    }
+
+    fn finish(self) -> Result<LogicalPlan, SparkError> {
+        self.once.finish(self.plan)
+    }
+
+    fn has_columns_of(&self, expr: &Expr) -> bool {
+        expr.column_refs().into_iter().all(|column| self.plan.schema().has_column(column))
     }
 
     fn join_with(&self, rows: &LogicalPlan) -> DependentJoin<'_> {
@@ -286,15 +323,24 @@ impl<'a> OuterQuery<'a> {
     fn membership(&mut self, test: InSubquery) -> Result<Expr, SparkError> {
         let mut value = self.value(*test.expr)?;
         if !Effects::of(&value).is_repeatable() {
-            let name = self.ids.column();
-            self.plan = extended(std::mem::take(&mut self.plan), [value.alias(&name)])?;
-            value = column(&name);
+            value = column(&self.add_column(value)?);
         }
         membership(self.ids, &[value], &test.subquery.subquery, test.negated, self.plan.schema())
     }
 
+    /// Computes a value as a column, and returns its name.
+    fn add_column(&mut self, value: Expr) -> Result<String, SparkError> {
+        let (value, name) = (self.value(value)?, self.ids.column());
+        self.plan = extended(std::mem::take(&mut self.plan), [value.clone().alias(&name)])?;
+        if value.column_refs().into_iter().all(|column| self.input.schema().has_column(column)) {
+            self.input = extended(std::mem::take(&mut self.input), [value.alias(&name)])?;
+        }
+        Ok(name)
+    }
+
     /// Replaces the subqueries of an expression with columns.
     fn value(&mut self, expr: Expr) -> Result<Expr, SparkError> {
+        let expr = arguments::as_columns(expr, &mut |value| self.add_column(value))?;
         rewritten(expr, |part| match part {
             Expr::InSubquery(test) => self.membership(test).and_then(|test| self.value(test)),
             Expr::Exists(Exists { subquery, negated }) => {

@@ -10,10 +10,10 @@ use datafusion::logical_expr::{
     lit, when,
 };
 
-use crate::column_ids::ColumnIds;
-use crate::physical::python::PythonMap;
-use crate::plans::{column, joined, numbered, projected};
-use crate::streaming::extension;
+use andiron_execution::column_ids::ColumnIds;
+use andiron_execution::physical::python::PythonMap;
+use andiron_execution::plans::{column, joined, numbered, projected};
+use andiron_execution::streaming::extension;
 
 /// A plan and its key columns.
 pub(super) type Keyed = (LogicalPlan, Vec<Expr>);

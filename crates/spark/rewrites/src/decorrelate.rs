@@ -3,6 +3,7 @@
 //! The conditions that refer to the left side become the condition of the join (`predicates`). Where they cannot, the
 //! right side is computed for all distinct values that it refers to (`domain`).
 
+pub mod arguments;
 mod domain;
 mod expressions;
 mod operators;
@@ -13,9 +14,10 @@ use andiron_values::SparkError;
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{Expr, ExprSchemable as _, FetchType, JoinType, LogicalPlan, lit};
 
-use crate::column_ids::ColumnIds;
-use crate::plans::{column, joined, projected};
-use crate::streaming::is_stream;
+use andiron_execution::column_ids::ColumnIds;
+use andiron_execution::once::Once;
+use andiron_execution::plans::{column, joined, projected};
+use andiron_execution::streaming::is_stream;
 use domain::Domain;
 pub use expressions::{computed, filter, join, membership, subquery, subquery_of};
 use operators::{bound_to, columns, extended, filtered, is_correlated, is_global_aggregate, with_empty_groups};
@@ -29,7 +31,9 @@ pub fn lateral_join(
     kind: JoinType,
     condition: Option<Expr>,
 ) -> Result<LogicalPlan, SparkError> {
-    DependentJoin { ids, left, outer: left }.rows(right, kind, condition)
+    let mut left = left.clone();
+    let once = Once::mark(&mut left)?;
+    once.finish(DependentJoin { ids, left: &left, outer: &left }.rows(right, kind, condition)?)
 }
 
 /// Whether a plan cannot have several rows. DataFusion's `max_rows` counts no row for a SELECT without FROM.

@@ -6,8 +6,8 @@ use andiron_values::SparkError;
 use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
-use crate::column_ids::ColumnIds;
-use crate::plans::{column, projected};
+use andiron_execution::column_ids::ColumnIds;
+use andiron_execution::plans::{column, projected};
 
 /// Computes them once above the plan, and replaces them with their columns.
 pub fn computed(ids: &ColumnIds, plan: LogicalPlan, exprs: Vec<&mut Expr>) -> Result<LogicalPlan, SparkError> {

@@ -1,0 +1,97 @@
+//! Stars: `*`, `table.*` and `struct.*`, with or without EXCEPT.
+
+use andiron_execution::resolved::OutputColumn;
+use andiron_plan::spec::{self, NameParts};
+use andiron_values::SparkError;
+use andiron_values::error::quote_name;
+use andiron_values::types::struct_fields;
+
+use super::project::Item;
+use super::scope::{Scope, Typed, is_visible};
+
+/// What a star selects, and the input column if it is one.
+type Selected<'c> = (Item, Option<&'c OutputColumn>);
+
+impl Scope<'_> {
+    /// Expands a star to names and values.
+    pub(crate) fn star(&self, star: &spec::Expr) -> Result<Vec<(String, Typed)>, SparkError> {
+        Ok(self.star_items(star)?.into_iter().map(|item| (item.name, item.value)).collect())
+    }
+
+    /// Expands a star to columns with their attributes.
+    pub(super) fn star_items(&self, star: &spec::Expr) -> Result<Vec<Item>, SparkError> {
+        let spec::Expr::Star { target, plan_id, except } = star else { return Ok(Vec::new()) };
+        let mut selected = self.star_target(target, *plan_id)?;
+        for (index, name) in except.iter().enumerate() {
+            self.check_no_overlap(name, &except[..index])?;
+            self.remove(&mut selected, name)?;
+        }
+        Ok(selected.into_iter().map(|(item, _)| item).collect())
+    }
+
+    /// A qualified star includes hidden columns.
+    fn star_target(&self, target: &[String], plan_id: Option<i64>) -> Result<Vec<Selected<'_>>, SparkError> {
+        let mut columns: Vec<_> = self.columns.iter().filter(|c| self.has_qualifier(c, target)).collect();
+        if columns.is_empty() && !target.is_empty() {
+            let values = match (self.outer_star(target), self.attribute(target, plan_id)) {
+                (Some(outer), _) => outer,
+                (_, Ok((ref value, _))) if let Some(fields) = struct_fields(&value.data_type) => {
+                    let field = |at: usize| Ok((fields[at].name().clone(), self.field_at(value.clone(), fields, at)?));
+                    (0..fields.len()).map(field).collect::<Result<_, SparkError>>()?
+                }
+                _ if let Some(rest) = self.without_database(target) => return self.star_target(rest, plan_id),
+                (_, Err(error)) if self.is_column(target) => return Err(error),
+                _ => return Err(self.cannot_expand_star(target)),
+            };
+            return Ok(values.into_iter().map(|(name, value)| (Item::new(name, value), None)).collect());
+        }
+
+        columns.retain(|c| plan_id.map_or(is_visible(c) || !target.is_empty(), |id| c.plan_ids.contains(&id)));
+        // The hidden keys of a join come first.
+        columns.sort_by_key(|c| is_visible(c));
+        let item = |c: &OutputColumn| {
+            Ok(if is_visible(c) { Item::kept(c, self.type_of(c)?) } else { Item::new(&c.name, self.column_value(c)?) })
+        };
+        columns.into_iter().map(|c| item(c).map(|item| (item, Some(c)))).collect()
+    }
+
+    /// Removes a column or a nested field. A simple name that is not selected is ignored.
+    fn remove(&self, selected: &mut Vec<Selected<'_>>, name: &[String]) -> Result<(), SparkError> {
+        let is_named = |(item, source): &Selected<'_>, at: usize| {
+            self.same_name(&item.name, &name[at]) && source.map_or(at == 0, |c| self.has_qualifier(c, &name[..at]))
+        };
+        let Some(at) = (0..name.len()).rev().find(|at| selected.iter().any(|one| is_named(one, *at))) else {
+            let name = (name.len() > 1).then(|| name.join("."));
+            return name.map_or(Ok(()), |name| Err(SparkError::unresolved_column(&name, &self.suggestions(&name))));
+        };
+
+        let fields = &name[at + 1..];
+        selected.retain(|one| !fields.is_empty() || !is_named(one, at));
+        for (item, _) in selected.iter_mut().filter(|one| is_named(one, at)) {
+            fields.iter().try_fold(item.value.clone(), |value, field| self.field(value, field))?;
+            item.value = self.update_fields(item.value.clone(), fields, None)?;
+        }
+        Ok(())
+    }
+
+    fn check_no_overlap(&self, name: &[String], others: &[NameParts]) -> Result<(), SparkError> {
+        let overlaps = |other: &&NameParts| {
+            name.len().max(other.len()) > 1 && name.iter().zip(*other).all(|(a, b)| self.same_name(a, b))
+        };
+        let Some(other) = others.iter().find(overlaps) else { return Ok(()) };
+        let (first, second) = (quote_name(&other.join(".")), quote_name(&name.join(".")));
+        let message =
+            format!("Columns in an EXCEPT list must be distinct and non-overlapping, but got ({first}, {second}).");
+        Err(SparkError::analysis("EXCEPT_OVERLAPPING_COLUMNS", "42702", message))
+    }
+
+    fn cannot_expand_star(&self, target: &[String]) -> SparkError {
+        let columns: Vec<_> = self.suggestions("").iter().map(|name| quote_name(name)).collect();
+        let message = format!(
+            "Cannot resolve {}.* given input columns {}. Please check that the specified table or struct exists and is accessible in the input columns.",
+            quote_name(&target.join(".")),
+            columns.join(", ")
+        );
+        SparkError::analysis("CANNOT_RESOLVE_STAR_EXPAND", "42704", message)
+    }
+}

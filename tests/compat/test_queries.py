@@ -1,0 +1,98 @@
+"""Queries that the golden corpus cannot express: those of DataFrames, views and streams."""
+import pytest
+from pyspark.errors import PySparkException
+from pyspark.sql import Window
+from pyspark.sql import functions as F
+from pyspark.sql.types import IntegerType, StructField, StructType
+
+pytestmark = pytest.mark.spark
+
+RANDOM = "WITH r AS (SELECT id, uuid() AS u FROM {}) "
+
+
+@pytest.fixture
+def numbers(spark):
+    return spark.createDataFrame([(1,), (2,), (3,)], "a int")
+
+
+def test_a_window_may_be_partitioned_by_a_constant(numbers):
+    rows = numbers.repartition(2).withColumn("one", F.lit(1))
+    for key in F.lit(1), "one":
+        assert rows.select("a", F.sum("a").over(Window.partitionBy(key))).sort("a").collect() == [(1, 6), (2, 6), (3, 6)]
+
+
+def test_lag_takes_its_own_frame(numbers):
+    window = Window.orderBy("a").rowsBetween(-1, -1)
+    rows = numbers.select(F.lag("a").over(window), F.sum("a").over(window))
+    assert rows.collect() == [(None, None), (1, 1), (2, 2)]
+    assert rows.columns[1] == "sum(a) OVER (ORDER BY a ASC NULLS FIRST ROWS BETWEEN -1 FOLLOWING AND -1 FOLLOWING)"
+    with pytest.raises(PySparkException, match="Cannot specify window frame"):
+        numbers.select(F.lead("a").over(window)).collect()
+
+
+def test_a_column_that_is_selected_twice_is_one_column(numbers):
+    twice = numbers.select("a", "a", F.lit(0).alias("b"))
+    assert twice.where("a = 2").select("a").collect() == [(2,)]
+    assert twice.drop(numbers.a).columns == ["b"]
+
+
+def test_the_key_of_a_rollup_is_a_new_column_in_spark_4(spark, numbers):
+    assert numbers.rollup("a").count().drop(numbers.a).columns == (["count"] if spark.version < "4" else ["a", "count"])
+
+
+def test_an_empty_list_has_no_null_in_ansi_mode(spark):
+    assert spark.range(1).select(F.lit(None).isin([]), F.lit(1).isin([])).first() == (None if spark.version < "4" else False, False)
+
+
+def test_the_metadata_of_fields_is_passed_on(spark):
+    inner = StructType([StructField("f", IntegerType(), True, {"unit": "m"})])
+    rows = spark.createDataFrame([(1, (2,))], StructType([StructField("a", IntegerType(), True, {"unit": "s"}), StructField("s", inner)]))
+    assert rows.schema["s"].dataType == inner
+    for column in "s.f", "s.*", rows.s.f.alias("g"):
+        assert rows.select(column).schema[0].metadata == {"unit": "m"}
+    for column in F.struct("a", F.col("s").alias("s")), F.struct("*"):
+        packed = rows.select(column.alias("p"))
+        assert packed.schema["p"].dataType == rows.schema
+        assert packed.select("p.a", "p.s").schema == rows.schema
+
+
+def test_a_view_draws_the_random_values_of_its_definition_once(spark):
+    query = RANDOM.format("range(20)") + "SELECT a.u FROM r a JOIN r b ON a.u = b.u"
+    spark.sql(f"CREATE OR REPLACE TEMPORARY VIEW by_sql AS {query}")
+    spark.sql(query).createOrReplaceTempView("by_frame")
+    assert spark.sql("SELECT count(*), count(DISTINCT u) FROM (TABLE by_sql UNION ALL TABLE by_frame)").first() == (40, 40)
+
+
+@pytest.fixture
+def streamed(spark, tmp_path):
+    """Runs a query over the stream `events`, whose two micro-batches have the ids 0 to 3 and 4 to 7."""
+    for start in 0, 4:
+        spark.range(start, start + 4).coalesce(1).write.mode("append").parquet(str(tmp_path))
+    spark.readStream.schema("id long").option("maxFilesPerTrigger", 1).parquet(str(tmp_path)).createOrReplaceTempView("events")
+
+    def run(query):
+        writer = spark.sql(query).writeStream.format("memory").queryName("streamed")
+        writer.trigger(availableNow=True).start().awaitTermination()
+        return spark.table("streamed")
+
+    return run
+
+
+def test_a_stream_draws_the_random_values_of_a_definition_once(streamed):
+    rows = streamed(RANDOM.format("events") + "SELECT * FROM r UNION ALL SELECT * FROM r WHERE id % 2 = 0")
+    assert rows.selectExpr("count(*)", "count(DISTINCT u)").first() == (12, 8)
+    with pytest.raises(PySparkException, match="common table expression with random values"):
+        streamed(RANDOM.format("events") + "SELECT * FROM r a JOIN r b ON a.u = b.u")
+
+
+def test_a_stream_may_be_the_subquery_of_in_beside_or(streamed):
+    rows = streamed("SELECT * FROM events WHERE id = 0 OR id + 1 IN (SELECT id * 2 FROM events WHERE id > 0)")
+    assert sorted(row.id for row in rows.collect()) == [0, 1, 3, 7]
+
+
+def test_sessions_are_merged_for_one_grouping_set_only(spark):
+    query = """SELECT count(*) FROM (SELECT id % 2 AS k, timestamp_seconds(id * 40) AS t FROM range(4))
+        GROUP BY GROUPING SETS ((session_window(t, '1 minute')), ({}))"""
+    assert sorted(spark.sql(query.format("k")).collect()) == [(2,), (2,), (4,)]
+    with pytest.raises(PySparkException, match="a session window in several grouping sets"):
+        spark.sql(query.format("k, session_window(t, '1 minute')")).collect()
