@@ -8,6 +8,7 @@ mod codec;
 mod config;
 mod errors;
 mod execute;
+mod jvm_errors;
 mod limits;
 mod operation;
 mod queries;

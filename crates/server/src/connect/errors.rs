@@ -18,6 +18,7 @@ const DOMAIN: &str = "org.apache.spark";
 
 /// Converts an error to a status, and stores it in the session for FetchErrorDetails.
 pub(super) fn status(error: &SparkError, session: Option<&ConnectSession>) -> Status {
+    let error = &session.map_or_else(|| error.clone(), |session| session.readable(error));
     let classes = error.java_classes();
     let mut metadata = HashMap::from([("classes".to_owned(), json!(classes).to_string())]);
     if let Some(class) = error.class() {

@@ -71,7 +71,7 @@ async fn observed(
                     name: observation.name,
                     plan_id: observation.plan_id.unwrap_or_default(),
                     root_error_idx: Some(0),
-                    errors: vec![super::errors::all_details(error)],
+                    errors: vec![super::errors::all_details(&session.readable(error))],
                     ..Default::default()
                 }
             }
@@ -95,7 +95,7 @@ async fn execute(session: &Arc<ConnectSession>, operation: &Operation, plan: pla
             rows(session, operation, &relation).await
         }
         plan::OpType::Command(message) => {
-            let command = connect::command_with(&message, &|hash| artifact(session, hash)).map_err(SparkError::from)?;
+            let command = connect::command_with(&message, &|hash| artifact(session, hash), dialect(session)).map_err(SparkError::from)?;
             let sql = sql_input(message);
             run_command(session, operation, command, sql).await
         }
@@ -105,7 +105,11 @@ async fn execute(session: &Arc<ConnectSession>, operation: &Operation, plan: pla
 
 /// Lowers a relation, with access to the session's artifacts.
 pub(super) fn lower(session: &ConnectSession, message: &proto::Relation) -> Result<Relation, SparkError> {
-    Ok(connect::relation_with(message, &|hash| artifact(session, hash))?)
+    Ok(connect::relation_with(message, &|hash| artifact(session, hash), dialect(session))?)
+}
+
+fn dialect(session: &ConnectSession) -> andiron_plan::sql::Dialect {
+    session.session.conf().dialect()
 }
 
 fn artifact(session: &ConnectSession, hash: &str) -> Option<Bytes> {

@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::{
     analyze, artifacts, config,
     errors::{all_details, invalid_handle, invalid_plan, status},
-    execute,
+    execute, jvm_errors,
     operation::Operation,
     recovery::{self, Reporter, RunningCall},
     session::{Caller, ConnectSession, Sessions},
@@ -41,7 +41,10 @@ impl ServiceState {
     }
 
     fn session(&self, caller: &Caller<'_>) -> Result<Arc<ConnectSession>, Status> {
-        self.sessions.of(self, caller).map_err(|error| status(&error, None))
+        self.sessions.of(self, caller).map_err(|error| match caller.jvm_version() {
+            Some(version) => status(&jvm_errors::readable(&error, version, None), None),
+            None => status(&error, None),
+        })
     }
 
     fn existing(&self, caller: &Caller<'_>) -> Result<Arc<ConnectSession>, Status> {

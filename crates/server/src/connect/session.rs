@@ -15,6 +15,7 @@ use uuid::Uuid;
 
 use super::{
     errors::invalid_handle,
+    jvm_errors,
     limits::{
         CLOSED_SESSIONS_MAX, ERRORS_MAX, EXPIRY_INTERVAL, FAILED_QUERIES_MAX, OPERATION_DETACHED, OPERATIONS_MAX,
         SESSION_IDLE, SESSIONS_MAX,
@@ -35,6 +36,8 @@ pub(super) struct ConnectSession {
     /// Constant for the life of the session, so that a client notices a server restart.
     pub(super) server_side_id: String,
     version: Mutex<String>,
+    /// The version of the client, if it runs in a JVM.
+    jvm_version: Mutex<Option<SparkVersion>>,
     operations: Mutex<HashMap<String, Arc<Operation>>>,
     pub(super) artifacts: Mutex<BTreeMap<String, Bytes>>,
     /// The streaming queries that an interrupt stops, each with the id and the tags of the operation that started it.
@@ -54,6 +57,7 @@ impl ConnectSession {
             session,
             server_side_id: Uuid::new_v4().to_string(),
             version: Mutex::new("4.1.0".to_owned()),
+            jvm_version: Mutex::default(),
             operations: Mutex::default(),
             artifacts: Mutex::default(),
             started: Mutex::default(),
@@ -78,9 +82,18 @@ impl ConnectSession {
         self.session.conf().version().major >= 4
     }
 
-    fn record_use(&self, client_type: Option<&str>) {
+    /// The error in a form that the session's client can show.
+    pub(super) fn readable(&self, error: &SparkError) -> SparkError {
+        match *self.jvm_version.lock() {
+            Some(version) => jvm_errors::readable(error, version, Some(&self.session.catalog().database())),
+            None => error.clone(),
+        }
+    }
+
+    fn record_use(&self, caller: &Caller<'_>) {
         *self.last_used.lock() = Instant::now();
-        let Some((text, version)) = client_type.and_then(client_version) else { return };
+        let Some((text, version)) = caller.client_type.and_then(client_version) else { return };
+        *self.jvm_version.lock() = caller.jvm_version();
         let mut known = self.version.lock();
         if *known != text {
             *known = text;
@@ -179,6 +192,14 @@ pub(super) struct Caller<'a> {
     pub(super) session_id: &'a str,
     pub(super) observed: Option<&'a str>,
     pub(super) client_type: Option<&'a str>,
+}
+
+impl Caller<'_> {
+    /// The version of a JVM client, whose type is like `_SPARK_CONNECT_SCALA spark/4.1.0 scala/2.13.17 jvm/17.0.15 os/linux`.
+    pub(super) fn jvm_version(&self) -> Option<SparkVersion> {
+        let client_type = self.client_type.filter(|client_type| client_type.contains(" jvm/"))?;
+        Some(client_version(client_type)?.1)
+    }
 }
 
 type Key = (String, String);
@@ -367,7 +388,7 @@ fn check(session: &ConnectSession, caller: &Caller<'_>) -> Result<(), SparkError
     {
         return Err(changed(caller.session_id));
     }
-    session.record_use(caller.client_type);
+    session.record_use(caller);
     Ok(())
 }
 

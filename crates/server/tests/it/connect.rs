@@ -304,6 +304,27 @@ async fn fetch_error_details_returns_the_full_error() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_a_jvm_client_gets_an_unknown_error_class_as_text() {
+    let (server, mut client) = open().await;
+    let scala = "_SPARK_CONNECT_SCALA spark/4.1.0 scala/2.13.17 jvm/17.0.15 os/linux";
+    for (client_type, expected) in [(PYTHON_4, "UNSUPPORTED_FEATURE.ANDIRON"), (scala, "_LEGACY_ERROR_TEMP_3100")] {
+        let command =
+            proto::Command { command_type: Some(proto::command::CommandType::PipelineCommand(<_>::default())) };
+        let plan = proto::Plan { op_type: Some(proto::plan::OpType::Command(command)) };
+        let (session_id, client_type) = (id(), Some(client_type.to_owned()));
+        let request = proto::ExecutePlanRequest { client_type, ..execute(&session_id, &id(), plan) };
+        let status = client.execute_plan(request).await.unwrap().into_inner().message().await.unwrap_err();
+        assert_eq!(class(&status), expected);
+
+        let error_id = status.get_details_error_info().unwrap().metadata["errorId"].clone();
+        let request = proto::FetchErrorDetailsRequest { session_id, error_id, ..Default::default() };
+        let details = client.fetch_error_details(request).await.unwrap().into_inner().errors.remove(0);
+        assert_eq!(details.spark_throwable.unwrap().error_class.as_deref(), Some(expected));
+    }
+    server.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn artifacts_are_verified_and_stored() {
     use proto::add_artifacts_request::{ArtifactChunk, Batch, Payload, SingleChunkArtifact};
     let (server, mut client) = open().await;
