@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
+import hashlib
 import os
 import pathlib
 import shutil
@@ -81,6 +82,17 @@ def pip_install(requirement: str, folder: pathlib.Path) -> Command:
 def pip_package(name: str, version: str) -> pathlib.Path:
     """The folder in which a package of PyPI is installed for this interpreter; its programs are in `bin`."""
     return fetched(f"{name}-{version}-{sys.implementation.cache_tag}", lambda folder: [pip_install(f"{name}=={version}", folder)])
+
+
+def python_environment(name: str) -> pathlib.Path:
+    """The interpreter of a virtual environment with the packages of tests/requirements/`name`.txt; their programs are beside it."""
+    requirements = pathlib.Path(__file__).resolve().parents[1] / f"requirements/{name}.txt"
+    digest = hashlib.sha256(requirements.read_bytes()).hexdigest()[:12]
+
+    def commands(folder: pathlib.Path) -> list[Command]:
+        return [[sys.executable, "-m", "venv", folder], [folder / "bin/pip", "install", "--quiet", "--requirement", requirements]]
+
+    return fetched(f"{name}-{digest}-{sys.implementation.cache_tag}", commands) / "bin/python"
 
 
 def conda_package(name: str, version: str, cache: pathlib.Path = CACHE) -> pathlib.Path:
