@@ -22,6 +22,8 @@ pub enum Source {
     Path(String),
     /// A micro-batch or checkpoint, by its id.
     Remembered(String),
+    /// The definition of a function in SQL, or the version of a variable.
+    Routine(String),
 }
 
 impl Source {

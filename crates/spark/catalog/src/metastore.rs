@@ -3,6 +3,7 @@
 pub mod catalogs;
 pub mod databases;
 mod entry;
+pub mod functions;
 pub mod namespaces;
 pub mod partitions;
 mod renames;

@@ -4,13 +4,14 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use andiron_execution::Resolved;
-use andiron_plan::spec::{Relation, StructType};
-use andiron_values::SparkError;
-use andiron_values::conf::Settings;
+use andiron_plan::spec::{SchemaMode, StructType, View};
+use andiron_values::conf::{Conf, Settings};
 use andiron_values::limits::SESSION_RELATIONS_MAX;
+use andiron_values::{SparkError, settings};
 use parking_lot::RwLock;
 
 use crate::cache::{Cache, Source, ViewId};
+use crate::routines::{Function, Temporary, Variable};
 
 /// The database of the temporary views that all sessions see.
 pub const GLOBAL_DATABASE: &str = "global_temp";
@@ -32,13 +33,11 @@ pub struct TemporaryView {
 pub(crate) type Views = RwLock<HashMap<String, TemporaryView>>;
 
 /// A view in SQL, with the context of its creation.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Definition {
     /// The view's full name in lower case.
     pub name: String,
-    pub query: Relation,
-    /// The column list of CREATE VIEW; empty if there is none.
-    pub aliases: Vec<String>,
+    pub view: View,
     /// The columns of the query; unknown for a new view and for one that an older version stored.
     pub columns: Option<StructType>,
     /// The database of unqualified names.
@@ -46,17 +45,49 @@ pub struct Definition {
     pub settings: Option<Settings>,
     /// The temporary views of the session that the query can refer to; none for a permanent view.
     pub temporary_views: Option<BTreeSet<String>>,
+    /// Unknown for a view that an older version stored.
+    pub created_ms: Option<i64>,
+}
+
+impl Definition {
+    /// The mode of a permanent view that has none of its own.
+    pub fn default_schema_mode(conf: &Conf) -> SchemaMode {
+        let compensates = conf.version().major >= 4 && conf.value(settings::VIEW_SCHEMA_COMPENSATION);
+        if compensates { SchemaMode::Compensation } else { SchemaMode::Binding }
+    }
+
+    /// The mode in which a session reads the view.
+    pub fn schema_mode(&self, conf: &Conf) -> SchemaMode {
+        if self.temporary_views.is_some() {
+            return SchemaMode::Binding;
+        }
+        let own = self.view.schema_mode.filter(|_| conf.value(settings::VIEW_SCHEMA_MODES));
+        own.unwrap_or_else(|| Self::default_schema_mode(conf))
+    }
+
+    /// The stored columns under the view's names and with its comments.
+    pub fn schema(&self) -> Option<StructType> {
+        let mut schema = self.columns.clone()?;
+        for (field, (name, comment)) in schema.fields.iter_mut().zip(&self.view.aliases) {
+            field.name.clone_from(name);
+            field.metadata.extend(comment.clone().map(|comment| ("comment".to_owned(), comment.into())));
+        }
+        Some(schema)
+    }
 }
 
 /// Views and remembered relations of one session.
 #[derive(Debug, Default)]
 pub struct Catalog {
-    views: Views,
+    pub(crate) views: Views,
     remembered: RwLock<HashMap<String, Resolved>>,
     catalog_name: RwLock<Option<&'static str>>,
     database: RwLock<Option<String>>,
     /// The database of the last USE, if that did not exist.
     missing_database: RwLock<Option<String>>,
+    /// By their names in lower case.
+    pub functions: Temporary<Function>,
+    pub variables: Temporary<Variable>,
     /// Shared with the copies of the session.
     pub cache: Arc<Cache>,
 }
@@ -69,6 +100,8 @@ impl Clone for Catalog {
             catalog_name: RwLock::new(self.catalog_name()),
             database: RwLock::new(self.database.read().clone()),
             missing_database: RwLock::new(self.missing_database.read().clone()),
+            functions: self.functions.clone(),
+            variables: self.variables.clone(),
             cache: Arc::clone(&self.cache),
         }
     }
@@ -82,7 +115,11 @@ impl Catalog {
 
     /// Whether names resolve as in a new session.
     pub fn is_initial(&self) -> bool {
-        self.views.read().is_empty() && self.remembered.read().is_empty() && self.database() == DEFAULT_DATABASE
+        self.functions.is_empty()
+            && self.variables.is_empty()
+            && self.views.read().is_empty()
+            && self.remembered.read().is_empty()
+            && self.database() == DEFAULT_DATABASE
     }
 
     /// The catalog of the last SET CATALOG.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use andiron_codecs::json::{JsonWriteOptions, JsonWriter};
 use andiron_execution::physical::observe::Observation;
 use andiron_plan::connect::data_type_to_proto;
+use andiron_plan::proto;
 use andiron_plan::proto::execute_plan_response::ObservedMetrics;
 use andiron_plan::proto::expression::Literal;
 use andiron_plan::proto::expression::literal::{self, LiteralType};
@@ -38,6 +39,12 @@ pub(crate) fn to_json(observation: Observation, conf: &Conf) -> Result<(String, 
     let options = Options::new([("ignoreNullFields", "false"), ("timestampFormat", "yyyy-MM-dd HH:mm:ss")]);
     let json = JsonWriter::new(JsonWriteOptions::parse(&options, conf.time_settings()?)?).write(&row)?;
     Ok((observation.name, json.value(0).to_owned()))
+}
+
+/// The first value as a literal of an unresolved plan.
+pub(crate) fn expression(values: &ArrayRef) -> Result<andiron_plan::spec::Expr, SparkError> {
+    let expr_type = Some(proto::expression::ExprType::Literal(literal(&in_client_type(values)?, 0)?));
+    Ok(andiron_plan::connect::expression(&proto::Expression { expr_type, common: None })?)
 }
 
 fn in_client_type(value: &ArrayRef) -> Result<ArrayRef, SparkError> {
@@ -96,7 +103,7 @@ fn literal(values: &ArrayRef, row: usize) -> Result<Literal, SparkError> {
             let elements = fields.columns().iter().map(|field| literal(field, 0)).collect::<Result<_, _>>()?;
             LiteralType::Struct(literal::Struct { struct_type: Some(type_of(values.data_type())?), elements })
         }
-        other => return Err(SparkError::unsupported(format!("an observed metric of the type {}", other.data_type()))),
+        other => return Err(SparkError::unsupported(format!("an observed metric or a parameter of the type {}", other.data_type()))),
     };
     Ok(Literal { literal_type: Some(literal_type), data_type: None })
 }

@@ -4,24 +4,30 @@
 mod catalog;
 pub mod clustering;
 mod command;
+mod definition;
 mod expression;
 mod literal;
 mod node;
 mod relation;
 mod routine;
+mod show;
 mod statement;
 mod table_operation;
+mod view;
 pub mod walk;
 
 pub use catalog::CatalogOperation;
 pub use command::*;
+pub use definition::*;
 pub use expression::*;
 pub use literal::Literal;
 pub(crate) use literal::parse_decimal;
 pub use relation::*;
 pub use routine::*;
+pub use show::*;
 pub use statement::*;
 pub use table_operation::*;
+pub use view::*;
 
 pub use crate::types::{DataType, StructField, StructType};
 

@@ -1,6 +1,7 @@
 //! A recursive-descent parser of Spark's SQL, with Delta's statements. It builds the unresolved plan directly.
 
 mod alter_table;
+mod cache;
 mod calls;
 mod columns;
 mod create_table;
@@ -12,13 +13,16 @@ mod grouping;
 mod identifiers;
 mod interval;
 mod interval_literal;
+mod keywords;
 mod literals;
 mod names;
 mod operands;
+mod partitions;
 mod pipes;
 mod pivot;
 mod query;
 mod refused;
+mod refused_relations;
 mod relations;
 mod select;
 mod settings;
@@ -36,8 +40,8 @@ use crate::{
 };
 
 pub use crate::syntax::{Dialect, Leniency};
-pub(crate) use columns::GENERATED;
-pub use interval::{day_time_text, delay_ms, interval_of_type};
+pub use interval::{day_time_text, delay_ms, interval_format_error, interval_of_type};
+pub use keywords::keywords;
 pub use names::name_parts;
 
 /// The values for the parameter markers `:name` and `?`.
@@ -83,13 +87,22 @@ pub fn positional_markers(text: &str, dialect: Dialect) -> Result<usize, PlanErr
     Ok(syntax::tokens(text, dialect)?.iter().filter(|token| token.is("?")).count())
 }
 
+/// Parses the CREATE VIEW of a permanent view.
+pub fn stored_view(text: &str, dialect: Dialect) -> Result<crate::spec::View, PlanError> {
+    match stored_statement(text, dialect) {
+        Ok(Statement::CreateView(create)) => Ok(create.view),
+        _ => parse(text, &NO_PARAMETERS, dialect, Parser::earlier_view),
+    }
+}
+
 /// The forms in a statement that Spark's parser refuses.
 pub fn leniencies(text: &str, parameters: &Parameters) -> Vec<Leniency> {
     let found = std::cell::Cell::new(Vec::new());
     let rule = |parser: &mut Parser<'_>| parser.statement().map(|_| found.set(parser.leniencies.clone()));
+    let hint = (text.contains("/*+") || text.contains("*/*")).then_some(Leniency::Hint);
     match parse(text, parameters, Dialect::default(), rule) {
         Err(PlanError::Syntax { .. }) => Vec::new(),
-        _ => found.take(),
+        _ => found.take().into_iter().chain(hint).collect(),
     }
 }
 
@@ -107,6 +120,8 @@ struct State<'a> {
     lambda_names: Vec<String>,
     is_in_select_list: bool,
     is_insert: bool,
+    /// Whether NOT NULL belongs to a column's definition, and not to its DEFAULT.
+    is_in_default: bool,
     /// The unqualified names of the tables read so far.
     tables: Vec<String>,
     /// The WITH before a statement that changes a table.
@@ -136,6 +151,7 @@ fn parse_tokens<'a, T>(
         lambda_names: Vec::new(),
         is_in_select_list: false,
         is_insert: false,
+        is_in_default: false,
         tables: Vec::new(),
         definitions: None,
         windows: windows::Windows::default(),

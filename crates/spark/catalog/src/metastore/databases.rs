@@ -7,7 +7,7 @@ use andiron_values::{Exception, SparkError};
 use serde::{Deserialize, Serialize};
 
 use super::tables::{self, CATALOG};
-use super::{catalogs, namespaces, views};
+use super::{catalogs, functions, namespaces, views};
 use crate::session::CatalogSession;
 use crate::temporary::DEFAULT_DATABASE;
 
@@ -177,15 +177,19 @@ pub async fn remove(
     }
 
     let contents = [tables::names(session, &name).await?, views::stored_names(session, &name).await?].concat();
+    let routines = functions::stored_names(session, &name).await?;
     let folder = folder(session, &name)?;
     // Files that the catalog does not know count as contents too.
-    if !cascade && (!contents.is_empty() || !catalog::is_empty(&folder).await?) {
+    if !cascade && (!contents.is_empty() || !routines.is_empty() || !catalog::is_empty(&folder).await?) {
         let message = format!(
             "Cannot drop a schema `{name}` because it contains objects.\nUse DROP SCHEMA ... CASCADE to drop the schema and all its objects."
         );
         return Err(SparkError::analysis("SCHEMA_NOT_EMPTY", "2BP01", message));
     }
 
+    for function in routines {
+        functions::drop_stored(session, &[name.clone(), function]).await?;
+    }
     for object in contents {
         let object = [name.clone(), object];
         views::drop_stored(session, &object).await?;

@@ -112,7 +112,7 @@ pub fn lazy(expr: Expr, schema: &DFSchema) -> Result<Expr> {
                 let values = all(call.args)?.into_iter().map(|value| cast_if_needed(value, &returns, schema));
                 compile(Kind::Coalesce, values.collect::<Result<_>>()?, schema)
             }
-            Some((Form::Let { .. }, _)) => compile(Kind::Let, all(call.args)?, schema),
+            Some((Form::Let { name, .. }, _)) => compile_binding(Kind::Let, Some(name), all(call.args)?, schema),
             Some((Form::Variable { .. }, _)) | None => children(Expr::ScalarFunction(call)),
         },
         other => children(other),
@@ -121,11 +121,16 @@ pub fn lazy(expr: Expr, schema: &DFSchema) -> Result<Expr> {
 
 /// Builds one call that evaluates `parts`. [`lazy`] must already have been applied to them.
 pub fn compile(kind: Kind, parts: Vec<Expr>, schema: &DFSchema) -> Result<Expr> {
+    compile_binding(kind, None, parts, schema)
+}
+
+/// `variable` is the name by which the second part of [`Kind::Let`] refers to the first.
+fn compile_binding(kind: Kind, variable: Option<u64>, parts: Vec<Expr>, schema: &DFSchema) -> Result<Expr> {
     let effects = if kind == Kind::Lenient { Effects::default() } else { Effects::of_all(&parts) };
     let (mut args, mut sources) = (Vec::new(), Vec::with_capacity(parts.len()));
     for part in parts {
-        let binds_variable = kind == Kind::Let && !sources.is_empty();
-        sources.push(extract_arguments(part, &mut args, binds_variable)?);
+        let bound = variable.filter(|_| !sources.is_empty());
+        sources.push(extract_arguments(part, &mut args, bound)?);
     }
 
     let inputs = args.iter().enumerate().map(|(index, arg)| field(argument_name(index), arg, schema));
@@ -157,12 +162,12 @@ fn form_of(expr: &Expr) -> Option<Form> {
 }
 
 /// Replaces a part's outer references with argument columns, and adds the referenced expressions to `args`.
-fn extract_arguments(part: Expr, args: &mut Vec<Expr>, binds_variable: bool) -> Result<Expr> {
+fn extract_arguments(part: Expr, args: &mut Vec<Expr>, bound: Option<u64>) -> Result<Expr> {
     let replace = |leaf: Expr| {
-        let is_variable = matches!(form_of(&leaf), Some(Form::Variable { .. }));
-        let name = if is_variable && binds_variable {
+        let variable = if let Some(Form::Variable { name, .. }) = form_of(&leaf) { Some(name) } else { None };
+        let name = if variable.is_some() && variable == bound {
             VARIABLE.to_owned()
-        } else if is_variable || is_column_or_field(&leaf) || matches!(leaf, Expr::ScalarSubquery(_)) {
+        } else if variable.is_some() || is_column_or_field(&leaf) || matches!(leaf, Expr::ScalarSubquery(_)) {
             let known = args.iter().position(|arg| *arg == leaf);
             argument_name(known.unwrap_or_else(|| {
                 args.push(leaf);

@@ -25,17 +25,20 @@ pub enum Form {
     /// A value, and a body in which [`Form::Variable`] refers to it. `nullable` is the variable's nullability.
     Let {
         nullable: bool,
+        /// Zero, or the column id of a function's parameter.
+        name: u64,
     },
-    /// No arguments. Refers to the value of the innermost enclosing [`Form::Let`].
+    /// No arguments. Refers to the value of the innermost enclosing [`Form::Let`] of this name.
     Variable {
         nullable: bool,
+        name: u64,
     },
 }
 
 /// The UDF of a conditional call.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Conditional {
-    pub(crate) form: Form,
+    pub form: Form,
     pub returns: DataType,
     signature: Signature,
 }
@@ -124,8 +127,8 @@ impl ScalarUDFImpl for Conditional {
             }
             Form::Coalesce => fields.iter().all(|field| field.is_nullable()),
             // A rollup can make the value nullable after its variable was declared.
-            Form::Let { nullable } => fields.iter().skip(usize::from(nullable)).any(|field| field.is_nullable()),
-            Form::Variable { nullable } => nullable,
+            Form::Let { nullable, .. } => fields.iter().skip(usize::from(nullable)).any(|field| field.is_nullable()),
+            Form::Variable { nullable, .. } => nullable,
         };
         Ok(Arc::new(Field::new(self.name(), self.returns.clone(), nullable)))
     }

@@ -60,7 +60,12 @@ impl Parser<'_> {
             return Ok(Some(Statement::Other { name: "CREATE FUNCTION".to_owned() }));
         }
         let function = Box::new(self.sql_function(name)?);
-        Ok(Some(Statement::Routine(RoutineStatement::CreateFunction { function, is_temporary, replace, if_not_exists })))
+        Ok(Some(Statement::Routine(RoutineStatement::CreateFunction {
+            function,
+            is_temporary,
+            replace,
+            if_not_exists,
+        })))
     }
 
     fn sql_function(&mut self, name: NameParts) -> Parsed<SqlFunction> {
@@ -77,7 +82,9 @@ impl Parser<'_> {
         self.expect("RETURN")?;
         let start = self.at;
         let body = match self.is_query_at(0) {
-            true => Expr::Subquery { kind: SubqueryKind::Scalar, query: SubqueryRef::Relation(Box::new(self.query()?)) },
+            true => {
+                Expr::Subquery { kind: SubqueryKind::Scalar, query: SubqueryRef::Relation(Box::new(self.query()?)) }
+            }
             false => self.expression()?,
         };
         Ok(SqlFunction {
@@ -129,7 +136,8 @@ impl Parser<'_> {
         let (mut found, mut kinds, mut comment) = (Vec::new(), Vec::new(), None);
         loop {
             let start = self.at;
-            let Some((words, kind, is_supported)) = CHARACTERISTICS.into_iter().find(|(words, ..)| self.eat(words)) else {
+            let Some((words, kind, is_supported)) = CHARACTERISTICS.into_iter().find(|(words, ..)| self.eat(words))
+            else {
                 return Ok((found, comment));
             };
             match words {

@@ -8,7 +8,11 @@ use crate::spec::{Expr, Literal, RoutineStatement};
 use crate::syntax::{Dialect, Kind, Token};
 
 /// Replaces each clause with a quoted name, so that a parameter cannot add anything else to the statement.
-pub(super) fn replaced<'a>(tokens: Vec<Token<'a>>, text: &str, parameters: &Parameters) -> Result<Vec<Token<'a>>, PlanError> {
+pub(super) fn replaced<'a>(
+    tokens: Vec<Token<'a>>,
+    text: &str,
+    parameters: &Parameters,
+) -> Result<Vec<Token<'a>>, PlanError> {
     if !tokens.iter().any(|token| token.is("IDENTIFIER")) {
         return Ok(tokens);
     }

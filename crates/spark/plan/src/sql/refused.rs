@@ -74,10 +74,19 @@ impl Parser<'_> {
             self.query()?;
             self.eat("FOR READ ONLY");
             "DECLARE"
-        } else if let Some(verb) = self.eat_any(&["OPEN", "FETCH", "CLOSE"]) {
-            self.name()?;
-            self.rest();
-            verb
+        } else if self.eat("OPEN") {
+            self.dotted_name()?;
+            self.after("USING", Self::using_arguments)?;
+            "OPEN"
+        } else if self.eat("FETCH") {
+            self.eat_any(&["NEXT FROM", "FROM"]);
+            self.dotted_name()?;
+            self.expect("INTO")?;
+            self.list(Self::dotted_name)?;
+            "FETCH"
+        } else if self.eat("CLOSE") {
+            self.dotted_name()?;
+            "CLOSE"
         } else {
             return Ok(None);
         };

@@ -24,7 +24,8 @@ impl Parser<'_> {
 
     /// Whether a name in backticks stands before the symbol or the end.
     fn is_quoted(&self, before: &str) -> bool {
-        self.peek(0).kind == Kind::Quoted && (self.peek(1).kind == Kind::End || self.peek(1).is(before) || self.peek(1).is(";"))
+        self.peek(0).kind == Kind::Quoted
+            && (self.peek(1).kind == Kind::End || self.peek(1).is(before) || self.peek(1).is(";"))
     }
 
     fn reset_key(&mut self) -> Option<String> {
@@ -103,7 +104,9 @@ impl Parser<'_> {
             None => return Ok(None),
         };
         let us = match interval {
-            Expr::Literal(Literal::DayTimeInterval(us) | Literal::CalendarInterval { months: 0, days: 0, microseconds: us }) => us,
+            Expr::Literal(
+                Literal::DayTimeInterval(us) | Literal::CalendarInterval { months: 0, days: 0, microseconds: us },
+            ) => us,
             _ => i64::MAX,
         };
         let seconds = us.unsigned_abs() / 1_000_000;

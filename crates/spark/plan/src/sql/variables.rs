@@ -8,9 +8,14 @@ impl Parser<'_> {
     pub(super) fn variable_statement(&mut self) -> Parsed<Option<Statement>> {
         let statement = if self.eat("DECLARE") {
             self.declaration()?
-        } else if self.eat_any(&["DROP TEMPORARY VARIABLE", "DROP TEMPORARY VAR", "DROP TEMP VARIABLE", "DROP TEMP VAR"]).is_some() {
+        } else if self
+            .eat_any(&["DROP TEMPORARY VARIABLE", "DROP TEMPORARY VAR", "DROP TEMP VARIABLE", "DROP TEMP VAR"])
+            .is_some()
+        {
             RoutineStatement::DropVariable { if_exists: self.eat("IF EXISTS"), name: self.dotted_name()? }
-        } else if (self.peek(2).is_name() || self.peek(2).is("(")) && self.eat_any(&["SET VARIABLE", "SET VAR"]).is_some() {
+        } else if (self.peek(2).is_name() || self.peek(2).is("("))
+            && self.eat_any(&["SET VARIABLE", "SET VAR"]).is_some()
+        {
             self.variable_assignments()?
         } else if self.eat("EXECUTE IMMEDIATE") {
             let text = self.expression()?;
@@ -31,7 +36,8 @@ impl Parser<'_> {
         let data_type = has_type.then(|| self.data_type()).transpose()?;
         let default = self.eat_any(&["DEFAULT", "=", "=="]).map(|_| self.expression()).transpose()?;
         if data_type.is_none() && default.is_none() {
-            let message = "Invalid SQL syntax: The definition of a SQL variable requires either a datatype or a DEFAULT clause.";
+            let message =
+                "Invalid SQL syntax: The definition of a SQL variable requires either a datatype or a DEFAULT clause.";
             self.reject(start, "INVALID_SQL_SYNTAX.VARIABLE_TYPE_OR_DEFAULT_REQUIRED", "42000", message);
         }
         Ok(RoutineStatement::Declare { names, data_type, default, replace })
@@ -59,7 +65,7 @@ impl Parser<'_> {
         Ok(RoutineStatement::SetVariables { names, query: Box::new(query.into()) })
     }
 
-    fn using_arguments(&mut self) -> Parsed<Vec<Expr>> {
+    pub(super) fn using_arguments(&mut self) -> Parsed<Vec<Expr>> {
         let after = self.after_parentheses(0);
         match self.is("(") && !self.is_subquery() && (after.kind == Kind::End || after.is(";")) {
             true => self.enclosed_list(Self::named_expression),
