@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use andiron_values::lengths::Lengths;
 use andiron_connectors::connector::ConnectorSession;
 use andiron_connectors::formats::files::parquet::write::{truncated_to_millis, writes_millis};
 use andiron_execution::codec::{Blob, Decoder, Encoder};
@@ -12,7 +13,7 @@ use andiron_plan::types::{schema_from_json, to_json};
 use andiron_values::datetime::Zone;
 use andiron_values::print::Printer;
 use andiron_values::{Exception, SparkError};
-use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions, StringViewBuilder};
+use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
 use arrow::buffer::{BooleanBuffer, NullBuffer};
 use arrow::datatypes::{DataType, SchemaRef};
 use datafusion::common::Result as DataFusionResult;
@@ -24,9 +25,7 @@ use serde_json::Value;
 
 use super::schema::{declared, same_name};
 
-const GENERATED: &str = "delta.generationExpression";
 const INVARIANT: &str = "delta.invariants";
-const DEFAULT: &str = "CURRENT_DEFAULT";
 pub(super) const CONSTRAINTS: &str = "delta.constraints.";
 
 /// A condition that must be true for every row.
@@ -42,8 +41,8 @@ pub(super) struct Rules {
     columns: Vec<StructField>,
     /// The columns that the rows omit, with the expressions that compute them.
     computed: Vec<(usize, Arc<dyn PhysicalExpr>)>,
-    /// The columns that contain CHAR or VARCHAR, with their declared types.
-    lengths: Vec<(usize, SparkType)>,
+    /// The columns that contain CHAR or VARCHAR, with their declared lengths.
+    lengths: Vec<(usize, Lengths)>,
     /// The columns that are NOT NULL or have a nested part that is.
     not_null: Vec<usize>,
     checks: Vec<Check>,
@@ -121,11 +120,11 @@ fn constraints(schema: &StructType, configuration: &serde_json::Map<String, Valu
 
 /// The SQL expression of a generated column.
 pub(super) fn generated(field: &StructField) -> Option<&str> {
-    field.metadata.get(GENERATED).and_then(Value::as_str)
+    field.metadata.get(StructField::GENERATED).and_then(Value::as_str)
 }
 
 fn default(field: &StructField) -> Option<&str> {
-    field.metadata.get(DEFAULT).and_then(Value::as_str)
+    field.metadata.get(StructField::DEFAULT).and_then(Value::as_str)
 }
 
 /// Whether writers compute the column when rows omit it.
@@ -200,7 +199,7 @@ impl Rules {
 
     /// The rules that follow from the types of the columns.
     fn of_types(columns: Vec<StructField>, scope: SchemaRef, zone: Zone) -> Self {
-        let lengths = columns.iter().enumerate().filter_map(|(i, field)| Some((i, declared(field)?))).collect();
+        let lengths = columns.iter().enumerate().filter_map(|(i, field)| Some((i, Lengths::of(&declared(field)?)))).collect();
         let not_null = (0..columns.len()).filter(|&i| forbids_null(&columns[i])).collect();
         Self { columns, computed: Vec::new(), lengths, not_null, checks: Vec::new(), scope, zone, writes_millis: false }
     }
@@ -232,7 +231,7 @@ impl Rules {
                 }
             }
             for (i, declared) in &self.lengths {
-                columns[*i] = enforce_lengths(&columns[*i], declared)?;
+                columns[*i] = declared.apply(&columns[*i], Some(length_exceeded))?;
             }
             batch = RecordBatch::try_new(batch.schema(), columns)?;
         }
@@ -387,69 +386,7 @@ fn forbidden_null(
     }
 }
 
-/// Enforces declared string lengths: excess trailing spaces are trimmed, CHAR is padded, and other excess is an error.
-fn enforce_lengths(array: &ArrayRef, declared: &SparkType) -> Result<ArrayRef, SparkError> {
-    match declared {
-        SparkType::Char(length) => enforce_length(array, usize::try_from(*length).unwrap_or(0), true),
-        SparkType::VarChar(length) => enforce_length(array, usize::try_from(*length).unwrap_or(0), false),
-        SparkType::Struct(fields) => {
-            let array = array.as_struct();
-            let columns = array.columns().iter().zip(&fields.fields).map(|(c, f)| enforce_lengths(c, &f.data_type));
-            let columns = columns.collect::<Result<Vec<_>, _>>()?;
-            let nulls = array.nulls().cloned();
-            let rebuilt =
-                arrow::array::StructArray::try_new_with_length(array.fields().clone(), columns, nulls, array.len())?;
-            Ok(Arc::new(rebuilt))
-        }
-        SparkType::Array { element, .. } => {
-            let DataType::List(field) = array.data_type() else { return Ok(Arc::clone(array)) };
-            let list = array.as_list::<i32>();
-            let (values, offsets) = (enforce_lengths(list.values(), element)?, list.offsets().clone());
-            let rebuilt = arrow::array::ListArray::try_new(Arc::clone(field), offsets, values, list.nulls().cloned())?;
-            Ok(Arc::new(rebuilt))
-        }
-        SparkType::Map { key, value, .. } => {
-            let map = array.as_map();
-            // Maps are only checked: their CHAR keys and values are not padded.
-            enforce_lengths(map.keys(), key)?;
-            enforce_lengths(map.values(), value)?;
-            Ok(Arc::clone(array))
-        }
-        _ => Ok(Arc::clone(array)),
-    }
-}
-
-fn enforce_length(array: &ArrayRef, length: usize, pad: bool) -> Result<ArrayRef, SparkError> {
-    let text = arrow::compute::cast(array, &DataType::Utf8View)?;
-    let text = text.as_string_view();
-    let mut out = StringViewBuilder::with_capacity(text.len());
-    for value in text {
-        let Some(value) = value else {
-            out.append_null();
-            continue;
-        };
-
-        // A string has at least as many bytes as characters.
-        let characters = if value.len() <= length && !pad { 0 } else { value.chars().count() };
-        if characters > length {
-            let end = value.char_indices().nth(length).map_or(value.len(), |(i, _)| i);
-            if !value[end..].bytes().all(|b| b == b' ') {
-                return Err(SparkError::new(
-                    Exception::Spark,
-                    "DELTA_EXCEED_CHAR_VARCHAR_LIMIT",
-                    "22001",
-                    format!("Value \"{value}\" exceeds char/varchar type length limitation. Failed check: {length}."),
-                )
-                .with("value", value));
-            }
-            out.append_value(&value[..end]);
-        } else if pad && characters < length {
-            out.append_value(format!("{value}{}", " ".repeat(length - characters)));
-        } else {
-            out.append_value(value);
-        }
-    }
-
-    let result: ArrayRef = Arc::new(out.finish());
-    Ok(arrow::compute::cast(&result, array.data_type())?)
+fn length_exceeded(value: &str, length: usize) -> SparkError {
+    let message = format!("Value \"{value}\" exceeds char/varchar type length limitation. Failed check: {length}.");
+    SparkError::new(Exception::Spark, "DELTA_EXCEED_CHAR_VARCHAR_LIMIT", "22001", message).with("value", value)
 }

@@ -1,6 +1,7 @@
 //! Tests of the lower layers that need a session, and what the tests of streaming queries share with them.
 
 pub(crate) mod buckets;
+mod catalog;
 mod delta;
 pub(crate) mod fake_kafka;
 mod files;
@@ -8,6 +9,7 @@ mod optimizer;
 mod physical;
 pub(crate) mod power_loss;
 mod resolver;
+mod show;
 
 use andiron_plan::spec::{Relation, Statement};
 use andiron_plan::sql::{Parameters, statement};

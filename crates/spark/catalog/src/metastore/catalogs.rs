@@ -84,13 +84,13 @@ pub fn table_name(session: &CatalogSession, name: &[String]) -> Result<TableName
         [table] => (current(session), session.catalog().database(), table),
         [database, table] => (current(session), database.to_lowercase(), table),
         [catalog, database, table] if let Some(catalog) = named(catalog) => (catalog, database.to_lowercase(), table),
-        _ => return Err(SparkError::table_not_found(&name.join("."))),
+        _ => return Err(nested_namespace(name)),
     };
     Ok(TableName { catalog, database, table: table.to_lowercase() })
 }
 
-/// Spark's error for the name of a new table that has too many parts.
-pub(super) fn nested_namespace(name: &[String]) -> SparkError {
+/// Spark's error for a name that has too many parts.
+pub fn nested_namespace(name: &[String]) -> SparkError {
     let namespace = quote_name(&name[..name.len().saturating_sub(1)].join("."));
     let message = format!("{} requires a single-part namespace, but got {namespace}.", Warehouse.name());
     SparkError::analysis("REQUIRES_SINGLE_PART_NAMESPACE", "42K05", message)

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use andiron_connectors::formats::files::options::PARTITION_LOCATIONS;
 use andiron_connectors::formats::files::partitions::{Folder, NULL_PARTITION, escaped};
+pub use andiron_plan::spec::PartitionValues;
 use andiron_store::{Location, catalog, unaliased};
 use andiron_values::SparkError;
 use andiron_values::error::quote_name;
@@ -12,9 +13,6 @@ use andiron_values::error::quote_name;
 use super::entry::{Statistics, TableEntry};
 use super::{catalogs, tables};
 use crate::session::CatalogSession;
-
-/// Partition columns, each with its value as text; none for null.
-pub type PartitionValues = Vec<(String, Option<String>)>;
 
 #[derive(Debug, Clone)]
 pub struct Partition {
@@ -66,8 +64,7 @@ pub fn normalized(
     let is_column = |given: &str| table.partition_by.iter().any(|column| column.eq_ignore_ascii_case(given));
     if let Some((given, _)) = values.iter().find(|(given, _)| !is_column(given)) {
         let table = quote_name(&catalogs::table_name(session, name)?.parts().join("."));
-        let message = format!("{given} is not a valid partition column in table {table}.");
-        return Err(SparkError::plain(andiron_values::Exception::Analysis, message));
+        return Err(missing(quote_name(given), table));
     }
 
     let schema = table.columns()?.unwrap_or_default();
@@ -155,6 +152,10 @@ pub fn read_option(session: &CatalogSession, table: &TableEntry) -> Result<Optio
 /// Spark's error for a partition that does not exist.
 pub fn not_found(session: &CatalogSession, name: &[String], values: &[(String, Option<String>)]) -> SparkError {
     let (table, partition) = shown(session, name, values);
+    missing(partition, table)
+}
+
+fn missing(partition: String, table: String) -> SparkError {
     let message = format!(
         "The partition(s) {partition} cannot be found in table {table}.\nVerify the partition specification and table \
          name.\nTo tolerate the error on drop use ALTER TABLE … DROP IF EXISTS PARTITION."

@@ -64,13 +64,19 @@ impl Move {
         }
         durable::replace_private(&record, &tables::serialized(self)?)?;
         let moved = if local::exists(old) { durable::rename(old, new) } else { Ok(true) };
-        self.finish(&record)?;
+        self.finish(&record, *moved.as_ref().unwrap_or(&self.seems_moved()))?;
         if moved? { Ok(()) } else { Err(location_exists(new)) }
     }
 
-    fn finish(&self, record: &Path) -> Result<(), SparkError> {
+    /// A program that writes by path may have created the old directory again.
+    fn seems_moved(&self) -> bool {
+        let [old, new] = &self.directories;
+        local::exists(new) || !local::exists(old)
+    }
+
+    fn finish(&self, record: &Path, is_moved: bool) -> Result<(), SparkError> {
         let ([old, new], [old_file, new_file]) = (&self.directories, &self.entry_files);
-        if !local::exists(old) {
+        if is_moved {
             durable::sync_names(&[old, new])?;
             if let Some(entry) = &self.entry {
                 durable::replace_private(new_file, &tables::serialized(entry)?)?;
@@ -99,7 +105,7 @@ fn lock(entries: &Path) -> Result<std::fs::File, SparkError> {
 
 fn finish_recorded(record: &Path) -> Result<(), SparkError> {
     match local::read(record).and_then(|text| Ok(serde_json::from_slice::<Move>(&text)?)) {
-        Ok(recorded) => recorded.finish(record),
+        Ok(recorded) => recorded.finish(record, recorded.seems_moved()),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         Err(error) => Err(io_error("read", record, &error)),
     }

@@ -142,7 +142,7 @@ async fn bare_name_note(session: &CatalogSession, name: &[String]) -> Option<Str
 /// Checks the database of a new table. One that does not exist is created with the table, unless the name may mean an
 /// old table.
 pub async fn check_database(session: &CatalogSession, name: &[String]) -> Result<(), SparkError> {
-    let (database, _) = parts(session, name).map_err(|_| catalogs::nested_namespace(name))?;
+    let (database, _) = parts(session, name)?;
     // After USE kafka, a new table would create a database that hides all topics.
     if name.len() == 1 && namespaces::of_table(session, name).await?.is_some() {
         return Err(databases::not_found(&database).with_note(READ_ONLY));
@@ -218,12 +218,13 @@ pub async fn remove(session: &CatalogSession, name: &[String], entry: &TableEntr
     forget(session, name).await
 }
 
-/// ALTER TABLE .. RENAME TO.
-pub async fn rename(session: &CatalogSession, from: &[String], to: &[String]) -> Result<(), SparkError> {
+/// ALTER TABLE .. RENAME TO. Returns the full new name.
+pub async fn rename(session: &CatalogSession, from: &[String], to: &[String]) -> Result<Vec<String>, SparkError> {
     let _changing = CHANGES.lock().await;
     let (entry, to) = (get(session, from).await?, new_name(session, from, to).await?);
     let from = catalogs::table_name(session, from)?;
-    from.catalog.rename_table(session, &from, &to, entry).await
+    from.catalog.rename_table(session, &from, &to, entry).await?;
+    Ok(to.parts())
 }
 
 /// Renames the entry file of a table or view atomically; `suffix` selects which.
@@ -243,14 +244,14 @@ async fn new_name(session: &CatalogSession, from: &[String], to: &[String]) -> R
     let old = catalogs::table_name(session, from)?;
     let new = match to {
         [table] => TableName { table: table.to_lowercase(), ..old.clone() },
-        _ => catalogs::table_name(session, to).map_err(|_| catalogs::nested_namespace(to))?,
+        _ => catalogs::table_name(session, to)?,
     };
     if (old.catalog.name(), &old.database) != (new.catalog.name(), &new.database) {
         let message = format!(
-            "RENAME TABLE source and destination databases do not match: '{}' != '{}'.",
+            "RENAME TABLE source and destination databases do not match: `{}` != `{}`.",
             old.database, new.database
         );
-        return Err(SparkError::plain(Exception::Analysis, message));
+        return Err(SparkError::analysis("RENAME_TABLE_SOURCE_DESTINATION_DATABASE_MISMATCH", "3F000", message));
     }
 
     let parts = new.parts();

@@ -62,7 +62,7 @@ pub(super) async fn alter(
             None => return Ok(()),
         },
         TableChange::RenameColumn { name, to } => altered.rename_column(name, to).await?,
-        TableChange::ChangeColumn { name, change } => altered.change_column(name, change)?,
+        TableChange::ChangeColumns(changes) => altered.change_columns(changes, &plan.after.protocol)?,
         TableChange::AddConstraint { name, condition } => {
             transaction.record_read(Predicate::All, ReadFiles::Selected);
             altered.add_constraint(name, condition).await?
@@ -95,10 +95,6 @@ impl Altered<'_> {
             if key.starts_with(CONSTRAINTS) {
                 let message = "Please use ALTER TABLE ADD CONSTRAINT to add CHECK constraints.";
                 return Err(SparkError::analysis("DELTA_ADD_CONSTRAINTS", "0A000", message));
-            }
-            if ["location", "provider", "owner", "external"].contains(&key.as_str()) {
-                let message = format!("The feature is not supported: {key} is a reserved table property.");
-                return Err(SparkError::analysis("UNSUPPORTED_FEATURE.SET_TABLE_PROPERTY", "0A000", message));
             }
             set.insert(key, value.into());
         }

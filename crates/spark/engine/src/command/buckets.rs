@@ -1,4 +1,4 @@
-//! `bucketBy` and `sortBy`: each write of the table has a file for each bucket. Reads do not use them.
+//! CLUSTERED BY and `bucketBy`: each write of the table has a file for each bucket. Reads do not use them.
 
 use andiron_catalog::tables::Buckets;
 use andiron_connectors::connector::Capability;
@@ -16,14 +16,16 @@ pub(super) fn of(write: &Write) -> Result<Option<Buckets>, SparkError> {
         Some(_) if !matches!(write.target, WriteTarget::SaveAsTable(_)) => {
             Err(SparkError::plain(Exception::Analysis, "Only saveAsTable supports bucketBy."))
         }
-        Some((_, count)) if !(1..=SHUFFLE_PARTITIONS_MAX as i32).contains(count) => {
-            let message = format!("The number of buckets must be from 1 to {SHUFFLE_PARTITIONS_MAX}, but is {count}.");
-            Err(SparkError::analysis("INVALID_BUCKET_COUNT", "22003", message))
-        }
-        Some((columns, count)) => {
-            Ok(Some(Buckets { count: *count, columns: columns.clone(), order: write.sort_columns.clone() }))
-        }
+        Some(bucket_by) => new(bucket_by, &write.sort_columns).map(Some),
     }
+}
+
+pub(super) fn new((columns, count): &(Vec<String>, i32), order: &[String]) -> Result<Buckets, SparkError> {
+    if !(1..=SHUFFLE_PARTITIONS_MAX as i32).contains(count) {
+        let message = format!("The number of buckets must be from 1 to {SHUFFLE_PARTITIONS_MAX}, but is {count}.");
+        return Err(SparkError::analysis("INVALID_BUCKET_COUNT", "22003", message));
+    }
+    Ok(Buckets { count: *count, columns: columns.clone(), order: order.to_vec() })
 }
 
 /// Makes a partition of each bucket.

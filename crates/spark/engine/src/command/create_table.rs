@@ -3,17 +3,20 @@
 use andiron_catalog::tables::{self, TableEntry};
 use andiron_catalog::views;
 use andiron_connectors::connector::{Capability, Connector, SinkWrite, TableWrite};
+use andiron_connectors::formats::files::check_names;
 use andiron_execution::resolved::refuse_streaming;
 use andiron_plan::spec::{CreateTable, DataType, NameParts, SaveMode, StructField, StructType, Write, clustering};
 use andiron_plan::sql::clustering_property;
 use andiron_plan::types::to_json;
 use andiron_resolver::ResolverSession;
 use andiron_store::{Location, catalog};
+use andiron_values::datetime::now_ms;
 use andiron_values::{Options, SparkError, settings};
 
+use super::alter_table::{not_supported, set_pairs, shown};
 use super::insert::{ColumnMatching, insert};
-use super::table_command::{as_path, columns, find, get, inferred_columns};
-use super::{buckets, cache_command, write_to};
+use super::table_command::{as_path, columns, details, find, get, inferred_columns, read};
+use super::{buckets, cache_command, catalog_command, write_to};
 use crate::CommandOutcome;
 
 /// Moves the partition columns to the end, as in file-based tables.
@@ -33,6 +36,10 @@ pub(crate) async fn create_table(
         } else {
             Err(tables::exists(&create.name))
         };
+    }
+
+    if let Some(source) = &create.like {
+        return Box::pin(create_table(session, &like(session, create, source).await?)).await;
     }
 
     let path = as_path(session, &create.name);
@@ -56,25 +63,8 @@ pub(crate) async fn create_table(
         _ => {}
     }
 
+    let mut entry = new_entry(session, create, provider.clone(), existing).await?;
     let mut options = Options::new(create.options.iter().cloned());
-    let location = create.location.clone().or_else(|| options.get("path").map(str::to_owned));
-    let location = location.or_else(|| path.as_ref().map(|(_, path)| path.clone()));
-    let mut entry = TableEntry {
-        provider: provider.clone(),
-        external: location.is_some(),
-        location: match (location, &existing) {
-            (Some(location), _) => location,
-            (None, Some(existing)) => existing.location.clone(),
-            (None, None) => tables::managed_location(session, &create.name).await?.plain(),
-        },
-        options: create.options.clone(),
-        partition_by: create.partitioning.clone(),
-        comment: create.comment.clone(),
-        properties: create.properties.clone(),
-        created_ms: Some(andiron_values::datetime::now_ms()),
-        ..TableEntry::new("", "", false)
-    };
-
     Location::check_options(&entry.location, &options, "a table")?;
     options.set("path", &entry.location);
     let request = SinkWrite {
@@ -103,6 +93,101 @@ pub(crate) async fn create_table(
     Ok(CommandOutcome::Done)
 }
 
+/// The entry of CREATE TABLE, without its schema.
+async fn new_entry(
+    session: &ResolverSession,
+    create: &CreateTable,
+    provider: String,
+    existing: Option<TableEntry>,
+) -> Result<TableEntry, SparkError> {
+    let given = create.location.clone().or_else(|| Options::new(create.options.clone()).get("path").map(str::to_owned));
+    let (location, external) = match (given.or_else(|| Some(as_path(session, &create.name)?.1)), existing) {
+        (Some(location), _) => (location, true),
+        (None, Some(existing)) => (existing.location, existing.external),
+        (None, None) => (tables::managed_location(session, &create.name).await?.plain(), false),
+    };
+    let entry = TableEntry {
+        options: create.options.clone(),
+        partition_by: create.partitioning.clone(),
+        comment: create.comment.clone(),
+        properties: create.properties.clone(),
+        buckets: create
+            .bucket_by
+            .as_ref()
+            .map(|bucket_by| buckets::new(bucket_by, &create.sort_columns))
+            .transpose()?,
+        created_ms: Some(now_ms()),
+        collation: create.collation.clone(),
+        ..TableEntry::new(provider, location, external)
+    };
+    if entry.collation.is_some() && !entry.is_of_files(session) {
+        return Err(SparkError::unsupported(format!("DEFAULT COLLATION of a {} table", entry.provider)));
+    }
+    if entry.buckets.is_some() && !entry.is_of_files(session) {
+        return Err(SparkError::unsupported(format!("CLUSTERED BY of a {} table", entry.provider)));
+    }
+    Ok(entry)
+}
+
+/// The statement that CREATE TABLE LIKE stands for. As in Spark, only Delta copies the comment and the properties.
+async fn like(session: &ResolverSession, create: &CreateTable, source: &NameParts) -> Result<CreateTable, SparkError> {
+    let mut copy = CreateTable { like: None, ..create.clone() };
+    let Some(table) = catalog_command::entry(session, source).await? else {
+        copy.provider.get_or_insert_with(|| session.conf().default_format());
+        return Ok(CreateTable { schema: Some(session.analyze_schema(&read(source)).await?), ..copy });
+    };
+
+    let (mut schema, details) = (columns(session, &table).await?, details(session, &table).await?);
+    let is_same = copy.provider.get_or_insert_with(|| table.provider.clone()).eq_ignore_ascii_case(&table.provider);
+    if !is_same {
+        schema.fields.iter_mut().for_each(|field| field.metadata.retain(|key, _| !key.starts_with("delta.")));
+    } else if table.format(session).is_some() {
+        (copy.comment, copy.properties) = (details.comment, details.properties);
+        set_pairs(&mut copy.properties, &create.properties);
+    }
+    if let Some(buckets) = table.buckets {
+        (copy.bucket_by, copy.sort_columns) = (Some((buckets.columns, buckets.count)), buckets.order);
+    }
+    copy.options = table.options.into_iter().filter(|(key, _)| is_same && !key.eq_ignore_ascii_case("path")).collect();
+    Ok(CreateTable { schema: Some(schema), partitioning: details.partition_by, ..copy })
+}
+
+/// Fails if two columns have the same name.
+pub(super) fn check_distinct(session: &ResolverSession, schema: &StructType) -> Result<(), SparkError> {
+    check_names(schema.fields.iter().map(|field| field.name.as_str()), session.conf().case_sensitive())
+}
+
+/// Checks the columns that the clauses of a table of files name.
+fn check_columns(session: &ResolverSession, create: &CreateTable, schema: &StructType) -> Result<(), SparkError> {
+    let (table, known) = (shown(session, &create.name), Vec::from_iter(schema.fields.iter().map(|it| it.name.clone())));
+    let is_among = |name: &String, names: &[String]| names.iter().any(|known| known.eq_ignore_ascii_case(name));
+    let bucket_columns = create.bucket_by.as_ref().map_or(&[][..], |(columns, _)| columns);
+    for (kind, names) in
+        [("partition", &create.partitioning[..]), ("bucket", bucket_columns), ("sort", &create.sort_columns)]
+    {
+        if let Some(name) = names.iter().find(|name| !is_among(name, &known)) {
+            let known = known.join("`, `");
+            let message = format!(
+                "{kind} column `{name}` is not defined in table {table}, defined table columns are: `{known}`."
+            );
+            return Err(SparkError::analysis("COLUMN_NOT_DEFINED_IN_TABLE", "42703", message));
+        }
+        if let Some(name) = names.iter().find(|name| kind != "partition" && is_among(name, &create.partitioning)) {
+            let message = format!("The {kind} column '{name}' should not be part of partition columns.");
+            return Err(SparkError::plain(andiron_values::Exception::Analysis, message));
+        }
+    }
+    if let Some(name) =
+        clustering::columns(&create.properties).iter().find(|it| !it.contains('.') && !is_among(it, &known))
+    {
+        return Err(SparkError::unresolved_column(name, &known));
+    }
+    if create.schema.iter().flat_map(|it| &it.fields).any(|field| field.metadata.contains_key(StructField::GENERATED)) {
+        return Err(not_supported(&table, "generated columns"));
+    }
+    check_distinct(session, schema)
+}
+
 /// Creates a file-based table and returns its schema as JSON.
 async fn create_files(
     session: &ResolverSession,
@@ -114,6 +199,8 @@ async fn create_files(
     let text = |schema: &StructType| to_json(&DataType::Struct(partitions_last(schema, &create.partitioning)));
     if let Some(query) = &create.query {
         let rows = session.resolve(query).await?;
+        check_columns(session, create, &rows.schema()?)?;
+        let rows = buckets::divided(session, rows, entry.buckets.as_ref(), &entry.provider).await?;
         write_to(session, sink, &rows, request).await?;
         return Ok(text(&rows.schema()?));
     }
@@ -123,16 +210,8 @@ async fn create_files(
         None => inferred_columns(session, entry).await?,
     };
 
-    let clusters = clustering::columns(&create.properties);
-    for name in create.partitioning.iter().chain(clusters.iter().filter(|name| !name.contains('.'))) {
-        if !schema.fields.iter().any(|field| field.name.eq_ignore_ascii_case(name)) {
-            return Err(SparkError::unresolved_column(
-                name,
-                &schema.fields.iter().map(|field| field.name.clone()).collect::<Vec<_>>(),
-            ));
-        }
-    }
-    if schema.fields.iter().any(|field| !field.nullable) {
+    check_columns(session, create, &schema)?;
+    if !entry.is_of_files(session) && schema.fields.iter().any(|field| !field.nullable) {
         return Err(SparkError::unsupported(format!("NOT NULL in a table of the format {}", entry.provider)));
     }
 
@@ -143,7 +222,8 @@ async fn create_files(
             catalog::create_directory(&location).await?;
         }
     }
-    Ok(text(&schema))
+    // As in Spark, files do not enforce NOT NULL.
+    Ok(text(&andiron_values::types::nullable_schema(&schema)))
 }
 
 /// `saveAsTable`.
@@ -222,7 +302,7 @@ pub(crate) async fn save_as_table(
     if entry.format(session).is_none() {
         let schema = partitions_last(&rows.schema()?, &write.partitioning_columns);
         entry.schema = Some(to_json(&DataType::Struct(schema)));
-        entry.buckets = buckets;
+        (entry.buckets, entry.created_ms) = (buckets, Some(now_ms()));
         entry.properties = request.table.properties;
         entry.partition_by = write.partitioning_columns.clone();
         entry.options = write.options.iter().filter(|(key, _)| !key.eq_ignore_ascii_case("path")).cloned().collect();

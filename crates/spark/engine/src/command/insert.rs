@@ -15,9 +15,6 @@ use super::table_command::{columns, target, text_rows};
 use super::{buckets, cache_command, partition_write, write_to};
 use crate::CommandOutcome;
 
-/// The key of a column's metadata that has the SQL text of its DEFAULT.
-pub(super) const DEFAULT: &str = "CURRENT_DEFAULT";
-
 /// How the columns of inserted rows are matched with the table's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ColumnMatching {
@@ -136,19 +133,19 @@ pub(super) async fn as_stored(
     let expressions = schema.fields.iter().map(|field| {
         let value = match provided.contains(&field.name.to_lowercase()) {
             true => Expr::attribute([field.name.clone()]),
-            false => default_of(field)?,
+            false => default_value(field)?,
         };
         let cast = Expr::Cast { expr: Box::new(value), data_type: field.data_type.clone(), mode: CastMode::Ansi };
         Ok(cast.alias(&field.name))
     });
     let expressions = expressions.collect::<Result<_, SparkError>>()?;
     let make = |input| Relation::new(RelationNode::Project { input: Box::new(input), expressions });
-    session.resolved_over(rows, make).await
+    andiron_strings::tables::within_lengths(session.resolved_over(rows, make).await?, schema)
 }
 
 /// The value of a column that a row omits.
-pub(super) fn default_of(field: &StructField) -> Result<Expr, SparkError> {
-    let Some(text) = field.metadata.get(DEFAULT).and_then(|text| text.as_str()) else {
+pub(super) fn default_value(field: &StructField) -> Result<Expr, SparkError> {
+    let Some(text) = andiron_catalog::ddl::default_of(field) else {
         return Ok(Expr::Literal(Literal::Null(DataType::Null)));
     };
     let expr = Box::new(andiron_plan::sql::expression(text)?);
@@ -168,7 +165,7 @@ fn with_defaults(mut query: Relation, schema: &StructType, names: &[String]) -> 
         if matches!(value, Expr::Attribute { name, .. } if matches!(&name[..], [word] if word.eq_ignore_ascii_case("default")))
             && let Some(field) = schema.fields.iter().find(|field| field.name.eq_ignore_ascii_case(column))
         {
-            *value = default_of(field)?;
+            *value = default_value(field)?;
         }
     }
     Ok(query)

@@ -5,20 +5,16 @@ use andiron_catalog::{bindings, views};
 use andiron_connectors::connector::{Capability, TableDetails, TableFormat, TargetTable};
 use andiron_execution::resolved::Resolved;
 use andiron_plan::spec::{
-    CastMode, ChangedTable, DataType, Expr, Literal, NameParts, ReadSource, Relation, RelationNode, StructField,
-    StructType, TableChange, TableOperation, clustering,
+    ChangedTable, NameParts, ReadSource, Relation, RelationNode, StructType, TableChange, TableOperation, clustering,
 };
-use andiron_plan::types::{schema_from_json, simple_string};
 use andiron_resolver::ResolverSession;
-use andiron_store::catalog;
 use andiron_values::SparkError;
 use andiron_values::datetime::Zone;
 use andiron_values::print::to_text;
 use arrow::array::Array as _;
 use futures::TryStreamExt as _;
 
-use super::catalog_command::text;
-use super::{cache_command, catalog_command};
+use super::{alter_table, cache_command, catalog_command, partition_command};
 use crate::CommandOutcome;
 
 /// The format and path of a name such as ``delta.`/path` ``.
@@ -81,16 +77,24 @@ pub(crate) fn delta() -> &'static dyn TableFormat {
     &andiron_delta::Delta
 }
 
-/// Runs a statement that only tables with a transaction log have.
+/// Runs one of Delta's statements, or changes the columns or properties of any table.
 pub(crate) async fn on_table(
     session: &ResolverSession,
     name: &NameParts,
     operation: &TableOperation,
 ) -> Result<CommandOutcome, SparkError> {
-    if views::temporary(session, name).is_some() {
-        return Err(views::not_a_table(name, operation.name()));
+    if views::temporary(session, name).is_some() || views::is_stored(session, name).await? {
+        return Err(match operation {
+            TableOperation::Alter(TableChange::SetProperties(_) | TableChange::UnsetProperties { .. }) => {
+                alter_table::use_alter_view(name, operation.name())
+            }
+            _ => views::not_a_table(name, operation.name()),
+        });
     }
-    let entry = target(session, name, operation.name()).await?;
+    let entry = get(session, name).await?;
+    if let TableOperation::Alter(TableChange::ChangeColumns(changes)) = operation {
+        alter_table::check_defaults(session, &entry, changes).await?;
+    }
     let is_named = as_path(session, name).is_none();
     let full_name = is_named.then(|| tables::parts(session, name)).transpose()?;
     let full_name = full_name.map(|(database, table)| format!("{}.{database}.{table}", tables::CATALOG));
@@ -106,6 +110,9 @@ pub(crate) async fn on_table(
     let (provider, shown) = (&entry.provider, name.join("."));
     match operation {
         TableOperation::Convert { partition_columns } if provider.eq_ignore_ascii_case("parquet") => {
+            if andiron_catalog::partitions::read_option(session, &entry)?.is_some() {
+                return Err(SparkError::unsupported("CONVERT TO DELTA of partitions that are not their directories"));
+            }
             let mut partition_columns = partition_columns.clone();
             if partition_columns.fields.is_empty() && is_named {
                 partition_columns = columns(session, &entry).await?;
@@ -134,9 +141,8 @@ pub(crate) async fn on_table(
             let message = format!("CONVERT TO DELTA only supports parquet tables, but {shown} is a {provider} table.");
             Err(SparkError::analysis("DELTA_CONVERT_NON_PARQUET_TABLE", "0AKDC", message))
         }
-        TableOperation::Alter(_) | TableOperation::Detail => {
-            Err(SparkError::unsupported(format!("{} of a {provider} table", operation.name())))
-        }
+        TableOperation::Alter(change) => alter_table::change_entry(session, name, change).await.map(super::done),
+        TableOperation::Detail => Err(SparkError::unsupported(format!("{} of a {provider} table", operation.name()))),
         _ => {
             let message = format!("{} is only supported for Delta tables, and {shown} is none.", operation.name());
             Err(SparkError::analysis("DELTA_ONLY_OPERATION", "0AKDD", message))
@@ -166,8 +172,8 @@ pub(super) async fn text_rows(
 
 /// The columns of a table.
 pub(crate) async fn columns(session: &ResolverSession, entry: &TableEntry) -> Result<StructType, SparkError> {
-    if let Some(schema) = &entry.schema {
-        return Ok(schema_from_json(schema)?);
+    if let Some(schema) = entry.columns()? {
+        return Ok(schema);
     }
     if let Some(format) = entry.format(session) {
         let schema = format.schema(&entry.location, session.conf()).await?;
@@ -196,16 +202,24 @@ pub(crate) async fn details(session: &ResolverSession, entry: &TableEntry) -> Re
 }
 
 /// TRUNCATE TABLE.
-pub(crate) async fn truncate(session: &ResolverSession, name: &NameParts) -> Result<(), SparkError> {
+pub(crate) async fn truncate(
+    session: &ResolverSession,
+    name: &NameParts,
+    partition: &andiron_plan::spec::PartitionValues,
+) -> Result<(), SparkError> {
     let Some(entry) = catalog_command::entry(session, name).await? else {
         return Err(views::not_a_table(name, "TRUNCATE TABLE"));
     };
-    let is_of_files = session.connectors().get(&entry.provider, Capability::ListsFiles).is_ok();
-    if !is_of_files || entry.external {
-        let (format, table) = dml_target(session, &name.clone().into(), "TRUNCATE TABLE").await?;
-        return format.delete(session, &table, None).await.map(drop);
+    if !partition.is_empty() {
+        partition_command::require_partitions(session, name, &entry, "TRUNCATE TABLE ... PARTITION")?;
     }
-    catalog::clear_directory(&entry.folder(session)?).await
+    if entry.is_of_files(session) {
+        partition_command::truncate(session, name, &entry, partition).await?;
+    } else {
+        let (format, table) = dml_target(session, &name.clone().into(), "TRUNCATE TABLE").await?;
+        format.delete(session, &table, None).await?;
+    }
+    cache_command::refresh_table(session, name).await
 }
 
 /// DROP TABLE.
@@ -228,60 +242,4 @@ pub(crate) async fn drop_table(
         None => return Err(tables::not_found(session, name).await),
     }
     Ok(CommandOutcome::Done)
-}
-
-/// DESCRIBE TABLE.
-pub(crate) async fn describe(
-    session: &ResolverSession,
-    name: &NameParts,
-    extended: bool,
-) -> Result<CommandOutcome, SparkError> {
-    let row = |name: &str, data_type: &str, comment: Option<&str>| {
-        let comment = comment.map_or(Expr::Literal(Literal::Null(DataType::Null)), text);
-        let comment = Expr::Cast { expr: Box::new(comment), data_type: DataType::String, mode: CastMode::Session };
-        vec![text(name), text(data_type), comment]
-    };
-    let of_field = |field: &StructField| {
-        let comment = field.metadata.get("comment").and_then(|comment| comment.as_str());
-        row(&field.name, &simple_string(&field.data_type), comment)
-    };
-    let result = |rows: Vec<Vec<Expr>>| {
-        catalog_command::rows("col_name string, data_type string, comment string", rows).map(super::rows)
-    };
-
-    let entry = catalog_command::entry(session, name).await?;
-    let schema = match &entry {
-        Some(entry) => columns(session, entry).await?,
-        None => session.analyze_schema(&read(name)).await?,
-    };
-    let mut rows: Vec<_> = schema.fields.iter().map(of_field).collect();
-    let Some(entry) = entry else { return result(rows) };
-
-    let TableDetails { partition_by, comment, properties } = details(session, &entry).await?;
-    for (title, names) in [("Partition", partition_by), ("Clustering", clustering::columns(&properties))] {
-        if !names.is_empty() {
-            rows.push(row(&format!("# {title} Information"), "", Some("")));
-            rows.push(row("# col_name", "data_type", Some("comment")));
-            let field = |name: &String| schema.fields.iter().find(|field| name.eq_ignore_ascii_case(&field.name));
-            rows.extend(names.iter().filter_map(field).map(of_field));
-        }
-    }
-
-    if extended {
-        rows.push(row("", "", Some("")));
-        rows.push(row("# Detailed Table Information", "", Some("")));
-        let (database, table) = tables::parts(session, name)?;
-        rows.push(row("Name", &format!("{database}.{table}"), Some("")));
-        rows.push(row("Type", if entry.external { "EXTERNAL" } else { "MANAGED" }, Some("")));
-        if let Some(comment) = comment {
-            rows.push(row("Comment", &comment, Some("")));
-        }
-        rows.push(row("Location", &entry.folder(session)?.to_string(), Some("")));
-        rows.push(row("Provider", &entry.provider, Some("")));
-        if !properties.is_empty() {
-            let shown: Vec<String> = properties.iter().map(|(key, value)| format!("{key}={value}")).collect();
-            rows.push(row("Table Properties", &format!("[{}]", shown.join(",")), Some("")));
-        }
-    }
-    result(rows)
 }

@@ -204,13 +204,13 @@ async fn partition_columns_are_folders() {
 }
 
 /// A session with its own warehouse, which runs SQL and DataFrame writes as a user's program does.
-struct Program {
-    folder: tempfile::TempDir,
-    session: Arc<crate::Session>,
+pub(super) struct Program {
+    pub(super) folder: tempfile::TempDir,
+    pub(super) session: Arc<crate::Session>,
 }
 
 impl Program {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let session = Self::session(&folder);
         session.conf().insert("spark.sql.session.timeZone", "UTC");
@@ -223,7 +223,7 @@ impl Program {
     }
 
     /// Starts a new engine over the same warehouse.
-    fn restart(&mut self) {
+    pub(super) fn restart(&mut self) {
         self.session = Self::session(&self.folder);
         self.session.conf().insert("spark.sql.session.timeZone", "UTC");
     }
@@ -243,7 +243,7 @@ impl Program {
     }
 
     /// The rows of a statement, sorted, each with its values as text.
-    async fn sql(&self, text: &str) -> Result<Vec<String>, SparkError> {
+    pub(super) async fn sql(&self, text: &str) -> Result<Vec<String>, SparkError> {
         let statement = andiron_plan::sql::statement(text, &andiron_plan::sql::Parameters::default())?;
         let command = andiron_plan::spec::Command::Sql(Box::new(statement));
         match self.session.command(&command).await? {

@@ -39,7 +39,7 @@ impl TableOperation {
             Self::Restore(_) => "RESTORE",
             Self::Convert { .. } => "CONVERT TO DELTA",
             Self::Generate { .. } => "GENERATE",
-            Self::Alter(_) => "ALTER TABLE",
+            Self::Alter(change) => change.name(),
         }
     }
 }
@@ -59,9 +59,26 @@ pub enum TableChange {
     AddColumns(Vec<NewColumn>),
     DropColumns { names: Vec<NameParts>, if_exists: bool },
     RenameColumn { name: NameParts, to: String },
-    ChangeColumn { name: NameParts, change: ColumnChange },
+    ChangeColumns(Vec<(NameParts, ColumnChange)>),
     AddConstraint { name: String, condition: String },
     DropConstraint { name: String, if_exists: bool },
+}
+
+impl TableChange {
+    /// The statement's name in messages.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::SetProperties(_) => "ALTER TABLE ... SET TBLPROPERTIES",
+            Self::UnsetProperties { .. } => "ALTER TABLE ... UNSET TBLPROPERTIES",
+            Self::ClusterBy(_) => "ALTER TABLE ... CLUSTER BY",
+            Self::AddColumns(_) => "ALTER TABLE ... ADD COLUMNS",
+            Self::DropColumns { .. } => "ALTER TABLE ... DROP COLUMNS",
+            Self::RenameColumn { .. } => "ALTER TABLE ... RENAME COLUMN",
+            Self::ChangeColumns(_) => "ALTER TABLE ... CHANGE COLUMN",
+            Self::AddConstraint { .. } => "ALTER TABLE ... ADD CONSTRAINT",
+            Self::DropConstraint { .. } => "ALTER TABLE ... DROP CONSTRAINT",
+        }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -78,8 +95,24 @@ pub struct NewColumn {
 pub struct ColumnChange {
     pub data_type: Option<DataType>,
     pub nullable: Option<bool>,
-    pub comment: Option<String>,
+    /// `Some(None)` removes it.
+    pub comment: Option<Option<String>>,
+    /// The SQL text of SET DEFAULT, or `Some(None)` for DROP DEFAULT.
+    pub default: Option<Option<String>>,
     pub position: Option<ColumnPosition>,
+}
+
+impl ColumnChange {
+    /// Applies the comment and the default.
+    pub fn set_metadata(&self, field: &mut StructField) {
+        for (key, value) in [("comment", &self.comment), (StructField::DEFAULT, &self.default)] {
+            match value {
+                Some(Some(text)) => drop(field.metadata.insert(key.to_owned(), text.as_str().into())),
+                Some(None) => field.metadata.retain(|own, _| own != key),
+                None => {}
+            }
+        }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

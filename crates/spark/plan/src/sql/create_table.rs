@@ -1,8 +1,9 @@
-//! CREATE, DROP and TRUNCATE of tables.
+//! CREATE and DROP of tables and indexes.
 
 use super::Parser;
+use super::columns::NOT_ALLOWED;
 use crate::spec::{CreateTable, DropKind, SaveMode, Statement, StructType, clustering};
-use crate::syntax::Parsed;
+use crate::syntax::{Leniency, Parsed};
 
 const CREATE: [&str; 5] = [
     "CREATE TABLE",
@@ -15,82 +16,169 @@ const CREATE: [&str; 5] = [
 impl Parser<'_> {
     pub(super) fn table_statement(&mut self) -> Parsed<Option<Statement>> {
         Ok(Some(if let Some(opening) = self.eat_any(&CREATE) {
-            let table = self.create_table(opening.contains("REPLACE"))?;
-            Statement::CreateTable(Box::new(CreateTable { must_exist: opening == "REPLACE TABLE", ..table }))
-        } else if self.eat("DROP TABLE") {
+            Statement::CreateTable(Box::new(self.create_table(opening)?))
+        } else if let Some(opening) = self.eat_any(&["CREATE STREAMING TABLE", "CREATE MATERIALIZED VIEW"]) {
+            self.refuse(opening);
+            self.create_table(opening)?;
+            self.after("FLOW", |parser| Ok(parser.rest()))?;
+            self.refused(opening)
+        } else if self.eat("DROP TABLE") || self.eat_lenient("DROP TEMPORARY TABLE", Leniency::ForeignKeyword) {
             self.dropped(DropKind::Table)?
-        } else if self.eat_any(&["TRUNCATE TABLE", "TRUNCATE"]).is_some() {
-            Statement::Truncate { table: self.dotted_name()? }
+        } else if let Some(statement) = self.eat_any(&["CREATE INDEX", "DROP INDEX"]) {
+            self.index(statement == "CREATE INDEX")?;
+            self.refused(statement)
         } else {
             return Ok(None);
         }))
     }
 
-    fn create_table(&mut self, replace: bool) -> Parsed<CreateTable> {
-        let if_not_exists = self.eat("IF NOT EXISTS");
-        let mut table = CreateTable {
-            name: self.dotted_name()?,
-            schema: None,
-            provider: None,
-            location: None,
-            options: Vec::new(),
-            properties: Vec::new(),
-            partitioning: Vec::new(),
-            comment: None,
-            query: None,
-            mode: match (replace, if_not_exists) {
-                (true, _) => SaveMode::Overwrite,
-                (_, true) => SaveMode::Ignore,
-                _ => SaveMode::ErrorIfExists,
-            },
-            must_exist: false,
-        };
-
-        if self.is("(") && !self.is_subquery() {
-            table.schema = Some(StructType::new(self.column_definitions()?));
+    fn index(&mut self, is_new: bool) -> Parsed<()> {
+        self.eat(if is_new { "IF NOT EXISTS" } else { "IF EXISTS" });
+        self.name()?;
+        self.expect("ON")?;
+        self.eat("TABLE");
+        self.dotted_name()?;
+        if is_new {
+            self.after("USING", Self::name)?;
+            self.enclosed_list(|parser| parser.dotted_name().and_then(|_| parser.after("OPTIONS", Self::properties)))?;
+            self.after("OPTIONS", Self::properties)?;
         }
-        while self.table_clause(&mut table)? {}
-        if self.eat("AS") || self.is_query_at(0) {
+        Ok(())
+    }
+
+    fn create_table(&mut self, opening: &str) -> Parsed<CreateTable> {
+        let (replaces, if_not_exists) = (opening.contains("REPLACE"), self.eat("IF NOT EXISTS"));
+        if replaces && (if_not_exists || opening.contains("EXTERNAL")) {
+            self.lenient(Leniency::RedundantClause);
+        }
+        let mode = match (replaces, if_not_exists) {
+            (true, _) => SaveMode::Overwrite,
+            (_, true) => SaveMode::Ignore,
+            _ => SaveMode::ErrorIfExists,
+        };
+        let mut table = CreateTable::new(self.dotted_name()?, mode);
+        table.must_exist = opening == "REPLACE TABLE";
+
+        if opening == "CREATE TABLE" && self.eat("LIKE") {
+            table.like = Some(self.dotted_name()?);
+        } else if self.eat_any(&["SHALLOW CLONE", "DEEP CLONE", "CLONE"]).is_some() {
+            self.refuse("CREATE TABLE with CLONE");
+            table.like = Some(self.dotted_name()?);
+            self.time_travel()?;
+        } else if self.is("(") && !self.is_subquery() {
+            table.schema = Some(StructType::new(self.before_default_collation(Self::column_definitions)?));
+        }
+
+        let mut seen = Vec::new();
+        loop {
+            let clause = self.peek(0).text.to_ascii_uppercase();
+            if !(self.storage_clause(&mut table)? || table.like.is_none() && self.layout_clause(&mut table)?) {
+                break;
+            }
+            if clause == "USING" && !seen.is_empty() && table.like.is_none() {
+                self.lenient(Leniency::ClauseOrder);
+            }
+            self.note_clause(&mut seen, clause);
+        }
+        if table.like.is_none() && (self.eat("AS") || self.is_query_at(0)) {
+            if table.schema.is_some() {
+                self.lenient(Leniency::RedundantClause);
+            }
             table.query = Some(Box::new(self.query()?));
+        }
+        if table.collation.is_some() && (table.schema.is_none() || table.query.is_some()) {
+            self.refuse("DEFAULT COLLATION of a table whose columns are not declared");
+        }
+        for field in table.schema.iter_mut().flat_map(|schema| &mut schema.fields) {
+            field.data_type =
+                field.data_type.with_default_collation(table.collation.as_deref()).unwrap_or_else(|error| {
+                    self.defer(error);
+                    crate::spec::DataType::Null
+                });
         }
         Ok(table)
     }
 
-    /// Parses the next clause. Returns false if there is none.
-    fn table_clause(&mut self, table: &mut CreateTable) -> Parsed<bool> {
+    /// Parses one of the clauses that may also follow LIKE; false if there is none.
+    fn storage_clause(&mut self, table: &mut CreateTable) -> Parsed<bool> {
         if self.eat("USING") {
             table.provider = Some(self.dotted_name()?.join("."));
-        } else if self.eat("OPTIONS") {
-            table.options.extend(self.properties()?);
         } else if self.eat("TBLPROPERTIES") {
             table.properties.extend(self.properties()?);
-        } else if self.eat("CLUSTER BY") {
-            table.properties.extend(clustering::property(&self.loose_list(Self::dotted_name)?));
         } else if self.eat("LOCATION") {
-            table.location = Some(self.string()?);
-        } else if self.eat("COMMENT") {
-            table.comment = Some(self.string()?);
-        } else if self.eat("PARTITIONED BY") {
-            table.partitioning = self.enclosed_list(|parser| parser.partition_column(&mut table.schema))?;
-        } else if let Some(clause) =
-            self.eat_any(&["CLUSTERED", "SKEWED", "STORED", "ROW", "LIKE", "DEFAULT", "SHALLOW", "DEEP"])
-        {
-            self.rest();
-            self.refuse(format!("CREATE TABLE with {clause}"));
+            table.location = Some(self.location()?);
+        } else if self.row_format()? {
+            self.refuse("CREATE TABLE with ROW FORMAT");
+        } else if self.file_format()? {
+            self.refuse("CREATE TABLE with STORED AS or STORED BY");
         } else {
             return Ok(false);
         }
         Ok(true)
     }
 
+    /// Parses one of the other clauses; false if there is none.
+    fn layout_clause(&mut self, table: &mut CreateTable) -> Parsed<bool> {
+        if self.eat("OPTIONS") {
+            table.options.extend(self.table_options()?);
+        } else if self.eat("COMMENT") {
+            table.comment = Some(self.text_constant()?);
+        } else if self.eat("PARTITIONED BY") {
+            table.partitioning = self.enclosed_list(|parser| parser.partition_column(&mut table.schema))?;
+        } else if self.eat("CLUSTER BY") {
+            table.properties.extend(clustering::property(&self.lenient_list(Self::dotted_name)?));
+        } else if self.eat("CLUSTERED BY") {
+            let columns = self.identifiers()?;
+            table.sort_columns =
+                self.after("SORTED BY", |parser| parser.enclosed_list(Self::sort_column))?.unwrap_or_default();
+            self.expect("INTO")?;
+            table.bucket_by = Some((columns, self.number()?));
+            self.expect("BUCKETS")?;
+        } else if self.after("SKEWED BY", Self::identifiers)?.is_some() {
+            self.expect("ON")?;
+            if self.is("( (") { self.enclosed_list(Self::constants).map(drop) } else { self.constants() }?;
+            self.eat("STORED AS DIRECTORIES");
+            self.refuse("CREATE TABLE with SKEWED BY");
+        } else if self.eat("DEFAULT COLLATION") {
+            table.collation = self.collation()?.filter(|name| name != crate::types::collation::BINARY);
+        } else {
+            return Ok(false);
+        }
+        Ok(true)
+    }
+
+    fn sort_column(&mut self) -> Parsed<String> {
+        let name = self.identifier()?;
+        if self.eat_any(&["ASC", "DESC"]) == Some("DESC") {
+            self.reject(
+                self.at - 1,
+                NOT_ALLOWED,
+                "42601",
+                "Operation not allowed: Column ordering must be ASC, was 'DESC'.",
+            );
+        }
+        Ok(name)
+    }
+
+    fn constants(&mut self) -> Parsed<()> {
+        self.enclosed_list(|parser| parser.constant()?.map_or_else(|| parser.error(), Ok)).map(drop)
+    }
+
     /// A column's name, or its definition, which is then added to the schema.
     fn partition_column(&mut self, schema: &mut Option<StructType>) -> Parsed<String> {
         let name = self.identifier()?;
         if self.is("(") {
-            self.enclosed(Self::expressions)?;
+            self.enclosed_list(
+                |parser| if parser.constant()?.is_some() { Ok(()) } else { parser.dotted_name().map(drop) },
+            )?;
             self.refuse(format!("PARTITIONED BY {name}(..)"));
+        } else if self.after(".", Self::dotted_name)?.is_some() {
+            self.refuse("PARTITIONED BY a nested field");
         } else if !self.is_any(&[",", ")"]) {
-            schema.get_or_insert_default().fields.push(self.column_definition(name.clone())?);
+            schema
+                .get_or_insert_default()
+                .fields
+                .push(self.before_default_collation(|parser| parser.column_definition(name.clone()))?);
         }
         Ok(name)
     }

@@ -1,29 +1,80 @@
 //! The statements about databases and catalogs.
 
 use super::Parser;
-use crate::spec::{CatalogOperation, DropKind, Statement};
-use crate::syntax::Parsed;
+use crate::spec::{CatalogOperation, DatabaseChange, DropKind, Statement};
+use crate::syntax::{Leniency, Parsed};
 
 pub(super) const DATABASE: [&str; 3] = ["DATABASE", "SCHEMA", "NAMESPACE"];
+const PROPERTIES: [&str; 2] = ["DBPROPERTIES", "PROPERTIES"];
+
+fn commented(comment: String) -> DatabaseChange {
+    DatabaseChange::SetProperties(vec![("comment".to_owned(), comment)])
+}
 
 impl Parser<'_> {
     pub(super) fn database_statement(&mut self) -> Parsed<Option<Statement>> {
-        Ok(Some(if self.eat("USE CATALOG") {
-            Statement::Catalog(CatalogOperation::SetCurrentCatalog { catalog: self.dotted_name()?.join(".") })
+        Ok(Some(if self.eat("SET CATALOG") || self.eat_lenient("USE CATALOG", Leniency::ForeignKeyword) {
+            let catalog = if self.peek(0).is_name() { self.dotted_name()?.join(".") } else { self.text_constant()? };
+            Statement::Catalog(CatalogOperation::SetCurrentCatalog { catalog })
         } else if self.eat("USE") {
             self.eat_any(&DATABASE);
             Statement::Use { name: self.dotted_name()? }
         } else if self.on_database("CREATE") {
             let (if_not_exists, name) = (self.eat("IF NOT EXISTS"), self.dotted_name()?);
-            if !self.rest().is_empty() {
-                self.refuse("CREATE DATABASE with LOCATION, COMMENT or properties");
+            Statement::CreateDatabase { name, clauses: self.database_clauses()?, if_not_exists }
+        } else if self.on_database("ALTER") {
+            Statement::AlterDatabase { name: self.dotted_name()?, change: self.database_change()? }
+        } else if self.on_database("COMMENT ON") {
+            Statement::AlterDatabase {
+                name: self.dotted_name()?,
+                change: commented(self.new_comment()?.unwrap_or_default()),
             }
-            Statement::CreateDatabase { name, if_not_exists }
         } else if self.on_database("DROP") {
             self.dropped(DropKind::Database)?
         } else {
             return Ok(None);
         }))
+    }
+
+    fn database_clauses(&mut self) -> Parsed<Vec<DatabaseChange>> {
+        let (mut clauses, mut seen) = (Vec::new(), Vec::new());
+        while let Some(clause) = self.eat_any(&["COMMENT", "LOCATION", "WITH"]) {
+            if seen.contains(&clause) {
+                let message = format!("Found duplicate clauses: {clause}. Please, remove one of them.");
+                self.reject(self.at - 1, "DUPLICATE_CLAUSES", "42614", &message);
+            }
+            seen.push(clause);
+            clauses.push(match clause {
+                "COMMENT" => commented(self.text_constant()?),
+                "LOCATION" => DatabaseChange::SetLocation(self.location()?),
+                _ => self.database_properties()?,
+            });
+        }
+        if self.refused_collation()? { self.nested(Self::database_clauses) } else { Ok(clauses) }
+    }
+
+    fn database_change(&mut self) -> Parsed<DatabaseChange> {
+        if self.eat("SET LOCATION") {
+            self.location().map(DatabaseChange::SetLocation)
+        } else if self.eat("UNSET") {
+            self.expect_any(&PROPERTIES)?;
+            self.property_keys().map(DatabaseChange::UnsetProperties)
+        } else if self.refused_collation()? {
+            Ok(DatabaseChange::SetProperties(Vec::new()))
+        } else {
+            self.expect("SET")?;
+            self.database_properties()
+        }
+    }
+
+    fn database_properties(&mut self) -> Parsed<DatabaseChange> {
+        self.expect_any(&PROPERTIES)?;
+        let (start, properties) = (self.at, self.properties()?);
+        if let Some((key, _)) = properties.iter().find(|(key, _)| key == "location" || key == "owner") {
+            let message = format!("The feature is not supported: {key} is a reserved namespace property.");
+            self.reject(start, "UNSUPPORTED_FEATURE.SET_NAMESPACE_PROPERTY", "0A000", &message);
+        }
+        Ok(DatabaseChange::SetProperties(properties))
     }
 
     fn on_database(&mut self, verb: &str) -> bool {
@@ -33,8 +84,11 @@ impl Parser<'_> {
     /// What follows DROP and the kind of object.
     pub(super) fn dropped(&mut self, kind: DropKind) -> Parsed<Statement> {
         let (if_exists, name) = (self.eat("IF EXISTS"), self.dotted_name()?);
-        let cascade = self.eat("CASCADE");
-        self.eat_any(&["PURGE", "RESTRICT"]);
+        let is_of_database = self.is_any(&["CASCADE", "RESTRICT"]);
+        let cascade = self.eat_any(&["CASCADE", "RESTRICT"]) == Some("CASCADE");
+        if self.eat("PURGE") && kind != DropKind::Table || is_of_database && kind != DropKind::Database {
+            self.lenient(Leniency::ForeignKeyword);
+        }
         Ok(Statement::Drop { kind, name, if_exists, cascade })
     }
 }

@@ -1,7 +1,7 @@
 //! Delta's statements, such as OPTIMIZE and VACUUM.
 
 use super::Parser;
-use crate::spec::{NameParts, RestorePoint, Statement, StructType, TableChange, TableOperation, delta_path};
+use crate::spec::{NameParts, RestorePoint, Statement, StructType, TableOperation, delta_path};
 use crate::syntax::Parsed;
 
 type Operation = Parsed<(NameParts, TableOperation)>;
@@ -24,10 +24,8 @@ impl Parser<'_> {
             let mode = self.name()?;
             self.expect("FOR TABLE")?;
             (self.dotted_name()?, TableOperation::Generate { mode })
-        } else if self.eat("COMMENT ON TABLE") {
-            self.table_comment()?
-        } else if self.eat("ALTER TABLE") {
-            (self.dotted_name()?, TableOperation::Alter(self.table_change()?))
+        } else if self.eat("REORG TABLE") {
+            return self.reorganization().map(Some);
         } else {
             return Ok(None);
         };
@@ -40,24 +38,31 @@ impl Parser<'_> {
 
     fn optimize(&mut self) -> Operation {
         let table = self.table_or_path()?;
+        if self.eat("FULL") {
+            self.refuse("OPTIMIZE with FULL");
+        }
         let filters = Vec::from_iter(self.after("WHERE", Self::expression_text)?);
         let z_order = self.after("ZORDER BY", |parser| parser.loose_list(Self::dotted_name))?.unwrap_or_default();
         Ok((table, TableOperation::Optimize { filters, z_order }))
     }
 
     fn vacuum(&mut self) -> Operation {
-        let table = self.table_or_path()?;
-        if let Some(clause) = self.eat_any(&["USING", "LITE"]) {
-            self.rest();
-            self.refuse(format!("VACUUM with {clause}"));
+        let (table, mut retain_hours, mut is_dry_run) = (self.table_or_path()?, None, false);
+        while let Some(clause) = self.eat_any(&["USING INVENTORY", "LITE", "FULL", "RETAIN", "DRY RUN"]) {
+            match clause {
+                "USING INVENTORY" if self.is("(") => drop(self.enclosed(Self::query)?),
+                "USING INVENTORY" => drop(self.dotted_name()?),
+                "RETAIN" => {
+                    retain_hours = Some(if self.eat("-") { -self.number::<f64>()? } else { self.number()? });
+                    self.expect("HOURS")?;
+                }
+                _ => is_dry_run |= clause == "DRY RUN",
+            }
+            if matches!(clause, "USING INVENTORY" | "LITE") {
+                self.refuse(format!("VACUUM with {clause}"));
+            }
         }
-        self.eat("FULL");
-        let hours = |parser: &mut Self| if parser.eat("-") { Ok(-parser.number::<f64>()?) } else { parser.number() };
-        let retain_hours = self.after("RETAIN", hours)?;
-        if retain_hours.is_some() {
-            self.expect("HOURS")?;
-        }
-        Ok((table, TableOperation::Vacuum { retain_hours, is_dry_run: self.eat("DRY RUN") }))
+        Ok((table, TableOperation::Vacuum { retain_hours, is_dry_run }))
     }
 
     fn restore(&mut self) -> Operation {
@@ -79,10 +84,16 @@ impl Parser<'_> {
         Ok((table, TableOperation::Convert { partition_columns: StructType::new(columns) }))
     }
 
-    fn table_comment(&mut self) -> Operation {
-        let table = self.dotted_name()?;
-        self.expect("IS")?;
-        let comment = if self.eat("NULL") { String::new() } else { self.string()? };
-        Ok((table, TableOperation::Alter(TableChange::SetProperties(vec![("comment".to_owned(), comment)]))))
+    fn reorganization(&mut self) -> Parsed<Statement> {
+        self.dotted_name()?;
+        self.after("WHERE", Self::expression)?;
+        self.expect("APPLY (")?;
+        if !self.eat("PURGE") {
+            self.expect("UPGRADE UNIFORM ( ICEBERG_COMPAT_VERSION =")?;
+            self.number::<u32>()?;
+            self.expect(")")?;
+        }
+        self.expect(")")?;
+        Ok(self.refused("REORG"))
     }
 }

@@ -168,7 +168,7 @@ fn without_partitions(schema: &StructType, partitions: &StructType, case_sensiti
 }
 
 /// Refuses duplicate column names.
-pub(super) fn check_names<'a>(names: impl Iterator<Item = &'a str>, case_sensitive: bool) -> Result<(), SparkError> {
+pub fn check_names<'a>(names: impl Iterator<Item = &'a str>, case_sensitive: bool) -> Result<(), SparkError> {
     let mut seen = std::collections::HashSet::new();
     for name in names {
         let name = if case_sensitive { name.to_owned() } else { name.to_lowercase() };

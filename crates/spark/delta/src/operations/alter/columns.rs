@@ -12,10 +12,10 @@ use serde_json::{Value, json};
 
 use super::{Altered, Described};
 use crate::clause::projected;
-use crate::mapping;
 use crate::properties::STATS_COLUMNS;
 use crate::rules::{self, CONSTRAINTS};
 use crate::schema::{self, same_name};
+use crate::{features, mapping};
 
 /// The fields of the struct at a path. It names the parts of arrays and maps `element`, `key` and `value`.
 fn fields_at<'a>(columns: &'a mut StructType, path: &[String]) -> Option<&'a mut Vec<StructField>> {
@@ -93,7 +93,8 @@ impl Altered<'_> {
             let fields = fields_at(&mut self.schema, parent).ok_or(missing)?;
             check_free(fields, &field.name)?;
             let index = position.as_ref().map_or(Ok(fields.len()), |position| index_at(fields, position))?;
-            fields.splice(index..index, schema::stored(&StructType::new([field.clone()])).fields);
+            let field = StructField { data_type: field.data_type.with_default_collation(None)?, ..field.clone() };
+            fields.splice(index..index, schema::stored(&StructType::new([field])).fields);
         }
         schema::check_names(&self.schema)?;
         let columns: Vec<_> = columns.iter().map(|new| json!({"column": described(&new.parent, &new.field)})).collect();
@@ -147,7 +148,26 @@ impl Altered<'_> {
         Ok(("RENAME COLUMN", vec![("oldColumnPath", path(&old)), ("newColumnPath", path(to))]))
     }
 
-    pub(super) fn change_column(&mut self, name: &[String], change: &ColumnChange) -> Result<Described, SparkError> {
+    pub(super) fn change_columns(
+        &mut self,
+        changes: &[(NameParts, ColumnChange)],
+        protocol: &Value,
+    ) -> Result<Described, SparkError> {
+        let sets_default = changes.iter().any(|(_, change)| matches!(change.default, Some(Some(_))));
+        if sets_default && !features::supported(protocol).contains(&"allowColumnDefaults") {
+            let message = "A column of a Delta table can get a DEFAULT only after ALTER TABLE .. SET TBLPROPERTIES \
+                           ('delta.feature.allowColumnDefaults' = 'supported').";
+            return Err(SparkError::analysis("WRONG_COLUMN_DEFAULTS_FOR_DELTA_FEATURE_NOT_ENABLED", "0AKDE", message));
+        }
+        let columns = changes.iter().map(|(name, change)| self.change_column(name, change));
+        Ok(match &columns.collect::<Result<Vec<_>, _>>()?[..] {
+            [column] => ("CHANGE COLUMN", vec![("column", column.to_string())]),
+            columns => ("CHANGE COLUMNS", vec![("columns", json!(columns).to_string())]),
+        })
+    }
+
+    /// Returns the column as the history shows it.
+    fn change_column(&mut self, name: &[String], change: &ColumnChange) -> Result<Value, SparkError> {
         let (fields, index) = find(&mut self.schema, name)?;
         let (mut field, shown) = (fields[index].clone(), name.join("."));
         let old_type = catalog_string(&schema::declared(&field).unwrap_or_else(|| field.data_type.clone()));
@@ -170,12 +190,12 @@ impl Altered<'_> {
         }
 
         field.nullable = change.nullable.unwrap_or(field.nullable);
-        field.metadata.extend(change.comment.clone().map(|comment| ("comment".to_owned(), comment.into())));
-        let parameters = vec![("column", described(&name[..name.len() - 1], &field).to_string())];
+        change.set_metadata(&mut field);
+        let column = described(&name[..name.len() - 1], &field);
         let to = change.position.as_ref().map_or(Ok(index), |position| index_at(fields, position))?;
         fields.remove(index);
         fields.insert(to - usize::from(to > index), field);
-        Ok(("CHANGE COLUMN", parameters))
+        Ok(column)
     }
 
     /// Without column mapping, the files know a column by its name.

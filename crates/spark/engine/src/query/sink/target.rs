@@ -49,22 +49,20 @@ pub(super) async fn resolve(session: &ResolverSession, request: &mut StreamWrite
 
     if table_command::find(session, name).await?.is_none() {
         let create = CreateTable {
-            must_exist: false,
-            name: name.clone(),
-            mode: SaveMode::Ignore,
             provider: Some(format(session, request.start).await?),
             schema: Some(andiron_values::types::nullable_schema(&request.rows.schema()?)),
             partitioning: request.partition_by.clone(),
             location,
-            options: Vec::new(),
             properties: Vec::from_iter(clustering_property(&request.start.clustering_columns)?),
-            comment: None,
-            query: None,
+            ..CreateTable::new(name.clone(), SaveMode::Ignore)
         };
         crate::command::create_table::create_table(session, &create).await?;
     }
 
     let table = table_command::get(session, name).await?;
+    if andiron_catalog::partitions::read_option(session, &table)?.is_some() {
+        return Err(SparkError::unsupported("toTable with partitions that are not their directories"));
+    }
     let stored = table.options.iter().map(|(key, value)| (key.as_str(), value.as_str()));
     request.options = Options::new(stored.chain(request.options.iter()));
     if table.format(session).is_none() {
