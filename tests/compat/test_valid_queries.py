@@ -1,5 +1,6 @@
 """Queries that take rare ways through the resolver and the planner."""
 import pathlib
+import re
 import sys
 from decimal import Decimal
 
@@ -98,17 +99,21 @@ def test_show_table_extended_describes_tables_and_views(spark, tmp_path):
     spark.sql("CREATE VIEW d.unlisted AS SELECT 1")
     spark.sql("CREATE TEMP VIEW t_temporary AS SELECT 1 a")
 
-    start = "Catalog: spark_catalog\nDatabase: d\nTable: t_{}\nLast Access: UNKNOWN\nType: ".format
+    created = "Created Time: TIME\nLast Access: UNKNOWN\nCreated By: Andiron\nType: "
+    start = ("Catalog: spark_catalog\nDatabase: d\nTable: t_{}\n" + created).format
+    mode, columns = (("", "[a]") if spark.version < "4" else ("View Schema Mode: {}\n", "[`a`]"))
+    view = f"{mode}View Catalog and Namespace: spark_catalog.default\nView Query Output Columns: {columns}\n".format
     schema = "Schema: root\n |-- a: integer (nullable = {})\n".format
     frame = spark.sql("show table extended in d like 't_*'")
     assert frame.columns == ["namespace", "tableName", "isTemporary", "information"]
-    assert frame.collect() == [
+    assert [(*row[:3], re.sub("(?<=Created Time: ).*", "TIME", row[3])) for row in frame.collect()] == [
         ("d", "t_delta", False, f"{start('delta')}EXTERNAL\nProvider: delta\nLocation: file:{tmp_path}/delta\nPartition Provider: Catalog\n"),
         ("d", "t_files", False, f"{start('files')}EXTERNAL\nProvider: parquet\nComment: c\nTable Properties: [a=b, u=v]\n"
                                 f"Location: file:{tmp_path}/files\nStorage Properties: [compression=gzip]\nPartition Provider: Catalog\n"
                                 f"Partition Columns: [`k`]\n{schema('true')} |-- k: string (nullable = true)\n\n"),
-        ("d", "t_view", False, f"{start('view')}VIEW\n{schema('true')}\n"),
-        ("", "t_temporary", True, f"Table: t_temporary\nLast Access: UNKNOWN\nType: VIEW\n{schema('false')}\n"),
+        ("d", "t_view", False, f"{start('view')}VIEW\nView Text: SELECT a FROM d.t_files\nView Original Text: SELECT a FROM d.t_files\n"
+                               f"{view('COMPENSATION')}{schema('true')}\n"),
+        ("", "t_temporary", True, f"Table: t_temporary\n{created}VIEW\nView Text: SELECT 1 a\n{view('BINDING')}{schema('false')}\n"),
     ]
     with pytest.raises(Exception, match="SCHEMA_NOT_FOUND"):
         spark.sql("SHOW TABLE EXTENDED IN nothing LIKE '*'")

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use andiron_plan::spec::Statement;
+use andiron_plan::spec::{Describe, Show, Statement};
 use andiron_values::{Options, SparkError};
 
 use crate::metastore::{namespaces, views};
@@ -69,9 +69,12 @@ pub fn require_unconfined(session: &CatalogSession, what: &str) -> Result<(), Sp
 pub async fn check_statement(session: &CatalogSession, statement: &Statement) -> Result<(), SparkError> {
     match statement {
         _ if !is_confined(session) => Ok(()),
-        Statement::Query(_) | Statement::DescribeQuery { .. } | Statement::Explain { .. } => Ok(()),
-        Statement::DescribeTable { table, .. } | Statement::ShowColumns { table } => check_table(session, table).await,
-        Statement::ShowTables { database: Some(name), .. } if namespaces::find(session, name).await?.is_some() => {
+        Statement::Query(_) | Statement::Describe(Describe::Query(_)) | Statement::Explain { .. } => Ok(()),
+        Statement::Describe(Describe::Table { table, .. } | Describe::Column { table, .. })
+        | Statement::Show(Show::Columns { table, database: None }) => check_table(session, table).await,
+        Statement::Show(Show::Tables { database: Some(name), .. })
+            if namespaces::find(session, name).await?.is_some() =>
+        {
             Ok(())
         }
         _ => require_unconfined(session, "This statement"),

@@ -12,7 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use andiron_plan::spec::{Command, Statement, StructField};
-use andiron_plan::sql::{Parameters, statement};
+use andiron_plan::sql::{Parameters, statement, statement_in};
 use andiron_values::SparkError;
 use andiron_values::conf::SparkVersion;
 use andiron_values::datetime::Zone;
@@ -33,7 +33,7 @@ fn session(warehouse: &Path) -> Arc<Session> {
 
 /// A statement's result in the form of the corpus. With a seed, the plan runs with rubbish below its nulls.
 async fn answer(session: &Session, text: &str, rubbish: Option<u64>) -> Result<String, SparkError> {
-    let command = Command::Sql(Box::new(statement(text, &Parameters::default())?));
+    let command = Command::Sql(Box::new(statement_in(text, &Parameters::default(), session.conf().dialect())?));
     let (CommandOutcome::Query(relation) | CommandOutcome::Rows(relation)) = session.command(&command).await? else {
         return Ok("\t".to_owned());
     };
@@ -56,7 +56,8 @@ async fn answer(session: &Session, text: &str, rubbish: Option<u64>) -> Result<S
             .columns()
             .iter()
             .zip(&resolved.columns)
-            .map(|(c, of)| Printer::of_column(c, zone, of.interval_fields))
+            .zip(batch.schema_ref().fields())
+            .map(|((c, of), field)| Printer::of_column(c, zone, &of.spark_type(field)?))
             .collect::<Result<Vec<_>, _>>()?;
         let cell = |printer: &Printer, row: usize| {
             let mut text = String::new();
@@ -154,7 +155,7 @@ impl Report {
                     let Ok(Statement::Query(query)) = statement(query, &Parameters::default()) else {
                         panic!("{line}")
                     };
-                    andiron_resolver::create_view::from_dataframe(&session, &query, name, false, true)
+                    crate::command::view_command::from_dataframe(&session, &query, name, false, true)
                         .await
                         .expect(&line);
                 }
@@ -216,6 +217,7 @@ fn check_corpus(rubbish: Option<Sample>) {
 }
 
 /// Each function in Spark's own list is either refused by name or called in a case whose values are Spark's.
+/// SHOW FUNCTIONS lists the latter.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn every_function_has_cases_or_is_refused_by_name() {
     // These need Spark's connectors; their answers are in `testdata/records`.
@@ -233,6 +235,7 @@ async fn every_function_has_cases_or_is_refused_by_name() {
     let list = entries.iter().find(|entry| entry.line == "SHOW SYSTEM FUNCTIONS").unwrap();
     let warehouse = tempfile::tempdir().unwrap();
     let (session, mut missing) = (session(warehouse.path()), Vec::new());
+    let mut supported = BTreeSet::new();
     for name in list.answers[0].1.split('\t').skip(2) {
         let is_operator =
             !name.starts_with(is_word) || ["and", "or", "not", "in", "between", "case", "when", "div"].contains(&name);
@@ -240,6 +243,7 @@ async fn every_function_has_cases_or_is_refused_by_name() {
             || (is_operator && cases.contains(&format!(" {name}")))
             || RECORDED_ELSEWHERE.iter().any(|end| name.ends_with(end))
         {
+            supported.insert(name);
             continue;
         }
         let is_refusal = |error: SparkError| error.message().contains(&format!("not supported: the function {name}"));
@@ -248,4 +252,8 @@ async fn every_function_has_cases_or_is_refused_by_name() {
         }
     }
     assert!(missing.is_empty(), "functions without cases: {missing:?}");
+
+    let listed = BTreeSet::from_iter(crate::command::show_functions::BUILT_IN.split_whitespace());
+    let wrong = Vec::from_iter(supported.symmetric_difference(&listed));
+    assert!(wrong.is_empty(), "to add to or remove from command/show_functions.txt: {wrong:?}");
 }

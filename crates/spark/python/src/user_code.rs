@@ -40,6 +40,12 @@ impl UserCode {
         !self.functions.lock().is_empty() || !self.table_functions.lock().is_empty()
     }
 
+    /// The names of the functions and table functions.
+    pub fn function_names(&self) -> Vec<String> {
+        let names = |functions: &Mutex<HashMap<String, PythonUdf>>| Vec::from_iter(functions.lock().keys().cloned());
+        [names(&self.functions), names(&self.table_functions)].concat()
+    }
+
     pub fn function(&self, name: &str) -> Option<PythonUdf> {
         self.functions.lock().get(name).cloned()
     }

@@ -1,7 +1,6 @@
 //! Turns Spark's unresolved plans into DataFusion plans: names, types, functions, tables and views.
 
 mod connector_session;
-pub mod create_view;
 mod kept;
 pub mod resolve;
 mod session;

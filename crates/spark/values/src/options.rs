@@ -22,6 +22,9 @@ impl std::fmt::Debug for Options {
     }
 }
 
+/// What is shown in place of a secret.
+pub const REDACTED: &str = "*********(redacted)";
+
 /// Returns the value of a setting, or a placeholder if it may be a secret.
 pub fn redacted<'a>(key: &str, value: &'a str) -> &'a str {
     // Spark's default redaction patterns, which apply to both the key and the value.
@@ -42,7 +45,7 @@ pub fn redacted<'a>(key: &str, value: &'a str) -> &'a str {
         || is_secret(key)
         || has_user_info
     {
-        "*********(redacted)"
+        REDACTED
     } else {
         value
     }

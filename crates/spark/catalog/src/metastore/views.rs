@@ -1,15 +1,18 @@
 //! Views. One made from a DataFrame keeps its resolved plan. One made by SQL keeps its query, whose names are bound
 //! whenever the view is read.
 
-use andiron_plan::spec::{DataType, Relation, Statement};
+use std::sync::Arc;
+
+use andiron_plan::spec::{DataType, View};
 use andiron_plan::types::{schema_from_json, to_json};
 use andiron_store::{Location, catalog};
-use andiron_values::SparkError;
 use andiron_values::conf::Settings;
 use andiron_values::error::quote_name;
+use andiron_values::{Exception, SparkError, settings};
 use serde::{Deserialize, Serialize};
 
-use super::tables::{self, CATALOG};
+use super::{catalogs, tables};
+use crate::ddl;
 use crate::session::CatalogSession;
 use crate::temporary::{Definition, GLOBAL_DATABASE, TemporaryView};
 
@@ -21,12 +24,15 @@ const SUFFIX: &str = ".view";
 struct StoredView {
     /// The current database when it was created.
     database: String,
+    /// CREATE VIEW with all clauses. The name in it is not used.
     statement: String,
     /// The schema of the query in Spark's JSON form.
     #[serde(default)]
     columns: Option<String>,
     #[serde(default)]
     settings: Option<Settings>,
+    #[serde(default)]
+    created_ms: Option<i64>,
 }
 
 /// Looks up a temporary view, local or global.
@@ -51,21 +57,13 @@ pub fn add_temporary(
     session.catalog().add_to(&session.shared().global_views, name, view, replace)
 }
 
-pub fn not_a_definition() -> SparkError {
-    SparkError::internal("the definition of a view is not a CREATE VIEW statement")
-}
-
-/// The query and the column names of CREATE VIEW.
-pub fn parse(statement: &str) -> Result<(Relation, Vec<String>), SparkError> {
-    match andiron_plan::sql::statement(statement, &Default::default())? {
-        Statement::CreateView { query, columns, .. } => Ok((*query, columns)),
-        _ => Err(not_a_definition()),
-    }
+/// A view as it is read from its stored text, which has no parameters.
+pub fn as_stored(session: &CatalogSession, name: &[String], view: &View) -> Result<View, SparkError> {
+    Ok(andiron_plan::sql::stored_view(&ddl::create_view(name, view, ddl::in_backticks), session.conf().dialect())?)
 }
 
 pub fn full_name(session: &CatalogSession, name: &[String]) -> Result<Vec<String>, SparkError> {
-    let (database, view) = tables::parts(session, name)?;
-    Ok(vec![CATALOG.to_owned(), database, view])
+    Ok(catalogs::table_name(session, name)?.parts())
 }
 
 fn file(session: &CatalogSession, name: &[String]) -> Result<Location, SparkError> {
@@ -95,11 +93,12 @@ pub async fn stored(session: &CatalogSession, name: &[String]) -> Result<Option<
     let Some(text) = catalog::read(&file(session, name)?).await? else { return Ok(None) };
     let stored: StoredView = serde_json::from_slice(&text)
         .map_err(|error| SparkError::internal(format!("the stored view {} is damaged: {error}", name.join("."))))?;
-    let (query, aliases) = parse(&stored.statement)?;
+    let own = stored.settings.as_ref().filter(|_| !session.conf().value(settings::CURRENT_SETTINGS_FOR_VIEWS));
+    let dialect = own.map_or_else(|| session.conf().dialect(), |own| session.conf().with_settings(own).dialect());
     Ok(Some(Definition {
         name: full_name(session, name)?.join("."),
-        query,
-        aliases,
+        view: andiron_plan::sql::stored_view(&stored.statement, dialect)?,
+        created_ms: stored.created_ms,
         columns: stored.columns.as_deref().map(schema_from_json).transpose()?,
         database: stored.database,
         settings: stored.settings,
@@ -158,13 +157,35 @@ pub fn not_a_table(name: &[String], operation: &str) -> SparkError {
 }
 
 /// Writes a permanent view to the warehouse.
-pub async fn store(
-    session: &CatalogSession,
-    name: &[String],
-    definition: Definition,
-    text: &str,
-) -> Result<(), SparkError> {
-    let Definition { database, settings, columns, .. } = definition;
+pub async fn store(session: &CatalogSession, name: &[String], definition: Definition) -> Result<(), SparkError> {
+    let Definition { view, database, settings, columns, created_ms, .. } = definition;
+    let statement = ddl::create_view(name, &view, ddl::in_backticks);
     let columns = columns.map(|columns| to_json(&DataType::Struct(columns)));
-    tables::store(&file(session, name)?, &StoredView { database, statement: text.to_owned(), columns, settings }).await
+    tables::store(&file(session, name)?, &StoredView { database, statement, columns, settings, created_ms }).await
+}
+
+/// Renames a temporary or permanent view. It stays in its database.
+pub async fn rename(session: &CatalogSession, from: &[String], to: &[String]) -> Result<(), SparkError> {
+    let (Some(mut view), Some((old, database)), Some((new, given))) =
+        (temporary(session, from), from.split_last(), to.split_last())
+    else {
+        return tables::rename_entry(session, from, to, SUFFIX).await;
+    };
+    if !given.is_empty() && !given.concat().eq_ignore_ascii_case(&database.concat()) {
+        let message =
+            format!("The temporary view {} cannot be moved to the database {}.", from.join("."), given.join("."));
+        return Err(SparkError::plain(Exception::Analysis, message));
+    }
+
+    if let Some(definition) = &mut view.definition {
+        Arc::make_mut(definition).name = [database, std::slice::from_ref(new)].concat().join(".").to_lowercase();
+    }
+    let all = if database.is_empty() { &session.catalog().views } else { &session.shared().global_views };
+    let mut all = all.write();
+    if all.contains_key(&new.to_lowercase()) {
+        return Err(tables::exists(to));
+    }
+    all.remove(&old.to_lowercase());
+    all.insert(new.to_lowercase(), view);
+    Ok(())
 }

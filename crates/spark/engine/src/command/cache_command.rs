@@ -6,12 +6,12 @@ use andiron_catalog::bindings;
 use andiron_catalog::cache::{CacheEntry, Source, is_named};
 use andiron_catalog::{tables, views};
 use andiron_plan::proto::StorageLevel;
-use andiron_plan::spec::{NameParts, Relation};
+use andiron_plan::spec::{CreateView, NameParts, Options, Relation, View, ViewScope};
 use andiron_resolver::{ResolverSession, resolve};
 use andiron_values::SparkError;
 use futures::TryStreamExt as _;
 
-use super::{CommandOutcome, catalog_command};
+use super::{CommandOutcome, catalog_command, view_command};
 
 const MEMORY_AND_DISK: StorageLevel =
     StorageLevel { use_disk: true, use_memory: true, use_off_heap: false, deserialized: true, replication: 1 };
@@ -32,6 +32,47 @@ pub(crate) async fn persist(
         session.runner().run(&session.resolve(relation).await?).await?.try_next().await?;
     }
     Ok(())
+}
+
+/// CACHE TABLE.
+pub(super) async fn cache_table(
+    session: &ResolverSession,
+    name: &NameParts,
+    view: Option<&View>,
+    options: &Options,
+    is_eager: bool,
+) -> Result<(), SparkError> {
+    let level = options.iter().rfind(|(key, _)| key.eq_ignore_ascii_case("storageLevel"));
+    let level = level.map(|(_, level)| storage_level(&level.to_uppercase())).transpose()?;
+    if let Some(view) = view.cloned() {
+        let create =
+            CreateView { name: name.clone(), view, scope: ViewScope::Session, replace: false, if_not_exists: false };
+        view_command::create(session, &create).await?;
+    }
+
+    let cached = persist(session, &super::table_command::read(name), level, is_eager).await;
+    if cached.is_err() && view.is_some() {
+        views::drop_temporary(session, name);
+    }
+    cached
+}
+
+fn storage_level(name: &str) -> Result<StorageLevel, SparkError> {
+    let (kind, replication) = match name.rsplit_once('_') {
+        Some((kind, "2")) if kind.contains("_ONLY") || kind.contains("_AND_") => (kind, 2),
+        Some((kind @ "DISK_ONLY", "3")) => (kind, 3),
+        _ => (name, 1),
+    };
+    let (use_disk, use_memory, deserialized) = match kind {
+        "NONE" => (false, false, false),
+        "DISK_ONLY" => (true, false, false),
+        "MEMORY_ONLY" => (false, true, true),
+        "MEMORY_ONLY_SER" => (false, true, false),
+        "MEMORY_AND_DISK" => (true, true, true),
+        "MEMORY_AND_DISK_SER" | "OFF_HEAP" => (true, true, false),
+        _ => return Err(SparkError::illegal_argument(format!("Invalid StorageLevel: {name}"))),
+    };
+    Ok(StorageLevel { use_disk, use_memory, use_off_heap: kind == "OFF_HEAP", deserialized, replication })
 }
 
 /// The entries of a DataFrame or table. A DataFrame is not resolved, since its files may be gone.
@@ -80,6 +121,17 @@ pub(super) async fn refresh_table(session: &ResolverSession, name: &NameParts) -
         refresh_path(session, &table.location)?;
     }
     refresh(session, &source(session, name)?)
+}
+
+/// REFRESH of a path. Unlike in Spark, it also refreshes a table or view of that name.
+pub(super) async fn refresh_resource(session: &ResolverSession, path: &str) -> Result<(), SparkError> {
+    if !path.contains('/')
+        && let Ok(name) = andiron_plan::sql::name_parts(path)
+        && catalog_command::entry(session, &name).await.is_ok()
+    {
+        refresh_table(session, &name).await?;
+    }
+    refresh_path(session, path)
 }
 
 /// After a write: the cached relations that read this location or a part of it are computed again.

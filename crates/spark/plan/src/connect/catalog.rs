@@ -5,14 +5,14 @@ use crate::proto::{self as proto, catalog::CatType};
 use super::{required, sorted_options, types::data_type_from_proto};
 use crate::{
     PlanError,
-    spec::{CatalogOperation as Op, DataType, DropKind, Statement, StructType},
+    spec::{CatalogOperation as Op, DataType, DropKind, Show, Statement, StructType},
     sql::name_parts,
 };
 
 pub(super) fn catalog(message: &proto::Catalog) -> Result<Op, PlanError> {
     let proto::Catalog { cat_type } = message;
-    let other = |name| Ok(Op::Other { name });
     let statement = |statement| Op::Statement(Box::new(statement));
+    let shown = |show| Op::Report(Box::new(Statement::Show(show)));
     let dropped = |kind, name, if_exists, cascade| statement(Statement::Drop { kind, name, if_exists, cascade });
     Ok(match required(cat_type.as_ref(), "a catalog operation")? {
         CatType::CurrentDatabase(proto::CurrentDatabase {}) => Op::CurrentDatabase,
@@ -67,12 +67,13 @@ pub(super) fn catalog(message: &proto::Catalog) -> Result<Op, PlanError> {
         CatType::DropGlobalTempView(proto::DropGlobalTempView { view_name }) => {
             Op::DropGlobalTempView { view: view_name.clone() }
         }
-        CatType::RecoverPartitions(proto::RecoverPartitions { table_name }) => {
-            Op::RecoverPartitions { table: name_parts(table_name)? }
-        }
+        CatType::RecoverPartitions(proto::RecoverPartitions { table_name }) => statement(Statement::AlterTable {
+            table: name_parts(table_name)?,
+            change: crate::spec::StorageChange::RECOVER,
+        }),
         CatType::IsCached(proto::IsCached { table_name }) => Op::IsCached { table: name_parts(table_name)? },
         CatType::CacheTable(proto::CacheTable { table_name, storage_level }) => {
-            Op::CacheTable { table: name_parts(table_name)?, level: *storage_level, is_eager: false }
+            Op::CacheTable { table: name_parts(table_name)?, level: *storage_level }
         }
         CatType::UncacheTable(proto::UncacheTable { table_name }) => {
             Op::UncacheTable { table: name_parts(table_name)?, if_exists: false }
@@ -94,32 +95,30 @@ pub(super) fn catalog(message: &proto::Catalog) -> Result<Op, PlanError> {
             dropped(DropKind::View, name_parts(view_name)?, *if_exists, false)
         }
         CatType::CreateDatabase(proto::CreateDatabase { db_name, if_not_exists, properties }) => {
-            if !properties.is_empty() {
-                return other("CreateDatabase with properties");
-            }
-            statement(Statement::CreateDatabase { name: name_parts(db_name)?, if_not_exists: *if_not_exists })
+            let clauses = vec![crate::spec::DatabaseChange::SetProperties(sorted_options(properties))];
+            statement(Statement::CreateDatabase { name: name_parts(db_name)?, clauses, if_not_exists: *if_not_exists })
         }
         CatType::DropDatabase(proto::DropDatabase { db_name, if_exists, cascade }) => {
             dropped(DropKind::Database, name_parts(db_name)?, *if_exists, *cascade)
         }
         CatType::ListPartitions(proto::ListPartitions { table_name }) => {
-            Op::ListPartitions { table: name_parts(table_name)? }
+            shown(Show::Partitions { table: name_parts(table_name)?, partition: Vec::new() })
         }
         CatType::ListViews(proto::ListViews { db_name, pattern }) => {
             Op::ListViews { database: db_name.clone(), pattern: pattern.clone() }
         }
         CatType::GetTableProperties(proto::GetTableProperties { table_name }) => {
-            Op::TableProperties { table: name_parts(table_name)? }
+            shown(Show::Properties { table: name_parts(table_name)?, key: None })
         }
-        CatType::GetCreateTableString(proto::GetCreateTableString { table_name, as_serde: false }) => {
-            Op::CreateTableText { table: name_parts(table_name)? }
+        CatType::GetCreateTableString(proto::GetCreateTableString { table_name, as_serde }) => {
+            shown(Show::CreateTable { table: name_parts(table_name)?, as_serde: *as_serde })
         }
-        CatType::GetCreateTableString(_) => return other("GetCreateTableString with asSerde"),
         CatType::TruncateTable(proto::TruncateTable { table_name }) => {
-            statement(Statement::Truncate { table: name_parts(table_name)? })
+            statement(Statement::Truncate { table: name_parts(table_name)?, partition: Vec::new() })
         }
-        CatType::AnalyzeTable(proto::AnalyzeTable { table_name, no_scan: _ }) => {
-            Op::RefreshTable { table: name_parts(table_name)? }
+        CatType::AnalyzeTable(proto::AnalyzeTable { table_name, no_scan }) => {
+            let analysis = if *no_scan { crate::spec::Analysis::Size } else { crate::spec::Analysis::Rows };
+            Op::AnalyzeTable { table: name_parts(table_name)?, analysis }
         }
     })
 }

@@ -61,8 +61,9 @@ pub enum CatalogOperation {
     DropGlobalTempView {
         view: String,
     },
-    RecoverPartitions {
+    AnalyzeTable {
         table: NameParts,
+        analysis: super::Analysis,
     },
     IsCached {
         table: NameParts,
@@ -70,8 +71,6 @@ pub enum CatalogOperation {
     CacheTable {
         table: NameParts,
         level: Option<StorageLevel>,
-        /// Whether the rows are computed at once.
-        is_eager: bool,
     },
     UncacheTable {
         table: NameParts,
@@ -94,21 +93,6 @@ pub enum CatalogOperation {
     ListViews {
         database: Option<String>,
         pattern: Option<String>,
-    },
-    TableProperties {
-        table: NameParts,
-    },
-    ListPartitions {
-        table: NameParts,
-    },
-    /// SHOW TABLE EXTENDED.
-    TableInformation {
-        database: Option<NameParts>,
-        pattern: String,
-    },
-    /// SHOW CREATE TABLE.
-    CreateTableText {
-        table: NameParts,
     },
     /// An operation that is equivalent to a SQL statement.
     Statement(Box<super::Statement>),

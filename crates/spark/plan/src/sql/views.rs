@@ -1,57 +1,169 @@
-//! CREATE VIEW and DROP VIEW.
+//! CREATE VIEW, ALTER VIEW and DROP VIEW.
 
 use super::Parser;
-use crate::spec::{DropKind, ReadSource, RelationNode, Statement, StructType, ViewScope};
-use crate::syntax::Parsed;
+use crate::spec::{
+    CreateView, DropKind, NameParts, ReadSource, RelationNode, SchemaMode, Statement, StructType, View, ViewChange,
+    ViewScope,
+};
+use crate::syntax::{Leniency, Parsed};
+
+const CLAUSES: [&str; 5] = ["COMMENT", "WITH SCHEMA", "DEFAULT COLLATION", "PARTITIONED ON", "TBLPROPERTIES"];
 
 impl Parser<'_> {
     pub(super) fn view_statement(&mut self) -> Parsed<Option<Statement>> {
-        if self.eat_any(&["DROP VIEW", "DROP TEMPORARY VIEW", "DROP TEMP VIEW"]).is_some() {
+        let start = self.at;
+        if self.eat("ALTER VIEW") {
+            return Ok(Some(Statement::AlterView { name: self.dotted_name()?, change: self.view_change(start)? }));
+        }
+        if self.eat("DROP VIEW") || self.eat_view_leniently(&["DROP TEMPORARY VIEW", "DROP TEMP VIEW"]) {
             return self.dropped(DropKind::View).map(Some);
         }
 
-        let start = self.at;
-        let (creates, replace, is_global) = (self.eat("CREATE"), self.eat("OR REPLACE"), self.eat("GLOBAL"));
-        let is_temporary = self.eat_any(&["TEMPORARY", "TEMP"]).is_some();
+        let (creates, replace) = (self.eat("CREATE"), self.eat("OR REPLACE"));
+        let leniencies = self.leniencies.len();
+        self.eat_view_leniently(&["OR ALTER", "LOCAL"]);
+        let (is_global, is_temporary) = (self.eat("GLOBAL"), self.eat_any(&["TEMPORARY", "TEMP"]).is_some());
         // CREATE TEMPORARY TABLE .. USING is an older name of the view.
-        if !(creates && (self.eat("VIEW") || is_temporary && self.eat("TABLE"))) {
+        let kinds: &[&str] = if is_temporary { &["VIEW", "TABLE"] } else { &["VIEW", "MATERIALIZED VIEW"] };
+        let Some(kind) = self.eat_any(kinds).filter(|_| creates) else {
             self.at = start;
+            self.leniencies.truncate(leniencies);
             return Ok(None);
-        }
+        };
 
-        let (if_not_exists, mut name) = (self.eat("IF NOT EXISTS"), self.dotted_name()?);
+        let if_not_exists = self.eat_any(&["IF NOT EXISTS", "IF ! EXISTS"]).is_some();
+        let name = self.dotted_name()?;
+        let is_qualified = name.len() > 1;
+        if if_not_exists && (replace || is_temporary) || is_temporary && is_qualified || is_global && !is_temporary {
+            self.lenient(Leniency::ViewSyntax);
+        }
         if is_temporary && (self.is("USING") || self.is("(") && self.after_parentheses(0).is("USING")) {
-            let read = Box::new(RelationNode::ReadSource(self.view_source()?).into());
-            return Ok(Some(Statement::CreateViewUsing {
-                name: name.pop().unwrap_or_default(),
-                read,
-                is_global,
-                replace,
-            }));
+            return self.view_using(name, is_global, replace).map(Some);
+        }
+        if kind == "TABLE" {
+            let message = "CREATE TEMPORARY TABLE needs USING. Use CREATE TEMPORARY VIEW for a query.";
+            self.reject(start, "INVALID_STATEMENT_OR_CLAUSE", "42601", message);
+            self.rest();
+            return Ok(Some(Statement::Other { name: "CREATE TEMPORARY TABLE".to_owned() }));
         }
 
-        let column =
-            |parser: &mut Self| parser.name().and_then(|name| parser.after("COMMENT", Self::string).map(|_| name));
-        let columns = if self.is("(") { self.enclosed_list(column)? } else { Vec::new() };
-        if self.eat("COMMENT") {
-            self.eat("=");
-            self.string()?;
-        }
-        self.expect("AS")?;
-        let temporary = match (is_temporary, is_global) {
+        let scope = match (is_temporary, is_global) {
             (true, true) => ViewScope::Global,
             (true, false) => ViewScope::Session,
             _ => ViewScope::Permanent,
         };
-        let (query, text) = (Box::new(self.query()?), self.text.to_owned());
-        Ok(Some(Statement::CreateView { name, columns, query, replace, if_not_exists, temporary, text }))
+        let view = self.view(start, is_temporary)?;
+        Ok(Some(Statement::CreateView(Box::new(CreateView { name, view, scope, replace, if_not_exists }))))
     }
 
-    fn view_source(&mut self) -> Parsed<ReadSource> {
+    fn eat_view_leniently(&mut self, phrases: &[&str]) -> bool {
+        phrases.iter().any(|phrase| self.eat_lenient(phrase, Leniency::ViewSyntax))
+    }
+
+    fn view_using(&mut self, mut name: NameParts, is_global: bool, replace: bool) -> Parsed<Statement> {
         let schema = self.is("(").then(|| self.column_definitions().map(StructType::new)).transpose()?;
         self.expect("USING")?;
         let format = Some(self.dotted_name()?.join("."));
         let options = self.after("OPTIONS", Self::properties)?.unwrap_or_default();
-        Ok(ReadSource { format, schema, options, ..ReadSource::default() })
+        let read =
+            Box::new(RelationNode::ReadSource(ReadSource { format, schema, options, ..ReadSource::default() }).into());
+        Ok(Statement::CreateViewUsing { name: name.pop().unwrap_or_default(), read, is_global, replace })
+    }
+
+    /// All that follows the name in CREATE VIEW.
+    fn view(&mut self, start: usize, is_temporary: bool) -> Parsed<View> {
+        let aliases = self.view_aliases()?;
+        let (mut comment, mut collation, mut properties, mut schema_mode) = (None, None, Vec::new(), None);
+        let mut seen = Vec::new();
+        while let Some(clause) = self.eat_any(&CLAUSES) {
+            if seen.contains(&clause) {
+                let message = format!("Found duplicate clauses: {clause}. Please, remove one of them.");
+                self.reject(start, "DUPLICATE_CLAUSES", "42614", &message);
+            }
+            seen.push(clause);
+            match clause {
+                "COMMENT" => {
+                    self.eat_view_leniently(&["="]);
+                    comment = Some(self.string()?);
+                }
+                "WITH SCHEMA" => schema_mode = Some(self.schema_mode()?),
+                "DEFAULT COLLATION" => collation = self.collation()?,
+                "TBLPROPERTIES" => properties = self.properties()?,
+                _ => self.identifiers().map(|_| self.reject_for_views(start, "CREATE VIEW ... PARTITIONED ON"))?,
+            }
+        }
+
+        if is_temporary && schema_mode.is_some() {
+            let message =
+                "The feature is not supported: Temporary views cannot be created with the WITH SCHEMA clause.";
+            self.reject(start, "UNSUPPORTED_FEATURE.TEMPORARY_VIEW_WITH_SCHEMA_BINDING_MODE", "0A000", message);
+        } else if is_temporary && !properties.is_empty() {
+            self.reject_for_views(start, "CREATE TEMPORARY VIEW ... TBLPROPERTIES");
+        }
+        if self.is("WITH METRICS") {
+            self.refuse("CREATE VIEW WITH METRICS");
+            self.rest();
+            return Ok(View::new(RelationNode::OneRow.into(), String::new()));
+        }
+        self.expect("AS")?;
+        Ok(View { aliases, comment, collation, properties, schema_mode, ..self.view_query()? })
+    }
+
+    fn view_aliases(&mut self) -> Parsed<Vec<(String, Option<String>)>> {
+        let alias = |parser: &mut Self| Ok((parser.name()?, parser.after("COMMENT", Self::string)?));
+        if self.is("(") { self.enclosed_list(alias) } else { Ok(Vec::new()) }
+    }
+
+    /// A query with its text.
+    pub(super) fn view_query(&mut self) -> Parsed<View> {
+        let start = self.at;
+        Ok(View::new(self.query()?, self.text_since(start).to_owned()))
+    }
+
+    /// The CREATE VIEW that an earlier version stored. It may have clauses of other systems, which had no effect.
+    pub(super) fn earlier_view(&mut self) -> Parsed<View> {
+        while !self.is_at_end() && !self.eat("VIEW") {
+            self.take();
+        }
+        self.eat("IF NOT EXISTS");
+        self.dotted_name()?;
+        self.eat("IF NOT EXISTS");
+        self.eat("COPY GRANTS");
+
+        let aliases = if self.eat("( )") { Vec::new() } else { self.view_aliases()? };
+        while !self.is_at_end() && !self.eat("AS") {
+            self.take();
+        }
+        Ok(View { aliases, ..self.view_query()? })
+    }
+
+    fn schema_mode(&mut self) -> Parsed<SchemaMode> {
+        let modes = [SchemaMode::Binding, SchemaMode::Compensation, SchemaMode::TypeEvolution, SchemaMode::Evolution];
+        modes.into_iter().find(|mode| self.eat(mode.sql())).map_or_else(|| self.error(), Ok)
+    }
+
+    fn view_change(&mut self, start: usize) -> Parsed<ViewChange> {
+        Ok(if self.eat("RENAME TO") {
+            ViewChange::Rename(self.dotted_name()?)
+        } else if self.eat("SET TBLPROPERTIES") {
+            ViewChange::SetProperties(self.properties()?)
+        } else if self.eat("UNSET TBLPROPERTIES") {
+            self.eat("IF EXISTS");
+            ViewChange::UnsetProperties(self.property_keys()?)
+        } else if self.eat("WITH SCHEMA") {
+            ViewChange::SchemaMode(self.schema_mode()?)
+        } else if let Some(verb) = self.eat_any(&["ADD", "DROP"]) {
+            self.reject_for_views(start, &format!("ALTER VIEW ... {verb} PARTITION"));
+            self.rest();
+            ViewChange::UnsetProperties(Vec::new())
+        } else {
+            self.eat("AS");
+            ViewChange::Query(Box::new(self.view_query()?))
+        })
+    }
+
+    fn reject_for_views(&mut self, start: usize, what: &str) {
+        let message = format!("The statement or clause: {what} is not valid.");
+        self.reject(start, "INVALID_STATEMENT_OR_CLAUSE", "42601", &message);
     }
 }

@@ -157,6 +157,10 @@ impl Resolver<'_> {
             if !connector.has(Capability::TimeTravel) {
                 check_no_time_travel(name, options)?;
             }
+            if path.is_empty() {
+                let message = "The location name cannot be empty string, but `` was given.";
+                return Err(SparkError::analysis("INVALID_EMPTY_LOCATION", "42K05", message).with("location", ""));
+            }
             return self.read(request(format, path, &[], None), None, is_streaming, names).await;
         }
 
