@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use andiron_values::collation::is_collated;
 use andiron_functions::scalar::intervals::is_interval;
 use andiron_functions::scalar::table::{has_nullable_values, map_with, pair_of};
 use andiron_values::SparkError;
@@ -62,6 +63,7 @@ fn common_type(
     match (a, b) {
         _ if a == b => Some(a.clone()),
         _ if types::is_variant(a) || types::is_variant(b) => leaf(a, b),
+        _ if is_collated(a) || is_collated(b) => leaf(a, b),
         (DataType::List(x), DataType::List(y)) => Some(DataType::List(Arc::new(field("element", x, y)?))),
         (DataType::Map(..), DataType::Map(..)) => {
             let ((k1, v1), (k2, v2)) = (pair_of(a), pair_of(b));

@@ -59,6 +59,8 @@ pub enum Capability {
     ListsFiles,
     /// A read takes `versionAsOf` and `timestampAsOf`.
     TimeTravel,
+    /// A write takes collated strings as they are.
+    Collations,
     /// A table is in a database that its options name. It has no directory, and the database knows its columns.
     Database,
 }

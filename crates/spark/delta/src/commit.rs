@@ -52,7 +52,7 @@ impl TableState {
 
     pub(super) fn schema(&self) -> Result<StructType, SparkError> {
         let text = self.metadata["schemaString"].as_str().unwrap_or_default();
-        Ok(andiron_plan::types::schema_from_json(text)?)
+        Ok(andiron_plan::types::schema_from_json(text)?.without_collations())
     }
 
     pub(super) fn configuration(&self) -> Map<String, Value> {

@@ -241,6 +241,10 @@ impl Connector for Delta {
         Box::pin(scan::with_file_property(table, property))
     }
 
+    fn stored_schema(&self, table: &dyn TableProvider) -> Option<StructType> {
+        scan::stored_schema(table)
+    }
+
     fn input_files(&self, table: &dyn TableProvider) -> Vec<String> {
         scan::input_files(table).unwrap_or_default()
     }

@@ -171,6 +171,12 @@ pub(super) fn reuse(table: &dyn TableProvider) -> bool {
     delta.inspect(|delta| reads::record_resolved(&delta.table)).is_some()
 }
 
+/// The schema in the log, which has the lengths and collations of strings; none if it is not a Delta table.
+pub(super) fn stored_schema(table: &dyn TableProvider) -> Option<andiron_plan::spec::StructType> {
+    let snapshot = (table as &dyn Any).downcast_ref::<Filtered>()?.table.snapshot().ok()?;
+    Some(andiron_plan::types::schema_from_json(snapshot.metadata().schema_string()).ok()?.without_udts())
+}
+
 /// The URLs of the files of the table's version; none if it is not a Delta table.
 pub(super) fn input_files(table: &dyn TableProvider) -> Option<Vec<String>> {
     let table = &(table as &dyn Any).downcast_ref::<Filtered>()?.table;

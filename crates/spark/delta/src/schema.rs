@@ -3,61 +3,22 @@
 use std::collections::HashSet;
 
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
-use andiron_plan::types::{catalog_string, from_ddl, simple_string};
+use andiron_plan::types::simple_string;
 use andiron_values::SparkError;
-use serde_json::Value;
+pub(super) use andiron_values::lengths::stored;
+use andiron_values::lengths::{as_strings, noted};
 
 use super::assign::Assignment;
 pub(super) use super::assign::same_name;
-
-/// The metadata key for the declared type of CHAR and VARCHAR columns, whose type in the log is `string`.
-const LENGTH_KEY: &str = "__CHAR_VARCHAR_TYPE_STRING";
 
 /// Finds a field, ignoring case unless there is an exact match.
 pub(super) fn field<'a>(schema: &'a StructType, name: &str) -> Option<&'a StructField> {
     schema.field(name).or_else(|| schema.fields.iter().find(|field| same_name(&field.name, name)))
 }
 
-/// Applies `change` to a type and all its nested types, innermost first.
-fn transform_type(data_type: &SparkType, change: &dyn Fn(SparkType) -> SparkType) -> SparkType {
-    change(match data_type {
-        SparkType::Struct(fields) => SparkType::structure(
-            fields.fields.iter().map(|f| StructField { data_type: transform_type(&f.data_type, change), ..f.clone() }),
-        ),
-        SparkType::Array { element, contains_null } => {
-            SparkType::array(transform_type(element, change), *contains_null)
-        }
-        SparkType::Map { key, value, value_contains_null } => {
-            SparkType::map(transform_type(key, change), transform_type(value, change), *value_contains_null)
-        }
-        other => other.clone(),
-    })
-}
-
-/// Replaces CHAR and VARCHAR with STRING.
-fn without_lengths(data_type: &SparkType) -> SparkType {
-    transform_type(data_type, &|part| match part {
-        SparkType::Char(_) | SparkType::VarChar(_) => SparkType::String,
-        other => other,
-    })
-}
-
-/// The schema as the log stores it: CHAR and VARCHAR become `string`, and the column's metadata has the declared type.
-pub(super) fn stored(schema: &StructType) -> StructType {
-    StructType::new(schema.fields.iter().map(|field| {
-        let data_type = without_lengths(&field.data_type);
-        if data_type == field.data_type {
-            return field.clone();
-        }
-        let mut stored = StructField { data_type, ..field.clone() };
-        stored.metadata.insert(LENGTH_KEY.to_owned(), Value::String(catalog_string(&field.data_type)));
-        stored
-    }))
-}
-
 /// The declared type of a column that contains CHAR or VARCHAR.
 pub(super) fn declared(field: &StructField) -> Option<SparkType> {
-    from_ddl(field.metadata.get(LENGTH_KEY)?.as_str()?).ok()
+    noted(&field.metadata)
 }
 
 /// Refuses duplicate column names, which no Delta table can have.
@@ -94,6 +55,7 @@ pub(super) fn check_types(schema: &StructType) -> Result<(), SparkError> {
             | SparkType::DayTimeInterval { .. }
             | SparkType::Time { .. }
             | SparkType::Variant
+            | SparkType::Collated(_)
             | SparkType::Udt(_) => {
                 let shown = simple_string(data_type);
                 Err(SparkError::unsupported(format!("the column {name} of the type {shown} in a Delta table")))
@@ -142,7 +104,7 @@ fn merged_type(
         (SparkType::Map { key: a, value: c, value_contains_null }, SparkType::Map { key: b, value: d, .. }) => {
             Ok(SparkType::map(merged_type(a, b, assignment)?, merged_type(c, d, assignment)?, *value_contains_null))
         }
-        (existing, incoming) if assignment.allows(&without_lengths(incoming), &without_lengths(existing)) => {
+        (existing, incoming) if assignment.allows(&as_strings(incoming), &as_strings(existing)) => {
             Ok(existing.clone())
         }
         _ => Err(None),

@@ -1,26 +1,37 @@
 //! Runs commands: views, writes and SQL statements. The commands of streaming queries are handled by [`crate::query`].
 
+mod alter_table;
+mod analyze;
 mod buckets;
 pub(crate) mod cache_command;
 pub(crate) mod catalog_command;
-mod show_table;
+mod function_command;
+mod indirect;
+mod session_command;
+mod variable_command;
+mod describe;
+mod described;
+mod show;
+pub(crate) mod show_functions;
+pub(crate) mod view_command;
 pub(crate) mod create_table;
+mod database_command;
 mod insert;
+mod partition_command;
 mod partition_write;
 pub(crate) mod table_command;
 
-use andiron_catalog::cache::Source;
-use andiron_catalog::{databases, restriction, tables, views};
+use andiron_catalog::{databases, restriction, views};
 use andiron_connectors::connector::{Capability, Connector, Replaced, RowCounts, SinkWrite, TableWrite};
 use andiron_execution::resolved::{Resolved, refuse_streaming};
 use andiron_plan::spec::{
     Command, DropKind, Expr, Literal, MergeIntoTable, Relation, RelationNode, SaveMode, Statement, TableOperation,
-    ViewScope, Write, WriteTarget, WriteV2, WriteV2Mode, clustering, delta_path,
+    Show, ViewChange, Write, WriteTarget, WriteV2, WriteV2Mode, clustering, delta_path,
 };
 use andiron_plan::sql::clustering_property;
 use andiron_resolver::ResolverSession;
-use andiron_values::conf::SparkVersion;
-use andiron_values::{Options, SparkError};
+use andiron_values::conf::machine_time_zone;
+use andiron_values::{Options, SparkError, settings};
 
 use crate::explain::{ExplainMode, explain};
 
@@ -47,7 +58,10 @@ pub(crate) async fn run(session: &ResolverSession, command: &Command) -> Result<
         Command::Write(write) => save(session, write).await,
         Command::WriteV2(write) => save_v2(session, write).await,
         Command::CreateView { input, name, is_global, replace } => {
-            andiron_resolver::create_view::from_dataframe(session, input, name, *is_global, *replace).await.map(done)
+            // The name may be in backticks. Any other text is the name as it is.
+            let parts = andiron_plan::sql::name_parts(name).unwrap_or_default();
+            let name = if let [part] = parts.as_slice() { part } else { name };
+            view_command::from_dataframe(session, input, name, *is_global, *replace).await.map(done)
         }
         Command::Sql(statement) => {
             restriction::check_statement(session, statement).await?;
@@ -66,6 +80,7 @@ pub(crate) async fn run(session: &ResolverSession, command: &Command) -> Result<
             Err(SparkError::internal("a streaming command was sent to the session instead of the query manager"))
         }
         Command::RegisterFunction(udf) => {
+            session.catalog().functions.remove(&udf.name.to_lowercase());
             session.user_code().register(udf.clone());
             Ok(CommandOutcome::Done)
         }
@@ -133,7 +148,7 @@ async fn write_to(
             return Err(SparkError::unresolved_column(column, &known));
         }
     }
-    sink.write(session, rows, request).await?;
+    sink.write(session, &crate::connectors::writable(sink, rows.clone())?, request).await?;
     request.options.get("path").map_or(Ok(()), |path| cache_command::refresh_path(session, path))
 }
 
@@ -244,11 +259,11 @@ fn rows(relation: Relation) -> CommandOutcome {
 /// The name by which the table of settings knows a statement that refuses some of them.
 fn operation(statement: &Statement) -> Option<&'static str> {
     Some(match statement {
-        Statement::CreateView { .. } => "CREATE VIEW",
+        Statement::CreateView(_) | Statement::AlterView { change: ViewChange::Query(_), .. } => "CREATE VIEW",
         Statement::CreateTable(_) => "CREATE TABLE",
         Statement::Insert { partition, .. } if !partition.is_empty() => "INSERT with PARTITION",
-        Statement::ShowDatabases { .. } => "SHOW DATABASES",
-        Statement::ShowTables { .. } => "SHOW TABLES",
+        Statement::Show(Show::Databases { .. }) => "SHOW DATABASES",
+        Statement::Show(Show::Tables { .. }) => "SHOW TABLES",
         Statement::Update { .. } => "UPDATE",
         Statement::OnTable { operation: TableOperation::Convert { .. }, .. } => "CONVERT TO DELTA",
         Statement::OnTable { operation: TableOperation::Vacuum { .. }, .. } => "VACUUM",
@@ -258,16 +273,13 @@ fn operation(statement: &Statement) -> Option<&'static str> {
 
 async fn run_statement(session: &ResolverSession, statement: &Statement) -> Result<CommandOutcome, SparkError> {
     operation(statement).map_or(Ok(()), |operation| session.conf().check(operation))?;
+    Box::pin(session_command::check_table_rules(session, statement)).await?;
     match statement {
         Statement::Query(relation) => Ok(CommandOutcome::Query(relation.clone())),
-        Statement::CreateView { name, temporary, replace, .. } => {
-            if *temporary == ViewScope::Permanent && *replace {
-                cache_command::uncache_source(session, &Source::Table(tables::parts(session, name)?));
-            }
-            andiron_resolver::create_view::from_statement(session, statement).await.map(done)
-        }
+        Statement::CreateView(create) => view_command::create(session, create).await.map(done),
+        Statement::AlterView { name, change } => view_command::alter(session, name, change).await.map(done),
         Statement::CreateViewUsing { name, read, is_global, replace } => {
-            andiron_resolver::create_view::from_dataframe(session, read, name, *is_global, *replace).await.map(done)
+            view_command::from_dataframe(session, read, name, *is_global, *replace).await.map(done)
         }
         Statement::CreateTable(create) => create_table::create_table(session, create).await,
         Statement::Drop { kind: DropKind::View, name, if_exists, .. } => {
@@ -280,22 +292,15 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
         Statement::Insert { table, columns, partition, query, overwrite } => {
             insert::insert_statement(session, table, columns, partition, query, *overwrite).await
         }
-        Statement::ShowTables { database, pattern } | Statement::ShowViews { database, pattern } => {
-            let only_views = matches!(statement, Statement::ShowViews { .. });
-            catalog_command::show_tables(session, database.as_ref(), pattern.as_deref(), only_views).await.map(rows)
+        Statement::Show(show) => show::run(session, show).await.map(rows),
+        Statement::Describe(describe) => describe::run(session, describe).await.map(rows),
+        Statement::Cache { table, view, options, is_eager } => {
+            cache_command::cache_table(session, table, view.as_deref(), options, *is_eager).await.map(done)
         }
-        Statement::DescribeTable { table, extended } => table_command::describe(session, table, *extended).await,
-        Statement::Set { key: Some(key), value: Some(_) }
-            if key == "PATH" && session.conf().version() >= SparkVersion { major: 4, minor: 2 } =>
-        {
-            Err(SparkError::analysis(
-                "UNSUPPORTED_FEATURE.SET_PATH_WHEN_DISABLED",
-                "0A000",
-                "The feature is not supported: SET PATH.",
-            ))
-        }
+        Statement::RefreshPath { path } => cache_command::refresh_resource(session, path).await.map(done),
+        Statement::RefreshFunction { name } => show_functions::refresh(session, name).await.map(done),
         Statement::Set { key: Some(key), value: Some(value) } => {
-            session.conf().set(key, value)?;
+            session_command::set(session, key, value)?;
             catalog_command::settings(session, Some(key)).map(rows)
         }
         Statement::Reset { key: Some(key) } => session.conf().reset(key).map(done),
@@ -305,9 +310,13 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
             let text = explain(session, query, mode).await?;
             catalog_command::rows("plan string", [vec![catalog_command::text(text)]]).map(rows)
         }
-        Statement::Truncate { table } => {
-            table_command::truncate(session, table).await?;
-            cache_command::refresh_table(session, table).await.map(done)
+        Statement::Truncate { table, partition } => table_command::truncate(session, table, partition).await.map(done),
+        Statement::AlterTable { table, change } => alter_table::change_storage(session, table, change).await.map(done),
+        Statement::AnalyzeTable { table, partition, analysis } => {
+            analyze::table(session, table, partition.as_ref(), analysis).await.map(done)
+        }
+        Statement::AnalyzeTables { database, analysis } => {
+            analyze::database(session, database.as_ref(), analysis).await.map(done)
         }
         Statement::Delete { target, condition } => {
             let (format, target) = table_command::dml_target(session, target, "DELETE").await?;
@@ -324,22 +333,23 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
         Statement::Merge(merge) => merge_into(session, merge).await,
         Statement::OnTable { table, operation } => table_command::on_table(session, table, operation).await,
         Statement::Drop { kind: DropKind::Database, name, if_exists, cascade } => {
-            databases::remove(session, name, *if_exists, *cascade).await.map(done)
+            database_command::drop(session, name, *if_exists, *cascade).await.map(done)
         }
         Statement::Drop { kind: DropKind::Function { is_temporary }, name, if_exists, .. } => {
-            catalog_command::drop_function(session, name, *is_temporary, *if_exists).map(done)
+            function_command::drop(session, name, *is_temporary, *if_exists).await.map(done)
         }
-        Statement::CreateDatabase { name, if_not_exists } => {
-            databases::create(session, name, Default::default(), *if_not_exists).await.map(done)
+        Statement::CreateDatabase { name, clauses, if_not_exists } => {
+            database_command::create(session, name, clauses, *if_not_exists).await.map(done)
         }
-        Statement::ShowDatabases { pattern } => {
-            catalog_command::show_databases(session, pattern.as_deref()).await.map(rows)
-        }
-        Statement::ShowColumns { table } => catalog_command::show_columns(session, table).await.map(rows),
-        Statement::DescribeQuery { query } => catalog_command::describe_query(session, query).await.map(rows),
+        Statement::AlterDatabase { name, change } => database_command::alter(session, name, change).await.map(done),
         Statement::Catalog(operation) => catalog_command::run(session, operation).await.map(rows),
         Statement::Set { key, .. } => catalog_command::settings(session, key.as_deref()).map(rows),
-        Statement::Reset { key: None } => Err(SparkError::unsupported("RESET without a key")),
+        Statement::SetLocalTimeZone => {
+            session.conf().set(settings::TIME_ZONE.key, &machine_time_zone())?;
+            catalog_command::settings(session, Some(settings::TIME_ZONE.key)).map(rows)
+        }
+        Statement::Reset { key: None } => Ok(session_command::reset_all(session)),
+        Statement::Routine(routine) => Box::pin(session_command::run(session, routine)).await,
         Statement::Other { name } => Err(SparkError::unsupported(format!("the statement {name}"))),
     }
 }

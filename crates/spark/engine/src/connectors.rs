@@ -5,6 +5,9 @@ mod console;
 pub(crate) mod memory;
 mod state;
 
+use andiron_connectors::connector::{Capability, Connector};
+use andiron_execution::Resolved;
+use andiron_values::{SparkError, collation};
 use andiron_connectors::connector::Connectors;
 use andiron_connectors::formats::files::{self, Files};
 use andiron_connectors::formats::{noop, rate, socket};
@@ -49,3 +52,15 @@ pub(crate) const CODECS: &[&[Codec]] = &[
     rate::CODECS,
     andiron_stateful::CODECS,
 ];
+
+/// The rows as a sink takes them. Files get the text of collated strings; a sink that does not know them is refused.
+pub(crate) fn writable(sink: &dyn Connector, rows: Resolved) -> Result<Resolved, SparkError> {
+    if sink.has(Capability::ListsFiles) {
+        return andiron_strings::tables::for_files(rows);
+    }
+    if !sink.has(Capability::Collations) {
+        let types = rows.plan.schema().fields().iter().map(|field| field.data_type());
+        collation::refuse(&format!("writing to {} a string", sink.name()), types)?;
+    }
+    Ok(rows)
+}

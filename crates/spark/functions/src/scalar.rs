@@ -33,6 +33,7 @@ pub mod random;
 mod records;
 pub mod regex;
 pub mod text;
+pub mod string_types;
 pub mod text_format;
 pub mod udf;
 pub mod urls;

@@ -488,6 +488,14 @@ fn literal_text(literal: &Literal) -> String {
         Literal::Array { elements, .. } => {
             format!("array({})", elements.iter().map(literal_text).collect::<Vec<_>>().join(", "))
         }
+        Literal::Map { entries, .. } => {
+            let parts = entries.iter().flat_map(|(key, value)| [literal_text(key), literal_text(value)]);
+            format!("map({})", parts.collect::<Vec<_>>().join(", "))
+        }
+        Literal::Struct { struct_type, values } => {
+            let parts = struct_type.fields.iter().zip(values).flat_map(|(it, value)| [it.name.clone(), literal_text(value)]);
+            format!("named_struct({})", parts.collect::<Vec<_>>().join(", "))
+        }
         other => format!("{other:?}"),
     }
 }

@@ -1,13 +1,13 @@
 //! Spark's data types and their text forms: JSON, DDL, simple string, catalog string and tree.
 
-pub(crate) mod ddl;
 pub mod collation;
+pub(crate) mod ddl;
 mod json;
 mod text;
 mod udt;
 
 pub use ddl::{from_ddl, from_ddl_in, schema_from_ddl};
-pub use json::{from_json, schema_from_json, schema_from_text, struct_from_text, to_json};
+pub use json::{from_json, schema_from_json, schema_from_text, schema_from_text_in, struct_from_text, to_json};
 pub use text::{catalog_string, quote_if_needed, simple_string, sql_string, to_ddl, tree_string};
 
 pub type Metadata = serde_json::Map<String, serde_json::Value>;
@@ -101,6 +101,13 @@ pub struct StructField {
     pub nullable: bool,
     /// The key `comment` holds the COMMENT of DDL.
     pub metadata: Metadata,
+}
+
+impl StructField {
+    /// The key of the metadata that has the SQL text of a column's DEFAULT.
+    pub const DEFAULT: &str = "CURRENT_DEFAULT";
+    /// Delta's key for the expression of a generated column.
+    pub const GENERATED: &str = "delta.generationExpression";
 }
 
 impl DataType {

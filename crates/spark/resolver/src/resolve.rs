@@ -75,6 +75,7 @@ use parking_lot::Mutex;
 use crate::kept::Kept;
 use crate::session::ResolverSession;
 pub use cached::keyed;
+pub use calls::is_built_in;
 use hidden::Hidden;
 pub(crate) use names::pretty;
 pub use python::foreach;

@@ -1,10 +1,14 @@
 //! The lowest layer of the engine: Spark's types, numbers, dates and errors, their text forms, options and settings.
 
+pub mod collation;
 pub mod conf;
 pub mod datetime;
 pub mod error;
+pub mod intervals;
 pub mod json_text;
 pub mod keys;
+pub mod leaves;
+pub mod lengths;
 pub mod limits;
 pub mod nulls;
 pub mod number;

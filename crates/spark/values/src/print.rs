@@ -10,14 +10,15 @@ use arrow::array::{
 };
 use arrow::compute;
 use arrow::datatypes::{
-    DataType, Date32Type, Decimal128Type, Float32Type, Float64Type, Int64Type, IntervalMonthDayNano,
-    IntervalMonthDayNanoType, IntervalUnit, IntervalYearMonthType, TimeUnit, TimestampMicrosecondType,
+    DataType, Date32Type, Decimal128Type, Float32Type, Float64Type, Int64Type, IntervalMonthDayNanoType, IntervalUnit,
+    IntervalYearMonthType, TimeUnit, TimestampMicrosecondType,
 };
 
 use crate::SparkError;
 use crate::datetime::{DAY_US, SECOND_US, Zone, write_date, write_local_timestamp};
-use crate::number::{write_decimal, write_double, write_float};
-use crate::types::{IntervalFields, is_bytes, is_text, with_interval_fields};
+use crate::leaves::map_leaves;
+use crate::number::{write_decimal, write_double, write_float, write_java_decimal};
+use crate::types::{from_arrow_type, is_bytes, is_text};
 use crate::variant::{VariantColumn, is_variant};
 
 /// Formats a column as `CAST(.. AS STRING)` does.
@@ -55,15 +56,14 @@ fn bytes_to_text(input: &ArrayRef) -> Result<StringViewArray, SparkError> {
     Ok(views.iter().map(|v| v.map(String::from_utf8_lossy)).collect())
 }
 
-/// Appends the non-zero units of a calendar interval: `1 years 2 months 3 days 4 hours 5.5 seconds`.
-fn write_interval(out: &mut String, value: IntervalMonthDayNano) {
-    let us = value.nanoseconds / 1000;
+/// The non-zero units of a calendar interval: `1 years 2 months 3 days 4 hours 5.5 seconds`.
+pub fn calendar_interval_text(months: i32, days: i32, us: i64) -> String {
     let (hours, minutes, rest) = (us / (3600 * SECOND_US), us / (60 * SECOND_US) % 60, us % (60 * SECOND_US));
     let mut parts = Vec::new();
     let counts = [
-        (i64::from(value.months / 12), "years"),
-        (i64::from(value.months % 12), "months"),
-        (i64::from(value.days), "days"),
+        (i64::from(months / 12), "years"),
+        (i64::from(months % 12), "months"),
+        (i64::from(days), "days"),
         (hours, "hours"),
         (minutes, "minutes"),
     ];
@@ -76,7 +76,32 @@ fn write_interval(out: &mut String, value: IntervalMonthDayNano) {
         let sign = if rest < 0 { "-" } else { "" };
         parts.push(format!("{sign}{}{point}{fraction} seconds", (rest / SECOND_US).abs()));
     }
-    out.push_str(&if parts.is_empty() { "0 seconds".to_owned() } else { parts.join(" ") });
+    if parts.is_empty() { "0 seconds".to_owned() } else { parts.join(" ") }
+}
+
+/// Formats a year-month or day-time interval with the fields of `declared`. Other columns are returned unchanged.
+pub fn interval_texts(column: &ArrayRef, declared: &SparkType) -> Result<ArrayRef, SparkError> {
+    let amounts: PrimitiveArray<Int64Type> = match column.data_type() {
+        DataType::Interval(IntervalUnit::YearMonth) => column.as_primitive::<IntervalYearMonthType>().unary(i64::from),
+        DataType::Duration(_) => {
+            let micros = compute::cast(column, &DataType::Duration(TimeUnit::Microsecond))?;
+            compute::cast(&micros, &DataType::Int64)?.as_primitive().clone()
+        }
+        _ => return Ok(Arc::clone(column)),
+    };
+    Ok(Arc::new(StringViewArray::from_iter(amounts.iter().map(|amount| Some(interval_text(amount?, declared))))))
+}
+
+/// Formats a decimal as Java does, with an exponent if it is small. Other columns are returned unchanged.
+pub fn java_decimal_texts(column: &ArrayRef) -> ArrayRef {
+    let DataType::Decimal128(_, scale @ 7..) = column.data_type() else { return Arc::clone(column) };
+    let (mut out, mut text) = (StringViewBuilder::with_capacity(column.len()), String::new());
+    for value in column.as_primitive::<Decimal128Type>() {
+        text.clear();
+        value.into_iter().for_each(|value| write_java_decimal(&mut text, value, *scale));
+        out.append_option(value.map(|_| &text));
+    }
+    Arc::new(out.finish())
 }
 
 /// Prints the values of a column, for casts and for `show`.
@@ -84,7 +109,6 @@ pub struct Printer {
     kind: Kind,
     zone: Zone,
     null: &'static str,
-    interval_fields: Option<IntervalFields>,
 }
 
 enum Kind {
@@ -101,9 +125,6 @@ enum Kind {
     List(ListArray, Box<Printer>),
     Map(MapArray, Box<Printer>, Box<Printer>),
     Struct(StructArray, Vec<Printer>),
-    /// A day-time interval in microseconds, and whether its type has only days.
-    Duration(PrimitiveArray<Int64Type>, bool),
-    Months(PrimitiveArray<IntervalYearMonthType>),
     Interval(PrimitiveArray<IntervalMonthDayNanoType>),
     Other(ArrayRef),
 }
@@ -144,35 +165,29 @@ impl Printer {
                 let (keys, values) = (child(map.keys())?, child(map.values())?);
                 Kind::Map(map, Box::new(keys), Box::new(values))
             }
+            t if crate::collation::is_collated(t) => {
+                return Self::new(&crate::collation::stripped(input)?, zone, for_show);
+            }
             t if is_variant(t) => Kind::Text(VariantColumn::new(input)?.to_json(Zone::UTC)?),
             DataType::Struct(_) => {
                 let array = input.as_struct().clone();
                 let children = array.columns().iter().map(child).collect::<Result<_, _>>()?;
                 Kind::Struct(array, children)
             }
-            DataType::Duration(unit) => {
-                let micros = compute::cast(input, &DataType::Duration(TimeUnit::Microsecond))?;
-                Kind::Duration(
-                    compute::cast(&micros, &DataType::Int64)?.as_primitive().clone(),
-                    *unit == TimeUnit::Second,
-                )
+            of @ (DataType::Duration(_) | DataType::Interval(IntervalUnit::YearMonth)) => {
+                return child(&interval_texts(input, &from_arrow_type(of)?)?);
             }
-            DataType::Interval(IntervalUnit::YearMonth) => Kind::Months(input.as_primitive().clone()),
             DataType::Interval(IntervalUnit::MonthDayNano) => Kind::Interval(input.as_primitive().clone()),
             DataType::Dictionary(_, value) => return Self::new(&compute::cast(input, value)?, zone, for_show),
             _ => Kind::Other(Arc::clone(input)),
         };
 
-        Ok(Self { kind, zone, interval_fields: None, null: if for_show { "NULL" } else { "null" } })
+        Ok(Self { kind, zone, null: if for_show { "NULL" } else { "null" } })
     }
 
-    /// The printer of `show` for a column of a relation.
-    pub fn of_column(
-        input: &ArrayRef,
-        zone: Zone,
-        interval_fields: Option<IntervalFields>,
-    ) -> Result<Self, SparkError> {
-        Ok(Self { interval_fields, ..Self::new(input, zone, true)? })
+    /// The printer of `show` for a column of the type `declared`.
+    pub fn of_column(input: &ArrayRef, zone: Zone, declared: &SparkType) -> Result<Self, SparkError> {
+        Self::new(&map_leaves(&crate::nulls::masked(input)?, declared, &interval_texts)?, zone, true)
     }
 
     /// Sets the text that is printed for null.
@@ -204,8 +219,6 @@ impl Printer {
             Kind::List(a, _) => a.is_null(row),
             Kind::Map(a, ..) => a.is_null(row),
             Kind::Struct(a, _) => a.is_null(row),
-            Kind::Duration(a, _) => a.is_null(row),
-            Kind::Months(a) => a.is_null(row),
             Kind::Interval(a) => a.is_null(row),
             Kind::Other(a) => a.is_null(row),
         }
@@ -262,16 +275,10 @@ impl Printer {
             Kind::Struct(_, children) => {
                 write_enclosed(out, ['{', '}'], 0..children.len(), |i, out| children[i].write_or_null(row, out));
             }
-            Kind::Duration(a, days_only) => {
-                let spark_type = SparkType::DayTimeInterval { start: 0, end: if *days_only { 0 } else { 3 } };
-                out.push_str(&interval_text(a.value(row), &with_interval_fields(spark_type, self.interval_fields)));
+            Kind::Interval(a) => {
+                let value = a.value(row);
+                out.push_str(&calendar_interval_text(value.months, value.days, value.nanoseconds / 1000));
             }
-            Kind::Months(a) => {
-                let spark_type =
-                    with_interval_fields(SparkType::YearMonthInterval { start: 0, end: 1 }, self.interval_fields);
-                out.push_str(&interval_text(a.value(row).into(), &spark_type));
-            }
-            Kind::Interval(a) => write_interval(out, a.value(row)),
             Kind::Other(a) => {
                 if let Ok(text) = arrow::util::display::array_value_to_string(a, row) {
                     out.push_str(&text);

@@ -7,6 +7,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use crate::collation;
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use arrow::array::{Array, ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{DataType, Field, FieldRef, Fields, IntervalUnit, Schema, SchemaRef, TimeUnit};
@@ -88,6 +89,7 @@ pub fn to_arrow(data_type: &SparkType) -> Result<DataType, SparkError> {
         SparkType::Double => DataType::Float64,
         SparkType::Decimal { precision, scale } => DataType::Decimal128(*precision, *scale),
         SparkType::String | SparkType::Char(_) | SparkType::VarChar(_) => DataType::Utf8View,
+        SparkType::Collated(name) => collation::string_type(name),
         SparkType::Date => DataType::Date32,
         SparkType::Timestamp => DataType::Timestamp(TimeUnit::Microsecond, Some(UTC.into())),
         SparkType::TimestampNtz => DataType::Timestamp(TimeUnit::Microsecond, None),
@@ -159,6 +161,7 @@ pub fn from_arrow_type(data_type: &DataType) -> Result<SparkType, SparkError> {
         | DataType::LargeListView(element)
         | DataType::FixedSizeList(element, _) => SparkType::array(from_arrow(element)?, element.is_nullable()),
         _ if is_variant(data_type) => SparkType::Variant,
+        _ if let Some(name) = collation::of(data_type) => SparkType::Collated(name.to_owned()),
         DataType::Struct(fields) => SparkType::Struct(struct_from_arrow(fields)?),
         DataType::Map(entries, _) => match entries.data_type() {
             DataType::Struct(pair) if pair.len() == 2 => {
@@ -228,6 +231,7 @@ fn client_type(data_type: &DataType, time_zone: &str) -> DataType {
         | DataType::LargeListView(f)
         | DataType::FixedSizeList(f, _) => DataType::List(client_field(f, time_zone)),
         _ if is_variant(data_type) => DataType::Struct(variant_fields(&DataType::Binary)),
+        _ if collation::is_collated(data_type) => DataType::Utf8,
         DataType::Struct(fields) => {
             DataType::Struct(numbered_duplicates(fields.iter().map(|f| client_field(f, time_zone)).collect()))
         }
@@ -250,7 +254,8 @@ fn numbered_duplicates(fields: Fields) -> Fields {
 
 /// Casts a batch's columns to the types of [`client_schema`].
 pub fn to_client(batch: &RecordBatch, schema: &SchemaRef) -> Result<RecordBatch, SparkError> {
-    let columns = batch.columns().iter().zip(schema.fields()).map(|(column, field)| conform(column, field));
+    let columns = batch.columns().iter().zip(schema.fields());
+    let columns = columns.map(|(column, field)| conform(&collation::stripped(column)?, field));
     let options = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
     Ok(RecordBatch::try_new_with_options(Arc::clone(schema), columns.collect::<Result<_, SparkError>>()?, &options)?)
 }
@@ -299,10 +304,10 @@ pub fn has_variant(data_type: &DataType) -> bool {
     }
 }
 
-/// The fields of a STRUCT. A VARIANT, which is a struct in Arrow too, has none.
+/// The fields of a STRUCT. A VARIANT and a collated string, which are structs in Arrow too, have none.
 pub fn struct_fields(data_type: &DataType) -> Option<&Fields> {
     match data_type {
-        DataType::Struct(fields) if !is_variant(data_type) => Some(fields),
+        DataType::Struct(fields) if !is_variant(data_type) && !collation::is_collated(data_type) => Some(fields),
         _ => None,
     }
 }

@@ -42,6 +42,9 @@ pub struct TableEntry {
     /// What the directories do not tell about partitions, by names such as `k=1/j=2`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub partitions: BTreeMap<String, PartitionEntry>,
+    /// DEFAULT COLLATION, which the strings of new columns get.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub collation: Option<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,6 +102,7 @@ impl TableEntry {
             created_ms: None,
             statistics: None,
             partitions: BTreeMap::new(),
+            collation: None,
         }
     }
 
@@ -119,6 +123,7 @@ impl TableEntry {
 
     /// The schema, if the entry has one.
     pub fn columns(&self) -> Result<Option<StructType>, SparkError> {
-        Ok(self.schema.as_deref().map(andiron_plan::types::schema_from_json).transpose()?)
+        let stored = self.schema.as_deref().map(andiron_plan::types::schema_from_json).transpose()?;
+        Ok(stored.as_ref().map(andiron_values::lengths::declared))
     }
 }

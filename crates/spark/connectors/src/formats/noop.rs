@@ -16,7 +16,7 @@ impl Connector for Noop {
     }
 
     fn capabilities(&self) -> &'static [Capability] {
-        &[Capability::Write, Capability::StreamWrite, Capability::TemporaryCheckpoint]
+        &[Capability::Write, Capability::StreamWrite, Capability::TemporaryCheckpoint, Capability::Collations]
     }
 
     fn write<'a>(

@@ -23,7 +23,7 @@ impl Connector for Console {
     }
 
     fn capabilities(&self) -> &'static [Capability] {
-        &[Capability::Write, Capability::StreamWrite, Capability::TemporaryCheckpoint]
+        &[Capability::Write, Capability::StreamWrite, Capability::TemporaryCheckpoint, Capability::Collations]
     }
 
     fn write<'a>(

@@ -29,7 +29,7 @@ impl Connector for Memory {
     }
 
     fn capabilities(&self) -> &'static [Capability] {
-        &[Capability::StreamWrite, Capability::TemporaryCheckpoint, Capability::Volatile]
+        &[Capability::StreamWrite, Capability::TemporaryCheckpoint, Capability::Volatile, Capability::Collations]
     }
 
     fn micro_batch_sink<'a>(

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use andiron_connectors::connector::{Capability, Connector, MicroBatchSink, StreamWrite};
 use andiron_execution::resolved::Resolved;
-use andiron_plan::spec::WriteStreamStart;
+use andiron_plan::spec::{StreamTarget, WriteStreamStart};
 use andiron_values::{Options, SparkError};
 
 use super::supported;
@@ -31,6 +31,22 @@ pub(crate) async fn connector(
     let format = target::format(session, start).await?;
     let built_in = session.connectors().get(&format, Capability::StreamWrite);
     built_in.or_else(|_| session.connector(&format, Capability::Write))
+}
+
+/// The rows of a query as its sink takes them, within the lengths of a table of files.
+pub(crate) async fn writable(
+    session: &Session,
+    start: &WriteStreamStart,
+    connector: &dyn Connector,
+    mut rows: Resolved,
+) -> Result<Resolved, SparkError> {
+    if let StreamTarget::Table(name) = &start.target
+        && let Some(table) = crate::command::table_command::find(session, name).await?
+        && let Some(columns) = table.columns()?
+    {
+        rows = andiron_strings::tables::within_lengths(rows, &columns)?;
+    }
+    crate::connectors::writable(connector, rows)
 }
 
 /// Creates the sink of a query, and the table of `toTable` if it is missing.

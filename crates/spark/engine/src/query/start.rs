@@ -78,12 +78,13 @@ pub(super) async fn prepare(
             "`deadLetterTopic` is an option of readStream, from_json, from_avro and from_protobuf, not of the writer";
         return Err(SparkError::illegal_argument(message));
     }
-    let (rows, mut checks) = Check::extract(rows)?;
+    let connector = sink::connector(session, start).await?;
+    let (rows, mut checks) = Check::extract(sink::writable(session, start, connector, rows).await?)?;
     let mode = supported::check(&rows, &start.output_mode, session.conf())?;
     let state = StatefulQuery::new(&rows.plan, mode, session.conf(), session.runner().context())?;
     let trigger = trigger(&start.trigger)?;
     let batch_duration = real_time_duration(&start.trigger, session.conf())?;
-    let connector = sink::connector(session, start).await?;
+    
     let evolution = Evolution::new(start, connector, &rows)?;
     let name = (!start.query_name.is_empty()).then(|| start.query_name.clone());
 

@@ -4,12 +4,14 @@
 use std::sync::Arc;
 
 pub use andiron_kernel::modes::CastRules;
+use andiron_values::collation;
 use andiron_values::datetime::{DAY_US, SECOND_US, Zone, parse_date, parse_parts, parse_timestamp};
+use andiron_values::leaves::{has_leaf, map_leaves};
 use andiron_values::nulls::masked;
 use andiron_values::number::{Digits, Half, parse_decimal, rescale};
-use andiron_values::print::to_text;
+use andiron_values::print::{java_decimal_texts, to_text};
 pub(super) use andiron_values::types::type_name;
-use andiron_values::types::{is_bytes, is_text, is_variant};
+use andiron_values::types::{from_arrow_type, is_bytes, is_text, is_variant};
 use andiron_values::{Exception, SparkError};
 use andiron_variant::cast::{FromVariant, to_variant};
 use arrow::array::{Array, ArrayRef, ArrowPrimitiveType, AsArray, ListArray, MapArray, StructArray, new_null_array};
@@ -92,20 +94,18 @@ impl Cast<'_> {
             (from, _) if from == to => Ok(Arc::clone(input)),
             (DataType::Null, _) => Ok(new_null_array(to, input.len())),
             (DataType::Dictionary(_, value), _) => self.other(&compute::cast(input, value)?, to),
+            (from, _) if collation::occurs_in(from) || collation::occurs_in(to) => {
+                collation::retyped(&self.other(&collation::stripped(input)?, &collation::plain(to))?, to)
+            }
             (from, _) if is_plain(from, to) => Ok(compute::cast(input, to)?),
             // A client's struct of the two binary fields.
             (DataType::Struct(_), _) if is_variant(to) => Ok(compute::cast(input, to)?),
             _ if is_variant(to) => to_variant(input),
             (from, _) if is_variant(from) => from_variant(self.mode, self.zone).cast_column(input, to),
-            (Decimal128(_, scale @ 7..), DataType::Utf8View) if self.mode == Mode::Legacy => {
-                super::table::each_text(std::slice::from_ref(input), |row, out| {
-                    andiron_values::number::write_java_decimal(
-                        out,
-                        input.as_primitive::<Decimal128Type>().value(row),
-                        *scale,
-                    );
-                    Ok(true)
-                })
+            (from, DataType::Utf8View) if self.mode == Mode::Legacy && has_leaf(from, DataType::is_decimal) => {
+                let printed =
+                    map_leaves(&masked(input)?, &from_arrow_type(from)?, &|part, _| Ok(java_decimal_texts(part)))?;
+                Ok(Arc::new(to_text(&printed, self.zone)?))
             }
             _ if is_text(to) => Ok(compute::cast(&to_text(input, self.zone)?, to)?),
             (from, _) if intervals::is_interval(from) || intervals::is_interval(to) => interval_cast::run(self, None),
@@ -151,7 +151,7 @@ impl Cast<'_> {
         Ok(Arc::new(values.with_data_type(self.to.clone())))
     }
 
-    fn or_failure<V>(&self, value: Option<V>, row: usize) -> Result<Option<V>, SparkError> {
+    pub(super) fn or_failure<V>(&self, value: Option<V>, row: usize) -> Result<Option<V>, SparkError> {
         if value.is_some() || self.mode != Mode::Ansi {
             return Ok(value);
         }

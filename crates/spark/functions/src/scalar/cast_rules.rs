@@ -1,5 +1,6 @@
 //! The rules that decide which casts are allowed and which can return null.
 
+use andiron_values::collation::{is_collated, plain};
 use andiron_values::SparkError;
 use andiron_values::error::mismatch;
 use andiron_values::types::{is_bytes, is_text, is_variant};
@@ -50,6 +51,7 @@ pub fn can_cast(from: &DataType, to: &DataType) -> bool {
         return true;
     }
     match (from, to) {
+        _ if is_collated(from) || is_collated(to) => can_cast(&plain(from), &plain(to)),
         _ if is_variant(from) => is_convertible(to, true),
         _ if is_variant(to) => is_convertible(from, false),
         (f, t) if is_bytes(t) => is_bytes(f) || f.is_integer(),
@@ -116,6 +118,7 @@ pub fn is_store_assignment(from: &DataType, to: &DataType) -> bool {
     use DataType::{Date32, Duration, Null, Timestamp};
     match (from, to) {
         (Null, _) | (Date32 | Timestamp(..), Date32 | Timestamp(..)) | (Duration(_), Duration(_)) => true,
+        _ if is_collated(from) || is_collated(to) => is_store_assignment(&plain(from), &plain(to)),
         _ if is_text(to) => !from.is_nested(),
         _ => from == to || (from.is_numeric() && to.is_numeric()),
     }

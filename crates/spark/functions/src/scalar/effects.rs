@@ -26,7 +26,7 @@ static INFALLIBLE: LazyLock<HashSet<&str>> = LazyLock::new(|| {
     let names = "array array_contains array_field array_size ascii bit_length bitwise_not btrim concat concat_ws \
         contains crc32 datediff dayofmonth dayofweek dayofyear endswith get get_json_object greatest hash \
         hour initcap instr isnan least left length locate lower ltrim map_entries map_keys map_value \
-        map_values md5 minute month monotonically_increasing_id nanvl normalize not_null nullable \
+        map_values md5 minute month monotonically_increasing_id normalize not_null nullable \
         octet_length quarter rand randn reinterpret reverse right rtrim second sha1 size sortable \
         spark_partition_id startswith struct substring substring_index translate trim unix_date \
         unix_micros unix_millis unix_seconds upper uuid weekday weekofyear xor xxhash64 year";
@@ -176,6 +176,7 @@ fn call_effects(call: &ScalarFunction) -> Effects {
         }),
         Some(ScalarKernel::Arithmetic(operator, Mode::Ansi)) => failing(arithmetic_failure(*operator, &call.args)),
         Some(ScalarKernel::Arithmetic(..)) => Effects::default(),
+        Some(ScalarKernel::Strings(kernel)) => failing(if kernel.can_fail() { Failure::Rare } else { Failure::Never }),
         Some(ScalarKernel::FromJson(reader, _)) if reader.is_permissive() => expensive(Failure::Never),
         Some(ScalarKernel::FromJson(..) | ScalarKernel::Csv(_)) => expensive(Failure::Common),
         Some(ScalarKernel::JsonFailures(_) | ScalarKernel::DeadLetterMark(_)) => expensive(Failure::Rare),

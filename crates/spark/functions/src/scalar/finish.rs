@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
+use andiron_kernel::murmur::murmur3;
+use andiron_values::collation;
 use andiron_values::keys::{normalized, reinterpreted};
+use andiron_values::types::is_text;
 use andiron_values::{Exception, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, Float32Array, Float64Array, UInt32Array};
 use arrow::compute::{self, SortOptions};
@@ -14,9 +17,9 @@ use super::arithmetic::overflow;
 use super::table::{ArrayResult, Call, ListOffsets, bytes, each, each_bytes, list, numbers, range};
 
 fn sort_keys(columns: &[ArrayRef], options: impl Fn(usize) -> SortOptions) -> Result<Rows, SparkError> {
+    let columns = columns.iter().map(|c| collation::keys(&normalized(c)?)).collect::<Result<Vec<_>, _>>()?;
     let fields =
         columns.iter().enumerate().map(|(i, c)| SortField::new_with_options(c.data_type().clone(), options(i)));
-    let columns = columns.iter().map(normalized).collect::<Result<Vec<_>, _>>()?;
     Ok(RowConverter::new(fields.collect())?.convert_columns(&columns)?)
 }
 
@@ -139,7 +142,7 @@ pub fn percentiles(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
             let rank = (total - 1) as f64 * percentage;
             results.push(match (value_at(rank.floor()), value_at(rank.ceil())) {
                 _ if call.name == "percentile_disc" => value_at(((total as f64 * percentage).ceil() - 1.0).max(0.0)),
-                (low, high) if low == high => low,
+                (low, high) if low == high || call.name == "percentile_below" => low,
                 (low, high) if call.name == "percentile_by_difference" && (high - low).is_finite() => {
                     low + (rank - rank.floor()) * (high - low)
                 }
@@ -152,17 +155,51 @@ pub fn percentiles(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     out.finish(Arc::new(Float64Array::from(results)), call.returns)
 }
 
-/// The most frequent value. Ties go to the value that occurs first.
-pub fn mode(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
+/// The most frequent value. Ties go to the value that occurs first if the values are sorted, and otherwise to the one
+/// that comes first in Spark's hash table.
+pub fn mode(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let lists = list(&args[0])?;
     let keys = ascending(lists.values())?;
+    let hashes = if call.name == "mode" { java_hash_codes(lists.values())? } else { None };
     let indices = (0..lists.len()).map(|row| {
         let mut counts = IndexMap::new();
         range(lists.value_offsets(), row)
             .for_each(|index| counts.entry(keys.row(index)).or_insert((0usize, index)).0 += 1);
-        counts.values().rev().max_by_key(|(count, _)| *count).map(|(_, index)| *index as u32)
+        let mut entries: Vec<_> = counts.into_values().collect();
+        if let Some(hashes) = &hashes {
+            entries = in_table_order(&entries, |(_, index)| hashes[index]);
+        }
+        entries.iter().rev().max_by_key(|(count, _)| *count).map(|(_, index)| *index as u32)
     });
     Ok(compute::take(lists.values(), &indices.collect::<UInt32Array>(), None)?)
+}
+
+/// The `hashCode` of strings, and of the types that Spark keeps in a Java number.
+fn java_hash_codes(values: &ArrayRef) -> Result<Option<Vec<u32>>, SparkError> {
+    let data = values.to_data();
+    Ok(Some(match values.data_type().primitive_width() {
+        Some(1 | 2) => numbers::<Int64Type>(values)?.values().iter().map(|value| *value as u32).collect(),
+        Some(4) => data.buffer::<u32>(0).to_vec(),
+        Some(8) => data.buffer::<u64>(0).iter().map(|bits| (bits ^ (bits >> 32)) as u32).collect(),
+        _ if is_text(values.data_type()) => {
+            bytes(values)?.iter().map(|text| murmur3(text.unwrap_or_default(), 42)).collect()
+        }
+        _ => return Ok(None),
+    }))
+}
+
+/// The order of Spark's `OpenHashSet`, which has at least 64 slots, fills 70 % of them and probes in growing steps.
+fn in_table_order<T: Copy>(entries: &[T], hash_code: impl Fn(T) -> u32) -> Vec<T> {
+    let mut slots = vec![None; (entries.len() * 10).div_ceil(7).next_power_of_two().max(64)];
+    for entry in entries {
+        let (mut slot, mut step) = (murmur3(&hash_code(*entry).to_le_bytes(), 0) as usize % slots.len(), 0);
+        while slots[slot].is_some() {
+            step += 1;
+            slot = (slot + step) % slots.len();
+        }
+        slots[slot] = Some(*entry);
+    }
+    slots.into_iter().flatten().collect()
 }
 
 /// `vector_sum` and `vector_avg`. Vectors with a null element are skipped.
@@ -210,6 +247,10 @@ pub fn narrowed(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 
     let results = each::<Decimal128Type>(args, |row| {
         let mut value = sums.value(row);
+        if is_lenient && !call.returns.is_numeric() && value.to_i128().filter(fits).is_none() {
+            // Spark sums intervals in their own type.
+            return Ok(None);
+        }
         if let Some(counts) = &counts {
             let count = i256::from(counts.value(row).max(1));
             value =

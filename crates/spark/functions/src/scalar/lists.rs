@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use Arg::{Boolean, Element, Int, List, Ordered, Same, Text};
 use Nulls::{Always, Given};
+use andiron_values::collation;
 use andiron_values::{Exception, SparkError};
 use arrow::array::{
     Array, ArrayRef, AsArray, Float32Array, Float64Array, ListArray, UInt32Array, new_empty_array, new_null_array,
@@ -67,11 +68,11 @@ pub(crate) struct KeyEncoder(RowConverter);
 
 impl KeyEncoder {
     pub(crate) fn new(data_type: &DataType, options: SortOptions) -> Result<Self, SparkError> {
-        Ok(Self(RowConverter::new(vec![SortField::new_with_options(data_type.clone(), options)])?))
+        Ok(Self(RowConverter::new(vec![SortField::new_with_options(collation::plain(data_type), options)])?))
     }
 
     pub(crate) fn of(&self, values: &ArrayRef) -> Result<Rows, SparkError> {
-        Ok(self.0.convert_columns(&[normalize_floats(values)])?)
+        Ok(self.0.convert_columns(&[collation::keys(&normalize_floats(values))?])?)
     }
 }
 

@@ -445,15 +445,21 @@ fn split_part(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (strings, delimiter, part) = (text(&args[0])?, text(&args[1])?, numbers::<Int32Type>(&args[2])?);
     each_text(args, |row, out| {
         let (value, delimiter, part) = (strings.value(row), delimiter.value(row), part.value(row));
-        if part == 0 {
-            return Err(super::lists::invalid_zero());
-        }
         let parts: Vec<&str> = if delimiter.is_empty() { vec![value] } else { value.split(delimiter).collect() };
-        let nth = usize::try_from(part.unsigned_abs()).unwrap_or(usize::MAX);
-        let index = if part > 0 { nth.checked_sub(1) } else { parts.len().checked_sub(nth) };
-        out.push_str(index.and_then(|index| parts.get(index)).copied().unwrap_or(""));
+        out.push_str(nth_part(&parts, part)?);
         Ok(true)
     })
+}
+
+/// The part at a position that counts from 1, or from the end if it is negative. Empty if there is none.
+pub(super) fn nth_part<'p>(parts: &[&'p str], position: i32) -> Result<&'p str, SparkError> {
+    let nth = usize::try_from(position.unsigned_abs()).unwrap_or(usize::MAX);
+    let index = match position {
+        0 => return Err(super::lists::invalid_zero()),
+        1.. => Some(nth - 1),
+        _ => parts.len().checked_sub(nth),
+    };
+    Ok(index.and_then(|index| parts.get(index)).copied().unwrap_or(""))
 }
 
 /// Joins strings and the elements of string lists, skipping nulls.

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
+use andiron_values::collation;
 use andiron_codecs::failures::Failures;
 use andiron_codecs::json::{JsonReader, JsonWriter};
 use andiron_kernel::partition_state::PartitionState;
@@ -27,6 +28,7 @@ use super::cast_rules::forces_nullable;
 use super::conversion::{Conversion, insert_overflow};
 use super::kernels::KernelId;
 use super::lambda::LambdaCall;
+use super::string_types::StringKernel;
 use super::table::{Call, KernelFn, Nulls, Settings};
 
 /// A call's kernel and its parameters.
@@ -41,6 +43,7 @@ pub enum ScalarKernel {
     ToJson(JsonWriter),
     Arithmetic(Operator, Mode),
     Table(TableKernel),
+    Strings(StringKernel),
     /// `from_csv` and `to_csv`.
     Csv(Arc<super::csv::CsvKernel>),
     /// `call_codec` encodes `Bound` and `Lambda` itself, because serde alone cannot rebuild them.
@@ -151,6 +154,7 @@ impl ScalarUDFImpl for SparkFunction {
     }
 
     fn return_field_from_args(&self, args: ReturnFieldArgs<'_>) -> DataFusionResult<FieldRef> {
+        self.check_collations(args.arg_fields)?;
         let any_nullable = || args.arg_fields.iter().any(|f| f.is_nullable());
         let nullable = match &self.kernel {
             ScalarKernel::Cast(to, _) => {
@@ -181,6 +185,8 @@ impl ScalarUDFImpl for SparkFunction {
                 Nulls::Always => true,
             },
             ScalarKernel::Lambda(call) => call.nullable,
+            ScalarKernel::Strings(StringKernel::Representative) => args.arg_fields[0].is_nullable(),
+            ScalarKernel::Strings(_) => any_nullable(),
             _ => true,
         };
         Ok(Arc::new(Field::new(self.name(), self.returns.clone(), nullable)))
@@ -229,6 +235,23 @@ pub fn to_array(value: &ColumnarValue, rows: usize) -> DataFusionResult<ArrayRef
 }
 
 impl SparkFunction {
+    /// The kernels of formats and of Python take no collated strings, and no other kernel makes them from plain ones.
+    fn check_collations(&self, args: &[FieldRef]) -> DataFusionResult<()> {
+        let mut types = args.iter().map(|arg| arg.data_type());
+        let is_known = match self.kernel {
+            ScalarKernel::Strings(_) | ScalarKernel::Lambda(_) => true,
+            ScalarKernel::Table(_) | ScalarKernel::Cast(..) => {
+                !collation::occurs_in(&self.returns) || types.any(collation::occurs_in)
+            }
+            _ => !collation::occurs_in(&self.returns) && !types.any(collation::occurs_in),
+        };
+        if is_known {
+            return Ok(());
+        }
+        let types = args.iter().map(|arg| arg.data_type()).chain([&self.returns]);
+        collation::refuse(&format!("the function {}", self.name), types).map_err(SparkError::into_datafusion)
+    }
+
     fn run(&self, args: &[ArrayRef], rows: usize) -> Result<ArrayRef, SparkError> {
         let first = || args.first().ok_or_else(|| SparkError::internal(format!("{} without arguments", self.name)));
         match &self.kernel {
@@ -256,6 +279,7 @@ impl SparkFunction {
                 let unknown = || SparkError::internal(format!("no kernel for the function {}", self.name));
                 self.function.ok_or_else(unknown)?(&call, args)
             }
+            ScalarKernel::Strings(kernel) => first().and_then(|_| kernel.run(args, &self.returns)),
             ScalarKernel::Csv(kernel) => kernel.run(first()?),
             ScalarKernel::Bound(call) if call.binding.finds_failures => {
                 Ok(call.kernel().failures(first()?)?.to_column(rows))

@@ -7,17 +7,10 @@ use super::{Expr, MergeIntoTable, NameParts, Options, Relation, SaveMode, Struct
 pub enum Statement {
     /// SELECT, VALUES or WITH. The rows are computed lazily.
     Query(Box<Relation>),
-    /// CREATE [OR REPLACE] [GLOBAL] [TEMPORARY] VIEW.
-    CreateView {
+    CreateView(Box<super::CreateView>),
+    AlterView {
         name: NameParts,
-        /// New column names; empty to keep those of the query.
-        columns: Vec<String>,
-        query: Box<Relation>,
-        replace: bool,
-        if_not_exists: bool,
-        temporary: ViewScope,
-        /// The text of the statement, which is how a permanent view is stored.
-        text: String,
+        change: super::ViewChange,
     },
     /// CREATE TEMPORARY VIEW .. USING, which names a read of a data source.
     CreateViewUsing {
@@ -31,7 +24,27 @@ pub enum Statement {
     /// CREATE DATABASE or SCHEMA.
     CreateDatabase {
         name: NameParts,
+        clauses: Vec<super::DatabaseChange>,
         if_not_exists: bool,
+    },
+    AlterDatabase {
+        name: NameParts,
+        change: super::DatabaseChange,
+    },
+    /// The other actions of ALTER TABLE are [`TableOperation::Alter`].
+    AlterTable {
+        table: NameParts,
+        change: super::StorageChange,
+    },
+    AnalyzeTable {
+        table: NameParts,
+        /// The columns of the PARTITION clause that have values.
+        partition: Option<super::PartitionValues>,
+        analysis: super::Analysis,
+    },
+    AnalyzeTables {
+        database: Option<NameParts>,
+        analysis: super::Analysis,
     },
     /// DROP TABLE, VIEW, DATABASE or FUNCTION.
     Drop {
@@ -62,39 +75,31 @@ pub enum Statement {
     Merge(Box<MergeIntoTable>),
     Truncate {
         table: NameParts,
+        /// Empty for the whole table.
+        partition: super::PartitionValues,
     },
     /// A statement that only tables with a transaction log have.
     OnTable {
         table: NameParts,
         operation: TableOperation,
     },
-    ShowTables {
-        database: Option<NameParts>,
-        /// A name pattern with `*` and `|`.
-        pattern: Option<String>,
+    Show(super::Show),
+    Describe(super::Describe),
+    /// CACHE TABLE. With AS SELECT, the table is a new temporary view.
+    Cache {
+        table: NameParts,
+        view: Option<Box<super::View>>,
+        options: Options,
+        is_eager: bool,
     },
-    ShowViews {
-        database: Option<NameParts>,
-        /// A name pattern with `*` and `|`.
-        pattern: Option<String>,
+    RefreshPath {
+        path: String,
     },
-    /// A statement that is equivalent to a catalog operation, such as CACHE TABLE.
+    RefreshFunction {
+        name: NameParts,
+    },
+    /// A statement that is equivalent to a catalog operation, such as UNCACHE TABLE.
     Catalog(super::CatalogOperation),
-    ShowDatabases {
-        /// A name pattern with `*` and `|`.
-        pattern: Option<String>,
-    },
-    ShowColumns {
-        table: NameParts,
-    },
-    DescribeTable {
-        table: NameParts,
-        extended: bool,
-    },
-    /// DESCRIBE of a query.
-    DescribeQuery {
-        query: Box<Relation>,
-    },
     Explain {
         query: Box<Relation>,
         extended: bool,
@@ -141,17 +146,6 @@ pub fn delta_path(path: &str) -> NameParts {
     vec!["delta".to_owned(), if path.contains('/') { path.to_owned() } else { format!("./{path}") }]
 }
 
-/// The visibility of a view.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ViewScope {
-    /// Stored in the catalog.
-    Permanent,
-    /// Temporary, and visible to one session.
-    Session,
-    /// Temporary, and visible to all sessions of the server in the database `global_temp`.
-    Global,
-}
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DropKind {
     Table,
@@ -179,4 +173,35 @@ pub struct CreateTable {
     pub mode: SaveMode,
     /// REPLACE TABLE without CREATE OR.
     pub must_exist: bool,
+    /// CLUSTERED BY: the columns and the number of buckets.
+    pub bucket_by: Option<(Vec<String>, i32)>,
+    /// SORTED BY.
+    pub sort_columns: Vec<String>,
+    /// The table or view of LIKE.
+    pub like: Option<NameParts>,
+    /// DEFAULT COLLATION, unless it is UTF8_BINARY. The columns of `schema` have it already.
+    pub collation: Option<String>,
+}
+
+impl CreateTable {
+    /// The statement without any clause.
+    pub fn new(name: NameParts, mode: SaveMode) -> Self {
+        Self {
+            name,
+            schema: None,
+            provider: None,
+            location: None,
+            options: Vec::new(),
+            properties: Vec::new(),
+            partitioning: Vec::new(),
+            comment: None,
+            query: None,
+            mode,
+            must_exist: false,
+            bucket_by: None,
+            sort_columns: Vec::new(),
+            like: None,
+            collation: None,
+        }
+    }
 }

@@ -58,7 +58,7 @@ impl Parser<'_> {
         let query = match (self.is_subquery(), self.is("(")) {
             (true, _) => self.enclosed(Self::query)?,
             (_, true) => self.enclosed(table)?,
-            _ => table(self)?,
+            _ => table(self).inspect(|_| self.lenient(Leniency::Parentheses))?,
         };
 
         let mut partitioning =
@@ -119,7 +119,7 @@ impl Parser<'_> {
     fn cast(&mut self, mode: CastMode) -> Parsed<Expr> {
         let expr = Box::new(self.expression()?);
         self.expect("AS")?;
-        Ok(Expr::Cast { expr, data_type: self.data_type()?, mode })
+        Ok(Expr::Cast { expr, data_type: self.before_default_collation(Self::data_type)?, mode })
     }
 
     fn extract(&mut self) -> Parsed<Expr> {
@@ -158,10 +158,11 @@ impl Parser<'_> {
             _ => "trim",
         };
         let mut arguments = Vec::from_iter((!self.is("FROM")).then(|| self.value()).transpose()?);
-        match self.after("FROM", Self::value)? {
-            Some(text) => arguments.push(text),
-            None => self.lenient(Leniency::CallSyntax),
+        let separator = self.eat_any(&["FROM", ","]);
+        if separator != Some("FROM") {
+            self.lenient(Leniency::CallSyntax);
         }
+        arguments.extend(separator.map(|_| self.value()).transpose()?);
         Ok(Expr::function(function, arguments))
     }
 }

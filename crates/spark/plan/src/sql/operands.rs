@@ -1,8 +1,10 @@
 //! The operands of operators: names, stars, rows, subqueries, CASE and lambdas, and what may follow them.
 
 use super::Parser;
-use super::literals::string;
-use crate::spec::{CastMode, Expr, Function, NameParts, SubqueryKind, SubqueryRef};
+use super::literals::{string, typed};
+use crate::PlanError;
+use crate::limits::PLAN_DEPTH_MAX;
+use crate::spec::{CastMode, DataType, Expr, Function, Literal, NameParts, SubqueryKind, SubqueryRef};
 use crate::syntax::{Kind, Leniency, Parsed};
 
 /// A call that the user did not write as one.
@@ -29,6 +31,8 @@ impl Parser<'_> {
             star(self.excepted()?)
         } else if self.eat_lenient("[", Leniency::ArrayInBrackets) {
             self.array_in_brackets()?
+        } else if self.eat_lenient("{", Leniency::OdbcEscape) {
+            self.odbc_escape()?
         } else if !self.is("(") {
             return self.error();
         } else if self.after_parentheses(0).is("->") {
@@ -90,6 +94,16 @@ impl Parser<'_> {
             }
             ahead += 1;
         }
+    }
+
+    fn odbc_escape(&mut self) -> Parsed<Expr> {
+        let expr = match self.expect_any(&["fn", "d", "ts"])? {
+            "fn" => self.expression()?,
+            "d" => typed(Literal::String(self.string()?), DataType::Date),
+            _ => typed(Literal::String(self.string()?), DataType::Timestamp),
+        };
+        self.expect("}")?;
+        Ok(expr)
     }
 
     fn array_in_brackets(&mut self) -> Parsed<Expr> {
@@ -157,6 +171,9 @@ impl Parser<'_> {
         self.expect("->")?;
         let outer = self.state.lambda_names.len();
         self.state.lambda_names.extend(arguments.iter().cloned());
+        if self.state.lambda_names.len() > PLAN_DEPTH_MAX {
+            return Err(PlanError::TooDeep { depth_max: PLAN_DEPTH_MAX });
+        }
         let body = Box::new(self.expression()?);
         self.state.lambda_names.truncate(outer);
         Ok(Expr::Lambda { body, arguments })
@@ -175,7 +192,8 @@ impl Parser<'_> {
                     (expr, field) => extracted(expr, string(field)),
                 }
             } else if self.eat("::") {
-                Expr::Cast { expr: Box::new(expr), data_type: self.data_type()?, mode: CastMode::Session }
+                let data_type = self.before_default_collation(Self::data_type)?;
+                Expr::Cast { expr: Box::new(expr), data_type, mode: CastMode::Session }
             } else if self.eat(":") {
                 self.variant_path(expr)?
             } else if self.eat("COLLATE") {

@@ -17,9 +17,13 @@ pub(crate) struct Parser<'a, S> {
     /// The index of the next token.
     pub(crate) at: usize,
     pub(crate) leniencies: Vec<Leniency>,
+    /// See [`Self::before_default_collation`].
+    pub(crate) keeps_binary_collation: bool,
     pub(super) tokens: Vec<Token<'a>>,
     /// The last word in the text that was taken for a keyword.
     pub(super) last_keyword: Cell<Option<usize>>,
+    /// The last token at which a phrase broke off after its first part.
+    broken_off: Cell<usize>,
     /// The first error that is not one of syntax. It counts only if the whole text can be parsed.
     pub(super) deferred: Option<PlanError>,
     /// The number of enclosing calls of [`Self::nested`].
@@ -47,8 +51,10 @@ impl<'a, S> Parser<'a, S> {
             state,
             at: 0,
             leniencies,
+            keeps_binary_collation: false,
             tokens,
             last_keyword,
+            broken_off: Cell::new(0),
             deferred: None,
             depth: 0,
             height: 0,
@@ -90,6 +96,9 @@ impl<'a, S> Parser<'a, S> {
                 return Some(count);
             }
             rest = after.strip_prefix(b" ")?;
+            if ahead == 0 {
+                self.broken_off.set(self.broken_off.get().max(self.at + count));
+            }
         }
     }
 
@@ -179,14 +188,23 @@ impl<'a, S> Parser<'a, S> {
         false
     }
 
-    /// A syntax error at the next token.
-    pub(crate) fn error<T>(&self) -> Parsed<T> {
-        Err(self.syntax_error(String::new()))
+    /// The first token that no rule has taken or begun a phrase with.
+    pub(super) fn reached(&self) -> usize {
+        self.at.max(self.broken_off.get())
     }
 
-    /// `hint` is empty or begins with a colon.
+    /// A syntax error at the token that is [`Self::reached`].
+    pub(crate) fn error<T>(&self) -> Parsed<T> {
+        Err(self.syntax_error_at(self.reached() - self.at, String::new()))
+    }
+
+    /// A syntax error at the next token. `hint` is empty or begins with a colon.
     pub(crate) fn syntax_error(&self, hint: impl Into<String>) -> PlanError {
-        let token = self.peek(0);
+        self.syntax_error_at(0, hint.into())
+    }
+
+    fn syntax_error_at(&self, ahead: usize, hint: String) -> PlanError {
+        let token = self.peek(ahead);
         let near = match token.kind {
             Kind::End => "end of input".to_owned(),
             _ => format!("'{}'", &self.text[token.start..token.end]),
@@ -250,8 +268,13 @@ impl<'a, S> Parser<'a, S> {
         self.peek(0).kind == Kind::String
     }
 
+    /// Strings in a row are one.
     pub(crate) fn string(&mut self) -> Parsed<String> {
-        if self.is_string() { Ok(self.take()) } else { self.error() }
+        let mut text = if self.is_string() { self.take() } else { return self.error() };
+        while self.is_string() {
+            text += &self.take();
+        }
+        Ok(text)
     }
 
     /// A number without sign and suffix.

@@ -47,6 +47,21 @@ pub fn string_type(collation: &str) -> DataType {
     if collation == BINARY { DataType::String } else { DataType::Collated(collation.to_owned()) }
 }
 
+impl DataType {
+    /// Gives the strings that name no collation the default of their table or view, at any depth.
+    pub fn with_default_collation(&self, default: Option<&str>) -> Result<Self, PlanError> {
+        let default = default.unwrap_or(BINARY);
+        if default != BINARY && self.has_part(|part| matches!(part, Self::Char(_) | Self::VarChar(_))) {
+            return Err(PlanError::unsupported(format!("CHAR and VARCHAR with the collation {default}")));
+        }
+        Ok(self.replaced(&|part| match part {
+            Self::String => Some(string_type(default)),
+            Self::Collated(name) => Some(string_type(name)),
+            _ => None,
+        }))
+    }
+}
+
 impl StructType {
     /// Makes all strings plain ones, at any depth.
     #[must_use]

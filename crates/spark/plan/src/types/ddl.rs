@@ -52,6 +52,14 @@ impl<S> Parser<'_, S> {
         self.type_at(0)
     }
 
+    /// Applies a rule whose types may still get a default collation, so that `COLLATE UTF8_BINARY` must stay visible.
+    pub(crate) fn before_default_collation<T>(&mut self, rule: impl FnOnce(&mut Self) -> Parsed<T>) -> Parsed<T> {
+        let outer = std::mem::replace(&mut self.keeps_binary_collation, true);
+        let parsed = rule(self);
+        self.keeps_binary_collation = outer;
+        parsed
+    }
+
     fn type_at(&mut self, depth: usize) -> Parsed<DataType> {
         if depth >= TYPE_DEPTH_MAX {
             return Err(PlanError::TooDeep { depth_max: TYPE_DEPTH_MAX });
@@ -120,7 +128,9 @@ impl<S> Parser<'_, S> {
             ("decimal" | "dec" | "numeric", &[precision]) => decimal(precision, 0),
             ("decimal" | "dec" | "numeric", &[precision, scale]) => decimal(precision, scale),
             ("string", []) if self.eat("COLLATE") => {
-                collation::named(&self.dotted_name()?.join(".")).map(collation::string_type)
+                let kept = |name: &str| DataType::Collated(name.to_owned());
+                let string_type = if self.keeps_binary_collation { kept } else { collation::string_type };
+                collation::named(&self.dotted_name()?.join(".")).map(string_type)
             }
             ("char" | "character" | "varchar", [_]) if self.eat("COLLATE") => {
                 Err(PlanError::unsupported(format!("CHAR and VARCHAR with the collation {}", self.dotted_name()?.join("."))))
@@ -131,11 +141,11 @@ impl<S> Parser<'_, S> {
                 self.eat("WITHOUT TIME ZONE");
                 Ok(DataType::Time { precision: numbers.first().map_or(6, |precision| *precision as u8) })
             }
-            ("timestamp", []) if self.eat("WITH LOCAL TIME ZONE") => Ok(DataType::Timestamp),
-            ("timestamp", []) if self.eat("WITHOUT TIME ZONE") || self.dialect.timestamp_is_ntz => {
+            ("timestamp", [] | [6]) if self.eat("WITH LOCAL TIME ZONE") => Ok(DataType::Timestamp),
+            ("timestamp", [] | [6]) if self.eat("WITHOUT TIME ZONE") || self.dialect.timestamp_is_ntz => {
                 Ok(DataType::TimestampNtz)
             }
-            (name, []) if let Some(found) = simple(name) => Ok(found),
+            (name @ ("timestamp" | "timestamp_ltz" | "timestamp_ntz"), [6]) | (name, []) if let Some(found) = simple(name) => Ok(found),
             (name, []) if let Some((class, example)) = incomplete(name) => {
                 let message = format!("The type \"{}\" is incomplete. Write it like {example}.", name.to_uppercase());
                 self.reject(start, class, "42K01", &message);

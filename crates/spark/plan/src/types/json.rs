@@ -4,6 +4,7 @@ use serde_json::{Map, Value, json};
 
 use super::{DataType, StructField, StructType, Udt, collation, ddl};
 use crate::PlanError;
+use crate::syntax::Dialect;
 
 /// The maximum number of characters of an invalid text that an error quotes.
 const ERROR_TEXT_CHARS_MAX: usize = 200;
@@ -24,7 +25,12 @@ pub fn schema_from_json(text: &str) -> Result<StructType, PlanError> {
 
 /// Parses JSON or DDL, as `from_json(col, schema)` and `.schema("..")` do.
 pub fn schema_from_text(text: &str) -> Result<DataType, PlanError> {
-    if text.trim_start().starts_with(['{', '"']) { from_json(text) } else { ddl::from_ddl(text) }
+    schema_from_text_in(text, Dialect::default())
+}
+
+/// Like [`schema_from_text`], with a session's settings.
+pub fn schema_from_text_in(text: &str, dialect: Dialect) -> Result<DataType, PlanError> {
+    if text.trim_start().starts_with(['{', '"']) { from_json(text) } else { ddl::from_ddl_in(text, dialect) }
 }
 
 /// [`schema_from_text`] where only a struct is allowed.
@@ -106,7 +112,9 @@ fn write_field(field: &StructField) -> Value {
 
 fn write(data_type: &DataType) -> Value {
     match data_type {
-        DataType::Struct(schema) => json!({"type": "struct", "fields": Vec::from_iter(schema.fields.iter().map(write_field))}),
+        DataType::Struct(schema) => {
+            json!({"type": "struct", "fields": Vec::from_iter(schema.fields.iter().map(write_field))})
+        }
         DataType::Array { element, contains_null } => {
             json!({"type": "array", "elementType": write(element), "containsNull": contains_null})
         }

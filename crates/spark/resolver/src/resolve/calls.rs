@@ -68,7 +68,7 @@ static RULES: LazyLock<HashMap<&'static str, &'static Rule>> = LazyLock::new(|| 
 });
 
 /// Whether a name in lower case is that of an operator or a built-in function, which no function in SQL hides.
-pub(super) fn is_built_in(name: &str) -> bool {
+pub fn is_built_in(name: &str) -> bool {
     let (name, format) = (canonical(name), ["from_", "to_", "schema_of_"].iter().find_map(|it| name.strip_prefix(it)));
     RULES.contains_key(name)
         || kernels::definition(name).is_some()

@@ -1,5 +1,7 @@
 //! Spark's type coercion, applied before DataFusion sees an expression.
 
+use andiron_strings::Strength;
+use andiron_values::collation;
 use andiron_coercion::{Coercion, check_ordered, operand_mismatch};
 use andiron_functions::scalar::cast::{can_cast, is_plain};
 use andiron_functions::scalar::cast_rules::cannot_cast;
@@ -47,6 +49,10 @@ impl Scope<'_> {
         if let (DataType::Null, Expr::Literal(..)) = (from, &value.expr) {
             return Ok(Typed::literal(ScalarValue::try_new_null(to)?));
         }
+        if collation::occurs_in(from) || collation::occurs_in(to) {
+            let plain = self.cast_with_mode(value.plain(), &collation::plain(to), ansi)?;
+            return Ok(if plain.data_type == *to { plain } else { plain.collated_as(to, Strength::Implicit) });
+        }
         if is_plain(from, to) {
             let expr = Expr::Cast(datafusion::logical_expr::Cast::new(Box::new(value.expr), to.clone()));
             return Ok(Typed { expr, data_type: to.clone() });
@@ -82,6 +88,7 @@ impl Scope<'_> {
     }
 
     pub(super) fn unify_with(&self, values: Vec<Typed>, with_text: bool, sql: &str) -> Result<Vec<Typed>, SparkError> {
+        let values = self.collated_alike(values)?;
         // Start with a string, because types without a common type may each have one with STRING.
         let text = values.iter().find(|value| value.is_text() && !self.rules.ansi);
         let mut target = DataType::Null;
@@ -120,6 +127,7 @@ impl Scope<'_> {
     }
 
     pub(crate) fn compare(&self, left: Typed, op: Operator, right: Typed, sql: &str) -> Result<Typed, SparkError> {
+        let [left, right] = self.comparable(self.padded(vec![left, right]), sql)?;
         let bounds = (op.swap().and_then(|op| integral_bound(&right, op, &left)), integral_bound(&left, op, &right));
         let (left, right) = match bounds {
             (Some(ScalarValue::Boolean(result)), _) | (_, Some(ScalarValue::Boolean(result))) => {

@@ -12,6 +12,7 @@ use andiron_execution::resolved::{OutputColumn, StreamingSource, StreamingTable,
 use andiron_functions::scalar::cast::cast_array;
 use andiron_plan::spec::{self, LocalRelation, ReadSource};
 use andiron_plan::sql::name_parts;
+use andiron_rewrites::decorrelate;
 use andiron_strings::tables::{Reading, scanned};
 use andiron_values::{Options, SparkError, types};
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
@@ -138,6 +139,11 @@ impl Resolver<'_> {
         let declared = declared.or_else(|| connector.stored_schema(&*bindings::opened(&table)));
         let Some(declared) = declared else { return self.table_rows(table) };
         let mut rows = scanned(self.table_rows(table)?, &declared, reading)?;
+        for (name, comment) in declared.fields.iter().filter_map(|it| Some((&it.name, it.metadata.get("comment")?))) {
+            if let Some(column) = rows.columns.iter_mut().find(|column| column.name == *name) {
+                column.metadata.insert("comment".to_owned(), comment.clone());
+            }
+        }
         if declared.fields.iter().any(|field| field.data_type.has_refinement()) {
             for column in &mut rows.columns {
                 column.udt = declared.field(&column.name).and_then(|field| udt_of(&field.data_type));
@@ -229,13 +235,14 @@ impl Resolver<'_> {
                 ));
             }
             for (column, value) in by_column.iter_mut().zip(row) {
-                if super::aggregates::has_aggregate(value) {
+                let resolved = (!super::aggregates::has_aggregate(value)).then(|| scope.expr(value)).transpose()?;
+                let Some(resolved) = resolved.filter(|it| !decorrelate::arguments::has_subquery(&it.expr)) else {
                     let message =
                         format!("Invalid inline table. Cannot evaluate the expression \"{}\".", super::pretty(value));
                     let class = "INVALID_INLINE_TABLE.CANNOT_EVALUATE_EXPRESSION_IN_INLINE_TABLE";
                     return Err(SparkError::analysis(class, "42000", message));
-                }
-                column.push(scope.expr(value)?);
+                };
+                column.push(resolved);
             }
         }
 

@@ -27,7 +27,7 @@ impl Connector for ForeachBatch {
     }
 
     fn capabilities(&self) -> &'static [Capability] {
-        &[Capability::StreamWrite, Capability::TemporaryCheckpoint]
+        &[Capability::StreamWrite, Capability::TemporaryCheckpoint, Capability::Collations]
     }
 }
 

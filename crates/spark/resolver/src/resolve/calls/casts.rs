@@ -5,6 +5,9 @@ use andiron_functions::scalar::cast_rules::{cannot_cast, check_cast, forces_null
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::{Nulls, pair_of};
 use andiron_plan::spec::{self, CastMode, DataType as SparkType};
+use andiron_strings::Strength;
+use andiron_values::collation;
+use andiron_values::datetime::Zone;
 use andiron_values::{SparkError, types};
 use arrow::datatypes::DataType;
 
@@ -20,7 +23,24 @@ impl Scope<'_> {
         target: &SparkType,
         mode: CastMode,
     ) -> Resolution {
-        let (value, to) = (self.expr(expr)?, types::to_arrow(target)?);
+        self.cast_value(self.expr(expr)?, expr, &target.with_default_collation(self.default_collation)?, mode)
+    }
+
+    /// An explicit cast of the resolved `value` of an expression.
+    pub(in crate::resolve) fn cast_value(&self, value: Typed, expr: &spec::Expr, target: &SparkType, mode: CastMode) -> Resolution {
+        let to = types::to_arrow(target)?;
+        if !collation::occurs_in(&value.data_type) && !collation::occurs_in(&to) {
+            return self.plain_cast(expr, value, (target, to), mode);
+        }
+        let is_literal = mode == CastMode::Ansi && value.as_text().is_some();
+        let is_default = is_literal || collation::all(&value.data_type).is_empty();
+        let plain = self.plain_cast(expr, value.plain(), (target, collation::plain(&to)), mode)?;
+        Ok(plain.collated_as(&to, if is_default { Strength::Default } else { Strength::Implicit }))
+    }
+
+    /// Casts the `value` of `expr` to a type without collations.
+    fn plain_cast(&self, expr: &spec::Expr, value: Typed, to: (&SparkType, DataType), mode: CastMode) -> Resolution {
+        let (target, to) = to;
         if let SparkType::Udt(target) = target
             && let SparkType::Udt(source) = self.spark_type(expr, &value)?
             && (&source.jvm_class, &source.python_class) != (&target.jvm_class, &target.python_class)
@@ -59,7 +79,10 @@ impl Scope<'_> {
         }
         check_cast(from, &to, ansi, is_try)?;
 
-        let source_fields = self.interval_fields([expr], from);
+        if is_text(&to) && types::is_complex(from) {
+            return self.cast_with_mode(self.with_printed_intervals(expr, value)?, &to, ansi);
+        }
+        let source_fields = self.with_interval_fields([expr], from).as_ref().and_then(types::interval_fields);
         if let Some(fields) = types::interval_fields(target).or(source_fields).filter(|_| from != &DataType::Null) {
             let nulls = if (is_try && !is_up_cast(from, &to)) || forces_nullable(from, &to) {
                 Nulls::Always
@@ -86,9 +109,11 @@ impl Scope<'_> {
         self.cast_with_mode(value, &to, ansi)
     }
 
-    /// `epoch`, `now`, `today`, `yesterday` and `tomorrow`.
+    /// `epoch`, `now`, `today`, `yesterday` and `tomorrow`. A time zone may follow all but `now`, and is ignored.
     fn special_time(&self, word: &str, to: &DataType) -> Result<Option<Typed>, SparkError> {
-        let days: i32 = match word.trim().to_lowercase().as_str() {
+        let (word, zone) = word.trim().split_once([' ', '\t']).unwrap_or((word.trim(), ""));
+        let days: i32 = match word.to_lowercase().as_str() {
+            word if !zone.is_empty() && (word == "now" || Zone::parse(zone.trim()).is_none()) => return Ok(None),
             "epoch" => return Ok(Some(Typed::literal(datafusion::common::ScalarValue::new_zero(to)?))),
             "now" => return self.call_named("current_timestamp", Vec::new()).map(Some),
             "yesterday" => -1,

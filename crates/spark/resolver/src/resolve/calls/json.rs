@@ -44,13 +44,17 @@ impl Scope<'_> {
                 let schema = texts::schema_of(&self.constant_text(value)?, &self.csv_options(options)?);
                 Typed::text(&sql_string(&spec::DataType::Struct(schema)))
             }
+            ("from_json" | "from_csv", _) => return Err(SparkError::wrong_num_args(name, "[2, 3]", arguments.len())),
+            ("to_json" | "to_csv" | "schema_of_json" | "schema_of_csv", _) => {
+                return Err(SparkError::wrong_num_args(name, "[1, 2]", 0));
+            }
             _ => return Ok(None),
         }))
     }
 
     fn read_csv(&self, value: &spec::Expr, schema: &spec::Expr, options: &[spec::Expr]) -> Result<Typed, SparkError> {
-        let text = self.constant_text(schema)?;
-        let spec::DataType::Struct(fields) = andiron_plan::types::schema_from_text(&text)? else {
+        let spec::DataType::Struct(fields) = self.constant_schema(&self.expr(schema)?)? else {
+            let text = pretty(schema);
             let message = format!(
                 "The input schema \"{text}\" is not a valid schema string. The input expression should be evaluated to struct type."
             );
@@ -70,7 +74,7 @@ impl Scope<'_> {
         options: &[spec::Expr],
         call_expr: &spec::Expr,
     ) -> Result<Typed, SparkError> {
-        let value = self.expr(value)?;
+        let value = self.with_printed_intervals(value, self.expr(value)?.plain())?;
         if types::has_variant(&value.data_type) {
             return Err(mismatch("UNSUPPORTED_INPUT_TYPE", &pretty(call_expr), "The input can't contain a VARIANT"));
         }
@@ -103,7 +107,7 @@ impl Scope<'_> {
 
     /// Evaluates an argument that must be a constant string, such as a schema.
     pub(super) fn constant_text(&self, expr: &spec::Expr) -> Result<String, SparkError> {
-        let value = self.folded(&self.expr(expr)?)?;
+        let value = self.folded(&self.expr(expr)?.plain())?;
         value.as_ref().and_then(Typed::as_text).map(str::to_owned).ok_or_else(|| {
             SparkError::analysis(
                 "DATATYPE_MISMATCH.NON_FOLDABLE_INPUT",
@@ -145,7 +149,7 @@ impl Scope<'_> {
     }
 
     /// Parses an argument that is a type as a constant string.
-    pub(super) fn constant_schema(&self, schema: &Typed) -> Result<spec::DataType, SparkError> {
+    pub(in crate::resolve) fn constant_schema(&self, schema: &Typed) -> Result<spec::DataType, SparkError> {
         let schema = self.folded(schema)?;
         let Some(text) = schema.as_ref().and_then(Typed::as_text) else {
             return Err(SparkError::analysis(
@@ -154,7 +158,7 @@ impl Scope<'_> {
                 "The input schema is not a valid schema string. The input expression must be string literal and not null.",
             ));
         };
-        Ok(andiron_plan::types::schema_from_text(text)?)
+        Ok(andiron_plan::types::schema_from_text_in(text, self.session.conf().dialect())?)
     }
 
     fn read_json(&self, value: &spec::Expr, schema: &spec::Expr, options: &[spec::Expr]) -> Result<Typed, SparkError> {
@@ -197,7 +201,7 @@ impl Scope<'_> {
         options: &[spec::Expr],
         call_expr: &spec::Expr,
     ) -> Result<Typed, SparkError> {
-        let value = self.expr(value)?;
+        let value = self.with_printed_intervals(value, self.expr(value)?.plain())?;
         if value.data_type.is_null() {
             return self.to_text(value);
         }

@@ -76,7 +76,7 @@ impl Scope<'_> {
                 }
                 _ if as_table(argument).is_some() => self.row_of(self.all_columns()?)?,
                 _ => {
-                    let value = self.expr(argument)?;
+                    let value = self.expr(argument)?.plain();
                     (self.spark_type(argument, &value)?, value)
                 }
             };
@@ -133,6 +133,9 @@ impl Scope<'_> {
     }
 
     pub(crate) fn python_spec(&self, udf: &PythonUdf, mode: Mode, values: &Values) -> Result<PythonSpec, SparkError> {
+        let returns = udf.output_type.as_ref().and_then(|returns| types::to_arrow(returns).ok());
+        let all_types = values.iter().map(|(_, value)| &value.data_type).chain(&returns);
+        andiron_values::collation::refuse(&format!("the Python function {}", udf.name), all_types)?;
         let arguments: Vec<_> = values.iter().map(|(argument, _)| argument.clone()).collect();
         let exprs: Vec<_> = values.iter().map(|(_, value)| &value.expr).collect();
         Ok(PythonSpec::new(udf, mode, &arguments, self.session.conf())?.profiled(exprs))

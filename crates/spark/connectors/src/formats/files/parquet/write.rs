@@ -5,6 +5,7 @@ use std::sync::Arc;
 use andiron_plan::spec::{DataType, StructType};
 use andiron_plan::types::to_json;
 use andiron_values::conf::Conf;
+use andiron_values::intervals::has_ansi_interval;
 use andiron_values::limits::PARQUET_GROUP_BYTES_MAX;
 use andiron_values::{Exception, Options, SparkError, settings, types};
 use arrow::array::{Array, ArrayData, RecordBatch, StructArray, TimestampMicrosecondArray};
@@ -17,8 +18,8 @@ use parquet::errors::ParquetError;
 use parquet::file::metadata::KeyValue;
 use parquet::file::properties::{EnabledStatistics, WriterProperties, WriterPropertiesBuilder};
 
-use super::SPARK_SCHEMA_KEY;
 use super::variants::{annotated_schema, has_variants};
+use super::{SPARK_SCHEMA_KEY, intervals};
 use crate::formats::files::format::{Encoder, FileWriter, Output};
 use crate::formats::files::options::PARQUET_WRITE;
 
@@ -86,6 +87,7 @@ fn parquet_failed(error: &ParquetError) -> SparkError {
 pub(super) struct ParquetEncoder {
     options: ArrowWriterOptions,
     compression_extension: &'static str,
+    has_intervals: bool,
     writes_millis: bool,
 }
 
@@ -96,14 +98,16 @@ impl ParquetEncoder {
         let (compression, compression_extension) =
             parquet_compression(options.get("compression").or(setting.as_deref()))?;
 
-        let schema = types::arrow_schema(columns)?;
+        let plain = columns.without_collations();
+        let schema = types::arrow_schema(&plain)?;
+        let has_intervals = schema.fields().iter().any(|field| has_ansi_interval(field.data_type()));
         let mut properties = parquet_properties(&schema)?.set_compression(compression);
-        if columns.has_udt() || has_variants(&schema) {
+        if columns.has_udt() || has_intervals || plain != *columns || has_variants(&schema) {
             let stored = KeyValue::new(SPARK_SCHEMA_KEY.to_owned(), to_json(&DataType::Struct(columns.clone())));
             properties = properties.set_key_value_metadata(Some(vec![spark_version(), stored]));
         }
         let options = ArrowWriterOptions::new().with_properties(properties.build()).with_skip_arrow_metadata(true);
-        Ok(Self { options, compression_extension, writes_millis: writes_millis(conf) })
+        Ok(Self { options, compression_extension, has_intervals, writes_millis: writes_millis(conf) })
     }
 }
 
@@ -114,12 +118,17 @@ impl Encoder for ParquetEncoder {
 
     fn create(&self, output: Output, schema: &SchemaRef) -> Result<Box<dyn FileWriter>, SparkError> {
         let mut options = self.options.clone();
+        let schema = match self.has_intervals {
+            true => &intervals::stored(&RecordBatch::new_empty(Arc::clone(schema)))?.schema(),
+            false => schema,
+        };
         if has_variants(schema) {
             options = options.with_parquet_schema(annotated_schema(schema).map_err(|e| parquet_failed(&e))?);
         }
         let writer = ArrowWriter::try_new_with_options(output, Arc::clone(schema), options);
         Ok(Box::new(ParquetWriter {
             writer: writer.map_err(|e| parquet_failed(&e))?,
+            has_intervals: self.has_intervals,
             writes_millis: self.writes_millis,
         }))
     }
@@ -127,11 +136,13 @@ impl Encoder for ParquetEncoder {
 
 struct ParquetWriter {
     writer: ArrowWriter<Output>,
+    has_intervals: bool,
     writes_millis: bool,
 }
 
 impl FileWriter for ParquetWriter {
     fn write(&mut self, batch: &RecordBatch) -> Result<(), SparkError> {
+        let batch = if self.has_intervals { &intervals::stored(batch)? } else { batch };
         let truncated = self.writes_millis.then(|| truncated_to_millis(batch)).transpose()?;
         self.writer.write(truncated.as_ref().unwrap_or(batch)).map_err(|e| parquet_failed(&e))?;
         // A full row group of large rows would not fit into memory.

@@ -1,0 +1,120 @@
+"""CHAR, VARCHAR and collations through the DataFrame API, files and streams. Their SQL is in the golden corpus."""
+import pyspark
+import pytest
+from pyspark.errors import PySparkException
+from pyspark.sql import functions as F
+from pyspark.sql.types import ArrayType, StringType, StructField, StructType
+
+pytestmark = pytest.mark.spark
+needs_spark_4 = pytest.mark.skipif(pyspark.__version__ < "4", reason="PySpark 3.5 has no collated type")
+
+MIXED_CASE = "SELECT col1 AS id, col2 COLLATE UTF8_LCASE AS name FROM VALUES (1, 'Ada'), (2, 'ADA'), (3, 'bob'), (4, NULL)"
+
+
+def rows(frame):
+    return sorted((tuple(row) for row in frame.collect()), key=repr)
+
+
+def run(writer, checkpoint, table=None):
+    writer = writer.option("checkpointLocation", str(checkpoint)).trigger(availableNow=True)
+    (writer.toTable(table) if table else writer.start()).awaitTermination()
+
+
+def streamed(spark, frame, folder):
+    frame.write.mode("append").json(str(folder))
+    return spark.readStream.schema("c STRING, v STRING").json(str(folder))
+
+
+@pytest.mark.parametrize("way", ["append", "insert_into", "write_to", "stream"])
+def test_every_way_of_writing_pads_and_checks(spark, tmp_path, way):
+    spark.sql(f"CREATE TABLE {way}_t (c CHAR(3), v VARCHAR(2)) USING parquet")
+
+    def write(*row):
+        frame, table = spark.createDataFrame([row], "c STRING, v STRING"), f"{way}_t"
+        if way == "stream":
+            run(streamed(spark, frame, tmp_path / "in").writeStream, tmp_path / "checkpoint", table)
+        elif way == "write_to":
+            frame.writeTo(table).append()
+        else:
+            frame.write.insertInto(table) if way == "insert_into" else frame.write.mode("append").saveAsTable(table)
+
+    write("ä", "bc   ")
+    with pytest.raises(PySparkException, match="EXCEED_LIMIT_LENGTH"):
+        write("b", "abc")
+    assert rows(spark.read.parquet(*spark.table(f"{way}_t").inputFiles())) == [("ä  ", "bc")]
+
+
+def test_files_of_another_writer_are_padded_when_read(spark, tmp_path):
+    spark.sql("SELECT 'a' AS c, 'too long' AS v, 'x' AS p").write.partitionBy("p").parquet(str(tmp_path / "t"))
+    spark.sql(f"CREATE TABLE unpadded (c CHAR(2), v VARCHAR(2), p CHAR(3)) USING parquet PARTITIONED BY (p) LOCATION '{tmp_path / 't'}'")
+    spark.sql("MSCK REPAIR TABLE unpadded")
+    spark.table("unpadded").createTempView("unpadded_view")
+    spark.sql("INSERT INTO unpadded_view VALUES ('b', 'b', 'x')")
+    assert rows(spark.table("unpadded").where("p = 'x'")) == [("a ", "too long", "x  "), ("b ", "b", "x  ")]
+
+    spark.conf.set("spark.sql.readSideCharPadding", "false")
+    try:
+        assert rows(spark.table("unpadded").where("c = 'a'")) == [("a", "too long", "x")]
+    finally:
+        spark.conf.unset("spark.sql.readSideCharPadding")
+
+
+def test_a_char_column_of_delta_equals_a_shorter_literal(spark):
+    spark.sql("CREATE TABLE codes (code CHAR(3), n INT) USING delta")
+    spark.sql("INSERT INTO codes VALUES ('a', 1), ('b', 2), ('c', 3)")
+    spark.sql("UPDATE codes SET n = 7 WHERE code = 'a'")
+    spark.sql("DELETE FROM codes WHERE code IN ('b')")
+    spark.sql("MERGE INTO codes USING (SELECT 1) ON code = 'c' WHEN MATCHED THEN UPDATE SET n = 9")
+    assert rows(spark.table("codes").where(F.col("code").isin("a", "b", "c"))) == [("a  ", 7), ("c  ", 9)]
+
+    spark.table("codes").write.format("csv").saveAsTable("copied_codes")
+    assert tuple(spark.sql("DESCRIBE copied_codes").first())[:2] == ("code", "char(3)")
+
+
+@needs_spark_4
+def test_the_schema_of_local_data_keeps_its_collations(spark):
+    lower = StringType("UTF8_LCASE")
+    schema = StructType([StructField("s", lower), StructField("a", ArrayType(lower)), StructField("icu", StringType("UNICODE_CI"))])
+    frame = spark.createDataFrame([("a", ["x"], "é"), ("A", ["X"], "É")], schema)
+    assert frame.schema == schema
+    assert rows(frame) == [("A", ["X"], "É"), ("a", ["x"], "é")]
+    assert frame.select("s", "a").distinct().count() == frame.dropDuplicates(["s"]).count() == 1
+    assert frame.where(F.col("icu").cast(lower) == "É").count() == 2
+    with pytest.raises(PySparkException, match="the collation UNICODE_CI"):
+        frame.where("icu = 'é'").count()
+
+
+def test_parquet_files_keep_a_collation_and_text_files_the_text(spark, tmp_path):
+    spark.sql(MIXED_CASE).write.parquet(str(tmp_path / "parquet"))
+    spark.sql(MIXED_CASE).write.csv(str(tmp_path / "csv"))
+    assert rows(spark.read.parquet(str(tmp_path / "parquet")).where("name = 'ada'")) == [(1, "Ada"), (2, "ADA")]
+    assert rows(spark.read.csv(str(tmp_path / "csv")).where("_c1 = 'Ada'")) == [("1", "Ada")]
+    assert spark.read.schema("id INT, name STRING COLLATE UTF8_LCASE").csv(str(tmp_path / "csv")).where("name = 'ada'").count() == 2
+
+
+def test_a_python_function_gets_the_text(spark):
+    assert rows(spark.sql(MIXED_CASE).where("id < 3").select(F.udf(lambda name: name.swapcase())("name"))) == [("aDA",), ("ada",)]
+
+
+def test_a_stream_filters_by_a_collation_but_keeps_no_state_by_it(spark, tmp_path):
+    stream = streamed(spark, spark.sql("VALUES ('Ada', 'x'), ('bob', 'y') AS t(c, v)"), tmp_path / "in").selectExpr("c COLLATE UTF8_LCASE AS c")
+    run(stream.where("c = 'ADA'").writeStream.format("memory").queryName("filtered"), tmp_path / "checkpoint")
+    assert rows(spark.table("filtered").where("c = 'ada'")) == [("Ada",)]
+    for stateful in [stream.groupBy("c").count(), stream.distinct(), stream.dropDuplicates(["c"])]:
+        with pytest.raises(PySparkException, match="a key of a stateful operator with the collation UTF8_LCASE"):
+            run(stateful.writeStream.format("noop").outputMode("update"), tmp_path / "refused")
+
+
+@pytest.mark.parametrize("operation", [
+    lambda frame: frame.write.format("delta").saveAsTable("refused"),
+    lambda frame: frame.repartition("name").collect(),
+    lambda frame: frame.fillna("none").collect(),
+    lambda frame: frame.summary().collect(),
+    lambda frame: frame.groupBy("name").applyInPandas(lambda group: group, "id INT, name STRING").collect(),
+    lambda frame: frame.groupBy("name").cogroup(frame.groupBy("name")).applyInPandas(lambda a, b: a, "id INT, name STRING").collect(),
+    lambda frame: frame.select(F.udf(str, "STRING COLLATE UTF8_LCASE")("id")).collect(),
+    lambda frame: frame.selectExpr("hll_sketch_agg(name)").collect(),
+])
+def test_what_does_not_know_collations_refuses_them(spark, operation):
+    with pytest.raises(PySparkException, match="not supported: .* with the collation UTF8_LCASE"):
+        operation(spark.sql(MIXED_CASE))
