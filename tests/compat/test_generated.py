@@ -1,4 +1,4 @@
-"""The recorded samples of tests/generators: generated cases with the answers that Apache Spark 3.5 gave."""
+"""The recorded samples of tests/generators: generated cases with the answers that Apache Spark gave."""
 import importlib
 import pathlib
 import sys

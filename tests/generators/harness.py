@@ -1,4 +1,4 @@
-"""Runs the cases of a generator on Apache Spark 3.5 and on Andiron, and compares the answers. Run by `cargo xtask compare`.
+"""Runs the cases of a generator on Apache Spark and on Andiron, and compares the answers. Run by `cargo xtask compare`.
 
 A generator is a module of this folder with:
 
@@ -20,6 +20,7 @@ import contextlib
 import hashlib
 import importlib
 import json
+import logging
 import lzma
 import os
 import pathlib
@@ -78,6 +79,8 @@ def apache_spark(generator: ModuleType) -> Iterator[Any]:
         settings = {**SPARK_SETTINGS, "spark.driver.extraClassPath": os.pathsep.join(jars), "spark.sql.warehouse.dir": folder}
         spark = SparkSession.builder.master("local[1]").config(map={**settings, **getattr(generator, "SPARK_SETTINGS", {})}).getOrCreate()
         spark.sparkContext.setLogLevel("OFF")
+        # PySpark 4 logs each failed query with its stack.
+        logging.disable(logging.ERROR)
         try:
             yield spark
         finally:

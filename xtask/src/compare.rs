@@ -36,6 +36,10 @@ enum Generator {
     Chains,
     /// Joins, aggregates, windows, set operations and subqueries
     Queries,
+    /// Expressions without parentheses
+    Operators,
+    /// Statements from a grammar, half of them damaged, for the parser alone
+    Statements,
 }
 
 /// Fails if an answer differs without a known reason.
@@ -47,14 +51,16 @@ pub fn run(compare: &Compare) -> anyhow::Result<()> {
         | Generator::DeltaClustering
         | Generator::StreamSources
         | Generator::Caches
-        | Generator::SchemaPairs => with_pyspark(name.get_name(), &compare.options),
+        | Generator::SchemaPairs => with_pyspark("spark-3.5", name.get_name(), &compare.options),
+        Generator::Operators => with_pyspark("spark-4.3-suite", name.get_name(), &compare.options),
+        Generator::Statements => with_parser(&compare.options),
         Generator::Patterns | Generator::Chains | Generator::Queries => with_sql(name.get_name(), &compare.options),
     }
 }
 
 /// A generator of `tests/generators`, whose cases are PySpark calls.
-fn with_pyspark(name: &str, options: &[String]) -> anyhow::Result<()> {
-    let mut harness = Command::new(python::environment("spark-3.5")?);
+fn with_pyspark(environment: &str, name: &str, options: &[String]) -> anyhow::Result<()> {
+    let mut harness = Command::new(python::environment(environment)?);
     harness.arg("-B").arg(crate::tidy::root()?.join("tests/generators/harness.py")).arg(name);
     harness.arg("--andiron").arg(python::andiron(false)?).args(options);
     python::run(harness.env("ANDIRON_CACHE", python::cache()?))
@@ -74,4 +80,17 @@ fn with_sql(name: &str, options: &[String]) -> anyhow::Result<()> {
     let mut test =
         verify::linting(&[&["test"], &verify::TESTED[..], &["golden::answers", "--", "--nocapture"]].concat())?;
     python::run(test.env("GOLDEN", files.join(",")))
+}
+
+/// Records the answers of Spark's parser to random statements, and compares ours with them.
+fn with_parser(options: &[String]) -> anyhow::Result<()> {
+    let file = python::cache()?.join("statements.txt");
+    let mut recorder = Command::new(python::environment("spark-4.3-server")?);
+    recorder.arg("-B").arg(crate::tidy::root()?.join("tests/golden/random_statements.py")).arg(&file);
+    recorder.arg("--python-3.5").arg(python::environment("spark-3.5")?).args(options);
+    python::run(recorder.env("ANDIRON_CACHE", python::cache()?))?;
+
+    let mut test =
+        verify::linting(&[&["test"], &verify::TESTED[..], &["random_statements::", "--", "--nocapture"]].concat())?;
+    python::run(test.env("STATEMENTS", file))
 }

@@ -10,6 +10,7 @@ mod mutants;
 mod pyspark;
 mod python;
 mod simulate;
+mod sql;
 mod tidy;
 mod verify;
 
@@ -74,6 +75,8 @@ enum Command {
     Compare(compare::Compare),
     /// Run PySpark's own Spark Connect tests against the binary
     Pyspark(pyspark::Pyspark),
+    /// Run Spark's own SQL tests against the binary
+    Sql(sql::Sql),
     /// Measure a path that carries records, beside its peer in the same run
     Bench(bench::Bench),
     /// Fuzz what faces a socket or a file, a minute each, from the committed corpus
@@ -110,6 +113,7 @@ fn main() -> anyhow::Result<()> {
         Command::Golden { rest } => golden::record(&rest),
         Command::Compare(what) => compare::run(&what),
         Command::Pyspark(what) => pyspark::run(&what),
+        Command::Sql(what) => sql::run(&what),
         Command::Bench(what) => bench::run(&what),
         Command::Fuzz(what) => fuzz::run(&what),
         Command::Simulate { options } => simulate::run(&options),

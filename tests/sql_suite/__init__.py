@@ -1,0 +1,1 @@
+"""Runs Apache Spark's own SQL tests against Andiron: docs/development/sql.md."""
