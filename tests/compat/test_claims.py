@@ -99,8 +99,8 @@ def test_settings(spark):
     assert spark.conf.get("spark.sql.shuffle.partitions") == "3"
     spark.sql("RESET spark.sql.shuffle.partitions")
     assert spark.conf.get("spark.sql.shuffle.partitions") == "200"
-    with pytest.raises(PySparkException, match="spark.sql.legacy.interval.enabled"):
-        spark.conf.set("spark.sql.legacy.interval.enabled", "true")
+    with pytest.raises(PySparkException, match="spark.sql.legacy.statisticalAggregate"):
+        spark.conf.set("spark.sql.legacy.statisticalAggregate", "true")
 
 
 def test_writing_and_the_catalog(spark):

@@ -70,7 +70,7 @@ pub(super) async fn handle(
         }
         Analyze::SparkVersion(_) => AnalyzeResult::SparkVersion(response::SparkVersion { version: session.version() }),
         Analyze::DdlParse(m) => {
-            let parsed = types::from_ddl(&m.ddl_string)?;
+            let parsed = types::from_ddl_in(&m.ddl_string, session.session.conf().dialect())?;
             AnalyzeResult::DdlParse(response::DdlParse {
                 parsed: Some(andiron_plan::connect::data_type_to_proto(&parsed)),
             })

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use andiron_plan::spec::DataType as SparkType;
+use andiron_values::intervals::IntervalBuilder;
 use andiron_values::types;
 use arrow::array::{
     ArrayRef, BooleanBuilder, Date32Builder, Decimal128Builder, Float32Builder, Float64Builder, Int8Builder,
@@ -24,6 +25,7 @@ pub(crate) enum ScalarBuilder {
     Date(Date32Builder),
     Timestamp(TimestampMicrosecondBuilder),
     TimestampNtz(TimestampMicrosecondBuilder),
+    Interval(IntervalBuilder),
 }
 
 impl ScalarBuilder {
@@ -51,6 +53,9 @@ impl ScalarBuilder {
                 Self::Timestamp(TimestampMicrosecondBuilder::with_capacity(rows).with_timezone(types::UTC))
             }
             SparkType::TimestampNtz => Self::TimestampNtz(TimestampMicrosecondBuilder::with_capacity(rows)),
+            SparkType::YearMonthInterval { .. } | SparkType::DayTimeInterval { .. } | SparkType::CalendarInterval => {
+                Self::Interval(IntervalBuilder::new(data_type.clone()))
+            }
             _ => return None,
         })
     }
@@ -69,6 +74,7 @@ impl ScalarBuilder {
             Self::Text(b) => b.append_null(),
             Self::Date(b) => b.append_null(),
             Self::Timestamp(b) | Self::TimestampNtz(b) => b.append_null(),
+            Self::Interval(b) => b.append_null(),
         }
     }
 
@@ -85,6 +91,7 @@ impl ScalarBuilder {
             Self::Text(b) => Arc::new(b.finish()),
             Self::Date(b) => Arc::new(b.finish()),
             Self::Timestamp(b) | Self::TimestampNtz(b) => Arc::new(b.finish()),
+            Self::Interval(b) => b.finish(),
         }
     }
 }

@@ -25,8 +25,9 @@ pub fn decimal_for(data_type: &DataType) -> DataType {
     DataType::Decimal128(precision, scale)
 }
 
-/// The result type of decimal arithmetic. If it needs more than 38 digits, the scale is reduced, but not below six.
-pub fn decimal_type(operator: Arithmetic, (p1, s1): (i32, i32), (p2, s2): (i32, i32)) -> DataType {
+/// The result type of decimal arithmetic. If it needs more than 38 digits, the scale is reduced, but not below six;
+/// without `allows_loss` the scale is kept, except that of a quotient.
+pub fn decimal_type(operator: Arithmetic, (p1, s1): (i32, i32), (p2, s2): (i32, i32), allows_loss: bool) -> DataType {
     let larger = s1.max(s2);
     let (precision, scale) = match operator {
         Arithmetic::Add | Arithmetic::Subtract => ((p1 - s1).max(p2 - s2) + larger + 1, larger),
@@ -38,8 +39,15 @@ pub fn decimal_type(operator: Arithmetic, (p1, s1): (i32, i32), (p2, s2): (i32, 
         Arithmetic::Whole | Arithmetic::Remainder | Arithmetic::Modulus => ((p1 - s1).min(p2 - s2) + larger, larger),
     };
 
-    let (precision, scale) =
-        if precision <= 38 { (precision, scale) } else { (38, (38 - (precision - scale)).max(scale.min(6))) };
+    let (precision, scale) = match (precision - scale, scale.min(38)) {
+        _ if precision <= 38 => (precision, scale),
+        (integral, _) if allows_loss => (38, (38 - integral).max(scale.min(6))),
+        (integral, scale) if operator == Arithmetic::Divide => match integral.min(38) + scale - 38 {
+            excess @ 1.. => (38, scale - excess / 2 - 1),
+            _ => (38, scale),
+        },
+        (_, scale) => (38, scale),
+    };
     DataType::Decimal128(u8::try_from(precision).unwrap_or(38), i8::try_from(scale).unwrap_or(38))
 }
 

@@ -50,7 +50,7 @@ impl JdbcOptions {
 
         let mapping = Mapping {
             is_spark_4: conf.version().major >= 4,
-            prefers_ntz: options.typed(OPTIONS).flag("preferTimestampNTZ")?,
+            prefers_ntz: options.bool("preferTimestampNTZ")?.unwrap_or_else(|| conf.prefers_ntz()),
             zone: Zone::of_session(&machine_time_zone())?,
         };
         Ok(Self { driver: driver(&url, mapping)?, mapping, table })

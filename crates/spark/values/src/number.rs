@@ -150,7 +150,7 @@ pub enum Half {
     Even,
 }
 
-/// A finite number as its shortest decimal digits, of which `point` precede the decimal point. Equivalent to Java's
+/// A finite number as its decimal digits, of which `point` precede the decimal point. Equivalent to Java's
 /// `BigDecimal` of `Double.toString`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Digits {
@@ -161,6 +161,12 @@ pub struct Digits {
 
 impl Digits {
     pub fn of(value: f64) -> Self {
+        // Java 17 keeps more digits of a large integer that fits a long: all but those that a quarter of its gap covers.
+        if let bits @ 53..63 = (value.abs() as u64).checked_ilog2().unwrap_or(0) {
+            let unit = 10u64.pow((1u64 << bits.saturating_sub(54)).ilog10());
+            let rounded = (value.abs() as u64 + unit / 2) / unit * unit;
+            return Self { negative: value < 0.0, ..Self::of_plain(&rounded.to_string()) };
+        }
         let text = format!("{:e}", value.abs());
         let (digits, exponent) = text.split_once('e').unwrap_or((&text, "0"));
         let digits = digits.bytes().filter(u8::is_ascii_digit).map(|b| b - b'0').collect();

@@ -140,8 +140,7 @@ impl XmlOptions {
             _ if is_number && text.trim_end().parse::<f64>().is_ok() => SparkType::Double,
             _ if text.to_lowercase().parse::<bool>().is_ok() => SparkType::Boolean,
             _ if self.times.is_date(text) => SparkType::Date,
-            _ if self.times.is_timestamp(text) => SparkType::Timestamp,
-            _ => SparkType::String,
+            _ => self.times.timestamp_type(text).unwrap_or(SparkType::String),
         }
     }
 

@@ -69,6 +69,7 @@ impl Column {
             ScalarBuilder::Date(b) => options.times.read_date(text)?.map(|v| b.append_value(v)),
             ScalarBuilder::Timestamp(b) => options.times.read_timestamp(text)?.map(|v| b.append_value(v)),
             ScalarBuilder::TimestampNtz(b) => options.times.read_timestamp_ntz(text)?.map(|v| b.append_value(v)),
+            ScalarBuilder::Interval(b) => b.append(text),
         };
 
         if appended.is_none() {

@@ -55,7 +55,7 @@ fn type_of(so_far: &SparkType, text: &str, options: &CsvReadOptions) -> SparkTyp
         SparkType::Decimal { .. } => 2,
         SparkType::Double => 3,
         SparkType::Date => 4,
-        SparkType::Timestamp => 5,
+        SparkType::Timestamp | SparkType::TimestampNtz => 5,
         _ => 6,
     };
 
@@ -76,14 +76,16 @@ fn type_of(so_far: &SparkType, text: &str, options: &CsvReadOptions) -> SparkTyp
     if (rank == 4 || (rank < 4 && options.prefer_date)) && options.times.is_date(text) {
         return SparkType::Date;
     }
-    if rank <= 5 && options.times.is_timestamp(text) {
-        return SparkType::Timestamp;
+    if rank <= 5
+        && let Some(timestamp) = options.times.timestamp_type(text)
+    {
+        return timestamp;
     }
     if boolean(text).is_some() { SparkType::Boolean } else { SparkType::String }
 }
 
 fn common_type(a: SparkType, b: SparkType, options: &CsvReadOptions) -> SparkType {
-    use SparkType::{Date, Decimal, Double, Integer, Long, Null, String, Timestamp};
+    use SparkType::{Date, Decimal, Double, Integer, Long, Null, String, Timestamp, TimestampNtz};
     match (a, b) {
         (Null, other) | (other, Null) => other,
         (a, b) if a == b => a,
@@ -97,7 +99,12 @@ fn common_type(a: SparkType, b: SparkType, options: &CsvReadOptions) -> SparkTyp
         }
         (Decimal { precision: a, .. }, Decimal { precision: b, .. }) => Decimal { precision: a.max(b), scale: 0 },
         // A date can be read as a timestamp unless the options set a pattern.
-        (Date, Timestamp) | (Timestamp, Date) if !options.times.has_patterns() => Timestamp,
+        (Date, time @ (Timestamp | TimestampNtz)) | (time @ (Timestamp | TimestampNtz), Date)
+            if !options.times.has_patterns() =>
+        {
+            time
+        }
+        (Timestamp, TimestampNtz) | (TimestampNtz, Timestamp) => Timestamp,
         _ => String,
     }
 }

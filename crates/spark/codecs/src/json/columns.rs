@@ -235,6 +235,10 @@ fn append_scalar<N: TapeNode>(
         ScalarBuilder::TimestampNtz(b) => {
             shared.read_time(token, TimeFormats::read_timestamp_ntz).map(|v| b.append_value(v))
         }
+        ScalarBuilder::Interval(b) => {
+            let Token::Text(text) = token else { return None };
+            b.append(text)
+        }
     }
 }
 

@@ -45,7 +45,7 @@ enum Inferred {
     Long,
     Double,
     Decimal(u8, i8),
-    Timestamp,
+    Timestamp { has_zone: bool },
     Text,
     List(Box<Inferred>),
     Struct(BTreeMap<String, Inferred>),
@@ -96,7 +96,12 @@ impl Inferred {
             {
                 decimal
             }
-            Token::Text(text) if rules.infer_timestamp && rules.options.times.is_timestamp(text) => Self::Timestamp,
+            Token::Text(text)
+                if rules.infer_timestamp
+                    && let Some(found) = rules.options.times.timestamp_type(text) =>
+            {
+                Self::Timestamp { has_zone: found == SparkType::Timestamp }
+            }
             Token::Text(_) => Self::Text,
             _ if rules.options.primitives_as_string => Self::Text,
             Token::Bool(_) => Self::Boolean,
@@ -137,6 +142,7 @@ impl Inferred {
         match (self, other) {
             (Self::Null, other) | (other, Self::Null) => other,
             (a, b) if a == b => a,
+            (Self::Timestamp { .. }, Self::Timestamp { .. }) => Self::Timestamp { has_zone: true },
             (Self::Long | Self::Decimal(..), Self::Double) | (Self::Double, Self::Long | Self::Decimal(..)) => {
                 Self::Double
             }
@@ -164,7 +170,8 @@ impl Inferred {
             Self::Long => SparkType::Long,
             Self::Double => SparkType::Double,
             Self::Decimal(precision, scale) => SparkType::Decimal { precision, scale },
-            Self::Timestamp => SparkType::Timestamp,
+            Self::Timestamp { has_zone: true } => SparkType::Timestamp,
+            Self::Timestamp { has_zone: false } => SparkType::TimestampNtz,
             Self::List(element) => SparkType::array(element.data_type(rules)?, true),
             Self::Struct(fields) => {
                 let fields = struct_type(fields, rules);

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use andiron_values::SparkError;
+use andiron_values::datetime::Zone;
 use andiron_values::json_text::write_text;
 use andiron_values::number::{write_double, write_float, write_java_decimal};
+use andiron_values::print::{java_decimal_texts, to_text};
 use andiron_values::variant::{Variant, is_variant};
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryViewArray, BooleanArray, GenericListArray, MapArray, PrimitiveArray,
@@ -14,7 +16,7 @@ use arrow::buffer::NullBuffer;
 use arrow::compute::cast;
 use arrow::datatypes::{
     ArrowPrimitiveType, DataType, Date32Type, Decimal128Type, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type,
-    Int64Type, TimeUnit, TimestampMicrosecondType,
+    Int64Type, IntervalUnit, IntervalYearMonthType, TimeUnit, TimestampMicrosecondType,
 };
 use base64::Engine as _;
 use serde::{Deserialize, Serialize};
@@ -121,7 +123,7 @@ impl Encoder {
             }
             DataType::Map(_, _) => {
                 let map = array.as_map().clone();
-                let keys = andiron_values::print::to_text(map.keys(), andiron_values::datetime::Zone::UTC)?;
+                let keys = key_texts(map.keys())?;
                 let values = Self::new(map.values())?;
                 Self::Map(map, keys, Box::new(values))
             }
@@ -136,9 +138,7 @@ impl Encoder {
                 Self::Struct(array, children)
             }
             DataType::Dictionary(_, value) => Self::new(&cast(array, value)?)?,
-            DataType::Interval(_) | DataType::Duration(_) => {
-                Self::Text(andiron_values::print::to_text(array, andiron_values::datetime::Zone::UTC)?)
-            }
+            DataType::Interval(_) | DataType::Duration(_) => Self::Text(to_text(array, Zone::UTC)?),
             other => return Err(SparkError::unsupported(format!("to_json of {other}"))),
         })
     }
@@ -253,6 +253,33 @@ impl Encoder {
             self.write(row, out, options)?;
         }
         Ok(())
+    }
+}
+
+/// The keys of maps as Spark writes them, which is its internal form: a date is a number, and a struct a list.
+fn key_texts(keys: &ArrayRef) -> Result<StringViewArray, SparkError> {
+    let listed = |items: &mut dyn Iterator<Item = (&StringViewArray, usize)>| {
+        let items: Vec<_> = items.map(|(texts, i)| if texts.is_valid(i) { texts.value(i) } else { "null" }).collect();
+        format!("[{}]", items.join(","))
+    };
+    let rows = (0..keys.len()).map(|row| keys.is_valid(row).then_some(row));
+    match keys.data_type() {
+        DataType::List(_) => {
+            let (elements, offsets) =
+                (key_texts(keys.as_list::<i32>().values())?, keys.as_list::<i32>().value_offsets());
+            let range = |row: usize| to_index(offsets[row].into())..to_index(offsets[row + 1].into());
+            Ok(rows.map(|row| Some(listed(&mut range(row?).map(|i| (&elements, i))))).collect())
+        }
+        DataType::Struct(_) => {
+            let fields = keys.as_struct().columns().iter().map(key_texts).collect::<Result<Vec<_>, _>>()?;
+            Ok(rows.map(|row| row.map(|row| listed(&mut fields.iter().map(|field| (field, row))))).collect())
+        }
+        DataType::Duration(TimeUnit::Second) => key_texts(&cast(keys, &DataType::Duration(TimeUnit::Microsecond))?),
+        DataType::Interval(IntervalUnit::YearMonth) => {
+            key_texts(&(Arc::new(keys.as_primitive::<IntervalYearMonthType>().reinterpret_cast::<Int32Type>()) as _))
+        }
+        DataType::Date32 | DataType::Timestamp(..) | DataType::Duration(_) => key_texts(&cast(keys, &DataType::Int64)?),
+        _ => to_text(&java_decimal_texts(keys), Zone::UTC),
     }
 }
 

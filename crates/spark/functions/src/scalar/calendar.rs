@@ -131,7 +131,7 @@ fn datediff(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     Ok(Arc::new(each::<Int32Type>(args, |row| Ok(Some(end.value(row).wrapping_sub(start.value(row)))))?))
 }
 
-fn days_in_month(year: i64, month: u32) -> i64 {
+pub(super) fn days_in_month(year: i64, month: u32) -> i64 {
     if month == 12 { 31 } else { first_of(year, month + 1) - first_of(year, month) }
 }
 

@@ -3,10 +3,11 @@
 use Arg::{Any, Bytes, Int, Long, Text, TextOrBytes};
 use Nulls::{Always, Given};
 use andiron_values::{Exception, SparkError};
-use arrow::array::ArrayRef;
+use arrow::array::{ArrayRef, AsArray};
 use arrow::datatypes::{Int32Type, Int64Type};
 use base64::Engine as _;
 use base64::engine::general_purpose::{GeneralPurpose, NO_PAD, STANDARD};
+use encoding_rs::Encoding;
 
 use super::table::{
     Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, bytes, define, each_bytes, each_text, numbers, text,
@@ -25,8 +26,6 @@ pub const TABLE: &[FunctionDef] = &[
     define("make_valid_utf8", &[TextOrBytes], ReturnType::Text, Always, utf8),
     define("validate_utf8", &[TextOrBytes], ReturnType::Text, Always, utf8),
     define("try_validate_utf8", &[TextOrBytes], ReturnType::Text, Always, utf8),
-    define("encode", &[Text, Text], ReturnType::Bytes, Nulls::Spark4, encode),
-    define("decode", &[Bytes, Text], ReturnType::Text, Nulls::Spark4, decode),
     define("to_binary", &[Text, Text], ReturnType::Bytes, Always, to_binary).least(1),
     define("try_to_binary", &[Text, Text], ReturnType::Bytes, Always, to_binary).least(1),
 ];
@@ -138,6 +137,14 @@ fn from_base64(text: &str) -> Option<Vec<u8>> {
     LENIENT.decode(letters).ok()
 }
 
+/// Whether text has only letters and white space, and then optionally the padding that completes its last group.
+fn is_base64(text: &str) -> bool {
+    let letters = text.trim_end_matches('=');
+    let (padding, mut letters) = (text.len() - letters.len(), letters.bytes().filter(|b| !b.is_ascii_whitespace()));
+    let is_complete = padding == 0 || (padding <= 2 && (letters.clone().count() + padding).is_multiple_of(4));
+    is_complete && letters.all(|b| b.is_ascii_alphanumeric() || b"+/".contains(&b))
+}
+
 fn unbase64(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let values = text(&args[0])?;
     each_bytes(args, |row| {
@@ -159,10 +166,14 @@ enum Charset {
         mark: bool,
     },
     Utf32,
+    /// Another of Java's.
+    Other(&'static Encoding),
 }
 
 impl Charset {
-    fn of(function: &str, name: &str) -> Result<Self, SparkError> {
+    fn of(function: &str, name: &str, allows_others: bool) -> Result<Self, SparkError> {
+        // The Encoding Standard takes many names for another set than Java does, and writes UTF-8 for some.
+        let is_named = |set: &&'static Encoding| set.name().eq_ignore_ascii_case(name) && set.output_encoding() == *set;
         Ok(match name.to_ascii_uppercase().as_str() {
             "UTF-8" | "UTF8" => Self::Utf8,
             "ISO-8859-1" | "LATIN1" => Self::Latin1,
@@ -171,6 +182,9 @@ impl Charset {
             "UTF-16BE" => Self::Utf16 { big_endian: true, mark: false },
             "UTF-16LE" => Self::Utf16 { big_endian: false, mark: false },
             "UTF-32" => Self::Utf32,
+            _ if allows_others && let Some(set) = Encoding::for_label(name.as_bytes()).filter(is_named) => {
+                Self::Other(set)
+            }
             _ => {
                 return Err(SparkError::new(
                     Exception::IllegalArgument,
@@ -201,12 +215,17 @@ impl Charset {
                 units.flat_map(|unit| if *big_endian { unit.to_be_bytes() } else { unit.to_le_bytes() }).collect()
             }
             Self::Utf32 => text.chars().flat_map(|c| u32::from(c).to_be_bytes()).collect(),
+            Self::Other(set) => {
+                let has = |c: char| !set.encode(c.encode_utf8(&mut [0; 4])).2;
+                set.encode(&text.chars().map(|c| if has(c) { c } else { '?' }).collect::<String>()).0.into_owned()
+            }
         }
     }
 
     fn decode(&self, bytes: &[u8], out: &mut String) {
         match self {
             Self::Utf8 => out.push_str(&String::from_utf8_lossy(bytes)),
+            Self::Other(set) => out.push_str(&set.decode_without_bom_handling(bytes).0),
             Self::Latin1 => out.extend(bytes.iter().copied().map(char::from)),
             Self::Ascii => out
                 .extend(bytes.iter().map(|b| if b.is_ascii() { char::from(*b) } else { char::REPLACEMENT_CHARACTER })),
@@ -231,28 +250,37 @@ impl Charset {
     }
 }
 
-fn encode(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
+/// The flags after the value and the character set: whether all of Java's sets are allowed, and whether what a set lacks
+/// is replaced.
+fn coding_flags(args: &[ArrayRef]) -> [bool; 2] {
+    [2, 3].map(|index| args[index].as_boolean().true_count() > 0)
+}
+
+pub fn encode(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (values, charset) = (text(&args[0])?, text(&args[1])?);
+    let [allows_others, replaces] = coding_flags(args);
     each_bytes(args, |row| {
-        let (set, value) = (Charset::of(call.name, charset.value(row))?, values.value(row));
+        let (set, value) = (Charset::of(call.name, charset.value(row), allows_others)?, values.value(row));
         let fits = match set {
             Charset::Ascii => value.is_ascii(),
             Charset::Latin1 => value.chars().all(|c| c <= '\u{ff}'),
+            Charset::Other(set) => !set.encode(value).2,
             _ => true,
         };
-        if call.settings.spark_4 && !fits {
+        if !replaces && !fits {
             return Err(malformed(call, charset.value(row)));
         }
         Ok(Some(set.encode(value)))
     })
 }
 
-fn decode(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
+pub fn decode(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let (values, charset) = (bytes(&args[0])?, text(&args[1])?);
+    let [allows_others, replaces] = coding_flags(args);
     each_text(args, |row, out| {
-        let (set, value) = (Charset::of(call.name, charset.value(row))?, values.value(row));
+        let (set, value) = (Charset::of(call.name, charset.value(row), allows_others)?, values.value(row));
         set.decode(value, out);
-        if call.settings.spark_4 && out.contains(char::REPLACEMENT_CHARACTER) && !set.encode(out).ends_with(value) {
+        if !replaces && out.contains(char::REPLACEMENT_CHARACTER) && !set.encode(out).ends_with(value) {
             return Err(malformed(call, charset.value(row)));
         }
         Ok(true)
@@ -268,9 +296,7 @@ fn to_binary(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
         let parsed = match format.as_str() {
             "hex" => from_hex(value),
             "utf-8" | "utf8" => Some(value.as_bytes().to_vec()),
-            "base64" if value.bytes().all(|b| b.is_ascii_alphanumeric() || b"+/= \t\r\n".contains(&b)) => {
-                from_base64(value)
-            }
+            "base64" if is_base64(value) => from_base64(value),
             _ => None,
         };
 

@@ -4,19 +4,21 @@ use std::sync::Arc;
 
 use andiron_plan::spec::{DataType as SparkType, Literal};
 use andiron_values::datetime::SECOND_US;
+use andiron_values::leaves::map_leaves;
+use andiron_values::nulls::masked;
 use andiron_values::number::{Half, rescale};
-use andiron_values::print::{interval_text, interval_units};
+use andiron_values::print::{interval_texts, interval_units};
 use andiron_values::types::is_text;
 use andiron_values::{Exception, SparkError};
 use arrow::array::{ArrayRef, AsArray, Decimal128Array};
 use arrow::datatypes::{DataType, Decimal128Type, UInt8Type};
 
 use super::arithmetic::Mode;
-use super::cast::{Cast, type_name};
+use super::cast::Cast;
 use super::intervals::{
     YEAR_MONTH, amounts, build_ansi_intervals, build_calendar_intervals, is_ansi_interval, is_interval,
 };
-use super::table::{ArrayResult, Call, each_text, text};
+use super::table::{ArrayResult, Call, text};
 
 /// A cast that receives the start and end fields as its second and third arguments, because Arrow's types lack them.
 pub fn with_fields(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
@@ -27,6 +29,15 @@ pub fn with_fields(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
         false => SparkType::DayTimeInterval { start, end },
     };
     run(&Cast { input: &args[0], to: call.returns, mode: call.mode(), zone: call.rules.zone }, Some(declared))
+}
+
+/// Formats the intervals within a nested value, whose type is the second argument, as JSON.
+pub fn nested_texts(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
+    let declared = match text(&args[1])?.iter().flatten().next() {
+        Some(json) => andiron_plan::types::from_json(json)?,
+        None => andiron_values::types::from_arrow_type(args[0].data_type())?,
+    };
+    map_leaves(&masked(&args[0])?, &declared, &interval_texts)
 }
 
 pub(super) fn run(cast: &Cast<'_>, declared: Option<SparkType>) -> ArrayResult {
@@ -47,21 +58,25 @@ pub(super) fn run(cast: &Cast<'_>, declared: Option<SparkType>) -> ArrayResult {
     if from.is_numeric() {
         let counts = cast.other(cast.input, &DataType::Decimal128(38, 6))?;
         let counts = counts.as_primitive::<Decimal128Type>();
+        let fits = |amount: &i128| {
+            if to == &YEAR_MONTH { i32::try_from(*amount).is_ok() } else { i64::try_from(*amount).is_ok() }
+        };
         return build_ansi_intervals(args, to, cast.mode, |row| {
-            Ok(rescale(counts.value(row).saturating_mul(unit), 6, 0, Half::Up).map(|amount| amount / step * step))
+            let amount = rescale(counts.value(row).saturating_mul(unit), 6, 0, Half::Up);
+            cast.or_failure(amount.map(|amount| amount / step * step).filter(fits), row)
         });
     }
     if !is_ansi_interval(from) {
         return Ok(arrow::compute::cast(cast.input, to)?);
     }
 
+    if is_text(to) {
+        return interval_texts(cast.input, &declared);
+    }
+
     let values = amounts(cast.input)?;
     let value = |row: usize| i128::from(values.value(row));
     match to {
-        _ if is_text(to) => each_text(args, |row, out| {
-            out.push_str(&interval_text(values.value(row), &declared));
-            Ok(true)
-        }),
         _ if is_ansi_interval(to) => {
             build_ansi_intervals(args, to, cast.mode, |row| Ok(Some(value(row) / step * step)))
         }
@@ -92,10 +107,8 @@ fn parse(cast: &Cast<'_>, declared: &SparkType) -> ArrayResult {
         Some(Literal::DayTimeInterval(us)) => Ok(Some(us.into())),
         _ if cast.mode == Mode::Try => Ok(None),
         _ => {
-            let notice = if cast.to == &YEAR_MONTH { "" } else { "_WITH_NOTICE" };
-            let class = format!("INVALID_INTERVAL_FORMAT.UNMATCHED_FORMAT_STRING{notice}");
-            let message = format!("Error parsing '{}' to {}.", values.value(row), type_name(cast.to));
-            Err(SparkError::new(Exception::IllegalArgument, &class, "22006", message))
+            let (class, message) = andiron_plan::sql::interval_format_error(values.value(row), declared);
+            Err(SparkError::new(Exception::IllegalArgument, class, "22006", message))
         }
     })
 }

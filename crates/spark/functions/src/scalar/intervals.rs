@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use andiron_values::datetime::{DAY_US, SECOND_US, Zone, civil};
 use andiron_values::{Exception, SparkError};
-use arrow::array::{Array, ArrayRef, AsArray, Int64Array};
+use arrow::array::{Array, ArrayRef, AsArray, Decimal128Array, Int64Array};
 use arrow::datatypes::{
     DataType, Date32Type, Decimal128Type, Float64Type, Int32Type, Int64Type, IntervalMonthDayNano,
     IntervalMonthDayNanoType, IntervalUnit, IntervalYearMonthType, TimeUnit, TimestampMicrosecondType,
 };
 
-use super::arithmetic::{Mode, overflow};
-use super::calendar::{plus_months, timestamps};
+use super::arithmetic::{Mode, Operator, overflow};
+use super::calendar::{days_in_month, plus_months, timestamps};
 use super::table::{Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each, micros, numbers, text};
 
 pub const TABLE: &[FunctionDef] = &[
@@ -36,6 +36,9 @@ pub type Parts = (i64, i64, i64);
 
 /// The difference between two dates or two timestamps, in local time.
 pub fn time_between(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
+    if call.returns == &CALENDAR {
+        return calendar_between(args);
+    }
     if call.returns == &DataType::Duration(TimeUnit::Second) {
         let (end, start) = (args[0].as_primitive::<Date32Type>(), args[1].as_primitive::<Date32Type>());
         return Ok(Arc::new(each::<arrow::datatypes::DurationSecondType>(args, |row| {
@@ -51,6 +54,30 @@ pub fn time_between(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
             .map(Some)
             .ok_or_else(datetime_overflow)
     })?))
+}
+
+/// The difference as a calendar interval: months and days between dates, and elapsed time between timestamps.
+fn calendar_between(args: &[ArrayRef]) -> ArrayResult {
+    let Some((end, start)) = args[0].as_primitive_opt::<Date32Type>().zip(args[1].as_primitive_opt::<Date32Type>())
+    else {
+        let (end, start) = (micros(&args[0])?, micros(&args[1])?);
+        let elapsed = |row: usize| i128::from(end.value(row)) - i128::from(start.value(row));
+        return build_calendar_intervals(args, Mode::Ansi, |row| Ok(Some([0, 0, elapsed(row)])));
+    };
+    build_calendar_intervals(args, Mode::Ansi, |row| {
+        let (end, start) = (i64::from(end.value(row)), i64::from(start.value(row)));
+        let ((end_year, end_month, end_day), (year, month, day)) = (civil(end), civil(start));
+        let months = (end_year - year) * 12 + i64::from(end_month) - i64::from(month);
+        // As in Java's `Period`, months and days have the same sign.
+        let (months, days) = match i64::from(end_day) - i64::from(day) {
+            days if days < 0 && months > 0 => {
+                (months - 1, end - i64::from(plus_months(start, months - 1).ok_or_else(datetime_overflow)?))
+            }
+            days if days > 0 && months < 0 => (months + 1, days - days_in_month(end_year, end_month)),
+            days => (months, days),
+        };
+        Ok(Some([months.into(), days.into(), 0]))
+    })
 }
 
 /// Months, days and microseconds of one unit.
@@ -241,14 +268,21 @@ pub fn interval_scaled(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     }
 
     let values = amounts(&args[0])?;
-    build_ansi_intervals(args, call.returns, call.mode(), |row| match (values.value(row), factor.value(row)) {
+    let exact = (!args[1].data_type().is_floating()).then(|| exactly_scaled(&values, divides, &args[1])).transpose()?;
+    build_ansi_intervals(args, call.returns, call.mode(), |row| match (&exact, factor.value(row)) {
         (_, 0.0) if divides => divided_by_zero(call.mode() == Mode::Try),
+        (Some(exact), _) if exact.is_valid(row) => Ok(Some(exact.value(row))),
         (_, factor) if factor.is_nan() => Ok(Some(i128::MAX)),
-        (value, factor) if !divides && factor.fract() == 0.0 => {
-            Ok(Some(i128::from(value).saturating_mul(factor as i128)))
-        }
-        (value, factor) => Ok(Some(scaled(value, factor).round() as i128)),
+        (_, factor) => Ok(Some(scaled(values.value(row), factor).round() as i128)),
     })
+}
+
+/// Multiplies or divides by integers or decimals, and rounds half up. Null beyond 38 digits.
+fn exactly_scaled(values: &Int64Array, divides: bool, factors: &ArrayRef) -> Result<Decimal128Array, SparkError> {
+    const WHOLE: DataType = DataType::Decimal128(38, 0);
+    let factors = if factors.data_type().is_integer() { &arrow::compute::cast(factors, &WHOLE)? } else { factors };
+    let operator = if divides { Operator::Divide } else { Operator::Multiply };
+    Ok(operator.run(Mode::Try, &arrow::compute::cast(values, &WHOLE)?, factors, &WHOLE)?.as_primitive().clone())
 }
 
 /// A timestamp or date plus or minus an interval.

@@ -11,7 +11,7 @@ use arrow::array::{Array, ArrayRef, AsArray, Int32Array, Int64Array};
 use arrow::datatypes::{DataType, Decimal128Type, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type};
 
 use super::arithmetic::overflow;
-use super::intervals::{amounts, build_ansi_intervals};
+use super::intervals::{CALENDAR, amounts, build_ansi_intervals};
 use super::table::{Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, define, each, numbers};
 
 /// Defines a function of one DOUBLE. Spark declares its result nullable.
@@ -109,12 +109,6 @@ fn log(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     })?))
 }
 
-pub fn nanvl(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
-    let first = numbers::<Float64Type>(&args[0])?;
-    let is_nan: arrow::array::BooleanArray = first.iter().map(|x| Some(x.is_some_and(f64::is_nan))).collect();
-    Ok(arrow::compute::kernels::zip::zip(&is_nan, &args[1], &args[0])?)
-}
-
 /// `abs` and `negative`. Negating the minimum integer overflows.
 pub fn abs(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let negates_all = call.name == "negative";
@@ -152,12 +146,13 @@ pub fn abs(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
                 .unary::<_, Decimal128Type>(|x| if negates_all { x.wrapping_neg() } else { x.wrapping_abs() })
                 .with_data_type(call.returns.clone()),
         ),
-        DataType::Duration(_) | DataType::Interval(_) if negates_all => {
-            arrow::compute::kernels::numeric::neg(&args[0])?
-        }
+        calendar if calendar == &CALENDAR => arrow::compute::kernels::numeric::neg(&args[0])?,
         DataType::Duration(_) | DataType::Interval(_) => {
             let values = amounts(&args[0])?;
-            build_ansi_intervals(args, call.returns, call.mode(), |row| Ok(Some(i128::from(values.value(row)).abs())))?
+            build_ansi_intervals(args, call.returns, call.mode(), |row| {
+                let value = i128::from(values.value(row));
+                Ok(Some(if negates_all { -value } else { value.abs() }))
+            })?
         }
         other => return Err(SparkError::internal(format!("{} of {other}", call.name))),
     })

@@ -1,6 +1,7 @@
 //! Lowers Spark Connect relations.
 
 use crate::proto::{self as proto, read::ReadType, relation::RelType};
+use crate::sql::Dialect;
 
 use super::{Lower, catalog::catalog, required, sorted_options, types::data_type_from_proto};
 use crate::{
@@ -35,7 +36,7 @@ impl Lower<'_> {
     fn node(&mut self, kind: &RelType) -> Result<RelationNode, PlanError> {
         let other = |name| Ok(RelationNode::Other { name });
         Ok(match kind {
-            RelType::Read(m) => read(m)?,
+            RelType::Read(m) => read(m, self.dialect)?,
             RelType::Project(m) => self.project(m)?,
             RelType::Filter(m) => self.filter(m)?,
             RelType::Join(m) => self.join(m)?,
@@ -49,7 +50,7 @@ impl Lower<'_> {
             RelType::Tail(m) => self.tail(m)?,
             RelType::Aggregate(m) => self.aggregate(m)?,
             RelType::Sql(m) => self.sql_relation(m)?,
-            RelType::LocalRelation(m) => RelationNode::LocalRelation(local_relation(m)?),
+            RelType::LocalRelation(m) => RelationNode::LocalRelation(local_relation(m, self.dialect)?),
             RelType::CachedLocalRelation(m) => self.cached_local_relation(m)?,
             RelType::ChunkedCachedLocalRelation(m) => self.chunked_local_relation(m)?,
             RelType::CachedRemoteRelation(proto::CachedRemoteRelation { relation_id }) => {
@@ -132,7 +133,7 @@ impl Lower<'_> {
             return Ok(RelationNode::CachedLocalRelation { data_hashes, schema_hash: None, is_chunked: false });
         };
         let message = super::decode::<proto::LocalRelation>(uploaded(artifacts, hash)?)?;
-        Ok(RelationNode::LocalRelation(local_relation(&message)?))
+        Ok(RelationNode::LocalRelation(local_relation(&message, self.dialect)?))
     }
 
     /// Lowers rows that were uploaded as Arrow streams, with an optional schema.
@@ -149,9 +150,13 @@ impl Lower<'_> {
         let schema = match schema_hash {
             Some(hash) => {
                 let text = uploaded(artifacts, hash)?;
-                parsed_schema(Some(
-                    std::str::from_utf8(&text).map_err(|_| PlanError::invalid("an uploaded schema is not UTF-8"))?,
-                ))?
+                parsed_schema(
+                    Some(
+                        std::str::from_utf8(&text)
+                            .map_err(|_| PlanError::invalid("an uploaded schema is not UTF-8"))?,
+                    ),
+                    self.dialect,
+                )?
             }
             None => None,
         };
@@ -301,7 +306,7 @@ fn uploaded(artifacts: &super::Artifacts<'_>, hash: &str) -> Result<bytes::Bytes
         .ok_or_else(|| PlanError::invalid(format!("not found any cached local relation with the hash {hash}")))
 }
 
-fn read(m: &proto::Read) -> Result<RelationNode, PlanError> {
+fn read(m: &proto::Read, dialect: Dialect) -> Result<RelationNode, PlanError> {
     let proto::Read { read_type, is_streaming } = m;
     Ok(match required(read_type.as_ref(), "a read's source")? {
         ReadType::NamedTable(proto::read::NamedTable { unparsed_identifier, options }) => RelationNode::ReadTable {
@@ -312,7 +317,7 @@ fn read(m: &proto::Read) -> Result<RelationNode, PlanError> {
         ReadType::DataSource(proto::read::DataSource { format, schema, options, paths, predicates, source_name }) => {
             RelationNode::ReadSource(ReadSource {
                 format: format.clone().filter(|format| !format.is_empty()),
-                schema: parsed_schema(schema.as_deref())?,
+                schema: parsed_schema(schema.as_deref(), dialect)?,
                 options: sorted_options(options),
                 paths: paths.clone(),
                 predicates: predicates.clone(),
@@ -324,10 +329,10 @@ fn read(m: &proto::Read) -> Result<RelationNode, PlanError> {
 }
 
 /// Parses a schema in JSON or DDL. The text is empty if the user gave no schema.
-fn parsed_schema(text: Option<&str>) -> Result<Option<StructType>, PlanError> {
+fn parsed_schema(text: Option<&str>, dialect: Dialect) -> Result<Option<StructType>, PlanError> {
     match text.filter(|text| !text.trim().is_empty()) {
         None => Ok(None),
-        Some(text) => match types::schema_from_text(text)? {
+        Some(text) => match types::schema_from_text_in(text, dialect)? {
             DataType::Struct(schema) => Ok(Some(schema)),
             // For rows with a single unnamed column, a client may send only that column's type.
             other => Ok(Some(StructType::new([crate::spec::StructField::new("value", other, true)]))),
@@ -335,9 +340,9 @@ fn parsed_schema(text: Option<&str>) -> Result<Option<StructType>, PlanError> {
     }
 }
 
-fn local_relation(m: &proto::LocalRelation) -> Result<LocalRelation, PlanError> {
+fn local_relation(m: &proto::LocalRelation, dialect: Dialect) -> Result<LocalRelation, PlanError> {
     let proto::LocalRelation { data, schema } = m;
-    let schema = parsed_schema(schema.as_deref())?;
+    let schema = parsed_schema(schema.as_deref(), dialect)?;
     if data.is_none() && schema.is_none() {
         return Err(PlanError::invalid("local rows need data or a schema"));
     }

@@ -55,10 +55,9 @@ impl Parts {
     }
 
     fn literal(self) -> Option<Literal> {
-        let total = self.days.checked_mul(DAY)?.checked_add(self.microseconds)?;
         Some(match (self.units & 3 != 0, self.units > 3) {
             (true, false) => Literal::YearMonthInterval(i32::try_from(self.months).ok()?),
-            (false, _) => Literal::DayTimeInterval(total),
+            (false, _) => Literal::DayTimeInterval(self.days.checked_mul(DAY)?.checked_add(self.microseconds)?),
             (true, true) => Literal::CalendarInterval {
                 months: i32::try_from(self.months).ok()?,
                 days: i32::try_from(self.days).ok()?,
@@ -158,6 +157,40 @@ pub fn interval_of_type(text: &str, data_type: &DataType) -> Option<Literal> {
         rest = before;
     }
     parts.literal()
+}
+
+/// The error class and the message for a text that [`interval_of_type`] does not take as a year-month or day-time
+/// interval.
+#[must_use]
+pub fn interval_format_error(text: &str, data_type: &DataType) -> (&'static str, String) {
+    let is_number = |digits: &str| !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit());
+    let numbers: Vec<_> = text.trim().trim_start_matches(['+', '-']).split('-').collect();
+    let class = match *data_type {
+        DataType::YearMonthInterval { start, end }
+            if numbers.len() == usize::from(end - start) + 1 && numbers.into_iter().all(is_number) =>
+        {
+            "INVALID_INTERVAL_FORMAT.INTERVAL_PARSING"
+        }
+        DataType::YearMonthInterval { .. } => "INVALID_INTERVAL_FORMAT.UNMATCHED_FORMAT_STRING",
+        _ => "INVALID_INTERVAL_FORMAT.UNMATCHED_FORMAT_STRING_WITH_NOTICE",
+    };
+    let name = crate::types::sql_string(data_type);
+    (
+        class,
+        format!(
+            "Error parsing '{text}' to interval. It does not have the format of {name}, or a field is out of range."
+        ),
+    )
+}
+
+/// A year-month or day-time interval as a calendar interval.
+pub(super) fn as_calendar(literal: Literal) -> Option<Literal> {
+    let parts = match literal {
+        Literal::YearMonthInterval(months) => Parts { months: months.into(), ..Parts::default() },
+        Literal::DayTimeInterval(us) => Parts { days: us / DAY, microseconds: us % DAY, ..Parts::default() },
+        other => return Some(other),
+    };
+    Parts { units: u8::MAX, ..parts }.literal()
 }
 
 /// Parses the delay of a watermark to milliseconds. As in Spark, a month has 31 days.

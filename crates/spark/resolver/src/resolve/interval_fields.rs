@@ -2,57 +2,134 @@
 //! are derived from the expression and kept with the column. Where they are not known, the interval has all fields of
 //! its Arrow type.
 
-use andiron_functions::scalar::intervals::{WHOLE_DAYS, is_ansi_interval};
-use andiron_plan::spec::{DataType as SparkType, Expr, Literal};
-use andiron_values::types::{IntervalFields, interval_fields};
+use andiron_functions::scalar::kernels::KernelId;
+use andiron_functions::scalar::table::Nulls;
+use andiron_plan::spec::{DataType as SparkType, Expr, Function, Literal, StructField};
+use andiron_values::intervals::{has_ansi_interval, widest};
+use andiron_values::leaves::map_leaves;
+use andiron_values::print::interval_texts;
+use andiron_values::{SparkError, types};
+use arrow::array::new_empty_array;
 use arrow::datatypes::DataType;
 
-use super::scope::Scope;
-
-/// The fields of the common type of two intervals.
-pub(super) fn widest(a: Option<IntervalFields>, b: Option<IntervalFields>) -> Option<IntervalFields> {
-    a.zip(b).map(|(a, b)| [a[0].min(b[0]), a[1].max(b[1])])
-}
+use super::scope::{Scope, Typed};
 
 impl Scope<'_> {
-    /// The interval fields of expressions whose common type is `common`.
-    pub(super) fn interval_fields<'e>(
+    /// The common type of expressions with the fields of its intervals. `None` if it has no intervals.
+    pub(super) fn with_interval_fields<'e>(
         &self,
         exprs: impl IntoIterator<Item = &'e Expr>,
         common: &DataType,
-    ) -> Option<IntervalFields> {
-        if is_ansi_interval(common) { self.common_fields(exprs) } else { None }
+    ) -> Option<SparkType> {
+        if !has_ansi_interval(common) {
+            return None;
+        }
+        let plain = types::from_arrow_type(common).ok()?;
+        Some(self.widest_of(exprs).map(|declared| plain.with_udts_of(&declared)).unwrap_or(plain))
     }
 
-    fn common_fields<'e>(&self, exprs: impl IntoIterator<Item = &'e Expr>) -> Option<IntervalFields> {
-        let typed = exprs.into_iter().filter(|expr| !matches!(expr, Expr::Literal(Literal::Null(SparkType::Null))));
-        typed
-            .map(|expr| self.derived_fields(expr).or_else(|| (self.type_or_null(expr) == WHOLE_DAYS).then_some([0, 0])))
-            .reduce(widest)?
+    /// Replaces the intervals within a nested value by their text, which depends on their fields.
+    pub(super) fn with_printed_intervals(&self, expr: &Expr, value: Typed) -> Result<Typed, SparkError> {
+        let Some(declared) = self.with_interval_fields([expr], &value.data_type).filter(SparkType::has_refinement)
+        else {
+            return Ok(value);
+        };
+        let printed = map_leaves(&new_empty_array(&value.data_type), &declared, &interval_texts)?;
+        let args = vec![value.expr, Typed::text(&andiron_plan::types::to_json(&declared)).expr];
+        Ok(self.run("interval_texts", KernelId::IntervalTexts, Nulls::Given, printed.data_type().clone(), args))
     }
 
-    fn derived_fields(&self, expr: &Expr) -> Option<IntervalFields> {
+    fn widest_of<'e>(&self, exprs: impl IntoIterator<Item = &'e Expr>) -> Option<SparkType> {
+        exprs.into_iter().try_fold(SparkType::Null, |all, expr| Some(widest(&all, &self.with_fields(expr)?)))
+    }
+
+    /// A type that is right about the intervals within the expression's, but not about its other parts.
+    fn with_fields(&self, expr: &Expr) -> Option<SparkType> {
+        self.derived(expr).or_else(|| self.spark_type(expr, &self.expr(expr).ok()?).ok())
+    }
+
+    fn derived(&self, expr: &Expr) -> Option<SparkType> {
         match expr {
-            Expr::Cast { data_type, .. } => interval_fields(data_type),
-            Expr::PythonUdf(udf) => interval_fields(udf.output_type.as_ref()?),
-            Expr::Attribute { name, plan_id, .. } => self.attribute(name, *plan_id).ok()?.1?.interval_fields,
-            Expr::Alias { expr, .. } => self.derived_fields(expr),
-            Expr::Window(window) => self.derived_fields(&window.function),
-            Expr::Case { branches, otherwise, .. } => {
-                self.common_fields(branches.iter().map(|(_, value)| value).chain(otherwise.as_deref()))
-            }
-            Expr::Function(call) => match call.name.as_str() {
-                "+" | "-" | "try_add" | "try_subtract" | "abs" | "negative" | "positive" | "coalesce" | "nvl"
-                | "ifnull" | "greatest" | "least" => self.common_fields(&call.arguments),
-                "min" | "max" | "min_by" | "max_by" | "sum" | "try_sum" | "first" | "first_value" | "last"
-                | "last_value" | "any_value" | "nth_value" | "mode" | "nullif" => {
-                    self.common_fields(call.arguments.first())
+            _ if let Some(declared) = self.routine_type(expr) => Some(declared),
+            Expr::Cast { data_type, .. } => Some(data_type.clone()),
+            Expr::Literal(literal) => Some(literal.data_type()),
+            Expr::PythonUdf(udf) => udf.output_type.clone(),
+            Expr::Attribute { name, plan_id, .. } => match (self.attribute(name, *plan_id).ok()?.1, name.as_slice()) {
+                (Some(column), _) => {
+                    column.spark_type(self.schema.field_with_unqualified_name(&column.internal).ok()?).ok()
                 }
-                "lag" | "lead" => self.common_fields(call.arguments.iter().step_by(2)),
-                "if" | "nvl2" => self.common_fields(call.arguments.iter().skip(1)),
-                "when" => self.common_fields(call.arguments.chunks(2).filter_map(<[Expr]>::last)),
+                (None, [parent @ .., field]) if !parent.is_empty() => {
+                    self.part_of(self.derived(&Expr::attribute(parent.to_vec()))?, Some(field))
+                }
                 _ => None,
             },
+            Expr::ExtractValue { child, extraction } => {
+                let name = if let Expr::Literal(Literal::String(name)) = &**extraction { Some(name) } else { None };
+                self.part_of(self.with_fields(child)?, name)
+            }
+            Expr::Alias { expr, .. } => self.derived(expr),
+            Expr::SortOrder(order) => self.derived(&order.child),
+            Expr::Window(window) => self.derived(&window.function),
+            Expr::Case { branches, otherwise, .. } => {
+                self.widest_of(branches.iter().map(|(_, value)| value).chain(otherwise.as_deref()))
+            }
+            Expr::Function(call) => self.derived_from_call(call, expr),
+            _ => None,
+        }
+    }
+
+    /// The type of a field, an element or a map's value.
+    fn part_of(&self, parent: SparkType, name: Option<&String>) -> Option<SparkType> {
+        match (parent, name) {
+            (SparkType::Struct(schema), Some(name)) => {
+                Some(schema.fields.into_iter().find(|field| self.same_name(&field.name, name))?.data_type)
+            }
+            (SparkType::Array { element, .. }, Some(_)) => Some(SparkType::array(self.part_of(*element, name)?, true)),
+            (SparkType::Array { element: part, .. } | SparkType::Map { value: part, .. }, _) => Some(*part),
+            _ => None,
+        }
+    }
+
+    fn derived_from_call(&self, call: &Function, expr: &Expr) -> Option<SparkType> {
+        let (name, all) = (call.name.to_lowercase(), call.arguments.iter());
+        let first = || self.with_fields(call.arguments.first()?);
+        let list = |element: SparkType| SparkType::array(element, true);
+        match name.as_str() {
+            // The difference of two times is an interval too.
+            "+" | "-" | "try_add" | "try_subtract" => {
+                self.widest_of(all).filter(|it| types::interval_fields(it).is_some())
+            }
+            "abs" | "negative" | "positive" | "coalesce" | "nvl" | "ifnull" | "greatest" | "least" | "concat"
+            | "map_concat" | "array_union" | "array_intersect" | "array_except" => self.widest_of(all),
+            "min" | "max" | "sum" | "try_sum" | "first" | "first_value" | "last" | "last_value" | "any_value"
+            | "nth_value" | "mode" | "nullif" | "slice" | "reverse" | "shuffle" | "sort_array" | "array_sort"
+            | "array_distinct" | "array_compact" | "filter" | "map_filter" => first(),
+            "min_by" | "max_by" if all.len() == 2 => first(),
+            "lag" | "lead" => self.widest_of(all.step_by(2)),
+            "if" | "nvl2" => self.widest_of(all.skip(1)),
+            "when" => self.widest_of(call.arguments.chunks(2).filter_map(<[Expr]>::last)),
+            "array" => self.widest_of(all).map(list),
+            "array_repeat" | "collect_list" | "collect_set" | "array_agg" => first().map(list),
+            "array_append" | "array_prepend" | "array_insert" => {
+                Some(widest(&first()?, &list(self.with_fields(all.last()?)?)))
+            }
+            "element_at" | "try_element_at" | "get" | "array_min" | "array_max" | "flatten" => {
+                self.part_of(first()?, None)
+            }
+            "map_values" => self.part_of(first()?, None).map(list),
+            "map" | "create_map" => Some(SparkType::map(
+                self.widest_of(all.clone().step_by(2))?,
+                self.widest_of(all.skip(1).step_by(2))?,
+                true,
+            )),
+            "struct" | "named_struct" => {
+                let (step, built) = (if name == "struct" { 1 } else { 2 }, self.type_or_null(expr));
+                let members = types::struct_fields(&built)?.iter().zip(all.skip(step - 1).step_by(step));
+                let members =
+                    members.map(|(field, value)| Some(StructField::new(field.name(), self.with_fields(value)?, true)));
+                Some(SparkType::structure(members.collect::<Option<Vec<_>>>()?))
+            }
+            "from_json" | "from_csv" => self.constant_schema(&self.expr(call.arguments.get(1)?).ok()?).ok(),
             _ => None,
         }
     }

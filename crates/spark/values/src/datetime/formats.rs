@@ -1,6 +1,7 @@
 //! Dates and timestamps in JSON and CSV: the options `timeZone`, `dateFormat`, `timestampFormat` and
 //! `timestampNTZFormat`.
 
+use andiron_plan::spec::DataType as SparkType;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -16,11 +17,13 @@ pub struct TimeSettings {
     pub zone: Zone,
     /// `spark.sql.legacy.timeParserPolicy`.
     pub policy: ParserPolicy,
+    /// Whether `spark.sql.timestampType` is TIMESTAMP_NTZ.
+    pub prefers_ntz: bool,
 }
 
 impl From<Zone> for TimeSettings {
     fn from(zone: Zone) -> Self {
-        Self { zone, policy: ParserPolicy::Corrected }
+        Self { zone, policy: ParserPolicy::Corrected, prefers_ntz: false }
     }
 }
 
@@ -34,11 +37,12 @@ pub struct TimeFormats {
     timestamp_ntz: Option<Pattern>,
     /// `enableDateTimeParsingFallback`: a string that does not match its pattern is parsed again without it.
     fallback: bool,
+    prefers_ntz: bool,
 }
 
 impl TimeFormats {
     pub fn new(zone: Zone) -> Self {
-        Self { zone, date: None, timestamp: None, timestamp_ntz: None, fallback: false }
+        Self { zone, date: None, timestamp: None, timestamp_ntz: None, fallback: false, prefers_ntz: false }
     }
 
     pub fn for_reading(options: &Options, settings: TimeSettings) -> Result<Self, SparkError> {
@@ -62,6 +66,7 @@ impl TimeFormats {
             timestamp: pattern("timestampFormat", false),
             timestamp_ntz: pattern("timestampNTZFormat", true),
             fallback: false,
+            prefers_ntz: settings.prefers_ntz,
         })
     }
 
@@ -115,9 +120,12 @@ impl TimeFormats {
         matches!(pattern.parse(text, self.zone), Ok(Some(_)))
     }
 
-    /// Whether schema inference treats a string as a timestamp.
-    pub fn is_timestamp(&self, text: &str) -> bool {
-        matches!(self.read_timestamp(text), Ok(Some(_)))
+    /// The type of timestamp that schema inference gives to a string.
+    pub fn timestamp_type(&self, text: &str) -> Option<SparkType> {
+        if self.prefers_ntz && matches!(self.read_timestamp_ntz(text), Ok(Some(_))) {
+            return Some(SparkType::TimestampNtz);
+        }
+        matches!(self.read_timestamp(text), Ok(Some(_))).then_some(SparkType::Timestamp)
     }
 
     pub fn write_date(&self, out: &mut String, days: i32) -> Result<(), SparkError> {

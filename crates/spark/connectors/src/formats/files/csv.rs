@@ -25,7 +25,7 @@ use super::format::{Encoder, FileFormat};
 use super::input::{Blocks, LineEnd, TextFormat, lines, read_whole};
 use super::listing::{InferenceFiles, Listing};
 use super::options::{FILE_SELECTION, corrupt_column, only_corrupt_records};
-use super::output::{RowFormatter, text_encoder};
+use super::output::{RowFormatter, WithIntervalTexts, text_encoder};
 use super::paths::FoundFile;
 use super::scan::{FileSplit, RowReader};
 use crate::connector::{ConnectorSession, Pending};
@@ -74,7 +74,7 @@ impl FileFormat for Csv {
 
     fn encoder(&self, conf: &Conf, options: &Options, columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError> {
         let writer = CsvWriter::new(CsvWriteOptions::parse(options, conf.time_settings()?)?, columns)?;
-        text_encoder(Arc::new(writer), "csv", options)
+        text_encoder(Arc::new(WithIntervalTexts(writer, SparkType::Struct(columns.clone()))), "csv", options)
     }
 }
 

@@ -17,7 +17,7 @@ use super::format::{Encoder, FileFormat};
 use super::input::{Blocks, TextFormat, lines, read_whole};
 use super::listing::{InferenceFiles, Listing};
 use super::options::{FILE_SELECTION, JSON_READ, JSON_WRITE, check, corrupt_column, only_corrupt_records};
-use super::output::{RowFormatter, line_separator, text_encoder};
+use super::output::{RowFormatter, WithIntervalTexts, line_separator, text_encoder};
 use super::paths::FoundFile;
 use super::scan::{FileSplit, RowReader};
 use crate::connector::{ConnectorSession, Pending};
@@ -72,7 +72,7 @@ impl FileFormat for Json {
         Ok(Arc::new(JsonFileReader::new(options, values, TextFormat::parse(options)?, columns)?))
     }
 
-    fn encoder(&self, conf: &Conf, options: &Options, _columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError> {
+    fn encoder(&self, conf: &Conf, options: &Options, columns: &StructType) -> Result<Arc<dyn Encoder>, SparkError> {
         options.check("writing json", JSON_WRITE)?;
         let mut values = JsonWriteOptions::parse(options, conf.time_settings()?)?;
         if options.get("ignoreNullFields").is_none() {
@@ -80,7 +80,7 @@ impl FileFormat for Json {
         }
 
         let lines = JsonLines { writer: JsonWriter::new(values), separator: line_separator(options) };
-        text_encoder(Arc::new(lines), "json", options)
+        text_encoder(Arc::new(WithIntervalTexts(lines, SparkType::Struct(columns.clone()))), "json", options)
     }
 }
 

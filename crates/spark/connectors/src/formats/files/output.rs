@@ -3,6 +3,9 @@
 use std::io::{BufWriter, Write};
 use std::sync::Arc;
 
+use andiron_plan::spec::DataType as SparkType;
+use andiron_values::leaves::map_rows;
+use andiron_values::print::interval_texts;
 use andiron_values::{Options, SparkError};
 use arrow::array::RecordBatch;
 use arrow::datatypes::{Schema, SchemaRef};
@@ -19,6 +22,20 @@ pub(super) trait RowFormatter: Send + Sync {
     /// The text that each file ends with.
     fn footer(&self) -> &str {
         ""
+    }
+}
+
+/// A formatter that gets its intervals as text, which depends on the fields that the struct of the columns declares.
+pub(super) struct WithIntervalTexts<F>(pub(super) F, pub(super) SparkType);
+
+impl<F: RowFormatter> RowFormatter for WithIntervalTexts<F> {
+    fn format_header(&self, schema: &Schema, text: &mut String) {
+        self.0.format_header(schema, text);
+    }
+
+    fn format_rows(&self, batch: &RecordBatch, text: &mut String) -> Result<(), SparkError> {
+        let printed = self.1.has_refinement().then(|| map_rows(batch, &self.1, &interval_texts)).transpose()?;
+        self.0.format_rows(printed.as_ref().unwrap_or(batch), text)
     }
 }
 

@@ -3,6 +3,7 @@
 pub mod adapter;
 mod binary_text;
 pub mod conversion;
+mod intervals;
 mod merge;
 pub mod scan;
 mod skipping;
@@ -144,6 +145,9 @@ async fn infer_schema(
             let footer = DFParquetMetadata::new(&**store, object).fetch_metadata().await?;
             let leaves = variants::annotated_leaves(footer.file_metadata().schema());
             variants::restore(&mut columns, of_spark.as_ref(), &mut leaves.as_slice());
+        }
+        if let Some(declared) = &of_spark {
+            intervals::restore_fields(&mut columns, declared);
         }
         stored = stored.or(of_spark);
         merged = Some(merge::merge_schemas(&merged.unwrap_or_default(), &columns, case_sensitive)?);

@@ -6,7 +6,7 @@ use andiron_codecs::csv::number;
 use andiron_functions::scalar::cast::cast_array;
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_values::datetime::{TimeFormats, Zone};
-use andiron_values::{Exception, SparkError, settings, types};
+use andiron_values::{Exception, Options, SparkError, settings, types};
 use arrow::array::StringViewArray;
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
@@ -85,7 +85,7 @@ pub fn columns(files: &[FoundFile], session: &dyn ConnectorSession) -> Result<St
     }
 
     let infer = session.conf().value(settings::INFER_PARTITION_TYPES);
-    let times = TimeFormats::new(Zone::of_session(&session.conf().time_zone_name())?);
+    let times = TimeFormats::for_reading(&Options::default(), session.conf().time_settings()?)?;
     let fields = expected.iter().enumerate().map(|(i, name)| {
         let values = files.iter().filter_map(|file| file.folders[i].value.as_deref());
         let data_type = if infer {
@@ -109,15 +109,17 @@ fn type_of(value: &str, times: &TimeFormats) -> SparkType {
         SparkType::Double
     } else if times.is_date(value) {
         SparkType::Date
-    } else if value.len() >= 16 && times.is_timestamp(value) {
-        SparkType::Timestamp
+    } else if value.len() >= 16
+        && let Some(timestamp) = times.timestamp_type(value)
+    {
+        timestamp
     } else {
         SparkType::String
     }
 }
 
 fn common_type(a: SparkType, b: SparkType) -> SparkType {
-    use SparkType::{Date, Decimal, Double, Integer, Long, String, Timestamp};
+    use SparkType::{Date, Decimal, Double, Integer, Long, String, Timestamp, TimestampNtz};
     match (a, b) {
         (a, b) if a == b => a,
         (Integer, Long) | (Long, Integer) => Long,
@@ -126,7 +128,8 @@ fn common_type(a: SparkType, b: SparkType) -> SparkType {
             Decimal { precision: precision.max(20), scale: 0 }
         }
         (Decimal { precision: a, .. }, Decimal { precision: b, .. }) => Decimal { precision: a.max(b), scale: 0 },
-        (Date, Timestamp) | (Timestamp, Date) => Timestamp,
+        (Date | TimestampNtz, Date | TimestampNtz) => TimestampNtz,
+        (Date | Timestamp | TimestampNtz, Date | Timestamp | TimestampNtz) => Timestamp,
         _ => String,
     }
 }

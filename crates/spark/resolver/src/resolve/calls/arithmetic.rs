@@ -2,11 +2,13 @@
 
 use andiron_coercion::{TIMESTAMP_NTZ, decimal_for, decimal_type, tightest};
 use andiron_functions::scalar::arithmetic::{Mode, Operator as Arithmetic};
-use andiron_functions::scalar::intervals::{DAY_TIME, WHOLE_DAYS, YEAR_MONTH, is_ansi_interval, is_interval};
+use andiron_functions::scalar::intervals::{CALENDAR, DAY_TIME, WHOLE_DAYS, YEAR_MONTH, is_ansi_interval, is_interval};
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::{Arg, Nulls, instant};
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
+use andiron_values::settings::{self, SparkVersion};
 use arrow::datatypes::DataType;
+use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{Operator, binary_expr};
 
 use super::super::scope::{Scope, Typed, is_text};
@@ -120,7 +122,12 @@ impl Operation<'_> {
 
         let returns = match (&left.data_type, &right.data_type) {
             (&DataType::Decimal128(p1, s1), &DataType::Decimal128(p2, s2)) if self.operator != Arithmetic::Whole => {
-                decimal_type(self.operator, (p1.into(), s1.into()), (p2.into(), s2.into()))
+                decimal_type(
+                    self.operator,
+                    (p1.into(), s1.into()),
+                    (p2.into(), s2.into()),
+                    self.scope.session.conf().value(settings::DECIMAL_PRECISION_LOSS),
+                )
             }
             _ => DataType::Int64,
         };
@@ -147,10 +154,16 @@ impl Operation<'_> {
             _ if is_interval(l) && r == &YEAR_MONTH && !minus => self.plus_interval(right, left),
             _ if is_interval(r) => self.plus_interval(left, right),
             _ if is_interval(l) && !minus => self.plus_interval(right, left),
-            (DataType::Date32, DataType::Null) if !minus && scope.settings().spark_4 => scope.cast(right, &instant()),
+            (DataType::Date32, DataType::Null) | (DataType::Null, DataType::Date32)
+                if !minus && !scope.takes_null_for_days() =>
+            {
+                Ok(Typed::literal(ScalarValue::try_new_null(&instant())?))
+            }
             (DataType::Date32, _) if !minus => scope.call("date_add", vec![left, right], self.args.call_expr),
             (_, DataType::Date32) if !minus => scope.call("date_add", vec![right, left], self.args.call_expr),
-            (DataType::Date32, _) if r.is_numeric() => scope.call("date_sub", vec![left, right], self.args.call_expr),
+            (DataType::Date32, _) if r.is_numeric() || (r.is_null() && scope.takes_null_for_days()) => {
+                scope.call("date_sub", vec![left, right], self.args.call_expr)
+            }
             (_, DataType::Null) if !minus => scope.cast(right, l),
             _ if minus && !is_interval(l) => {
                 let (to, returns) = match (l, r) {
@@ -165,6 +178,7 @@ impl Operation<'_> {
                     return Err(self.args.type_error_at(0, "TIMESTAMP", l));
                 }
                 let values = vec![scope.cast(left, &to)?, scope.cast(right, &to)?];
+                let returns = if scope.session.conf().value(settings::LEGACY_INTERVAL) { CALENDAR } else { returns };
                 scope.apply("time_between", KernelId::TimeBetween, self.nulls(), returns, values)
             }
             _ => self.refuse(&left, &right),
@@ -203,7 +217,7 @@ impl Operation<'_> {
             Arithmetic::Multiply | Arithmetic::Divide if is_interval(l) => {
                 let returns = if l == &WHOLE_DAYS { DAY_TIME } else { l.clone() };
                 let nulls = if is_ansi_interval(l) { self.nulls() } else { Nulls::Always };
-                let values = self.scope.take_all(&mut self.args.with(vec![left, right]), &[Arg::Any, Arg::Double])?;
+                let values = self.scope.take_all(&mut self.args.with(vec![left, right]), &[Arg::Any, Arg::Number])?;
                 self.scope.apply(self.args.name, KernelId::IntervalScaled, nulls, returns, values)
             }
             Arithmetic::Multiply if is_interval(r) => self.interval_product(right, left),
@@ -213,6 +227,11 @@ impl Operation<'_> {
 }
 
 impl Scope<'_> {
+    /// Whether a NULL that is added to a date or subtracted from it is a number of days, as before Spark 4.1.
+    pub(in crate::resolve) fn takes_null_for_days(&self) -> bool {
+        self.session.conf().version() < SparkVersion { major: 4, minor: 1 }
+    }
+
     /// Converts an ANSI interval to its number of months or microseconds. Other values are unchanged.
     pub(super) fn amount(&self, value: Typed) -> Typed {
         if !is_ansi_interval(&value.data_type) {

@@ -19,6 +19,7 @@ pub(super) const RULES: &[Rule] = &[
     rule(&["named_struct"], 0..=MANY, named_struct),
     rule(&["array"], 0..=MANY, array),
     rule(&["array_repeat"], 2..=2, array_repeat),
+    rule(&["array_insert"], 3..=3, array_insert),
     rule(&["arrays_zip"], 0..=MANY, arrays_zip),
     rule(&["sequence"], 2..=3, sequence),
     rule(&["reverse"], 1..=1, reverse),
@@ -71,6 +72,20 @@ fn array_repeat(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 }
 
 /// A field is named after its argument if that is a column or an alias, and otherwise after its position.
+/// With the legacy setting, the position -1 is before the last element instead of after it.
+fn array_insert(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    if !scope.session.conf().value(settings::LEGACY_ARRAY_INSERT) {
+        return scope.call_definition(args);
+    }
+    let list = args.next()?;
+    let position = scope.with_shared_value(scope.take(args, Arg::Int)?, |position| {
+        let is_negative = scope.call_named("<", vec![position.clone(), Typed::literal(0i32.into())])?;
+        scope.call_named("-", vec![position, scope.cast(is_negative, &DataType::Int32)?])
+    })?;
+    let values = vec![list, position, args.next()?];
+    scope.call_definition(&mut args.with(values))
+}
+
 fn arrays_zip(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let values = scope.take_all(args, &[Arg::List])?;
     let fields = values.iter().enumerate().map(|(i, value)| {

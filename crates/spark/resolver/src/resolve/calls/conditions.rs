@@ -49,7 +49,7 @@ fn with_zero(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 /// `decode(value, search, result, ..., default)`. With two arguments it decodes bytes in a character set instead.
 fn decode(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     if args.count == 2 {
-        return scope.call_definition(args);
+        return super::texts::recode(scope, args);
     }
     scope.with_shared_value(args.next()?, |value| {
         let (sql, mut conditions, mut values) = (args.sql(), Vec::new(), Vec::new());

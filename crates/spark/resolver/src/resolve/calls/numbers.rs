@@ -1,9 +1,11 @@
 //! Numeric functions whose type depends on their arguments, and random functions, which take a seed.
 
-use andiron_coercion::{decimal_for, rounded_type};
+use andiron_coercion::{decimal_for, rounded_type, tightest};
+use andiron_functions::scalar::cast::CastRules;
 use andiron_functions::scalar::intervals::{is_ansi_interval, is_interval};
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::{Arg, Nulls};
+use andiron_values::conf::SparkVersion;
 use arrow::datatypes::DataType;
 
 use super::super::scope::{Scope, Typed};
@@ -62,6 +64,9 @@ fn ceil(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         DataType::Decimal128(precision, scale) => rounded_type(precision, scale, 0),
         _ => DataType::Int64,
     };
+    // Older versions saturate in ANSI mode too.
+    let ansi = scope.rules.ansi && scope.session.conf().version() >= SparkVersion { major: 4, minor: 2 };
+    let scope = Scope { rules: CastRules { ansi, ..scope.rules }, ..*scope };
     scope.apply(args.name, KernelId::Ceil, Nulls::Always, returns, vec![value])
 }
 
@@ -82,8 +87,10 @@ fn numeric_or_interval(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 
 fn nanvl(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let kind = if args.all(|data_type| data_type == &DataType::Float32) { Arg::Any } else { Arg::Double };
-    let values = scope.take_all(args, &[kind])?;
-    scope.apply(args.name, KernelId::Nanvl, Nulls::Given, type_of_first(&values), values)
+    let (value, other) = (scope.take(args, kind)?, scope.take(args, kind)?);
+    scope.with_shared_value(value, |value| {
+        scope.case(vec![scope.call_named("isnan", vec![value.clone()])?.expr], vec![other, value], &args.sql())
+    })
 }
 
 fn hex(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
@@ -132,7 +139,12 @@ fn seeded(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 
 fn uniform(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let (min, max) = (scope.take_constant(args, Arg::Number, "min")?, scope.take_constant(args, Arg::Number, "max")?);
-    let returns = scope.wider_type(&min.data_type, &max.data_type, false).unwrap_or(DataType::Float64);
+    let returns = match [&max.data_type, &min.data_type] {
+        [a, b] if a.is_integer() && b.is_integer() => tightest(a, b),
+        both if both.contains(&&DataType::Float64) => None,
+        both => both.into_iter().find(|it| it.is_floating()).or(both.into_iter().find(|it| it.is_decimal())).cloned(),
+    };
+    let returns = returns.unwrap_or(DataType::Float64);
     let (min, max) = (scope.cast(min, &DataType::Float64)?, scope.cast(max, &DataType::Float64)?);
     let width = scope.call_named("-", vec![max, min.clone()])?;
     let offset = scope.call_named("*", vec![width, scope.call("rand", args.rest(), args.call_expr)?])?;

@@ -30,7 +30,21 @@ pub(super) fn check(scope: &Scope<'_>, name: &str, values: &[Typed], call_expr: 
             format!("The function `{name}` requires the parameter `{parameter}` to be a foldable expression."),
         ))
     };
+    let is_malformed = |value: &Typed, to: &T| {
+        value.as_text().is_some()
+            && scope.cast_with_mode(value.clone(), to, true).and_then(|it| scope.folded(&it)).is_err()
+    };
     match (name, values) {
+        ("date_add" | "date_sub", [_, days]) if !scope.rules.ansi && is_malformed(days, &T::Int32) => {
+            let message = format!("The second argument of {name} function needs to be an integer.");
+            Err(SparkError::analysis("SECOND_FUNCTION_ARGUMENT_NOT_INTEGER", "22023", message)
+                .with("functionName", name))
+        }
+        ("uniform", [min, max, ..])
+            if let Some(index) = [min, max].iter().position(|it| is_malformed(it, &T::Float64)) =>
+        {
+            Err(call.type_error_at(index, "NUMERIC", types[index]))
+        }
         ("mask", []) => Err(SparkError::analysis(
             "REQUIRED_PARAMETER_NOT_FOUND",
             "4274K",
@@ -40,7 +54,10 @@ pub(super) fn check(scope: &Scope<'_>, name: &str, values: &[Typed], call_expr: 
             Err(invalid_parameter("ZERO_INDEX", name, "strfmt", "expects %1$, %2$ and so on, but got %0$"))
         }
         ("sort_array", [_, order]) => scope.foldable(order, "ascendingOrder", &call.sql()).map(drop),
-        ("ceil" | "floor", [_, scale]) if scope.constant_value(&scale.expr)?.is_none_or(|scale| scale.is_null()) => {
+        ("ceil" | "floor", [_, scale])
+            if is_malformed(scale, &T::Int32)
+                || scope.constant_value(&scale.expr)?.is_none_or(|scale| scale.is_null()) =>
+        {
             not_constant("NON_FOLDABLE_ARGUMENT", "42K08", "scale")
         }
         ("date_part", [field, _]) if scope.folded(field)?.is_none() => {

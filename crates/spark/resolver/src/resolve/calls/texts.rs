@@ -5,7 +5,7 @@ use andiron_connectors::connector::FileProperty;
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::number_format::NumberFormat;
 use andiron_functions::scalar::table::{Arg, Nulls};
-use andiron_values::types;
+use andiron_values::{settings, types};
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;
 
@@ -15,6 +15,8 @@ use super::{Args, MANY, Resolution, Rule, rule};
 
 pub(super) const RULES: &[Rule] = &[
     rule(&["concat"], 0..=MANY, concat),
+    rule(&["elt"], 2..=MANY, elt),
+    rule(&["encode"], 2..=2, recode),
     rule(&["mask"], 1..=5, mask),
     rule(&["regexp_replace"], 3..=4, regexp_replace),
     rule(&["is_valid_utf8", "validate_utf8", "try_validate_utf8"], 1..=1, utf8),
@@ -41,14 +43,15 @@ pub(super) const RULES: &[Rule] = &[
 ];
 
 fn type_name(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
-    let fields = scope.interval_fields([args.written(0)], &args.peek());
-    let spark_type = types::with_interval_fields(types::from_arrow_type(&args.peek())?, fields);
+    let declared = scope.with_interval_fields([args.written(0)], &args.peek());
+    let spark_type = declared.map_or_else(|| types::from_arrow_type(&args.peek()), Ok)?.without_udts();
     Ok(Typed::text(&andiron_plan::types::simple_string(&spark_type)))
 }
 
 fn to_binary(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     let values = args.rest();
-    let nullable = match values.get(1).and_then(Typed::as_text).map(str::to_lowercase).as_deref() {
+    let format = values.get(1).map(|format| scope.folded(&scope.to_text(format.clone())?)).transpose()?.flatten();
+    let nullable = match format.as_ref().and_then(Typed::as_text).map(str::to_lowercase).as_deref() {
         Some("base64") => scope.may_be_null(&values[0]),
         None | Some("hex" | "utf-8" | "utf8") => true,
         Some(_) => {
@@ -66,9 +69,33 @@ fn concat(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
         let values = scope.unify(args.rest(), &args.sql())?;
         return scope.apply("array_concat", KernelId::ArrayConcat, Nulls::Given, type_of_first(&values), values);
     }
-    let (kind, returns) =
-        if args.all(is_bytes) { (Arg::Bytes, DataType::BinaryView) } else { (Arg::Text, DataType::Utf8View) };
+    let (kind, returns) = if args.all(is_bytes) && !scope.session.conf().value(settings::CONCAT_BINARY_AS_STRING) {
+        (Arg::Bytes, DataType::BinaryView)
+    } else {
+        (Arg::Text, DataType::Utf8View)
+    };
     scope.apply(args.name, KernelId::Concat, Nulls::Given, returns, scope.take_all(args, &[kind])?)
+}
+
+fn elt(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    if !scope.session.conf().value(settings::ELT_OUTPUT_AS_STRING) {
+        return scope.call_definition(args);
+    }
+    let values = scope.take_all(args, &[Arg::Int, Arg::Text])?;
+    scope.call_definition(&mut args.with(values))
+}
+
+/// `encode` and `decode` with a character set. Spark 3 behaves as Spark 4 does with both of its legacy settings.
+pub(super) fn recode(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
+    let (kind, kernel, returns) = match args.name {
+        "encode" => (Arg::Text, KernelId::Encode, DataType::BinaryView),
+        _ => (Arg::Bytes, KernelId::Decode, DataType::Utf8View),
+    };
+    let mut values = scope.take_all(args, &[kind, Arg::Text])?;
+    for setting in [settings::JAVA_CHARSETS, settings::REPLACE_CODING_ERRORS] {
+        values.push(Typed::literal((!scope.settings().spark_4 || scope.session.conf().value(setting)).into()));
+    }
+    scope.apply(args.name, kernel, Nulls::Spark4, returns, values)
 }
 
 fn mask(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {

@@ -42,10 +42,11 @@ fn now() -> Typed {
     Typed { expr: cast(datafusion::functions::datetime::expr_fn::now(), instant()), data_type: instant() }
 }
 
-fn result_type(function: &str) -> DataType {
+fn result_type(scope: &Scope<'_>, function: &str) -> DataType {
     match function.rsplit('_').next() {
         Some("date") => DataType::Date32,
         Some("ntz") => TIMESTAMP_NTZ,
+        Some("timestamp") if scope.session.conf().prefers_ntz() => TIMESTAMP_NTZ,
         _ => instant(),
     }
 }
@@ -62,7 +63,7 @@ fn unix_timestamp(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
 }
 
 fn to_timestamp(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
-    let returns = result_type(args.name);
+    let returns = result_type(scope, args.name);
     let value = match args.peek() {
         DataType::Date32 | DataType::Timestamp(..) if args.count == 2 => {
             let value = args.next()?;
@@ -99,7 +100,7 @@ fn make_timestamp(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {
     }
     args.check_arity(&(6..=7))?;
     let values = scope.take_all(args, &[Int, Int, Int, Int, Int, Seconds, Text])?;
-    scope.apply(args.name, KernelId::MakeTimestamp, Nulls::Failure, result_type(args.name), values)
+    scope.apply(args.name, KernelId::MakeTimestamp, Nulls::Failure, result_type(scope, args.name), values)
 }
 
 fn make_interval(scope: &Scope<'_>, args: &mut Args<'_>) -> Resolution {

@@ -156,7 +156,10 @@ impl LegacyPattern {
     }
 
     pub(super) fn format(&self, moment: &Moment, out: &mut String) {
-        let offset = moment.zoned.map_or(0, |zoned| zoned.offset);
+        // Java's old time zones have no history before 1900.
+        let is_early = moment.get(Field::Year) < 1900;
+        let standard = |zone: Zone| seasonal_offsets(zone).into_iter().min().unwrap_or(0);
+        let offset = moment.zoned.map_or(0, |zoned| if is_early { standard(zoned.zone) } else { zoned.offset });
         for part in &self.parts {
             let (letter, count) = match *part {
                 Part::Literal(c) => {
@@ -165,7 +168,10 @@ impl LegacyPattern {
                 }
                 Part::Letters(letter, count) => (letter, count),
             };
-            let value = value_of(letter, moment, self.fraction_units());
+            let value = match value_of(letter, moment, self.fraction_units()) {
+                weekday if matches!(letter, b'E' | b'u') => (weekday - 1 + julian_lag(moment)).rem_euclid(7) + 1,
+                value => value,
+            };
 
             let name = |names: &[&'static str], first: i64| names.get((value - first) as usize).copied().unwrap_or("");
             match (letter, count) {
@@ -192,8 +198,7 @@ impl LegacyPattern {
 
 /// Reads a zone name, trying those of the session time zone first. A name denotes one offset, regardless of the date.
 fn read_zone_name(session: Zone, reader: &mut Reader<'_>) -> Option<Zone> {
-    const JANUARY_2024_US: i64 = 19_723 * DAY_US;
-    let seasons = [JANUARY_2024_US, JANUARY_2024_US + 182 * DAY_US].map(|utc_us| session.offset_at(utc_us));
+    let seasons = seasonal_offsets(session);
     let offsets = [seasons[0].min(seasons[1]), seasons[0].max(seasons[1])];
     for names in [NameLength::Long, NameLength::Short].into_iter().filter_map(|length| names_of(session, length)) {
         if let Some(index) = reader.one_of(&names[..2]) {
@@ -220,6 +225,19 @@ fn within_century(short_year: i64) -> i64 {
 /// The last Sunday on or before a day.
 fn week_start(days: i64) -> i64 {
     days - (weekday(days) + 1) % 7
+}
+
+/// A zone's offsets of today, in January and in July.
+fn seasonal_offsets(zone: Zone) -> [i32; 2] {
+    const JANUARY_2024_US: i64 = 19_723 * DAY_US;
+    [JANUARY_2024_US, JANUARY_2024_US + 182 * DAY_US].map(|utc_us| zone.offset_at(utc_us))
+}
+
+/// The days by which a date is later in the Julian calendar, in which the legacy formats take dates before 1582-10-05.
+fn julian_lag(moment: &Moment) -> i64 {
+    const END_OF_JULIAN_CALENDAR_DAYS: i64 = -141_437;
+    let year = moment.get(Field::Year) - i64::from(moment.get(Field::Month) < 3);
+    if moment.days < END_OF_JULIAN_CALENDAR_DAYS { year.div_euclid(100) - year.div_euclid(400) - 2 } else { 0 }
 }
 
 /// The value of the field that a pattern letter denotes.

@@ -13,7 +13,7 @@ use arrow::array::{Array, ArrayRef, AsArray, ListArray, MapArray, StructArray, n
 use arrow::compute::{CastOptions, cast, cast_with_options};
 use arrow::datatypes::{DataType, FieldRef, Fields, TimeUnit};
 
-use super::variants;
+use super::{intervals, variants};
 
 /// The conversion from a type of a file to a type of a table.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -25,6 +25,7 @@ pub(super) enum Conversion {
     Text,
     Null(DataType),
     Variant,
+    WholeDays,
     /// For each of the table's fields, the index and conversion of the file's, if it has one.
     Struct(Fields, Vec<Option<(usize, Conversion)>>),
     List(FieldRef, Box<Conversion>),
@@ -42,6 +43,7 @@ impl Conversion {
         Ok(match (from, to) {
             _ if from == to => Self::Unchanged,
             (DataType::Null, _) => Self::Null(to.clone()),
+            (DataType::Int64, DataType::Duration(TimeUnit::Second)) => Self::WholeDays,
             _ if is_variant(to) && variants::has_variant_fields(from) => Self::Variant,
             (DataType::Struct(stored), DataType::Struct(target)) if !is_variant(to) => {
                 let fields = target.iter().map(|field| {
@@ -79,6 +81,7 @@ impl Conversion {
             Self::Cast(to) => cast_with_options(values, to, &CastOptions { safe: false, ..CastOptions::default() })?,
             Self::Text => Arc::new(to_text(&cast(values, &DataType::BinaryView)?, Zone::UTC)?),
             Self::Null(to) => new_null_array(to, values.len()),
+            Self::WholeDays => intervals::whole_days(values),
             Self::Variant => variants::read(values.as_struct())?,
             Self::Struct(fields, sources) => {
                 let stored = values.as_struct();
