@@ -368,7 +368,7 @@ impl Resolver<'_> {
         let words = arrow::array::StringViewArray::from_iter_values(all.iter().map(|(word, _)| word));
         let reserved = arrow::array::BooleanArray::from_iter(all.iter().map(|(_, reserved)| *reserved && is_enforced));
         let columns: [(_, ArrayRef, _); 2] =
-            [("keyword", Arc::new(words), true), ("reserved", Arc::new(reserved), true)];
+            [("keyword", Arc::new(words), false), ("reserved", Arc::new(reserved), false)];
         let batch = RecordBatch::try_from_iter_with_nullable(columns)?;
         self.rows(batch.schema(), vec![batch])
     }

@@ -27,7 +27,13 @@ impl Scope<'_> {
     }
 
     /// An explicit cast of the resolved `value` of an expression.
-    pub(in crate::resolve) fn cast_value(&self, value: Typed, expr: &spec::Expr, target: &SparkType, mode: CastMode) -> Resolution {
+    pub(in crate::resolve) fn cast_value(
+        &self,
+        value: Typed,
+        expr: &spec::Expr,
+        target: &SparkType,
+        mode: CastMode,
+    ) -> Resolution {
         let to = types::to_arrow(target)?;
         if !collation::occurs_in(&value.data_type) && !collation::occurs_in(&to) {
             return self.plain_cast(expr, value, (target, to), mode);
@@ -79,9 +85,8 @@ impl Scope<'_> {
         }
         check_cast(from, &to, ansi, is_try)?;
 
-        if is_text(&to) && types::is_complex(from) {
-            return self.cast_with_mode(self.with_printed_intervals(expr, value)?, &to, ansi);
-        }
+        let value = if is_text(&to) && from.is_nested() { self.with_printed_intervals(expr, value)? } else { value };
+        let from = &value.data_type;
         let source_fields = self.with_interval_fields([expr], from).as_ref().and_then(types::interval_fields);
         if let Some(fields) = types::interval_fields(target).or(source_fields).filter(|_| from != &DataType::Null) {
             let nulls = if (is_try && !is_up_cast(from, &to)) || forces_nullable(from, &to) {
