@@ -13,8 +13,8 @@ from sql_tools import BRINGS_ITS_PYSPARK, TOOLS, WITHOUT_DELTA
 REQUIREMENTS = "dataframe-libraries"
 # By package: the arguments of pytest, and how many tests pass at least.
 SUITES = {
-    "ibis-framework": (["-p", "ibis_tables", "-m", "pyspark and not examples and not tpch and not tpcds", "ibis/backends"], 1),
-    "narwhals": (["--constructors=pyspark[connect]", "-k", "spark", "tests"], 1),
+    "ibis-framework": (["-p", "ibis_tables", "-m", "pyspark and not examples and not tpch and not tpcds", "ibis/backends"], 1550),
+    "narwhals": (["--constructors=pyspark[connect]", "-k", "spark", "tests"], 1200),
 }
 
 pytestmark = [pytest.mark.spark, pytest.mark.wide, BRINGS_ITS_PYSPARK]

@@ -36,11 +36,11 @@ ERRORS = {
     "SELECT * FROM missing": ("AnalysisException", True),
     "SELECT `${missing}` FROM range(1)": ("AnalysisException", True),
     "SELECT 1 1": ("ParseException", True),
-    "SELECT array(1) + 1": ("AnalysisException", False),
+    "SELECT split('a')": ("AnalysisException", False),
     "SELECT 1 / id FROM range(1)": ("SparkArithmeticException", True),
     "SELECT CAST('x' AS INT)": ("SparkNumberFormatException", True),
     "DESCRIBE HISTORY delta.`/no/such/table`": ("AnalysisException", False),
-    "SELECT raise_error('${user.name} stopped')": ("SparkRuntimeException", True),
+    "SELECT raise_error('${user.name} stopped')": ("SparkRuntimeException", False),
 }
 
 pytestmark = [pytest.mark.spark, pytest.mark.wide, BRINGS_ITS_PYSPARK]
@@ -56,7 +56,8 @@ def client(python, *arguments):
     needs("Spark's JDBC driver", "java")
     jars = pathlib.Path(spark_home(python), "jars")
     command = ["java", "-XX:TieredStopAtLevel=1", "--add-opens=java.base/java.nio=ALL-UNNAMED", "-cp", f"{jars}/connect-repl/*:{jars}/*"]
-    done = subprocess.run([*command, HERE / "java/SparkClient.java", *arguments], capture_output=True, text=True, timeout=600)
+    done = subprocess.run([*command, HERE / "java/SparkClient.java", *arguments], env={**os.environ, "SPARK_LOCAL_IP": "127.0.0.1"},
+                          capture_output=True, text=True, timeout=600)
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout.splitlines()
 

@@ -18,10 +18,11 @@ from ibis.backends.conftest import TEST_TABLES
 from ibis.backends.pyspark.tests.conftest import TestConf
 
 ROWS = {"diamonds": 53_940, "batting": 20_000, "awards_players": 6_078, "astronauts": 1_277}
-# The values of the columns that tests filter or join by.
+# The values of the columns that tests filter, join or group by.
 VALUES: dict[str, list[Any]] = {
     "playerID": [f"player{number:04}" for number in range(3000)],
-    "yearID": list(range(1970, 2016)),
+    "yearID": [*range(1871, 1878), *range(1977, 2016)],
+    "name": ["Ross, Jerry L.", "Chang-Diaz, Franklin R."] * 3 + [f"astronaut {number}" for number in range(20)],
     "lgID": ["AL", "NL", "ML"],
     "cut": ["Fair", "Good", "Very Good", "Premium", "Ideal"],
     "color": list("DEFGHIJ"),
@@ -30,7 +31,7 @@ VALUES: dict[str, list[Any]] = {
 
 def all_types() -> pa.Table:
     """Ten rows for each day of two years."""
-    rows = []
+    rows: list[list[Any]] = []
     days = [datetime.datetime(2009, 1, 1) + datetime.timedelta(days=day) for day in range(730)]
     for _, month in itertools.groupby(days, key=lambda day: day.month):
         milliseconds = 0

@@ -81,6 +81,14 @@ async fn first_and_last_see_the_rows_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_sort_below_a_generator_orders_the_ties_of_a_sort_above() {
+    let session = session(None);
+    view(&session, "t", 3, 30_000, 10);
+    let twice = query("SELECT n, explode(array(2, 1)) AS copy FROM (SELECT * FROM t ORDER BY n DESC) ORDER BY copy");
+    assert!(numbers(&session, &twice).await.into_iter().eq((0..30_000).rev().chain((0..30_000).rev())));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn coalesce_merges_adjacent_partitions_and_a_local_sort_keeps_them() {
     let session = session(None);
     view(&session, "t", 6, 60_000, 10);

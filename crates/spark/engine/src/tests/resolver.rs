@@ -305,6 +305,30 @@ async fn a_json_column_is_expanded_and_parsed_once() {
 }
 
 #[tokio::test]
+async fn the_schema_of_a_table_of_files_has_its_comments() {
+    let folder = tempfile::tempdir().unwrap();
+    let options = crate::EngineOptions { warehouse_dir: folder.path().to_owned(), ..crate::EngineOptions::default() };
+    let session = crate::Engine::new(options).session("u", "s");
+    let create = "create table t (a int comment 'key', b int) using parquet";
+    let create = andiron_plan::sql::statement(create, &andiron_plan::sql::Parameters::default()).unwrap();
+    session.command(&Command::Sql(Box::new(create))).await.unwrap();
+    let columns = session.resolve(&query("select * from t")).await.unwrap().columns;
+    assert_eq!(columns[0].metadata["comment"], "key");
+    assert!(columns[1].metadata.is_empty());
+}
+
+#[tokio::test]
+async fn the_name_of_a_dataframes_view_may_be_in_backticks() {
+    let session = session();
+    for (name, is_global, used) in [("`a.b`", false, "`a.b`"), ("`t`", true, "global_temp.t"), ("c-d", false, "`c-d`")]
+    {
+        let view = Command::CreateView { input: query("select 1"), name: name.to_owned(), is_global, replace: false };
+        session.command(&view).await.unwrap();
+        assert_eq!(sorted(&session, &format!("select * from {used}")).await, ["1"]);
+    }
+}
+
+#[tokio::test]
 async fn a_view_is_shown_and_its_schema_is_printed() {
     let session = session();
     let view = Command::CreateView {
@@ -364,7 +388,7 @@ async fn moments_of_local_rows_have_the_digits_of_spark_on_two_cores() {
 }
 
 async fn create_view(session: &Session, name: &str, text: &str) {
-    andiron_resolver::create_view::from_dataframe(session, &query(text), name, false, true).await.unwrap();
+    crate::command::view_command::from_dataframe(session, &query(text), name, false, true).await.unwrap();
 }
 
 #[tokio::test]

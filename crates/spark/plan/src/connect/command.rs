@@ -57,7 +57,7 @@ impl Lower<'_> {
             CommandType::RegisterDataSource(source) => data_source(source).map(Command::RegisterDataSource),
             CommandType::CreateResourceProfileCommand(_) => other("CreateResourceProfileCommand"),
             CommandType::ExecuteExternalCommand(_) => other("ExecuteExternalCommand"),
-            CommandType::PipelineCommand(_) => other("PipelineCommand"),
+            CommandType::PipelineCommand(_) => other("of Declarative Pipelines"),
         }
     }
 

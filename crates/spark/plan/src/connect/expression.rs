@@ -179,6 +179,11 @@ impl Lower<'_> {
             is_internal,
         } = function;
         let mut arguments = self.expressions(arguments)?;
+        if *is_internal != Some(false)
+            && let Some(call) = super::pandas::equivalent(function_name, &arguments)?
+        {
+            return Ok(call);
+        }
 
         // `F.when(..)` is CASE. Its arguments alternate between conditions and values; an odd last one is the ELSE.
         if function_name.eq_ignore_ascii_case("when") && arguments.len() >= 2 {

@@ -29,11 +29,11 @@ impl Lower<'_> {
 
     pub(super) fn join(&mut self, message: &proto::Join) -> Result<RelationNode, PlanError> {
         let proto::Join { left, right, join_condition, join_type, using_columns, join_data_type } = message;
-        if join_data_type.is_some() {
-            return Err(PlanError::unsupported("joinWith"));
-        }
         let kind = join_kind(*join_type)?;
-        self.joined(left, right, kind, join_condition.as_ref(), using_columns)
+        match (self.joined(left, right, kind, join_condition.as_ref(), using_columns)?, join_data_type) {
+            (RelationNode::Join(join), Some(types)) => super::join_with::paired(join, *types),
+            (node, _) => Ok(node),
+        }
     }
 
     pub(super) fn lateral_join(&mut self, message: &proto::LateralJoin) -> Result<RelationNode, PlanError> {
