@@ -101,8 +101,20 @@ def test_python_and_sql_functions_share_their_names(session):
     refused(session, "CREATE FUNCTION kept() RETURN origin()", "INVALID_TEMP_OBJ_REFERENCE")
 
 
+def test_the_rules_of_a_table_do_not_depend_on_a_session(session):
+    run(session, "DECLARE n = 1", "DECLARE most = 9", "CREATE FUNCTION small(x INT) RETURN x < 9", "CREATE TABLE checked (n INT)",
+        "ALTER TABLE checked ADD CONSTRAINT positive CHECK (n > 0)")
+    refused(session, "ALTER TABLE checked ADD CONSTRAINT c CHECK (n < most)", "the variable most")
+    refused(session, "ALTER TABLE checked ADD CONSTRAINT c CHECK (small(n))", "the SQL function small")
+    refused(session, "CREATE TABLE made (a INT, b INT GENERATED ALWAYS AS (a + n))", "the variable n")
+    refused(session, "CREATE TABLE made (a INT DEFAULT session.n) USING parquet", "the variable session.n")
+    refused(session, "INSERT INTO checked VALUES (n - 1)", "positive")
+
+
 def test_what_would_not_end_is_refused(session):
     run(session, "DECLARE again = 'EXECUTE IMMEDIATE again'", "CREATE TEMPORARY FUNCTION f0(x INT) RETURN x")
+    run(session, "CREATE TEMPORARY VIEW calling AS SELECT f0(1) AS x")
+    refused(session, "CREATE OR REPLACE TEMPORARY FUNCTION f0(x INT) RETURN (SELECT x FROM calling)", "CYCLIC_FUNCTION_REFERENCE")
     refused(session, "EXECUTE IMMEDIATE again", "NESTED_EXECUTE_IMMEDIATE")
     with pytest.raises(PySparkException, match="PLAN_TOO_LARGE"):
         run(session, *(f"CREATE TEMPORARY FUNCTION f{n + 1}(x INT) RETURN " + " + ".join([f"f{n}(x)"] * 12) for n in range(9)))

@@ -111,7 +111,9 @@ pub fn positional<'a>(function: &str, arguments: &'a [Expr]) -> Result<Cow<'a, [
             let found = parameters.iter().position(|known| known.eq_ignore_ascii_case(name));
             index =
                 found.ok_or_else(|| refuse("UNRECOGNIZED_PARAMETER_NAME", format!("it has no parameter `{name}`")))?;
-        } else if given.get(index) != Some(&None) {
+        }
+        let is_in_order = || arguments[first_named..].iter().all(is_named);
+        if given.get(index).is_none_or(|earlier| earlier.is_some() && !is_in_order()) {
             return Err(refuse(
                 "UNEXPECTED_POSITIONAL_ARGUMENT",
                 "a positional argument follows a named one".to_owned(),
@@ -493,7 +495,8 @@ fn literal_text(literal: &Literal) -> String {
             format!("map({})", parts.collect::<Vec<_>>().join(", "))
         }
         Literal::Struct { struct_type, values } => {
-            let parts = struct_type.fields.iter().zip(values).flat_map(|(it, value)| [it.name.clone(), literal_text(value)]);
+            let parts =
+                struct_type.fields.iter().zip(values).flat_map(|(it, value)| [it.name.clone(), literal_text(value)]);
             format!("named_struct({})", parts.collect::<Vec<_>>().join(", "))
         }
         other => format!("{other:?}"),

@@ -137,7 +137,7 @@ pub fn function_exists(session: &ResolverSession, name: &str) -> Result<bool, Sp
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Names {
     definitions: HashMap<String, Resolved>,
-    /// The definitions that a WITH here does not simply hide: see [`Resolver::with_definitions`].
+    /// The definitions that a WITH here does not hide under a legacy policy: see [`Resolver::with_definitions`].
     contested: Vec<String>,
     /// The relations that subqueries refer to by plan id.
     references: Vec<Relation>,
@@ -290,7 +290,9 @@ impl<'a> Resolver<'a> {
                 (_, Some(below)) => {
                     let (input, hidden) = self.with_hidden(below, names, depth).await?;
                     self.note_outer_columns(noted, &input, &node.expressions());
-                    self.over_input(node, input, hidden, names, depth).await?
+                    let output = self.over_input(node, input, hidden, names, depth).await?;
+                    self.outer.confirm(noted, &output.0.plan);
+                    output
                 }
                 _ => (self.source(node, names, depth).boxed().await?, Hidden::default()),
             };

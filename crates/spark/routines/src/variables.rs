@@ -20,7 +20,7 @@ pub fn find(session: &CatalogSession, name: &[String]) -> Option<Arc<Variable>> 
 }
 
 /// The variable that a name begins with, and how many of its parts name that. The others are nested fields.
-pub(crate) fn at_start(session: &CatalogSession, name: &[String]) -> Option<(Arc<Variable>, usize)> {
+pub fn at_start(session: &CatalogSession, name: &[String]) -> Option<(Arc<Variable>, usize)> {
     (1..=name.len()).rev().find_map(|parts| Some((find(session, &name[..parts])?, parts)))
 }
 

@@ -1,14 +1,16 @@
-//! SET and RESET, and the statements of functions and variables.
+//! SET and RESET, the statements of functions and variables, and where these may not be used.
 
-use andiron_plan::spec::{RoutineStatement as Routine, Statement};
-use andiron_plan::sql::name_parts;
-use andiron_resolver::ResolverSession;
+use andiron_catalog::functions;
+use andiron_plan::spec::{RoutineStatement as Routine, Statement, StructField, TableChange, TableOperation};
+use andiron_plan::sql::{self, name_parts};
+use andiron_resolver::{ResolverSession, resolve};
+use andiron_routines::references::References;
 use andiron_routines::variables;
 use andiron_values::SparkError;
 use andiron_values::conf::SparkVersion;
 use andiron_values::error::quote_name;
 
-use super::{CommandOutcome, boxed_statement, done, function_command, indirect, variable_command};
+use super::{CommandOutcome, boxed_statement, done, function_command, indirect, table_command, variable_command};
 
 pub(super) async fn run(session: &ResolverSession, routine: &Routine) -> Result<CommandOutcome, SparkError> {
     match routine {
@@ -54,4 +56,42 @@ pub(super) fn reset_all(session: &ResolverSession) -> CommandOutcome {
         let _ = session.conf().reset(&key);
     }
     CommandOutcome::Done
+}
+
+/// Fails if a statement gives a table a constraint, generated column or default that uses a variable or a function in
+/// SQL. Other sessions and other engines could not write to the table.
+pub(super) async fn check_table_rules(session: &ResolverSession, statement: &Statement) -> Result<(), SparkError> {
+    let (texts, mut columns): (Vec<&str>, _) = match statement {
+        Statement::CreateTable(create) if let Some(schema) = &create.schema => {
+            let of_key = |key| schema.fields.iter().filter_map(move |field| field.metadata.get(key)?.as_str());
+            (of_key(StructField::GENERATED).chain(of_key(StructField::DEFAULT)).collect(), schema.fields.clone())
+        }
+        Statement::OnTable { operation: TableOperation::Alter(change), .. } => match change {
+            TableChange::AddConstraint { condition, .. } => (vec![condition], Vec::new()),
+            TableChange::ChangeColumns(changes) => {
+                (changes.iter().filter_map(|(_, change)| change.default.as_ref()?.as_deref()).collect(), Vec::new())
+            }
+            _ => return Ok(()),
+        },
+        _ => return Ok(()),
+    };
+
+    let refused = |what| SparkError::unsupported(format!("{what} in a constraint, generated column or default"));
+    for expr in texts.into_iter().flat_map(sql::expression) {
+        let References { calls, attributes } = References::of(vec![&expr]);
+        for (name, _) in calls.into_iter().filter(|(name, _)| !resolve::is_built_in(name)) {
+            if functions::find(session, &Vec::from_iter(name.split('.').map(str::to_owned))).await?.is_some() {
+                return Err(refused(format!("the SQL function {name}")));
+            }
+        }
+        for name in attributes.into_iter().filter(|name| variables::at_start(session, name).is_some()) {
+            if let Statement::OnTable { table, .. } = statement {
+                columns = session.analyze_schema(&table_command::read(table)).await?.fields;
+            }
+            if !columns.iter().any(|column| column.name.eq_ignore_ascii_case(&name[0])) {
+                return Err(refused(format!("the variable {}", name.join("."))));
+            }
+        }
+    }
+    Ok(())
 }

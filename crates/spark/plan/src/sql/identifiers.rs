@@ -43,11 +43,11 @@ fn argument(tokens: &[Token<'_>], parameters: &Parameters) -> Result<Option<(Str
         return Ok(None);
     }
 
-    let mut name = String::new();
+    let (mut name, mut follows_value) = (String::new(), false);
     while let Some((at, token)) = tokens.next() {
         let value = match (token.kind, &*token.text) {
-            (Kind::Symbol, ")") if at > 1 => return Ok(Some((name, at))),
-            (Kind::Symbol, "||") => continue,
+            (Kind::Symbol, ")") if follows_value => return Ok(Some((name, at))),
+            (Kind::Symbol, "||") if std::mem::take(&mut follows_value) => continue,
             (Kind::String, text) => Expr::Literal(Literal::String(text.to_owned())),
             (Kind::Symbol, "?") => parameters.value(token)?,
             (Kind::Symbol, ":") if let Some((_, name)) = tokens.next() => parameters.value(name)?,
@@ -55,6 +55,7 @@ fn argument(tokens: &[Token<'_>], parameters: &Parameters) -> Result<Option<(Str
         };
         let Expr::Literal(Literal::String(text)) = value else { break };
         name += &text;
+        follows_value = true;
     }
     Ok(None)
 }

@@ -33,7 +33,7 @@ impl Parser<'_> {
         if !key.is_empty() && !self.is_key(key) {
             let message = "Expected format is 'RESET' or 'RESET key'. If you want to include special characters in key, \
                 please use quotes, e.g., RESET `key`.";
-            self.reject(start, "INVALID_RESET_COMMAND_FORMAT", "42000", message);
+            self.reject(start - 1, "INVALID_RESET_COMMAND_FORMAT", "42000", message);
         }
         Some(key.to_owned()).filter(|key| !key.is_empty())
     }
@@ -63,7 +63,7 @@ impl Parser<'_> {
             if !self.is_key(key) {
                 let message = "Expected format is 'SET', 'SET key', or 'SET key=value'. If you want to include special \
                     characters in key, or include semicolon in value, please use backquotes, e.g., SET `key`=`value`.";
-                self.reject(start, "INVALID_SET_SYNTAX", "42000", message);
+                self.reject(start - 1, "INVALID_SET_SYNTAX", "42000", message);
             }
             key.to_owned()
         };
@@ -87,7 +87,7 @@ impl Parser<'_> {
         let zone = if self.is_string() { Some(self.take()) } else { self.zone_offset()? };
         let is_local = zone.is_none() && self.eat("LOCAL");
         if !self.rest().is_empty() || zone.is_none() && !is_local {
-            self.reject(start, "_LEGACY_ERROR_TEMP_0045", "42601", "Invalid time zone displacement value.");
+            self.reject(start - 3, "_LEGACY_ERROR_TEMP_0045", "42601", "Invalid time zone displacement value.");
         }
         Ok(zone.map_or(Statement::SetLocalTimeZone, |zone| Statement::Set {
             key: Some(TIME_ZONE.to_owned()),

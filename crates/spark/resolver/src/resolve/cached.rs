@@ -24,7 +24,7 @@ impl Sources {
         known.extend(new);
     }
 
-    fn list(&self) -> Vec<Source> {
+    pub(super) fn list(&self) -> Vec<Source> {
         self.0.lock().clone()
     }
 }

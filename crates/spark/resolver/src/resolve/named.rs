@@ -317,8 +317,10 @@ impl Resolver<'_> {
             let by_name = unused
                 .iter()
                 .position(|item| item.as_ref().is_some_and(|item| self.same_name(&item.name, &field.name)));
-            // The generated name of an expression may differ between versions.
-            let index = by_name.or((field.name.contains('(') && expected.len() == actual.len()).then_some(position));
+            // The generated name of an expression may differ between versions, and may have been that of another one.
+            let by_position = (field.name.contains('(') && expected.len() == actual.len()).then_some(position);
+            let is_repeated = expected.iter().filter(|(name, _)| *name == field.name).count() > 1;
+            let index = if is_repeated { by_position.or(by_name) } else { by_name.or(by_position) };
             let Some((index, mut item)) = index.and_then(|index| Some((index, unused[index].take()?))) else {
                 return Err(missing_view_column(&view.name, &field.name));
             };

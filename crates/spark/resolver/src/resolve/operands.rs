@@ -98,7 +98,7 @@ impl Scope<'_> {
 
     /// See [`keys::normalized`].
     pub(super) fn normalized(&self, value: Typed) -> Typed {
-        if !keys::contains(&value.data_type, DataType::is_floating) {
+        if !keys::needs_normalizing(&value.data_type) {
             return value;
         }
         self.run("normalize", KernelId::Normalize, Nulls::Given, value.data_type, vec![value.expr])

@@ -56,6 +56,9 @@ impl Resolver<'_> {
         };
 
         for level_number in 1.. {
+            if !level.plan.all_out_ref_exprs().is_empty() {
+                return Err(SparkError::unsupported("WITH RECURSIVE that refers to an outer query or to a parameter"));
+            }
             let (first, before, mut batches) = (all.len(), rows, self.session.runner().run(&level).await?);
             while let Some(batch) = batches.try_next().await? {
                 rows += batch.num_rows();

@@ -11,7 +11,8 @@ use andiron_routines::limits::EXPANDED_FUNCTION_NODES_MAX;
 use andiron_routines::references::References;
 use andiron_routines::{calls, lookup};
 
-use andiron_values::{SparkError, types};
+use andiron_strings::Strength;
+use andiron_values::{SparkError, collation, types};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
@@ -68,6 +69,7 @@ impl Resolver<'_> {
     ) -> BoxFuture<'static, Result<Body, SparkError>> {
         let (context, is_stored) = (ViewContext::of_function(&function, is_new, names), names.is_stored);
         let (session, ids) = (self.session.with_settings(&function.settings), self.ids.clone());
+        session.conf().unset(super::strings::DEFAULT_COLLATION);
         let resolve = async move {
             let names = Names { view: Some(context?), is_stored, ..Names::default() };
             Resolver { ids, ..Resolver::new(&session)? }.own_body(function, &names, depth).await
@@ -186,7 +188,12 @@ impl Scope<'_> {
     /// The value of a variable or of its field.
     pub(super) fn session_variable(&self, name: &[String]) -> Option<Result<Typed, SparkError>> {
         Some(self.routines.variable(name)?.and_then(|(variable, parts)| {
-            name[parts..].iter().try_fold(Typed::literal(variable.value.clone()), |value, part| self.field(value, part))
+            let (mut value, data_type) = (Typed::literal(variable.value.clone()), variable.value.data_type());
+            // Its collation prevails over that of a literal.
+            if collation::occurs_in(&data_type) {
+                value = value.collated_as(&data_type, Strength::Implicit);
+            }
+            name[parts..].iter().try_fold(value, |value, part| self.field(value, part))
         }))
     }
 }

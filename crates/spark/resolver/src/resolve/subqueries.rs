@@ -36,8 +36,8 @@ pub(crate) struct Outer {
     aggregates: Option<Arc<Mutex<Aggregates>>>,
     /// For a subquery in HAVING: the select list, whose aliases it may use.
     select_list: Vec<spec::Expr>,
-    /// The columns that the subquery refers to, which are part of its name.
-    noted: Arc<Mutex<Vec<String>>>,
+    /// The columns that the subquery refers to, which are part of its name: as written, and their internal names.
+    noted: Arc<Mutex<Vec<(String, String)>>>,
     /// Whether it is the subquery of EXISTS or IN.
     pub(super) is_predicate: bool,
 }
@@ -50,6 +50,15 @@ impl Outer {
     /// The number of references so far.
     pub(super) fn noted(&self) -> usize {
         self.noted.lock().len()
+    }
+
+    /// Forgets the references from `position` on that a plan lacks. They were an alias, a hidden column or `ALL`.
+    pub(super) fn confirm(&self, position: usize, plan: &LogicalPlan) {
+        let mut noted = self.noted.lock();
+        let used = if noted.len() > position { plan.all_out_ref_exprs() } else { Vec::new() };
+        let is_used =
+            |internal: &str| used.iter().any(|it| matches!(it, Expr::OuterReferenceColumn(_, c) if c.name == internal));
+        noted.extract_if(position.., |(_, internal)| !is_used(internal)).for_each(drop);
     }
 }
 
@@ -114,8 +123,11 @@ impl Resolver<'_> {
                 inner.outer.select_list = aggregate.aggregates.iter().map(|item| per_group(item, aggregate)).collect();
             }
             inner.outer.is_predicate = *kind != SubqueryKind::Scalar;
-            let rows = inner.relation(relation_of(query, names)?, &names.in_subquery(), depth + 1).await?;
-            let (aggregates, outer_columns) = (aggregates.lock().clone(), inner.outer.noted.lock().clone());
+            let relation = relation_of(query, names)?;
+            self.check_nested_with(relation, names)?;
+            let rows = inner.relation(relation, &names.in_subquery(), depth + 1).await?;
+            let (aggregates, outer_columns) =
+                (aggregates.lock().clone(), inner.outer.noted.lock().iter().map(|(name, _)| name.clone()).collect());
             self.known.lock().push(ResolvedSubquery { query: query.clone(), rows, aggregates, outer_columns });
         }
         Ok(())
@@ -129,9 +141,9 @@ impl Resolver<'_> {
         while let Some(expr) = pending.pop() {
             pending.extend(parts(expr).into_iter().rev());
             if let spec::Expr::Attribute { name, .. } = expr
-                && let Some((_, _, index)) = scope.outer_column(name).filter(|_| !scope.is_column(name))
+                && let Some((column, _, index)) = scope.outer_column(name).filter(|_| !scope.is_column(name))
             {
-                found.push(name[index].clone());
+                found.push((name[index].clone(), column.internal.clone()));
             }
         }
         self.outer.noted.lock().splice(position..position, found);

@@ -260,17 +260,17 @@ struct OuterQuery<'a> {
     plan: LogicalPlan,
     /// The plan before the first join. Domains are taken from it, or each would double the plan.
     input: LogicalPlan,
-    once: Once,
+    marks: Vec<Once>,
 }
 
 impl<'a> OuterQuery<'a> {
     fn new(ids: &'a ColumnIds, mut plan: LogicalPlan) -> Result<Self, SparkError> {
-        let once = Once::mark(&mut plan)?;
-        Ok(Self { ids, input: plan.clone(), plan, once })
+        let marks = vec![Once::mark(&mut plan)?];
+        Ok(Self { ids, input: plan.clone(), plan, marks })
     }
 
     fn finish(self) -> Result<LogicalPlan, SparkError> {
-        self.once.finish(self.plan)
+        self.marks.into_iter().rev().try_fold(self.plan, |plan, mark| mark.finish(plan))
     }
 
     fn has_columns_of(&self, expr: &Expr) -> bool {
@@ -332,7 +332,9 @@ impl<'a> OuterQuery<'a> {
     fn add_column(&mut self, value: Expr) -> Result<String, SparkError> {
         let (value, name) = (self.value(value)?, self.ids.column());
         self.plan = extended(std::mem::take(&mut self.plan), [value.clone().alias(&name)])?;
-        if value.column_refs().into_iter().all(|column| self.input.schema().has_column(column)) {
+        if !Effects::of(&value).is_deterministic() {
+            self.marks.push(Once::mark(&mut self.plan)?);
+        } else if value.column_refs().into_iter().all(|column| self.input.schema().has_column(column)) {
             self.input = extended(std::mem::take(&mut self.input), [value.alias(&name)])?;
         }
         Ok(name)
