@@ -62,7 +62,13 @@ fn column(field: &StructField) -> String {
 /// CREATE TABLE. `location` is that of an external table.
 pub fn create_table(name: &[String], table: &TableEntry, schema: &StructType, location: Option<&str>) -> String {
     let (start, buckets) = (format!("CREATE TABLE {}", joined(name, ".")), table.buckets.as_ref());
-    let properties = table.properties.iter().filter(|(key, _)| key != clustering::PROPERTY).cloned().collect();
+    let is_of_clustering = |key: &str| key == clustering::PROPERTY || key == "delta.feature.clustering";
+    let properties = table.properties.iter().filter(|(key, _)| !is_of_clustering(key)).cloned().collect();
+    let path = |name: &String| match schema.field(name) {
+        Some(_) => quote_if_needed(name),
+        None => Vec::from_iter(name.split('.').map(quote_if_needed)).join("."),
+    };
+    let clusters = Vec::from_iter(clustering::columns(&table.properties).iter().map(path));
     lines([
         list(&start, schema.fields.iter().map(column)).or(Some(start)),
         Some(format!("USING {}", table.provider)),
@@ -71,7 +77,7 @@ pub fn create_table(name: &[String], table: &TableEntry, schema: &StructType, lo
         buckets.and_then(|buckets| columns_clause("CLUSTERED BY", &buckets.columns)),
         buckets.and_then(|buckets| columns_clause("SORTED BY", &buckets.order)),
         buckets.map(|buckets| format!("INTO {} BUCKETS", buckets.count)),
-        columns_clause("CLUSTER BY", &clustering::columns(&table.properties)),
+        (!clusters.is_empty()).then(|| format!("CLUSTER BY ({})", clusters.join(", "))),
         table.comment.as_deref().map(comment),
         table.collation.as_ref().map(|collation| format!("DEFAULT COLLATION {collation}")),
         location.map(|location| format!("LOCATION {}", string(location))),

@@ -223,6 +223,8 @@ async fn details_at(path: &str, conf: &Conf) -> Result<TableDetails, SparkError>
     {
         properties.push((property.to_owned(), state.protocol[key].to_string()));
     }
+    let features = state.protocol["writerFeatures"].as_array().into_iter().flatten().filter_map(text);
+    properties.extend(features.map(|name| (format!("delta.feature.{name}"), "supported".to_owned())));
     properties.extend(andiron_plan::spec::clustering::property(&clustering::columns(&table, &state).await?));
     properties.sort();
 

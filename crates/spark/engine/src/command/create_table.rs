@@ -143,6 +143,9 @@ async fn like(session: &ResolverSession, create: &CreateTable, source: &NamePart
         schema.fields.iter_mut().for_each(|field| field.metadata.retain(|key, _| !key.starts_with("delta.")));
     } else if table.format(session).is_some() {
         (copy.comment, copy.properties) = (details.comment, details.properties);
+        // The copy gets the features that its columns and properties need, and ids of its own.
+        copy.properties
+            .retain(|(key, _)| !key.starts_with("delta.feature.") && key != "delta.columnMapping.maxColumnId");
         set_pairs(&mut copy.properties, &create.properties);
     }
     if let Some(buckets) = table.buckets {

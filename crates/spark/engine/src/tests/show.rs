@@ -137,6 +137,28 @@ async fn a_delta_table_has_the_form_of_delta() {
 }
 
 #[tokio::test]
+async fn the_shown_statement_creates_an_equal_table() {
+    let create = "CREATE TABLE t (a INT COMMENT 'ca', s STRUCT<x: INT>) USING delta CLUSTER BY (a)";
+    let warehouse = Warehouse::new(4, &[create]).await;
+    let shown = warehouse.sql("SHOW CREATE TABLE t").await;
+    let nested = "CREATE TABLE spark_catalog.default.n (\n  s STRUCT<x: INT>)\nUSING parquet\nCLUSTER BY (s.x)\n";
+    warehouse
+        .check(&[
+            ("DROP TABLE t", ""),
+            (&shown, ""),
+            ("SHOW CREATE TABLE t", &shown),
+            ("SHOW TBLPROPERTIES t (delta.feature.clustering)", "delta.feature.clustering|supported"),
+            ("DESCRIBE SELECT a FROM t", "a|int|ca"),
+            ("DESCRIBE SELECT a FROM t UNION ALL SELECT 1D", "a|double|null"),
+            (nested, ""),
+            ("SHOW CREATE TABLE n", nested),
+            ("CREATE TABLE f USING json PARTITIONED BY (d) AS SELECT 1 a, DATE '2020-01-02' d", ""),
+            ("SHOW PARTITIONS f PARTITION (d = DATE '2020-01-02')", "d=2020-01-02"),
+        ])
+        .await;
+}
+
+#[tokio::test]
 async fn catalogs_databases_and_functions_are_listed() {
     let database = "Catalog Name|spark_catalog\nNamespace Name|d\nComment|dc\nLocation|file:@/d.db\nOwner|ann\n\
                     Properties|((b,1), (password,*********(redacted)))";
@@ -241,20 +263,28 @@ async fn temporary_views_are_renamed_replaced_and_cached() {
 #[expect(clippy::disallowed_methods, reason = "the test writes the entries of an earlier version")]
 async fn views_of_earlier_versions_are_read_and_altered() {
     let warehouse = Warehouse::new(3, &["CREATE VIEW first AS SELECT 1"]).await;
+    let write = |name: &str, entry: serde_json::Value| {
+        let file = warehouse.folder.path().join(format!("_andiron_tables/default.{name}.view"));
+        std::fs::write(file, entry.to_string()).unwrap();
+    };
     for (name, text) in [
         ("plain", "create view plain (x comment 'cx') as select 1 + 1;"),
         ("foreign", "CREATE OR ALTER SECURE VIEW foreign IF NOT EXISTS (x) WITH (a = 1) CLUSTER BY (x) AS SELECT 2"),
         ("damaged", "CREATE VIEW damaged AS )"),
     ] {
-        let entry = serde_json::json!({"database": "default", "statement": text}).to_string();
-        std::fs::write(warehouse.folder.path().join(format!("_andiron_tables/default.{name}.view")), entry).unwrap();
+        write(name, serde_json::json!({"database": "default", "statement": text}));
     }
+    let column = |data_type| serde_json::json!({"name": "scalarsubquery()", "type": data_type, "nullable": true});
+    let columns = serde_json::json!({"type": "struct", "fields": [column("boolean"), column("integer")]}).to_string();
+    let text = "CREATE VIEW unnamed AS SELECT 1 IN (SELECT 1), (SELECT 5)";
+    write("unnamed", serde_json::json!({"database": "default", "statement": text, "columns": columns}));
     warehouse
         .check(&[
+            ("SELECT * FROM unnamed", "true|5"),
             ("ALTER VIEW plain SET TBLPROPERTIES (a = 'b')", ""),
             ("SELECT plain.x, foreign.x FROM plain, foreign", "2|2"),
             ("DESCRIBE plain", "x|int|cx"),
         ])
         .await;
-    assert_eq!(warehouse.sql("SHOW TABLE EXTENDED LIKE '*'").await.matches("Type: VIEW").count(), 4);
+    assert_eq!(warehouse.sql("SHOW TABLE EXTENDED LIKE '*'").await.matches("Type: VIEW").count(), 5);
 }

@@ -1,7 +1,7 @@
 //! The clause PARTITION, and the statements about partitions and statistics.
 
 use super::Parser;
-use crate::spec::{Analysis, Expr, Literal, PartitionChange, PartitionValues, Statement, StorageChange};
+use crate::spec::{Analysis, DataType, Expr, Literal, PartitionChange, PartitionValues, Statement, StorageChange};
 use crate::syntax::{Kind, Leniency, Parsed};
 
 impl Parser<'_> {
@@ -77,9 +77,9 @@ impl Parser<'_> {
 
     /// Leaves out the columns without a value.
     fn partition_clause(&mut self, needs_values: bool) -> Parsed<PartitionValues> {
-        let mut seen = std::collections::HashSet::new();
+        let (start, mut seen) = (self.at - 1, std::collections::HashSet::new());
         let columns = self.enclosed_list(|parser| {
-            let (start, name) = (parser.at, parser.name()?);
+            let name = parser.name()?;
             if !seen.insert(name.to_lowercase()) {
                 parser.reject(start, "DUPLICATE_KEY", "23505", &format!("Found duplicate keys `{name}`."));
             }
@@ -114,7 +114,7 @@ impl Parser<'_> {
             Expr::Literal(Literal::Long(value)) => value.to_string(),
             Expr::Literal(Literal::Double(value)) if (1e-3..1e7).contains(&value.abs()) => format!("{value:?}"),
             _ if kind == Kind::Number => format!("{sign}{}", written.trim_end_matches(char::is_alphabetic)),
-            Expr::Literal(Literal::Date(_) | Literal::TimestampText(_) | Literal::TimestampNtz(_))
+            Expr::Cast { data_type: DataType::Date | DataType::Timestamp | DataType::TimestampNtz, .. }
                 if kind == Kind::String =>
             {
                 written

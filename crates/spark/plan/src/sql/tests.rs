@@ -305,16 +305,13 @@ fn common_queries_are_lowered() {
 #[test]
 fn ddl_and_dml_statements_are_lowered() {
     let parse = |text: &str| statement(text, &Parameters::default()).unwrap_or_else(|error| panic!("{text}: {error}"));
-    let Statement::CreateView { name, replace: true, temporary: ViewScope::Session, .. } =
-        parse("CREATE OR REPLACE TEMP VIEW v AS SELECT 1")
-    else {
-        panic!()
-    };
-    assert_eq!(name, ["v"]);
-    assert!(matches!(
-        parse("create global temporary view g as select 1"),
-        Statement::CreateView { temporary: ViewScope::Global, .. }
-    ));
+    for (text, expected) in [
+        ("CREATE OR REPLACE TEMP VIEW v AS SELECT 1", (true, ViewScope::Session)),
+        ("create global temporary view v as select 1", (false, ViewScope::Global)),
+    ] {
+        let Statement::CreateView(create) = parse(text) else { panic!() };
+        assert_eq!((create.name.concat().as_str(), (create.replace, create.scope)), ("v", expected));
+    }
 
     let Statement::CreateTable(table) =
         parse("CREATE TABLE IF NOT EXISTS db.t (a INT NOT NULL, b STRING) USING delta LOCATION '/tmp/t'")
@@ -342,7 +339,7 @@ fn ddl_and_dml_statements_are_lowered() {
     assert_eq!((table.comment.as_deref(), table.location.as_deref()), (Some("all"), Some("/x")));
 
     let refused = |text: &str| statement(text, &Parameters::default()).unwrap_err().to_string();
-    assert!(refused("create table t (a int) using delta clustered by (a)").contains("CLUSTERED"));
+    assert!(refused("create table t (a int) using delta skewed by (a) on (1)").contains("SKEWED"));
 
     let Statement::Merge(merge) = parse(
         "merge into t a using s on a.x = s.x when matched then update set * when not \
@@ -360,9 +357,9 @@ fn ddl_and_dml_statements_are_lowered() {
     assert_eq!(parse("SET spark.sql.shuffle.partitions = 4"), set("spark.sql.shuffle.partitions", Some("4")));
     assert_eq!(parse("set a.b"), set("a.b", None));
 
-    assert!(matches!(parse("show tables"), Statement::ShowTables { database: None, pattern: None }));
+    assert!(matches!(parse("show tables"), Statement::Show(crate::spec::Show::Tables { database: None, pattern: None })));
     assert!(matches!(parse("drop view if exists v"), Statement::Drop { if_exists: true, .. }));
-    assert!(matches!(parse("describe t"), Statement::DescribeTable { .. }));
+    assert!(matches!(parse("describe t"), Statement::Describe(crate::spec::Describe::Table { .. })));
     assert!(matches!(parse("insert into t values (1)"), Statement::Insert { overwrite: false, .. }));
     assert!(matches!(parse("delete from t where a = 1"), Statement::Delete { condition: Some(_), .. }));
     assert!(matches!(parse("create database if not exists d"), Statement::CreateDatabase { if_not_exists: true, .. }));

@@ -33,6 +33,11 @@ impl Parser<'_> {
 
         let if_not_exists = self.eat_any(&["IF NOT EXISTS", "IF ! EXISTS"]).is_some();
         let name = self.dotted_name()?;
+        let has_types = self.is("(") && self.peek(2).is_name() && !self.peek(2).is("COMMENT");
+        if kind == "MATERIALIZED VIEW" && (has_types || self.is_any(&["USING", "PARTITIONED BY", "CLUSTER BY"])) {
+            self.at = start;
+            return Ok(None);
+        }
         let is_qualified = name.len() > 1;
         if if_not_exists && (replace || is_temporary) || is_temporary && is_qualified || is_global && !is_temporary {
             self.lenient(Leniency::ViewSyntax);

@@ -57,7 +57,7 @@ impl Resolver<'_> {
 
         let is_compared = kind != SetOperationKind::Union || !all;
         let (mut columns, mut sides) = (Vec::new(), [Vec::new(), Vec::new()]);
-        for (position, (Item { value, name, qualifiers, plan_ids, metadata, interval_fields, udt }, other)) in
+        for (position, (Item { value, name, qualifiers, plan_ids, mut metadata, interval_fields, udt }, other)) in
             pairs.into_iter().enumerate()
         {
             let udt = match (udt, other.udt) {
@@ -81,6 +81,10 @@ impl Resolver<'_> {
 
             if is_compared {
                 check_set_column(&name, &values[0].data_type)?;
+            }
+            // A column that is cast is a new one.
+            if metadata.contains_key("comment") && sql_name(&values[0].data_type) != first {
+                metadata.remove("comment");
             }
             let internal = self.ids.column();
             let names =
