@@ -155,6 +155,11 @@ fn security() {
     replay("security", crate::security::security);
 }
 
+#[test]
+fn sql() {
+    replay("sql", crate::sql::sql);
+}
+
 /// How many scenarios are told to find those that say something new, and how many bytes each is made of.
 const SCENARIOS: u64 = 400;
 const SCENARIO_BYTES: usize = 260;

@@ -10,6 +10,7 @@ pub mod records;
 pub mod recovery;
 pub mod schemas;
 pub mod security;
+pub mod sql;
 pub mod transactions;
 
 #[cfg(test)]

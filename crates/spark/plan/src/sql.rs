@@ -39,17 +39,11 @@ use crate::{
     syntax::{self, Parsed},
 };
 
+pub use crate::spec::Parameters;
 pub use crate::syntax::{Dialect, Leniency};
 pub use interval::{day_time_text, delay_ms, interval_format_error, interval_of_type};
 pub use keywords::keywords;
 pub use names::name_parts;
-
-/// The values for the parameter markers `:name` and `?`.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub struct Parameters {
-    pub named: Vec<(String, Expr)>,
-    pub positional: Vec<Expr>,
-}
 
 static NO_PARAMETERS: Parameters = Parameters { named: Vec::new(), positional: Vec::new() };
 

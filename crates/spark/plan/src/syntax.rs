@@ -57,16 +57,32 @@ pub enum Leniency {
     LimitSyntax,
     /// `OFFSET 1 LIMIT 2`, `SORT BY a ORDER BY b`, `t AS u TABLESAMPLE (..)`.
     ClauseOrder,
-    /// `PIVOT (..) AS p`.
+    /// `PIVOT (..) AS p (a, b)`.
     PivotAlias,
+    /// `SEED` for REPEATABLE, `VALUE` for VALUES, `a NOT NULL`.
+    Synonym,
+    /// `{d '2024-01-02'}`, `{fn abs(a)}`.
+    OdbcEscape,
     /// `SET a-b = c;d`.
     SettingSyntax,
+    /// A hint with any text and in any place, and a comment directly after a star.
+    Hint,
+    /// LATERAL with USING or NATURAL, NATURAL SEMI JOIN, any relation as the source of a MERGE.
+    JoinForm,
     /// `UNION BY NAME`.
     UnionByName,
     /// `INSERT t`, `MERGE t`.
     OmittedKeyword,
     /// `a: INT NULL`, `1 INT`.
     ColumnDefinition,
+    /// `CREATE TEMP VIEW IF NOT EXISTS d.v`, `CREATE OR ALTER VIEW`, `DROP TEMPORARY VIEW`.
+    ViewSyntax,
+    /// `COMMENT 'a' COMMENT 'b'`, `(k = 1, k = 2)`, OR REPLACE with IF NOT EXISTS, columns with AS SELECT.
+    RedundantClause,
+    /// `(k = word, n = -1)`.
+    PropertyValue,
+    /// `USE CATALOG c`, `DROP TEMPORARY TABLE t`, `DROP TABLE t CASCADE`.
+    ForeignKeyword,
 }
 
 /// Applies `rule` to all of the tokens. Each attempt gets a new `state`.
@@ -90,10 +106,10 @@ pub(crate) fn parse<'a, S, T>(
         };
 
         let (at, error) = match furthest.take() {
-            Some(earlier) if earlier.0 >= parser.at => earlier,
+            Some(earlier) if earlier.0 >= parser.reached() => earlier,
             _ => {
                 retries = 0;
-                (parser.at, error)
+                (parser.reached(), error)
             }
         };
         (retries, tokens_read) = (retries + 1, tokens_read + parser.at);

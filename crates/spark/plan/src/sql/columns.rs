@@ -147,8 +147,12 @@ impl Parser<'_> {
 
     /// The list of UNSET.
     pub(super) fn property_keys(&mut self) -> Parsed<Vec<String>> {
+        let mut seen = HashSet::new();
         self.lenient_list(|parser| {
             let (start, key) = (parser.at, parser.property_key()?);
+            if !seen.insert(key.clone()) {
+                parser.lenient(Leniency::RedundantClause);
+            }
             if parser.eat_any(&["=", "=="]).is_some() || !parser.is_at_end() && !parser.is_any(&[",", ")"]) {
                 parser.property_value()?;
                 let message = format!("Operation not allowed: Values should not be specified for key(s): [{key}].");

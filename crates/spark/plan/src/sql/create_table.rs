@@ -22,6 +22,17 @@ impl Parser<'_> {
             self.create_table(opening)?;
             self.after("FLOW", |parser| Ok(parser.rest()))?;
             self.refused(opening)
+        } else if self.after("CREATE FLOW", Self::dotted_name)?.is_some() {
+            self.refuse("CREATE FLOW");
+            self.after("COMMENT", Self::string)?;
+            self.expect("AS")?;
+            if self.is("INSERT") {
+                self.query_or_change()?;
+            } else {
+                self.expect("AUTO CDC")?;
+                self.rest();
+            }
+            self.refused("CREATE FLOW")
         } else if self.eat("DROP TABLE") || self.eat_lenient("DROP TEMPORARY TABLE", Leniency::ForeignKeyword) {
             self.dropped(DropKind::Table)?
         } else if let Some(statement) = self.eat_any(&["CREATE INDEX", "DROP INDEX"]) {

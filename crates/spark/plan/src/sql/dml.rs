@@ -1,5 +1,7 @@
 //! INSERT, DELETE, UPDATE and MERGE.
 
+use std::collections::HashSet;
+
 use super::Parser;
 use crate::spec::{
     ChangedTable, Expr, MergeAction, MergeActionKind, MergeIntoTable, Relation, RelationNode, Statement,
@@ -8,6 +10,9 @@ use crate::syntax::{Leniency, Parsed};
 
 /// The columns of a PARTITION clause, each with its value if it has one.
 pub(super) type Partition = Vec<(String, Option<Expr>)>;
+
+/// The clauses of INSERT that say which rows it replaces. Only the first allows no alias of the table.
+const REPLACEMENTS: [&str; 3] = ["REPLACE WHERE", "REPLACE ON", "REPLACE USING"];
 
 impl Parser<'_> {
     /// A query or a change of rows. Both may begin with WITH.
@@ -33,11 +38,16 @@ impl Parser<'_> {
         match self.expect_any(&["INSERT", "DELETE", "UPDATE", "MERGE"])? {
             "INSERT" => self.insert(Self::query),
             "DELETE" => {
+                let named = (!self.is("FROM") && self.is_at(1, "FROM")).then(|| self.name()).transpose()?;
                 self.expect("FROM")?;
-                Ok(Statement::Delete {
-                    target: self.changed_table()?,
-                    condition: self.after("WHERE", Self::expression)?,
-                })
+                let target = self.changed_table()?;
+                if let Some(named) = named {
+                    self.lenient(Leniency::RedundantClause);
+                    if !target.alias.iter().chain(target.name.last()).any(|name| name.eq_ignore_ascii_case(&named)) {
+                        return Err(self.syntax_error(": the name after DELETE is not that of the table"));
+                    }
+                }
+                Ok(Statement::Delete { target, condition: self.after("WHERE", Self::expression)? })
             }
             "UPDATE" => {
                 let target = self.changed_table()?;
@@ -82,6 +92,9 @@ impl Parser<'_> {
         }
         self.eat("TABLE");
         let table = self.dotted_name()?;
+        let after_alias = if self.is_at(1, "(") { 2 + self.peek(1).link } else { 1 };
+        let has_alias = self.is("AS") || REPLACEMENTS[1..].iter().any(|words| self.is_at(after_alias, words));
+        let has_alias = has_alias && self.table_alias()?.is_some();
         if self.is("WITH (") && self.after("WITH", Self::properties)?.is_some() {
             self.refuse("INSERT with options");
         }
@@ -91,7 +104,7 @@ impl Parser<'_> {
         if !columns.is_empty() && !partition.is_empty() {
             self.lenient(Leniency::ClauseOrder);
         }
-        if self.eat("IF NOT EXISTS") {
+        if columns.is_empty() && self.eat("IF NOT EXISTS") {
             self.refuse("INSERT with IF NOT EXISTS");
         }
         let by_name = columns.is_empty() && self.eat("BY NAME");
@@ -101,11 +114,14 @@ impl Parser<'_> {
         if by_name {
             self.refuse("INSERT BY NAME");
         }
-        if self.after("REPLACE WHERE", Self::expression)?.is_some() {
-            self.refuse("INSERT with REPLACE WHERE");
+        match self.eat_any(&REPLACEMENTS).inspect(|words| self.refuse(format!("INSERT with {words}"))) {
+            Some("REPLACE USING") => drop(self.identifiers()?),
+            Some(_) => drop(self.expression()?),
+            None if has_alias => return self.error(),
+            None => {}
         }
 
-        self.state.is_insert = self.is("VALUES");
+        self.state.is_insert = self.is_any(&["VALUES", "VALUE"]);
         let query = Box::new(rows(self)?);
         self.state.is_insert = false;
         Ok(Statement::Insert { table, columns, partition, query, overwrite })
@@ -145,8 +161,12 @@ impl Parser<'_> {
 
     /// What follows PARTITION.
     pub(super) fn partition(&mut self) -> Parsed<Partition> {
+        let (start, mut names) = (self.at - 1, HashSet::new());
         self.enclosed_list(|parser| {
             let name = parser.name()?;
+            if !names.insert(name.to_lowercase()) {
+                parser.reject(start, "DUPLICATE_KEY", "23505", &format!("Found duplicate keys `{name}`."));
+            }
             let value = parser.eat_any(&["=", "=="]).map(|_| parser.expression()).transpose()?;
             Ok((name, value))
         })
@@ -155,9 +175,15 @@ impl Parser<'_> {
     fn changed_table(&mut self) -> Parsed<ChangedTable> {
         let name = self.dotted_name()?;
         // Spark would take the WHERE of `DELETE FROM t WHERE` for an alias, and delete all rows.
-        let (start, alias) = (self.at, if self.peek(0).is_spelled(&["WHERE"]) { None } else { self.table_alias()? });
+        let columns = self.at + 1 + usize::from(self.peek(0).is("AS"));
+        let alias = if self.peek(0).is_spelled(&["WHERE"]) { None } else { self.table_alias()? };
         if alias.as_ref().is_some_and(|(_, columns)| !columns.is_empty()) {
-            self.reject(start, "COLUMN_ALIASES_NOT_ALLOWED", "42601", "The changed table cannot have column aliases.");
+            self.reject(
+                columns,
+                "COLUMN_ALIASES_NOT_ALLOWED",
+                "42601",
+                "The changed table cannot have column aliases.",
+            );
         }
         if self.is("WITH (") && self.after("WITH", Self::properties)?.is_some() {
             self.refuse("options of a changed table");

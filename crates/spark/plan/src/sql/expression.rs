@@ -104,6 +104,8 @@ impl Parser<'_> {
             }
             expr = if self.eat("IS") {
                 self.is_predicate(expr)?
+            } else if !self.state.is_in_default && self.eat_lenient("NOT NULL", Leniency::Synonym) {
+                Expr::function("isnotnull", vec![expr])
             } else if let Some(predicate) = PREDICATES.into_iter().find(|word| self.is_at(not, word)) {
                 let size = self.size() - size;
                 self.at += not + 1;
@@ -126,8 +128,11 @@ impl Parser<'_> {
     fn is_predicate(&mut self, value: Expr) -> Parsed<Expr> {
         let negated = self.eat_any(&["NOT", "!"]).is_some();
         Ok(match self.expect_any(&["NULL", "UNKNOWN", "TRUE", "FALSE", "DISTINCT"])? {
-            "NULL" => Expr::function(if negated { "isnotnull" } else { "isnull" }, vec![value]),
-            "UNKNOWN" => Expr::function(if negated { "isnotunknown" } else { "isunknown" }, vec![value]),
+            // Spark turns IS UNKNOWN into IS NULL, which takes any type, when it resolves the operand.
+            "UNKNOWN" if matches!(value, Expr::Literal(_)) => {
+                Expr::function(if negated { "isnotunknown" } else { "isunknown" }, vec![value])
+            }
+            "NULL" | "UNKNOWN" => Expr::function(if negated { "isnotnull" } else { "isnull" }, vec![value]),
             "DISTINCT" => {
                 self.expect("FROM")?;
                 not_if(!negated, Expr::function("<=>", vec![value, self.value()?]))
@@ -219,6 +224,9 @@ impl Parser<'_> {
     }
 
     fn operator(&self) -> Option<(&'static str, u8, &'static str)> {
+        if self.is_pipe() {
+            return None;
+        }
         let first = self.peek(0).text.as_bytes().first()?.to_ascii_uppercase();
         // A shift has no spaces between its characters.
         let is_joined = |symbol: &str| (1..=symbol.len() / 2).all(|at| self.peek(at - 1).end == self.peek(at).start);

@@ -46,6 +46,8 @@ impl Parser<'_> {
         let sets = sets.iter().map(|set| set.iter().map(|key| keys[*key].clone()).collect()).collect();
         let mut distinct = Vec::new();
         for key in keys {
+            // Bounds the comparisons.
+            self.copy(distinct.len())?;
             if !distinct.contains(&key) {
                 distinct.push(key);
             }

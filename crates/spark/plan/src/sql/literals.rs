@@ -35,13 +35,7 @@ impl Parser<'_> {
             (Kind::Number, _) => number(&self.take()),
             // The sign is part of the number: -9223372036854775808 is a BIGINT.
             (Kind::Symbol, Kind::Number) if self.eat("-") => number(&format!("-{}", self.take())),
-            (Kind::String, _) => {
-                let mut text = self.take();
-                while self.is_string() {
-                    text += &self.take();
-                }
-                Ok(string(text))
-            }
+            (Kind::String, _) => Ok(string(self.string()?)),
             (Kind::Symbol, _) if self.is("?") || self.peek(1).is_name() && self.eat_marker() => {
                 let value = self.state.parameters.value(self.peek(0));
                 self.at += 1;

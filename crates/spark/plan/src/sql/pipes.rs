@@ -2,13 +2,50 @@
 
 use super::Parser;
 use super::operands::star;
-use super::query::{RESULT_CLAUSES, closed};
+use super::query::closed;
 use super::relations::with_alias;
 use super::select::{filtered, projected};
 use crate::spec::{Expr, PipeOperator, Relation, RelationNode};
 use crate::syntax::Parsed;
 
+/// The first words of the operators.
+const OPERATORS: [&str; 28] = [
+    "SELECT",
+    "EXTEND",
+    "SET",
+    "DROP",
+    "AS",
+    "WHERE",
+    "PIVOT",
+    "UNPIVOT",
+    "TABLESAMPLE",
+    "JOIN",
+    "INNER",
+    "CROSS",
+    "LEFT",
+    "RIGHT",
+    "FULL",
+    "NATURAL",
+    "SEMI",
+    "ANTI",
+    "UNION",
+    "INTERSECT",
+    "EXCEPT",
+    "MINUS",
+    "ORDER",
+    "CLUSTER",
+    "DISTRIBUTE",
+    "SORT",
+    "LIMIT",
+    "AGGREGATE",
+];
+
 impl Parser<'_> {
+    /// Whether `|>` follows, or `|` with the same meaning.
+    pub(super) fn is_pipe(&self) -> bool {
+        self.is("|>") || self.is("|") && OPERATORS.iter().any(|word| self.is_at(1, word))
+    }
+
     pub(super) fn pipe_operator(&mut self, input: Relation) -> Parsed<Relation> {
         // An operator sees only the output of a SELECT, but also the keys of both sides of a join.
         let is_select = matches!(&input.node, RelationNode::Aggregate(_) | RelationNode::Distinct { .. })
@@ -23,12 +60,17 @@ impl Parser<'_> {
         } else if self.eat("SET") {
             self.pipe_set(input)
         } else if self.eat("DROP") {
-            let names = self.list(|parser| Ok(vec![parser.identifier()?]))?;
-            Ok(projected(input, vec![star(names)], None, None))
+            let operator = PipeOperator::Drop(self.list(Self::dotted_name)?);
+            Ok(RelationNode::Pipe { input: Box::new(input), operator }.into())
         } else if self.eat("AS") {
             Ok(with_alias(input, Some((self.identifier()?, Vec::new()))))
         } else if self.eat("WHERE") {
-            Ok(filtered(input, self.expression()?))
+            let (condition, start) = (self.expression()?, self.at);
+            if self.window_clause()? {
+                let message = "Not allowed in the pipe WHERE clause: WINDOW clause.";
+                self.reject(start, "NOT_ALLOWED_IN_PIPE_OPERATOR_WHERE.WINDOW_CLAUSE", "42601", message);
+            }
+            Ok(filtered(input, condition))
         } else if self.eat("AGGREGATE") {
             self.pipe_aggregate(input)
         } else if self.eat("TABLESAMPLE") {
@@ -37,12 +79,12 @@ impl Parser<'_> {
             Ok(operator.apply(input, self.nested(Self::query_primary)?))
         } else if self.is_pivot() {
             self.pivoted(input)
+        } else if self.refused_extension()? {
+            Ok(input)
         } else if self.is_join() {
             self.join(input)
-        } else if self.is_any(&RESULT_CLAUSES) {
-            self.result_clauses(input)
         } else {
-            self.error()
+            self.result_clauses(input)
         }
     }
 
@@ -91,7 +133,7 @@ impl Parser<'_> {
     }
 }
 
-/// Whether a select list is that of EXTEND or DROP.
+/// Whether a select list is that of EXTEND.
 fn is_extension(list: &[Expr]) -> bool {
     matches!(list.first(), Some(Expr::Star { target, .. }) if target.is_empty())
 }

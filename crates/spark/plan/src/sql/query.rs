@@ -9,14 +9,14 @@ use crate::spec::{Relation, RelationNode, SetOperationKind, SortOrder};
 use crate::syntax::{Kind, Leniency, Parsed};
 
 /// The clauses after a query's body, in the order of Spark's grammar.
-pub(super) const RESULT_CLAUSES: [&str; 7] =
-    ["ORDER BY", "CLUSTER BY", "DISTRIBUTE BY", "SORT BY", "WINDOW", "LIMIT", "OFFSET"];
+const RESULT_CLAUSES: [&str; 7] = ["ORDER BY", "CLUSTER BY", "DISTRIBUTE BY", "SORT BY", "WINDOW", "LIMIT", "OFFSET"];
 
 /// What may follow a query in parentheses within a query.
-const AFTER_QUERY: [&str; 14] = [
+const AFTER_QUERY: [&str; 15] = [
     ")",
     ";",
     "|>",
+    "|",
     "UNION",
     "EXCEPT",
     "MINUS",
@@ -126,8 +126,7 @@ impl Parser<'_> {
     }
 
     fn definition(&mut self, may_recur: bool) -> Parsed<(String, Relation)> {
-        let name = self.identifier()?;
-        let columns = if self.is("(") && !self.is_subquery() { self.identifiers()? } else { Vec::new() };
+        let (name, columns) = (self.identifier()?, self.column_aliases()?);
         if self.after("MAX RECURSION LEVEL", Self::number::<u64>)?.is_some() {
             self.refuse("MAX RECURSION LEVEL; use the setting spark.sql.cteRecursionLevelLimit");
         }
@@ -159,10 +158,15 @@ impl Parser<'_> {
     fn query_body(&mut self) -> Parsed<Relation> {
         let mut query = self.intersections()?;
         loop {
-            if self.eat("|>") {
+            if self.is_pipe() {
+                self.at += 1;
                 query = self.pipe_operator(query)?;
                 self.grow(2)?;
                 continue;
+            }
+            if self.is_sorted_operand() {
+                self.lenient(Leniency::ClauseOrder);
+                query = self.result_clauses(query)?;
             }
             let Some(operator) = self.set_operator() else { return Ok(query) };
             let mut others = vec![self.nested(Self::intersections)?];
@@ -171,6 +175,21 @@ impl Parser<'_> {
             }
             query = self.chained(query, others, |left, right| operator.apply(left, right))?;
         }
+    }
+
+    /// Whether SORT BY or its like stands between a query and a set operator.
+    fn is_sorted_operand(&self) -> bool {
+        if !self.is_any(&RESULT_CLAUSES[1..4]) {
+            return false;
+        }
+        let mut ahead = 0;
+        while !(self.peek(ahead).kind == Kind::End || self.peek(ahead).is(")")) {
+            if ["UNION", "EXCEPT", "INTERSECT"].iter().any(|operator| self.is_at(ahead, operator)) {
+                return true;
+            }
+            ahead += 1 + if self.peek(ahead).is("(") { self.peek(ahead).link } else { 0 };
+        }
+        false
     }
 
     fn intersections(&mut self) -> Parsed<Relation> {
@@ -207,7 +226,7 @@ impl Parser<'_> {
             self.enclosed(Self::query)
         } else if self.eat("TABLE") {
             self.table()
-        } else if self.eat("VALUES") {
+        } else if self.eat("VALUES") || self.state.is_insert && self.eat_lenient("VALUE", Leniency::Synonym) {
             self.inline_table()
         } else if self.eat("FROM") {
             let from = self.relations()?;
@@ -219,7 +238,7 @@ impl Parser<'_> {
 
     /// What follows a leading FROM clause.
     pub(super) fn selects_from(&mut self, from: Relation) -> Parsed<Relation> {
-        if self.is("|>") {
+        if self.is_pipe() {
             return Ok(from);
         }
         if !self.is_select() {

@@ -7,7 +7,21 @@ use crate::spec::{DataType, Expr, Join, JoinCriteria, JoinKind, Literal, Options
 use crate::syntax::{Kind, Leniency, Parsed};
 
 /// The keywords that can follow a table, beside [`CLAUSES`] and [`NO_ALIASES`].
-const AFTER_TABLE: [&str; 7] = ["PIVOT", "UNPIVOT", "TABLESAMPLE", "SET", "WITH", "MAP", "REDUCE"];
+const AFTER_TABLE: [&str; 13] = [
+    "PIVOT",
+    "UNPIVOT",
+    "TABLESAMPLE",
+    "SET",
+    "WITH",
+    "MAP",
+    "REDUCE",
+    "REPLACE",
+    "BIN BY",
+    "ASOF JOIN",
+    "MATCH_CONDITION",
+    "APPROX NEAREST",
+    "EXACT NEAREST",
+];
 
 /// The words that are never the alias of a table.
 const NO_ALIASES: [&str; 16] = [
@@ -84,6 +98,9 @@ impl Parser<'_> {
     /// The joins and pivots that follow a relation.
     fn joins(&mut self, mut relation: Relation) -> Parsed<Relation> {
         loop {
+            if self.refused_extension()? {
+                continue;
+            }
             relation = match (self.is_join(), self.is_pivot()) {
                 (true, _) => self.join(relation)?,
                 (_, true) => self.pivoted(relation)?,
@@ -113,26 +130,32 @@ impl Parser<'_> {
         }
 
         let (is_lateral, right) = (self.eat("LATERAL"), self.primary_relation()?);
-        let criteria = if is_natural {
-            JoinCriteria::Natural
-        } else if self.eat("USING") {
-            JoinCriteria::Using(self.identifiers()?)
-        } else {
-            self.after("ON", Self::expression)?.map_or(JoinCriteria::None, JoinCriteria::On)
-        };
+        let criteria = if is_natural { JoinCriteria::Natural } else { self.join_criteria()? };
+        if is_lateral && matches!(criteria, JoinCriteria::Natural | JoinCriteria::Using(_)) {
+            self.lenient(Leniency::JoinForm);
+        }
         Ok(join(left, right, kind, criteria, is_lateral))
+    }
+
+    pub(super) fn join_criteria(&mut self) -> Parsed<JoinCriteria> {
+        if let Some(names) = self.after("USING", Self::identifiers)? {
+            return Ok(JoinCriteria::Using(names));
+        }
+        self.refused_nearest()?;
+        Ok(self.after("ON", Self::expression)?.map_or(JoinCriteria::None, JoinCriteria::On))
     }
 
     /// A table, a function, VALUES or something in parentheses, with its sample and alias.
     pub(super) fn primary_relation(&mut self) -> Parsed<Relation> {
         self.nested(|parser| {
-            if !parser.is_table_name() && parser.eat("VALUES") {
+            if parser.is("VALUES") && !parser.is_table_name() && parser.eat("VALUES") {
                 return parser.inline_table();
             }
             let is_query = parser.is_subquery();
             let mut relation = match (is_query, parser.is("(")) {
                 (true, _) => parser.enclosed(Self::query)?,
                 (_, true) => parser.enclosed(Self::relation)?,
+                _ if let Some(refused) = parser.refused_table()? => refused,
                 _ => parser.table_or_function()?,
             };
 
@@ -140,6 +163,7 @@ impl Parser<'_> {
             if is_sampled {
                 relation = parser.sampled(relation)?;
             }
+            parser.refused_stream_clauses()?;
             relation = match parser.table_alias()? {
                 None if is_query => closed(relation),
                 alias => with_alias(relation, alias),
@@ -150,15 +174,14 @@ impl Parser<'_> {
     }
 
     /// Whether the next word, which may be a keyword, is followed by a clause, or by an alias and no more of an expression.
-    fn is_table_name(&self) -> bool {
+    pub(super) fn is_table_name(&self) -> bool {
         let ends_table = |ahead: usize| {
             let token = self.peek(ahead);
             let is_join = token.is_spelled(&NO_ALIASES) && !self.peek(ahead + 1).is("(");
             is_join || token.is_spelled(&CLAUSES) || token.kind == Kind::End || token.is(")") || token.is(";")
         };
         let is_constant = self.peek(1).is_spelled(&["NULL", "TRUE", "FALSE", "CURRENT_DATE", "CURRENT_TIMESTAMP"]);
-        self.peek(0).is("VALUES")
-            && (ends_table(1) || self.peek(1).is("AS") || self.peek(1).is_name() && !is_constant && ends_table(2))
+        ends_table(1) || self.peek(1).is("AS") || self.peek(1).is_name() && !is_constant && ends_table(2)
     }
 
     pub(super) fn table_alias(&mut self) -> Parsed<Option<Alias>> {
@@ -166,10 +189,23 @@ impl Parser<'_> {
         if !has_as && (self.peek(0).is_spelled(&NO_ALIASES) || !self.is_alias(&AFTER_TABLE)) {
             return Ok(None);
         }
-        Ok(Some((self.name()?, if self.is("(") && !self.is_subquery() { self.identifiers()? } else { Vec::new() })))
+        Ok(Some((self.name()?, self.column_aliases()?)))
     }
 
-    fn table_or_function(&mut self) -> Parsed<Relation> {
+    /// The names in parentheses after that of a table, if there are any.
+    pub(super) fn column_aliases(&mut self) -> Parsed<Vec<String>> {
+        let column = |parser: &mut Self| {
+            let name = parser.identifier()?;
+            if parser.peek(0).is_name() {
+                parser.lenient(Leniency::ColumnDefinition);
+                parser.data_type()?;
+            }
+            Ok(name)
+        };
+        if self.is("(") && !self.is_subquery() { self.enclosed_list(column) } else { Ok(Vec::new()) }
+    }
+
+    pub(super) fn table_or_function(&mut self) -> Parsed<Relation> {
         let mut length = 1;
         while self.is_at(length, ".") {
             length += 2;
@@ -187,6 +223,7 @@ impl Parser<'_> {
         if let [unqualified] = name.as_slice() {
             self.state.tables.push(unqualified.clone());
         }
+        self.refused_history()?;
         let mut options = self.time_travel()?;
         if self.is("WITH (") && self.eat("WITH") {
             options.extend(self.properties()?);
@@ -243,10 +280,9 @@ impl Parser<'_> {
 
     /// What follows TABLESAMPLE.
     pub(super) fn sampled(&mut self, input: Relation) -> Parsed<Relation> {
-        let (start, input) = (self.at - 1, Box::new(input));
         self.eat_any(&["SYSTEM", "BERNOULLI"]);
         self.expect("(")?;
-        let (mut fraction, mut rows) = (1.0, None);
+        let (start, input, mut fraction, mut rows) = (self.at, Box::new(input), 1.0, None);
         if self.eat("BUCKET") {
             fraction = self.number()?;
             self.expect("OUT OF")?;
@@ -257,6 +293,9 @@ impl Parser<'_> {
         } else if self.is_at(1, "PERCENT") || self.is("-") && self.is_at(2, "PERCENT") {
             fraction = if self.eat("-") { -self.number::<f64>()? } else { self.number()? } / 100.0;
             self.expect("PERCENT")?;
+        } else if self.peek(0).kind == Kind::Number && self.is_at(1, ")") {
+            self.lenient(Leniency::OmittedKeyword);
+            fraction = self.number::<f64>()? / 100.0;
         } else {
             rows = (!self.is(")")).then(|| self.expression()).transpose()?;
             if !self.eat("ROWS") {
@@ -265,11 +304,13 @@ impl Parser<'_> {
             }
         }
         self.expect(")")?;
-        let seed = self.after("REPEATABLE", |parser| parser.enclosed(Self::number))?;
+        let seed = (self.eat("REPEATABLE") || self.is("SEED (") && self.eat_lenient("SEED", Leniency::Synonym))
+            .then(|| self.enclosed(Self::number))
+            .transpose()?;
 
         if !(0.0..=1.0).contains(&fraction) {
             let message = format!("Sampling fraction ({fraction}) must be on interval [0, 1].");
-            self.reject(start, "_LEGACY_ERROR_TEMP_0064", "42601", &message);
+            self.reject(start, "INVALID_TABLESAMPLE_FRACTION", "22023", &message);
         }
         Ok(Relation::new(match rows {
             Some(limit) => RelationNode::Limit { input, limit },

@@ -2,7 +2,7 @@
 
 use super::Parser;
 use crate::spec::Statement;
-use crate::syntax::Parsed;
+use crate::syntax::{Leniency, Parsed};
 
 impl Parser<'_> {
     pub(super) fn statement(&mut self) -> Parsed<Statement> {
@@ -13,7 +13,10 @@ impl Parser<'_> {
             Self::function_statement,
             Self::variable_statement,
             Self::table_operation,
+            Self::alter_statement,
+            Self::partition_statement,
             Self::show_statement,
+            Self::cache_statement,
             Self::view_statement,
             Self::table_statement,
             Self::database_statement,
@@ -30,22 +33,16 @@ impl Parser<'_> {
                 }
             }
         }
-        if self.is_any(&["CREATE", "ALTER", "DROP", "ANALYZE", "LOAD", "REORG", "GRANT", "REVOKE", "COMMENT"]) {
-            return Ok(self.other_statement());
-        }
         self.query_or_change()
-    }
-
-    /// Skips a statement that is refused by its first two words.
-    pub(super) fn other_statement(&mut self) -> Statement {
-        let name = format!("{} {}", self.peek(0).text, self.peek(1).text).trim().to_uppercase();
-        self.rest();
-        Statement::Other { name }
     }
 
     fn explain(&mut self) -> Parsed<Option<Statement>> {
         self.after("EXPLAIN", |parser| {
-            let mode = parser.eat_any(&["LOGICAL", "FORMATTED", "EXTENDED", "CODEGEN", "COST", "VERBOSE", "ANALYZE"]);
+            let mut mode = parser.eat_any(&["LOGICAL", "FORMATTED", "EXTENDED", "CODEGEN", "COST"]);
+            if mode.is_none() && !parser.is_any(&["ANALYZE TABLE", "ANALYZE TABLES"]) {
+                let other_modes = ["VERBOSE", "ANALYZE", "QUERY PLAN"];
+                mode = other_modes.into_iter().find(|mode| parser.eat_lenient(mode, Leniency::ForeignKeyword));
+            }
             let extended = matches!(mode, Some("EXTENDED" | "VERBOSE"));
             Ok(match parser.nested(Self::statement)? {
                 Statement::Query(query) => Statement::Explain { query, extended },

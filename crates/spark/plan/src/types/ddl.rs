@@ -132,9 +132,10 @@ impl<S> Parser<'_, S> {
                 let string_type = if self.keeps_binary_collation { kept } else { collation::string_type };
                 collation::named(&self.dotted_name()?.join(".")).map(string_type)
             }
-            ("char" | "character" | "varchar", [_]) if self.eat("COLLATE") => {
-                Err(PlanError::unsupported(format!("CHAR and VARCHAR with the collation {}", self.dotted_name()?.join("."))))
-            }
+            ("char" | "character" | "varchar", [_]) if self.eat("COLLATE") => Err(PlanError::unsupported(format!(
+                "CHAR and VARCHAR with the collation {}",
+                self.dotted_name()?.join(".")
+            ))),
             ("char" | "character", &[length @ (0..)]) => Ok(DataType::Char(length)),
             ("varchar", &[length @ (0..)]) => Ok(DataType::VarChar(length)),
             ("time", [] | [0..=6]) => {
@@ -145,7 +146,11 @@ impl<S> Parser<'_, S> {
             ("timestamp", [] | [6]) if self.eat("WITHOUT TIME ZONE") || self.dialect.timestamp_is_ntz => {
                 Ok(DataType::TimestampNtz)
             }
-            (name @ ("timestamp" | "timestamp_ltz" | "timestamp_ntz"), [6]) | (name, []) if let Some(found) = simple(name) => Ok(found),
+            (name @ ("timestamp" | "timestamp_ltz" | "timestamp_ntz"), [6]) | (name, [])
+                if let Some(found) = simple(name) =>
+            {
+                Ok(found)
+            }
             (name, []) if let Some((class, example)) = incomplete(name) => {
                 let message = format!("The type \"{}\" is incomplete. Write it like {example}.", name.to_uppercase());
                 self.reject(start, class, "42K01", &message);

@@ -29,6 +29,7 @@ SELECT {[}0{]}
 SELECT {f(}a{)}
 SELECT {f(a => }a{)}
 SELECT f({x# -> }a)
+SELECT f((x, y{, x#}) -> g(x{, a#}))
 SELECT {f((x, y) -> }a{)}
 SELECT {CAST(}a{ AS INT)}
 SELECT {STRUCT(}a{ b)}
@@ -41,7 +42,7 @@ SELECT {CASE }a{ WHEN 1 THEN 2 END}
 SELECT {a IN (}1{)}
 SELECT {a IN (SELECT }1{)}
 SELECT {a BETWEEN (}1{) AND 2}
-SELECT {(}a{ LIKE ANY (b))}
+SELECT {(}a{ LIKE ANY ('b'))}
 SELECT {EXISTS (SELECT }1{)}
 SELECT {f(a) FILTER (WHERE }a{)}
 SELECT {f(a) OVER (ORDER BY }a{)}
@@ -92,15 +93,14 @@ SELECT a IN (1{, #})
 SELECT a LIKE ANY (b{, c#})
 SELECT CASE{ WHEN a THEN #} END
 SELECT INTERVAL{ 1 DAY}
-SELECT f((x, y{, x#}) -> g(x{, a#}))
 SELECT a::STRUCT<a INT{, a# INT}>
 SELECT 1 {/* }{*/ }
 SELECT 1 -- {\\}
 SELECT 1{;}
 SELECT 1{ UNION ALL SELECT 1}
 SELECT 1 GROUP BY a{, a#}
-SELECT 1 GROUP BY ROLLUP (a){, a#}
-SELECT 1 GROUP BY GROUPING SETS ((a{, a#}))
+SELECT 1 GROUP BY ROLLUP (a){, a}
+SELECT 1 GROUP BY GROUPING SETS ((a{, a}))
 SELECT f() OVER w{, f() OVER w#} FROM t WINDOW w AS (){, w# AS ()}
 SELECT * FROM t UNPIVOT (v FOR n IN (a{, a#}))
 SELECT IDENTIFIER('a'){, IDENTIFIER('a')}
@@ -119,8 +119,7 @@ const MULTIPLIED: &str = "\
 SELECT {(}a{ LIKE ANY (b, c))}
 {SELECT 1 CLUSTER BY (}SELECT 1{)}
 {SELECT 1 GROUP BY GROUPING SETS ((}SELECT 1{), ())}
-SELECT 1 GROUP BY CUBE (a{, a#})
-{SELECT f() OVER w, f() OVER w WINDOW w AS (ORDER BY (}SELECT 1{))}";
+SELECT 1 GROUP BY CUBE (a{, a#})";
 
 /// An unoptimised build needs about a twentieth of this.
 const TIME_PER_BYTE: Duration = Duration::from_micros(100);

@@ -3,6 +3,7 @@
 #![expect(clippy::disallowed_methods, reason = "reads and rewrites test data")]
 
 mod damaged_texts;
+mod equal_plans;
 #[cfg(target_os = "linux")]
 mod large_texts;
 mod random_statements;
