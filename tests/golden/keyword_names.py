@@ -6,7 +6,7 @@ STRUCTURAL = """all and anti any array as asof between both by case cast cluster
     lateral leading left like limit minus natural not null nulls offset on or order outer over partition pivot qualify recursive
     respect right rlike rollup rows select semi set some sort struct table tablesample then top true union unpivot using values when
     where window with within""".split()
-# The other keywords of Spark 4.3, and keywords of other dialects that sqlparser looks for. Each is tried in all positions at once.
+# The other keywords of Spark 4.3, and some of other dialects. Each is tried in all positions at once.
 OTHERS = """add after aggregate align alter always analyze any_value apply approx archive asc asensitive at atomic authorization auto begin
     bernoulli bigint bin bin_distribute_ratio bin_end bin_start binary binding boolean bucket buckets byte cache call called cascade
     catalog catalogs cdc ceil change changes char character check clear close clustered codegen collation collations collection column

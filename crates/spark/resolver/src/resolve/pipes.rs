@@ -10,9 +10,13 @@ impl Resolver<'_> {
     pub(super) fn pipe(&self, input: Resolved, operator: &PipeOperator) -> Result<Resolved, SparkError> {
         match operator {
             PipeOperator::Set { column, value } => {
-                let (_, found) = self.scope(&input).attribute(std::slice::from_ref(column), None)?;
-                let name = found.map_or(column, |found| &found.name).clone();
+                self.scope(&input).attribute(std::slice::from_ref(column), None)?;
+                let name = column.clone();
                 self.with_columns(input, &[NamedExpr { name, expr: value.clone(), metadata: None }])
+            }
+            PipeOperator::Drop(names) => {
+                names.iter().try_for_each(|name| self.scope(&input).attribute(name, None).map(drop))?;
+                self.project(input, &[Expr::Star { target: Vec::new(), plan_id: None, except: names.clone() }])
             }
             PipeOperator::Aggregate { grouping, aggregates } => {
                 let aggregate = Aggregate {
