@@ -108,7 +108,7 @@ class History:
     def of_table(self, name: str) -> str:
         table, number = f"h.{name}", len(self.statements)
         column = self.pick("id", "WORD", "word", "hour", "absent")
-        changes = [f"COMMENT 'c{number}'", f"COMMENT 'c{number}'", "TYPE INT", "DROP NOT NULL", "SET NOT NULL", "FIRST", "SET DEFAULT 7", "DROP DEFAULT"]
+        changes = [f"COMMENT 'c{number}'"] * 2 + ["TYPE INT", "DROP NOT NULL", "SET NOT NULL", "FIRST", "SET DEFAULT 7", "DROP DEFAULT"]
         return self.pick(
             f"ALTER TABLE {table} ADD COLUMNS ({self.pick(f'n{number}', f'n{number}', 'ID')} BIGINT {self.maybe('COMMENT ' + repr('new'))})",
             f"ALTER TABLE {table} ALTER COLUMN {column} {self.pick(*changes)}",

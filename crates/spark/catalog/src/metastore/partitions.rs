@@ -5,6 +5,7 @@ use std::path::Path;
 
 use andiron_connectors::formats::files::options::PARTITION_LOCATIONS;
 use andiron_connectors::formats::files::partitions::{Folder, NULL_PARTITION, escaped};
+use andiron_plan::spec::DataType;
 pub use andiron_plan::spec::PartitionValues;
 use andiron_store::{Location, catalog, unaliased};
 use andiron_values::SparkError;
@@ -54,7 +55,7 @@ pub fn name_of(values: &[(String, Option<String>)]) -> String {
     Vec::from_iter(values.iter().map(folder)).join("/")
 }
 
-/// Checks the columns of a PARTITION clause, and returns them in the table's order and spelling.
+/// Checks the columns of a PARTITION clause, and returns them in the table's order and spelling, with CHAR padded.
 pub fn normalized(
     session: &CatalogSession,
     name: &[String],
@@ -71,7 +72,9 @@ pub fn normalized(
     let value_of = |column: &String| {
         let (_, value) = values.iter().find(|(given, _)| given.eq_ignore_ascii_case(column))?;
         let field = schema.fields.iter().find(|field| field.name.eq_ignore_ascii_case(column));
-        Some((field.map_or(column, |field| &field.name).clone(), value.clone()))
+        let width = if let Some(&DataType::Char(width)) = field.map(|it| &it.data_type) { width as usize } else { 0 };
+        let padded = |text: &String| text.clone() + &" ".repeat(width.saturating_sub(text.chars().count()));
+        Some((field.map_or(column, |field| &field.name).clone(), value.as_ref().map(padded)))
     };
     Ok(table.partition_by.iter().filter_map(value_of).collect())
 }

@@ -172,7 +172,7 @@ fn with_defaults(mut query: Relation, schema: &StructType, names: &[String]) -> 
 }
 
 /// The values of a PARTITION clause as the directories of a table of files have them.
-async fn partition_values(
+pub(super) async fn partition_values(
     session: &ResolverSession,
     schema: &StructType,
     values: &[(&str, Expr)],

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 
 use andiron_catalog::partitions::{self, Partition};
 use andiron_catalog::tables::{self, PartitionEntry, TableEntry};
-use andiron_plan::spec::{CastMode, Expr, Literal, PartitionChange, PartitionValues, RelationNode};
+use andiron_plan::spec::{Expr, Literal, PartitionChange, PartitionValues};
 use andiron_resolver::ResolverSession;
 use andiron_store::{catalog, durable};
 use andiron_values::{Exception, SparkError};
 
 use super::alter_table::shown;
-use super::table_command::{columns, text_rows};
+use super::insert::partition_values;
+use super::partition_write::in_subfolders;
+use super::table_command::columns;
 
 /// A change of the partitions of one table.
 struct Change<'a> {
@@ -88,13 +90,11 @@ impl Change<'_> {
             return Err(SparkError::plain(Exception::Analysis, message));
         }
 
-        let schema = columns(self.session, self.table).await?;
-        let typed = values.iter().filter_map(|(column, value)| {
-            let expr = Box::new(Expr::Literal(Literal::String(value.clone()?)));
-            Some(Expr::Cast { expr, data_type: schema.field(column)?.data_type.clone(), mode: CastMode::Ansi })
-        });
-        let row = RelationNode::Project { input: Box::new(RelationNode::OneRow.into()), expressions: typed.collect() };
-        text_rows(self.session, &self.session.resolve(&row.into()).await?).await?;
+        // Fails if a value does not fit its column.
+        let texts = values
+            .iter()
+            .filter_map(|(column, value)| Some((column.as_str(), Expr::Literal(Literal::String(value.clone()?)))));
+        partition_values(self.session, &columns(self.session, self.table).await?, &Vec::from_iter(texts)).await?;
 
         let exists = !partitions::list(self.session, self.table, &values).await?.is_empty();
         Ok((Partition::named(self.session, self.table, partitions::name_of(&values))?, exists))
@@ -149,11 +149,19 @@ impl Change<'_> {
             }
             found.extend(matching);
         }
-        for partition in found {
-            if !self.table.external && catalog::is_directory(&partition.location).await? {
-                catalog::remove_directory(&partition.location).await?;
+        let remove = async {
+            for partition in &found {
+                if catalog::is_directory(&partition.location).await? {
+                    catalog::remove_directory(&partition.location).await?;
+                }
             }
-            self.forget(partition.name).await?;
+            Ok(())
+        };
+        if !self.table.external && !found.is_empty() {
+            in_subfolders(&self.table.folder(self.session)?, remove).await?;
+        }
+        for partition in &found {
+            self.forget(partition.name.clone()).await?;
         }
         Ok(())
     }
@@ -171,7 +179,8 @@ impl Change<'_> {
             true
         } else {
             let operation = "RENAME TO PARTITION of a managed table";
-            durable::rename(old.location.require_local(operation)?, new.location.require_local(operation)?)?
+            let (from, to) = (old.location.require_local(operation)?, new.location.require_local(operation)?);
+            in_subfolders(&self.table.folder(self.session)?, async { durable::rename(from, to) }).await?
         };
         if !is_renamed {
             return Err(partitions::exists(self.session, self.name, &new.values));
@@ -204,26 +213,23 @@ pub(super) async fn truncate(
         let message = format!("Operation not allowed: TRUNCATE TABLE on external tables: {}.", shown(session, name));
         return Err(SparkError::plain(Exception::Analysis, message));
     }
-    let directories = if table.partition_by.is_empty() {
-        vec![table.folder(session)?]
-    } else if values.len() == table.partition_by.len() {
-        vec![partitions::get(session, name, table, values).await?.location]
+    let matching = if !values.is_empty() && values.len() == table.partition_by.len() {
+        vec![partitions::get(session, name, table, values).await?]
     } else {
-        let values = partitions::normalized(session, name, table, values)?;
-        partitions::list(session, table, &values).await?.into_iter().map(|partition| partition.location).collect()
+        partitions::list(session, table, &partitions::normalized(session, name, table, values)?).await?
     };
-
-    // The log of a streaming sink would name files that are gone.
-    let log = table.folder(session)?.join(andiron_connectors::formats::files::METADATA_FOLDER);
-    if !table.partition_by.is_empty() && catalog::is_directory(&log).await? {
-        if !values.is_empty() {
-            return Err(SparkError::unsupported("TRUNCATE of a partition that a streaming query has written"));
+    if values.is_empty() {
+        catalog::clear_directory(&table.folder(session)?).await?;
+    }
+    let clear = async {
+        for partition in matching {
+            catalog::create_directory(&partition.location).await?;
+            catalog::clear_directory(&partition.location).await?;
         }
-        catalog::remove_directory(&log).await?;
-    }
-    for directory in directories {
-        catalog::clear_directory(&directory).await?;
-    }
+        Ok(())
+    };
+    in_subfolders(&table.folder(session)?, clear).await?;
+
     if table.statistics.is_none() {
         return Ok(());
     }

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use andiron_catalog::partitions::{self, Partition};
 use andiron_catalog::tables::{self, TableEntry};
 use andiron_connectors::connector::{Capability, SinkWrite};
+use andiron_connectors::formats::files::METADATA_FOLDER;
 use andiron_execution::Resolved;
 use andiron_plan::spec::{Expr, Relation, RelationNode, SaveMode};
 use andiron_resolver::ResolverSession;
-use andiron_store::catalog;
+use andiron_store::{Location, SUCCESS_MARKER, catalog};
 use andiron_values::{Exception, SparkError};
 
 use super::{cache_command, write_to};
@@ -30,7 +31,8 @@ pub(super) async fn write(
     let is_relocated = is_relocated(session, table, fixed, is_whole)?;
     let target = Partition::named(session, table, partitions::name_of(fixed))?;
 
-    if !fixed.is_empty() && (replaces_all || is_relocated) {
+    let is_in_subfolder = !fixed.is_empty() && (replaces_all || is_relocated);
+    if is_in_subfolder {
         if !fixed.iter().zip(&table.partition_by).all(|((given, _), column)| given.eq_ignore_ascii_case(column)) {
             let message = "All partition columns having constant values need to appear before other partition columns \
                            that do not have an assigned constant value.";
@@ -45,7 +47,8 @@ pub(super) async fn write(
     }
 
     let dropped = dropped_files(session, table).await?;
-    write_to(session, session.connector(&table.provider, Capability::Write)?, &rows, &request).await?;
+    let write = Box::pin(write_to(session, session.connector(&table.provider, Capability::Write)?, &rows, &request));
+    if is_in_subfolder { in_subfolders(&table.folder(session)?, write).await } else { write.await }?;
     if is_whole {
         catalog::create_directory(&target.location).await?;
     } else if replaces_all && table.folder(session)?.local().is_some() {
@@ -70,6 +73,25 @@ pub(super) async fn write(
         }
     }
     update_entry(session, name, table, outdated).await
+}
+
+/// Changes the files of partitions. Meanwhile the table's directory is not marked as complete.
+pub(super) async fn in_subfolders<T>(
+    root: &Location,
+    change: impl Future<Output = Result<T, SparkError>>,
+) -> Result<T, SparkError> {
+    // The log would not name the new files, and would still name the old ones.
+    if catalog::is_directory(&root.join(METADATA_FOLDER)).await? {
+        return Err(SparkError::unsupported("changing the partitions that a streaming query has written"));
+    }
+    let marker = root.join(SUCCESS_MARKER);
+    let was_marked = catalog::is_file(&marker).await?;
+    catalog::remove_file(&marker).await?;
+    let result = change.await?;
+    if was_marked {
+        catalog::replace(&marker, Vec::new()).await?;
+    }
+    Ok(result)
 }
 
 /// Whether the write goes to a partition with a location of its own, which only one with all values static can.

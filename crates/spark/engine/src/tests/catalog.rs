@@ -92,6 +92,16 @@ async fn a_partition_is_read_and_written_at_its_own_location() {
 }
 
 #[tokio::test]
+async fn the_value_of_a_char_partition_is_padded() {
+    let program = Program::new();
+    program.all("CREATE TABLE t (n INT, k CHAR(3)) USING json PARTITIONED BY (k); INSERT INTO t VALUES (1, 'a')").await;
+    program
+        .all("ALTER TABLE t DROP PARTITION (k = 'a'); ALTER TABLE t ADD PARTITION (k = 'b') PARTITION (k = NULL)")
+        .await;
+    assert_eq!(program.all("SHOW PARTITIONS t").await, ["k=__HIVE_DEFAULT_PARTITION__", "k=b  "]);
+}
+
+#[tokio::test]
 async fn columns_of_files_get_comments_and_defaults() {
     let program = Program::new();
     program.all("CREATE TABLE t (n INT NOT NULL, w STRING DEFAULT 'none', k INT) USING csv PARTITIONED BY (k)").await;
@@ -199,4 +209,27 @@ async fn invalid_changes_have_the_errors_of_spark() {
     }
     assert_eq!(program.all("SELECT n FROM t").await.len(), program.all("SHOW PARTITIONS t").await.len());
     assert_eq!(program.all("SELECT n FROM t").await, ["1", "2", "3", "4"]);
+}
+
+#[test]
+fn what_tables_lack_is_parsed_to_its_end_and_refused_by_name() {
+    let error = |text: &str| andiron_plan::sql::statement(text, &Default::default()).unwrap_err();
+    for (text, name) in [
+        ("CREATE TABLE t (n INT) ROW FORMAT DELIMITED FIELDS TERMINATED BY ',' STORED AS textfile", "ROW FORMAT"),
+        ("CREATE TABLE t (n INT) SKEWED BY (n) ON ((1), (2)) STORED AS DIRECTORIES", "SKEWED BY"),
+        ("CREATE TABLE t (n BIGINT GENERATED ALWAYS AS IDENTITY (START WITH -1 INCREMENT BY 2))", "identity"),
+        ("CREATE TABLE t (n INT, CONSTRAINT c FOREIGN KEY (n) REFERENCES u (m) NOT ENFORCED)", "constraints"),
+        ("CREATE TABLE t (d DATE) PARTITIONED BY (bucket(4, d))", "PARTITIONED BY bucket"),
+        ("CREATE TABLE t SHALLOW CLONE u VERSION AS OF 1 LOCATION 'x'", "CLONE"),
+        ("CREATE INDEX i ON TABLE t USING btree (n OPTIONS (a = 1))", "CREATE INDEX"),
+        ("ALTER TABLE t REPLACE COLUMNS (n INT COMMENT 'x')", "REPLACE COLUMNS"),
+        ("ALTER TABLE t PARTITION (k = 1) SET SERDE 'x' WITH SERDEPROPERTIES (a = 1)", "SET SERDE"),
+        ("ALTER TABLE t DROP FEATURE deletionVectors TRUNCATE HISTORY", "DROP FEATURE"),
+        ("LOAD DATA LOCAL INPATH 'x' OVERWRITE INTO TABLE t PARTITION (k = 1)", "LOAD DATA"),
+        ("REORG TABLE t WHERE k = 1 APPLY (PURGE)", "REORG"),
+    ] {
+        let refusal = error(text);
+        assert!(refusal.error_class() == "UNSUPPORTED_FEATURE" && refusal.to_string().contains(name), "{refusal}");
+        assert_eq!(error(&format!("{text} )")).error_class(), "PARSE_SYNTAX_ERROR", "{text}");
+    }
 }
