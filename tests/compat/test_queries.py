@@ -40,7 +40,7 @@ def test_the_key_of_a_rollup_is_a_new_column_in_spark_4(spark, numbers):
     assert numbers.rollup("a").count().drop(numbers.a).columns == (["count"] if spark.version < "4" else ["a", "count"])
 
 
-def test_an_empty_list_has_no_null_in_ansi_mode(spark):
+def test_null_in_an_empty_list_is_false_only_in_spark_4(spark):
     assert spark.range(1).select(F.lit(None).isin([]), F.lit(1).isin([])).first() == (None if spark.version < "4" else False, False)
 
 
@@ -96,3 +96,17 @@ def test_sessions_are_merged_for_one_grouping_set_only(spark):
     assert sorted(spark.sql(query.format("k")).collect()) == [(2,), (2,), (4,)]
     with pytest.raises(PySparkException, match="a session window in several grouping sets"):
         spark.sql(query.format("k, session_window(t, '1 minute')")).collect()
+
+
+def test_a_legacy_setting_makes_null_in_an_empty_subquery_unknown_in_an_outer_join(spark):
+    query = "SELECT id FROM VALUES (int(NULL)) t(k) LEFT JOIN range(1) ON k NOT IN (SELECT id FROM range(0))"
+    settings = {"spark.sql.legacy.nullInEmptyListBehavior": "true",
+                "spark.sql.optimizer.optimizeUncorrelatedInSubqueriesInJoinCondition.enabled": "false"}
+    assert spark.sql(query).collect() == [(0,)]
+    try:
+        for key, value in settings.items():
+            spark.conf.set(key, value)
+        assert spark.sql(query).collect() == [(None,)]
+    finally:
+        for key in settings:
+            spark.conf.unset(key)

@@ -126,6 +126,7 @@ def operations(session, folder):
         "CONVERT TO DELTA": sql(f"CONVERT TO DELTA parquet.`{folder}`"),
         "CREATE TABLE": sql("CREATE TABLE t (n INT)"),
         "CREATE VIEW": sql("CREATE TEMPORARY VIEW v AS SELECT 1"),
+        "GROUP BY in a correlated subquery": sql("SELECT (SELECT count(*) FROM range(2) b WHERE a.id = b.id GROUP BY id) FROM range(3) a"),
         "INSERT with PARTITION": sql(f"INSERT INTO {delta} PARTITION (p = null) VALUES (1)"),
         "MERGE": sql(f"MERGE INTO {delta} USING (SELECT 1 m) s ON n = m WHEN MATCHED THEN DELETE"),
         "SHOW DATABASES": sql("SHOW DATABASES"),

@@ -198,7 +198,7 @@ impl Conf {
 
     /// Whether `NULL IN ()` is null instead of false. From Spark 4.0 the default is the opposite of ANSI mode.
     pub fn null_in_empty_list_is_null(&self) -> bool {
-        let value = self.get_or_default("spark.sql.legacy.nullInEmptyListBehavior");
+        let value = self.get_or_default(settings::NULL_IN_EMPTY_LIST);
         value.map_or(!self.ansi(), |text| text.trim().eq_ignore_ascii_case("true"))
     }
 

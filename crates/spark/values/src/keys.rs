@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, StructArray, make_array};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, MapArray, StructArray, UInt32Array, make_array};
 use arrow::buffer::BooleanBuffer;
-use arrow::compute::cast;
+use arrow::compute::{cast, take};
 use arrow::datatypes::{DataType, FieldRef, Float32Type, Float64Type};
 
 use crate::SparkError;
@@ -75,7 +75,13 @@ fn refuse_variant(
     Err(SparkError::analysis(class, state, message(&format!("\"{}\"", type_name(data_type)))))
 }
 
-/// Normalizes -0.0 and NaN. Spark treats both zeros and all NaNs as equal, while Arrow compares their bits.
+/// Whether equal values of a type can differ for Arrow.
+pub fn needs_normalizing(data_type: &DataType) -> bool {
+    contains(data_type, |part| part.is_floating() || matches!(part, DataType::Map(..)))
+}
+
+/// Normalizes -0.0 and NaN, and sorts maps by their keys. Spark treats both zeros and all NaNs as equal, and maps with
+/// the same entries, while Arrow compares bits.
 pub fn normalized(values: &ArrayRef) -> Result<ArrayRef, SparkError> {
     Ok(match values.data_type() {
         DataType::Float64 => Arc::new(
@@ -88,7 +94,19 @@ pub fn normalized(values: &ArrayRef) -> Result<ArrayRef, SparkError> {
                 .as_primitive::<Float32Type>()
                 .unary::<_, Float32Type>(|v| if v.is_nan() { f32::NAN } else { v + 0.0 }),
         ),
-        nested if contains(nested, DataType::is_floating) => {
+        DataType::Map(field, _) => {
+            let (_, offsets, entries, nulls, is_sorted) = values.as_map().clone().into_parts();
+            let entries = normalized(&(Arc::new(entries) as ArrayRef))?;
+            let keys = sortable(entries.as_struct().column(0))?;
+            let mut order: Vec<u32> = (0..entries.len() as u32).collect();
+            for bounds in offsets.windows(2) {
+                order[bounds[0] as usize..bounds[1] as usize]
+                    .sort_by_key(|at| keys.as_binary::<i32>().value(*at as usize));
+            }
+            let entries = take(&entries, &UInt32Array::from(order), None)?.as_struct().clone();
+            Arc::new(MapArray::try_new(Arc::clone(field), offsets, entries, nulls, is_sorted)?)
+        }
+        nested if needs_normalizing(nested) => {
             let data = values.to_data();
             let children = data.child_data().iter().map(|child| Ok(normalized(&make_array(child.clone()))?.to_data()));
             let children = children.collect::<Result<_, SparkError>>()?;

@@ -35,6 +35,9 @@ pub struct Setting<T> {
 /// The prefix of the settings that give new Delta tables their properties.
 pub const DELTA_PROPERTY_DEFAULTS: &str = "spark.databricks.delta.properties.defaults.";
 
+/// Its default is none from Spark 4.0 on, so no [`Setting`] has its type.
+pub const NULL_IN_EMPTY_LIST: &str = "spark.sql.legacy.nullInEmptyListBehavior";
+
 macro_rules! constants {
     ($($name:ident: $value:ty = $key:literal;)*) => {
         $(pub const $name: Setting<$value> = Setting { key: $key, value: PhantomData };)*
@@ -77,6 +80,7 @@ constants! {
     COUNT_OF_TABLE_STAR: bool = "spark.sql.legacy.allowStarWithSingleTableIdentifierInCount";
     EXISTS_SKIPS_EMPTY_GROUPS: bool =
         "spark.sql.optimizer.decorrelateExistsSubqueryLegacyIncorrectCountHandling.enabled";
+    IN_SUBQUERIES_OF_JOINS_AS_JOINS: bool = "spark.sql.optimizer.optimizeUncorrelatedInSubqueriesInJoinCondition.enabled";
     CTE_PRECEDENCE_POLICY: String = "spark.sql.legacy.ctePrecedencePolicy";
     VIEW_SCHEMA_MODES: bool = "spark.sql.legacy.viewSchemaBindingMode";
     VIEW_SCHEMA_COMPENSATION: bool = "spark.sql.legacy.viewSchemaCompensation";

@@ -8,7 +8,7 @@ use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNod
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, merge_schema};
-use datafusion::logical_expr::{Expr, Filter, Join, LogicalPlan};
+use datafusion::logical_expr::{Expr, Filter, Join, JoinType, LogicalPlan, Projection};
 
 use super::filters::{Condition, filtered};
 use crate::workarounds::without_empty_keys;
@@ -97,5 +97,19 @@ fn lowered_join(mut join: Join, schema: &DFSchema) -> Result<LogicalPlan> {
             (free, ordered) => Some(in_order(conjunction(free).into_iter().chain(ordered), schema)?),
         };
     }
-    Ok(LogicalPlan::Join(join))
+    with_current_mark(join)
+}
+
+/// The mark of a join that DataFusion made from a subquery keeps the qualifier that its right side may since have lost.
+/// The physical planner derives it again if a key is computed, and would not find the old one.
+fn with_current_mark(join: Join) -> Result<LogicalPlan> {
+    let old = Arc::clone(&join.schema);
+    if join.join_type != JoinType::LeftMark || old.iter().last().is_none_or(|(qualifier, _)| qualifier.is_none()) {
+        return Ok(LogicalPlan::Join(join));
+    }
+    let join = LogicalPlan::Join(join).recompute_schema()?;
+    let columns = join.schema().iter().zip(old.iter());
+    let columns =
+        columns.map(|(new, (qualifier, field))| Expr::from(new).alias_qualified(qualifier.cloned(), field.name()));
+    Projection::try_new(columns.collect(), Arc::new(join)).map(LogicalPlan::Projection)
 }

@@ -2,14 +2,14 @@
 
 use andiron_execution::Resolved;
 use andiron_execution::once::Once;
-use andiron_plan::spec::Relation;
+use andiron_plan::spec::{Relation, RelationNode};
 use andiron_values::{SparkError, settings};
 
 use super::{Names, Resolver};
 
 impl Resolver<'_> {
-    /// Resolves WITH. An inner definition hides an outer one. Where Spark 2 took the outer one, in a definition and in
-    /// the subquery of an expression, the name is contested, and a policy that the user has set decides.
+    /// Resolves WITH. An inner definition hides an outer one. With the policy LEGACY the outer one wins in the body of a
+    /// WITH that is in a definition or in the subquery of an expression.
     pub(super) async fn with_definitions(
         &self,
         definitions: &[(String, Relation)],
@@ -17,31 +17,41 @@ impl Resolver<'_> {
         names: &Names,
         depth: usize,
     ) -> Result<Resolved, SparkError> {
-        let policy = self.session.conf().given(settings::CTE_PRECEDENCE_POLICY).unwrap_or_default();
+        let is_legacy = self.session.conf().value(settings::CTE_PRECEDENCE_POLICY) == "LEGACY";
         let (mut inner, mut marks) = (Names { contested: Vec::new(), ..names.clone() }, Vec::new());
         for (name, definition) in definitions {
-            let (key, size) = (name.to_lowercase(), self.size.get());
+            self.check_nested_with(definition, &inner)?;
+            let size = self.size.get();
             let mut rows = self.relation(definition, &inner, depth).await?;
             self.size.set(size)?;
-            if policy == "EXCEPTION" && names.contested.contains(&key) {
-                let message = format!(
-                    "Name `{name}` is ambiguous in nested CTE. Set \"{}\" to \"CORRECTED\" to use the inner definition, or to \"LEGACY\" to use the outer one.",
-                    settings::CTE_PRECEDENCE_POLICY.key
-                );
-                return Err(SparkError::analysis("AMBIGUOUS_ALIAS_IN_NESTED_CTE", "42KD0", message));
-            }
-            if policy != "LEGACY" {
+            if !is_legacy {
                 marks.push(Once::mark(&mut rows.plan)?);
-            } else if names.contested.contains(&key) {
-                continue;
             }
-            inner.definitions.insert(key.clone(), rows);
-            inner.contested.push(key);
+            inner.definitions.insert(name.to_lowercase(), rows);
+            inner.contested.push(name.to_lowercase());
         }
 
         inner.contested.clone_from(&names.contested);
+        let winners = names.definitions.iter().filter(|(name, _)| is_legacy && names.contested.contains(name));
+        inner.definitions.extend(winners.map(|(name, rows)| (name.clone(), rows.clone())));
         let Resolved { plan, columns } = self.relation(body, &inner, depth).await?;
         Ok(Resolved { plan: marks.into_iter().try_fold(plan, |plan, mark| mark.finish(plan))?, columns })
+    }
+
+    /// If the policy was set to EXCEPTION, a definition or a subquery must not begin by defining a name again.
+    pub(super) fn check_nested_with(&self, query: &Relation, names: &Names) -> Result<(), SparkError> {
+        if let RelationNode::With { definitions, .. } = &query.node
+            && let Some((name, _)) =
+                definitions.iter().find(|(name, _)| names.definitions.contains_key(&name.to_lowercase()))
+            && self.session.conf().given(settings::CTE_PRECEDENCE_POLICY).is_some_and(|policy| policy == "EXCEPTION")
+        {
+            let message = format!(
+                "Name `{name}` is ambiguous in nested CTE. Set \"{}\" to \"CORRECTED\" to use the inner definition, or to \"LEGACY\" to use the outer one.",
+                settings::CTE_PRECEDENCE_POLICY.key
+            );
+            return Err(SparkError::analysis("AMBIGUOUS_ALIAS_IN_NESTED_CTE", "42KD0", message));
+        }
+        Ok(())
     }
 }
 

@@ -117,10 +117,6 @@ impl Resolver<'_> {
         if aggregate.aggregates.iter().chain(&aggregate.having).any(subqueries::occurs_in) {
             plan = with_input_names(plan, &keys)?;
         }
-        if let Some(having) = having {
-            plan = decorrelate::filter(&self.ids, plan, self.over_groups(having, &keys, &input, aggregate, None)?)?;
-        }
-
         let mut output = Vec::new();
         for (expr, key_column) in keys_by_expression.iter().flatten().filter(|_| !aggregate.is_select_list) {
             output.push(Item::kept(key_column, scope.typed(expr.clone())?.data_type));
@@ -131,6 +127,9 @@ impl Resolver<'_> {
         }
         for item in output.iter_mut().filter(|_| !is_plain) {
             item.plan_ids.push(SET_KEY);
+        }
+        if let Some(having) = having {
+            plan = decorrelate::filter(&self.ids, plan, self.over_groups(having, &keys, &input, aggregate, None)?)?;
         }
         self.projection(plan, output)
     }
@@ -146,7 +145,10 @@ impl Resolver<'_> {
         let conf = self.session.conf();
         let is_correlated = self.outer.noted() > 0 && !input.plan.all_out_ref_exprs().is_empty();
         if is_correlated {
-            conf.check("an aggregation in a correlated subquery")?;
+            conf.check(&format!(
+                "{} in a correlated subquery",
+                if keys.is_empty() { "an aggregation" } else { "GROUP BY" }
+            ))?;
         }
         let skips_empty = is_correlated && self.outer.is_predicate && conf.value(settings::EXISTS_SKIPS_EMPTY_GROUPS);
         let count = (sets.is_none() && keys.is_empty() && (calls.is_empty() || skips_empty)).then(|| self.ids.column());

@@ -6,7 +6,7 @@ use andiron_execution::resolved::OutputColumn;
 use andiron_execution::streaming::{is_stream, with_column_names};
 use andiron_plan::spec::{self, JoinCriteria, JoinKind, RelationNode as Node};
 use andiron_rewrites::decorrelate;
-use andiron_values::{Exception, SparkError};
+use andiron_values::{Exception, SparkError, settings};
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{Expr, JoinType, LogicalPlanBuilder, Operator};
@@ -32,6 +32,17 @@ pub(super) fn may_add_condition(node: &Node) -> bool {
 /// Spark applies a Python function of both sides after a cross join.
 fn is_product(criteria: &JoinCriteria) -> bool {
     matches!(criteria, JoinCriteria::None | JoinCriteria::On(spec::Expr::PythonUdf(_)))
+}
+
+/// Makes IN of a null unknown even for a subquery without rows, as a legacy setting does in an outer join.
+fn with_null_in_empty(condition: &spec::Expr) -> spec::Expr {
+    match condition {
+        spec::Expr::Subquery { kind: spec::SubqueryKind::In { values, .. }, .. } if values.len() == 1 => {
+            let branches = vec![(spec::Expr::function("isnotnull", values.clone()), condition.clone())];
+            spec::Expr::Case { operand: None, branches, otherwise: None }
+        }
+        other => spec::walk::map_children(other, &with_null_in_empty),
+    }
 }
 
 impl Resolver<'_> {
@@ -74,7 +85,12 @@ impl Resolver<'_> {
         self.note_outer_columns(noted, &both, &on);
         self.subqueries(&both, &on, None, names, depth).await?;
         let keys = self.using(&join.criteria, &left, &right)?;
-        let condition = self.join_condition(&both, &keys, &on)?;
+        let conf = self.session.conf();
+        let is_legacy = conf.get(settings::NULL_IN_EMPTY_LIST).is_some()
+            && conf.null_in_empty_list_is_null()
+            && (conf.version().major < 4 || !conf.value(settings::IN_SUBQUERIES_OF_JOINS_AS_JOINS));
+        let legacy = on.first().filter(|_| is_legacy && kind != JoinType::Inner).map(|on| with_null_in_empty(on));
+        let condition = self.join_condition(&both, &keys, &legacy.as_ref().map_or(on, |on| vec![on]))?;
         if refuses_product && join.kind == JoinKind::Inner && !join.is_lateral && is_product(&join.criteria) {
             let message = "Detected implicit cartesian product for INNER join. Use crossJoin or CROSS JOIN, or set \
                 spark.sql.crossJoin.enabled=true.";

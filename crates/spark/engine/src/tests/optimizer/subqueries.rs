@@ -56,12 +56,16 @@ fn only_equal_aggregations_are_shared() {
             ("id", "SELECT count(*) FROM c a JOIN c b ON a.k = b.k + 1 AND a.n > b.n", "9", 2),
             ("id", "SELECT k FROM c WHERE n = (SELECT max(n) FROM c)", "9", 2),
             ("id", "SELECT b.n - a.n FROM c a, c b WHERE a.k = 1 AND b.k = 2", "500", 0),
-            ("id + floor(rand())", "SELECT k FROM c WHERE n = (SELECT max(n) FROM c)", "9", 0),
+            ("id + floor(rand())", "SELECT k FROM c WHERE n = (SELECT max(n) FROM c)", "9", 2),
         ] {
             let text =
                 format!("WITH c AS (SELECT id % 10 AS k, sum({value}) AS n FROM range(5000) GROUP BY 1) {query}");
             assert_eq!(values(session, &text).await.unwrap(), [result]);
             assert_eq!(plan(session, &text).await.matches("SharedExec: 0").count(), uses, "{text}");
         }
+
+        // Random values are shared only among the reads of one definition.
+        let random = "(SELECT sum(rand()) FROM range(5000))";
+        assert_eq!(values(session, &format!("SELECT count(*) FROM ({random} UNION {random})")).await.unwrap(), ["2"]);
     });
 }

@@ -152,8 +152,8 @@ pub(super) fn extreme_by(mut a: Aggregation<'_>) -> Built {
     if a.args.len() == 3 {
         return super::collected::top(a);
     }
-    let function = Extreme::new(a.name.starts_with("max"), &a.args[0].data_type, &a.args[1].data_type)?.function();
     a.args[1] = a.scope.key(a.args[1].clone());
+    let function = Extreme::new(a.name.starts_with("max"), &a.args[0].data_type, &a.args[1].data_type)?.function();
     a.idempotent(function)
 }
 
