@@ -2,13 +2,12 @@
 
 pub mod bindings;
 pub mod cache;
-pub mod ddl;
 mod metastore;
 pub mod restriction;
 pub mod routines;
 mod session;
 mod temporary;
 
-pub use metastore::{catalogs, databases, functions, namespaces, partitions, tables, views};
+pub use metastore::{catalogs, databases, ddl, functions, namespaces, partitions, tables, views};
 pub use session::{CatalogSession, SharedState};
 pub use temporary::{Catalog, DEFAULT_DATABASE, Definition, GLOBAL_DATABASE, TemporaryView};

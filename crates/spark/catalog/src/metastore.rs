@@ -2,6 +2,7 @@
 
 pub mod catalogs;
 pub mod databases;
+pub mod ddl;
 mod entry;
 pub mod functions;
 pub mod namespaces;

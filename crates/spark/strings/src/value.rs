@@ -1,3 +1,5 @@
+//! An expression with its type, and the calls that convert it between plain and collated strings.
+
 use andiron_functions::scalar::string_types::{Strength, StringKernel};
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
 use andiron_values::collation;

@@ -279,7 +279,9 @@ impl Scope<'_> {
         for argument in arguments.iter() {
             match argument {
                 spec::Expr::Star { .. } if name == "count" && self.counts_rows(call) => args.push(literal(1i64)),
-                spec::Expr::Star { .. } => args.extend(self.star(argument)?.into_iter().map(|(_, value)| value)),
+                spec::Expr::Star { .. } | spec::Expr::Regex { .. } => {
+                    args.extend(self.star(argument)?.into_iter().map(|(_, value)| value));
+                }
                 spec::Expr::SortOrder(by) => order.push((self.expr(&by.child)?, by.as_ref())),
                 other => args.push(self.expr(other)?),
             }

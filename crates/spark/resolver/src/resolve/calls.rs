@@ -122,7 +122,7 @@ impl Scope<'_> {
         let arguments = super::names::positional(name, &call.arguments)?;
         for argument in arguments.iter() {
             match argument {
-                spec::Expr::Star { .. } => {
+                spec::Expr::Star { .. } | spec::Expr::Regex { .. } => {
                     args.extend(self.star(argument)?.into_iter().map(|(_, value)| value));
                 }
                 other => args.push(self.expr(other)?),
@@ -185,7 +185,7 @@ impl Scope<'_> {
         for (i, argument) in arguments.iter().enumerate() {
             let default_name = || format!("col{}", i + 1);
             match argument {
-                spec::Expr::Star { .. } => members.extend(self.star(argument)?),
+                spec::Expr::Star { .. } | spec::Expr::Regex { .. } => members.extend(self.star(argument)?),
                 spec::Expr::LambdaVariable { name } => members.push((name.clone(), self.expr(argument)?)),
                 spec::Expr::Attribute { .. } | spec::Expr::Alias { .. } => {
                     members.push((column_name(argument), self.expr(argument)?));

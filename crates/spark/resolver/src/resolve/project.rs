@@ -6,7 +6,6 @@ use std::sync::Arc;
 use andiron_execution::Resolved;
 use andiron_execution::column_ids::original;
 use andiron_execution::resolved::OutputColumn;
-use andiron_functions::scalar::regex::Patterns;
 use andiron_plan::spec::{self, NamedExpr, RelationNode as Node};
 use andiron_plan::types::Metadata;
 use andiron_rewrites::{decorrelate, shared_calls};
@@ -232,16 +231,7 @@ impl Resolver<'_> {
     /// Like [`Self::items`], but does not derive user-defined types.
     fn sql_items(&self, scope: &Scope<'_>, expression: &spec::Expr) -> Result<Vec<Item>, SparkError> {
         match expression {
-            spec::Expr::Star { .. } => scope.star_items(expression),
-            spec::Expr::Regex { pattern, table, .. } => {
-                let mut patterns = Patterns::default();
-                let regex = patterns.get("colRegex", &format!("(?i)^(?:{pattern})$"))?;
-                let matching = scope.columns.iter().filter(|c| {
-                    let is_of_table = |table: &String| c.qualifiers.last().is_some_and(|it| self.same_name(it, table));
-                    table.as_ref().is_none_or(is_of_table) && regex.is_match(&c.name).unwrap_or(false)
-                });
-                matching.map(|c| Ok(Item::kept(c, scope.type_of(c)?))).collect()
-            }
+            spec::Expr::Star { .. } | spec::Expr::Regex { .. } => scope.star_items(expression),
             spec::Expr::Attribute { name, plan_id, .. } if scope.bare_function(name).is_none() => {
                 let (value, source) = scope.attribute(name, *plan_id)?;
                 // A column or field is named as in the query, whatever its original case.

@@ -1,6 +1,7 @@
-//! Stars: `*`, `table.*` and `struct.*`, with or without EXCEPT.
+//! Stars: `*`, `table.*` and `struct.*`, with or without EXCEPT, and the columns that match a regular expression.
 
 use andiron_execution::resolved::OutputColumn;
+use andiron_functions::scalar::regex::Patterns;
 use andiron_plan::spec::{self, NameParts};
 use andiron_values::SparkError;
 use andiron_values::error::quote_name;
@@ -20,6 +21,9 @@ impl Scope<'_> {
 
     /// Expands a star to columns with their attributes.
     pub(super) fn star_items(&self, star: &spec::Expr) -> Result<Vec<Item>, SparkError> {
+        if let spec::Expr::Regex { pattern, table, .. } = star {
+            return self.matching(pattern, table.as_slice());
+        }
         let spec::Expr::Star { target, plan_id, except } = star else { return Ok(Vec::new()) };
         let mut selected = self.star_target(target, *plan_id)?;
         for (index, name) in except.iter().enumerate() {
@@ -27,6 +31,13 @@ impl Scope<'_> {
             self.remove(&mut selected, name)?;
         }
         Ok(selected.into_iter().map(|(item, _)| item).collect())
+    }
+
+    fn matching(&self, pattern: &str, table: &[String]) -> Result<Vec<Item>, SparkError> {
+        let (mut patterns, flags) = (Patterns::default(), if self.case_sensitive { "" } else { "(?i)" });
+        let regex = patterns.get("colRegex", &format!("{flags}^(?:{pattern})$"))?;
+        let matches = |c: &&OutputColumn| self.has_qualifier(c, table) && regex.is_match(&c.name).unwrap_or(false);
+        self.columns.iter().filter(matches).map(|c| Ok(Item::kept(c, self.type_of(c)?))).collect()
     }
 
     /// A qualified star includes hidden columns.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use andiron_plan::spec::{Options, StructField, StructType, View, clustering};
 use andiron_plan::types::{quote_if_needed, to_ddl};
 
-use crate::tables::TableEntry;
+use super::tables::TableEntry;
 
 pub fn in_backticks(name: &str) -> String {
     format!("`{}`", name.replace('`', "``"))
