@@ -154,6 +154,7 @@ impl KeepOrder {
         let below = match aggregate {
             _ if has_ordered_groups => true,
             Some(aggregate) => merges_moments(aggregate),
+            None if plan.is::<PerPartitionExec>() => true,
             None => !plan.is::<SortExec>() && (order_matters || is_limit(plan.as_ref())),
         };
         let mut plan = with_children(plan, |child| Self::apply(child, below, cores))?;
