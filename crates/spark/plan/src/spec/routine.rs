@@ -3,7 +3,13 @@
 use std::ops::Range;
 
 use super::{DataType, Expr, NameParts, Relation, StructField};
-use crate::sql::Parameters;
+
+/// The values for the parameter markers `:name` and `?`.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Parameters {
+    pub named: Vec<(String, Expr)>,
+    pub positional: Vec<Expr>,
+}
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum RoutineStatement {
