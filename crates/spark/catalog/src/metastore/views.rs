@@ -11,8 +11,7 @@ use andiron_values::error::quote_name;
 use andiron_values::{Exception, SparkError, settings};
 use serde::{Deserialize, Serialize};
 
-use super::ddl;
-use super::{catalogs, tables};
+use super::{catalogs, ddl, tables};
 use crate::session::CatalogSession;
 use crate::temporary::{Definition, GLOBAL_DATABASE, TemporaryView};
 
