@@ -33,7 +33,6 @@ pub(super) async fn create(session: &ResolverSession, create: &CreateView) -> Re
     if view.schema_mode.is_some() {
         check_schema_modes_enabled(session)?;
     }
-    
 
     if *scope != ViewScope::Permanent {
         let database = (*scope == ViewScope::Global).then_some(GLOBAL_DATABASE.to_owned());
