@@ -1,4 +1,7 @@
 """CHAR, VARCHAR and collations through the DataFrame API, files and streams. Their SQL is in the golden corpus."""
+import json
+import pathlib
+
 import pyspark
 import pytest
 from pyspark.errors import PySparkException
@@ -59,6 +62,19 @@ def test_files_of_another_writer_are_padded_when_read(spark, tmp_path):
         spark.conf.unset("spark.sql.readSideCharPadding")
 
 
+def test_an_older_table_keeps_its_unpadded_partitions(spark):
+    spark.sql("CREATE TABLE older (n INT, p CHAR(3)) USING parquet PARTITIONED BY (p)")
+    folder = pathlib.Path(spark.sql("DESCRIBE EXTENDED older").where("col_name = 'Location'").first()[1].removeprefix("file:"))
+    entry = folder.parent / "_andiron_tables/default.older.json"
+    entry.write_text(json.dumps({key: value for key, value in json.loads(entry.read_text()).items() if key != "created_ms"}))
+    spark.range(1).selectExpr("1 AS n").write.parquet(str(folder / "p=x"))
+
+    spark.sql("INSERT OVERWRITE older PARTITION (p = 'x') VALUES (2)")
+    assert rows(spark.table("older")) == [(2, "x  ")]
+    spark.sql("ALTER TABLE older DROP PARTITION (p = 'x')")
+    assert rows(spark.table("older")) == []
+
+
 def test_a_char_column_of_delta_equals_a_shorter_literal(spark):
     spark.sql("CREATE TABLE codes (code CHAR(3), n INT) USING delta")
     spark.sql("INSERT INTO codes VALUES ('a', 1), ('b', 2), ('c', 3)")
@@ -72,7 +88,7 @@ def test_a_char_column_of_delta_equals_a_shorter_literal(spark):
 
 
 @needs_spark_4
-def test_the_schema_of_local_data_keeps_its_collations(spark):
+def test_the_schema_of_local_data_keeps_its_collations(spark, tmp_path):
     lower = StringType("UTF8_LCASE")
     schema = StructType([StructField("s", lower), StructField("a", ArrayType(lower)), StructField("icu", StringType("UNICODE_CI"))])
     frame = spark.createDataFrame([("a", ["x"], "é"), ("A", ["X"], "É")], schema)
@@ -80,8 +96,10 @@ def test_the_schema_of_local_data_keeps_its_collations(spark):
     assert rows(frame) == [("A", ["X"], "É"), ("a", ["x"], "é")]
     assert frame.select("s", "a").distinct().count() == frame.dropDuplicates(["s"]).count() == 1
     assert frame.where(F.col("icu").cast(lower) == "É").count() == 2
-    with pytest.raises(PySparkException, match="the collation UNICODE_CI"):
-        frame.where("icu = 'é'").count()
+    frame.write.parquet(str(tmp_path / "t"))
+    with pytest.raises(PySparkException, match="not supported: the collation UNICODE_CI") as refusal:
+        spark.read.parquet(str(tmp_path / "t")).where("icu = 'é'").collect()
+    assert refusal.value.getCondition().startswith("UNSUPPORTED_FEATURE")
 
 
 def test_parquet_files_keep_a_collation_and_text_files_the_text(spark, tmp_path):
@@ -112,7 +130,7 @@ def test_a_stream_filters_by_a_collation_but_keeps_no_state_by_it(spark, tmp_pat
     lambda frame: frame.summary().collect(),
     lambda frame: frame.groupBy("name").applyInPandas(lambda group: group, "id INT, name STRING").collect(),
     lambda frame: frame.groupBy("name").cogroup(frame.groupBy("name")).applyInPandas(lambda a, b: a, "id INT, name STRING").collect(),
-    lambda frame: frame.select(F.udf(str, "STRING COLLATE UTF8_LCASE")("id")).collect(),
+    pytest.param(lambda frame: frame.select(F.udf(str, StringType("UTF8_LCASE"))("id")).collect(), marks=needs_spark_4),
     lambda frame: frame.selectExpr("hll_sketch_agg(name)").collect(),
 ])
 def test_what_does_not_know_collations_refuses_them(spark, operation):

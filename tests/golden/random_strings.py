@@ -33,7 +33,7 @@ QUERIES = [
     "SELECT shown(k), id % 2 AS odd, count(*) FROM (SELECT {k} k, id FROM t) GROUP BY ROLLUP (k, id % 2)",
     "SELECT count(*), min(id) FROM t GROUP BY array({k}), struct({m})",
     "SELECT shown(k) FROM (SELECT DISTINCT {k} k FROM t)",
-    "SELECT count(DISTINCT {k}), size(collect_list(DISTINCT {k})), shown(min(k)), shown(max(k)) FROM (SELECT *, {k} k FROM t)",
+    "SELECT count(DISTINCT {k}), size(collect_list(DISTINCT {k})), (SELECT shown(min(k)) || shown(max(k)) FROM (SELECT {k} k FROM t)) AS x FROM t",
     "SELECT id, {k} FROM t ORDER BY 2 DESC, id",
     "SELECT id, rank() OVER (ORDER BY {k}) r, count(*) OVER (PARTITION BY {m}) n FROM t",
     "SELECT t.id, u.id FROM t FULL JOIN u ON {k} = {u}",
@@ -48,7 +48,8 @@ LENGTHS = [
     "SELECT id, {x} IN ({x}, {x}) FROM t", "SELECT id, {x} BETWEEN {p} AND {x} FROM t", "SELECT id FROM t WHERE {x} {c} {p}",
     "SELECT id, length({x}), {x} || '.', upper({x}) = upper({x}) FROM t", "SELECT id, CASE {x} WHEN {p} THEN 1 WHEN {x} THEN 2 END FROM t",
     "SELECT t.id, u.id FROM t JOIN u ON t.{x} = u.{x}", "SELECT id FROM (SELECT id, {x} AS d FROM v) WHERE d = {p}",
-    "SELECT id FROM t WHERE EXISTS (SELECT 1 FROM u WHERE u.{x} = t.{x} AND u.id <> t.id)", "SELECT {x}, count(*) FROM u GROUP BY 1 HAVING count(*) > 1",
+    "SELECT id FROM t WHERE EXISTS (SELECT 1 FROM u WHERE u.{x} = t.{x} AND u.id <> t.id)",
+    "SELECT {x}, count(*) FROM u GROUP BY 1 HAVING count(*) > 1",
     "SELECT id FROM t WHERE {x} IN (SELECT {x} FROM u)", "SELECT id, a2, s, m, a2 {c} a4, s.f = {p} FROM t",
     "INSERT INTO w VALUES ({p} || {p}, {p} || {p}, array({p} || {p}))", "SELECT c || '.', v || '.', a FROM w"]
 
@@ -93,7 +94,7 @@ class Cases(random.Random):
         for name, text in keys.items():
             query = query.replace(name, text)
         for shown in ("k", "x", "min(k)", "max(k)"):
-            query = query.replace(f"shown({shown})", f"upper(lower(rtrim({shown})))")
+            query = query.replace(f"shown({shown})", f"upper(rtrim(lower({shown})))")
         return self.filled(query)
 
     def tables(self) -> str:

@@ -1,7 +1,7 @@
 //! The functions that take collated strings, and how each treats them.
 
-use andiron_names::canonical;
 use andiron_functions::scalar::string_types::{Strength, StringKernel};
+use andiron_names::canonical;
 use andiron_plan::types::collation::{QUALIFIER, named};
 use andiron_values::collation::{self, BINARY, Case, Comparison, INDETERMINATE};
 use andiron_values::{SparkError, types};
@@ -64,7 +64,10 @@ const FUNCTIONS: [(Kind, &str); 8] = [
         "contains startswith endswith instr locate find_in_set replace substring_index split_part translate trim btrim \
          ltrim rtrim",
     ),
-    (Kind::Matches, "rlike split regexp_replace regexp_extract regexp_extract_all regexp_count regexp_instr regexp_substr"),
+    (
+        Kind::Matches,
+        "rlike split regexp_replace regexp_extract regexp_extract_all regexp_count regexp_instr regexp_substr",
+    ),
     (Kind::Like, "like ilike"),
 ];
 
@@ -107,7 +110,8 @@ pub struct Call<'a> {
 impl Call<'_> {
     pub fn resolve(&self, values: Vec<Value>) -> Resolution {
         let (name, plain) = (self.name, Vec::from_iter(values.iter().cloned().map(Value::plain)));
-        let of_first = || values.first().map(|first| precedence::collations(&first.expr, &first.data_type, self.type_of));
+        let of_first =
+            || values.first().map(|first| precedence::collations(&first.expr, &first.data_type, self.type_of));
         let winners = || match precedence::common(&values, self.type_of)? {
             Some(winners) => Ok(winners),
             None => Err(self.refusal(&values)),
@@ -127,6 +131,9 @@ impl Call<'_> {
             (Some(Kind::Generic), ..) => (self.by_rule)(name, values),
             (_, "in", _) => (self.by_rule)(name, precedence::comparable(values, self.type_of, self.sql)?),
             (Some(Kind::Alike), ..) => (self.by_rule)(name, precedence::alike(values, self.type_of)?),
+            (_, "initcap", 1) if self.comparison(&of_first().unwrap_or_default())?.case != Case::Sensitive => {
+                self.search(plain, &winners()?)
+            }
             (Some(Kind::Keeps), ..) | (_, "trim" | "btrim" | "ltrim" | "rtrim", 1) => {
                 Ok(with_collations((self.by_rule)(name, plain)?, &of_first().unwrap_or_default()))
             }
@@ -211,19 +218,6 @@ impl Call<'_> {
             return Ok(checked);
         }
 
-        // Spark searches for the text of a simple pattern, and so compares a few letters in another way.
-        let pattern = plain[1].as_text().filter(|_| plain.len() == 2).unwrap_or("_");
-        let (part, is_open) = (pattern.trim_matches('%'), (pattern.starts_with('%'), pattern.ends_with('%')));
-        if !part.contains(['%', '_', '\\']) {
-            let (value, part) = (plain[0].clone(), text(part));
-            let name = match is_open {
-                (true, true) => "contains",
-                (true, false) => "endswith",
-                (false, true) => "startswith",
-                (false, false) => return (self.by_rule)("=", [value, part].map(|it| with_collations(it, collations)).into()),
-            };
-            return Self { name, ..*self }.search(vec![value, part], collations);
-        }
         for value in plain.iter_mut().filter(|value| value.data_type.is_string()) {
             *value = Value::call(StringKernel::FoldCase, DataType::Utf8View, vec![value.expr.clone()]);
         }

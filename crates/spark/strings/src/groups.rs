@@ -56,7 +56,8 @@ pub fn check_input(node: &Node, input: &LogicalPlan) -> Result<(), SparkError> {
 
 /// Refuses a collated key of a stream's state, as Spark does.
 pub fn check_keys<'t>(input: &LogicalPlan, keys: impl IntoIterator<Item = &'t DataType>) -> Result<(), SparkError> {
-    collation::refuse("a key of a stateful operator", keys).or_else(|error| if is_stream(input) { Err(error) } else { Ok(()) })
+    collation::refuse("a key of a stateful operator", keys)
+        .or_else(|error| if is_stream(input) { Err(error) } else { Ok(()) })
 }
 
 /// What each column is compared by.

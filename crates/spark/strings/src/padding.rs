@@ -2,8 +2,8 @@
 
 use andiron_execution::resolved::OutputColumn;
 use andiron_functions::scalar::string_types::StringKernel;
-use andiron_values::lengths::{self, Lengths};
 use andiron_values::conf::Conf;
+use andiron_values::lengths::{self, Lengths};
 use andiron_values::settings;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Expr;
@@ -30,9 +30,14 @@ pub fn padded(
         ScalarValue::Null => Some(0),
         text => Some(text.try_as_str()?.map_or(0, |text| text.chars().count())),
     };
-    let own = operands.iter().zip(&columns).map(|(value, column)| column.clone().or_else(|| characters(value).map(Lengths::Char)));
+    let own = operands
+        .iter()
+        .zip(&columns)
+        .map(|(value, column)| column.clone().or_else(|| characters(value).map(Lengths::Char)));
     // Spark pads a list of IN only if it has either columns or constants.
-    let Some(own) = own.collect::<Option<Vec<_>>>().filter(|_| !is_mixed || operands.len() == 2) else { return operands };
+    let Some(own) = own.collect::<Option<Vec<_>>>().filter(|_| !is_mixed || operands.len() == 2) else {
+        return operands;
+    };
 
     let widest = own.iter().skip(1).fold(own[0].clone(), |widest, lengths| widest.widest(lengths));
     let pads_all = !conf.value(settings::READ_SIDE_CHAR_PADDING) && !conf.value(settings::NO_CHAR_PADDING_IN_PREDICATE);

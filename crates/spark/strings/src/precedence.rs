@@ -45,7 +45,8 @@ pub(crate) fn collations(expr: &Expr, data_type: &DataType, type_of: TypeOf<'_>)
         },
         _ => Strength::Implicit,
     };
-    let with_strength = |name: &str| (name.to_owned(), if name == INDETERMINATE { Strength::Indeterminate } else { strength });
+    let with_strength =
+        |name: &str| (name.to_owned(), if name == INDETERMINATE { Strength::Indeterminate } else { strength });
     own.into_iter().map(with_strength).collect()
 }
 

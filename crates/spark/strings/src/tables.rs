@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use andiron_plan::types::collation::SUPPORTED;
-use arrow::array::{Array as _, ArrayRef, RecordBatch, StringViewArray};
 use andiron_execution::Resolved;
 use andiron_execution::plans::{column, projected};
 use andiron_execution::resolved::OutputColumn;
 use andiron_functions::scalar::string_types::{Strength, StringKernel};
 use andiron_plan::spec::{StructField, StructType};
+use andiron_plan::types::collation::SUPPORTED;
 use andiron_values::lengths::{self, Lengths};
 use andiron_values::{SparkError, collation, types};
+use arrow::array::{Array as _, ArrayRef, RecordBatch, StringViewArray};
 use datafusion::logical_expr::LogicalPlan;
 
 use crate::precedence::is_indeterminate;
@@ -74,7 +74,9 @@ pub fn collations() -> Result<RecordBatch, SparkError> {
         column("LANGUAGE", |_| None),
         column("COUNTRY", |_| None),
         column("ACCENT_SENSITIVITY", |_| Some("ACCENT_SENSITIVE")),
-        column("CASE_SENSITIVITY", |name| Some(if name.contains("_LCASE") { "CASE_INSENSITIVE" } else { "CASE_SENSITIVE" })),
+        column("CASE_SENSITIVITY", |name| {
+            Some(if name.contains("_LCASE") { "CASE_INSENSITIVE" } else { "CASE_SENSITIVE" })
+        }),
         column("PAD_ATTRIBUTE", |name| Some(if name.ends_with("_RTRIM") { "RTRIM" } else { "NO_PAD" })),
         column("ICU_VERSION", |_| None),
     ])?)
@@ -112,7 +114,9 @@ pub fn within_lengths(rows: Resolved, table: &StructType) -> Result<Resolved, Sp
 pub fn for_files(rows: Resolved) -> Result<Resolved, SparkError> {
     let mut fields = rows.plan.schema().fields().to_vec().into_iter();
     changed(rows, |column, value| {
-        let Some(field) = fields.next().filter(|field| collation::occurs_in(field.data_type())) else { return Ok(None) };
+        let Some(field) = fields.next().filter(|field| collation::occurs_in(field.data_type())) else {
+            return Ok(None);
+        };
         if is_indeterminate(&value.data_type) {
             let message = format!(
                 "Schema contains indeterminate collation at: [{}]. Use COLLATE clause to set the collation explicitly.",

@@ -1,3 +1,5 @@
+//! A typed expression, and the calls that change its collations.
+
 //! An expression with its type, and the calls that convert it between plain and collated strings.
 
 use andiron_functions::scalar::string_types::{Strength, StringKernel};

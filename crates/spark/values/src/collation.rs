@@ -131,7 +131,8 @@ fn converted(values: &ArrayRef, to: &DataType, change: &dyn Fn(ArrayRef, &str) -
         _ => {
             let data = values.to_data();
             let parts = data.child_data().iter().zip(children(to));
-            let parts = parts.map(|(part, to)| Ok(converted(&make_array(part.clone()), to.data_type(), change)?.to_data()));
+            let parts =
+                parts.map(|(part, to)| Ok(converted(&make_array(part.clone()), to.data_type(), change)?.to_data()));
             let parts = parts.collect::<Result<_, SparkError>>()?;
             Ok(make_array(data.into_builder().data_type(to.clone()).child_data(parts).build()?))
         }

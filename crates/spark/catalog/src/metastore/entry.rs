@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use andiron_connectors::connector::{Capability, TableFormat};
-use andiron_plan::spec::StructType;
+use andiron_plan::spec::{DataType, StructType};
 use andiron_store::Location;
 use andiron_values::SparkError;
 use serde::{Deserialize, Serialize};
@@ -125,5 +125,18 @@ impl TableEntry {
     pub fn columns(&self) -> Result<Option<StructType>, SparkError> {
         let stored = self.schema.as_deref().map(andiron_plan::types::schema_from_json).transpose()?;
         Ok(stored.as_ref().map(andiron_values::lengths::declared))
+    }
+
+    /// The table's columns as they are written. An entry without a creation time has partitions whose names are not
+    /// padded, and a second directory for the same value would survive when it is overwritten or dropped.
+    pub fn as_written(&self, mut columns: StructType) -> StructType {
+        for field in columns.fields.iter_mut().filter(|_| self.created_ms.is_none()) {
+            if let DataType::Char(length) = field.data_type
+                && self.partition_by.iter().any(|name| name.eq_ignore_ascii_case(&field.name))
+            {
+                field.data_type = DataType::VarChar(length);
+            }
+        }
+        columns
     }
 }

@@ -68,7 +68,7 @@ pub fn normalized(
         return Err(missing(quote_name(given), table));
     }
 
-    let schema = table.columns()?.unwrap_or_default();
+    let schema = table.as_written(table.columns()?.unwrap_or_default());
     let value_of = |column: &String| {
         let (_, value) = values.iter().find(|(given, _)| given.eq_ignore_ascii_case(column))?;
         let field = schema.fields.iter().find(|field| field.name.eq_ignore_ascii_case(column));

@@ -84,7 +84,7 @@ async fn write_rows(
         if replaced.is_some() {
             return Err(SparkError::unsupported(format!("overwriting a part of a {} table", entry.provider)));
         }
-        rows = as_stored(session, rows, &columns(session, entry).await?).await?;
+        rows = as_stored(session, rows, &entry.as_written(columns(session, entry).await?)).await?;
     }
     if write.bucket_by.is_some() && buckets::of(write)? != entry.buckets {
         let message = "Specified bucketing does not match that of the existing table.";
@@ -239,7 +239,7 @@ pub(crate) async fn insert_statement(
     let is_dynamic = format.is_some() && session.conf().overwrites_dynamically();
     let (mut replaced, mut values) = (None, Vec::new());
     if entry.is_of_files(session) && !static_partitions.is_empty() {
-        values = partition_values(session, &schema, &static_partitions).await?;
+        values = partition_values(session, &entry.as_written(schema.clone()), &static_partitions).await?;
         // The value of another column is a constant, but cannot select what is overwritten.
         values.retain(|(name, _)| overwrite || entry.partition_by.iter().any(|it| it.eq_ignore_ascii_case(name)));
         values = partitions::normalized(session, table, &entry, &values)?;

@@ -94,7 +94,8 @@ impl Change<'_> {
         let texts = values
             .iter()
             .filter_map(|(column, value)| Some((column.as_str(), Expr::Literal(Literal::String(value.clone()?)))));
-        partition_values(self.session, &columns(self.session, self.table).await?, &Vec::from_iter(texts)).await?;
+        let columns = self.table.as_written(columns(self.session, self.table).await?);
+        partition_values(self.session, &columns, &Vec::from_iter(texts)).await?;
 
         let exists = !partitions::list(self.session, self.table, &values).await?.is_empty();
         Ok((Partition::named(self.session, self.table, partitions::name_of(&values))?, exists))

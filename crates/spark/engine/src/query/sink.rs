@@ -44,7 +44,7 @@ pub(crate) async fn writable(
         && let Some(table) = crate::command::table_command::find(session, name).await?
         && let Some(columns) = table.columns()?
     {
-        rows = andiron_strings::tables::within_lengths(rows, &columns)?;
+        rows = andiron_strings::tables::within_lengths(rows, &table.as_written(columns))?;
     }
     crate::connectors::writable(connector, rows)
 }

@@ -10,7 +10,7 @@ use arrow::datatypes::{DataType, Int32Type};
 use serde::{Deserialize, Serialize};
 
 use super::table::{ArrayResult, append, each, each_boolean, each_text, numbers, text};
-use super::text::{nth_part, to_int};
+use super::text::{capitalize, is_accent, nth_part, to_int};
 
 /// The precedence of a string's collation over those of the strings that it meets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -61,11 +61,35 @@ impl StringKernel {
                     Ok(true)
                 })
             }
+            Self::Search(name, _) if name == "initcap" => initcap(args),
             Self::Search(name, comparison) if name == "locate" => locate(*comparison, args),
             Self::Search(name, comparison) if returns.is_string() => edit(name, *comparison, args),
             Self::Search(name, comparison) => find(name, *comparison, args),
         }
     }
+}
+
+/// With UTF8_LCASE a word starts at Unicode's word boundaries, and not only after a space.
+fn initcap(args: &[ArrayRef]) -> ArrayResult {
+    // The scripts from here on have no case, and a letter after them starts a word.
+    const IDEOGRAPHS: char = '\u{2e80}';
+    let texts = text(&args[0])?;
+    each_text(args, |row, out| {
+        let (value, mut start, mut is_in_word) = (texts.value(row), 0, false);
+        for (at, c) in value.char_indices() {
+            let is_letter = c.is_alphanumeric() && (c < IDEOGRAPHS || c.is_lowercase() || c.is_uppercase());
+            if is_letter && !is_in_word {
+                capitalize(out, &value[start..at], true);
+                start = at;
+            }
+            let (before, after) = (&value[..at], &value[at + c.len_utf8()..]);
+            let joins =
+                "'.:’·".contains(c) && before.ends_with(char::is_alphabetic) && after.starts_with(char::is_alphabetic);
+            is_in_word = is_letter || (is_in_word && (joins || c == '_' || is_accent(c)));
+        }
+        capitalize(out, &value[start..], true);
+        Ok(true)
+    })
 }
 
 /// The position of a pattern in characters, counted from 1, or 0.
@@ -127,10 +151,7 @@ fn edit(name: &str, comparison: Comparison, args: &[ArrayRef]) -> ArrayResult {
                     out.push_str(kept);
                 }
             }
-            "split_part" => {
-                let case = if case == Case::Lower { Case::Regex } else { case };
-                out.push_str(nth_part(&Pattern::new(case, delimiter).split(value), count)?);
-            }
+            "split_part" => out.push_str(nth_part(&Pattern::new(case, delimiter).split(value), count)?),
             "substring_index" if count == 0 || delimiter.is_empty() => {}
             "substring_index" => {
                 let (pattern, nth) = (Pattern::new(case, delimiter), count.unsigned_abs() as usize - 1);
@@ -172,7 +193,8 @@ fn trim(out: &mut String, name: &str, comparison: Comparison, mut value: &str, s
     }
 
     // Trailing spaces that the collation ignores are passed over, and stay.
-    let (mut kept, spaces) = value.split_at(if set.contains(' ') { value } else { comparison.significant(value) }.len());
+    let (mut kept, spaces) =
+        value.split_at(if set.contains(' ') { value } else { comparison.significant(value) }.len());
     let last_match = |text: &str| {
         let mut starts = text.char_indices().rev().take(2).map(|(start, _)| start).collect::<Vec<_>>();
         starts.retain(|start| longest(&patterns, &text[*start..]).is_some_and(|(_, n)| start + n == text.len()));

@@ -68,21 +68,34 @@ fn lower(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
 }
 
 /// Only spaces separate words.
-fn initcap(_: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
+fn initcap(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     let strings = text(&args[0])?;
     each_text(args, |row, out| {
-        let mut first = true;
-        for c in strings.value(row).to_lowercase().chars() {
-            match c {
-                _ if !first => out.push(c),
-                // The title case of these digraphs is the code point before their lower case.
-                'ǆ' | 'ǉ' | 'ǌ' | 'ǳ' => out.extend(char::from_u32(u32::from(c) - 1)),
-                _ => out.extend(c.to_uppercase().take(1).chain(c.to_uppercase().skip(1).flat_map(char::to_lowercase))),
-            }
-            first = c == ' ';
-        }
+        strings.value(row).split_inclusive(' ').for_each(|word| capitalize(out, word, call.settings.spark_4));
         Ok(true)
     })
+}
+
+/// Appends a word in title case. Spark 3 goes through the lower case, from which a capital such as `İ` does not return.
+pub(super) fn capitalize(out: &mut String, word: &str, keeps_capital: bool) {
+    let lower = word.to_lowercase();
+    let (Some(written), Some(c)) = (word.chars().next(), lower.chars().next()) else { return };
+    let mut rest = c.len_utf8();
+    match c {
+        // The title case of these digraphs is the code point before their lower case.
+        'ǆ' | 'ǉ' | 'ǌ' | 'ǳ' => out.extend(char::from_u32(u32::from(c) - 1)),
+        _ if keeps_capital && written.is_uppercase() => {
+            out.push(written);
+            rest = written.to_lowercase().map(char::len_utf8).sum();
+        }
+        _ => out.extend(c.to_uppercase().take(1).chain(c.to_uppercase().skip(1).flat_map(char::to_lowercase))),
+    }
+    out.push_str(&lower[rest..]);
+}
+
+/// Whether a character is a combining diacritical mark, which belongs to the word before it.
+pub(super) fn is_accent(c: char) -> bool {
+    ('\u{300}'..='\u{36f}').contains(&c)
 }
 
 fn strip<'a>(name: &str, value: &'a str, set: &str) -> &'a str {

@@ -5,11 +5,11 @@ use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use andiron_values::collation;
 use andiron_codecs::failures::Failures;
 use andiron_codecs::json::{JsonReader, JsonWriter};
 use andiron_kernel::partition_state::PartitionState;
 use andiron_values::SparkError;
+use andiron_values::collation::{self, Comparison};
 use andiron_values::nulls::masked;
 use arrow::array::{ArrayRef, AsArray as _};
 use arrow::datatypes::{DataType, Field, FieldRef};
@@ -186,6 +186,7 @@ impl ScalarUDFImpl for SparkFunction {
             },
             ScalarKernel::Lambda(call) => call.nullable,
             ScalarKernel::Strings(StringKernel::Representative) => args.arg_fields[0].is_nullable(),
+            ScalarKernel::Strings(StringKernel::Search(name, _)) if name == "split_part" => true,
             ScalarKernel::Strings(_) => any_nullable(),
             _ => true,
         };
@@ -239,6 +240,11 @@ impl SparkFunction {
     fn check_collations(&self, args: &[FieldRef]) -> DataFusionResult<()> {
         let mut types = args.iter().map(|arg| arg.data_type());
         let is_known = match self.kernel {
+            ScalarKernel::Strings(StringKernel::Key) => {
+                // A source that evaluates a filter would hide the error of the kernel.
+                let mut named = types.flat_map(collation::all).filter(|name| *name != collation::INDETERMINATE);
+                return named.try_for_each(|name| Comparison::of(name).map(drop)).map_err(SparkError::into_datafusion);
+            }
             ScalarKernel::Strings(_) | ScalarKernel::Lambda(_) => true,
             ScalarKernel::Table(_) | ScalarKernel::Cast(..) => {
                 !collation::occurs_in(&self.returns) || types.any(collation::occurs_in)

@@ -151,7 +151,7 @@ fn sentences(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
                 let between = |test: fn(char) -> bool| word.ends_with(test) && chars.clone().next().is_some_and(test);
                 let joins = (between(char::is_alphabetic) && "'.-_".contains(c))
                     || (between(char::is_numeric) && "'.,".contains(c));
-                if c.is_alphanumeric() || joins {
+                if c.is_alphanumeric() || joins || (super::text::is_accent(c) && !word.is_empty()) {
                     word.push(c);
                     if chars.peek().is_some() {
                         continue;

@@ -13,7 +13,7 @@ use crate::{
         MergeIntoTable, NameParts, RelationNode, RestorePoint, SaveMode, Statement, StructField, StructType,
         TableChange, TableOperation, delta_path,
     },
-    sql::{GENERATED, clustering_property, name_parts},
+    sql::{clustering_property, name_parts},
     types::schema_from_ddl,
 };
 
@@ -167,6 +167,10 @@ fn created(create: messages::Create) -> Result<CreateTable, PlanError> {
 
     let columns = columns.into_iter().map(column).collect::<Result<Vec<_>, _>>()?;
     Ok(CreateTable {
+        bucket_by: None,
+        sort_columns: Vec::new(),
+        like: None,
+        collation: None,
         name: match (name, &location) {
             (Some(name), _) => name_parts(&name)?,
             (None, location) => delta_path(required(location.as_ref(), "the name or location of the table")?),
@@ -196,7 +200,7 @@ fn column(column: messages::Column) -> Result<StructField, PlanError> {
     }
     let data_type = data_type_from_proto(required(data_type.as_ref(), "a column's type")?)?;
     let mut field = StructField::new(name, data_type, nullable);
-    for (key, text) in [(GENERATED, generated), ("comment", comment)] {
+    for (key, text) in [(StructField::GENERATED, generated), ("comment", comment)] {
         field.metadata.extend(text.map(|text| (key.to_owned(), text.into())));
     }
     Ok(field)

@@ -37,7 +37,10 @@ pub fn named(name: &str) -> Result<&'static str, PlanError> {
     if LANGUAGES.split(' ').any(|known| known.eq_ignore_ascii_case(language)) {
         return Err(PlanError::unsupported(format!("the collation {name}")));
     }
-    let message = format!("The value {name} does not represent a correct collation name. Suggested valid collation names: [{}].", SUPPORTED.join(", "));
+    let message = format!(
+        "The value {name} does not represent a correct collation name. Suggested valid collation names: [{}].",
+        SUPPORTED.join(", ")
+    );
     Err(PlanError::Analysis { class: "COLLATION_INVALID_NAME", sql_state: "42704", message })
 }
 
@@ -104,11 +107,12 @@ pub(super) fn to_metadata(field: &StructField) -> (DataType, Metadata) {
 pub(super) fn from_metadata(mut field: StructField) -> StructField {
     let Some(collations) = field.metadata.get(KEY).cloned() else { return field };
     field.metadata.retain(|key, _| key != KEY);
-    field.data_type = with_strings(&field.data_type, &field.name, &mut |string, path| {
-        match collations[path].as_str().and_then(|name| name.split_once('.')) {
-            Some((_provider, name)) => string_type(name),
-            None => string.clone(),
-        }
+    field.data_type = with_strings(&field.data_type, &field.name, &mut |string, path| match collations[path]
+        .as_str()
+        .and_then(|name| name.split_once('.'))
+    {
+        Some((_provider, name)) => string_type(name),
+        None => string.clone(),
     });
     field
 }

@@ -71,11 +71,13 @@ impl Scope<'_> {
 
     /// Pads the operands of a comparison with a CHAR column.
     pub(super) fn padded(&self, operands: Vec<Typed>) -> Vec<Typed> {
-        let lengths = |value: &Typed| padding::char_lengths(&value.expr, self.columns.iter().chain(self.outer.columns()));
+        let lengths =
+            |value: &Typed| padding::char_lengths(&value.expr, self.columns.iter().chain(self.outer.columns()));
         if operands.iter().take(2).all(|value| lengths(value).is_none()) {
             return operands;
         }
-        let (columns, constant) = (operands.iter().map(lengths).collect(), |expr: &Expr| self.constant_value(expr).ok()?);
+        let (columns, constant) =
+            (operands.iter().map(lengths).collect(), |expr: &Expr| self.constant_value(expr).ok()?);
         converted(padding::padded(converted(operands), columns, &constant, self.session.conf()))
     }
 

@@ -32,7 +32,7 @@ async fn tables_of_spark_are_read_and_appended_to() {
         ("append_only", "1 a", people, "1 a, 7 x"),
         ("not_null", "1 {1}", "SELECT 7 id, named_struct('x', 2) s", "1 {1}, 7 {2}"),
         ("check", "1 a", people, "1 a, 7 x"),
-        ("lengths", "1 abc a", "SELECT 7 id, 'x' v, 'y' c", "1 abc a, 7 x y  "),
+        ("lengths", "1 abc a  ", "SELECT 7 id, 'x' v, 'y' c", "1 abc a  , 7 x y  "),
         ("defaults", "1 new", "SELECT 7 id", "1 new, 7 new"),
         ("feed", "1 a, 2 B", people, "1 a, 2 B, 7 x"),
         ("mapped_by_name", "1 {2} q", "SELECT 7 number, named_struct('x', 3) `a b`, 'r' p", "1 {2} q, 7 {3} r"),
