@@ -95,7 +95,8 @@ async fn execute(session: &Arc<ConnectSession>, operation: &Operation, plan: pla
             rows(session, operation, &relation).await
         }
         plan::OpType::Command(message) => {
-            let command = connect::command_with(&message, &|hash| artifact(session, hash), dialect(session)).map_err(SparkError::from)?;
+            let command = connect::command_with(&message, &|hash| artifact(session, hash), dialect(session))
+                .map_err(SparkError::from)?;
             let sql = sql_input(message);
             run_command(session, operation, command, sql).await
         }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use andiron_values::collation::is_collated;
 use andiron_functions::scalar::intervals::is_interval;
 use andiron_functions::scalar::table::{has_nullable_values, map_with, pair_of};
 use andiron_values::SparkError;
+use andiron_values::collation::is_collated;
 use andiron_values::types::{self, is_bytes, is_text};
 use arrow::datatypes::{DataType, Field, Fields, TimeUnit};
 

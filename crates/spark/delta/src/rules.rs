@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use andiron_values::lengths::Lengths;
 use andiron_connectors::connector::ConnectorSession;
 use andiron_connectors::formats::files::parquet::write::{truncated_to_millis, writes_millis};
 use andiron_execution::codec::{Blob, Decoder, Encoder};
@@ -11,6 +10,7 @@ use andiron_functions::scalar::cast::CastRules;
 use andiron_plan::spec::{DataType as SparkType, Expr, Relation, RelationNode, StructField, StructType};
 use andiron_plan::types::{schema_from_json, to_json};
 use andiron_values::datetime::Zone;
+use andiron_values::lengths::Lengths;
 use andiron_values::print::Printer;
 use andiron_values::{Exception, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, RecordBatch, RecordBatchOptions};
@@ -199,7 +199,8 @@ impl Rules {
 
     /// The rules that follow from the types of the columns.
     fn of_types(columns: Vec<StructField>, scope: SchemaRef, zone: Zone) -> Self {
-        let lengths = columns.iter().enumerate().filter_map(|(i, field)| Some((i, Lengths::of(&declared(field)?)))).collect();
+        let lengths =
+            columns.iter().enumerate().filter_map(|(i, field)| Some((i, Lengths::of(&declared(field)?)))).collect();
         let not_null = (0..columns.len()).filter(|&i| forbids_null(&columns[i])).collect();
         Self { columns, computed: Vec::new(), lengths, not_null, checks: Vec::new(), scope, zone, writes_millis: false }
     }

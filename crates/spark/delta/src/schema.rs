@@ -104,9 +104,7 @@ fn merged_type(
         (SparkType::Map { key: a, value: c, value_contains_null }, SparkType::Map { key: b, value: d, .. }) => {
             Ok(SparkType::map(merged_type(a, b, assignment)?, merged_type(c, d, assignment)?, *value_contains_null))
         }
-        (existing, incoming) if assignment.allows(&as_strings(incoming), &as_strings(existing)) => {
-            Ok(existing.clone())
-        }
+        (existing, incoming) if assignment.allows(&as_strings(incoming), &as_strings(existing)) => Ok(existing.clone()),
         _ => Err(None),
     }
 }

@@ -5,28 +5,28 @@ mod analyze;
 mod buckets;
 pub(crate) mod cache_command;
 pub(crate) mod catalog_command;
-mod function_command;
-mod indirect;
-mod session_command;
-mod variable_command;
-mod describe;
-mod described;
-mod show;
-pub(crate) mod show_functions;
-pub(crate) mod view_command;
 pub(crate) mod create_table;
 mod database_command;
+mod describe;
+mod described;
+mod function_command;
+mod indirect;
 mod insert;
 mod partition_command;
 mod partition_write;
+mod session_command;
+mod show;
+pub(crate) mod show_functions;
 pub(crate) mod table_command;
+mod variable_command;
+pub(crate) mod view_command;
 
 use andiron_catalog::{databases, restriction, views};
 use andiron_connectors::connector::{Capability, Connector, Replaced, RowCounts, SinkWrite, TableWrite};
 use andiron_execution::resolved::{Resolved, refuse_streaming};
 use andiron_plan::spec::{
-    Command, DropKind, Expr, Literal, MergeIntoTable, Relation, RelationNode, SaveMode, Statement, TableOperation,
-    Show, ViewChange, Write, WriteTarget, WriteV2, WriteV2Mode, clustering, delta_path,
+    Command, DropKind, Expr, Literal, MergeIntoTable, Relation, RelationNode, SaveMode, Show, Statement,
+    TableOperation, ViewChange, Write, WriteTarget, WriteV2, WriteV2Mode, clustering, delta_path,
 };
 use andiron_plan::sql::clustering_property;
 use andiron_resolver::ResolverSession;

@@ -5,15 +5,15 @@ mod console;
 pub(crate) mod memory;
 mod state;
 
-use andiron_connectors::connector::{Capability, Connector};
-use andiron_execution::Resolved;
-use andiron_values::{SparkError, collation};
 use andiron_connectors::connector::Connectors;
+use andiron_connectors::connector::{Capability, Connector};
 use andiron_connectors::formats::files::{self, Files};
 use andiron_connectors::formats::{noop, rate, socket};
 use andiron_delta as delta;
+use andiron_execution::Resolved;
 use andiron_execution::codec::Codec;
 use andiron_nosql as nosql;
+use andiron_values::{SparkError, collation};
 
 pub(crate) const ALL: Connectors = Connectors::new(&[
     &console::Console,

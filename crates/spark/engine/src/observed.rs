@@ -103,7 +103,12 @@ fn literal(values: &ArrayRef, row: usize) -> Result<Literal, SparkError> {
             let elements = fields.columns().iter().map(|field| literal(field, 0)).collect::<Result<_, _>>()?;
             LiteralType::Struct(literal::Struct { struct_type: Some(type_of(values.data_type())?), elements })
         }
-        other => return Err(SparkError::unsupported(format!("an observed metric or a parameter of the type {}", other.data_type()))),
+        other => {
+            return Err(SparkError::unsupported(format!(
+                "an observed metric or a parameter of the type {}",
+                other.data_type()
+            )));
+        }
     };
     Ok(Literal { literal_type: Some(literal_type), data_type: None })
 }

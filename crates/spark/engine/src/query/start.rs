@@ -84,7 +84,7 @@ pub(super) async fn prepare(
     let state = StatefulQuery::new(&rows.plan, mode, session.conf(), session.runner().context())?;
     let trigger = trigger(&start.trigger)?;
     let batch_duration = real_time_duration(&start.trigger, session.conf())?;
-    
+
     let evolution = Evolution::new(start, connector, &rows)?;
     let name = (!start.query_name.is_empty()).then(|| start.query_name.clone());
 

@@ -1,7 +1,7 @@
 //! The rules that decide which casts are allowed and which can return null.
 
-use andiron_values::collation::{is_collated, plain};
 use andiron_values::SparkError;
+use andiron_values::collation::{is_collated, plain};
 use andiron_values::error::mismatch;
 use andiron_values::types::{is_bytes, is_text, is_variant};
 use andiron_variant::cast::is_convertible;

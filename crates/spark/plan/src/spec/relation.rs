@@ -369,6 +369,8 @@ pub enum RelationNode {
 pub enum PipeOperator {
     /// Replaces a column, which must exist.
     Set { column: String, value: Expr },
+    /// Removes columns or fields, which must exist.
+    Drop(Vec<NameParts>),
     /// The output is `grouping` followed by `aggregates`. An ordinal refers to a column of the input.
     Aggregate { grouping: Vec<Expr>, aggregates: Vec<Expr> },
 }

@@ -17,7 +17,7 @@ impl Parser<'_> {
         let is_pivot = self.expect_any(&["PIVOT", "UNPIVOT"])? == "PIVOT";
         let relation = if is_pivot { self.enclosed(|parser| parser.pivot(input))? } else { self.unpivot(input)? };
         let alias = self.table_alias()?;
-        if alias.as_ref().is_some_and(|(_, columns)| is_pivot || !columns.is_empty()) {
+        if alias.as_ref().is_some_and(|(_, columns)| !columns.is_empty()) {
             self.lenient(Leniency::PivotAlias);
         }
         Ok(with_alias(relation, alias))

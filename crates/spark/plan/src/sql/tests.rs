@@ -357,7 +357,10 @@ fn ddl_and_dml_statements_are_lowered() {
     assert_eq!(parse("SET spark.sql.shuffle.partitions = 4"), set("spark.sql.shuffle.partitions", Some("4")));
     assert_eq!(parse("set a.b"), set("a.b", None));
 
-    assert!(matches!(parse("show tables"), Statement::Show(crate::spec::Show::Tables { database: None, pattern: None })));
+    assert!(matches!(
+        parse("show tables"),
+        Statement::Show(crate::spec::Show::Tables { database: None, pattern: None })
+    ));
     assert!(matches!(parse("drop view if exists v"), Statement::Drop { if_exists: true, .. }));
     assert!(matches!(parse("describe t"), Statement::Describe(crate::spec::Describe::Table { .. })));
     assert!(matches!(parse("insert into t values (1)"), Statement::Insert { overwrite: false, .. }));

@@ -1,11 +1,11 @@
 //! Spark's type coercion, applied before DataFusion sees an expression.
 
-use andiron_strings::Strength;
-use andiron_values::collation;
 use andiron_coercion::{Coercion, check_ordered, operand_mismatch};
 use andiron_functions::scalar::cast::{can_cast, is_plain};
 use andiron_functions::scalar::cast_rules::cannot_cast;
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
+use andiron_strings::Strength;
+use andiron_values::collation;
 pub(crate) use andiron_values::types::type_name as sql_name;
 use andiron_values::{SparkError, types};
 use arrow::datatypes::DataType;

@@ -188,7 +188,8 @@ impl FolderWriter {
         options: &Options,
         partition_by: &[String],
     ) -> Result<Self, SparkError> {
-        let schema = if format.stores_udts() { rows.schema()? } else { rows.schema()?.without_udts().without_collations() };
+        let schema =
+            if format.stores_udts() { rows.schema()? } else { rows.schema()?.without_udts().without_collations() };
         check_names(schema.fields.iter().map(|field| field.name.as_str()), session.conf().case_sensitive())?;
 
         let partitions = partition_columns(session, &schema, partition_by)?;
