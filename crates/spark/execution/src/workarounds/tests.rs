@@ -268,5 +268,6 @@ async fn a_struct_without_fields_cannot_be_a_grouping_key() {
     let keys = Arc::new(StructArray::new_empty_fields(2, None)) as ArrayRef;
     let rows = RecordBatch::try_from_iter([("key", keys)]).unwrap();
     let groups = SessionContext::new().read_batch(rows).unwrap().distinct().unwrap();
-    assert!(tokio::spawn(groups.collect()).await.is_err_and(|error| error.is_panic()));
+    // A repartitioning turns the panic into an error.
+    assert!(!matches!(tokio::spawn(groups.collect()).await, Ok(Ok(_))));
 }

@@ -81,10 +81,17 @@ impl Parser<'_> {
         Ok(others.into_iter().fold(first, join))
     }
 
+    /// Whether NOT follows, and not a column of that name.
+    fn is_negation(&self) -> bool {
+        let is_column = || self.is_last_column() || self.is_any(&["NOT AND", "NOT OR", "NOT IS"]);
+        self.is("!") || self.is("NOT") && !is_column()
+    }
+
     fn negation(&mut self) -> Parsed<Expr> {
-        if self.is_last_column() || self.eat_any(&["NOT", "!"]).is_none() {
+        if !self.is_negation() {
             return self.predicated();
         }
+        self.at += 1;
         let is_exists = self.is("EXISTS");
         Ok(match self.nested(Self::negation)? {
             Expr::Subquery { kind: SubqueryKind::Exists { negated: false }, query } if is_exists => {
@@ -240,7 +247,7 @@ impl Parser<'_> {
             (Kind::Symbol, "-") if self.peek(1).kind != Kind::Number => "-",
             (Kind::Symbol, "+") => "positive",
             (Kind::Symbol, "~") => "~",
-            _ if self.is("!") || self.is("NOT") && !self.is_at(1, "(") && !self.is_last_column() => {
+            _ if self.is_negation() && !self.is("NOT (") => {
                 self.lenient(Leniency::PredicateAsOperand);
                 return self.negation();
             }

@@ -225,7 +225,7 @@ impl Parser<'_> {
         if self.is("(") {
             self.enclosed(Self::query)
         } else if self.eat("TABLE") {
-            self.table()
+            self.table(false)
         } else if self.eat("VALUES") || self.state.is_insert && self.eat_lenient("VALUE", Leniency::Synonym) {
             self.inline_table()
         } else if self.eat("FROM") {

@@ -211,21 +211,21 @@ impl Parser<'_> {
             length += 2;
         }
         if !self.is_at(length, "(") {
-            return self.table();
+            return self.table(true);
         }
         let name = self.dotted_name()?.join(".").to_lowercase();
         Ok(RelationNode::TableFunction { name, arguments: self.arguments(Self::argument)? }.into())
     }
 
-    /// A table's name, with time travel and options.
-    pub(super) fn table(&mut self) -> Parsed<Relation> {
+    /// A table's name, with time travel. Only in FROM can it have options.
+    pub(super) fn table(&mut self, is_in_from: bool) -> Parsed<Relation> {
         let name = self.dotted_name()?;
         if let [unqualified] = name.as_slice() {
             self.state.tables.push(unqualified.clone());
         }
         self.refused_history()?;
         let mut options = self.time_travel()?;
-        if self.is("WITH (") && self.eat("WITH") {
+        if is_in_from && self.is("WITH (") && self.eat("WITH") {
             options.extend(self.properties()?);
         }
         Ok(RelationNode::ReadTable { name, options, is_streaming: false }.into())

@@ -47,7 +47,7 @@ fn errors_have_a_class_and_a_position() {
         ("a int b int", "PARSE_SYNTAX_ERROR", "at or near 'b'. SQLSTATE: 42601 (line 1, pos 6)"),
         ("a array<int", "PARSE_SYNTAX_ERROR", "missing '>'"),
         ("a decimal(39,1)", "DECIMAL_PRECISION_EXCEEDS_MAX_PRECISION", "precision 39"),
-        ("a `int`", "PARSE_SYNTAX_ERROR", "'int'"),
+        ("a `int`", "PARSE_SYNTAX_ERROR", "'`int`'"),
         ("a int; b", "PARSE_SYNTAX_ERROR", "';'"),
     ] {
         let error = from_ddl(text).unwrap_err();
