@@ -172,7 +172,8 @@ def test_a_table_on_cloud_storage_is_truncated_and_dropped_with_its_markers(star
     for name in ["fs.gs.storage.root.url", "fs.gs.auth.type"]:
         session.conf.set(name, spark.conf.get(name))
     numbers(session, 0, 2).write.saveAsTable("t", "json", partitionBy="k")
-    for statement, left in [("TRUNCATE", ["_andiron_directory"]), ("DROP", [])]:
+    # As in Spark, the partitions stay after TRUNCATE.
+    for statement, left in [("TRUNCATE", [f"{folder}_andiron_directory" for folder in ["", "k=0/", "k=1/"]]), ("DROP", [])]:
         add(gcs, "warehouse/t", UNSEEN)
         session.sql(f"{statement} TABLE t")
         assert gcs.keys("warehouse/t/") == left

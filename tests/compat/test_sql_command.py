@@ -35,7 +35,8 @@ def test_a_topic_is_printed_as_a_table(andiron):
 
 def test_errors_say_how_a_topic_is_named(andiron):
     assert "SHOW TABLES IN kafka" in run(andiron, "SELECT * FROM clicks", code=1)[1]
-    assert "backticks" in run(andiron, "SELECT * FROM kafka.web-clicks", code=1)[1]
+    assert "back quoted as: `web-clicks`" in run(andiron, "SELECT * FROM kafka.web-clicks", code=1)[1]
+    assert "backticks" in run(andiron, "SELECT * FROM kafka.web-1", code=1)[1]
 
 
 def test_csv_and_json_keep_values_exact(andiron):

@@ -47,7 +47,11 @@ impl Parser<'_> {
                         return Err(self.syntax_error(": the name after DELETE is not that of the table"));
                     }
                 }
-                Ok(Statement::Delete { target, condition: self.after("WHERE", Self::expression)? })
+                let condition = self.after("WHERE", Self::expression)?;
+                if self.eat_lenient("ORDER BY", Leniency::RedundantClause) {
+                    self.list(Self::sort_order)?;
+                }
+                Ok(Statement::Delete { target, condition })
             }
             "UPDATE" => {
                 let target = self.changed_table()?;
