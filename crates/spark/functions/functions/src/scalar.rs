@@ -1,0 +1,43 @@
+//! Spark's scalar functions and casts over Arrow arrays, with a table for each family.
+
+pub mod arithmetic;
+pub mod bound;
+pub mod calendar;
+pub mod cast;
+pub mod cast_rules;
+mod ciphers;
+pub mod codes;
+pub mod compiled;
+pub mod conditional;
+pub mod conversion;
+pub mod csv;
+pub mod dead_letters;
+pub mod digests;
+pub mod effects;
+pub mod field;
+mod finish;
+pub mod hash;
+mod internal;
+pub mod interval_cast;
+pub mod intervals;
+pub mod json_path;
+pub mod kernels;
+pub mod lambda;
+pub mod lists;
+pub mod maps;
+pub mod math;
+pub mod new_lists;
+pub mod number_format;
+pub mod prune;
+pub mod random;
+mod records;
+pub mod regex;
+pub mod string_types;
+pub mod text;
+pub mod text_format;
+pub mod udf;
+pub mod urls;
+pub mod vectors;
+pub mod words;
+
+pub use andiron_function_def::table;
