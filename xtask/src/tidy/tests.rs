@@ -44,7 +44,7 @@ fn a_runtime_in_a_pure_crate_is_refused() {
 fn datafusion_outside_the_engine_is_refused() {
     assert!(uses("andiron-server", &["datafusion"])[0].contains("known to the engine's layers only"));
     assert!(uses("andiron", &["arrow-json"])[0].contains("known to the engine's layers only"));
-    assert!(uses("andiron-engine", &["datafusion-spark", "arrow", "deltalake"]).is_empty());
+    assert!(uses("andiron-engine", &["datafusion-spark", "arrow", "buoyant_kernel"]).is_empty());
 }
 
 #[test]

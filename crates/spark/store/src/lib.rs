@@ -7,6 +7,7 @@ mod client;
 pub mod durable;
 mod large;
 mod limits;
+mod listing;
 pub mod local;
 mod location;
 mod remote;
@@ -25,6 +26,7 @@ pub use self::aliases::unaliased;
 pub use self::client::{is_denied, remote_error};
 use self::durable::io_error;
 pub use self::large::{NewFile, Reader};
+pub use self::listing::{Listing, StoredFile};
 pub use self::location::Location;
 pub use self::remote::{Remote, TEST_CLIENTS};
 pub use self::removal::SUCCESS_MARKER;
@@ -81,45 +83,6 @@ impl Store {
                 Ok(found(content.await)?.map(Vec::from))
             }
         }
-    }
-
-    /// The names in a directory, in no order; empty if it does not exist.
-    pub async fn list(&self, directory: &str) -> Result<Vec<String>, SparkError> {
-        match self.root.join(directory) {
-            Location::Local(path) => {
-                blocking(move || match std::fs::read_dir(&path) {
-                    Ok(entries) => {
-                        Ok(entries.flatten().filter_map(|entry| entry.file_name().into_string().ok()).collect())
-                    }
-                    Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-                    Err(error) => Err(io_error("list", &path, &error)),
-                })
-                .await
-            }
-            Location::Remote(remote) => {
-                let listed = remote.client().list_with_delimiter(Some(remote.key())).await.map_err(remote_error)?;
-                let keys = listed.objects.iter().map(|object| &object.location).chain(&listed.common_prefixes);
-                let names = keys.filter_map(|key| key.filename()).filter(|name| *name != aliases::EMPTY_NAME);
-                Ok(names.map(str::to_owned).collect())
-            }
-        }
-    }
-
-    /// The files at any depth, in no order. Symbolic links to directories are left out. The marker of a directory is a
-    /// hidden file in it, and the key of an object may be an alias: see [`unaliased`].
-    pub async fn all_files(&self) -> Result<Vec<StoredFile>, SparkError> {
-        let root = match self.root.clone() {
-            Location::Local(root) => return blocking(move || local_files(&root)).await,
-            Location::Remote(root) => root,
-        };
-        let objects: Vec<_> = root.client().list(Some(root.key())).try_collect().await.map_err(remote_error)?;
-        let file = |object: &object_store::ObjectMeta| {
-            let parts: Vec<_> =
-                object.location.prefix_match(root.key())?.map(|part| part.as_ref().to_owned()).collect();
-            let modified_ms = object.last_modified.timestamp_millis();
-            (!parts.is_empty()).then(|| StoredFile { key: parts.join("/"), size: object.size, modified_ms })
-        };
-        Ok(objects.iter().filter_map(file).collect())
     }
 
     /// Creates a file atomically and durably; false if it exists. The files that the content refers to are made durable
@@ -188,23 +151,6 @@ impl Store {
         let existing = blocking(move || Ok(paths.into_iter().filter(|path| path.is_dir()).collect()));
         durable::sync_all(existing.await?).await
     }
-}
-
-#[derive(Debug, Clone)]
-pub struct StoredFile {
-    pub key: String,
-    pub size: u64,
-    pub modified_ms: i64,
-}
-
-fn local_files(root: &Path) -> Result<Vec<StoredFile>, SparkError> {
-    let file = |path: &PathBuf| {
-        let metadata = local::metadata(path).ok().filter(std::fs::Metadata::is_file)?;
-        let modified = metadata.modified().ok()?.duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-        let key = path.strip_prefix(root).ok()?.to_str()?.to_owned();
-        Some(StoredFile { key, size: metadata.len(), modified_ms: modified.as_millis().try_into().ok()? })
-    };
-    Ok(local::all_files(root).map_err(|error| io_error("list", root, &error))?.iter().filter_map(file).collect())
 }
 
 /// [`Store::try_exists`] for a location, which may be a file. A local one is checked on the caller's thread.

@@ -7,7 +7,7 @@ use andiron_values::SparkError;
 use futures::StreamExt;
 
 use crate::durable::io_error;
-use crate::{Location, Store, blocking, found, local};
+use crate::{Listing, Location, Store, blocking, found, local};
 
 /// The file by which Hadoop marks a directory as a complete result.
 pub const SUCCESS_MARKER: &str = "_SUCCESS";
@@ -43,7 +43,7 @@ impl Store {
     /// local. A symbolic link counts as a file.
     pub async fn contents(&self) -> Result<Vec<PathBuf>, SparkError> {
         let Location::Local(root) = self.root.clone() else {
-            return Ok(self.all_files().await?.into_iter().map(|file| file.key.into()).collect());
+            return Ok(self.files(Listing::ALL).await?.into_iter().map(|file| file.key.into()).collect());
         };
         blocking(move || {
             let files = local::all_files(&root).map_err(|error| io_error("list", &root, &error))?;

@@ -1,7 +1,7 @@
 //! Databases. Each is a directory `NAME.db` in the warehouse, and has an entry file if it has a location, a
 //! comment or properties.
 
-use andiron_connectors::formats::files::partitions::escaped;
+use andiron_connectors::folders::escaped;
 use andiron_store::{Location, catalog};
 use andiron_values::{Exception, SparkError};
 use serde::{Deserialize, Serialize};

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use andiron_connectors::formats::files::options::PARTITION_LOCATIONS;
-use andiron_connectors::formats::files::partitions::{Folder, NULL_PARTITION, escaped};
+use andiron_connectors::folders::PARTITION_LOCATIONS;
+use andiron_connectors::folders::{Folder, NULL_PARTITION, escaped};
 use andiron_plan::spec::DataType;
 pub use andiron_plan::spec::PartitionValues;
 use andiron_store::{Location, catalog, unaliased};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use andiron_connectors::connector::Capability;
-use andiron_connectors::formats::files::partitions::{escaped, unescaped};
+use andiron_connectors::folders::{escaped, unescaped};
 use andiron_store::{Location, catalog, durable};
 use andiron_values::{Exception, SparkError};
 use parking_lot::Mutex;

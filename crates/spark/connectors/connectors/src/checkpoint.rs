@@ -177,7 +177,7 @@ impl CheckpointStore {
     }
 
     /// The checkpoint's files, and the folder in it of a source that keeps a log of its own.
-    pub(crate) fn source_folder(&self, source: usize) -> (Store, String) {
+    pub fn source_folder(&self, source: usize) -> (Store, String) {
         (self.store.clone(), source_log(source))
     }
 
@@ -251,7 +251,7 @@ fn source_log(source: usize) -> String {
 }
 
 /// The key of the checksum that Hadoop's local file system writes beside a file.
-pub(crate) fn checksum(key: &str) -> String {
+pub fn checksum(key: &str) -> String {
     let (directory, name) = key.split_at(key.rfind('/').map_or(0, |slash| slash + 1));
     format!("{directory}.{name}.crc")
 }
@@ -261,7 +261,7 @@ pub fn unreadable(reason: &dyn std::fmt::Display) -> SparkError {
     SparkError::plain(Exception::Spark, format!("java.lang.IllegalStateException: {reason}"))
 }
 
-pub(crate) fn concurrent(batch: i64) -> SparkError {
+pub fn concurrent(batch: i64) -> SparkError {
     SparkError::new(
         Exception::Spark,
         "CONCURRENT_STREAM_LOG_UPDATE",

@@ -30,7 +30,7 @@ use andiron_execution::Resolved;
 use andiron_execution::codec::Codec;
 pub use andiron_execution::file_property::FileProperty;
 pub use andiron_execution::resolved::{SourceRead, StreamingSource};
-use andiron_plan::spec::StructType;
+use andiron_plan::spec::{DataType, StructType};
 pub use andiron_streaming::OutputMode;
 use andiron_values::SparkError;
 
@@ -88,6 +88,17 @@ pub trait Connector: Debug + Send + Sync {
         read: &'a SourceRead,
     ) -> Pending<'a, Arc<dyn TableProvider>> {
         refused("reads of", &read.format)
+    }
+
+    /// Runs `strings`, and returns a relation of the records in them: `spark.read.json(frame)`.
+    fn parse<'a>(
+        &'a self,
+        _session: &'a dyn ConnectorSession,
+        _strings: Resolved,
+        _schema: Option<&'a DataType>,
+        _options: &'a [(String, String)],
+    ) -> Pending<'a, Resolved> {
+        refused("strings in the format of", self.name())
     }
 
     /// Checks the options of a streaming read, as Spark does at `load()`, and returns its columns.

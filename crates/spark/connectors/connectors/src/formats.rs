@@ -1,6 +1,5 @@
-//! The connectors to files, and the connectors `rate`, `socket` and `noop`.
+//! The connectors `rate`, `socket` and `noop`, and data sources in Python.
 
-pub mod files;
 pub mod noop;
 pub mod python;
 pub mod rate;

@@ -1,8 +1,9 @@
-//! The `Connector` trait, the connectors to files, access to Kafka, and the files of checkpoints.
+//! The trait `Connector`, the smallest connectors, access to Kafka, and the files of checkpoints.
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests prepare and inspect files"))]
 
 pub mod checkpoint;
 pub mod connector;
+pub mod folders;
 pub mod formats;
 pub mod kafka_access;
 pub mod latest_per_key;

@@ -1,0 +1,117 @@
+//! Reads the objects of an object store.
+
+use std::io::{self, Read, Seek, SeekFrom};
+use std::ops::Range;
+
+use andiron_codecs::file_errors::STORE_FAILED;
+use andiron_store::{Remote, remote_error};
+use andiron_values::SparkError;
+use bytes::Bytes;
+use datafusion::common::runtime::SpawnedTask;
+use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt};
+
+/// Requests that one listing, read or write has in flight for different objects.
+pub(super) const REQUESTS_AT_ONCE: usize = 16;
+
+/// The first request at a position is small, because the reader may want only a header.
+const FIRST_CHUNK_BYTES: u64 = 1 << 20;
+const CHUNK_BYTES: u64 = 8 << 20;
+
+/// The object at a location; none if the location is a folder or does not exist.
+pub(super) async fn head(remote: &Remote) -> Result<Option<ObjectMeta>, SparkError> {
+    if remote.key().as_ref().is_empty() {
+        return Ok(None);
+    }
+    match remote.client().head(remote.key()).await {
+        Ok(object) => Ok(Some(object)),
+        Err(object_store::Error::NotFound { .. }) => Ok(None),
+        Err(error) => Err(remote_error(error)),
+    }
+}
+
+/// Reads an object by ranged requests, so that a slow consumer holds no connection open. During a sequential read the
+/// next chunk is fetched ahead. Blocks, so it must run in a blocking task of the runtime.
+pub(super) struct ObjectReader {
+    remote: Remote,
+    size: u64,
+    /// Makes a read fail if the object is replaced, rather than mix two versions.
+    e_tag: Option<String>,
+    position: u64,
+    chunk: Bytes,
+    chunk_start: u64,
+    /// The request for the bytes that follow `chunk`.
+    next: Option<SpawnedTask<object_store::Result<Bytes>>>,
+}
+
+impl ObjectReader {
+    pub(super) fn new(remote: Remote, size: u64, e_tag: Option<String>) -> Self {
+        Self { remote, size, e_tag, position: 0, chunk: Bytes::new(), chunk_start: 0, next: None }
+    }
+
+    fn chunk_range(&self) -> Range<u64> {
+        self.chunk_start..self.chunk_start + self.chunk.len() as u64
+    }
+
+    fn request(&self, start: u64, bytes: u64) -> SpawnedTask<object_store::Result<Bytes>> {
+        let (client, key) = (self.remote.client(), self.remote.key().clone());
+        let range = start..self.size.min(start.saturating_add(bytes));
+        let options = GetOptions { range: Some(range.into()), if_match: self.e_tag.clone(), ..GetOptions::default() };
+        SpawnedTask::spawn(async move { client.get_opts(&key, options).await?.bytes().await })
+    }
+
+    /// Replaces the chunk with one that begins at the position.
+    fn fetch(&mut self) -> io::Result<()> {
+        let is_sequential = !self.chunk.is_empty() && self.position == self.chunk_range().end;
+        let request = self.next.take().filter(|_| is_sequential).unwrap_or_else(|| {
+            self.request(self.position, if is_sequential { CHUNK_BYTES } else { FIRST_CHUNK_BYTES })
+        });
+
+        self.chunk = futures::executor::block_on(request)?.map_err(|error| match error {
+            object_store::Error::NotFound { .. } => io::ErrorKind::NotFound.into(),
+            object_store::Error::Precondition { .. } => {
+                io::Error::new(STORE_FAILED, "the file was replaced after it was listed")
+            }
+            other => io::Error::new(STORE_FAILED, other),
+        })?;
+        self.chunk_start = self.position;
+        if self.chunk.is_empty() {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+
+        let end = self.chunk_range().end;
+        if is_sequential && end < self.size {
+            self.next = Some(self.request(end, CHUNK_BYTES));
+        }
+        Ok(())
+    }
+}
+
+impl Read for ObjectReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if buffer.is_empty() || self.position >= self.size {
+            return Ok(0);
+        }
+        if !self.chunk_range().contains(&self.position) {
+            self.fetch()?;
+        }
+
+        let read = (&self.chunk[(self.position - self.chunk_start) as usize..]).read(buffer)?;
+        self.position += read as u64;
+        Ok(read)
+    }
+}
+
+impl Seek for ObjectReader {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        let position = match to {
+            SeekFrom::Start(position) => Some(position),
+            SeekFrom::End(offset) => self.size.checked_add_signed(offset),
+            SeekFrom::Current(offset) => self.position.checked_add_signed(offset),
+        };
+        self.position = position.ok_or(io::ErrorKind::InvalidInput)?;
+        Ok(self.position)
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests;

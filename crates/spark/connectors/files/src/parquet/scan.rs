@@ -1,0 +1,203 @@
+//! DataFusion's scan of Parquet files with our reader and adapter, and the form in which it is sent to workers.
+
+use std::sync::Arc;
+
+use andiron_execution::codec::{Blob, Decoder, Encoder, NodeCodec, Plan, file_bytes};
+use andiron_store::{Location, Locations};
+use datafusion::catalog::Session;
+use datafusion::common::{Result, Statistics, internal_datafusion_err, internal_err};
+use datafusion::datasource::listing::PartitionedFile;
+use datafusion::datasource::physical_plan::parquet::ParquetRowSelection;
+use datafusion::datasource::physical_plan::{FileGroup, FileScanConfig, FileScanConfigBuilder, ParquetSource};
+use datafusion::datasource::source::DataSourceExec;
+use datafusion::datasource::table_schema::TableSchema;
+use datafusion::execution::object_store::ObjectStoreUrl;
+use datafusion::execution::runtime_env::RuntimeEnv;
+use datafusion::physical_plan::empty::EmptyExec;
+use parquet::arrow::arrow_reader::{RowSelection, RowSelector};
+use serde::{Deserialize, Serialize};
+
+use super::adapter::ByName;
+use super::binary_text::{BinaryText, Inspecting};
+use super::skipping::Skipping;
+use super::stores::{ReaderFactory, object, store_of};
+use andiron_connectors::connector::spec::shared;
+use crate::IgnoredFiles;
+use crate::scan::TableFile;
+
+/// Collects the files of a scan, in the order of their rows.
+pub struct ParquetScan {
+    table: TableSchema,
+    case_sensitive: bool,
+    files: Vec<PartitionedFile>,
+    /// Of all columns of the table; unknown at first.
+    pub statistics: Statistics,
+    /// None at first. If any are, the statistics must not be exact.
+    pub ignored: IgnoredFiles,
+}
+
+/// An extension of each file with what a plan's reader and adapter do not reveal.
+struct Origin {
+    location: Location,
+    case_sensitive: bool,
+}
+
+impl Origin {
+    fn extend(
+        self,
+        mut file: PartitionedFile,
+        rows: Option<RowSelection>,
+        runtime: &RuntimeEnv,
+    ) -> Result<PartitionedFile> {
+        if let Some(rows) = rows {
+            file = file.with_extension(ParquetRowSelection::new(rows));
+        }
+        Ok(file.with_extension(store_of(&self.location, runtime)?).with_extension(self))
+    }
+}
+
+impl ParquetScan {
+    pub fn new(table: TableSchema, case_sensitive: bool) -> Self {
+        Self {
+            statistics: Statistics::new_unknown(table.table_schema()),
+            table,
+            case_sensitive,
+            files: Vec::new(),
+            ignored: IgnoredFiles::default(),
+        }
+    }
+
+    /// Adds a file, or only some of its rows.
+    pub fn add(&mut self, file: &TableFile, rows: Option<RowSelection>, state: &dyn Session) -> Result<()> {
+        let origin = Origin { location: file.file.location.clone(), case_sensitive: self.case_sensitive };
+        let file = PartitionedFile::new_from_meta(object(&file.file)?).with_partition_values(file.values.clone());
+        self.files.push(origin.extend(file, rows, state.runtime_env())?);
+        Ok(())
+    }
+
+    pub fn plan(self, projection: Option<Vec<usize>>, limit: Option<usize>, state: &dyn Session) -> Result<Plan> {
+        let groups = task_groups(self.files, state.config().target_partitions());
+        let source = ParquetSource::new(self.table).with_table_parquet_options(state.default_table_options().parquet);
+        // The URL is not used: each file has its own store.
+        let scan = FileScanConfigBuilder::new(ObjectStoreUrl::local_filesystem(), Arc::new(source))
+            .with_file_groups(groups.into_iter().map(FileGroup::new).collect())
+            .with_statistics(self.statistics)
+            .with_projection_indices(projection)?
+            .with_limit(limit)
+            .build();
+        if scan.file_groups.is_empty() {
+            return Ok(Arc::new(EmptyExec::new(scan.projected_schema()?)));
+        }
+        with_own_reader(scan, self.case_sensitive, self.ignored, state.runtime_env())
+    }
+}
+
+/// Divides the files among tasks, with about the same number of bytes for each. Each task gets adjacent files, so that
+/// reading the partitions in order reads the files in order.
+fn task_groups(files: Vec<PartitionedFile>, tasks: usize) -> Vec<Vec<PartitionedFile>> {
+    let total: u64 = files.iter().map(|file| file.object_meta.size).sum();
+    let share = total.div_ceil(tasks.max(1) as u64).max(1);
+
+    let (mut groups, mut before) = (Vec::<Vec<PartitionedFile>>::new(), 0);
+    let mut last = None;
+    for file in files {
+        let group = before / share;
+        before += file.object_meta.size;
+        match groups.last_mut() {
+            Some(files) if last == Some(group) => files.push(file),
+            _ => groups.push(vec![file]),
+        }
+        last = Some(group);
+    }
+    groups
+}
+
+fn with_own_reader(
+    mut scan: FileScanConfig,
+    case_sensitive: bool,
+    ignored: IgnoredFiles,
+    runtime: &RuntimeEnv,
+) -> Result<Plan> {
+    let Some(mut source) = scan.file_source.downcast_ref::<ParquetSource>().cloned() else {
+        return internal_err!("a Parquet scan has another source");
+    };
+    if let Some(bytes) = source.table_parquet_options().global.metadata_size_hint {
+        source = source.with_metadata_size_hint(bytes);
+    }
+    let binary_text = Arc::new(BinaryText::new(Arc::clone(scan.file_schema())));
+    let inner = ReaderFactory(runtime.cache_manager.get_file_metadata_cache());
+    let readers = Inspecting { inner, binary_text: Arc::clone(&binary_text) };
+    scan.file_source = Skipping::wrap(Arc::new(source.with_parquet_file_reader_factory(Arc::new(readers))), ignored);
+    scan.expr_adapter_factory = Some(Arc::new(ByName { case_sensitive, binary_text: Some(binary_text) }));
+    Ok(DataSourceExec::from_data_source(scan))
+}
+
+/// The files of a scan, if the operator is one.
+pub fn files_of(node: &DataSourceExec) -> impl Iterator<Item = &PartitionedFile> {
+    config_of(node).into_iter().flat_map(|scan| &scan.file_groups).flat_map(FileGroup::iter)
+}
+
+pub fn config_of(node: &DataSourceExec) -> Option<&FileScanConfig> {
+    node.data_source().downcast_ref()
+}
+
+/// DataFusion's form of a scan, and what that lacks.
+#[derive(Serialize, Deserialize)]
+pub struct ScanSpec {
+    scan: Blob,
+    locations: Locations,
+    /// For each file, the lengths of runs of rows, and whether they are skipped.
+    selections: Vec<Option<Vec<(usize, bool)>>>,
+    case_sensitive: bool,
+    ignored: IgnoredFiles,
+    preserve_order: bool,
+}
+
+impl NodeCodec for ParquetScan {
+    type Node = DataSourceExec;
+    type Spec = ScanSpec;
+
+    fn accepts(node: &DataSourceExec) -> bool {
+        files_of(node).next().and_then(PartitionedFile::extension::<Origin>).is_some()
+    }
+
+    fn input_bytes(node: &DataSourceExec) -> u64 {
+        file_bytes(node)
+    }
+
+    fn encode(node: &DataSourceExec, encoder: &Encoder<'_>) -> Result<ScanSpec> {
+        let origins = || files_of(node).filter_map(PartitionedFile::extension::<Origin>);
+        let runs = |rows: &ParquetRowSelection| rows.selection().iter().map(|run| (run.row_count, run.skip)).collect();
+        let (plain, ignored) = match config_of(node).and_then(Skipping::unwrap) {
+            Some((scan, ignored)) => (node.clone().with_data_source(Arc::new(scan)), ignored),
+            None => (node.clone(), IgnoredFiles::default()),
+        };
+        Ok(ScanSpec {
+            ignored,
+            locations: Locations(origins().map(|origin| shared(&origin.location, encoder)).collect::<Result<_>>()?),
+            scan: encoder.built_in(&(Arc::new(plain) as Plan))?,
+            selections: files_of(node).map(|file| file.extension().map(runs)).collect(),
+            case_sensitive: origins().all(|origin| origin.case_sensitive),
+            preserve_order: config_of(node).is_some_and(|scan| scan.preserve_order),
+        })
+    }
+
+    fn decode(spec: ScanSpec, _: Vec<Plan>, decoder: &Decoder<'_>) -> Result<Plan> {
+        let ScanSpec { scan, locations, selections, case_sensitive, ignored, preserve_order } = spec;
+        let malformed = || internal_datafusion_err!("an encoded Parquet scan is malformed");
+        let mut scan = decoder.built_in(scan, &[])?.downcast_ref().and_then(config_of).ok_or_else(malformed)?.clone();
+        scan.preserve_order = preserve_order;
+
+        let (runtime, mut origins) = (decoder.session.runtime_env(), locations.0.into_iter().zip(selections));
+        for group in &mut scan.file_groups {
+            let files = group.iter().map(|file| {
+                let (location, runs) = origins.next().ok_or_else(malformed)?;
+                let rows = runs
+                    .map(|runs| runs.into_iter().map(|(row_count, skip)| RowSelector { row_count, skip }).collect());
+                Origin { location, case_sensitive }.extend(file.clone(), rows, &runtime)
+            });
+            *group = files.collect::<Result<_>>()?;
+        }
+        with_own_reader(scan, case_sensitive, ignored, &runtime)
+    }
+}
