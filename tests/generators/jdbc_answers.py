@@ -1,4 +1,4 @@
-"""Runs the cases of jdbc_cases.py. tests/compat/test_jdbc_recorded.py compares Andiron's answers with the recorded ones.
+"""Runs the cases of jdbc_cases.py. tests/compat/connectors/test_jdbc_recorded.py compares Andiron's answers with the recorded ones.
 
 As a script, it asks the Apache Spark of its Python, with the JDBC drivers, for the cases that have no answer yet.
 """

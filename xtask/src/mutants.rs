@@ -396,7 +396,7 @@ fn test(tree: &Path, folder: &Path, check: Check, minutes: u32) -> anyhow::Resul
 fn compare_acls(tree: &Path, binary: &Path, suite: &str) -> anyhow::Result<Output> {
     let mut pytest = Command::new(crate::python::environment("spark-3.5")?);
     pytest.args(["-m", "pytest", "-q", "--tb=line", "-p", "no:cacheprovider"]);
-    pytest.arg(format!("tests/compat/test_acls.py::test_andiron_authorizes_as_apache_kafka[{suite}]"));
+    pytest.arg(format!("tests/compat/security/test_acls.py::test_andiron_authorizes_as_apache_kafka[{suite}]"));
     pytest.current_dir(tree).env("ANDIRON", binary).env("ANDIRON_CACHE", crate::python::cache()?);
     pytest.output().context("starting pytest")
 }

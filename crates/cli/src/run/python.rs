@@ -1,4 +1,4 @@
-//! The script's Python: which one, what it needs, and the package of ours (crates/cli/python) that lets programs written for
+//! The script's Python: which one, what it needs, and the package of ours (`python/`) that lets programs written for
 //! a local Spark run over Spark Connect.
 
 use std::ffi::OsString;
@@ -14,25 +14,25 @@ const PROBE: &str = "import importlib.util as u, sys; \
 
 /// The package, file by file.
 const BRIDGE: &[(&str, &str)] = &[
-    ("sitecustomize.py", include_str!("../../python/sitecustomize.py")),
-    ("andiron_run/__init__.py", include_str!("../../python/andiron_run/__init__.py")),
-    ("andiron_run/adapt.py", include_str!("../../python/andiron_run/adapt.py")),
-    ("andiron_run/analysis.py", include_str!("../../python/andiron_run/analysis.py")),
-    ("andiron_run/arguments.py", include_str!("../../python/andiron_run/arguments.py")),
-    ("andiron_run/context.py", include_str!("../../python/andiron_run/context.py")),
-    ("andiron_run/delta/__init__.py", include_str!("../../python/andiron_run/delta/__init__.py")),
-    ("andiron_run/delta/_connect.py", include_str!("../../python/andiron_run/delta/_connect.py")),
-    ("andiron_run/delta/exceptions.py", include_str!("../../python/andiron_run/delta/exceptions.py")),
-    ("andiron_run/delta/pip_utils.py", include_str!("../../python/andiron_run/delta/pip_utils.py")),
-    ("andiron_run/delta/tables.py", include_str!("../../python/andiron_run/delta/tables.py")),
-    ("andiron_run/errors.py", include_str!("../../python/andiron_run/errors.py")),
-    ("andiron_run/findspark.py", include_str!("../../python/andiron_run/findspark.py")),
-    ("andiron_run/foreach_batch.py", include_str!("../../python/andiron_run/foreach_batch.py")),
-    ("andiron_run/jvm.py", include_str!("../../python/andiron_run/jvm.py")),
-    ("andiron_run/listeners.py", include_str!("../../python/andiron_run/listeners.py")),
-    ("andiron_run/rdd.py", include_str!("../../python/andiron_run/rdd.py")),
-    ("andiron_run/session.py", include_str!("../../python/andiron_run/session.py")),
-    ("andiron_run/v3_5.py", include_str!("../../python/andiron_run/v3_5.py")),
+    ("sitecustomize.py", include_str!("../../../../python/sitecustomize.py")),
+    ("andiron_run/__init__.py", include_str!("../../../../python/andiron_run/__init__.py")),
+    ("andiron_run/adapt.py", include_str!("../../../../python/andiron_run/adapt.py")),
+    ("andiron_run/analysis.py", include_str!("../../../../python/andiron_run/analysis.py")),
+    ("andiron_run/arguments.py", include_str!("../../../../python/andiron_run/arguments.py")),
+    ("andiron_run/context.py", include_str!("../../../../python/andiron_run/context.py")),
+    ("andiron_run/delta/__init__.py", include_str!("../../../../python/andiron_run/delta/__init__.py")),
+    ("andiron_run/delta/_connect.py", include_str!("../../../../python/andiron_run/delta/_connect.py")),
+    ("andiron_run/delta/exceptions.py", include_str!("../../../../python/andiron_run/delta/exceptions.py")),
+    ("andiron_run/delta/pip_utils.py", include_str!("../../../../python/andiron_run/delta/pip_utils.py")),
+    ("andiron_run/delta/tables.py", include_str!("../../../../python/andiron_run/delta/tables.py")),
+    ("andiron_run/errors.py", include_str!("../../../../python/andiron_run/errors.py")),
+    ("andiron_run/findspark.py", include_str!("../../../../python/andiron_run/findspark.py")),
+    ("andiron_run/foreach_batch.py", include_str!("../../../../python/andiron_run/foreach_batch.py")),
+    ("andiron_run/jvm.py", include_str!("../../../../python/andiron_run/jvm.py")),
+    ("andiron_run/listeners.py", include_str!("../../../../python/andiron_run/listeners.py")),
+    ("andiron_run/rdd.py", include_str!("../../../../python/andiron_run/rdd.py")),
+    ("andiron_run/session.py", include_str!("../../../../python/andiron_run/session.py")),
+    ("andiron_run/v3_5.py", include_str!("../../../../python/andiron_run/v3_5.py")),
 ];
 
 /// The interpreter, with what a script needs in it: PYSPARK_PYTHON, the one of the virtual environment in which this binary is

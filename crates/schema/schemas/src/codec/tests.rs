@@ -1,4 +1,4 @@
-//! Records as JSON: examples of the specifications, error messages and limits. tests/compat/test_schema_tools.py
+//! Records as JSON: examples of the specifications, error messages and limits. tests/compat/tools/test_schema_tools.py
 //! compares with other libraries.
 
 use base64::Engine as _;

@@ -1,0 +1,105 @@
+"""The Python package `andiron`, its plugin of pytest, and the options of `andiron run` that it is built on."""
+import os
+import pathlib
+import signal
+import subprocess
+import sys
+
+import pytest
+from nodes import wait_for
+
+pytestmark = pytest.mark.spark
+
+ROOT = pathlib.Path(__file__).resolve().parents[3]
+SESSION = "from pyspark.sql import SparkSession\nspark = SparkSession.builder.getOrCreate()\n"
+SEND_AND_COUNT = '''
+def send_and_count(written, read):
+    spark.sql("SELECT 'x' value").write.format("kafka").options(**{"kafka.bootstrap.servers": written}, topic="t").save()
+    return spark.read.format("kafka").options(**{"kafka.bootstrap.servers": read}, subscribe="t").load().count()
+'''
+
+
+@pytest.fixture
+def run(binary, tmp_path):
+    """run(*command) -> its output, in an empty folder. Nothing may stay in the folder for temporary files."""
+    (tmp_path / "work").mkdir()
+    (tmp_path / "tmp").mkdir()
+    environment = {**os.environ, "ANDIRON": binary, "PYSPARK_PYTHON": sys.executable, "PYTHONPATH": str(tmp_path / "site"),
+                   "TMPDIR": str(tmp_path / "tmp")}
+    # The wheel has the packages without sitecustomize.py.
+    (tmp_path / "site").mkdir()
+    for package in ["andiron", "andiron_run"]:
+        (tmp_path / "site" / package).symlink_to(ROOT / "python" / package)
+
+    def runs(*command, status=0, **files):
+        for name, text in files.items():
+            (tmp_path / f"work/{name}.py").write_text(text)
+        done = subprocess.run(command, cwd=tmp_path / "work", env=environment, capture_output=True, text=True, timeout=180)
+        assert done.returncode == status, done.stdout + done.stderr
+        return done
+
+    yield runs
+    wait_for("the removal of temporary folders", lambda: not list((tmp_path / "tmp").glob("andiron-*")))
+
+
+def test_a_fresh_run_has_its_own_topics_and_tables_each_time(run, binary, tmp_path):
+    job = SESSION + SEND_AND_COUNT + '''
+import os
+spark.range(1).write.saveAsTable("t")
+print(send_and_count("localhost:9092", os.environ["ANDIRON_BOOTSTRAP_SERVERS"]), send_and_count("PLAINTEXT://kafka:29092", "kafka:29092"), __name__)
+'''
+    for _ in range(2):
+        assert run(binary, "run", "--fresh", "--alias", "kafka:29092", "-m", "job", job=job).stdout == "1 2 __main__\n"
+    assert os.listdir(tmp_path / "work") == ["job.py"]
+
+
+@pytest.mark.usefixtures("kafka_port")
+def test_a_run_says_when_it_joins_the_broker_of_another_folder(run, binary, start):
+    other = start(kafka_port=9092)
+    assert f"with its topics in {other.log_dir}" in run(binary, "run", "job.py", job="").stderr
+
+
+def test_start_gives_a_local_spark_also_to_modules_that_were_imported_before(run):
+    script = '''
+from pyspark.sql import SparkSession
+from pyspark.sql.functions import udf
+from beside import shout
+import andiron
+
+loud = udf(shout)
+started = andiron.start(fresh=True)
+spark = SparkSession.builder.master("local[3]").appName("notes").getOrCreate()
+print(spark is started is andiron.start(), spark.sparkContext.master, spark.sparkContext.appName)
+print(spark.sparkContext.parallelize([("a",)]).toDF(["word"]).select(loud("word")).first()[0])
+'''
+    assert run(sys.executable, "script.py", script=script, beside="shout = lambda word: word.upper()").stdout == "True local[3] notes\nA\n"
+
+
+def test_start_under_andiron_run_uses_its_server(run, binary):
+    script = "import os, andiron\nbefore = os.environ['SPARK_REMOTE']\nprint(andiron.start().range(2).count(), before == os.environ['SPARK_REMOTE'])"
+    assert run(binary, "run", "--fresh", "script.py", script=script).stdout == "2 True\n"
+
+
+def test_the_server_and_its_folder_are_gone_after_kill_9_of_its_program(run):
+    script = "import os, andiron\nandiron.start(fresh=True).range(1).collect()\nos.kill(os.getpid(), 9)"
+    # The output ends only when the server has closed it too.
+    run(sys.executable, "script.py", script=script, status=-signal.SIGKILL)
+
+
+def test_a_second_server_of_a_process_is_new(run):
+    script = '''
+import andiron
+for _ in range(2):
+    with andiron.Server(fresh=True) as server:
+        spark = server.spark()
+        spark.range(1).write.saveAsTable("t")
+        print(spark.sparkContext.parallelize([1]).count(), spark.table("t").count())
+'''
+    assert run(sys.executable, "script.py", script=script).stdout == "1 1\n1 1\n"
+
+
+def test_the_example_suite_passes_on_two_workers_twice(run):
+    suite = (ROOT / "examples/tests/test_totals.py").read_text()
+    for _ in range(2):
+        done = run(sys.executable, "-m", "pytest", "-p", "andiron.pytest_plugin", "-p", "no:cacheprovider", "-n", "2", test_totals=suite)
+        assert "3 passed" in done.stdout

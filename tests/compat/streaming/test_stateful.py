@@ -1,0 +1,47 @@
+"""Stateful streaming queries give Apache Spark's rows, watermarks and state figures, batch by batch. See docs/development/stateful.md."""
+import os
+import random
+import subprocess
+import sys
+
+import pytest
+import stateful_cases
+from peers import jars
+from stateful_shapes import SHAPES
+
+pytestmark = pytest.mark.spark
+
+# Of the families that were recorded from Spark 3.5, PySpark 4 replays the one that runs its worker.
+FAMILIES = {"groups", "processors"} if stateful_cases.IS_SPARK_4 else {shape.family for shape in SHAPES.values()} - {"processors"}
+# Of these families, only every third case runs without `--full`.
+LONG = FAMILIES & {"joins"}
+
+
+def replay(spark, andiron, cases):
+    if found := stateful_cases.replay(spark, andiron.bootstrap, cases):
+        legend = "batch | watermark and least, mean, greatest event time | rows | operator total/updated/removed/late, duplicates"
+        pytest.fail("\n\n".join([f"{len(found)} of {len(cases)} cases differ\n{legend}", *found]), pytrace=False)
+
+
+def test_every_shape_has_a_recorded_answer():
+    assert {case.shape for case in stateful_cases.read(stateful_cases.RECORDED)} == SHAPES.keys()
+
+
+@pytest.mark.parametrize(("family", "step"), [*((family, 3 if family in LONG else 1) for family in sorted(FAMILIES)),
+                                              *(pytest.param(family, 1, marks=pytest.mark.wide) for family in sorted(LONG))])
+def test_batches_are_those_recorded_from_apache_spark(spark, andiron, family, step):
+    replay(spark, andiron, stateful_cases.read(stateful_cases.RECORDED, rf"^{family}\.")[::step])
+
+
+@pytest.mark.wide
+@pytest.mark.skipif(stateful_cases.IS_SPARK_4, reason="pyspark-client has no JVM")
+def test_batches_are_those_of_apache_spark_for_new_events(spark, andiron, binary, tmp_path):
+    jars("spark")
+    seed = int(os.environ.get("SEED", random.randrange(1, 2**32)))
+    print(f"SEED={seed}")
+
+    # In a process of its own: PySpark is either a client of Spark Connect or a driver.
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("SPARK_")}
+    command = [sys.executable, stateful_cases.__file__, "record", binary, os.environ.get("SHAPES", ""), "--folder", tmp_path, "--seeds", str(seed)]
+    subprocess.run(command, env=environment, check=True)
+    replay(spark, andiron, stateful_cases.read(tmp_path))
