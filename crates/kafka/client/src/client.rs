@@ -11,7 +11,7 @@ use crate::config::ClientConfig;
 use crate::error::MetadataError;
 use crate::metadata::{Leader, Metadata};
 use crate::pool::Pool;
-use crate::transport::{TcpTransport, Transport, TransportError};
+use crate::transport::{Address, TcpTransport, Transport, TransportError};
 use crate::wire::CallError;
 
 /// A client of one cluster. Cheap to clone. Connects when first asked something.
@@ -98,18 +98,24 @@ impl Client {
         let reached = async {
             loop {
                 match self.metadata().ask(self.pool(), Some(&[]), false).await {
-                    Err(CallError::Transport(
-                        error @ (TransportError::Connect { .. } | TransportError::Interrupted { .. }),
-                    )) => last = error.to_string(),
+                    Err(CallError::Transport {
+                        error: error @ (TransportError::Connect { .. } | TransportError::Interrupted { .. }),
+                        ..
+                    }) => last = error.to_string(),
                     // A broker responded; the next call reports any error in the response.
                     _ => return,
                 }
                 failures += 1;
-                tokio::time::sleep(self.metadata().backoff().after(failures)).await;
+                tokio::time::sleep(self.metadata().backoff().jittered(failures)).await;
             }
         };
         let in_time = tokio::time::timeout(within, reached).await;
         in_time.map_err(|_| MetadataError::TimedOut { last })
+    }
+
+    /// A bootstrap server whose name could not be resolved at the last attempt to connect to it.
+    pub fn unresolved_bootstrap_server(&self) -> Option<Address> {
+        self.config().bootstrap.iter().rfind(|address| self.pool().is_unresolved(address)).cloned()
     }
 
     async fn all_topics(&self, deadline: Instant) -> Result<Vec<Arc<TopicInfo>>, MetadataError> {
@@ -120,7 +126,7 @@ impl Client {
                 Err(error) if error.is_final() => return Err(error.into()),
                 Err(error) => {
                     failures += 1;
-                    let wait = self.metadata().backoff().after(failures);
+                    let wait = self.metadata().backoff().jittered(failures);
                     if Instant::now() + wait >= deadline {
                         return Err(MetadataError::TimedOut { last: error.to_string() });
                     }

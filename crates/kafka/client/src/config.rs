@@ -11,6 +11,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use andiron_backoff::Backoff;
 use andiron_protocol::compression::Codec;
 
 use crate::limits::IDEMPOTENT_IN_FLIGHT_MAX;
@@ -328,6 +329,16 @@ impl ClientConfig {
             self.delivery_timeout_ms = least;
         }
         Ok(())
+    }
+
+    /// The pauses between attempts of a request. A `retry.backoff.ms` above its maximum is used as it is.
+    pub(crate) fn retry_backoff(&self) -> Backoff {
+        Backoff::new(self.retry_backoff_ms, self.retry_backoff_max_ms.max(self.retry_backoff_ms))
+    }
+
+    /// The same for attempts to connect.
+    pub(crate) fn reconnect_backoff(&self) -> Backoff {
+        Backoff::new(self.reconnect_backoff_ms, self.reconnect_backoff_max_ms.max(self.reconnect_backoff_ms))
     }
 
     /// What the TCP transport needs of this.

@@ -1,5 +1,7 @@
 //! The headers of a dead letter: a copy of a record that a streaming query could not decode.
 
+pub use andiron_registry_client::dead_letter::Reason;
+
 use crate::consumer::ConsumerRecord;
 
 /// The headers that follow the record's own. Their values are text.
@@ -18,38 +20,6 @@ pub const HEADERS: [&str; 9] = [
 /// The largest dead letter that is sent, and the `max.message.bytes` of a topic that is created for them. A letter is
 /// larger than its record, which may also have been compressed.
 pub const BYTES_MAX: usize = 16 << 20;
-
-/// Why a record cannot be decoded.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reason {
-    /// It is not valid in its format.
-    Malformed,
-    /// It is valid JSON, with a value that does not fit its column.
-    WrongType,
-    /// It does not begin with a schema id.
-    NoSchemaId,
-    /// The registry has no schema of this format under its id.
-    UnknownSchema,
-    /// Its schema cannot be converted to the query's.
-    IncompatibleSchema,
-}
-
-impl Reason {
-    /// Every reason.
-    pub const ALL: [Self; 5] =
-        [Self::Malformed, Self::WrongType, Self::NoSchemaId, Self::UnknownSchema, Self::IncompatibleSchema];
-
-    /// The value of the header.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Malformed => "malformed",
-            Self::WrongType => "wrong-type",
-            Self::NoSchemaId => "no-schema-id",
-            Self::UnknownSchema => "unknown-schema",
-            Self::IncompatibleSchema => "incompatible-schema",
-        }
-    }
-}
 
 /// What the headers of a dead letter say.
 #[derive(Debug, Clone, PartialEq, Eq)]

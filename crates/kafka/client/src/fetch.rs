@@ -253,7 +253,7 @@ pub(crate) async fn once(
         };
         client.metadata().invalidate(&partition.topic);
         failures += 1;
-        let wait = client.metadata().backoff().after(failures);
+        let wait = client.metadata().backoff().jittered(failures);
         if Instant::now() + wait >= deadline {
             return Err(FetchError::TimedOut { partition: partition.clone(), offset, last });
         }

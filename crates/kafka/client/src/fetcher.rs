@@ -6,11 +6,11 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use andiron_backoff::Backoff;
 use andiron_protocol::error::ErrorCode;
 use futures::future::BoxFuture;
 use tokio::time::Instant;
 
-use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::cluster::{ClusterView, TopicPartition};
 use crate::config::Isolation;
@@ -319,6 +319,6 @@ impl Refresh {
         });
         self.under_way = false;
         self.failures = if learned { 0 } else { self.failures.saturating_add(1) };
-        self.not_before = Some(now + self.backoff.after(self.failures.max(1)));
+        self.not_before = Some(now + self.backoff.jittered(self.failures.max(1)));
     }
 }

@@ -8,7 +8,6 @@
 #![warn(missing_docs)]
 
 pub mod admin;
-mod backoff;
 pub mod client;
 pub mod cluster;
 pub mod config;
@@ -19,7 +18,6 @@ pub mod dead_letter;
 pub mod error;
 mod fetch;
 mod fetcher;
-pub mod http;
 pub mod limits;
 mod login;
 mod metadata;
@@ -29,7 +27,6 @@ pub mod producer;
 mod reader;
 mod record_reader;
 mod sasl;
-pub mod schema_registry;
 mod security;
 mod session;
 mod throttle;
@@ -42,6 +39,8 @@ mod wire;
 pub const NETWORK_LOG: &str = "andiron_client::network";
 
 pub use admin::Admin;
+pub use andiron_http as http;
+pub use andiron_registry_client as schema_registry;
 pub use andiron_security::secret;
 pub use client::Client;
 pub use cluster::{PartitionInfo, TopicIds, TopicInfo, TopicPartition, Topics};

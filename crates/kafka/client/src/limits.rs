@@ -1,15 +1,12 @@
 //! Every bound of the client that no Kafka property names.
 
+pub use andiron_http::limits::{HTTP_RESPONSE_BYTES_MAX, TOKEN_RESPONSE_BYTES_MAX};
 pub use andiron_security::limits::{KEY_STORE_ITERATIONS_MAX, SCRAM_ITERATIONS_MAX};
 
 /// A response longer than this closes the connection: no honest answer to a request of ours is as long.
 pub const RESPONSE_BYTES_MAX: usize = 512 * 1024 * 1024;
 /// Room reserved for a response on the word of its length alone; beyond it, room grows with what really comes.
 pub const RESPONSE_BYTES_RESERVED_MAX: usize = 64 * 1024 * 1024;
-/// An OAuth server's answer with a token is shorter.
-pub const TOKEN_RESPONSE_BYTES_MAX: usize = 1024 * 1024;
-/// What a schema registry answers is shorter.
-pub const HTTP_RESPONSE_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Requests written to one connection and not answered yet; the next one waits.
 pub const REQUESTS_UNANSWERED_PER_CONNECTION_MAX: usize = 64;
 /// Bytes that a [`crate::PartitionReader`] may hold before its leader is asked for more of that partition.

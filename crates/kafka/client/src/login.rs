@@ -4,17 +4,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use andiron_backoff::random_u32;
+use andiron_http::oauth::TokenError;
 use andiron_protocol::error::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use andiron_security::jaas::LoginModule;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::RwLock;
 use tokio::time::Instant;
 
-use crate::backoff::random_u32;
 use crate::error::AuthenticationError;
-use crate::sasl::{LoginModule, Sasl, SaslFailure};
+use crate::sasl::Sasl;
 use crate::transport::{Connection, PendingResponse, RequestFrame};
 use crate::wire::{BrokerConnection, CallError, error_code};
 
@@ -91,8 +93,8 @@ fn renewal(session: Option<Duration>) -> Option<Instant> {
 /// One exchange of messages; how long the broker then believes this client, if not for good.
 async fn authenticate(broker: &BrokerConnection, sasl: &Sasl) -> Result<Option<Duration>, CallError> {
     let (mut message, mut exchange) = sasl.begin().await.map_err(|failure| match failure {
-        SaslFailure::Refused(reason) => CallError::Authentication(AuthenticationError::Sasl(reason)),
-        SaslFailure::Passing(reason) => CallError::Protocol(reason),
+        TokenError::Fatal(reason) => CallError::Authentication(AuthenticationError::Sasl(reason)),
+        TokenError::Retriable(reason) => CallError::Protocol(reason),
     })?;
     let mechanism = StrBytes::from_static_str(sasl.mechanism());
     let handshake = broker.call_before_login(&SaslHandshakeRequest::default().with_mechanism(mechanism)).await?;

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use andiron_backoff::{Backoff, random_u32};
 use andiron_protocol::error::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -12,7 +13,6 @@ use andiron_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::backoff::{Backoff, random_u32};
 use crate::cluster::{BrokerInfo, ClusterView, PartitionInfo, TopicInfo, TopicPartition};
 use crate::config::ClientConfig;
 use crate::error::MetadataError;
@@ -58,7 +58,7 @@ impl Metadata {
         Metadata {
             bootstrap: config.bootstrap.clone(),
             max_age: max_age(config),
-            backoff: Backoff::new(config.retry_backoff_ms, config.retry_backoff_max_ms),
+            backoff: config.retry_backoff(),
             cache: Mutex::default(),
         }
     }
@@ -124,7 +124,7 @@ impl Metadata {
                 Ok(connection) => {
                     let answer = connection.call(&request).await;
                     answer.inspect_err(|error| {
-                        if matches!(error, CallError::Transport(_)) {
+                        if matches!(error, CallError::Transport { .. }) {
                             pool.warn_disconnected(&address, error);
                         }
                     })
@@ -242,7 +242,7 @@ impl Metadata {
                 Err(error) if error.is_final() => return Err(error.into()),
                 Err(error) => error.to_string(),
             };
-            let wait = self.backoff.after(attempts);
+            let wait = self.backoff.jittered(attempts);
             if Instant::now() + wait >= deadline {
                 return Err(MetadataError::TimedOut { last: trouble });
             }

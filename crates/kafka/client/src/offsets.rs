@@ -79,7 +79,7 @@ pub(crate) async fn list(
             continue;
         }
         failures += 1;
-        let wait = client.metadata().backoff().after(failures);
+        let wait = client.metadata().backoff().jittered(failures);
         if Instant::now() + wait >= deadline {
             let timeout_ms = u64::from(client.config().default_api_timeout_ms.unsigned_abs());
             return Err(ListOffsetsError::TimedOut { timeout_ms, last });

@@ -4,13 +4,14 @@
 //! therefore lease dedicated connections and return them to the pool when they finish.
 
 use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use andiron_backoff::Backoff;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::backoff::Backoff;
 use crate::cluster::BrokerInfo;
 use crate::config::ClientConfig;
 use crate::limits::IDLE_FETCH_CONNECTIONS_PER_ADDRESS_MAX;
@@ -34,6 +35,8 @@ pub(crate) enum Purpose {
 struct Peer {
     failures: u32,
     not_before: Option<Instant>,
+    /// Whether the last attempt to connect failed, and the name had no address.
+    is_unresolved: bool,
     idle: Vec<Arc<BrokerConnection>>,
 }
 
@@ -63,7 +66,7 @@ impl Pool {
             client_id: config.client_id.clone(),
             request_timeout: Duration::from_millis(u64::from(config.request_timeout_ms.unsigned_abs())),
             idle_max: u64::try_from(config.connections_max_idle_ms).ok().map(Duration::from_millis),
-            backoff: Backoff::new(config.reconnect_backoff_ms, config.reconnect_backoff_max_ms),
+            backoff: config.reconnect_backoff(),
             slots: Mutex::default(),
             peers: Mutex::default(),
             nodes: Mutex::new(config.bootstrap.iter().cloned().zip((1..).map(|n: i32| -n)).collect()),
@@ -131,6 +134,10 @@ impl Pool {
         !connection.is_closed() && self.idle_max.is_none_or(|most| connection.idle() < most)
     }
 
+    pub(crate) fn is_unresolved(&self, address: &Address) -> bool {
+        self.peers.lock().get(address).is_some_and(|peer| peer.is_unresolved)
+    }
+
     async fn connect(&self, address: &Address) -> Result<BrokerConnection, CallError> {
         let not_before = self.peers.lock().get(address).and_then(|peer| peer.not_before);
         if let Some(not_before) = not_before {
@@ -142,11 +149,18 @@ impl Pool {
             }
             Err(error) => Err(error.into()),
         };
+
+        let mut is_unresolved = false;
         if let Err(error) = &connected {
-            self.warn_unreached(address, error).await;
+            let resolved = self.transport.resolve(address).await;
+            is_unresolved = resolved.is_none()
+                && matches!(error, CallError::Transport { error: TransportError::Connect { .. }, .. });
+            self.warn_unreached(address, resolved, error);
         }
+
         let mut peers = self.peers.lock();
         let peer = peers.entry(address.clone()).or_default();
+        peer.is_unresolved = is_unresolved;
         match &connected {
             Ok(_) => {
                 peer.failures = 0;
@@ -154,7 +168,7 @@ impl Pool {
             }
             Err(error) => {
                 peer.failures = peer.failures.saturating_add(1);
-                peer.not_before = Some(Instant::now() + self.backoff.after(peer.failures));
+                peer.not_before = Some(Instant::now() + self.backoff.jittered(peer.failures));
                 tracing::debug!("Connection to {address} failed ({} times): {error}", peer.failures);
             }
         }
@@ -163,23 +177,22 @@ impl Pool {
 
     /// Logs a connection failure immediately, with the Java client's message, because the call itself keeps retrying for a
     /// minute.
-    async fn warn_unreached(&self, address: &Address, error: &CallError) {
+    fn warn_unreached(&self, address: &Address, resolved: Option<SocketAddr>, error: &CallError) {
+        let place = describe(address, resolved);
         let node = self.nodes.lock().get(address).copied().unwrap_or(-1);
         match error {
-            CallError::Transport(TransportError::Connect { .. }) => {
-                let place = self.place(address).await;
+            CallError::Transport { error: TransportError::Connect { .. }, .. } => {
                 self.warn(format_args!(
                     "Connection to node {node} ({place}) could not be established. Node may not be available."
                 ));
             }
-            CallError::Transport(TransportError::Interrupted { reason, .. }) => {
-                let place = self.place(address).await;
+            CallError::Transport { error: TransportError::Interrupted { reason, .. }, .. } => {
                 self.warn(format_args!(
                     "Connection to node {node} ({place}) terminated during authentication: {reason}"
                 ));
             }
             CallError::Authentication(reason) => {
-                let (place, context) = (self.place(address).await, self.log_context.get().map_or("", String::as_str));
+                let context = self.log_context.get().map_or("", String::as_str);
                 tracing::error!(
                     target: crate::NETWORK_LOG,
                     "{context}Connection to node {node} ({place}) failed authentication due to: {reason}"
@@ -189,25 +202,22 @@ impl Pool {
         }
     }
 
-    /// Formats an address like Java's `InetSocketAddress.toString`: the host name, if any, and the resolved address.
-    async fn place(&self, address: &Address) -> String {
-        let name = if address.host.parse::<std::net::IpAddr>().is_ok() { "" } else { &address.host };
-        match self.transport.resolve(address).await {
-            Some(resolved) => format!("{name}/{resolved}"),
-            None => address.to_string(),
-        }
-    }
-
     /// Warns that a bootstrap broker disconnected before returning metadata, with a hint if `security.protocol` is the likely
     /// cause.
     pub(crate) fn warn_disconnected(&self, address: &Address, error: &CallError) {
         let node = self.nodes.lock().get(address).copied().unwrap_or(-1);
         if node < 0 {
-            let text = error.to_string();
-            let hint = if text.ends_with("(security.protocol)") { format!(": {text}") } else { String::new() };
+            let may_need_sasl = matches!(error, CallError::Transport { may_need_sasl: true, .. });
+            let hint = if may_need_sasl { format!(": {error}") } else { String::new() };
             self.warn(format_args!(
                 "Bootstrap broker {address} (id: {node} rack: null isFenced: false) disconnected{hint}"
             ));
         }
     }
+}
+
+/// Formats an address like Java's `InetSocketAddress.toString`: the host name, if any, and the resolved address.
+fn describe(address: &Address, resolved: Option<SocketAddr>) -> String {
+    let name = if address.host.parse::<std::net::IpAddr>().is_ok() { "" } else { &address.host };
+    resolved.map_or_else(|| address.to_string(), |resolved| format!("{name}/{resolved}"))
 }

@@ -163,7 +163,7 @@ impl Producer {
                 Err(error) => return Err(error.into()),
             }
             failures += 1;
-            let wait = client.metadata().backoff().after(failures);
+            let wait = client.metadata().backoff().jittered(failures);
             if Instant::now() + wait >= deadline {
                 let topic = record.topic.to_owned();
                 return Err(match record.partition {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use andiron_backoff::Backoff;
 use andiron_protocol::error::ErrorCode;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -15,7 +16,6 @@ use futures::{FutureExt, StreamExt};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::cluster::TopicIds;
 use crate::config::Isolation;
@@ -168,7 +168,7 @@ impl Part {
 
     fn later(&mut self, reason: String, now: Instant, backoff: Backoff) {
         self.failed_once_more(reason, now);
-        self.not_before = Some(now + backoff.after(self.failures));
+        self.not_before = Some(now + backoff.jittered(self.failures));
     }
 
     /// The metadata may be stale, so the part fails only if the other id stays.

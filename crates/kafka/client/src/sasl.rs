@@ -1,57 +1,14 @@
 //! `sasl.*`: client authentication. The exchange uses a connection's ordinary requests (`wire`).
 
-mod assertion;
-mod endpoint;
-mod oauth;
-
-use std::fmt::Display;
-use std::ops::RangeInclusive;
-use std::str::FromStr;
-
+use andiron_http::oauth::{TokenError, Tokens};
 use andiron_protocol::scram::Mechanism;
+use andiron_security::jaas::LoginModule;
+use andiron_security::property::{Property, class};
 use andiron_security::scram;
-
-pub(crate) use andiron_security::jaas::LoginModule;
-pub(crate) use oauth::Tokens;
 
 use crate::secret::Secret;
 
 const MECHANISMS: &str = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER";
-
-/// Gives a property of the client by its name.
-type Property<'a> = dyn FnMut(&'static str) -> Option<String> + 'a;
-
-/// A property unless it is blank.
-fn given(property: &mut Property<'_>, name: &'static str) -> Option<String> {
-    property(name).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
-}
-
-fn number<T: FromStr + PartialOrd + Display>(
-    property: &mut Property<'_>,
-    name: &'static str,
-    default: T,
-    range: RangeInclusive<T>,
-) -> Result<T, String> {
-    let Some(text) = given(property, name) else { return Ok(default) };
-    text.parse().ok().filter(|number| range.contains(number)).ok_or_else(|| {
-        format!("Invalid value {text} for configuration {name}: Not a number from {} to {}", range.start(), range.end())
-    })
-}
-
-/// A property that is false by default.
-fn flag(property: &mut Property<'_>, name: &'static str) -> Result<bool, String> {
-    let Some(text) = given(property, name) else { return Ok(false) };
-    let invalid =
-        |_| format!("Invalid value {text} for configuration {name}: Expected value to be either true or false");
-    text.to_ascii_lowercase().parse().map_err(invalid)
-}
-
-/// The simple name of the class in a property, which must be one of Kafka's own; empty if none is given.
-fn class(property: &mut Property<'_>, name: &'static str, known: &[&'static str]) -> Result<&'static str, String> {
-    let Some(class) = given(property, name) else { return Ok("") };
-    let found = known.iter().copied().find(|known| class.rsplit('.').next() == Some(*known));
-    found.ok_or_else(|| format!("Invalid value {class} for configuration {name}: Class {class} could not be found."))
-}
 
 /// A mechanism with what it needs.
 #[derive(Debug)]
@@ -59,15 +16,6 @@ pub(crate) enum Sasl {
     Plain { user: String, password: Secret },
     Scram { mechanism: Mechanism, user: String, password: Secret, is_token: bool },
     OauthBearer(Box<Tokens>),
-}
-
-/// Why a client cannot say who it is.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum SaslFailure {
-    /// It will not be able to the next time either.
-    Refused(String),
-    /// Another attempt may go well.
-    Passing(String),
 }
 
 /// One exchange with one broker.
@@ -134,7 +82,7 @@ impl Sasl {
     }
 
     /// Begins an exchange: its first message, and what answers the broker's.
-    pub(crate) async fn begin(&self) -> Result<(Vec<u8>, Exchange), SaslFailure> {
+    pub(crate) async fn begin(&self) -> Result<(Vec<u8>, Exchange), TokenError> {
         match self {
             Sasl::Plain { user, password } => {
                 Ok((format!("\0{user}\0{}", password.expose()).into_bytes(), Exchange::Plain))

@@ -21,8 +21,12 @@ use crate::transport::{Address, Connection, PendingResponse, RequestFrame, Trans
 /// Why a call on one connection brought no answer.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum CallError {
-    #[error(transparent)]
-    Transport(TransportError),
+    #[error("{error}")]
+    Transport {
+        error: TransportError,
+        /// Whether the connection ended as a SASL listener ends that of a client without SASL.
+        may_need_sasl: bool,
+    },
     /// The broker and this client do not trust one another: asking again does not help.
     #[error(transparent)]
     Authentication(#[from] AuthenticationError),
@@ -50,7 +54,7 @@ impl From<TransportError> for CallError {
     fn from(error: TransportError) -> Self {
         match error {
             TransportError::Authentication(error) => CallError::Authentication(error),
-            error => CallError::Transport(error),
+            error => CallError::Transport { error, may_need_sasl: false },
         }
     }
 }
@@ -278,14 +282,16 @@ impl BrokerConnection {
     }
 
     /// A SASL listener answers ApiVersions without a login and closes the connection at the next request.
-    fn explain(&self, error: TransportError) -> TransportError {
+    fn explain(&self, error: TransportError) -> CallError {
         let is_unwelcome =
             !self.versions.is_empty() && !self.is_welcome.load(Ordering::Relaxed) && self.login.is_none();
         match error {
-            TransportError::Lost { reason } if is_unwelcome => TransportError::lost(&format!(
-                "{reason} at the first request, as a listener with SASL does to a client without it (security.protocol)"
-            )),
-            error => error,
+            TransportError::Lost { reason } if is_unwelcome => {
+                let hint =
+                    "at the first request, as a listener with SASL does to a client without it (security.protocol)";
+                CallError::Transport { error: TransportError::lost(&format!("{reason} {hint}")), may_need_sasl: true }
+            }
+            error => error.into(),
         }
     }
 

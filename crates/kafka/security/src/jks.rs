@@ -33,7 +33,7 @@ impl<'a> Input<'a> {
 
     fn certificate(&mut self, version: usize) -> Result<Vec<u8>, StoreError> {
         if version == 2 && self.short_text()? != b"X.509" {
-            return Err(StoreError::Unsupported("certificates that are not of the type X.509".to_owned()));
+            return Err(StoreError::NotX509);
         }
         let length = self.number()?;
         Ok(self.bytes(length)?.to_vec())

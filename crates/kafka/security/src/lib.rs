@@ -11,9 +11,9 @@ mod pbe;
 mod pem;
 mod pkcs12;
 pub mod principal;
+pub mod property;
 pub mod sasl;
 pub mod scram;
-pub mod secret;
 pub mod signer;
 mod store;
 #[cfg(test)]
@@ -22,4 +22,5 @@ pub mod tls;
 pub mod verifier;
 mod x509;
 
+pub use andiron_secret as secret;
 pub use verifier::can_issue;

@@ -63,7 +63,7 @@ pub(crate) fn read(store: &[u8], password: Option<&str>, key_password: &str) -> 
                 let data = if data.tag == context(0) { der::joined(data.content)? } else { data.content.to_vec() };
                 pbe::decrypt(algorithm, password, &data)?
             }
-            _ => return Err(StoreError::Unsupported("content encrypted for a certificate".to_owned())),
+            _ => return Err(StoreError::EncryptedForCertificate),
         };
         bags.read(Reader::new(&plain).enter(SEQUENCE)?, key_password, DEPTH_MAX)?;
     }
@@ -76,7 +76,7 @@ pub(crate) fn read(store: &[u8], password: Option<&str>, key_password: &str) -> 
 /// The bytes of a `ContentInfo` that is not encrypted.
 fn data(mut info: Reader<'_>) -> Result<Vec<u8>, StoreError> {
     if info.object_id()? != DATA {
-        return Err(StoreError::Unsupported("a store signed by a key instead of a password".to_owned()));
+        return Err(StoreError::SignedByKey);
     }
     Ok(info.enter(context(0))?.octets()?)
 }

@@ -6,15 +6,17 @@ use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, RSA_PKCS1_S
 use crate::secret::Secret;
 use crate::store;
 
-/// The signature of a message by the algorithm ES256 or else RS256. `setting` names the key's file in errors.
+/// The signature of a message by the algorithm ES256 or else RS256. Errors name the key's file by `setting` and its
+/// passphrase by `passphrase_setting`.
 pub fn sign(
     algorithm: &str,
     key_file: &str,
     passphrase: Option<&Secret>,
     setting: &str,
+    passphrase_setting: &str,
     message: &[u8],
 ) -> Result<Vec<u8>, String> {
-    let key = store::pem_key(&store::read_pem(key_file, setting)?, passphrase, setting)?;
+    let key = store::pem_key(&store::read_pem(key_file, setting)?, passphrase, setting, passphrase_setting)?;
     let unfit = |reason: &dyn std::fmt::Display| format!("the key cannot sign by {algorithm}: {reason} ({setting})");
     let random = SystemRandom::new();
 

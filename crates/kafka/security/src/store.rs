@@ -28,12 +28,51 @@ pub(crate) enum StoreError {
     Password,
     #[error("its entries are encrypted and no password is given")]
     Locked,
-    #[error("{0} cannot be read")]
-    Unsupported(String),
-    #[error("Invalid keystore format: the file is in {0}")]
-    Type(&'static str),
+    #[error("a store of the type {0} cannot be read")]
+    UnknownType(String),
+    #[error("certificates that are not of the type X.509 cannot be read")]
+    NotX509,
+    #[error("a store signed by a key instead of a password cannot be read")]
+    SignedByKey,
+    #[error("content encrypted for a certificate cannot be read")]
+    EncryptedForCertificate,
+    #[error("Invalid keystore format: the file is in JCEKS, which keytool -importkeystore can turn into PKCS12")]
+    Jceks,
+    #[error("Invalid keystore format: the file is in PEM, which is another type")]
+    Pem,
     #[error(transparent)]
     Cipher(PbeError),
+    #[error("there is no such file")]
+    NotFound,
+    #[error("{0}")]
+    Io(String),
+    #[error("there is no certificate in it")]
+    NoCertificate,
+    #[error("there is no private key with a certificate in it")]
+    NoKey,
+    #[error("the password of its key was incorrect (ssl.key.password)")]
+    KeyPassword,
+    #[error("its key: {0}")]
+    Key(PbeError),
+}
+
+impl StoreError {
+    /// The setting to check, after `ssl.keystore.` or `ssl.truststore.`.
+    fn setting(&self) -> Option<&'static str> {
+        match self {
+            Self::Password | Self::Locked | Self::SignedByKey => Some("password"),
+            Self::UnknownType(_) | Self::NotX509 | Self::Pem => Some("type"),
+            Self::Io(_) | Self::KeyPassword => None,
+            Self::Malformed
+            | Self::EncryptedForCertificate
+            | Self::Jceks
+            | Self::Cipher(_)
+            | Self::NotFound
+            | Self::NoCertificate
+            | Self::NoKey
+            | Self::Key(_) => Some("location"),
+        }
+    }
 }
 
 impl From<DerError> for StoreError {
@@ -74,29 +113,28 @@ impl StoreSettings {
     /// Whether Java knows the type; either of its two files can be read under the name of the other, as in Java.
     fn check_kind(&self) -> Result<(), StoreError> {
         let known = ["JKS", "PKCS12"].iter().any(|kind| self.kind.eq_ignore_ascii_case(kind));
-        if known { Ok(()) } else { Err(StoreError::Unsupported(format!("a store of the type {}", self.kind))) }
+        if known { Ok(()) } else { Err(StoreError::UnknownType(self.kind.clone())) }
     }
 
-    fn entries(&self, file: &[u8], key_password: Option<&Secret>) -> Result<Vec<Entry>, StoreError> {
+    fn entries(&self, location: &str, key_password: Option<&Secret>) -> Result<Vec<Entry>, StoreError> {
+        let file = &read(location)?;
         self.check_kind()?;
+
         let password = self.password.as_ref().map(Secret::expose);
         let key_password = key_password.map(Secret::expose).or(password).unwrap_or_default();
         match file.first_chunk::<4>() {
             Some(&jks::MAGIC) => jks::read(file, password, key_password),
-            Some(&JCEKS_MAGIC) => Err(StoreError::Type("JCEKS, which keytool -importkeystore can turn into PKCS12")),
+            Some(&JCEKS_MAGIC) => Err(StoreError::Jceks),
             Some([0x30, ..]) => pkcs12::read(file, password, key_password),
-            _ if String::from_utf8_lossy(file).contains("-----BEGIN") => {
-                Err(StoreError::Type("PEM, which is another type"))
-            }
+            _ if String::from_utf8_lossy(file).contains("-----BEGIN") => Err(StoreError::Pem),
             _ => Err(StoreError::Malformed),
         }
     }
 
     /// The trusted certificates, and those of the store's own keys, as `PKIX` of Java takes them.
     pub(crate) fn trusted(&self, location: &str) -> Result<Vec<Vec<u8>>, String> {
-        let failed = |error: &dyn std::fmt::Display| self.failed(location, error, "ssl.truststore");
-        let file = read(location).map_err(|error| failed(&error))?;
-        let entries = self.entries(&file, None).map_err(|error| failed(&error))?;
+        let failed = |error| self.failed(location, &error, "ssl.truststore");
+        let entries = self.entries(location, None).map_err(failed)?;
         let certificates: Vec<Vec<u8>> = entries
             .into_iter()
             .filter_map(|entry| match entry {
@@ -105,53 +143,44 @@ impl StoreSettings {
             })
             .collect();
         if certificates.is_empty() {
-            return Err(failed(&"there is no certificate in it"));
+            return Err(failed(StoreError::NoCertificate));
         }
         Ok(certificates)
     }
 
     /// The keys with their certificates.
     pub(crate) fn keys(&self, location: &str, key_password: Option<&Secret>) -> Result<Vec<KeyPair>, String> {
-        let failed = |error: &dyn std::fmt::Display| self.failed(location, error, "ssl.keystore");
-        let file = read(location).map_err(|error| failed(&error))?;
-        let entries = self.entries(&file, key_password).map_err(|error| failed(&error))?;
+        let failed = |error| self.failed(location, &error, "ssl.keystore");
+        let entries = self.entries(location, key_password).map_err(failed)?;
         let mut keys = Vec::new();
         for entry in entries {
             if let Entry::Key { key, chain } = entry
                 && !chain.is_empty()
             {
                 let key = key.map_err(|error| match error {
-                    PbeError::Password => failed(&"the password of its key was incorrect (ssl.key.password)"),
-                    other => failed(&format_args!("its key: {other}")),
+                    PbeError::Password => failed(StoreError::KeyPassword),
+                    other => failed(StoreError::Key(other)),
                 })?;
                 keys.push(KeyPair { key, chain });
             }
         }
         if keys.is_empty() {
-            return Err(failed(&"there is no private key with a certificate in it"));
+            return Err(failed(StoreError::NoKey));
         }
         Ok(keys)
     }
 
     /// In the words of Java's client, with the setting to look at.
-    fn failed(&self, location: &str, error: &dyn std::fmt::Display, prefix: &str) -> String {
-        let error = error.to_string();
-        let setting = if error.contains("password") {
-            "password"
-        } else if error.contains("type") {
-            "type"
-        } else {
-            "location"
-        };
-        let hint = if error.ends_with(')') { String::new() } else { format!(" ({prefix}.{setting})") };
+    fn failed(&self, location: &str, error: &StoreError, prefix: &str) -> String {
+        let hint = error.setting().map(|setting| format!(" ({prefix}.{setting})")).unwrap_or_default();
         format!("Failed to load SSL keystore {location} of type {}: {error}{hint}", self.kind)
     }
 }
 
-fn read(location: &str) -> Result<Vec<u8>, String> {
+fn read(location: &str) -> Result<Vec<u8>, StoreError> {
     std::fs::read(Path::new(location)).map_err(|error| match error.kind() {
-        std::io::ErrorKind::NotFound => "there is no such file".to_owned(),
-        _ => error.to_string(),
+        std::io::ErrorKind::NotFound => StoreError::NotFound,
+        _ => StoreError::Io(error.to_string()),
     })
 }
 
@@ -176,7 +205,13 @@ pub(crate) fn pem_certificates(text: &Secret, source: &str) -> Result<Vec<Vec<u8
 }
 
 /// The one private key of a PEM text. Beside PKCS #8, which is all that Java takes, the forms of OpenSSL can be read.
-pub(crate) fn pem_key(text: &Secret, password: Option<&Secret>, source: &str) -> Result<Vec<u8>, String> {
+/// Errors name the key by `source` and its password by `password_setting`.
+pub(crate) fn pem_key(
+    text: &Secret,
+    password: Option<&Secret>,
+    source: &str,
+    password_setting: &str,
+) -> Result<Vec<u8>, String> {
     let invalid = |what: String| format!("Invalid PEM keystore configs: {what} ({source})");
     let entries = pem::entries(text.expose()).map_err(invalid)?;
     let mut keys: Vec<pem::Entry> = entries.into_iter().filter(|entry| entry.label.ends_with("PRIVATE KEY")).collect();
@@ -189,17 +224,16 @@ pub(crate) fn pem_key(text: &Secret, password: Option<&Secret>, source: &str) ->
         return Ok(key.der);
     }
     let Some(password) = password else {
-        return Err(
-            "Invalid PEM keystore configs: the private key is encrypted and ssl.key.password is not set".to_owned()
-        );
+        return Err(format!(
+            "Invalid PEM keystore configs: the private key is encrypted and {password_setting} is not set"
+        ));
     };
     let plain = crate::pbe::decrypt_key(&key.der, password.expose());
     match plain.and_then(|plain| if crate::pbe::is_private_key(&plain) { Ok(plain) } else { Err(PbeError::Password) }) {
         Ok(plain) => Ok(plain),
-        Err(PbeError::Password) => {
-            Err("Invalid PEM keystore configs: the password of the private key was incorrect (ssl.key.password)"
-                .to_owned())
-        }
+        Err(PbeError::Password) => Err(format!(
+            "Invalid PEM keystore configs: the password of the private key was incorrect ({password_setting})"
+        )),
         Err(error) => Err(invalid(format!("the private key: {error}"))),
     }
 }

@@ -130,7 +130,7 @@ fn a_signature_is_verified_by_the_key_of_the_certificate() {
         ("ES256", "client-aes.pem", &ECDSA_P256_SHA256_FIXED as &dyn ::ring::signature::VerificationAlgorithm),
         ("RS256", "rsa-ca.pem", &RSA_PKCS1_2048_8192_SHA256),
     ] {
-        let signature = crate::signer::sign(algorithm, &path(name), Some(&Secret::new("keypass")), "", b"text");
+        let signature = crate::signer::sign(algorithm, &path(name), Some(&Secret::new("keypass")), "", "", b"text");
         let key = crate::x509::Certificate::parse(&certificate(name)).unwrap().key.to_vec();
         UnparsedPublicKey::new(verification, key).verify(b"text", &signature.unwrap()).unwrap();
     }
@@ -251,7 +251,8 @@ async fn a_client_must_have_the_key_of_its_certificate() {
         ("version-1.pem", "TLSv1.3"),
     ] {
         for key_of in [pem, "broker.pem"] {
-            let key = PrivateKeyDer::try_from(store::pem_key(&Secret::new(&text(key_of)), None, "").unwrap()).unwrap();
+            let key =
+                PrivateKeyDer::try_from(store::pem_key(&Secret::new(&text(key_of)), None, "", "").unwrap()).unwrap();
             let key = ring::default_provider().key_provider.load_private_key(key).unwrap();
             let mut config =
                 Arc::unwrap_or_clone(tls(&with_trust(&[("ssl.enabled.protocols", protocol)])).unwrap().client_config());

@@ -194,7 +194,7 @@ impl TlsSettings {
     fn keys(&self) -> Result<Vec<KeyPair>, String> {
         let TlsSettings { keystore, keystore_key, keystore_chain, key_password, .. } = self;
         let pem = |key: &Secret, chain: &Secret, source: &str| -> Result<Vec<KeyPair>, String> {
-            let key = store::pem_key(key, key_password.as_ref(), source)?;
+            let key = store::pem_key(key, key_password.as_ref(), source, "ssl.key.password")?;
             Ok(vec![KeyPair { key, chain: store::pem_certificates(chain, source)? }])
         };
         match (keystore_key, keystore_chain, &keystore.location) {

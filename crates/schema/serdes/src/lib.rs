@@ -5,11 +5,11 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
-use andiron_client::schema_registry::{
-    RegistryClient, RegistryError, RuleMode, Schema, SchemaId, check_rules, frame, optional,
-};
 use andiron_registry::lines::indented;
 use andiron_registry::{JsonCodec, KEY_HEADER, SchemaType, VALUE_HEADER, canonical_text};
+use andiron_registry_client::{
+    RegistryClient, RegistryError, RuleMode, Schema, SchemaId, check_rules, frame, optional,
+};
 use anyhow::{Context as _, anyhow};
 
 /// A language by its name.

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::RwLock;
 
+use andiron_backoff::Backoff;
 use andiron_client::http::HttpServer;
 use andiron_security::jaas::LoginModule;
 use andiron_security::jwt::KeySet;
@@ -25,10 +26,10 @@ pub(crate) struct KeySource {
     pub(super) keys: Arc<RwLock<KeySet>>,
     location: Location,
     age_max: Duration,
-    backoff: (Duration, Duration),
+    backoff: Backoff,
     has_keys: AtomicBool,
-    /// The end of the last attempt and the pause after it. Locked during a fetch.
-    attempt: tokio::sync::Mutex<(Instant, Duration)>,
+    /// The end of the last attempt, and the attempts since the keys last changed. Locked during a fetch.
+    attempt: tokio::sync::Mutex<(Instant, u32)>,
 }
 
 enum Location {
@@ -59,12 +60,12 @@ impl KeySource {
             keys: Arc::default(),
             location,
             age_max: scope.millis("sasl.oauthbearer.jwks.endpoint.refresh.ms"),
-            backoff: (
-                scope.millis("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms"),
-                scope.millis("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms"),
+            backoff: Backoff::new(
+                scope.number("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms"),
+                scope.number("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms"),
             ),
             has_keys: AtomicBool::new(false),
-            attempt: tokio::sync::Mutex::new((Instant::now(), Duration::ZERO)),
+            attempt: tokio::sync::Mutex::new((Instant::now(), 0)),
         });
         if matches!(source.location, Location::Http(..)) {
             tokio::spawn(refresh(Arc::downgrade(&source)));
@@ -83,12 +84,12 @@ impl KeySource {
     /// Any client can cause a fetch, so the pauses between those that bring nothing new grow.
     pub(crate) async fn fetch(&self) {
         let mut attempt = self.attempt.lock().await;
-        let (last, pause) = *attempt;
-        if matches!(self.location, Location::Http(..)) && last.elapsed() < pause {
+        let (last, attempts) = *attempt;
+        if matches!(self.location, Location::Http(..)) && last.elapsed() < self.backoff.after(attempts) {
             return;
         }
-        let pause = if self.load().await == Some(true) { Duration::ZERO } else { pause };
-        *attempt = (Instant::now(), pause.saturating_mul(2).max(self.backoff.0).min(self.backoff.1));
+        let attempts = if self.load().await == Some(true) { 1 } else { attempts.saturating_add(1) };
+        *attempt = (Instant::now(), attempts);
     }
 
     /// Returns whether the keys have changed, or `None` after a failure.
@@ -110,9 +111,9 @@ impl KeySource {
 async fn refresh(source: Weak<KeySource>) {
     while let Some(source) = source.upgrade() {
         let mut attempt = source.attempt.lock().await;
-        let pause = if source.load().await.is_some() { source.age_max } else { source.age_max.min(source.backoff.1) };
+        let pause = if source.load().await.is_some() { source.age_max } else { source.age_max.min(source.backoff.max()) };
         // The logins that have waited for this attempt make no other.
-        *attempt = (Instant::now(), attempt.1.max(source.backoff.0));
+        *attempt = (Instant::now(), attempt.1.max(1));
         drop(attempt);
         drop(source);
         tokio::time::sleep(pause.max(REFRESH_PAUSE_MIN)).await;

@@ -12,8 +12,8 @@ mod write;
 
 use std::sync::Arc;
 
-use andiron_client::schema_registry::Schema;
 use andiron_plan::spec::{DataType as SparkType, StructType};
+use andiron_registry_client::Schema;
 use andiron_schemas::avro::DataSchema;
 use andiron_values::{Exception, SparkError};
 use arrow::array::ArrayRef;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
 
-use andiron_client::dead_letter::Reason;
+use andiron_registry_client::dead_letter::Reason;
 use andiron_values::SparkError;
 use arrow::array::{ArrayRef, StringViewArray};
 

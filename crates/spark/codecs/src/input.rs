@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use andiron_client::dead_letter::Reason;
+use andiron_registry_client::dead_letter::Reason;
 use andiron_values::SparkError;
 use arrow::array::{Array as _, ArrayRef, AsArray as _, BinaryViewArray, ByteView, MAX_INLINE_VIEW_LEN};
 use arrow::datatypes::DataType;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use andiron_client::schema_registry::{Schema, SchemaId};
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
+use andiron_registry_client::{Schema, SchemaId};
 use andiron_schemas::json_schema::{DataSchema, Shape};
 use andiron_values::{Exception, Options, SparkError};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryViewBuilder};

@@ -6,8 +6,8 @@ mod conform;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use andiron_client::dead_letter::Reason;
 use andiron_plan::spec::DataType as SparkType;
+use andiron_registry_client::dead_letter::Reason;
 use andiron_values::{Exception, Options, SparkError, types};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryViewArray, StringViewArray, UInt64Array, new_null_array};
 use arrow::compute::{interleave, is_not_null, nullif, take};

@@ -7,7 +7,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use andiron_client::schema_registry::{
+use andiron_registry_client::{
     Reference, RegistryClient, RegistryError, RuleMode, Schema, SchemaId, SchemaVersion, check_rules, context_of,
     frame, optional,
 };
@@ -195,7 +195,7 @@ impl SchemaRegistry {
     }
 
     fn check_rules(&self, json: &Value, mode: RuleMode) -> Result<(), SparkError> {
-        Ok(check_rules(json, mode, property(&self.options))?)
+        check_rules(json, mode, property(&self.options)).map_err(failed)
     }
 
     /// Parses a schema from a response of the REST API.
@@ -214,7 +214,7 @@ impl SchemaRegistry {
     fn references(&self, json: &Value, schema: &Schema) -> Result<Vec<(String, String)>, SparkError> {
         // The registry may have found the subject in another context. Its references are then in that context too.
         let subject = json["subject"].as_str().filter(|found| !context_of(found).is_empty()).unwrap_or(self.subject());
-        Ok(self.client.resolve(subject, schema)?)
+        self.client.resolve(subject, schema).map_err(failed)
     }
 
     pub(crate) fn by_id<T: Language>(&self, id: i32) -> Result<Lookup<T>, SparkError> {
@@ -233,7 +233,7 @@ impl SchemaRegistry {
     }
 
     fn fetch(&self, id: i32) -> Result<Option<Value>, SparkError> {
-        let request = || self.client.by_id_json(SchemaId::Number(id), self.subject());
+        let request = || self.client.by_id_json(SchemaId::Number(id), self.subject()).map_err(failed);
         if flag(&self.options, "andiron.only.own.subject")? == Some(true) {
             return Ok(request()?.filter(|json| json["subject"] == self.subject()));
         }
@@ -246,7 +246,7 @@ impl SchemaRegistry {
         }
 
         for pause_ms in MISS_PAUSES_MS {
-            self.client.fail_over_after(Duration::from_millis(pause_ms))?;
+            self.client.fail_over_after(Duration::from_millis(pause_ms)).map_err(failed)?;
             if let Some(json) = request()? {
                 return Ok(Some(json));
             }
@@ -272,7 +272,7 @@ impl SchemaRegistry {
 
         let Some((from, to)) = versions else { return Ok(()) };
         for version in (from.min(to)..from.max(to)).skip(1) {
-            if let Some(between) = optional(self.client.version_json(self.subject(), version))? {
+            if let Some(between) = optional(self.client.version_json(self.subject(), version)).map_err(failed)? {
                 self.check_rules(&between, mode)?;
             }
         }
@@ -286,7 +286,7 @@ impl SchemaRegistry {
 
     /// The `schemaType` of a subject's latest version; none if the subject does not exist.
     pub fn latest_kind(&self, subject: &str) -> Result<Option<String>, SparkError> {
-        Ok(optional(self.client.version(subject, -1))?.map(|version| version.schema.kind))
+        Ok(optional(self.client.version(subject, -1)).map_err(failed)?.map(|version| version.schema.kind))
     }
 
     /// The version that is used as the subject's latest, as the REST API returned it.
@@ -300,7 +300,7 @@ impl SchemaRegistry {
     }
 
     fn latest_for<T: Language>(&self, subject: &str, mode: RuleMode) -> Result<(i32, Arc<T>), SparkError> {
-        let json = self.pinned().cloned().map_or_else(|| self.client.version_json(subject, -1), Ok)?;
+        let json = self.pinned().cloned().map_or_else(|| self.client.version_json(subject, -1).map_err(failed), Ok)?;
         let id = SchemaVersion::from_json(&json).ok_or_else(no_schema)?.id;
         self.check_rules(&json, mode)?;
 
@@ -315,8 +315,12 @@ fn unknown_id(id: i32) -> String {
     format!("the schema registry does not know the schema id {id}")
 }
 
-fn no_schema() -> RegistryError {
-    RegistryError::Response("It has no schema".to_owned())
+fn failed(error: RegistryError) -> SparkError {
+    SparkError::plain(Exception::Spark, error.to_string())
+}
+
+fn no_schema() -> SparkError {
+    failed(RegistryError::Response("It has no schema".to_owned()))
 }
 
 /// Reads the prefix of Confluent's wire format: a zero byte and the schema id.
@@ -427,7 +431,7 @@ impl Subject {
             Some(id) => *id,
             None => {
                 let (client, rules) = (&self.registry.client, property(&self.registry.options));
-                client.id_for_writing(&self.name, &schema()?, self.registers, self.normalizes, rules)?
+                client.id_for_writing(&self.name, &schema()?, self.registers, self.normalizes, rules).map_err(failed)?
             }
         };
         Ok(frame(*self.id.get_or_init(|| id), &[]))
@@ -445,11 +449,11 @@ impl Subject {
                     self.registry.client.look_up(&self.name, &schema, self.normalizes).map(|_| schema)
                 });
                 if !matches!(found, Err(RegistryError::Refused { .. })) {
-                    return Ok(found?);
+                    return found.map_err(failed);
                 }
             }
         }
-        Ok(self.referencing(main, imports, generated, self.registers)?)
+        self.referencing(main, imports, generated, self.registers).map_err(failed)
     }
 
     /// Like Confluent's serializers, has each import under its path.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use andiron_backoff::Backoff;
 use datafusion_distributed::GetWorkerInfoRequest;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, join_all};
@@ -16,8 +17,7 @@ use crate::network::Network;
 
 /// A worker that cannot be used is probed again after this time. It doubles with each loss in a row, because a worker
 /// may answer the driver and still be cut off from other workers.
-const BACKOFF: Duration = Duration::from_millis(500);
-const BACKOFF_DOUBLINGS_MAX: u32 = 7;
+const BACKOFF: Backoff = Backoff::new(500, 64_000);
 /// How long a query waits for a worker that has failed before.
 const RETURN_WAIT: Duration = Duration::from_millis(50);
 
@@ -61,7 +61,7 @@ impl State {
             tracing::warn!(worker = self.status.address, reason, "a worker cannot be used");
         }
         (self.status.cores, self.status.problem) = (None, Some(reason.to_owned()));
-        self.next_probe = Some(Instant::now() + BACKOFF * (1 << self.losses.min(BACKOFF_DOUBLINGS_MAX)));
+        self.next_probe = Some(Instant::now() + BACKOFF.after(self.losses.saturating_add(1)));
         self.files.clear();
     }
 }

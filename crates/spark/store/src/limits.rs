@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use andiron_backoff::Backoff;
+
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a store may neither take nor send a byte.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(60);
@@ -22,8 +24,7 @@ pub(crate) const RETRY_PERIOD: Duration = Duration::from_secs(60);
 pub(crate) const THROTTLING_RETRY_PERIOD: Duration = Duration::from_secs(300);
 /// The retries of a request whose attempts outlast the period, as on a slow line that breaks now and then.
 pub(crate) const RETRIES_MIN: u32 = 3;
-pub(crate) const BACKOFF_MIN: Duration = Duration::from_millis(50);
-pub(crate) const BACKOFF_MAX: Duration = Duration::from_secs(5);
+pub(crate) const BACKOFF: Backoff = Backoff::new(50, 5_000);
 
 /// The keys that S3 takes in one request.
 pub(crate) const DELETION_KEYS_MAX: usize = 1000;

@@ -329,12 +329,6 @@ impl From<ArrowError> for SparkError {
     }
 }
 
-impl From<andiron_client::schema_registry::RegistryError> for SparkError {
-    fn from(error: andiron_client::schema_registry::RegistryError) -> Self {
-        Self::plain(Exception::Spark, error.to_string())
-    }
-}
-
 impl From<std::io::Error> for SparkError {
     fn from(error: std::io::Error) -> Self {
         Self::plain(Exception::Spark, error.to_string())

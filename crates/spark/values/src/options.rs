@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use andiron_client::secret::{HIDDEN, is_secret};
+use andiron_secret::{HIDDEN, is_secret};
 use serde::{Deserialize, Serialize};
 
 use crate::{SparkError, units};

@@ -73,7 +73,7 @@ async fn delete_below(
         };
         client.metadata().invalidate(&partition.topic);
         failures += 1;
-        let wait = client.metadata().backoff().after(failures);
+        let wait = client.metadata().backoff().jittered(failures);
         if Instant::now() + wait >= deadline {
             let determinacy = Determinacy::MayHaveHappened;
             return Err(AdminError::TimedOut { call: "deleteRecords", last, determinacy });

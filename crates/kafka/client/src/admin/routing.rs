@@ -48,7 +48,7 @@ pub(super) async fn call_any_broker<R: Call>(
                 Err(error @ (CallError::Protocol(_) | CallError::Controller(_))) => {
                     return Err(AdminError::Protocol(error.to_string()));
                 }
-                Err(CallError::Transport(error)) => {
+                Err(CallError::Transport { error, .. }) => {
                     if changes && error.may_have_been_sent() {
                         let determinacy = Determinacy::MayHaveHappened;
                         return Err(AdminError::TimedOut { call, last: error.to_string(), determinacy });
@@ -58,7 +58,7 @@ pub(super) async fn call_any_broker<R: Call>(
             }
         }
         failures += 1;
-        let wait = client.metadata().backoff().after(failures);
+        let wait = client.metadata().backoff().jittered(failures);
         if Instant::now() + wait >= deadline {
             let last = last.unwrap_or_else(|| "no address to ask".to_owned());
             return Err(AdminError::TimedOut { call, last, determinacy: Determinacy::DidNotHappen });
@@ -98,7 +98,7 @@ pub(super) async fn call_controller<R: Call, C: IntoIterator<Item = i16>>(
     let mut answer = call_any_broker(client, call, changes, &request).await?;
     while codes(&answer).into_iter().any(|code| error_code(code) == ErrorCode::NotController) {
         // The first look-up is free; after that the cluster is choosing another controller.
-        let wait = client.metadata().backoff().after(failures);
+        let wait = client.metadata().backoff().jittered(failures);
         failures += 1;
         if Instant::now() + wait >= deadline {
             break;
@@ -124,7 +124,7 @@ pub(super) async fn ask<R: Call>(
     let version = connection.version::<R>()?;
     let answer = connection.call_with_extra_timeout(version, &request(version), extra_timeout).await;
     answer.inspect_err(|error| {
-        if matches!(error, CallError::Transport(_)) {
+        if matches!(error, CallError::Transport { .. }) {
             client.pool().warn_disconnected(address, error);
         }
     })
@@ -167,7 +167,7 @@ pub(super) fn failed(call: &'static str, error: CallError) -> AdminError {
         CallError::Unsupported(_) => AdminError::Unsupported { call },
         CallError::Authentication(error) => MetadataError::from(error).into(),
         CallError::Protocol(_) | CallError::Controller(_) => AdminError::Protocol(error.to_string()),
-        CallError::Transport(error) => {
+        CallError::Transport { error, .. } => {
             let sent = error.may_have_been_sent();
             let determinacy = if sent { Determinacy::MayHaveHappened } else { Determinacy::DidNotHappen };
             AdminError::TimedOut { call, last: error.to_string(), determinacy }
@@ -219,7 +219,7 @@ async fn coordinator(
             code if !code.is_retriable() => return Ok(Err((code, words(message)))),
             code => {
                 failures += 1;
-                let wait = client.metadata().backoff().after(failures);
+                let wait = client.metadata().backoff().jittered(failures);
                 if Instant::now() + wait >= deadline {
                     return Ok(Err((code, words(message))));
                 }
@@ -255,7 +255,7 @@ impl Admin {
                     _,
                 )) if Instant::now() < deadline => {
                     failures += 1;
-                    tokio::time::sleep(self.client.metadata().backoff().after(failures)).await;
+                    tokio::time::sleep(self.client.metadata().backoff().jittered(failures)).await;
                 }
                 outcome => return Ok(outcome),
             }

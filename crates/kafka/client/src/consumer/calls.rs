@@ -148,7 +148,7 @@ impl Consumer {
                 Err(code) => code,
             };
             failures += 1;
-            let wait = self.client.metadata().backoff().after(failures);
+            let wait = self.client.metadata().backoff().jittered(failures);
             if !code.is_retriable() {
                 return Err(ConsumerError::group(code, coordinator.key()));
             }

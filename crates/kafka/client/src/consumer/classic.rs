@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use andiron_backoff::Backoff;
 use andiron_protocol::error::ErrorCode;
 use bytes::Bytes;
 use tokio::time::Instant;
@@ -18,7 +19,6 @@ use tokio::time::Instant;
 use super::assignor::{Assignor, Layout, Member};
 use super::membership::{Change, Timeouts, gone};
 use super::protocol;
-use crate::backoff::Backoff;
 use crate::cluster::TopicPartition;
 
 /// What never changes while the consumer lives.
@@ -444,7 +444,7 @@ impl Classic {
             code if code.is_retriable() => {
                 // The coordinator moved or is loading; it is asked again soon, for as long as the session lasts.
                 self.failures = self.failures.saturating_add(1);
-                self.heartbeat_at = now + self.settings.backoff.after(self.failures);
+                self.heartbeat_at = now + self.settings.backoff.jittered(self.failures);
             }
             code => self.end(code),
         }
@@ -476,7 +476,7 @@ impl Classic {
 
     fn again(&mut self, now: Instant) {
         self.failures = self.failures.saturating_add(1);
-        self.not_before = Some(now + self.settings.backoff.after(self.failures));
+        self.not_before = Some(now + self.settings.backoff.jittered(self.failures));
     }
 
     fn thrown_out(&mut self, code: ErrorCode) {

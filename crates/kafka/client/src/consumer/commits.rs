@@ -57,7 +57,7 @@ async fn commit(coordinator: &Coordinator, shared: &Shared, job: &Job) -> Result
             _ => matches!(error, CommitError::Retriable(_)),
         };
         failures += 1;
-        let wait = coordinator.client().metadata().backoff().after(failures);
+        let wait = coordinator.client().metadata().backoff().jittered(failures);
         match job.until {
             Some(until) if again && Instant::now() + wait < until => tokio::time::sleep(wait).await,
             _ => return Err(error),

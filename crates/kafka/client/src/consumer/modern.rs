@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use andiron_backoff::Backoff;
 use andiron_protocol::error::ErrorCode;
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::membership::{Change, gone};
-use crate::backoff::Backoff;
 use crate::cluster::TopicPartition;
 
 /// The epoch of a heartbeat that joins.
@@ -320,7 +320,7 @@ impl Modern {
             Err(code) if code.is_retriable() => {
                 self.failures = self.failures.saturating_add(1);
                 self.full = true;
-                self.heartbeat_at = now + self.settings.backoff.after(self.failures);
+                self.heartbeat_at = now + self.settings.backoff.jittered(self.failures);
             }
             Err(code) => {
                 self.out();

@@ -13,6 +13,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use andiron_backoff::Backoff;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use tokio::time::Instant;
@@ -20,7 +21,6 @@ use tokio::time::Instant;
 use super::error::ConsumerError;
 use super::membership::Change;
 use super::shared::Shared;
-use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::coordinator::Coordinator;
 use crate::error::MetadataError;

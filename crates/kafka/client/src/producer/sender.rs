@@ -12,6 +12,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use andiron_backoff::Backoff;
 use andiron_protocol::error::ErrorCode;
 use andiron_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse, ProducerId as WireId};
 use futures::StreamExt;
@@ -23,7 +24,6 @@ use super::queue::{Batch, ProducerId, Ready};
 use super::request::{self, TopicBatches};
 use super::shared::{PartitionQueue, Shared};
 use super::transactional::Transactions;
-use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::cluster::TopicPartition;
 use crate::config::Acks;
@@ -116,7 +116,7 @@ pub(super) async fn run(client: Client, shared: Arc<Shared>) {
     let config = client.config();
     let mut sender = Sender {
         purpose: Purpose::Produce(client.next_number()),
-        backoff: Backoff::new(config.retry_backoff_ms, config.retry_backoff_max_ms),
+        backoff: config.retry_backoff(),
         client: client.clone(),
         shared,
         events: FuturesUnordered::new(),
@@ -278,7 +278,7 @@ impl Sender {
         self.add_not_before = outcome.as_ref().err().map(|code| match code {
             // The last transaction's markers are being written: that is soon over.
             ErrorCode::ConcurrentTransactions => now + CONCURRENT_TRANSACTIONS_WAIT,
-            _ => now + self.backoff.after(self.add_failures),
+            _ => now + self.backoff.jittered(self.add_failures),
         });
         if let Err(code) = &outcome {
             tracing::debug!("partitions were not added to the transaction: {code}");
@@ -426,7 +426,7 @@ impl Sender {
             Event::Refreshed { learned } => {
                 self.refreshing = false;
                 self.refresh_failures = if learned { 0 } else { self.refresh_failures.saturating_add(1) };
-                self.refresh_not_before = Some(now + self.backoff.after(self.refresh_failures.max(1)));
+                self.refresh_not_before = Some(now + self.backoff.jittered(self.refresh_failures.max(1)));
                 if learned {
                     self.refreshed = now;
                     let metadata = self.client.metadata();
@@ -443,7 +443,7 @@ impl Sender {
                     }
                     Err(ProducerIdError::Later) => {
                         self.identify_failures = self.identify_failures.saturating_add(1);
-                        self.identify_not_before = Some(now + self.backoff.after(self.identify_failures));
+                        self.identify_not_before = Some(now + self.backoff.jittered(self.identify_failures));
                     }
                     Err(ProducerIdError::Never(reason)) => self.shared.fail(reason),
                 }

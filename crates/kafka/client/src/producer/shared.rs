@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
+use andiron_backoff::random_u32;
 use andiron_protocol::batch::HEADER_BYTES;
 use andiron_protocol::batch::varint::size_i32;
 use parking_lot::{Mutex, RwLock};
@@ -15,7 +16,6 @@ use super::partitioner::{Choice, Sticky, partition_for_key};
 use super::queue::{Batch, BatchAllocation, BatchSettings, Queue, ROOM_FOR_HALVES};
 use super::transactional::Transactions;
 use super::{Header, ProducerRecord};
-use crate::backoff::random_u32;
 use crate::cluster::{TopicInfo, TopicPartition};
 use crate::config::{ClientConfig, Partitioner};
 use crate::error::{Determinacy, ProduceError, SendError};

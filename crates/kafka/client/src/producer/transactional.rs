@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use andiron_backoff::Backoff;
 use andiron_protocol::error::ErrorCode;
 use andiron_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use andiron_protocol::messages::txn_offset_commit_request::{
@@ -18,7 +19,6 @@ use tokio::time::Instant;
 use super::queue::ProducerId;
 use super::transaction::{ErrorClass, Transaction};
 use super::{Producer, Shared};
-use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::cluster::TopicPartition;
 use crate::consumer::{GroupMetadata, OffsetAndMetadata};
@@ -71,7 +71,7 @@ impl RetryBudget {
 
     async fn again(&mut self) -> Result<(), TransactionError> {
         self.failures = self.failures.saturating_add(1);
-        let wait = self.backoff.after(self.failures);
+        let wait = self.backoff.jittered(self.failures);
         if Instant::now() + wait >= self.deadline {
             return Err(TransactionError::TimedOut { what: self.what, timeout_ms: self.timeout_ms });
         }

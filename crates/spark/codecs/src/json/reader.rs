@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use andiron_client::dead_letter::Reason;
 use andiron_plan::spec::{DataType as SparkType, StructType};
 use andiron_plan::types::sql_string;
+use andiron_registry_client::dead_letter::Reason;
 use andiron_values::{SparkError, types};
 use arrow::array::{Array, ArrayRef, AsArray, StructArray};
 use arrow::datatypes::DataType;

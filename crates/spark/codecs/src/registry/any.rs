@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use andiron_client::schema_registry::{RuleMode, Schema, optional};
+use andiron_registry_client::{RuleMode, Schema, optional};
 use andiron_schemas::{avro, json_schema, protobuf};
 use andiron_values::SparkError;
 use serde_json::Value;
 
-use super::{Language, SchemaRegistry, no_schema};
+use super::{Language, SchemaRegistry, failed, no_schema};
 
 #[derive(Debug, Clone)]
 pub enum AnySchema {
@@ -45,7 +45,7 @@ impl SchemaRegistry {
 
     /// The subject's latest version, which is then pinned. None if there is none, or if it cannot be used.
     pub(crate) fn any_latest(&self) -> Result<Option<AnySchema>, SparkError> {
-        let fetch = || optional(self.client.version_json(self.subject(), -1));
+        let fetch = || optional(self.client.version_json(self.subject(), -1)).map_err(failed);
         let Some(json) = self.pinned().cloned().map_or_else(fetch, |pinned| Ok(Some(pinned)))? else { return Ok(None) };
         self.check_rules(&json, RuleMode::Read)?;
         Ok(self.parse_any(self.latest.get_or_init(|| json))?.ok())
@@ -54,8 +54,9 @@ impl SchemaRegistry {
     /// The subject's versions, from the latest down.
     pub fn any_versions(&self) -> Result<Vec<Lookup>, SparkError> {
         let mut versions = Vec::new();
-        for number in optional(self.client.versions(self.subject(), false))?.into_iter().flatten().rev() {
-            if let Some(json) = optional(self.client.version_json(self.subject(), number))? {
+        for number in optional(self.client.versions(self.subject(), false)).map_err(failed)?.into_iter().flatten().rev()
+        {
+            if let Some(json) = optional(self.client.version_json(self.subject(), number)).map_err(failed)? {
                 versions.push(self.parse_any(&json)?);
             }
         }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use andiron_client::{
-    BatchRun, Client, ClientConfig, FetchError, Isolation, ListOffsetsError, ListedOffset, MetadataError, OffsetSpec,
-    Producer, ReadRange, TopicIds, TopicInfo, TopicPartition, Topics,
+    Address, BatchRun, Client, ClientConfig, FetchError, Isolation, ListOffsetsError, ListedOffset, MetadataError,
+    OffsetSpec, Producer, ReadRange, TopicIds, TopicInfo, TopicPartition, Topics,
 };
 use andiron_streaming::limits::POLLING_DELAY_MS;
 use andiron_values::SparkError;
@@ -54,6 +54,11 @@ pub trait KafkaAccess: Send + Sync + Debug {
     async fn reach(&self, _within: Duration) -> Result<(), MetadataError> {
         Ok(())
     }
+
+    /// A bootstrap server whose name could not be resolved at the last attempt to connect to it.
+    fn unresolved_bootstrap_server(&self) -> Option<Address> {
+        None
+    }
 }
 
 #[async_trait]
@@ -83,6 +88,10 @@ impl KafkaAccess for Client {
 
     async fn reach(&self, within: Duration) -> Result<(), MetadataError> {
         Client::reach(self, within).await
+    }
+
+    fn unresolved_bootstrap_server(&self) -> Option<Address> {
+        Client::unresolved_bootstrap_server(self)
     }
 
     fn read(&self, ranges: Vec<ReadRange>, ids: &TopicIds, isolation: Isolation, timeout: Duration) -> Vec<RunStream> {

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use andiron_client::FetchError;
+use andiron_client::{FetchError, MetadataError};
+use andiron_connectors::kafka_access::KafkaAccess;
 use andiron_streaming::kafka::DataLoss;
 use andiron_values::{Exception, SparkError};
 
@@ -16,14 +17,7 @@ pub(crate) fn data_loss(loss: &DataLoss) -> SparkError {
 
 /// The query error for an error of the client, under the name of Kafka's exception.
 pub(crate) fn client_failed(class: &str, error: &dyn std::fmt::Display) -> SparkError {
-    let mut message = format!("{class}: {error}");
-    if let Some((_, rest)) = message.split_once("Couldn't resolve server ") {
-        let address = rest.split(' ').next().unwrap_or_default();
-        message += &format!(
-            "\nIf {address} stands for the local broker, run the program with `andiron run --alias {address}`."
-        );
-    }
-    SparkError::plain(Exception::Spark, message)
+    SparkError::plain(Exception::Spark, format!("{class}: {error}"))
 }
 
 pub(crate) fn fetch_failed(error: &FetchError) -> SparkError {
@@ -45,14 +39,27 @@ pub(crate) fn unknown_topic(text: &str) -> SparkError {
     SparkError::plain(Exception::Spark, format!("{class}: {text}"))
 }
 
+/// Fails if no broker is reachable within [`NO_BROKER_AFTER`].
+pub(crate) async fn reach(access: &dyn KafkaAccess) -> Result<(), SparkError> {
+    access.reach(NO_BROKER_AFTER).await.map_err(|error| bootstrap_failed(access, &error))
+}
+
+/// Converts the error of a client's first request, with a hint if a bootstrap server has no address.
+pub(crate) fn bootstrap_failed(access: &dyn KafkaAccess, error: &MetadataError) -> SparkError {
+    let (MetadataError::TimedOut { .. }, Some(address)) = (error, access.unresolved_bootstrap_server()) else {
+        return topics_failed(error);
+    };
+    let hint =
+        format!("If {address} stands for the local broker, run the program with `andiron run --alias {address}`.");
+    client_failed("org.apache.kafka.common.errors.TimeoutException", &format_args!("{error}\n{hint}"))
+}
+
 /// Converts a metadata error to a query error.
-pub(crate) fn topics_failed(error: &andiron_client::MetadataError) -> SparkError {
+pub(crate) fn topics_failed(error: &MetadataError) -> SparkError {
     let class = match error {
-        andiron_client::MetadataError::UnknownTopic { .. } => {
-            "org.apache.kafka.common.errors.UnknownTopicOrPartitionException"
-        }
-        andiron_client::MetadataError::TimedOut { .. } => "org.apache.kafka.common.errors.TimeoutException",
-        andiron_client::MetadataError::Authentication(error) => error.class(),
+        MetadataError::UnknownTopic { .. } => "org.apache.kafka.common.errors.UnknownTopicOrPartitionException",
+        MetadataError::TimedOut { .. } => "org.apache.kafka.common.errors.TimeoutException",
+        MetadataError::Authentication(error) => error.class(),
         _ => "org.apache.kafka.common.KafkaException",
     };
     client_failed(class, error)

@@ -23,7 +23,7 @@ use arrow::datatypes::SchemaRef;
 use datafusion::common::utils::datafusion_strsim::levenshtein;
 
 use self::stream::KafkaSource;
-use crate::errors::{NO_BROKER_AFTER, data_loss, offsets_failed, topics_failed, unknown_topic};
+use crate::errors::{bootstrap_failed, data_loss, offsets_failed, reach, topics_failed, unknown_topic};
 use crate::scan::{KafkaTable, ReadSettings};
 use crate::tail::Tail;
 use crate::{decode, group};
@@ -68,7 +68,7 @@ pub(crate) async fn table(session: &dyn ConnectorSession, read: &SourceRead) -> 
     let cluster = cluster(session, read, Mode::Batch)?;
     let options = &cluster.options;
     // Fail fast on a wrong address, because the user is waiting for this query.
-    cluster.settings.access.reach(NO_BROKER_AFTER).await.map_err(|e| topics_failed(&e))?;
+    reach(&*cluster.settings.access).await?;
 
     let Assignment { partitions, topic_ids, .. } = cluster.assigned(&Position::default()).await?;
     let from = cluster.resolve(&options.starting, options.on_no_match, &partitions).await?;
@@ -212,7 +212,9 @@ impl Cluster {
 
     /// Converts a metadata error, suggesting a similar name for an unknown topic.
     async fn topics_failed(&self, error: &MetadataError) -> SparkError {
-        let MetadataError::UnknownTopic { topic } = error else { return topics_failed(error) };
+        let MetadataError::UnknownTopic { topic } = error else {
+            return bootstrap_failed(&*self.settings.access, error);
+        };
         let listed = tokio::time::timeout(SUGGESTION_TIMEOUT, self.settings.access.topics(&Topics::All)).await;
         let known = listed.ok().and_then(Result::ok).unwrap_or_default();
         let names = known.iter().filter(|known| !known.internal).map(|known| &*known.name);

@@ -14,7 +14,7 @@ use andiron_connectors::kafka_access::KafkaAccess;
 use andiron_plan::spec::{ReadSource, Relation, RelationNode};
 use andiron_values::{Options, SparkError};
 
-use crate::errors::{NO_BROKER_AFTER, topics_failed};
+use crate::errors::{reach, topics_failed};
 use crate::source::{self, nearest};
 use column::{Column, Part};
 use target::Target;
@@ -106,7 +106,7 @@ async fn connect(session: &dyn ConnectorSession, options: &Options) -> Result<Ar
         error.with_note(&format!("The tables of topics connect with the settings {SETTING_PREFIX}kafka.*."))
     };
     let access = session.kafka().access(&options.iter().filter_map(property).collect()).map_err(note)?;
-    access.reach(NO_BROKER_AFTER).await.map_err(|error| note(topics_failed(&error)))?;
+    reach(&*access).await.map_err(note)?;
     Ok(access)
 }
 

@@ -12,7 +12,7 @@ use indexmap::IndexMap;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::errors::{NO_BROKER_AFTER, topics_failed};
+use crate::errors::{reach, topics_failed};
 
 const IDLE_PRODUCERS_MAX: usize = 256;
 
@@ -55,7 +55,7 @@ impl WorkerClient {
     pub(crate) async fn check_cluster(&self) -> Result<(), SparkError> {
         let id = || self.client.cached_cluster().map(|(id, _)| id);
         if id().as_ref() != Some(&self.spec.cluster_id) {
-            self.client.reach(NO_BROKER_AFTER).await.map_err(|error| topics_failed(&error))?;
+            reach(&self.client).await?;
             self.client.brokers().await.map_err(|error| topics_failed(&error))?;
         }
         let (found, expected) = (id().unwrap_or_default(), &self.spec.cluster_id);

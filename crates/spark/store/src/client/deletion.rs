@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{failure, generic, shortened, transport_error};
 use crate::aliases::{self, is_alias, unaliased};
-use crate::limits::{BACKOFF_MAX, BACKOFF_MIN, CONCURRENT_DELETIONS_MAX, DELETION_KEYS_MAX, RETRY_PERIOD};
+use crate::limits::{BACKOFF, CONCURRENT_DELETIONS_MAX, DELETION_KEYS_MAX, RETRY_PERIOD};
 
 /// How the codes of a key begin that may be deleted by another attempt. Azure's are statuses.
 const TRANSIENT_CODES: [&str; 7] =
@@ -38,7 +38,7 @@ pub(super) fn delete(
 
 async fn delete_group(store: &dyn ObjectStore, bucket: &str, keys: Vec<Path>) -> Vec<Result<Path>> {
     let (aliases, mut pending): (Vec<_>, Vec<_>) = keys.into_iter().partition(|key| is_alias(key.as_ref()));
-    let (mut results, mut backoff, deadline) = (Vec::new(), BACKOFF_MIN, Instant::now() + RETRY_PERIOD);
+    let (mut results, mut failures, deadline) = (Vec::new(), 0, Instant::now() + RETRY_PERIOD);
     while !pending.is_empty() {
         let outcomes: Vec<_> = store.delete_stream(stream::iter(pending.clone()).map(Ok).boxed()).collect().await;
         if outcomes.len() != pending.len() {
@@ -59,8 +59,8 @@ async fn delete_group(store: &dyn ObjectStore, bucket: &str, keys: Vec<Path>) ->
             }
         }
         if !pending.is_empty() {
-            sleep(backoff).await;
-            backoff = BACKOFF_MAX.min(backoff * 2);
+            failures += 1;
+            sleep(BACKOFF.after(failures)).await;
         }
     }
 

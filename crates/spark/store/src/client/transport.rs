@@ -25,8 +25,8 @@ use super::reason::{Reason, is_error_document};
 use super::{failure, generic};
 use crate::aliases::http::is_listing;
 use crate::limits::{
-    BACKOFF_MAX, BACKOFF_MIN, FIRST_CONTACT_RETRY_PERIOD, FIRST_CONTACT_TIMEOUT, RETRIES_MIN, RETRY_PERIOD,
-    SILENCE_MAX, SMALL_BODY_BYTES, THROTTLING_RETRY_PERIOD, UPLOAD_SILENCE_MAX,
+    BACKOFF, FIRST_CONTACT_RETRY_PERIOD, FIRST_CONTACT_TIMEOUT, RETRIES_MIN, RETRY_PERIOD, SILENCE_MAX,
+    SMALL_BODY_BYTES, THROTTLING_RETRY_PERIOD, UPLOAD_SILENCE_MAX,
 };
 
 /// The hosts that give a cloud machine its credentials.
@@ -93,7 +93,7 @@ impl HttpService for Transport {
         self.prepare(&mut request).await;
         let started = Instant::now();
         let mut first_failure = None;
-        let (mut retries, mut backoff) = (0, BACKOFF_MIN);
+        let mut retries = 0;
 
         let message = loop {
             let (cause, period, retries_min) = match self.attempt(&request, started).await {
@@ -106,13 +106,14 @@ impl HttpService for Transport {
 
             let failed = *first_failure.get_or_insert_with(Instant::now);
             let deadline = if self.has_responded() { failed + period } else { started + FIRST_CONTACT_RETRY_PERIOD };
+            let backoff = BACKOFF.after(retries + 1);
             if Instant::now() + backoff > deadline && retries >= retries_min {
                 break self.unreachable(&request, &cause, failed.elapsed());
             }
 
             tracing::debug!(bucket = self.names.bucket, method = %request.method(), cause, "retrying a request");
             sleep(with_jitter(backoff)).await;
-            (retries, backoff) = (retries + 1, BACKOFF_MAX.min(backoff * 2));
+            retries += 1;
         };
 
         // `object_store` does not retry an error of this kind.

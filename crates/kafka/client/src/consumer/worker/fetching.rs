@@ -80,7 +80,7 @@ impl Worker {
         };
         if held.stage == Stage::Fetching {
             let backoff = self.backoff;
-            held.later(now, |failures| backoff.after(failures));
+            held.later(now, |failures| backoff.jittered(failures));
         }
         if let Some(error) = error
             && state.errors.is_empty()

@@ -15,7 +15,6 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::{Change, Worker, earliest};
-use crate::backoff::Backoff;
 use crate::client::{Client, whole_match};
 use crate::cluster::TopicInfo;
 use crate::config::{ClientConfig, GroupProtocol};
@@ -86,8 +85,7 @@ enum LeaveRequest {
 
 impl Member {
     fn new(config: &ClientConfig, now: Instant) -> Self {
-        let (timeouts, backoff) =
-            (Timeouts::of(config), Backoff::new(config.retry_backoff_ms, config.retry_backoff_max_ms));
+        let (timeouts, backoff) = (Timeouts::of(config), config.retry_backoff());
         let instance_id = config.consumer.group_instance_id.clone();
         match config.consumer.group_protocol {
             GroupProtocol::Classic => {
@@ -384,7 +382,7 @@ impl Worker {
         }
         self.group.failures = if all_known { 0 } else { self.group.failures.saturating_add(1) };
         let max_age = metadata::max_age(self.client.config());
-        self.group.ask_at = now + if all_known { max_age } else { self.backoff.after(self.group.failures) };
+        self.group.ask_at = now + if all_known { max_age } else { self.backoff.jittered(self.group.failures) };
         match found {
             Ok(layout) => {
                 if let Subscription::Pattern(_) = subscription {

@@ -129,7 +129,7 @@ impl Worker {
                 }
             };
             // A topic that is so new that this broker does not know it is asked for again, not at once.
-            tokio::time::sleep(client.metadata().backoff().after(1)).await;
+            tokio::time::sleep(client.metadata().backoff().jittered(1)).await;
             super::Event::Group(Event::Named(names))
         }));
     }

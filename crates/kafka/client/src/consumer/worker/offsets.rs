@@ -206,7 +206,7 @@ impl Worker {
                     Some(found) => held.begin(Position { offset: found.offset, offset_epoch: found.leader_epoch }),
                     None => held.reset_to(reset),
                 },
-                Err(_) => held.later(now, |failures| backoff.after(failures)),
+                Err(_) => held.later(now, |failures| backoff.jittered(failures)),
             }
         }
     }
@@ -232,7 +232,7 @@ impl Worker {
                     tracing::info!("Resetting offset for partition {partition} to position {}.", position.offset);
                     held.begin(*position);
                 }
-                None => held.later(now, |failures| backoff.after(failures)),
+                None => held.later(now, |failures| backoff.jittered(failures)),
             }
         }
     }
@@ -270,12 +270,12 @@ impl Worker {
                     Validation::No(divergent_offset) => {
                         let (partition, offset) = (partition.clone(), position.offset);
                         truncated = Some(ConsumerError::LogTruncation { partition, offset, divergent_offset });
-                        held.later(now, |failures| backoff.after(failures));
+                        held.later(now, |failures| backoff.jittered(failures));
                     }
                 },
                 Some(Err(_)) | None => {
                     self.client.metadata().invalidate(&partition.topic);
-                    held.later(now, |failures| backoff.after(failures));
+                    held.later(now, |failures| backoff.jittered(failures));
                 }
             }
         }

@@ -42,7 +42,7 @@ impl Sender {
                     }
                 }
             }
-            Err(CallError::Transport(error)) => {
+            Err(CallError::Transport { error, .. }) => {
                 sent.into_iter().for_each(|sent| self.lost(sent, error.clone(), now));
             }
             Err(error @ (CallError::Unsupported(_) | CallError::Controller(_) | CallError::Authentication(_))) => {
@@ -175,7 +175,7 @@ impl Sender {
             return;
         }
         if !expired && batch.attempts <= config.retries.unsigned_abs() {
-            let wait = self.backoff.after(batch.attempts);
+            let wait = self.backoff.jittered(batch.attempts);
             at.queue.lock().put_back(batch, now + wait);
             return;
         }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use andiron_backoff::Backoff;
 use andiron_protocol::ErrorCode;
 
 use super::{Effect, Election, Fault, Purpose, QuorumStorage, Replica, Role, StorageError};
@@ -242,7 +243,7 @@ impl<S: QuorumStorage> Replica<S> {
 
     /// A random delay whose range doubles with each failed election.
     pub(super) fn backoff(&mut self) -> i64 {
-        let range = (2 * STAGGER_MS) << self.attempts.min(10);
-        STAGGER_MS + self.jitter(range.min(self.config.election_backoff_max_ms))
+        let range = Backoff::new(2 * STAGGER_MS, self.config.election_backoff_max_ms);
+        STAGGER_MS + self.jitter(range.after_ms(self.attempts.min(10) + 1))
     }
 }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Instant;
 
-use andiron_client::http::connection::{HttpClient, HttpFailure, Origin};
+use andiron_http::connection::{HttpClient, HttpFailure, Origin};
 use andiron_values::{Options, SparkError};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;

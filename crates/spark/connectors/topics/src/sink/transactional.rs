@@ -15,7 +15,7 @@ use futures::future::BoxFuture;
 use super::history::{History, InDoubt};
 use super::{ColumnIndices, DESCRIPTION, KafkaWriter, Properties, send_failed};
 use crate::batch_log::{BatchLog, WrittenBatch};
-use crate::errors::{NO_BROKER_AFTER, client_failed, topics_failed};
+use crate::errors::{client_failed, reach};
 
 /// After this time an open transaction is left to its timeout, or to the next run.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -46,7 +46,7 @@ impl TransactionalWriter {
 
     /// Fences earlier producers of the id, and waits until their transaction is committed or aborted.
     async fn fence(&self) -> Result<(), SparkError> {
-        self.client.reach(NO_BROKER_AFTER).await.map_err(|e| topics_failed(&e))?;
+        reach(&self.client).await?;
         self.writer.producer.init_transactions().await.map_err(|e| self.failed(&e))
     }
 

@@ -3,6 +3,10 @@
 
 use std::time::Duration;
 
+use andiron_backoff::Backoff;
+use andiron_security::jaas::LoginModule;
+use andiron_security::property::{Property, flag, given, number};
+use andiron_security::secret::Secret;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::header::{ACCEPT, AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HOST};
@@ -10,14 +14,11 @@ use hyper::{Request, StatusCode, Uri};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::LoginModule;
+use super::TokenError;
 use super::assertion::{self, Assertion};
-use super::{Property, SaslFailure, flag, given, number};
-use crate::backoff::Backoff;
-use crate::http::Credentials;
-use crate::http::connection::{HttpClient, HttpFailure, Origin};
+use crate::Credentials;
+use crate::connection::{HttpClient, HttpFailure, Origin};
 use crate::limits::TOKEN_RESPONSE_BYTES_MAX;
-use crate::secret::Secret;
 
 pub(super) const SETTING: &str = "sasl.oauthbearer.token.endpoint.url";
 /// Java's connection has no time-outs if none are given. A server that says nothing must not stop the client for good.
@@ -93,11 +94,6 @@ pub(super) struct Endpoint {
     retry_for: Duration,
 }
 
-enum TokenError {
-    Retriable(String),
-    Fatal(String),
-}
-
 impl From<HttpFailure> for TokenError {
     fn from(failure: HttpFailure) -> Self {
         Self::Retriable(match failure {
@@ -152,25 +148,25 @@ impl Endpoint {
             setting,
             grant,
             scope: scope.filter(|scope| !scope.trim().is_empty()),
-            retry_backoff: Backoff::new(first.as_millis() as i64, most.as_millis() as i64),
+            retry_backoff: Backoff::new(first.as_millis() as i64, most.max(first).as_millis() as i64),
             retry_for: most,
         })
     }
 
     /// A token, and how long it lives if the server says so.
-    pub(super) async fn token(&self, retries: bool) -> Result<(Secret, Option<Duration>), SaslFailure> {
+    pub(super) async fn token(&self, retries: bool) -> Result<(Secret, Option<Duration>), TokenError> {
         let deadline = Instant::now() + if retries { self.retry_for } else { Duration::ZERO };
         let mut failures = 0;
         loop {
             let reason = match self.request_token().await {
                 Ok(token) => return Ok(token),
-                Err(TokenError::Fatal(reason)) => return Err(SaslFailure::Refused(self.failed(&reason))),
+                Err(TokenError::Fatal(reason)) => return Err(TokenError::Fatal(self.failed(&reason))),
                 Err(TokenError::Retriable(reason)) => reason,
             };
             failures += 1;
-            let wait = self.retry_backoff.after(failures);
+            let wait = self.retry_backoff.jittered(failures);
             if Instant::now() + wait >= deadline {
-                return Err(SaslFailure::Passing(self.failed(&reason)));
+                return Err(TokenError::Retriable(self.failed(&reason)));
             }
             tokio::time::sleep(wait).await;
         }
@@ -308,7 +304,7 @@ mod tests {
         let answer = "HTTP/1.1 401 Unauthorized\r\ncontent-length: 26\r\n\r\n{\"error\":\"invalid_client\"}";
         let (url, _asked) = server(answer).await;
         let endpoint = endpoint(&url);
-        let Err(SaslFailure::Refused(reason)) = endpoint.token(true).await else { panic!("it must end at once") };
+        let Err(TokenError::Fatal(reason)) = endpoint.token(true).await else { panic!("it must end at once") };
         assert!(reason.contains("401 Unauthorized {invalid_client - }") && reason.contains(SETTING), "{reason}");
         assert!(!format!("{reason}{endpoint:?}").contains("hunter2"));
     }

@@ -1,19 +1,22 @@
 //! Tokens for OAUTHBEARER: from an OAuth server, from a file, or unsecured ones for tests.
 
+mod assertion;
+mod endpoint;
+
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use andiron_backoff::random_u32;
+use andiron_security::jaas::LoginModule;
+use andiron_security::property::{Property, class, given, number};
+use andiron_security::secret::Secret;
 use base64::Engine as _;
 use base64::engine::general_purpose::{URL_SAFE, URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::LoginModule;
-use super::assertion::Assertion;
-use super::endpoint::{Endpoint, Grant, SETTING};
-use super::{Property, SaslFailure, class, given, number};
-use crate::backoff::random_u32;
-use crate::secret::Secret;
+use self::assertion::Assertion;
+use self::endpoint::{Endpoint, Grant, SETTING};
 
 /// For tokens that do not say how long they live.
 const UNKNOWN_LIFETIME: Duration = Duration::from_secs(60);
@@ -24,6 +27,15 @@ const REFRESH_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The pause after a refresh that failed.
 const REFRESH_PAUSE_MAX: Duration = Duration::from_secs(10);
 const UNSECURED: &str = "unsecuredLogin";
+
+/// Why there is no token.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum TokenError {
+    /// The next attempt would fail too.
+    Fatal(String),
+    /// The next attempt may succeed.
+    Retriable(String),
+}
 
 /// Where tokens come from.
 #[derive(Debug)]
@@ -100,7 +112,7 @@ struct Token {
 
 /// A source of tokens, and the last one while it lives.
 #[derive(Debug)]
-pub(crate) struct Tokens {
+pub struct Tokens {
     source: Source,
     refresh: Refresh,
     extensions: BTreeMap<String, String>,
@@ -109,7 +121,7 @@ pub(crate) struct Tokens {
 
 impl Tokens {
     /// The tokens of a client with an id and a secret. `setting` names the address in errors, and `ssl` gives `ssl.*`.
-    pub(crate) fn of_client(
+    pub fn of_client(
         setting: &'static str,
         url: &str,
         (id, secret): (String, Secret),
@@ -122,7 +134,7 @@ impl Tokens {
     }
 
     /// `property` gives the client's properties.
-    pub(super) fn new(module: &LoginModule, property: &mut Property<'_>) -> Result<Tokens, String> {
+    pub fn new(module: &LoginModule, property: &mut Property<'_>) -> Result<Tokens, String> {
         let (source, refresh) = (Source::read(module, property)?, Refresh::read(property)?);
         let prefix = if matches!(source, Source::Unsecured { .. }) { "unsecuredLoginExtension_" } else { "extension_" };
         let mut extensions = BTreeMap::new();
@@ -138,14 +150,14 @@ impl Tokens {
     }
 
     /// The first message of an exchange (RFC 7628).
-    pub(super) async fn first_message(&self) -> Result<Vec<u8>, SaslFailure> {
+    pub async fn first_message(&self) -> Result<Vec<u8>, TokenError> {
         let token = self.token().await?;
         let extensions: String = self.extensions.iter().map(|(name, value)| format!("\u{1}{name}={value}")).collect();
         Ok(format!("n,,\u{1}auth=Bearer {}{extensions}\u{1}\u{1}", token.expose()).into_bytes())
     }
 
     /// A valid token. While a refresh fails, the old token is used until it expires.
-    pub(crate) async fn token(&self) -> Result<Secret, SaslFailure> {
+    pub async fn token(&self) -> Result<Secret, TokenError> {
         let mut last = self.last.lock().await;
         let now = Instant::now();
         let Some(old) = last.as_mut().filter(|token| token.expires_at > now) else {
@@ -155,9 +167,9 @@ impl Tokens {
         if old.refresh_at <= now {
             let share = (old.expires_at - now) / 4;
             let fetched = tokio::time::timeout(share.min(REFRESH_WAIT_MAX), self.fetch(false)).await;
-            match fetched.unwrap_or_else(|_| Err(SaslFailure::Passing("no response in time".to_owned()))) {
+            match fetched.unwrap_or_else(|_| Err(TokenError::Retriable("no response in time".to_owned()))) {
                 Ok(new) => *old = new,
-                Err(SaslFailure::Refused(reason) | SaslFailure::Passing(reason)) => {
+                Err(TokenError::Fatal(reason) | TokenError::Retriable(reason)) => {
                     tracing::warn!(reason, "OAuth token refresh failed; the old token is used until it expires");
                     old.refresh_at = Instant::now() + share.min(REFRESH_PAUSE_MAX);
                 }
@@ -166,12 +178,12 @@ impl Tokens {
         Ok(old.value.clone())
     }
 
-    async fn fetch(&self, retries: bool) -> Result<Token, SaslFailure> {
+    async fn fetch(&self, retries: bool) -> Result<Token, TokenError> {
         let (token, lifetime) = match &self.source {
             Source::Endpoint(endpoint) => endpoint.token(retries).await?,
             Source::File(path) => {
                 let text = std::fs::read_to_string(path).map_err(|error| {
-                    SaslFailure::Refused(format!(
+                    TokenError::Fatal(format!(
                         "the token {path} cannot be read: {error} (sasl.oauthbearer.token.endpoint.url)"
                     ))
                 })?;
@@ -180,9 +192,7 @@ impl Tokens {
             Source::Unsecured { claims, lifetime } => (unsecured_token(claims, *lifetime), None),
         };
         if token.expose().is_empty() || !token.expose().bytes().all(|b| b.is_ascii_graphic()) {
-            return Err(SaslFailure::Refused(
-                "the OAuth token is empty or has characters that no token has".to_owned(),
-            ));
+            return Err(TokenError::Fatal("the OAuth token is empty or has characters that no token has".to_owned()));
         }
 
         let lifetime = lifetime.into_iter().chain(remaining(token.expose())).min();
@@ -192,13 +202,13 @@ impl Tokens {
         Ok(Token { value: token, refresh_at: now + self.refresh.age(lifetime), expires_at: now + lifetime - margin })
     }
 
-    /// The server did not take the last token: the next attempt brings another.
-    pub(crate) async fn forget(&self) {
+    /// Drops the cached token, after a server has refused it.
+    pub async fn forget(&self) {
         *self.last.lock().await = None;
     }
 }
 
-pub(super) fn since_1970() -> f64 {
+fn since_1970() -> f64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64()
 }
 
@@ -226,7 +236,7 @@ fn unsecured(module: &LoginModule) -> Result<Source, String> {
             "Number" => {
                 json!(text.trim().parse::<f64>().map_err(|_| format!("{option} is no number (sasl.jaas.config)"))?)
             }
-            // The first character parts the others.
+            // The first character is the delimiter.
             "List" => match text.chars().next() {
                 Some(mark) => json!(text[mark.len_utf8()..].split(mark).collect::<Vec<_>>()),
                 None => json!([]),

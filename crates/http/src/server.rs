@@ -1,9 +1,8 @@
 //! Requests to one HTTP server, such as a schema registry: its address, credentials and redirects.
 
-pub mod connection;
-
 use std::time::Duration;
 
+use andiron_security::secret::Secret;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -12,9 +11,8 @@ use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, LOCATION};
 use hyper::{Method, Request, Uri};
 use percent_encoding::percent_decode_str;
 
+use crate::connection::{HttpClient, HttpFailure, Origin, Response};
 use crate::limits::HTTP_RESPONSE_BYTES_MAX;
-use crate::secret::Secret;
-use connection::{HttpClient, HttpFailure, Origin, Response};
 
 /// Java's `http.maxRedirects`.
 const REDIRECTS_MAX: usize = 20;
@@ -30,7 +28,7 @@ pub enum Credentials {
 
 impl Credentials {
     /// The value of the header `Authorization`.
-    pub(crate) fn header(&self) -> Secret {
+    pub fn header(&self) -> Secret {
         match self {
             Credentials::Basic(user) => Secret::new(&format!("Basic {}", STANDARD.encode(user.expose()))),
             Credentials::Bearer(token) => Secret::new(&format!("Bearer {}", token.expose())),
@@ -74,14 +72,17 @@ impl HttpServer {
         })
     }
 
-    pub(crate) fn with_timeouts(mut self, connect_timeout: Duration, read_timeout: Duration) -> HttpServer {
+    /// Sets the timeouts of its [`HttpClient`].
+    #[must_use]
+    pub fn with_timeouts(mut self, connect_timeout: Duration, read_timeout: Duration) -> HttpServer {
         self.client.connect_timeout = connect_timeout;
         self.client.read_timeout = read_timeout;
         self
     }
 
     /// Reuses connections. All requests must then run on the same runtime.
-    pub(crate) fn with_keep_alive(mut self) -> HttpServer {
+    #[must_use]
+    pub fn with_keep_alive(mut self) -> HttpServer {
         self.client.keep_alive = true;
         self
     }
@@ -91,7 +92,7 @@ impl HttpServer {
         &self.origin.authority
     }
 
-    /// Asks for a path with its query, or posts a body to it: the status and the body of the answer.
+    /// Sends a GET request, or a POST request if there is a body. Returns the status and the body of the response.
     pub async fn ask(&self, path: &str, body: Option<String>) -> Result<(u16, Bytes), String> {
         let method = if body.is_some() { Method::POST } else { Method::GET };
         let response =
@@ -101,7 +102,7 @@ impl HttpServer {
 
     /// Sends a request and follows the redirects that keep its method. Credentials and `headers` go to this server
     /// only.
-    pub(crate) async fn request(
+    pub async fn request(
         &self,
         method: &Method,
         path: &str,

@@ -18,7 +18,7 @@ impl Secret {
         Secret(text.into())
     }
 
-    /// The text itself. What it is written to must reach the other side of an authentication only.
+    /// The text itself, to be sent only to the peer of an authentication.
     pub fn expose(&self) -> &str {
         &self.0
     }
@@ -30,7 +30,7 @@ impl Secret {
 }
 
 /// Compares in constant time, which ring offers only for authentication codes.
-pub(crate) fn are_equal(one: &[u8], other: &[u8]) -> bool {
+pub fn are_equal(one: &[u8], other: &[u8]) -> bool {
     let key = hmac::Key::new(hmac::HMAC_SHA256, &[]);
     hmac::verify(&key, one, hmac::sign(&key, other).as_ref()).is_ok()
 }

@@ -1,13 +1,13 @@
 //! `sasl.oauthbearer.assertion.*`: the signed JSON Web Token with which a client asks for an access token (RFC 7523).
 
+use andiron_security::property::{Property, flag, given, number};
+use andiron_security::secret::Secret;
 use andiron_security::signer;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Map, Value, json};
 
-use super::oauth::since_1970;
-use super::{Property, flag, given, number};
-use crate::secret::Secret;
+use super::since_1970;
 
 pub(super) const FILE: &str = "sasl.oauthbearer.assertion.file";
 pub(super) const ISSUER: &str = "sasl.oauthbearer.assertion.claim.iss";
@@ -101,9 +101,14 @@ impl Signed {
         }
 
         let message = [header, payload].map(|part| URL_SAFE_NO_PAD.encode(Value::Object(part).to_string())).join(".");
-        let signature =
-            signer::sign(&self.algorithm, &self.key_file, self.passphrase.as_ref(), KEY_FILE, message.as_bytes())
-                .map_err(|reason| reason.replace("ssl.key.password", PASSPHRASE))?;
+        let signature = signer::sign(
+            &self.algorithm,
+            &self.key_file,
+            self.passphrase.as_ref(),
+            KEY_FILE,
+            PASSPHRASE,
+            message.as_bytes(),
+        )?;
         Ok(Secret::new(&format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature))))
     }
 }
@@ -113,7 +118,7 @@ mod tests {
     use super::*;
 
     fn path(name: &str) -> String {
-        format!("{}/../security/testdata/stores/{name}", env!("CARGO_MANIFEST_DIR"))
+        format!("{}/../kafka/security/testdata/stores/{name}", env!("CARGO_MANIFEST_DIR"))
     }
 
     #[test]
@@ -138,7 +143,8 @@ mod tests {
             assert_eq!((&payload["iss"], &payload["x"]), (&json!("me"), &json!(1)));
             assert_eq!(payload["exp"].as_i64().unwrap() - payload["nbf"].as_i64().unwrap(), 360);
             let (message, _) = assertion.expose().rsplit_once('.').unwrap();
-            let expected = signer::sign(algorithm, &path(key), Some(&Secret::new("keypass")), "", message.as_bytes());
+            let expected =
+                signer::sign(algorithm, &path(key), Some(&Secret::new("keypass")), "", "", message.as_bytes());
             let expected = expected.unwrap();
             // Only RSA signatures are deterministic.
             assert!(parts[2] == expected || algorithm == "ES256" && parts[2].len() == expected.len());

@@ -1,8 +1,9 @@
 //! `basic.auth.*` and `bearer.auth.*`: the credentials of Confluent's client.
 
-use crate::Secret;
-use crate::http::Credentials;
-use crate::sasl::{LoginModule, SaslFailure, Tokens};
+use andiron_http::Credentials;
+use andiron_http::oauth::{TokenError, Tokens};
+use andiron_security::jaas::LoginModule;
+use andiron_security::secret::Secret;
 
 const BASIC_SOURCE: &str = "basic.auth.credentials.source";
 const BEARER_SOURCE: &str = "bearer.auth.credentials.source";
@@ -66,7 +67,7 @@ impl Authentication {
             Source::Fixed(credentials) => Ok(Some(credentials.clone())),
             Source::OAuth(tokens) => match tokens.token().await {
                 Ok(token) => Ok(Some(Credentials::Bearer(token))),
-                Err(SaslFailure::Refused(reason) | SaslFailure::Passing(reason)) => Err(reason),
+                Err(TokenError::Fatal(reason) | TokenError::Retriable(reason)) => Err(reason),
             },
         }
     }

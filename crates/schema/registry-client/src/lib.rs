@@ -1,7 +1,9 @@
 //! A client of Confluent's schema registry API, for the engine and the tools. It fetches and registers the texts of schemas and
 //! does not parse them. Calls block, also inside a runtime: decoders need a schema rarely and in the middle of a batch.
+#![warn(missing_docs)]
 
 mod authentication;
+pub mod dead_letter;
 mod rest;
 mod rules;
 mod runtime;
@@ -13,12 +15,12 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use andiron_security::secret::Secret;
 pub use hyper::Method;
 use parking_lot::Mutex;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
-use crate::Secret;
 use rest::Servers;
 pub use rules::{RuleMode, check_rules};
 

@@ -3,15 +3,15 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use andiron_backoff::{Backoff, random_u32};
+use andiron_http::HttpServer;
+use andiron_http::connection::{HttpFailure, Response, TIMEOUT};
+use andiron_security::secret::Secret;
 use hyper::{Method, StatusCode};
 use serde_json::Value;
 
 use super::RegistryError;
 use super::authentication::Authentication;
-use crate::Secret;
-use crate::backoff::{Backoff, random_u32};
-use crate::http::HttpServer;
-use crate::http::connection::{HttpFailure, Response, TIMEOUT};
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 
@@ -24,7 +24,6 @@ pub(super) struct Servers {
     authentication: Authentication,
     retries_max: u32,
     backoff: Backoff,
-    wait_max: Duration,
 }
 
 /// A property that is a whole number and not negative.
@@ -61,14 +60,13 @@ impl Servers {
 
         let is_random = property("url.randomize").is_some_and(|flag| flag.trim().eq_ignore_ascii_case("true"));
         let wait_max_ms = number(property, "retries.max.wait.ms", 20_000)?;
-        let wait_ms = number(property, "retries.wait.ms", 1_000)?.min(wait_max_ms);
+        let wait_ms = number(property, "retries.wait.ms", 1_000)?;
         Ok(Self {
             current: AtomicUsize::new(if is_random { random_u32() as usize % all.len() } else { 0 }),
             all,
             authentication,
             retries_max: number(property, "max.retries", 3)?,
             backoff: Backoff::new(wait_ms.into(), wait_max_ms.into()),
-            wait_max: Duration::from_millis(wait_max_ms.into()),
         })
     }
 
@@ -112,7 +110,7 @@ impl Servers {
 
             retries += 1;
             let requested = failures.iter().filter_map(|(_, failure)| failure.as_ref().ok()?.retry_after()).min();
-            let wait = self.backoff.after(retries).max(requested.unwrap_or_default()).min(self.wait_max);
+            let wait = self.backoff.jittered(retries).max(requested.unwrap_or_default()).min(self.backoff.max());
             tracing::debug!(failures = describe(&failures), ?wait, "request to the schema registry failed; retrying");
             tokio::time::sleep(wait).await;
         }

@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// The default time for a server to accept a connection, and then to respond.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// An idle connection is reused for as long as in Java.
 const IDLE_MAX: Duration = Duration::from_secs(5);
@@ -61,7 +61,8 @@ impl Response {
         self.headers.get(name)?.to_str().ok()
     }
 
-    pub(crate) fn retry_after(&self) -> Option<Duration> {
+    /// The header `Retry-After`, if it is a number of seconds.
+    pub fn retry_after(&self) -> Option<Duration> {
         self.header(RETRY_AFTER)?.trim().parse().ok().map(Duration::from_secs)
     }
 }
@@ -92,7 +93,8 @@ impl HttpFailure {
         Self::Fatal(reason.to_string())
     }
 
-    pub(crate) fn is_retriable(&self) -> bool {
+    /// Whether the same request may succeed later.
+    pub fn is_retriable(&self) -> bool {
         !matches!(self, Self::Fatal(_))
     }
 }

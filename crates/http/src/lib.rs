@@ -1,0 +1,9 @@
+//! A small HTTP/1.1 client with Kafka's `ssl.*` settings, and the OAuth tokens that clients fetch with it.
+#![warn(missing_docs)]
+
+pub mod connection;
+pub mod limits;
+pub mod oauth;
+mod server;
+
+pub use server::{Credentials, HttpServer};
