@@ -61,11 +61,3 @@ pub fn run(only: Option<&str>, release: bool, full: bool, mut skipped: Vec<Strin
     }
     Ok(())
 }
-
-/// `make demo`.
-pub fn demo(rest: &[String]) -> anyhow::Result<()> {
-    let binary = crate::python::andiron(true)?;
-    let python = crate::python::environment("demo")?;
-    let script = crate::tidy::root()?.join("examples/demo.py");
-    crate::python::run(Command::new(python).arg(script).arg("--andiron").arg(binary).args(rest))
-}

@@ -4,6 +4,7 @@ mod bench;
 mod compare;
 mod compat;
 mod console;
+mod demo;
 mod fuzz;
 mod golden;
 mod mutants;
@@ -13,6 +14,7 @@ mod simulate;
 mod sql;
 mod tidy;
 mod verify;
+mod weight;
 
 use clap::{Parser, Subcommand};
 
@@ -60,11 +62,9 @@ enum Command {
     /// `make test`: console --check, verify, then the compatibility tests
     Test,
     /// `make demo`: a year of flights through Kafka and PySpark into Delta
-    Demo {
-        /// Options of examples/demo.py
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        rest: Vec<String>,
-    },
+    Demo(demo::Demo),
+    /// Build in an empty folder, and print the CPU time by crate, the critical path and the binary's size
+    Weight(weight::Weight),
     /// Record Apache Spark's answers to the new cases of the golden corpus
     Golden {
         /// Files of cases (default: all), and --all to record the answered cases too
@@ -109,7 +109,8 @@ fn main() -> anyhow::Result<()> {
             verify::verify(false)?;
             compat::run(None, false, false, skipped.into_iter().collect())
         }
-        Command::Demo { rest } => compat::demo(&rest),
+        Command::Demo(what) => demo::run(&what),
+        Command::Weight(what) => weight::run(&what),
         Command::Golden { rest } => golden::record(&rest),
         Command::Compare(what) => compare::run(&what),
         Command::Pyspark(what) => pyspark::run(&what),

@@ -15,9 +15,7 @@ use anyhow::{Context as _, bail};
 pub fn environment(name: &str) -> anyhow::Result<PathBuf> {
     let requirements = crate::tidy::root()?.join(format!("tests/requirements/{name}.txt"));
     let text = fs::read_to_string(&requirements).with_context(|| format!("reading {}", requirements.display()))?;
-    let python = std::env::var("PYTHON").unwrap_or_else(|_| "python3".into());
-    let version = output(Command::new(&python).arg("--version"))
-        .with_context(|| format!("{python} is needed (set PYTHON to name another interpreter)"))?;
+    let (python, version) = (interpreter(), version()?);
     let mut hash = DefaultHasher::new();
     (text, &version).hash(&mut hash);
     let environments = cache()?.join("python");
@@ -38,6 +36,16 @@ pub fn environment(name: &str) -> anyhow::Result<PathBuf> {
         fs::write(&complete, "")?;
     }
     Ok(interpreter)
+}
+
+fn interpreter() -> String {
+    std::env::var("PYTHON").unwrap_or_else(|_| "python3".into())
+}
+
+/// The version of the interpreter that environments are made with; fails if there is none.
+pub fn version() -> anyhow::Result<String> {
+    output(Command::new(interpreter()).arg("--version"))
+        .with_context(|| format!("{} is needed (set PYTHON to name another interpreter)", interpreter()))
 }
 
 /// Lints the Python files and checks the types of the sources, as pyproject.toml says.
@@ -61,8 +69,15 @@ pub fn cache() -> anyhow::Result<PathBuf> {
 
 /// Builds the `andiron` binary and returns where it is.
 pub fn andiron(release: bool) -> anyhow::Result<PathBuf> {
-    let build = if release { crate::verify::command(&["build", "--release", "-p", "andiron"])? } else { tested()? };
-    built("the andiron binary", build, "andiron", "andiron")
+    built("the andiron binary", build_of_andiron(release)?, "andiron", "andiron")
+}
+
+/// The command that builds the binary alone: optimised, or as the tests use it.
+pub fn build_of_andiron(release: bool) -> anyhow::Result<Command> {
+    match release {
+        true => crate::verify::command(&["build", "--release", "-p", "andiron"]),
+        false => crate::verify::linting(&["build", "-p", "andiron", "--features", "tested"]),
+    }
 }
 
 /// Builds the integration tests of our client and returns the program that runs them.

@@ -1,4 +1,4 @@
-//! Keeps each crate of `crates/spark` small, and its top-level modules free of import cycles.
+//! Keeps each crate of `crates/spark` small, and the top-level modules of every crate free of import cycles.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -8,6 +8,9 @@ use super::paths::paths;
 /// The most lines of Rust in one crate, without its tests.
 pub const CRATE_LINES_MAX: usize = 13_000;
 
+/// The crates whose modules may still import each other in a cycle.
+const WITH_CYCLES: [&str; 7] = ["cli", "client", "console", "files", "metadata", "security", "server"];
+
 /// For each top-level module, the others that it imports.
 type Imports<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
 
@@ -15,20 +18,21 @@ type Imports<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
 pub fn check(sources: &[Source]) -> Vec<String> {
     let mut crates: BTreeMap<&str, Vec<(&str, &str)>> = BTreeMap::new();
     for Source { path, text } in sources {
-        let within = path.strip_prefix("crates/spark/").and_then(|path| path.strip_suffix(".rs"));
-        if let Some((name, file)) = within.and_then(|path| path.split_once('/')) {
-            crates.entry(name).or_default().push((file, text));
+        let within = path.strip_prefix("crates/").and_then(|path| path.strip_suffix(".rs"));
+        if let Some((folder, file)) = within.and_then(|path| path.split_once("/src/")) {
+            crates.entry(folder).or_default().push((file, text));
         }
     }
 
     let mut refusals = Vec::new();
-    for (name, files) in crates {
+    for (folder, files) in crates {
+        let name = folder.rsplit('/').next().unwrap_or(folder);
         let lines: usize = files.iter().map(|(file, text)| without_tests(file, text).lines().count()).sum();
-        if lines > CRATE_LINES_MAX {
+        if lines > CRATE_LINES_MAX && folder.starts_with("spark/") {
             refusals.push(format!("crate {name} has {lines} lines; {CRATE_LINES_MAX} is the limit, split it"));
         }
 
-        let imports = imports(&files);
+        let imports = if WITH_CYCLES.contains(&name) { Imports::new() } else { imports(&files) };
         if let Some(cycle) = imports.keys().filter_map(|module| shortest_cycle(&imports, module)).min_by_key(Vec::len) {
             refusals.push(format!("crate {name} has a cycle between its modules: {}", cycle.join(" -> ")));
         }
@@ -40,17 +44,17 @@ fn without_tests<'a>(file: &str, text: &'a str) -> &'a str {
     if file.split('/').any(|name| name == "tests") { "" } else { text.split("\nmod tests {").next().unwrap_or(text) }
 }
 
-/// Collects the imports outside tests. `files` are paths within the crate, without `.rs`, and their texts.
+/// Collects the imports outside tests. `files` are paths below `src`, without `.rs`, and their texts.
 fn imports<'a>(files: &[(&'a str, &'a str)]) -> Imports<'a> {
     let modules = files.iter().filter_map(|(file, text)| {
-        let module: Vec<&str> = file.strip_prefix("src/")?.trim_end_matches("/mod").split('/').collect();
-        (module != ["lib"]).then_some((module, without_tests(file, text)))
+        let module: Vec<&str> = file.trim_end_matches("/mod").split('/').collect();
+        (module != ["lib"] && module != ["main"]).then_some((module, without_tests(file, text)))
     });
     let modules: Vec<_> = modules.collect();
 
     // A name at the crate's root is a module, or something that lib.rs imports from one.
     let mut owners: BTreeMap<&str, &str> = modules.iter().map(|(module, _)| (module[0], module[0])).collect();
-    let root = files.iter().find(|(file, _)| *file == "src/lib").map_or("", |(_, text)| text);
+    let root = files.iter().find(|(file, _)| *file == "lib").map_or("", |(_, text)| text);
     for path in paths(root) {
         let first = path.iter().find(|segment| !matches!(**segment, "crate" | "self"));
         if let Some((owner, name)) = first.and_then(|first| owners.get(first).copied()).zip(path.last()) {
