@@ -14,14 +14,13 @@ mod variables;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail};
-
 use andiron_metadata::config::{self, properties};
 use andiron_protocol::messages::create_topics_request::CreatableTopic;
 use andiron_server::{BrokerConfig, Running, SCHEMA_REGISTRY_LISTENERS, SPARK_CONNECT_PORT};
+use andiron_tools::print::say;
+use andiron_tools::scripts::ScramUser;
+use anyhow::{Context as _, bail};
 
-use crate::tools::ScramUser;
-use crate::tools::print::say;
 use settings::Settings;
 use variables::Variables;
 

@@ -3,13 +3,11 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow, ensure};
-use clap::Args;
-
 use andiron_client::http::HttpServer;
 use andiron_metadata::config;
-
-use crate::tools::print::say;
+use andiron_tools::print::say;
+use anyhow::{Context as _, anyhow, ensure};
+use clap::Args;
 
 pub(crate) const HTTP_LISTENERS: &str = "andiron.http.listeners";
 const TIMEOUT: Duration = Duration::from_secs(4);

@@ -11,22 +11,24 @@ mod mirror;
 #[cfg(feature = "spark")]
 mod queries;
 mod run;
-mod schema;
 mod serve;
 #[cfg(feature = "spark")]
 mod sql;
 mod status;
 mod takeover;
-mod tools;
 
+use andiron_tools::commands::{completions, links, overview, schema};
+use andiron_tools::scripts;
 use clap::{Parser, Subcommand};
+
+use serve::scripts::ThisServer;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Kafka's log and Spark's streams in one program
 #[derive(Debug, Parser)]
-#[command(name = "andiron", version, arg_required_else_help = true, after_help = tools::overview())]
+#[command(name = "andiron", version, arg_required_else_help = true, after_help = overview::overview())]
 struct Andiron {
     #[command(subcommand)]
     command: Command,
@@ -46,8 +48,8 @@ enum Command {
     Mirror(Box<mirror::Mirror>),
     DeadLetters(dead_letters::DeadLetters),
     Schema(schema::SchemaTool),
-    Tools(tools::Links),
-    Completions(tools::Completions),
+    Tools(links::Links),
+    Completions(completions::Completions),
     /// Any of Kafka's shell tools by its name: kafka-topics, kafka-configs, kafka-consumer-groups, ...
     #[command(external_subcommand)]
     Tool(Vec<String>),
@@ -66,7 +68,7 @@ fn main() -> std::process::ExitCode {
     }
     if let [_, help, name] = words.as_slice()
         && help == "help"
-        && tools::help(name)
+        && overview::help(name)
     {
         return std::process::ExitCode::SUCCESS;
     }
@@ -122,7 +124,7 @@ fn engine() -> std::process::ExitCode {
 
 /// Kafka's tools log as log4j does; of our own layers only what is asked for is shown.
 fn tool(program: &str, rest: &[String]) -> Option<std::process::ExitCode> {
-    if tools::is_client(program, rest) {
+    if scripts::is_client(program, rest) {
         match std::env::var("ANDIRON_LOG") {
             Ok(filter) => {
                 let filter = logging::parse_filter(&filter);
@@ -132,11 +134,11 @@ fn tool(program: &str, rest: &[String]) -> Option<std::process::ExitCode> {
                     .with_ansi(logging::colours())
                     .init();
             }
-            Err(_) => tools::log_network(),
+            Err(_) => andiron_tools::log_network(),
         }
     }
-    let first = || rest.split_first().and_then(|(name, args)| tools::run(name, args));
-    tools::run(program, rest).or_else(first)
+    let first = || rest.split_first().and_then(|(name, args)| scripts::run(name, args, &ThisServer));
+    scripts::run(program, rest, &ThisServer).or_else(first)
 }
 
 fn unknown(name: &str) -> anyhow::Error {
@@ -149,8 +151,8 @@ fn unknown(name: &str) -> anyhow::Error {
         return anyhow::anyhow!("no command {name}; did you mean `andiron run {name}`?");
     }
     let own = <Andiron as clap::CommandFactory>::command();
-    let own = own.get_subcommands().map(|command| command.get_name());
-    match tools::near(name, own) {
+    let own: Vec<&str> = own.get_subcommands().map(|command| command.get_name()).collect();
+    match scripts::near(name, &own) {
         Some(near) => anyhow::anyhow!("no command {name}; did you mean {near}?"),
         None => anyhow::anyhow!("no command {name}; see andiron --help"),
     }

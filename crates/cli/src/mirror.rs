@@ -8,15 +8,15 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use andiron_client::{Admin, Isolation};
-use andiron_server::queries::proto::write_stream_operation_start::{SinkDestination, Trigger};
-use andiron_server::queries::{Column, QueriesClient, QueriesError, SparkSession, proto};
+use andiron_connect_client::proto::write_stream_operation_start::{SinkDestination, Trigger};
+use andiron_connect_client::{Column, QueriesClient, QueriesError, SparkSession, proto};
+use andiron_tools::commands::dead_letters::{DEFAULT_SUFFIX, partitions};
+use andiron_tools::print::say;
 use anyhow::{Context as _, bail};
 use clap::Args;
 
-use crate::dead_letters::{DEFAULT_SUFFIX, partitions};
 use crate::sql::{open_session, setting};
 use crate::status::Server;
-use crate::tools::print::say;
 
 const EMPTY_TOPIC_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -72,13 +72,13 @@ impl Mirror {
         self.path.truncate(self.path.trim_end_matches('/').len().max(1));
 
         tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-            let admin = crate::status::admin(&self.server)?;
+            let admin = self.server.admin()?;
             let few_files = ["optimizeWrite", "autoCompact"]
                 .map(|feature| (format!("spark.databricks.delta.{feature}.enabled"), true.to_string()));
             let (session, remote) = open_session(&self.server, &[&few_files[..], &self.conf].concat()).await?;
             let outcome = tokio::select! {
                 outcome = self.mirror(&admin, &remote, &session) => outcome.map(|()| ExitCode::SUCCESS),
-                code = crate::tools::signals::stopped() => Ok(code.into()),
+                code = andiron_tools::signals::stopped() => Ok(code.into()),
             };
             session.close().await;
             outcome
@@ -211,9 +211,9 @@ fn without_patterns(path: &str) -> String {
 
 /// Empty if there is no such table or file.
 async fn existing_columns(session: &SparkSession, format: &str, path: &str) -> Result<Vec<Column>, QueriesError> {
-    const MISSING: [&str; 3] = ["[PATH_NOT_FOUND]", "[DELTA_MISSING_DELTA_TABLE]", "[DELTA_PATH_DOES_NOT_EXIST]"];
+    const MISSING: [&str; 3] = ["PATH_NOT_FOUND", "DELTA_MISSING_DELTA_TABLE", "DELTA_PATH_DOES_NOT_EXIST"];
     match session.sql(&format!("SELECT * FROM {format}.{}", quoted(path)), Some(0)).await {
-        Err(QueriesError::Failed { message }) if MISSING.iter().any(|class| message.contains(class)) => Ok(Vec::new()),
+        Err(QueriesError::Failed { class: Some(class), .. }) if MISSING.contains(&class.as_str()) => Ok(Vec::new()),
         rows => Ok(rows?.columns),
     }
 }

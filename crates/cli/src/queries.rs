@@ -3,17 +3,17 @@
 use std::process::ExitCode;
 
 use andiron_client::Admin;
-use andiron_server::queries::summary::{lag, progress, state, state_rows, watermark};
-use andiron_server::queries::v1::Query;
-use andiron_server::queries::{QueriesClient, QueriesError, redact_url};
+use andiron_connect_client::summary::{lag, progress, state, state_rows, watermark};
+use andiron_connect_client::v1::Query;
+use andiron_connect_client::{QueriesClient, QueriesError, redact_url};
 use andiron_server::{SPARK_CONNECT_PORT, SPARK_CONNECT_TLS};
+use andiron_tools::print::table::{Cell, printable, table};
+use andiron_tools::print::{print_json, say};
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use crate::status::Server;
-use crate::status::table::{Cell, printable, table};
-use crate::tools::print::{print_json, say};
 
 /// List the streaming queries of a running server, or stop one whose script is gone
 ///
@@ -110,7 +110,7 @@ pub(crate) async fn remote(server: &Server, admin: Option<&Admin>) -> String {
     }
     let own = match admin {
         Some(_) => None,
-        None => crate::status::admin(server).ok(),
+        None => server.admin().ok(),
     };
     match admin.or(own.as_ref()) {
         Some(admin) => beside_broker(admin).await.unwrap_or_else(|| DEFAULT.to_owned()),
@@ -123,7 +123,7 @@ pub(crate) async fn named_remote(server: &Server) -> anyhow::Result<String> {
     if let Some(remote) = given_remote(server) {
         return Ok(remote);
     }
-    beside_broker(&crate::status::admin(server)?).await.ok_or_else(|| {
+    beside_broker(&server.admin()?).await.ok_or_else(|| {
         anyhow::anyhow!("the broker {} names no Spark Connect server; name one with --remote", server.bootstrap_server)
     })
 }

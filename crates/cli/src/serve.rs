@@ -2,6 +2,7 @@
 
 mod banner;
 mod cluster;
+pub(crate) mod scripts;
 mod systemd;
 #[cfg(feature = "spark")]
 mod worker;

@@ -9,14 +9,14 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use andiron_metadata::config::text;
-use andiron_server::queries::SparkSession;
+use andiron_connect_client::SparkSession;
+use andiron_tools::load_properties;
 use anyhow::{Context as _, anyhow};
 use clap::Args;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::queries;
 use crate::status::Server;
-use crate::tools::load_properties;
 use output::Format;
 
 /// As a shell reports the end by SIGINT.

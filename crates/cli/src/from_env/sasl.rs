@@ -2,15 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::ensure;
-
 use andiron_protocol::scram::Mechanism;
 use andiron_protocol::{KafkaUuid as _, Uuid};
+use andiron_tools::scripts::ScramUser;
+use anyhow::ensure;
 
 use super::settings::{Listener, Settings, listener_key};
 use super::variables::Variables;
 use super::{BITNAMI_CONFIG_DIRS, find_file};
-use crate::tools::ScramUser;
 
 const DEFAULT_PASSWORD: &str = "bitnami";
 const JAAS_FILE: &str = "java.security.auth.login.config";

@@ -3,16 +3,15 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail, ensure};
-use rustix::fs::{Access, access};
-
 use andiron_metadata::config::properties;
 use andiron_server::BrokerConfig;
+use andiron_tools::scripts::{InitialVoters, ScramUser, format_new};
+use anyhow::{Context as _, bail, ensure};
+use rustix::fs::{Access, access};
 
 use super::settings::{Settings, VOTERS};
 use super::variables::Variables;
 use crate::data_folder;
-use crate::tools::{InitialVoters, ScramUser, format_new};
 
 /// The volume of this image, and of Confluent's.
 const VOLUME: &str = "/var/lib/kafka/data";

@@ -1,16 +1,15 @@
 //! Starts the query of a mirror through Spark Connect, and prints a line for each batch.
 
-use andiron_server::queries::SparkSession;
-use andiron_server::queries::proto::command::CommandType;
-use andiron_server::queries::proto::execute_plan_response::ResponseType;
-use andiron_server::queries::proto::streaming_query_command::{AwaitTerminationCommand, Command};
-use andiron_server::queries::proto::streaming_query_command_result::ResultType;
-use andiron_server::queries::proto::{StreamingQueryCommand, StreamingQueryInstanceId, WriteStreamOperationStart};
+use andiron_connect_client::SparkSession;
+use andiron_connect_client::proto::command::CommandType;
+use andiron_connect_client::proto::execute_plan_response::ResponseType;
+use andiron_connect_client::proto::streaming_query_command::{AwaitTerminationCommand, Command};
+use andiron_connect_client::proto::streaming_query_command_result::ResultType;
+use andiron_connect_client::proto::{StreamingQueryCommand, StreamingQueryInstanceId, WriteStreamOperationStart};
+use andiron_tools::commands::dead_letters::counted;
+use andiron_tools::print::say;
 use anyhow::Context as _;
 use serde_json::Value;
-
-use crate::dead_letters::counted;
-use crate::tools::print::say;
 
 const REPORT_INTERVAL_MS: i64 = 500;
 

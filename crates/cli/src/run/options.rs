@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use andiron_tools::parse_properties;
 use anyhow::{Context as _, bail};
 use clap::{Args, ValueEnum};
-
-use crate::tools::parse_properties;
 
 /// Run a PySpark script with Kafka and Spark beside it
 ///

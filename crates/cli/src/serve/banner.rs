@@ -2,9 +2,9 @@
 
 use andiron_metadata::config::{BrokerConfig, SecurityProtocol};
 use andiron_server::{Address, Running, SPARK_CONNECT, SPARK_CONNECT_TLS, SPARK_CONNECT_TOKEN, Token, WORKER};
+use andiron_tools::print::say;
 
 use super::Data;
-use crate::tools::print::say;
 
 pub(super) fn print(nodes: &[Running], data: &Data) {
     let addresses = || nodes.iter().flat_map(|node| &node.addresses);

@@ -3,11 +3,10 @@
 use std::borrow::Cow;
 use std::io::{self, BufWriter, Write};
 
-use andiron_server::queries::{Column, Rows, SparkSession};
+use andiron_connect_client::{Column, Rows, SparkSession};
 use andiron_server::without_formula;
-
-use crate::status::table::{self, Cell, printable};
-use crate::tools::print::complain;
+use andiron_tools::print::complain;
+use andiron_tools::print::table::{self, Cell, printable};
 
 /// A table is held in memory to find the widths of its columns.
 const TABLE_ROWS: i32 = 1_000;

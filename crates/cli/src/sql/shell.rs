@@ -6,13 +6,13 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use andiron_tools::print::{complain, say};
 use liner::{BasicCompleter, Context, Editor, Emacs, KeyMap, Prompt};
 use termion::event::Key;
 use termion::input::TermRead;
 use termion::raw::IntoRawMode;
 
 use super::statements;
-use crate::tools::print::{complain, say};
 
 const HISTORY_VARIABLE: &str = "ANDIRON_SQL_HISTORY";
 /// A statement with one of these may have a credential, and is not saved.

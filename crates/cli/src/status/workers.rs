@@ -1,11 +1,11 @@
 //! The workers of the server's queries in `andiron status`. Without workers nothing is shown.
 
-use andiron_server::queries::QueriesClient;
-use andiron_server::queries::v1::Worker;
+use andiron_connect_client::QueriesClient;
+use andiron_connect_client::v1::Worker;
+use andiron_tools::print::say;
 use serde_json::{Value, json};
 
 use super::table::{Cell, printable, table};
-use crate::tools::print::say;
 
 /// Empty for an older server, which lacks the call.
 pub(super) async fn list(remote: &str) -> Vec<Worker> {

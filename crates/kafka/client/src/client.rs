@@ -182,7 +182,7 @@ impl Client {
 
 /// Java's `Pattern.matches`: the whole name must match.
 pub(crate) fn whole_match(pattern: &str) -> Result<impl Fn(&str) -> bool, MetadataError> {
-    let regex = fancy_regex::Regex::new(&format!("^(?:{pattern})$"))
+    let regex = andiron_java::regex::Pattern::whole(pattern)
         .map_err(|e| MetadataError::InvalidPattern { pattern: pattern.to_owned(), reason: e.to_string() })?;
     Ok(move |name: &str| regex.is_match(name).unwrap_or(false))
 }

@@ -22,8 +22,8 @@ pub(crate) use membership::all_members_unknown;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use andiron_java::hash::string_hash;
 use andiron_protocol::consumer_protocol::{self, Subscription};
-use andiron_protocol::java::string_hash;
 use andiron_replication::machine::Ticket;
 use bytes::Bytes;
 

@@ -1,8 +1,8 @@
 //! Which partition of `__consumer_offsets` a group belongs to, and how requests that name many groups are taken apart
 //! and their answers put together.
 
+use andiron_java::hash::string_hash;
 use andiron_protocol::ErrorCode;
-use andiron_protocol::java::string_hash;
 use andiron_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use andiron_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,

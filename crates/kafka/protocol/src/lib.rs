@@ -14,7 +14,6 @@ pub mod error;
 pub mod frame;
 pub mod guard;
 pub mod iso_duration;
-pub mod java;
 mod kafka_uuid;
 pub mod limits;
 pub mod schema;

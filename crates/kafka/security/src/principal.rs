@@ -1,6 +1,6 @@
 //! The user of a client's certificate: its subject as Java writes it, changed by `ssl.principal.mapping.rules`.
 
-use fancy_regex::{Captures, Regex};
+use andiron_java::regex::{Buffers, Match, Pattern};
 
 use crate::x509::Certificate;
 
@@ -11,7 +11,7 @@ pub struct MappingRules(Vec<Rule>);
 #[derive(Debug)]
 enum Rule {
     Default,
-    Replace { whole: Box<Regex>, pattern: Box<Regex>, replacement: String, case: Option<char> },
+    Replace { whole: Box<Pattern>, pattern: Box<Pattern>, replacement: String, case: Option<char> },
 }
 
 impl MappingRules {
@@ -59,9 +59,9 @@ impl Rule {
         let (replacement, rest) = split_at_slash(rest)?;
         let case = rest.chars().next().filter(|c| matches!(c, 'L' | 'U'));
 
-        let pattern = with_java_classes(pattern)?;
-        let compile = |pattern: &str| Regex::new(pattern).ok().map(Box::new);
-        let (whole, pattern) = (compile(&format!(r"\A(?:{pattern})\z"))?, compile(&pattern)?);
+        // Unlike in Kafka, `(?i)` applies to all letters, and `.` matches everything but a line feed.
+        let pattern = format!("(?ud){pattern}");
+        let (whole, pattern) = (Box::new(Pattern::whole(&pattern).ok()?), Box::new(Pattern::new(&pattern).ok()?));
         let rule = Rule::Replace { whole, pattern, replacement: replacement.to_owned(), case };
         Some((rule, rest.strip_prefix(['L', 'U']).unwrap_or(rest)))
     }
@@ -73,17 +73,12 @@ impl Rule {
             return Ok(None);
         }
 
-        // Java's `replaceAll` also replaces an empty match that follows another match.
-        let (mut user, mut copied, mut from) = (String::new(), 0, 0);
-        while from <= subject.len()
-            && let Some(groups) = pattern.captures_from_pos(subject, from).map_err(failed)?
-            && let Some(found) = groups.get(0)
-        {
-            user.push_str(subject.get(copied..found.start()).unwrap_or_default());
-            expand(replacement, &groups, &mut user);
-            copied = found.end();
-            let step = subject[copied..].chars().next().map_or(1, char::len_utf8);
-            from = if found.range().is_empty() || copied == from { copied + step } else { copied };
+        let (mut user, mut copied, mut buffers) = (String::new(), 0, Buffers::default());
+        let mut matches = pattern.matches(subject, &mut buffers);
+        while let Some(found) = matches.find().map_err(failed)? {
+            user.push_str(&subject[copied..found.range().start]);
+            expand(replacement, &found, &mut user);
+            copied = found.range().end;
         }
         user.push_str(&subject[copied..]);
 
@@ -105,49 +100,26 @@ fn split_at_slash(text: &str) -> Option<(&str, &str)> {
     })
 }
 
-/// Java's `\w`, `\d` and `\s` are ASCII, and its `\<` and `\>` are the characters themselves.
-fn with_java_classes(pattern: &str) -> Option<String> {
-    let (mut translated, mut chars) = (String::new(), pattern.chars());
-    while let Some(c) = chars.next() {
-        let escaped = if c == '\\' { Some(chars.next()?) } else { None };
-        match escaped {
-            Some(class @ ('w' | 'W' | 'd' | 'D' | 's' | 'S')) => {
-                let members = match class.to_ascii_lowercase() {
-                    'w' => "0-9A-Za-z_",
-                    'd' => "0-9",
-                    _ => r"\x09-\x0d\x20",
-                };
-                translated.extend(["[", if class.is_ascii_uppercase() { "^" } else { "" }, members, "]"]);
-            }
-            Some(literal @ ('<' | '>')) => translated.push(literal),
-            // Another meaning here than in Java.
-            Some('h' | 'H' | 'v' | 'K') => return None,
-            other => translated.extend([c].into_iter().chain(other)),
-        }
-    }
-    Some(translated)
-}
-
 /// Java's replacement text: `$1`, `${name}` and escapes. A reference to a group that does not exist stays as it is.
-fn expand(replacement: &str, groups: &Captures<'_>, user: &mut String) {
+fn expand(replacement: &str, found: &Match<'_>, user: &mut String) {
     let mut chars = replacement.chars().peekable();
     while let Some(c) = chars.next() {
         match c {
             '\\' => user.extend(chars.next()),
             '$' if chars.next_if_eq(&'{').is_some() => {
                 let name: String = chars.by_ref().take_while(|c| *c != '}').collect();
-                user.extend(groups.name(&name).map(|group| group.as_str()));
+                user.extend(found.group_index(&name).map(|group| found.group(group)));
             }
             '$' => {
                 let mut number = None;
                 while let Some(digit) = chars.peek().and_then(|c| c.to_digit(10))
                     && let longer = number.unwrap_or(0) * 10 + digit as usize
-                    && longer < groups.len()
+                    && longer < found.group_count()
                 {
                     number = Some(longer);
                     chars.next();
                 }
-                user.push_str(number.map_or("$", |number| groups.get(number).map_or("", |group| group.as_str())));
+                user.push_str(number.map_or("$", |number| found.group(number)));
             }
             c => user.push(c),
         }
@@ -172,6 +144,12 @@ mod tests {
         }
         assert_eq!(MappingRules::parse("RULE:.*/x/").unwrap().user("CN=a").unwrap(), "xx");
         assert!(MappingRules::parse("RULE:O=x/x/").unwrap().user("CN=a").unwrap_err().starts_with("No rules apply"));
+    }
+
+    #[test]
+    fn patterns_of_java_and_of_other_dialects_are_read() {
+        let rules = MappingRules::parse(r"RULE:\QO=a.b\E\h(.*)/$1/,RULE:(?i)CN=ö(?P<id>[[:digit:]]+)/${id}/").unwrap();
+        assert_eq!(["O=a.b x", "CN=Ö12"].map(|subject| rules.user(subject).unwrap()), ["x", "12"]);
     }
 
     #[test]

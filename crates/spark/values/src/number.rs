@@ -1,71 +1,7 @@
 //! Formats, parses and rounds numbers as Java does. Spark prints doubles in Java's format, and programs compare that
 //! text.
 
-use std::fmt::Write;
-
-/// Appends a double as `Double.toString` prints it.
-pub fn write_double(out: &mut String, value: f64) {
-    if value.is_finite() {
-        let magnitude = value.abs();
-        if magnitude == 0.0 || (1e-3..1e7).contains(&magnitude) {
-            write_plain(out, |out| write!(out, "{value}"));
-        } else if magnitude.to_bits() < 10 {
-            // Java prints at least two digits. Only for these tiny values can two be closer than one.
-            write_scientific(out, &format!("{value:.1e}"));
-        } else {
-            write_scientific(out, &format!("{value:e}"));
-        }
-    } else {
-        out.push_str(non_finite_text(value));
-    }
-}
-
-/// Appends a float as `Float.toString` prints it.
-pub fn write_float(out: &mut String, value: f32) {
-    if value.is_finite() {
-        let magnitude = value.abs();
-        if magnitude == 0.0 || (1e-3..1e7).contains(&magnitude) {
-            write_plain(out, |out| write!(out, "{value}"));
-        } else if magnitude.to_bits() < 10 {
-            // Java prints at least two digits. Only for these tiny values can two be closer than one.
-            write_scientific(out, &format!("{value:.1e}"));
-        } else {
-            write_scientific(out, &format!("{value:e}"));
-        }
-    } else {
-        out.push_str(non_finite_text(f64::from(value)));
-    }
-}
-
-fn non_finite_text(value: f64) -> &'static str {
-    if value.is_nan() {
-        "NaN"
-    } else if value > 0.0 {
-        "Infinity"
-    } else {
-        "-Infinity"
-    }
-}
-
-fn write_plain(out: &mut String, write: impl FnOnce(&mut String) -> std::fmt::Result) {
-    let from = out.len();
-    // Writing to a String cannot fail.
-    let _ = write(out);
-    if !out[from..].contains('.') {
-        out.push_str(".0");
-    }
-}
-
-/// Turns Rust's `1.5e10` or `1e10` into Java's `1.5E10` and `1.0E10`.
-fn write_scientific(out: &mut String, text: &str) {
-    let (digits, exponent) = text.split_once('e').unwrap_or((text, "0"));
-    out.push_str(digits);
-    if !digits.contains('.') {
-        out.push_str(".0");
-    }
-    out.push('E');
-    out.push_str(exponent);
-}
+pub use andiron_java::number::{write_double, write_float};
 
 /// Appends a decimal in plain notation.
 pub fn write_decimal(out: &mut String, unscaled: i128, scale: i8) {

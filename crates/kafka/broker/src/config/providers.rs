@@ -2,6 +2,7 @@
 
 use std::path::{Component, Path};
 
+use andiron_java::regex::Pattern;
 use andiron_metadata::config::{properties, text};
 
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
@@ -72,7 +73,7 @@ impl Providers {
             Some("DirectoryConfigProvider") => read_file(&Path::new(path).join(key), setting("param.allowed.paths")),
             Some("EnvVarConfigProvider") => {
                 if let Some(pattern) = setting("param.allowlist.pattern")
-                    && !regex::Regex::new(&format!("^(?:{pattern})$")).is_ok_and(|pattern| pattern.is_match(key))
+                    && !Pattern::whole(pattern).is_ok_and(|pattern| pattern.is_match(key) == Ok(true))
                 {
                     return Err("the variable does not match the provider's allowlist.pattern".to_owned());
                 }

@@ -1,7 +1,7 @@
 //! The iteration order of Java's hash maps, on which the results of Apache Kafka's assignors depend.
 
-pub(crate) use andiron_protocol::java::sort;
-use andiron_protocol::java::{string_hash, table_size};
+pub(crate) use andiron_java::hash::sort;
+use andiron_java::hash::{string_hash, table_size};
 use uuid::Uuid;
 
 /// Something with a `hashCode`.

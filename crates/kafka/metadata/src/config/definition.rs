@@ -134,7 +134,8 @@ impl Definition {
                 Err(_) => return complain(value, "Not a number of type LONG"),
             },
             Kind::Double => match text.parse::<f64>() {
-                Ok(number) => java_double(number),
+                Ok(number) if number.is_finite() => andiron_java::number::double(number),
+                Ok(number) => number.to_string(),
                 Err(_) => return complain(value, "Not a number of type DOUBLE"),
             },
             Kind::List => {
@@ -239,19 +240,6 @@ fn is_offset_reset(value: &str) -> bool {
 pub(crate) fn elements(list: &str) -> impl Iterator<Item = &str> {
     let list = list.trim();
     list.split(',').map(str::trim).filter(move |_| !list.is_empty())
-}
-
-/// A double as Java prints it: with a fraction always, and with an exponent outside a thousandth to ten millions.
-fn java_double(number: f64) -> String {
-    let size = number.abs();
-    if size == 0.0 || (1e-3..1e7).contains(&size) || !number.is_finite() {
-        return format!("{number:?}");
-    }
-    let text = format!("{number:E}");
-    match text.split_once('E') {
-        Some((digits, exponent)) if !digits.contains('.') => format!("{digits}.0E{exponent}"),
-        _ => text,
-    }
 }
 
 /// A table of configs by name.

@@ -103,24 +103,10 @@ fn quoted(text: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     f.write_char('"')
 }
 
-/// A number as Java prints it: always with a point, and with an exponent below 0.001 and from ten million on.
+/// Writes a double as Jackson does: `NaN` and the infinities are strings.
 fn real(value: f64, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    if value.is_nan() {
-        return f.write_str("\"NaN\"");
-    }
-    if value.is_infinite() {
-        return f.write_str(if value > 0.0 { "\"Infinity\"" } else { "\"-Infinity\"" });
-    }
-    let size = value.abs();
-    if size == 0.0 || (1e-3..1e7).contains(&size) {
-        return write!(f, "{value:?}");
-    }
-    let digits = format!("{value:e}");
-    match digits.split_once('e') {
-        Some((mantissa, exponent)) if mantissa.contains('.') => write!(f, "{mantissa}E{exponent}"),
-        Some((mantissa, exponent)) => write!(f, "{mantissa}.0E{exponent}"),
-        None => f.write_str(&digits),
-    }
+    let text = andiron_java::number::double(value);
+    if value.is_finite() { f.write_str(&text) } else { write!(f, "\"{text}\"") }
 }
 
 /// A field's value as JSON. `None` of a nullable field is null.

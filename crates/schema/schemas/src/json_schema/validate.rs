@@ -7,7 +7,7 @@ mod unevaluated;
 use std::cmp::Ordering;
 use std::collections::{HashMap, HashSet};
 
-use fancy_regex::Regex;
+use andiron_java::regex::Pattern;
 
 use super::format::{self, Draft};
 use super::locate::{Documents, Location, is_meta_schema};
@@ -69,7 +69,7 @@ pub struct Validator<'a> {
     checks_unevaluated: bool,
     /// For each child of the current value, whether it has been evaluated. `None` unless a keyword depends on that.
     evaluated: Option<Vec<bool>>,
-    patterns: HashMap<&'a str, Option<Regex>>,
+    patterns: HashMap<&'a str, Option<Pattern>>,
     steps: usize,
     depth: usize,
     /// Why validation was aborted. `not` and `anyOf` must not treat that as a mismatch.
@@ -189,7 +189,7 @@ impl<'a> Validator<'a> {
     }
 
     fn matches(&mut self, pattern: &'a str, text: &str) -> Result<bool, Mismatch> {
-        let regex = self.patterns.entry(pattern).or_insert_with(|| Regex::new(pattern).ok());
+        let regex = self.patterns.entry(pattern).or_insert_with(|| Pattern::unicode(pattern).ok());
         let matched = regex.as_ref().and_then(|regex| regex.is_match(text).ok());
         matched.ok_or_else(|| self.give_up(format!("the pattern {pattern} cannot be evaluated")))
     }

@@ -194,7 +194,7 @@ impl Cluster {
     /// `orders` also matches `orders-eu`.
     fn pattern(&self) -> Result<Option<impl Fn(&TopicInfo) -> bool>, SparkError> {
         let Subscription::Pattern(pattern) = &self.options.subscription else { return Ok(None) };
-        let regex = fancy_regex::Regex::new(pattern).map_err(|e| {
+        let regex = andiron_java::regex::Pattern::new(pattern).map_err(|e| {
             topics_failed(&MetadataError::InvalidPattern { pattern: pattern.clone(), reason: e.to_string() })
         })?;
         let internal =

@@ -7,7 +7,8 @@ use andiron_catalog::ddl::in_backticks;
 use andiron_catalog::partitions::{self, Partition};
 use andiron_catalog::tables::{CATALOG, Statistics, TableEntry};
 use andiron_catalog::{Definition, views};
-use andiron_connectors::formats::files::partitions::NULL_PARTITION;
+use andiron_connectors::folders::NULL_PARTITION;
+use andiron_java::regex::Pattern;
 use andiron_plan::spec::{NameParts, Options, SchemaMode, StructType};
 use andiron_resolver::ResolverSession;
 use andiron_store::Location;
@@ -282,11 +283,12 @@ pub(super) fn as_text(session: &ResolverSession, facts: Facts) -> Vec<(&'static 
 /// The pairs sorted by key, with a placeholder for each value that may be a secret.
 pub(super) fn without_secrets(session: &ResolverSession, pairs: &Options) -> Options {
     let patterns = REDACTION_PATTERNS.iter().filter_map(|key| session.conf().get(key));
-    let patterns = Vec::from_iter(patterns.map(|pattern| regex::Regex::new(&pattern).ok()));
+    let patterns = Vec::from_iter(patterns.map(|pattern| Pattern::unicode(&pattern).ok()));
     let shown = |(key, value): &(String, String)| {
-        // A pattern that only Java can read hides everything.
-        let matches =
-            |pattern: &Option<regex::Regex>| pattern.as_ref().is_none_or(|it| it.is_match(key) || it.is_match(value));
+        // A pattern that is invalid or cannot be evaluated hides everything.
+        let matches = |pattern: &Option<Pattern>| {
+            pattern.as_ref().is_none_or(|it| [key, value].iter().any(|text| it.is_match(text).unwrap_or(true)))
+        };
         (key.clone(), if patterns.iter().any(matches) { REDACTED } else { redacted(key, value) }.to_owned())
     };
     Vec::from_iter(BTreeMap::from_iter(pairs.iter().map(shown)))

@@ -2,6 +2,7 @@
 
 use andiron_catalog::tables::TableEntry;
 use andiron_catalog::{GLOBAL_DATABASE, catalogs, databases, ddl, namespaces, partitions, restriction, tables, views};
+use andiron_java::regex::Pattern;
 use andiron_plan::spec::{Expr, NameParts, Show, View};
 use andiron_plan::types::{quote_if_needed, tree_string};
 use andiron_resolver::ResolverSession;
@@ -73,9 +74,9 @@ pub(super) async fn run(session: &ResolverSession, statement: &Show) -> Rows {
 pub(super) fn matching(mut names: Vec<String>, pattern: Option<&str>) -> Vec<String> {
     if let Some(pattern) = pattern {
         let compiled =
-            |pattern: &str| regex::Regex::new(&format!("(?i)^(?:{})$", pattern.trim().replace('*', ".*"))).ok();
+            |pattern: &str| Pattern::unicode(&format!("(?i)^(?:{})$", pattern.trim().replace('*', ".*"))).ok();
         let alternatives = Vec::from_iter(pattern.split('|').filter_map(compiled));
-        names.retain(|name| alternatives.iter().any(|pattern| pattern.is_match(name)));
+        names.retain(|name| alternatives.iter().any(|pattern| pattern.is_match(name) == Ok(true)));
     }
     names.sort();
     names

@@ -3,6 +3,7 @@
 use andiron_function_def::murmur::murmur3;
 use andiron_function_def::summary::{Summary, SummaryCall, SummaryDef, SummaryResult, aggregate};
 use andiron_function_def::table::{Arg, ReturnType, bytes, numbers};
+use andiron_java::random::Random;
 use andiron_values::SparkError;
 use andiron_values::error::mismatch;
 use andiron_values::limits::COUNT_MIN_COUNTERS_MAX;
@@ -47,19 +48,12 @@ fn create(call: &SummaryCall<'_>) -> SummaryResult {
             "a count-min sketch of more than {COUNT_MIN_COUNTERS_MAX} counters"
         )));
     }
+    let mut random = Random::new(i64::from(seed as i32).cast_unsigned());
     Ok(Box::new(CountMin {
-        factors: java_random(seed as i32).take(depth).collect(),
+        factors: (0..depth).map(|_| random.below(i32::MAX).into()).collect(),
         width,
         counters: vec![0; width * depth],
     }))
-}
-
-/// The results of `nextInt(Integer.MAX_VALUE)` of a `java.util.Random`.
-fn java_random(seed: i32) -> impl Iterator<Item = i64> {
-    const MULTIPLIER: i64 = 0x5_DEEC_E66D;
-    let next = |state: &i64| Some(state.wrapping_mul(MULTIPLIER).wrapping_add(11) & ((1 << 48) - 1));
-    let states = std::iter::successors(next(&(i64::from(seed) ^ MULTIPLIER)), next);
-    states.map(|state| state >> 17).filter(|value| *value < i32::MAX.into())
 }
 
 impl CountMin {

@@ -3,6 +3,8 @@
 
 use std::rc::Rc;
 
+use andiron_java::regex::Pattern;
+
 use super::super::difference::Change::*;
 use super::super::{Additional, Kind, ObjectRules, SchemaId};
 use super::{CompareResult, Comparison, Differences, SchemaRef, steps};
@@ -134,7 +136,7 @@ impl Comparison<'_> {
     /// The subschema that applies to a property that `properties` does not list.
     fn covering(&self, at: SchemaRef, rules: &ObjectRules, name: &str) -> Option<SchemaId> {
         let matches = |pattern: &str| {
-            fancy_regex::Regex::new(pattern).ok().and_then(|pattern| pattern.is_match(name).ok()).unwrap_or_default()
+            Pattern::unicode(pattern).ok().and_then(|pattern| pattern.is_match(name).ok()).unwrap_or_default()
         };
         let by_pattern = rules.patterns.iter().find(|(pattern, _)| matches(pattern));
         by_pattern.map(|(_, id)| *id).or_else(|| self.covering_rest(at, rules.additional, rules.unevaluated))

@@ -25,7 +25,7 @@ pub(super) fn refuse_loop(name: &str, subscription: &Subscription) -> Result<(),
         Subscription::Topics(names) => names.iter().any(|read| read == name),
         Subscription::Assign(partitions) => partitions.iter().any(|at| &*at.topic == name),
         Subscription::Pattern(pattern) => {
-            fancy_regex::Regex::new(pattern).is_ok_and(|regex| regex.is_match(name).unwrap_or(false))
+            andiron_java::regex::Pattern::new(pattern).is_ok_and(|regex| regex.is_match(name).unwrap_or(false))
         }
     };
     if is_read {

@@ -9,7 +9,7 @@ use arrow::compute::{self, SortOptions};
 use arrow::datatypes::DataType;
 
 use super::lists::KeyEncoder;
-use super::regex::{Patterns, parts};
+use super::regex::Patterns;
 use super::table::{
     ArrayResult, Call, ListOffsets, Settings, cast_if_needed, each_boolean, list, map, nulls_of, pair_of, range,
     take_index, text,
@@ -246,8 +246,8 @@ pub fn str_to_map(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     for row in 0..call.rows {
         let valid = nulls.as_ref().is_none_or(|nulls| nulls.is_valid(row));
         if valid {
-            for pair in parts(outer.get(call.name, pair_delimiters.value(row))?, values.value(row), -1)? {
-                let pair = parts(inner.get(call.name, key_delimiters.value(row))?, pair, 2)?;
+            for pair in outer.get(call.name, pair_delimiters.value(row))?.split(values.value(row), -1)? {
+                let pair = inner.get(call.name, key_delimiters.value(row))?.split(pair, 2)?;
                 keys.append_value(pair.first().copied().unwrap_or(""));
                 items.append_option(pair.get(1));
             }

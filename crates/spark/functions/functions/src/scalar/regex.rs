@@ -1,16 +1,11 @@
-//! Regular expression functions and SQL's LIKE. Patterns have the syntax of `java.util.regex`. `syntax` parses them,
-//! and `matcher` runs them as an automaton where that gives Java's matches, and otherwise by backtracking.
+//! Regular expression functions and SQL's LIKE. Patterns have the syntax of `java.util.regex`.
 
-mod automaton;
-mod backtrack;
-mod classes;
 mod like;
 mod matcher;
-mod program;
-mod syntax;
 
 use std::sync::Arc;
 
+use andiron_java::regex::Match;
 use andiron_values::{Exception, SparkError};
 use arrow::array::{ArrayRef, StringViewBuilder};
 use arrow::datatypes::Int32Type;
@@ -20,7 +15,7 @@ use super::table::{
     text,
 };
 use like::like;
-use matcher::{Match, Regex};
+use matcher::Regex;
 
 use Arg::{Int, Text};
 use Nulls::{Always, Given};
@@ -60,26 +55,6 @@ fn rlike(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
     })
 }
 
-/// Splits `text` at the matches, into at most `limit` parts if that is positive. Trailing empty parts are kept.
-pub(crate) fn parts<'t>(regex: &mut Regex, text: &'t str, limit: i32) -> Result<Vec<&'t str>, SparkError> {
-    let max_parts = usize::try_from(limit).ok().filter(|limit| *limit > 0);
-    let mut parts = Vec::new();
-    let mut from = 0;
-    regex.each_match(text, false, |found| {
-        if max_parts.is_some_and(|max_parts| parts.len() + 1 >= max_parts) {
-            return Ok(false);
-        }
-        // An empty match at the start does not split.
-        if found.range().end > 0 {
-            parts.push(&text[from..found.range().start]);
-            from = found.range().end;
-        }
-        Ok(true)
-    })?;
-    parts.push(&text[from..]);
-    Ok(parts)
-}
-
 /// `split` with an empty pattern returns single characters. With a limit, the last part is the rest of the string.
 fn split_characters(text: &str, limit: i32, out: &mut StringViewBuilder) {
     let max_parts = usize::try_from(limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
@@ -111,7 +86,7 @@ fn split(call: &Call<'_>, args: &[ArrayRef]) -> ArrayResult {
             return Ok(true);
         }
 
-        for part in parts(patterns.get(call.name, pattern)?, value, limit)? {
+        for part in patterns.get(call.name, pattern)?.split(value, limit)? {
             out.append_value(part);
         }
         Ok(true)

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use andiron_java::random::Random;
 use andiron_values::SparkError;
 use arrow::array::{ArrayRef, Float64Array, StructArray};
 use arrow::datatypes::DataType;
@@ -11,28 +12,8 @@ use super::{Summary, from_doubles, take};
 /// The seed with which Spark breaks ties between equally close bins.
 const SEED: u64 = 31183;
 
-/// The linear congruential generator that `java.util.Random` specifies.
-#[derive(Debug)]
-struct JavaRandom(u64);
-
-impl JavaRandom {
-    const MULTIPLIER: u64 = 0x5_DEEC_E66D;
-
-    fn new(seed: u64) -> Self {
-        Self(seed ^ Self::MULTIPLIER)
-    }
-
-    fn double(&mut self) -> f64 {
-        let [high, low] = [26, 27].map(|bits| {
-            self.0 = self.0.wrapping_mul(Self::MULTIPLIER).wrapping_add(11) % (1 << 48);
-            self.0 >> (48 - bits)
-        });
-        ((high << 27) + low) as f64 / (1u64 << 53) as f64
-    }
-}
-
 /// Returns the index of the bin that is closest to its predecessor.
-fn closest(bins: &[(f64, f64)], random: &mut JavaRandom) -> usize {
+fn closest(bins: &[(f64, f64)], random: &mut Random) -> usize {
     let gap = |index: usize| bins[index].0 - bins[index - 1].0;
     let (mut best, mut ties) = (1, 1.0);
     for index in 2..bins.len() {
@@ -51,12 +32,12 @@ pub(super) struct Histogram {
     bins_max: u32,
     /// The centre and the height of each bin, sorted.
     bins: Vec<(f64, f64)>,
-    random: JavaRandom,
+    random: Random,
 }
 
 impl Histogram {
     pub(super) fn new(bins_max: u32) -> Self {
-        Self { bins_max, bins: Vec::new(), random: JavaRandom::new(SEED) }
+        Self { bins_max, bins: Vec::new(), random: Random::new(SEED) }
     }
 
     fn trim(&mut self) {

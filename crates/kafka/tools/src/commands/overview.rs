@@ -1,0 +1,100 @@
+//! Kafka's tools by what they are for: the list below `andiron --help`, and the help of one of them.
+
+use crate::scripts::{Syntax, TOOLS};
+
+/// The tools in groups, each with what it does in a few words.
+const GROUPS: &[(&str, &[(&str, &str)])] = &[
+    (
+        "Server",
+        &[
+            ("kafka-server-start", "Start a broker from a server.properties; -daemon in the background"),
+            ("kafka-server-stop", "Stop the brokers started by kafka-server-start"),
+            ("kafka-storage", "Format log directories, print cluster ids"),
+        ],
+    ),
+    (
+        "Topics and records",
+        &[
+            ("kafka-topics", "Create, list, describe, change and delete topics"),
+            ("kafka-console-producer", "Send lines of standard input to a topic"),
+            ("kafka-console-consumer", "Print the records of a topic"),
+            ("kafka-get-offsets", "Print where partitions begin and end"),
+            ("kafka-delete-records", "Delete records up to an offset"),
+            ("kafka-dump-log", "Print the records of a log file"),
+        ],
+    ),
+    (
+        "Groups and transactions",
+        &[
+            ("kafka-consumer-groups", "List and describe consumer groups, show their lag, reset their offsets"),
+            ("kafka-groups", "List groups of all types"),
+            ("kafka-transactions", "List and describe transactions, end hanging ones"),
+        ],
+    ),
+    (
+        "Configs and access",
+        &[
+            ("kafka-configs", "Show and change configs of topics, brokers, groups, users and clients"),
+            ("kafka-acls", "List, add and remove access control lists"),
+            ("kafka-features", "Show and change the features of the cluster"),
+        ],
+    ),
+    (
+        "Cluster",
+        &[
+            ("kafka-cluster", "Print the cluster id, list endpoints, unregister brokers"),
+            ("kafka-broker-api-versions", "Print the API versions of each broker"),
+            ("kafka-metadata-quorum", "Describe the quorum of controllers, add and remove controllers"),
+            ("kafka-log-dirs", "Show the log directories and the size of each replica"),
+            ("kafka-reassign-partitions", "Move partitions between brokers and log directories"),
+            ("kafka-leader-election", "Elect new leaders for partitions"),
+        ],
+    ),
+    (
+        "Measurements",
+        &[
+            ("kafka-producer-perf-test", "Measure how fast records are written"),
+            ("kafka-consumer-perf-test", "Measure how fast records are read"),
+            ("kafka-e2e-latency", "Measure the time from a producer to a consumer"),
+            ("kafka-verifiable-producer", "Write numbered records and report each"),
+            ("kafka-verifiable-consumer", "Read records and report each"),
+        ],
+    ),
+];
+
+/// All tools, a line each.
+pub fn overview() -> String {
+    let width = TOOLS.iter().map(|tool| tool.name.len()).max().unwrap_or(0);
+    let mut text = "Kafka's tools, with their own options (andiron help kafka-topics):".to_owned();
+    for (group, tools) in GROUPS {
+        text.push_str(&format!("\n  {group}\n"));
+        for (tool, about) in *tools {
+            text.push_str(&format!("    {tool:width$}  {about}\n"));
+        }
+    }
+    text
+}
+
+/// Prints the help of a tool on standard output; whether there is one of this name.
+pub fn help(name: &str) -> bool {
+    match crate::scripts::find(name).map(|tool| &tool.syntax) {
+        Some(Syntax::Options(spec)) => crate::print::write(format_args!("{}\n\n{}", spec.about, spec.help())),
+        Some(Syntax::Arguments(parser)) => parser.help(None),
+        None => return false,
+    }
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_tool_stands_in_one_group() {
+        let mut listed: Vec<&str> = GROUPS.iter().flat_map(|(_, tools)| *tools).map(|(name, _)| *name).collect();
+        let mut tools: Vec<&str> = TOOLS.iter().map(|tool| tool.name).collect();
+        listed.sort_unstable();
+        tools.sort_unstable();
+        assert_eq!(listed, tools);
+    }
+}

@@ -1,0 +1,233 @@
+//! What a broker tells of its cluster: topics, consumer groups, log directories.
+
+use std::collections::{BTreeSet, HashMap};
+use std::net::{TcpStream, ToSocketAddrs as _};
+use std::path::Path;
+use std::time::Duration;
+
+use andiron_client::admin::{PartitionDescription, Quorum};
+use andiron_client::{Admin, AdminError, Client, ClientConfig, OffsetSpec, TopicPartition};
+use andiron_protocol::ErrorCode;
+use anyhow::{Context as _, bail};
+
+use crate::load_properties;
+use crate::scripts::get_offsets;
+
+const CONNECT_MAX: Duration = Duration::from_secs(3);
+/// How long one call may take with all its retries, unless the properties say otherwise.
+const CALL_MAX_MS: &str = "10000";
+/// A quorum without a leader does not answer.
+const QUORUM_WAIT_MAX: Duration = Duration::from_secs(3);
+const PARTITIONS_PER_ANSWER: i32 = 2000;
+
+/// A cluster.
+pub struct Kafka {
+    pub(super) cluster_id: String,
+    /// Node ids and addresses.
+    pub(super) brokers: Vec<(i32, String)>,
+    /// The listed brokers that accept no connection. While there is one, the groups are not known.
+    pub unreachable: Vec<i32>,
+    /// `None` if no leader of the controller quorum answers.
+    pub(super) quorum: Option<Quorum>,
+    /// Whether the user may describe the cluster. Otherwise the quorum, the directories and all sizes are unknown.
+    pub(super) is_authorized: bool,
+    pub(super) dirs: Vec<Dir>,
+    pub(super) topics: Vec<Topic>,
+    pub(super) groups: Vec<Group>,
+}
+
+/// A log directory of a broker.
+pub(super) struct Dir {
+    pub(super) broker: i32,
+    pub(super) path: String,
+    /// The bytes of the replicas in it.
+    pub(super) size: i64,
+    /// The bytes of the disk, and those that are free.
+    pub(super) space: Option<(i64, i64)>,
+    pub(super) error: Option<String>,
+}
+
+pub(super) struct Topic {
+    pub(super) name: String,
+    pub(super) internal: bool,
+    pub(super) partitions: Vec<Partition>,
+    /// The bytes of all replicas.
+    pub(super) size: i64,
+}
+
+/// A partition with its offsets, as far as its leader tells them.
+pub(super) struct Partition {
+    pub(super) number: i32,
+    pub(super) start: Option<i64>,
+    pub(super) end: Option<i64>,
+    /// `None` if there is none, or it is unreachable.
+    pub(super) leader: Option<i32>,
+    pub(super) replicas: Vec<i32>,
+    pub(super) isr: Vec<i32>,
+}
+
+pub(super) struct Group {
+    pub(super) name: String,
+    pub(super) state: String,
+    /// Records behind the committed offsets; none without any.
+    pub(super) lag: Option<i64>,
+    pub(super) topics: Vec<String>,
+}
+
+impl Partition {
+    fn is_under_replicated(&self) -> bool {
+        self.isr.len() < self.replicas.len()
+    }
+}
+
+impl Topic {
+    /// Records by their offsets; transactions and compaction leave fewer.
+    pub(super) fn records(&self) -> Option<i64> {
+        self.partitions.iter().map(|p| Some(p.end? - p.start?)).sum()
+    }
+}
+
+/// A client for the broker; an error at once if nothing listens there.
+pub fn admin(bootstrap_server: &str, command_config: Option<&Path>) -> anyhow::Result<Admin> {
+    let mut properties = vec![("default.api.timeout.ms".to_owned(), CALL_MAX_MS.to_owned())];
+    if let Some(file) = command_config {
+        let given = load_properties(&file.to_string_lossy());
+        properties.extend(given.map_err(|why| anyhow::anyhow!("cannot read {}: {}", file.display(), why.text()))?);
+    }
+    properties.push(("bootstrap.servers".to_owned(), bootstrap_server.to_owned()));
+    let config = ClientConfig::from_properties(properties).context("--bootstrap-server")?;
+    if !config.bootstrap.iter().any(listens) {
+        bail!(
+            "no server answers on {bootstrap_server}; start one with `andiron serve`, or name another with --bootstrap-server"
+        );
+    }
+    Ok(Client::new(config).admin())
+}
+
+fn listens(address: &andiron_client::Address) -> bool {
+    let mut found = (address.host.as_str(), address.port).to_socket_addrs().ok().into_iter().flatten();
+    found.any(|address| TcpStream::connect_timeout(&address, CONNECT_MAX).is_ok())
+}
+
+impl Kafka {
+    /// The partitions that are offline or under-replicated.
+    pub(super) fn unhealthy(&self) -> impl Iterator<Item = (&Topic, &Partition)> {
+        let all = self.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)));
+        all.filter(|(_, partition)| partition.leader.is_none() || partition.is_under_replicated())
+    }
+
+    /// The numbers of under-replicated and of offline partitions, including those of internal topics.
+    pub(super) fn unhealthy_counts(&self) -> (usize, usize) {
+        let all = || self.topics.iter().flat_map(|topic| &topic.partitions);
+        (all().filter(|p| p.is_under_replicated()).count(), all().filter(|p| p.leader.is_none()).count())
+    }
+
+    pub(super) async fn ask(admin: &Admin) -> anyhow::Result<Kafka> {
+        let cluster = admin.describe_cluster(false).await.context(
+            "the server does not answer as a Kafka broker; for TLS or SASL, check the settings of --command-config",
+        )?;
+        let (mut reachable, mut unreachable) = (Vec::new(), Vec::new());
+        for (broker, _) in &cluster.brokers {
+            let is_reachable = cluster.brokers.len() == 1 || listens(&broker.address);
+            if is_reachable { reachable.push(broker.id) } else { unreachable.push(broker.id) }
+        }
+        let quorum = tokio::time::timeout(QUORUM_WAIT_MAX, admin.describe_quorum()).await.ok().and_then(Result::ok);
+        let (is_authorized, (dirs, sizes)) = match dirs(admin, &reachable).await {
+            Err(AdminError::Refused { code: ErrorCode::ClusterAuthorizationFailed, .. }) => (false, Default::default()),
+            described => (true, described?),
+        };
+        let topics = topics(admin, &sizes, &unreachable).await?;
+        let groups = if unreachable.is_empty() { groups(admin, &topics).await? } else { Vec::new() };
+        let brokers = cluster.brokers.iter().map(|(broker, _)| (broker.id, broker.address.to_string())).collect();
+        Ok(Kafka { cluster_id: cluster.cluster_id, brokers, unreachable, quorum, is_authorized, dirs, topics, groups })
+    }
+}
+
+/// The log directories, and the bytes of each topic in all of them.
+async fn dirs(admin: &Admin, brokers: &[i32]) -> Result<(Vec<Dir>, HashMap<String, i64>), AdminError> {
+    let (mut dirs, mut sizes) = (Vec::new(), HashMap::new());
+    for &broker in brokers {
+        let space = admin.log_dir_space(broker).await?;
+        for dir in admin.describe_log_dirs(broker).await? {
+            let space = space.iter().find(|of| of.path == dir.path).map(|space| (space.total, space.usable));
+            for replica in &dir.replicas {
+                *sizes.entry(replica.partition.topic.to_string()).or_insert(0) += replica.size;
+            }
+            let size = dir.replicas.iter().map(|replica| replica.size).sum();
+            let error = (!dir.error.is_none()).then(|| format!("{:?}", dir.error));
+            dirs.push(Dir { broker, path: dir.path, size, space, error });
+        }
+    }
+    Ok((dirs, sizes))
+}
+
+async fn topics(admin: &Admin, sizes: &HashMap<String, i64>, unreachable: &[i32]) -> anyhow::Result<Vec<Topic>> {
+    let is_led = |partition: &PartitionDescription| partition.leader.is_some_and(|id| !unreachable.contains(&id));
+    let names: Vec<String> = admin.list_topics().await?.into_iter().map(|topic| topic.name).collect();
+    let described = admin.describe_topics(&names, PARTITIONS_PER_ANSWER).await?;
+    // One that was deleted meanwhile is left out.
+    let described: Vec<_> = described.into_iter().filter_map(|(_, topic)| topic.ok()).collect();
+    let led = described.iter().flat_map(|topic| {
+        let led = topic.partitions.iter().filter(|partition| is_led(partition));
+        led.map(|partition| TopicPartition::new(topic.name.as_str(), partition.partition))
+    });
+    let led: Vec<TopicPartition> = led.collect();
+    let starts = known_offsets(admin, &led, OffsetSpec::Earliest).await;
+    let ends = known_offsets(admin, &led, OffsetSpec::Latest).await;
+    let topic = |topic: andiron_client::admin::TopicDescription| {
+        let partition = |described: &PartitionDescription| {
+            let number = described.partition;
+            let at = TopicPartition::new(topic.name.as_str(), number);
+            Partition {
+                number,
+                start: starts.get(&at).copied(),
+                end: ends.get(&at).copied(),
+                leader: described.leader.filter(|_| is_led(described)),
+                replicas: described.replicas.clone(),
+                isr: described.isr.clone(),
+            }
+        };
+        Topic {
+            internal: topic.internal,
+            partitions: topic.partitions.iter().map(partition).collect(),
+            size: sizes.get(&topic.name).copied().unwrap_or(0),
+            name: topic.name,
+        }
+    };
+    let mut topics: Vec<Topic> = described.into_iter().map(topic).collect();
+    topics.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(topics)
+}
+
+async fn known_offsets(admin: &Admin, of: &[TopicPartition], at: OffsetSpec) -> HashMap<TopicPartition, i64> {
+    if of.is_empty() {
+        return HashMap::new();
+    }
+    let listed = get_offsets::list(admin, of, at).await;
+    listed.into_iter().filter_map(|(partition, offset)| Some((partition, offset.ok()??))).collect()
+}
+
+async fn groups(admin: &Admin, topics: &[Topic]) -> anyhow::Result<Vec<Group>> {
+    let end = |at: &TopicPartition| {
+        let topic = topics.iter().find(|topic| *topic.name == *at.topic)?;
+        topic.partitions.iter().find(|partition| partition.number == at.partition)?.end
+    };
+    let mut groups = Vec::new();
+    for group in admin.list_groups(&[], &[]).await? {
+        if !(group.protocol.is_empty() || group.protocol == "consumer") {
+            continue;
+        }
+        // A group that is deleted meanwhile has no offsets.
+        let committed = admin.group_offsets(&group.group).await?.unwrap_or_default();
+        let behind: Vec<i64> = committed.iter().filter_map(|(at, offset)| Some(end(at)? - offset.offset)).collect();
+        let topics: BTreeSet<String> = committed.keys().map(|at| at.topic.to_string()).collect();
+        groups.push(Group {
+            name: group.group,
+            state: group.state,
+            lag: (!behind.is_empty()).then(|| behind.iter().sum()),
+            topics: topics.into_iter().collect(),
+        });
+    }
+    groups.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(groups)
+}
