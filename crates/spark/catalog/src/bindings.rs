@@ -9,17 +9,18 @@ use std::sync::Arc;
 use andiron_connectors::connector::{
     Capability, Connector, ConnectorSession, Connectors, FileProperty, Pending, SourceRead, TableFormat,
 };
-use andiron_execution::Resolved;
-use andiron_execution::cached::unmarked;
-use andiron_execution::resolved::StreamingTable;
-use andiron_execution::table_scan::{Planned, table_scan};
+use andiron_operators::table_scan::{Planned, table_scan};
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_plan::types::simple_string;
+use andiron_planner::Resolved;
+use andiron_planner::cached::unmarked;
+use andiron_planner::resolved::StreamingTable;
+use andiron_traversal::{Traverse as _, TraversePlan as _};
 use andiron_values::conf::Settings;
 use andiron_values::{SparkError, types};
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session as PlanSession, TableProvider};
-use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, Result as DataFusionResult};
 use datafusion::datasource::{TableType, provider_as_source, source_as_provider};
 use datafusion::logical_expr::{
@@ -290,7 +291,7 @@ fn is_readable_as(latest: &SparkType, existing: &SparkType) -> bool {
 
 fn leaves(plan: &LogicalPlan) -> Result<Vec<Arc<BoundTable>>, SparkError> {
     let mut found = Vec::new();
-    plan.apply_with_subqueries(|node| {
+    plan.apply_into_subqueries(|node| {
         found.extend(BoundTable::of(node));
         Ok(TreeNodeRecursion::Continue)
     })?;
@@ -324,7 +325,7 @@ pub async fn current(session: &dyn BindingSession, rows: &Resolved, is_stored: b
         return Ok(rows.clone());
     }
 
-    let plan = rows.plan.clone().transform_up_with_subqueries(|node| {
+    let plan = rows.plan.clone().transform_up_into_subqueries(|node| {
         let table = BoundTable::of(&node).and_then(|leaf| tables.get(&Arc::as_ptr(&leaf).addr()));
         match (&node, table) {
             (LogicalPlan::TableScan(scan), Some(table)) => scan_as(scan, Arc::clone(table)).map(Transformed::yes),

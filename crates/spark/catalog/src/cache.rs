@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use andiron_execution::Resolved;
-use andiron_execution::cached::CachedRows;
 use andiron_plan::proto::StorageLevel;
 use andiron_plan::spec::{Relation, RelationNode};
 use andiron_plan::with_stack;
+use andiron_planner::Resolved;
+use andiron_planner::cached::CachedRows;
 use andiron_store::Location;
 use andiron_values::conf::Conf;
 use andiron_values::limits::{CACHED_EQUAL_RELATIONS_MAX, CACHED_RELATIONS_MAX};

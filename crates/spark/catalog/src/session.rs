@@ -99,6 +99,14 @@ impl CatalogSession {
         self.shared.connectors
     }
 
+    /// The value of a setting, or else its default, as clients see it.
+    pub fn setting(&self, key: &str) -> Option<String> {
+        match key == settings::WAREHOUSE_DIR.key {
+            true => self.conf.get(key).or_else(|| Some(self.shared.warehouse_dir.display().to_string())),
+            false => self.conf.get_or_default(key),
+        }
+    }
+
     /// The directory of managed tables.
     pub fn warehouse(&self) -> Result<Location, SparkError> {
         let default = &self.shared.warehouse_dir;

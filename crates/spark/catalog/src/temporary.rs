@@ -3,8 +3,8 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use andiron_execution::Resolved;
 use andiron_plan::spec::{SchemaMode, StructType, View};
+use andiron_planner::Resolved;
 use andiron_values::conf::{Conf, Settings};
 use andiron_values::limits::SESSION_RELATIONS_MAX;
 use andiron_values::{SparkError, settings};

@@ -8,13 +8,12 @@ mod sent_rows;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use andiron_execution::cluster::{Cluster, for_workers};
-use andiron_execution::codec::{Codecs, Encoder, Plan, is_shared, with_window_filters_as_columns};
-use andiron_execution::operator::Exec;
-use andiron_functions::call_codec::CallCodec;
+use andiron_operators::codec::{CallCodec, Codecs, Encoder, Plan, is_shared};
+use andiron_operators::operator::Exec;
+use andiron_planner::cluster::{Cluster, for_workers};
 use andiron_python::UserCode;
+use andiron_traversal::Traverse as _;
 use datafusion::common::Result;
-use datafusion::common::tree_node::TreeNode;
 use datafusion::execution::{SessionState, TaskContext};
 use datafusion::logical_expr::LogicalPlan;
 use futures::future::BoxFuture;
@@ -128,8 +127,7 @@ impl Cluster for Session {
             if cores == 0 {
                 return Ok(in_driver(local, "no worker is usable".to_owned()));
             }
-            let optimized = with_window_filters_as_columns(optimized.clone())?;
-            let plan = planner.create_physical_plan(&optimized, &for_workers(state, cores)).await?;
+            let plan = planner.create_physical_plan(optimized, &for_workers(state, cores)).await?;
             Placement::distribute(self, plan, local)
         })
     }

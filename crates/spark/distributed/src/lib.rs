@@ -14,8 +14,8 @@ mod worker;
 use std::io;
 use std::sync::Arc;
 
-use andiron_execution::cluster::Cluster;
-use andiron_execution::codec::{Codec, Codecs};
+use andiron_operators::codec::{Codec, Codecs};
+use andiron_planner::cluster::Cluster;
 use andiron_python::UserCode;
 use datafusion::prelude::SessionContext;
 
@@ -32,9 +32,9 @@ pub struct Node {
 }
 
 impl Node {
-    /// Tasks run in `session`. `codecs` are those of the layers above `execution`.
+    /// Tasks run in `session`. `codecs` are those of the layers above `operators`.
     pub fn new(options: ClusterOptions, session: SessionContext, codecs: &[Codec]) -> io::Result<Self> {
-        let codecs = Arc::new(Codecs([andiron_execution::physical::stages::CODECS, stages::CODECS, codecs].concat()));
+        let codecs = Arc::new(Codecs([andiron_operators::stages::CODECS, stages::CODECS, codecs].concat()));
         let network = network::Network::new(Arc::clone(&options.transport), &options.version, options.timeout)?;
         let driver = driver::Driver::new(&options, Arc::clone(&network), Arc::clone(&codecs), session.task_ctx());
         Ok(Self { driver, worker: worker::Worker::new(&options, network, codecs, session)? })

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use andiron_execution::codec::{Plan, external};
-use andiron_execution::operator::{Exec, Operator};
+use andiron_operators::codec::{Plan, external};
+use andiron_operators::operator::{Exec, Operator};
 use arrow::datatypes::Schema;
 use bytes::Bytes;
 use datafusion::common::{Result, internal_err};

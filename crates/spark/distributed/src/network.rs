@@ -93,7 +93,7 @@ impl Network {
         let mut channels = self.channels.lock();
         if !channels.contains_key(worker) {
             let channel = Endpoint::from_shared(worker.to_string())
-                .map_err(andiron_execution::codec::external)?
+                .map_err(andiron_operators::codec::external)?
                 .executor(Spawner(self.threads.clone()))
                 .http2_keep_alive_interval(self.timeout() / 4)
                 .keep_alive_timeout(self.timeout() * 3 / 4)

@@ -7,10 +7,10 @@ mod explain;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use andiron_execution::codec::{Codecs, Dependency, Locality, Plan};
-use andiron_execution::operator::partition_count;
-use andiron_execution::physical::ConcatenateExec;
-use andiron_execution::physical::stages::{
+use andiron_operators::ConcatenateExec;
+use andiron_operators::codec::{Codecs, Dependency, Locality, Plan};
+use andiron_operators::operator::partition_count;
+use andiron_operators::stages::{
     KeySource, key_sources, merged_input, partitioned_join, shared_id, split_by_input, with_key_sources,
 };
 use andiron_plan::with_stack;

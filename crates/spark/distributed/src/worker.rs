@@ -8,8 +8,7 @@ use std::convert::Infallible;
 use std::io;
 use std::sync::{Arc, Weak};
 
-use andiron_execution::codec::{Codecs, Singletons};
-use andiron_functions::call_codec::CallCodec;
+use andiron_operators::codec::{CallCodec, Codecs, Singletons};
 use andiron_python::UserCode;
 use andiron_values::SparkError;
 use datafusion::common::{Result, internal_err};
@@ -48,7 +47,7 @@ pub(crate) struct Worker {
     service: datafusion_distributed::Worker,
     network: Arc<Network>,
     codecs: Arc<Codecs>,
-    session: SessionContext,
+    session: SessionState,
     context: Arc<TaskContext>,
     singletons: Singletons,
     /// By the hash of their files; the one that was used last comes last.
@@ -85,7 +84,7 @@ impl Worker {
         codecs: Arc<Codecs>,
         session: SessionContext,
     ) -> io::Result<Arc<Self>> {
-        let context = session.task_ctx();
+        let (context, session) = (session.task_ctx(), session.state());
         let cores = context.session_config().target_partitions();
         let info = serde_json::to_string(&WorkerInfo {
             version: options.version.clone(),

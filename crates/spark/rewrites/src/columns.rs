@@ -1,9 +1,9 @@
 //! Adds columns to a plan.
 
-use andiron_execution::column_ids::ColumnIds;
-use andiron_execution::plans::{column, projected};
-use andiron_execution::streaming::aggregate_of;
 use andiron_functions::scalar::effects::{Effects, has_subquery};
+use andiron_planner::column_ids::ColumnIds;
+use andiron_planner::plans::{column, projected};
+use andiron_planner::streaming::aggregate_of;
 use andiron_values::SparkError;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 

@@ -14,10 +14,10 @@ use andiron_values::SparkError;
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{Expr, ExprSchemable as _, FetchType, JoinType, LogicalPlan, lit};
 
-use andiron_execution::column_ids::ColumnIds;
-use andiron_execution::once::Once;
-use andiron_execution::plans::{column, joined, projected};
-use andiron_execution::streaming::is_stream;
+use andiron_planner::column_ids::ColumnIds;
+use andiron_planner::once::Once;
+use andiron_planner::plans::{column, joined, projected};
+use andiron_planner::streaming::is_stream;
 use domain::Domain;
 pub use expressions::{computed, filter, join, membership, subquery, subquery_of};
 use operators::{bound_to, columns, extended, filtered, is_correlated, is_global_aggregate, with_empty_groups};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use andiron_execution::column_ids::ColumnIds;
-use andiron_execution::plans::column;
-use andiron_execution::streaming::row_count;
+use andiron_planner::column_ids::ColumnIds;
+use andiron_planner::plans::column;
+use andiron_planner::streaming::row_count;
 use andiron_values::SparkError;
 use datafusion::functions_aggregate::grouping::grouping;
 use datafusion::logical_expr::utils::enumerate_grouping_sets;

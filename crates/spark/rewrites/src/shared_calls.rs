@@ -2,12 +2,13 @@
 
 use andiron_functions::scalar::effects::Effects;
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
+use andiron_traversal::Traverse as _;
 use andiron_values::SparkError;
-use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
-use andiron_execution::column_ids::ColumnIds;
-use andiron_execution::plans::{column, projected};
+use andiron_planner::column_ids::ColumnIds;
+use andiron_planner::plans::{column, projected};
 
 /// Computes them once above the plan, and replaces them with their columns.
 pub fn computed(ids: &ColumnIds, plan: LogicalPlan, exprs: Vec<&mut Expr>) -> Result<LogicalPlan, SparkError> {

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use andiron_execution::column_ids::ColumnIds;
-use andiron_execution::plans::column;
 use andiron_functions::scalar::effects::Effects;
+use andiron_planner::column_ids::ColumnIds;
+use andiron_planner::plans::column;
+use andiron_traversal::Traverse as _;
 use andiron_values::SparkError;
-use datafusion::common::tree_node::{Transformed, TreeNode as _};
+use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::expr::{Sort, WindowFunction};
 use datafusion::logical_expr::{Expr, LogicalPlan, Window};
 

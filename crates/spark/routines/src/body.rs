@@ -4,17 +4,18 @@ use std::sync::Arc;
 
 use andiron_catalog::cache::Source;
 use andiron_catalog::routines::Function;
-use andiron_execution::Resolved;
 use andiron_functions::scalar::cast::CastRules;
 use andiron_functions::scalar::effects::Effects;
 use andiron_plan::spec::{
     self, CastMode, DataType as SparkType, Literal, Relation, RelationNode as Node, SqlFunction, SubqueryKind,
     SubqueryRef,
 };
+use andiron_planner::Resolved;
 use andiron_rewrites::decorrelate::subquery_of;
+use andiron_traversal::{Traverse as _, TraversePlan as _};
 use andiron_values::SparkError;
 use arrow::datatypes::DataType;
-use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
 /// A resolved body.
@@ -70,7 +71,7 @@ pub fn size(expr: &Expr) -> Result<usize, SparkError> {
     expr.apply(|part| {
         nodes += 1;
         subquery_of(part).map_or(Ok(TreeNodeRecursion::Continue), |rows| {
-            rows.subquery.apply_with_subqueries(|_| {
+            rows.subquery.apply_into_subqueries(|_| {
                 nodes += 1;
                 Ok(TreeNodeRecursion::Continue)
             })

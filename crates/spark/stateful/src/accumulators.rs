@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use andiron_execution::codec::{Blob, Decoder, Encoder, Plan};
-use andiron_execution::streaming::row_count;
+use andiron_operators::codec::{Blob, Decoder, Encoder, Plan};
+use andiron_planner::streaming::row_count;
 use andiron_values::SparkError;
 use arrow::array::{ArrayRef, Int64Array, RecordBatch};
 use arrow::compute::kernels::cmp::gt;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use andiron_execution::codec::{Decoder, Encoder, Plan};
+use andiron_operators::codec::{Decoder, Encoder, Plan};
 use andiron_state::{Chunk, Encoded, Grouped, NEVER, OperatorSpec, Row, ShardKeys, Table, TableSpec};
 use andiron_streaming::OutputMode;
 use andiron_values::SparkError;

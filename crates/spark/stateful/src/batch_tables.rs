@@ -4,9 +4,10 @@ use std::collections::HashMap;
 use std::fmt::Display;
 use std::sync::Arc;
 
-use andiron_execution::cluster::Cluster;
-use andiron_execution::physical::MemoryTable;
-use andiron_execution::resolved::streaming_scan;
+use andiron_operators::MemoryTable;
+use andiron_planner::cluster::Cluster;
+use andiron_planner::resolved::streaming_scan;
+use andiron_traversal::TraversePlan as _;
 use andiron_values::{SparkError, types};
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::SchemaRef;
@@ -105,7 +106,7 @@ impl BatchTables {
         plan: LogicalPlan,
         mut replace: impl FnMut(Leaf) -> Arc<dyn TableProvider>,
     ) -> Result<LogicalPlan, SparkError> {
-        let bound = plan.transform_up_with_subqueries(|node| {
+        let bound = plan.transform_up_into_subqueries(|node| {
             let LogicalPlan::TableScan(scan) = &node else { return Ok(Transformed::no(node)) };
             let source = streaming_scan(&node).map(|source| source.id);
             if source.is_none() && !self.outputs.contains_key(&scan.table_name) {

@@ -1,8 +1,8 @@
 //! `dropDuplicates` and `dropDuplicatesWithinWatermark` of a stream. The state has the keys that were seen.
 
-use andiron_execution::codec::Plan;
-use andiron_execution::physical::used_bytes;
-use andiron_execution::streaming::Deduplicate;
+use andiron_operators::codec::Plan;
+use andiron_operators::used_bytes;
+use andiron_planner::streaming::Deduplicate;
 use andiron_state::{Grouped, NEVER, OperatorSpec, Row, ShardKeys, Table, TableSpec};
 use andiron_streaming::progress::StateOperatorProgress;
 use andiron_values::{SparkError, types};

@@ -13,15 +13,16 @@ mod rows;
 
 use std::sync::Arc;
 
-use andiron_execution::codec::Plan;
-use andiron_execution::optimizer::with_filters_pushed_down;
-use andiron_execution::streaming::{event_time_delay, is_stream};
 use andiron_functions::scalar::effects::Effects;
+use andiron_operators::codec::Plan;
+use andiron_planner::optimizer::with_filters_pushed_down;
+use andiron_planner::streaming::{event_time_delay, is_stream};
 use andiron_state::{OperatorSpec, ShardKeys};
+use andiron_traversal::Traverse as _;
 use andiron_values::SparkError;
 use arrow::datatypes::DataType;
 use datafusion::common::DFSchemaRef;
-use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::{Expr, ExprSchemable as _, Join, JoinType, LogicalPlan};
 use futures::future::BoxFuture;

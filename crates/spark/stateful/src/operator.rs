@@ -3,10 +3,10 @@
 use std::any::Any;
 use std::sync::Arc;
 
-use andiron_execution::cluster;
-use andiron_execution::codec::Plan;
-use andiron_execution::physical::{execute_in_order, used_bytes};
-use andiron_execution::streaming::event_time_delay;
+use andiron_operators::codec::Plan;
+use andiron_operators::{execute_in_order, used_bytes};
+use andiron_planner::cluster;
+use andiron_planner::streaming::event_time_delay;
 use andiron_state::{OperatorSpec, ShardKeys, Table};
 use andiron_streaming::progress::StateOperatorProgress;
 use andiron_values::{Exception, SparkError};

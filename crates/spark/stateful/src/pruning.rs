@@ -4,10 +4,11 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use andiron_execution::physical::observe::CollectMetrics;
-use andiron_execution::streaming::{Deduplicate, event_time_delay, extension};
 use andiron_functions::scalar::effects::has_subquery;
-use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _};
+use andiron_planner::observe::CollectMetrics;
+use andiron_planner::streaming::{Deduplicate, event_time_delay, extension};
+use andiron_traversal::Traverse as _;
+use datafusion::common::tree_node::{Transformed, TransformedResult as _};
 use datafusion::common::{Column, Result};
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 

@@ -5,9 +5,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use andiron_execution::codec::{Decoder, Plan};
-use andiron_execution::physical::python::in_groups;
-use andiron_execution::streaming::{PythonState, StateCall};
+use andiron_operators::codec::{Decoder, Plan};
+use andiron_operators::python::in_groups;
+use andiron_planner::streaming::{PythonState, StateCall};
 use andiron_python::{AsyncTask, Event, Grouping, PythonFunction, PythonSpec, TimeMode};
 use andiron_state::{NEVER, OperatorSpec, ShardKeys, Table, TableSpec};
 use andiron_streaming::limits::TIMER_PAUSE_MS;

@@ -3,20 +3,20 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use andiron_execution::cluster;
-use andiron_execution::physical::execute_in_order;
-use andiron_execution::physical::observe::CollectMetrics;
-use andiron_execution::resolved::{batch_time, varies_by_batch};
-use andiron_execution::streaming::extension;
+use andiron_operators::execute_in_order;
+use andiron_planner::cluster;
+use andiron_planner::observe::CollectMetrics;
+use andiron_planner::resolved::{batch_time, varies_by_batch};
+use andiron_planner::streaming::extension;
 use andiron_state::{OperatorSpec, StateStore, Table};
 use andiron_store::Location;
 use andiron_streaming::OutputMode;
 use andiron_streaming::progress::StateOperatorProgress;
 use andiron_streaming::watermark::Watermarks;
+use andiron_traversal::Traverse as _;
 use andiron_values::conf::Conf;
 use andiron_values::datetime::Zone;
 use andiron_values::{SparkError, settings};
-use datafusion::common::tree_node::TreeNode as _;
 use datafusion::execution::context::SessionContext;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};

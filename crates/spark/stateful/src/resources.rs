@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io;
 use std::sync::Arc;
 
-use andiron_execution::memory::{SpillFolders, check_free_space, pool_bytes};
+use andiron_operators::memory::{SpillFolders, check_free_space, pool_bytes};
 use andiron_state::{Memory, Resources};
 use andiron_values::SparkError;
 use datafusion::execution::SessionState;

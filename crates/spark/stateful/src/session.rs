@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use andiron_execution::codec::Plan;
-use andiron_execution::streaming::SessionAggregate;
+use andiron_operators::codec::Plan;
+use andiron_planner::streaming::SessionAggregate;
 use andiron_state::{NEVER, OperatorSpec, ShardKeys, Table, TableSpec};
 use andiron_streaming::OutputMode;
 use andiron_streaming::progress::StateOperatorProgress;

@@ -3,16 +3,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use andiron_execution::resolved::batch_time::{unmarked, with_marked_conditions_last};
-use andiron_execution::streaming::{
-    ColumnNames, Deduplicate, EventTimes, PythonState, SessionAggregate, Watermark, extension, plan_of,
+use andiron_operators::watermark::EventTimes;
+use andiron_planner::resolved::batch_time::{unmarked, with_marked_conditions_last};
+use andiron_planner::streaming::{
+    ColumnNames, Deduplicate, PythonState, SessionAggregate, Watermark, extension, plan_of,
 };
 use andiron_streaming::OutputMode;
 use andiron_streaming::watermark::Watermarks;
+use andiron_traversal::Traverse as _;
 use andiron_values::SparkError;
 use arrow::datatypes::SchemaRef;
 use datafusion::common::Result as DataFusionResult;
-use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRewriter};
+use datafusion::common::tree_node::{self, Transformed, TreeNodeRewriter};
 use datafusion::datasource::empty::EmptyTable;
 use datafusion::datasource::provider_as_source;
 use datafusion::execution::SessionState;
@@ -31,7 +33,7 @@ use crate::subplan::Subplan;
 
 /// The operator for a plan node, if that keeps state.
 fn operator_of(node: &LogicalPlan, mode: OutputMode) -> Result<Option<Box<dyn Operator>>, SparkError> {
-    let is_stream = andiron_execution::streaming::is_stream;
+    let is_stream = andiron_planner::streaming::is_stream;
     if let Some(node) = extension::<Deduplicate>(node) {
         return Ok(Some(Box::new(Deduplication::new(node)?)));
     }
@@ -149,10 +151,10 @@ impl Stages {
 
         let (plan, names) = without_names(plan, mode)?;
         join::check_all(&unmarked(plan.clone())?)?;
-        let plan = andiron_execution::optimizer::before_staging(with_marked_conditions_last(plan)?, session)?;
+        let plan = andiron_planner::optimizer::before_staging(with_marked_conditions_last(plan)?, session)?;
         let plan = unmarked(join::optimized(plan, session)?)?;
         let mut cutter = Cutter { mode, names, ..Cutter::default() };
-        let rest = Subplan::new(with_pruned_inputs(plan)?.rewrite(&mut cutter)?.data);
+        let rest = Subplan::new(tree_node::TreeNode::rewrite(with_pruned_inputs(plan)?, &mut cutter)?.data);
         let Cutter { stages, watermarks, is_watermark_redefined, .. } = cutter;
         Ok(Self { stages, watermarks, is_watermark_redefined, rest })
     }

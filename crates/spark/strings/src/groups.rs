@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use andiron_execution::plans::{column, projected};
-use andiron_execution::streaming::is_stream;
 use andiron_functions::scalar::string_types::StringKernel;
 use andiron_plan::spec::{GroupKind, RelationNode as Node};
+use andiron_planner::plans::{column, projected};
+use andiron_planner::streaming::is_stream;
 use andiron_values::{SparkError, collation};
 use arrow::datatypes::{DataType, FieldRef};
 use datafusion::functions_aggregate::first_last::first_value;

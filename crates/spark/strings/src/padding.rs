@@ -1,7 +1,7 @@
 //! Comparisons with a CHAR column, for which the shorter operands are padded with spaces.
 
-use andiron_execution::resolved::OutputColumn;
 use andiron_functions::scalar::string_types::StringKernel;
+use andiron_planner::resolved::OutputColumn;
 use andiron_values::conf::Conf;
 use andiron_values::lengths::{self, Lengths};
 use andiron_values::settings;

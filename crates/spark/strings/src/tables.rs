@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use andiron_execution::Resolved;
-use andiron_execution::plans::{column, projected};
-use andiron_execution::resolved::OutputColumn;
 use andiron_functions::scalar::string_types::{Strength, StringKernel};
-use andiron_plan::spec::{StructField, StructType};
+use andiron_plan::spec::{DataType, StructField, StructType};
 use andiron_plan::types::collation::SUPPORTED;
+use andiron_planner::Resolved;
+use andiron_planner::plans::{column, projected};
+use andiron_planner::resolved::OutputColumn;
 use andiron_values::lengths::{self, Lengths};
 use andiron_values::{SparkError, collation, types};
 use arrow::array::{Array as _, ArrayRef, RecordBatch, StringViewArray};
@@ -126,5 +126,14 @@ pub fn for_files(rows: Resolved) -> Result<Resolved, SparkError> {
         }
         column.udt = Some(Arc::new(column.spark_type(&field)?));
         Ok(Some(value.plain()))
+    })
+}
+
+/// The rows with plain strings, for a sink that keeps no collation.
+pub fn without_collations(rows: Resolved) -> Result<Resolved, SparkError> {
+    let plain = |part: &DataType| matches!(part, DataType::Collated(_)).then_some(DataType::String);
+    changed(rows, |column, value| {
+        column.udt = column.udt.take().map(|declared| Arc::new(declared.replaced(&plain)));
+        Ok(collation::occurs_in(&value.data_type).then(|| value.plain()))
     })
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use arrow::error::ArrowError;
-use datafusion::common::DataFusionError;
+use datafusion_common::DataFusionError;
 use serde::{Deserialize, Serialize};
 
 /// The Spark exception that the client raises.
@@ -509,15 +509,10 @@ impl From<andiron_plan::PlanError> for SparkError {
             | PlanError::UnboundParameter { .. } => Exception::Analysis,
         };
 
-        let class = error.error_class();
-        // The `Display` form of a plan error includes the class and SQLSTATE, which are separate fields here.
-        let text = error.to_string();
-        let text = text.strip_prefix(&format!("[{class}] ")).unwrap_or(&text);
-        let message = text.replace(&format!(" SQLSTATE: {}", error.sql_state()), "");
         Self {
             exception,
-            class: Some(class.to_owned()),
-            message,
+            class: Some(error.error_class().to_owned()),
+            message: error.message(),
             sql_state: Some(error.sql_state().into()),
             parameters: error.parameters(),
         }

@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
-use andiron_execution::codec::{Encoded, Plan, external};
-use andiron_execution::operator::{Exec, Operator, lazy, properties};
-use andiron_execution::physical::stored::{Rows, StoredRows, filled};
+use andiron_operators::codec::{Encoded, Plan, external};
+use andiron_operators::operator::{Exec, Operator, lazy, properties};
+use andiron_operators::stored::{Rows, StoredRows, filled};
 use andiron_values::SparkError;
 use datafusion::common::{DataFusionError, Result, internal_err};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};

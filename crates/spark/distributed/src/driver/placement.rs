@@ -4,13 +4,14 @@
 use std::fmt;
 use std::sync::Arc;
 
-use andiron_execution::cluster::Cluster;
-use andiron_execution::codec::{Plan, SENT_BYTES_MAX};
-use andiron_execution::operator::{Exec, Operator};
-use andiron_execution::physical::stages::{plain, runnable};
+use andiron_operators::codec::{Plan, SENT_BYTES_MAX};
+use andiron_operators::operator::{Exec, Operator};
+use andiron_operators::stages::{plain, runnable};
 use andiron_plan::with_stack;
+use andiron_planner::cluster::Cluster;
+use andiron_traversal::Traverse as _;
 use andiron_values::limits::BATCH_ROWS;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;

@@ -4,10 +4,10 @@
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-use andiron_execution::codec::Plan;
-use andiron_execution::operator::{Exec, Operator, partition_count};
-use andiron_execution::physical::stages::runnable;
-use andiron_execution::physical::stored::{PendingRows, Rows, StoredRows, filled};
+use andiron_operators::codec::Plan;
+use andiron_operators::operator::{Exec, Operator, partition_count};
+use andiron_operators::stages::runnable;
+use andiron_operators::stored::{PendingRows, Rows, StoredRows, filled};
 use datafusion::common::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use futures::FutureExt;

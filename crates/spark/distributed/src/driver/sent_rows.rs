@@ -4,12 +4,13 @@
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-use andiron_execution::codec::Plan;
-use andiron_execution::operator::{Exec, Operator, partition_count};
-use andiron_execution::physical::MemoryTable;
-use andiron_execution::physical::stored::{PendingRows, Rows, StoredRows, filled};
+use andiron_operators::MemoryTable;
+use andiron_operators::codec::Plan;
+use andiron_operators::operator::{Exec, Operator, partition_count};
+use andiron_operators::stored::{PendingRows, Rows, StoredRows, filled};
+use andiron_traversal::Traverse as _;
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use futures::future::{BoxFuture, try_join_all};
 

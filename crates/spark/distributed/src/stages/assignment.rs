@@ -2,7 +2,7 @@
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-use andiron_execution::codec::Locality;
+use andiron_operators::codec::Locality;
 
 use crate::members::Usable;
 

@@ -5,12 +5,13 @@
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use andiron_execution::codec::{Blob, Codec, Decoder, Encoder, NodeCodec, Plan};
-use andiron_execution::operator::{Exec, Operator, partition_count, properties, properties_with};
-use andiron_execution::physical::coalesced;
-use andiron_execution::physical::stored::in_schema;
+use andiron_operators::coalesced;
+use andiron_operators::codec::{Blob, Codec, Decoder, Encoder, NodeCodec, Plan};
+use andiron_operators::operator::{Exec, Operator, partition_count, properties, properties_with};
+use andiron_operators::stored::in_schema;
+use andiron_traversal::Traverse as _;
 use andiron_values::SparkError;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::common::{Result, internal_datafusion_err, internal_err};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::{AcrossPartitions, ConstExpr, EquivalenceProperties};

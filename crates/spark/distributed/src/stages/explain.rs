@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use andiron_execution::codec::Plan;
+use andiron_operators::codec::Plan;
 use datafusion::physical_plan::DisplayFormatType;
 
 use super::boundary::{Stage, is_stage_input};

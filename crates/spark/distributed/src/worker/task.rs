@@ -4,11 +4,11 @@ use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use andiron_execution::codec::{Decoder, Plan, Reporters, external};
-use andiron_execution::operator::{Exec, Operator, lazy, partition_count, partitions_of, properties};
-use andiron_execution::physical::compact_columns;
-use andiron_execution::physical::stages::runnable;
-use andiron_execution::physical::stored::{PendingRows, Rows, filled, in_schema};
+use andiron_operators::codec::{Decoder, Plan, Reporters, external};
+use andiron_operators::compact_columns;
+use andiron_operators::operator::{Exec, Operator, lazy, partition_count, partitions_of, properties};
+use andiron_operators::stages::runnable;
+use andiron_operators::stored::{PendingRows, Rows, filled, in_schema};
 use andiron_values::SparkError;
 use arrow::datatypes::DataType;
 use arrow::record_batch::RecordBatch;

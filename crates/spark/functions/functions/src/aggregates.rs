@@ -8,7 +8,7 @@ mod numeric;
 pub mod registers;
 pub mod sketch;
 pub mod sliding;
-pub(crate) mod spec;
+pub mod spec;
 pub mod statistics;
 pub mod summarized;
 
@@ -17,9 +17,9 @@ use std::hash::Hash;
 use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field, FieldRef};
-use datafusion::common::{Result, ScalarValue, internal_datafusion_err};
-use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
-use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature, Volatility};
+use datafusion_common::{Result, ScalarValue, internal_datafusion_err};
+use datafusion_expr::function::{AccumulatorArgs, StateFieldsArgs};
+use datafusion_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, GroupsAccumulator, Signature, Volatility};
 
 /// An aggregate function whose arguments have already been coerced.
 pub trait Aggregator: Debug + Clone + Eq + Hash + Send + Sync + 'static {

@@ -1,7 +1,6 @@
 //! Spark's scalar and aggregate functions over Arrow arrays. The resolver chooses them and checks their arguments.
 
 pub mod aggregates;
-pub mod call_codec;
 pub mod scalar;
 
 pub use andiron_function_def::result_limit;

@@ -12,7 +12,7 @@ use andiron_values::variant::{Variant, VariantBuilder, VariantColumn, is_variant
 use arrow::array::{Array, ArrayRef, MapArray, StringViewArray, StructArray, new_null_array};
 use arrow::compute::{cast, interleave};
 use arrow::datatypes::{DataType, Fields};
-use datafusion::common::ScalarValue;
+use datafusion_common::ScalarValue;
 
 /// Whether values of a type convert to and from variants. A cast to VARIANT takes no structs and maps.
 pub fn is_convertible(data_type: &DataType, with_objects: bool) -> bool {

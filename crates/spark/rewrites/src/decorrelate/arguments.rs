@@ -6,18 +6,19 @@ use std::sync::Arc;
 use andiron_functions::scalar::compiled;
 use andiron_functions::scalar::conditional::{Conditional, Form};
 use andiron_functions::scalar::effects::{Effects, node_count};
+use andiron_traversal::{Traverse as _, TraversePlan as _};
 use andiron_values::SparkError;
 use andiron_values::limits::COPIED_OPERAND_NODES_MAX;
 use arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema, Result as DataFusionResult};
 use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::{EmptyRelation, Expr, JoinType, LogicalPlan, lit};
 
 use super::operators::columns;
 use super::{computed, lateral_join, subquery, subquery_of};
-use andiron_execution::column_ids::ColumnIds;
-use andiron_execution::plans::{column, projected};
+use andiron_planner::column_ids::ColumnIds;
+use andiron_planner::plans::{column, projected};
 
 pub struct Argument {
     /// The internal name of the parameter's column.
@@ -121,7 +122,7 @@ fn in_plan(plan: LogicalPlan, replacement: Replacement<'_>) -> DataFusionResult<
         Some(value) => Ok(Transformed::yes(value)),
         None => in_subquery(part, replacement),
     };
-    Ok(plan.transform_up(|node| node.map_expressions(|expr| expr.transform_up(replace)))?.data)
+    Ok(plan.transform_up(|node| node.map_exprs(|expr| expr.transform_up(replace)))?.data)
 }
 
 fn in_subquery(mut expr: Expr, replacement: Replacement<'_>) -> DataFusionResult<Transformed<Expr>> {

@@ -10,8 +10,8 @@ use super::operators::{
     with_empty_groups,
 };
 use super::predicates::{Decorrelated, pulled_up};
-use andiron_execution::column_ids::ColumnIds;
-use andiron_execution::plans::{joined, not_distinct, projected};
+use andiron_planner::column_ids::ColumnIds;
+use andiron_planner::plans::{joined, not_distinct, projected};
 
 pub(super) struct Domain<'a> {
     ids: &'a ColumnIds,

@@ -7,8 +7,8 @@
 use std::sync::Arc;
 
 use andiron_functions::scalar::effects::Effects;
+use andiron_traversal::Traverse as _;
 use andiron_values::SparkError;
-use datafusion::common::tree_node::TreeNode as _;
 use datafusion::common::{DFSchema, ExprSchema as _, ScalarValue, Spans};
 use datafusion::functions_aggregate::expr_fn::{bool_or, count};
 use datafusion::logical_expr::expr::{Exists, InSubquery};
@@ -20,10 +20,10 @@ use datafusion::logical_expr::{
 
 use super::operators::{aggregated, columns, extended, filtered, first_row, is_correlated, provides, rewritten};
 use super::{DependentJoin, arguments, is_over_one_row};
-use andiron_execution::column_ids::ColumnIds;
-use andiron_execution::once::Once;
-use andiron_execution::plans::{column, joined, projected};
-use andiron_execution::streaming::is_stream;
+use andiron_planner::column_ids::ColumnIds;
+use andiron_planner::once::Once;
+use andiron_planner::plans::{column, joined, projected};
+use andiron_planner::streaming::is_stream;
 
 const NULL: Expr = Expr::Literal(ScalarValue::Boolean(None), None);
 

@@ -2,18 +2,19 @@
 
 use std::sync::Arc;
 
+use andiron_traversal::Traverse as _;
 use andiron_values::SparkError;
-use datafusion::common::tree_node::{Transformed, TreeNode as _};
+use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{
     Aggregate, Distinct, Expr, FetchType, Filter, JoinType, Limit, LogicalPlan, LogicalPlanBuilder, SkipType, Window,
     lit, when,
 };
 
-use andiron_execution::column_ids::ColumnIds;
-use andiron_execution::physical::python::PythonMap;
-use andiron_execution::plans::{column, joined, numbered, projected};
-use andiron_execution::streaming::extension;
+use andiron_planner::column_ids::ColumnIds;
+use andiron_planner::plans::{column, joined, numbered, projected};
+use andiron_planner::python::PythonMap;
+use andiron_planner::streaming::extension;
 
 /// A plan and its key columns.
 pub(super) type Keyed = (LogicalPlan, Vec<Expr>);

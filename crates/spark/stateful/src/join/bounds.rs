@@ -1,11 +1,11 @@
 //! Finds out when a stored row can no longer match: the state watermark of each side.
 
-use andiron_execution::streaming::event_time_delay;
 use andiron_functions::scalar::arithmetic::Operator as Arithmetic;
 use andiron_functions::scalar::compiled;
 use andiron_functions::scalar::intervals::intervals;
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
+use andiron_planner::streaming::event_time_delay;
 use andiron_values::datetime::{DAY_US, SECOND_US};
 use arrow::datatypes::{DataType, IntervalUnit};
 use datafusion::common::{Column, ScalarValue};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use andiron_execution::codec::{Blob, Decoder, Encoder};
+use andiron_operators::codec::{Blob, Decoder, Encoder};
 use arrow::datatypes::SchemaRef;
 use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::Expr;

@@ -4,12 +4,13 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use andiron_execution::streaming::is_stream;
 use andiron_functions::scalar::effects::{Effects, has_subquery};
 use andiron_functions::scalar::field::is_column_or_field;
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
+use andiron_planner::streaming::is_stream;
+use andiron_traversal::Traverse as _;
 use datafusion::common::Result;
-use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNodeRecursion};
 use datafusion::logical_expr::utils::{conjunction, split_conjunction};
 use datafusion::logical_expr::{BinaryExpr, Expr, Filter, Join, JoinType, LogicalPlan, Operator};
 

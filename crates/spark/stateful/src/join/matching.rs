@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use andiron_execution::physical::compact;
 use andiron_functions::scalar::compiled::batch_of;
+use andiron_operators::compact;
 use andiron_state::NEVER;
 use andiron_streaming::progress::StateOperatorProgress;
 use andiron_values::SparkError;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use andiron_execution::physical::python::Batches;
+use andiron_operators::python::Batches;
 use andiron_plan::spec::{DataType as SparkType, PythonUdf, StructField};
 use andiron_plan::types::from_json;
 use andiron_python::{AsyncTask, Event, Mode, PythonFunction, PythonSpec, UserCode};

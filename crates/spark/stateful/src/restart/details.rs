@@ -4,9 +4,10 @@
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use andiron_state::Details;
+use andiron_traversal::Traverse as _;
 use arrow::datatypes::DataType;
 use datafusion::common::Column;
-use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::Expr;
 
 use super::functions::Function;

@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::sync::Arc;
 
-use andiron_execution::codec::{Decoder, Encoder, stays};
+use andiron_operators::codec::{Decoder, Encoder, stays};
 use andiron_values::SparkError;
 use datafusion::common::Result;
 use serde::{Deserialize, Serialize};

@@ -4,10 +4,10 @@
 use std::fmt;
 use std::sync::Arc;
 
-use andiron_execution::codec::{Blob, Decoder, Encoder, NodeCodec, Plan};
-use andiron_execution::operator::{Exec, Operator, properties};
-use andiron_execution::physical::compact;
-use andiron_execution::table_scan::{Planned, table_scan};
+use andiron_operators::codec::{Blob, Decoder, Encoder, NodeCodec, Plan};
+use andiron_operators::compact;
+use andiron_operators::operator::{Exec, Operator, properties};
+use andiron_operators::table_scan::{Planned, table_scan};
 use andiron_store::{Location, Store};
 use andiron_values::SparkError;
 use andiron_values::limits::BATCH_ROWS;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use andiron_execution::codec::{Blob, Decoder, Encoder, NodeCodec, Plan};
-use andiron_execution::operator::{Exec, Operator, partition_count, partitions_of, properties};
-use andiron_execution::physical::stages::by_number;
-use andiron_execution::physical::{MemoryTable, execute_in_order, used_bytes};
+use andiron_operators::codec::{Blob, Decoder, Encoder, NodeCodec, Plan};
+use andiron_operators::operator::{Exec, Operator, partition_count, partitions_of, properties};
+use andiron_operators::stages::by_number;
+use andiron_operators::{MemoryTable, execute_in_order, used_bytes};
 use andiron_state::{Codec, Shard};
 use andiron_values::{SparkError, types};
 use arrow::array::{Int32Array, RecordBatch};

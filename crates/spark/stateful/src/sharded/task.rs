@@ -3,14 +3,14 @@
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-use andiron_execution::codec::{Decoder, Encoder, Locality, NodeCodec, Plan};
-use andiron_execution::operator::{self, Exec, partition_count, properties};
+use andiron_operators::codec::{Decoder, Encoder, Locality, NodeCodec, Plan};
+use andiron_operators::operator::{self, Exec, partition_count, properties};
 use andiron_state::{Origin, Shard, ShardFile, ShardKeys, ShardStore};
 use andiron_store::Location;
 use andiron_values::SparkError;
 use arrow::array::{AsArray as _, BinaryArray, RecordBatch};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
-use datafusion::common::{DataFusionError, Result};
+use datafusion::common::{DataFusionError, Result, internal_err};
 use datafusion::execution::memory_pool::MemoryConsumer;
 use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -223,8 +223,11 @@ impl NodeCodec for ShardTasks {
 
     fn decode((spec, operator): Self::Spec, inputs: Vec<Plan>, decoder: &Decoder<'_>) -> Result<Plan> {
         let operator = operator.decode(decoder).map_err(SparkError::into_datafusion)?;
+        let Some(state) = decoder.session.as_any().downcast_ref::<SessionState>() else {
+            return internal_err!("a worker has no session state");
+        };
         let session = decoder.worker.get::<WorkerSession>();
-        let session = Arc::clone(session.0.get_or_init(|| Arc::new(decoder.session.state())));
+        let session = Arc::clone(session.0.get_or_init(|| Arc::new(state.clone())));
         Ok(Self { spec, operator, session, cache: Some(decoder.worker.get()) }.over(inputs))
     }
 }

@@ -3,9 +3,9 @@
 use arrow::array::{ArrayRef, AsArray, BinaryArray};
 use arrow::datatypes::FieldRef;
 use arrow::row::{RowConverter, SortField};
-use datafusion::common::utils::SingleRowListArrayBuilder;
-use datafusion::common::{Result, ScalarValue};
-use datafusion::logical_expr::Accumulator;
+use datafusion_common::utils::SingleRowListArrayBuilder;
+use datafusion_common::{Result, ScalarValue};
+use datafusion_expr::Accumulator;
 use indexmap::IndexSet;
 
 use super::Aggregator;

@@ -3,8 +3,8 @@
 use andiron_values::{Exception, SparkError};
 use arrow::array::{ArrayRef, AsArray};
 use arrow::datatypes::{DataType, Int64Type};
-use datafusion::common::{Result, ScalarValue};
-use datafusion::logical_expr::Accumulator;
+use datafusion_common::{Result, ScalarValue};
+use datafusion_expr::Accumulator;
 use serde::{Deserialize, Serialize};
 
 use super::Aggregator;

@@ -13,8 +13,8 @@ use andiron_values::keys::reinterpreted;
 use arrow::array::{ArrayRef, AsArray, Float64Array, ListArray};
 use arrow::buffer::OffsetBuffer;
 use arrow::datatypes::{DataType, FieldRef, Float64Type};
-use datafusion::common::{Result, ScalarValue, internal_datafusion_err};
-use datafusion::logical_expr::{Accumulator, AggregateUDF};
+use datafusion_common::{Result, ScalarValue, internal_datafusion_err};
+use datafusion_expr::{Accumulator, AggregateUDF};
 use serde::{Deserialize, Serialize};
 
 use self::histogram::Histogram;

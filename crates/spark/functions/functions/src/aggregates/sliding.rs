@@ -7,10 +7,10 @@ use std::sync::Arc;
 use arrow::array::{Array, ArrayRef};
 use arrow::compute::concat;
 use arrow::datatypes::{DataType, FieldRef, Schema};
-use datafusion::common::{Result, ScalarValue};
-use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
-use datafusion::logical_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Signature};
-use datafusion::physical_expr::{PhysicalExpr, PhysicalSortExpr};
+use datafusion_common::{Result, ScalarValue};
+use datafusion_expr::function::{AccumulatorArgs, StateFieldsArgs};
+use datafusion_expr::{Accumulator, AggregateUDF, AggregateUDFImpl, Signature};
+use datafusion_physical_expr::{PhysicalExpr, PhysicalSortExpr};
 
 /// Wraps an aggregate function so that it supports sliding frames.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -156,6 +156,6 @@ impl Accumulator for FrameAccumulator {
     }
 
     fn merge_batch(&mut self, _: &[ArrayRef]) -> Result<()> {
-        datafusion::common::not_impl_err!("merging the states of a sliding window")
+        datafusion_common::not_impl_err!("merging the states of a sliding window")
     }
 }

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use arrow::datatypes::DataType;
-use datafusion::common::{Result, plan_datafusion_err};
-use datafusion::execution::FunctionRegistry;
-use datafusion::logical_expr::AggregateUDF;
+use datafusion_common::{Result, plan_datafusion_err};
+use datafusion_expr::AggregateUDF;
+use datafusion_expr::registry::FunctionRegistry;
 use serde::{Deserialize, Serialize};
 
 use super::collect::Collect;
@@ -19,7 +19,7 @@ use super::summarized::Summarized;
 use super::{Aggregator as _, Function, uses_moments};
 
 #[derive(Serialize, Deserialize)]
-pub(crate) enum AggregateSpec {
+pub enum AggregateSpec {
     /// One of DataFusion's functions.
     Builtin(String),
     Statistic(String),
@@ -38,7 +38,7 @@ pub(crate) enum AggregateSpec {
 }
 
 impl AggregateSpec {
-    pub(crate) fn of(function: &AggregateUDF) -> Self {
+    pub fn of(function: &AggregateUDF) -> Self {
         let (inner, name) = (function.inner(), function.name().to_owned());
         if let Some(Function(Extreme { is_max, value, key }, _)) = inner.downcast_ref() {
             Self::Extreme { is_max: *is_max, value: value.data_type(), key: key.data_type() }
@@ -59,7 +59,7 @@ impl AggregateSpec {
         }
     }
 
-    pub(crate) fn build(self, builtins: &dyn FunctionRegistry) -> Result<Arc<AggregateUDF>> {
+    pub fn build(self, builtins: &dyn FunctionRegistry) -> Result<Arc<AggregateUDF>> {
         Ok(match self {
             Self::Builtin(name) => builtins.udaf(&name)?,
             Self::Statistic(name) => {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use datafusion::logical_expr::AggregateUDF;
+use datafusion_expr::AggregateUDF;
 
 use super::Aggregator as _;
 use super::numeric::{CoMoments, Fold, Moments, Reduction, Statistic};

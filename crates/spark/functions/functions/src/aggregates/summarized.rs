@@ -7,8 +7,8 @@ use andiron_function_def::table::ReturnType;
 use andiron_values::SparkError;
 use arrow::array::{ArrayRef, AsArray};
 use arrow::datatypes::DataType;
-use datafusion::common::{Result, ScalarValue};
-use datafusion::logical_expr::Accumulator;
+use datafusion_common::{Result, ScalarValue};
+use datafusion_expr::Accumulator;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -11,7 +11,7 @@ use andiron_values::datetime::TimeSettings;
 use andiron_values::{Options, SparkError};
 use andiron_xml::{XmlOptions, XmlReader, XmlWriter};
 use arrow::datatypes::DataType;
-use datafusion::logical_expr::Expr;
+use datafusion_expr::Expr;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

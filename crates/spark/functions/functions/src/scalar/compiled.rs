@@ -9,21 +9,22 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use andiron_plan::with_stack;
+use andiron_traversal::Traverse as _;
 use arrow::array::{ArrayRef, AsArray, BooleanArray, RecordBatch, RecordBatchOptions, new_empty_array};
 use arrow::compute;
 use arrow::datatypes::{DataType, Field, FieldRef, Schema};
-use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNode as _, TreeNodeRecursion};
-use datafusion::common::{Column, DFSchema, Result, ScalarValue, internal_err};
-use datafusion::logical_expr::execution_props::ExecutionProps;
-use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
-use datafusion::logical_expr::simplify::SimplifyContext;
-use datafusion::logical_expr::utils::{split_binary, split_binary_owned};
-use datafusion::logical_expr::{
+use datafusion_common::tree_node::{Transformed, TransformedResult as _, TreeNodeRecursion};
+use datafusion_common::{Column, DFSchema, Result, ScalarValue, internal_err};
+use datafusion_expr::execution_props::ExecutionProps;
+use datafusion_expr::physical_planning_context::PhysicalPlanningContext;
+use datafusion_expr::simplify::SimplifyContext;
+use datafusion_expr::utils::{split_binary, split_binary_owned};
+use datafusion_expr::{
     BinaryExpr, Case, ColumnarValue, Expr, ExprSchemable as _, Operator, ReturnFieldArgs, ScalarFunctionArgs,
     ScalarUDF, ScalarUDFImpl, Signature, Volatility, cast, lit,
 };
-use datafusion::optimizer::simplify_expressions::ExprSimplifier;
-use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr, create_physical_expr};
+use datafusion_optimizer::simplify_expressions::ExprSimplifier;
+use datafusion_physical_expr::{PhysicalExpr, ScalarFunctionExpr, create_physical_expr};
 use serde::{Deserialize, Serialize};
 
 use super::conditional::{Conditional, Form};

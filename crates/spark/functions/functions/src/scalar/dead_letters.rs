@@ -3,7 +3,7 @@
 
 use andiron_values::SparkError;
 use arrow::datatypes::DataType;
-use datafusion::logical_expr::Expr;
+use datafusion_expr::Expr;
 
 use super::udf::{ScalarKernel, SparkFunction};
 

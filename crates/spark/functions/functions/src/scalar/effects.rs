@@ -4,12 +4,13 @@
 use std::collections::HashSet;
 use std::sync::LazyLock;
 
+use andiron_traversal::Traverse as _;
 use andiron_values::types::is_text;
 use arrow::datatypes::DataType;
-use datafusion::common::ScalarValue;
-use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
-use datafusion::logical_expr::Expr;
-use datafusion::logical_expr::expr::ScalarFunction;
+use datafusion_common::ScalarValue;
+use datafusion_common::tree_node::TreeNodeRecursion;
+use datafusion_expr::Expr;
+use datafusion_expr::expr::ScalarFunction;
 use serde::{Deserialize, Serialize};
 
 use super::arithmetic::{Mode, Operator};

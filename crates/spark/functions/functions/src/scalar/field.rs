@@ -6,16 +6,16 @@ use andiron_values::SparkError;
 use andiron_values::nulls::field_of;
 use arrow::array::{ArrayRef, AsArray as _};
 use arrow::datatypes::{DataType, FieldRef};
-use datafusion::common::{Result, internal_err};
-use datafusion::functions::core::getfield::GetFieldFunc;
-use datafusion::logical_expr::simplify::{ExprSimplifyResult, SimplifyContext};
-use datafusion::logical_expr::{
+use datafusion_common::{Result, internal_err};
+use datafusion_expr::simplify::{ExprSimplifyResult, SimplifyContext};
+use datafusion_expr::{
     ColumnarValue, Expr, ExpressionPlacement, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
     lit,
 };
+use datafusion_functions::core::getfield::GetFieldFunc;
 
 /// `get_field(parent, names...)`, null wherever a struct on the path is. It has the name and the arguments of
-/// DataFusion's function, by which deltalake finds a field's statistics.
+/// DataFusion's function.
 #[derive(Debug, Default, PartialEq, Eq, Hash)]
 pub struct GetField(GetFieldFunc);
 

@@ -10,9 +10,9 @@ use arrow::array::{
 };
 use arrow::compute;
 use arrow::datatypes::{DataType, Field, Int32Type, Schema};
-use datafusion::common::DFSchema;
-use datafusion::logical_expr::Expr;
-use datafusion::physical_expr::PhysicalExpr;
+use datafusion_common::DFSchema;
+use datafusion_expr::Expr;
+use datafusion_physical_expr::PhysicalExpr;
 use serde::{Deserialize, Serialize};
 
 use super::compiled::physical_expr;

@@ -5,12 +5,13 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use andiron_traversal::{Traverse as _, TraversePlan as _};
 use andiron_values::SparkError;
 use arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
-use datafusion::common::{Result, ScalarValue};
-use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
-use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
+use datafusion_common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion_common::{Result, ScalarValue};
+use datafusion_expr::{Expr, LogicalPlan, Projection};
+use datafusion_optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
 use super::udf::{ScalarKernel, SparkFunction};
 
@@ -39,14 +40,14 @@ impl OptimizerRule for PruneJsonFields {
         }
 
         record_plan_usage(&plan, &mut used)?;
-        plan.transform_up_with_subqueries(|node| prune_node(node, &used))
+        plan.transform_up_into_subqueries(|node| prune_node(node, &used))
     }
 }
 
 /// Returns the parsed columns of a plan, with no field marked as used.
 fn parsed_columns(plan: &LogicalPlan) -> Result<HashMap<String, Usage>> {
     let mut columns = HashMap::new();
-    plan.apply_with_subqueries(|node| {
+    plan.apply_into_subqueries(|node| {
         if let LogicalPlan::Projection(projection) = node {
             for (name, _) in projection.expr.iter().filter_map(parsed_column) {
                 columns.insert(name.to_owned(), Usage::Fields(HashSet::new()));
@@ -61,7 +62,7 @@ fn parsed_columns(plan: &LogicalPlan) -> Result<HashMap<String, Usage>> {
 fn record_plan_usage(plan: &LogicalPlan, used: &mut HashMap<String, Usage>) -> Result<TreeNodeRecursion> {
     mark_output_as_used(plan, used);
 
-    plan.apply_with_subqueries(|node| {
+    plan.apply_into_subqueries(|node| {
         // Nodes that merely pass their input on can take a narrower struct, but those that compare or store whole rows
         // need the columns unchanged.
         if matches!(
@@ -76,7 +77,7 @@ fn record_plan_usage(plan: &LogicalPlan, used: &mut HashMap<String, Usage>) -> R
             node.inputs().into_iter().for_each(|input| mark_output_as_used(input, used));
         }
 
-        node.apply_expressions(|expr| {
+        node.apply_exprs(|expr| {
             // A projection that passes a column on under the same name does not use it.
             if !matches!((node, expr), (LogicalPlan::Projection(_), Expr::Column(_))) {
                 record_usage(expr, used)?;
@@ -114,7 +115,7 @@ fn prune_node(node: LogicalPlan, used: &HashMap<String, Usage>) -> Result<Transf
 }
 
 /// Returns the name and the call if a projected expression is an aliased parsing call.
-fn parsed_column(expr: &Expr) -> Option<(&str, &datafusion::logical_expr::expr::ScalarFunction)> {
+fn parsed_column(expr: &Expr) -> Option<(&str, &datafusion_expr::expr::ScalarFunction)> {
     let Expr::Alias(alias) = expr else { return None };
     let Expr::ScalarFunction(function) = alias.expr.as_ref() else { return None };
     matches!(SparkFunction::kernel_of(function), Some(ScalarKernel::FromJson(..) | ScalarKernel::Bound(_)))

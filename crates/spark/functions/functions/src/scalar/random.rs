@@ -6,8 +6,8 @@ use std::sync::Arc;
 use andiron_values::{Exception, SparkError};
 use arrow::array::{Array, ArrayRef, Float64Array, Int32Array, Int64Array};
 use arrow::datatypes::Int32Type;
-use datafusion::logical_expr::Expr;
-use datafusion::logical_expr::expr::ScalarFunction;
+use datafusion_expr::Expr;
+use datafusion_expr::expr::ScalarFunction;
 
 use super::lists::select_elements;
 use super::table::{

@@ -13,9 +13,9 @@ use andiron_values::collation::{self, Comparison};
 use andiron_values::nulls::masked;
 use arrow::array::{ArrayRef, AsArray as _};
 use arrow::datatypes::{DataType, Field, FieldRef};
-use datafusion::common::Result as DataFusionResult;
-use datafusion::logical_expr::expr::ScalarFunction;
-use datafusion::logical_expr::{
+use datafusion_common::Result as DataFusionResult;
+use datafusion_expr::expr::ScalarFunction;
+use datafusion_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 use parking_lot::Mutex;
@@ -46,7 +46,7 @@ pub enum ScalarKernel {
     Strings(StringKernel),
     /// `from_csv` and `to_csv`.
     Csv(Arc<super::csv::CsvKernel>),
-    /// `call_codec` encodes `Bound` and `Lambda` itself, because serde alone cannot rebuild them.
+    /// `CallCodec` encodes `Bound` and `Lambda` itself, because serde alone cannot rebuild them.
     #[serde(skip)]
     Bound(BoundCall),
     #[serde(skip)]
@@ -217,7 +217,7 @@ impl ScalarUDFImpl for SparkFunction {
                 crate::result_limit::check_result_size(texts.total_buffer_bytes_used())
                     .map_err(SparkError::into_datafusion)?;
             }
-            return Ok(ColumnarValue::Scalar(datafusion::common::ScalarValue::try_from_array(&result, 0)?));
+            return Ok(ColumnarValue::Scalar(datafusion_common::ScalarValue::try_from_array(&result, 0)?));
         }
         Ok(ColumnarValue::Array(result))
     }

@@ -1,0 +1,301 @@
+//! Bounds batches by bytes. DataFusion's operators know only a number of rows, which is too large for records of a
+//! megabyte.
+//!
+//! | operator | how it is bounded |
+//! | --- | --- |
+//! | filter, projection | [`StepsExec`] runs it |
+//! | repartitioning | it merges no batches; [`coalesced`] does afterwards |
+//! | parquet scan, and all above it | the query's batch size follows the files' footers |
+//! | join | its batch size follows the first batch of its probe side |
+
+use std::fmt;
+use std::sync::Arc;
+
+use andiron_traversal::Traverse as _;
+use andiron_values::limits::{BATCH_BYTES, BATCH_ROWS, PARQUET_FOOTERS_SAMPLED};
+use arrow::array::RecordBatch;
+use datafusion_catalog::Session;
+use datafusion_common::Result as DataFusionResult;
+use datafusion_common::tree_node::TreeNodeRecursion;
+use datafusion_datasource::file_scan_config::FileScanConfig;
+use datafusion_datasource_parquet::metadata::DFParquetMetadata;
+use datafusion_execution::{SendableRecordBatchStream, TaskContext};
+use datafusion_physical_expr::PhysicalExpr;
+use datafusion_physical_plan::filter::FilterExec;
+use datafusion_physical_plan::joins::{HashJoinExec, NestedLoopJoinExec};
+use datafusion_physical_plan::repartition::RepartitionExec;
+use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion_physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, replace_children_if_necessary,
+};
+use futures::future::BoxFuture;
+use futures::{StreamExt as _, TryStreamExt as _};
+use parking_lot::Mutex;
+
+use crate::coalesce::coalesced;
+use crate::operator::with_children;
+use crate::parquet_scan::parquet_scan;
+use crate::python_task::{PythonTaskExec, calls_python};
+use crate::repartition::ParallelRepartitionExec;
+use crate::steps::{StepsExec, is_step, split_steps};
+
+type Plan = Arc<dyn ExecutionPlan>;
+
+/// Rewrites an optimized plan so that its batches are bounded by bytes.
+pub fn bound_batches(plan: Plan, session: &dyn Session) -> BoxFuture<'_, DataFusionResult<Plan>> {
+    Box::pin(async move {
+        let mut scans = Vec::new();
+        plan.apply(|node| {
+            scans.extend(parquet_scan(node).map(|(scan, _)| scan.clone()));
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        let mut rows = BATCH_ROWS;
+        for scan in scans {
+            rows = rows.min(rows_for(parquet_row_bytes(&scan, session).await?));
+        }
+
+        bound_to(plan, rows, 1)
+    })
+}
+
+/// `width` is that of the [`StepsExec`] that are added.
+pub(crate) fn bound_to(plan: Plan, rows: usize, width: usize) -> DataFusionResult<Plan> {
+    let plan = bound(plan, width)?;
+    Ok(if rows < BATCH_ROWS { BatchSizeExec::around(plan, Role::Query(rows)) } else { plan })
+}
+
+fn bound(plan: Plan, default_width: usize) -> DataFusionResult<Plan> {
+    let (plan, width) = match plan.downcast_ref::<StepsExec>() {
+        Some(steps) => steps.parts(),
+        None => (plan, default_width),
+    };
+    if is_step(plan.as_ref()) {
+        let (steps, input) = split_steps(plan);
+        let has_python = steps.iter().any(calls_python);
+        let rebuilt = |below, step| replace_children_if_necessary(step, vec![below]);
+        let plan: Plan =
+            Arc::new(StepsExec::new(steps.into_iter().try_fold(bound(input, default_width)?, rebuilt)?, width));
+        return Ok(if has_python { Arc::new(PythonTaskExec(plan)) } else { plan });
+    }
+
+    let has_python = calls_python(&plan);
+    let plan = bound_operator(plan, default_width)?;
+    Ok(if has_python { Arc::new(PythonTaskExec(plan)) } else { plan })
+}
+
+/// Bounds an operator other than a projection or filter, and its inputs.
+fn bound_operator(plan: Plan, width: usize) -> DataFusionResult<Plan> {
+    let is_join = plan.is::<HashJoinExec>() || plan.is::<NestedLoopJoinExec>();
+    // A file that is opened before the build side is complete would miss the join's dynamic filter.
+    let is_sampled = is_join && !plan.children()[1].exists(|node| Ok(parquet_scan(node).is_some()))?;
+    let plan = with_children(plan, |input| bound(input, width))?;
+    if is_sampled {
+        let (build, probe) = (Arc::clone(plan.children()[0]), Arc::clone(plan.children()[1]));
+        let sides = vec![BatchSizeExec::around(build, Role::Input), probe_input(probe)];
+        return Ok(BatchSizeExec::around(replace_children_if_necessary(plan, sides)?, Role::Join));
+    }
+    if plan.is::<ParallelRepartitionExec>()
+        || plan.downcast_ref::<RepartitionExec>().is_some_and(|repartition| !repartition.preserve_order())
+    {
+        let plan = with_children(plan, |input| Ok(BatchSizeExec::around(input, Role::Input)))?;
+        return Ok(BatchSizeExec::around(plan, Role::Repartition));
+    }
+
+    match plan.downcast_ref::<FilterExec>() {
+        // This filter has a limit, so `StepsExec` does not run it.
+        Some(filter) => Ok(Arc::new(filter.with_batch_size(1)?)),
+        None => Ok(plan),
+    }
+}
+
+/// The number of rows of this size that fill a batch.
+fn rows_for(row_bytes: usize) -> usize {
+    (BATCH_BYTES / row_bytes.max(1)).clamp(1, BATCH_ROWS)
+}
+
+/// The greatest mean row size of a row group, in the scan's largest files.
+async fn parquet_row_bytes(scan: &FileScanConfig, session: &dyn Session) -> DataFusionResult<usize> {
+    let is_fixed = |field: &Arc<arrow::datatypes::Field>| field.data_type().is_primitive();
+    if scan.projected_schema()?.fields().iter().all(is_fixed) {
+        return Ok(0);
+    }
+
+    let store = session.runtime_env().object_store(&scan.object_store_url)?;
+    let mut files: Vec<_> = scan.file_groups.iter().flat_map(|group| group.iter()).map(|f| &f.object_meta).collect();
+    files.sort_by(|a, b| b.size.cmp(&a.size).then_with(|| a.location.cmp(&b.location)));
+    files.dedup_by(|a, b| a.location == b.location);
+
+    let mut row_bytes = 0;
+    for file in files.into_iter().take(PARQUET_FOOTERS_SAMPLED) {
+        // The scan reports a file that cannot be read, if it needs the file.
+        let Ok(footer) = DFParquetMetadata::new(store.as_ref(), file).fetch_metadata().await else { continue };
+        let sizes = footer.row_groups().iter().map(|group| group.total_byte_size() / group.num_rows().max(1));
+        row_bytes = sizes.fold(row_bytes, i64::max);
+    }
+    Ok(usize::try_from(row_bytes).unwrap_or(0))
+}
+
+/// Reads the first batch of a stream. Returns the number of such rows that fill a batch, and the complete stream.
+pub(crate) async fn sample(
+    mut rows: SendableRecordBatchStream,
+) -> DataFusionResult<(usize, SendableRecordBatchStream)> {
+    let schema = rows.schema();
+    let Some(first) = rows.try_next().await? else {
+        return Ok((BATCH_ROWS, Box::pin(RecordBatchStreamAdapter::new(schema, futures::stream::empty()))));
+    };
+    let batch_rows = rows_for(used_bytes(&first) / first.num_rows().max(1));
+    let rows = futures::stream::iter([Ok(first)]).chain(rows);
+    Ok((batch_rows, Box::pin(RecordBatchStreamAdapter::new(schema, rows))))
+}
+
+/// The bytes that the rows of a batch use. Slices and views may keep much larger buffers alive.
+pub fn used_bytes(batch: &RecordBatch) -> usize {
+    fn array_bytes(data: &arrow::array::ArrayData) -> usize {
+        use arrow::datatypes::DataType::{BinaryView, Utf8View};
+        match data.data_type() {
+            // The low 32 bits of a view are its length.
+            Utf8View | BinaryView => data.buffer::<u128>(0).iter().take(data.len()).map(|v| *v as u32 as usize).sum(),
+            _ if data.child_data().is_empty() => data.get_slice_memory_size().unwrap_or(0),
+            // A sliced list keeps all elements, so this may overestimate.
+            _ => data.child_data().iter().map(array_bytes).sum(),
+        }
+    }
+    batch.columns().iter().map(|column| array_bytes(&column.to_data())).sum()
+}
+
+/// A context for one operator with another batch size.
+pub(crate) fn with_batch_size(context: &TaskContext, rows: usize) -> Arc<TaskContext> {
+    let config = context.session_config().clone().with_batch_size(rows);
+    Arc::new(TaskContext::default().with_session_config(config).with_runtime(context.runtime_env()))
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Role {
+    /// Sets the batch size of a whole plan.
+    Query(usize),
+    Repartition,
+    Join,
+    /// An input of a repartitioning or a join. It runs in the context that their wrapper received.
+    Input,
+}
+
+/// Runs an operator with another batch size.
+pub(crate) struct BatchSizeExec {
+    plan: Plan,
+    role: Role,
+    handoff: Mutex<Handoff>,
+}
+
+/// State that the `BatchSizeExec` above an operator passes to the one below it.
+#[derive(Default)]
+struct Handoff {
+    context: Option<Arc<TaskContext>>,
+    /// Partitions that were started for a sample.
+    started: Vec<(usize, SendableRecordBatchStream)>,
+}
+
+impl BatchSizeExec {
+    fn around(plan: Plan, role: Role) -> Plan {
+        Arc::new(Self { plan, role, handoff: Mutex::default() })
+    }
+
+    /// The batch size that it sets for a whole plan.
+    pub(crate) fn query_rows(&self) -> usize {
+        if let Role::Query(rows) = self.role { rows } else { BATCH_ROWS }
+    }
+
+    /// Samples the probe side, and then starts the join.
+    async fn join(
+        join: Plan,
+        partition: usize,
+        context: Arc<TaskContext>,
+    ) -> DataFusionResult<SendableRecordBatchStream> {
+        let probe = Arc::clone(join.children()[1]);
+        let (rows, started) = sample(probe.execute(partition, Arc::clone(&context))?).await?;
+        let is_smaller = rows < context.session_config().batch_size();
+        let context = if is_smaller { with_batch_size(&context, rows) } else { context };
+        execute_with_probe(join.as_ref(), partition, started, context)
+    }
+}
+
+/// Wraps the probe side of a join for [`execute_with_probe`].
+pub(crate) fn probe_input(plan: Plan) -> Plan {
+    BatchSizeExec::around(plan, Role::Input)
+}
+
+/// Runs a partition of a join whose probe side has been started.
+pub(crate) fn execute_with_probe(
+    join: &dyn ExecutionPlan,
+    partition: usize,
+    probe: SendableRecordBatchStream,
+    context: Arc<TaskContext>,
+) -> DataFusionResult<SendableRecordBatchStream> {
+    if let Some(input) = join.children()[1].downcast_ref::<BatchSizeExec>() {
+        input.handoff.lock().started.push((partition, probe));
+    }
+    join.execute(partition, context)
+}
+
+impl fmt::Debug for BatchSizeExec {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BatchSizeExec").field("plan", &self.plan).field("role", &self.role).finish_non_exhaustive()
+    }
+}
+
+impl DisplayAs for BatchSizeExec {
+    fn fmt_as(&self, _t: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "BatchSizeExec: {:?}", self.role)
+    }
+}
+
+impl ExecutionPlan for BatchSizeExec {
+    fn name(&self) -> &str {
+        "BatchSizeExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.plan.properties()
+    }
+
+    fn children(&self) -> Vec<&Plan> {
+        vec![&self.plan]
+    }
+
+    fn apply_expressions(
+        &self,
+        _f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> DataFusionResult<TreeNodeRecursion>,
+    ) -> DataFusionResult<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn with_new_children(self: Arc<Self>, mut children: Vec<Plan>) -> DataFusionResult<Plan> {
+        Ok(Self::around(children.swap_remove(0), self.role))
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DataFusionResult<SendableRecordBatchStream> {
+        if matches!(self.role, Role::Repartition | Role::Join) {
+            for input in self.plan.children().into_iter().filter_map(|input| input.downcast_ref::<Self>()) {
+                input.handoff.lock().context = Some(Arc::clone(&context));
+            }
+        }
+
+        match self.role {
+            Role::Query(rows) => self.plan.execute(partition, with_batch_size(&context, rows)),
+            // At this size DataFusion's coalescer passes every batch through unchanged.
+            Role::Repartition => Ok(coalesced(self.plan.execute(partition, with_batch_size(&context, 1))?, &context)),
+            Role::Join => {
+                let rows = futures::stream::once(Self::join(Arc::clone(&self.plan), partition, context)).try_flatten();
+                Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)))
+            }
+            Role::Input => {
+                let mut handoff = self.handoff.lock();
+                if let Some(index) = handoff.started.iter().position(|(started, _)| *started == partition) {
+                    return Ok(handoff.started.swap_remove(index).1);
+                }
+                let context = handoff.context.clone().unwrap_or(context);
+                drop(handoff);
+                self.plan.execute(partition, context)
+            }
+        }
+    }
+}

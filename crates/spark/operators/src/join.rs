@@ -1,0 +1,227 @@
+//! A hash join within the memory limit. DataFusion's always keeps the whole build side in memory.
+
+mod broadcast;
+mod grace;
+pub(crate) mod key_filter;
+
+use std::fmt;
+use std::sync::Arc;
+
+use datafusion_common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion_common::{NullEquality, Result as DataFusionResult, internal_err};
+use datafusion_execution::{SendableRecordBatchStream, TaskContext};
+use datafusion_physical_expr::{EquivalenceProperties, PhysicalExpr};
+use datafusion_physical_plan::joins::{HashJoinExec, PartitionMode};
+use datafusion_physical_plan::limit::LimitStream;
+use datafusion_physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSet, MetricsSet, SpillMetrics};
+use datafusion_physical_plan::projection::{EmbeddedProjection, ProjectionExec, try_embed_projection};
+use datafusion_physical_plan::repartition::RepartitionExec;
+use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion_physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, InputDistributionRequirements, Partitioning,
+    PlanProperties,
+};
+
+use crate::codec::{Blob, Decoder, Dependency, Encoder, NodeCodec, Plan};
+use crate::concatenate::merged_input;
+use crate::operator::partition_count;
+use broadcast::Broadcast;
+use grace::{Side, Work};
+use key_filter::{FilterSpec, KeyFilter};
+
+pub use key_filter::with_key_filters;
+
+/// Hash table overhead per build row, in bytes.
+pub const TABLE_ROW_BYTES: usize = 40;
+
+/// A partitioned or broadcast hash join that can spill to disk.
+#[derive(Debug)]
+pub struct SpillingJoinExec {
+    join: HashJoinExec,
+    key_filters: Vec<Arc<KeyFilter>>,
+    /// Replaces the properties of `join`, if the operator is in the plan before DataFusion's rules run.
+    properties: Option<Arc<PlanProperties>>,
+    broadcast: Broadcast,
+    /// Whether other processes run some partitions. The build side can then be executed any number of times.
+    is_replicated: bool,
+    metrics: ExecutionPlanMetricsSet,
+}
+
+/// The same join and columns with the other build side.
+pub fn swapped(join: &HashJoinExec) -> DataFusionResult<HashJoinExec> {
+    let columns = (0..join.schema().fields().len()).collect();
+    match join.with_projection(Some(columns))?.swap_inputs(join.mode)?.downcast_ref::<HashJoinExec>() {
+        Some(swapped) => swapped.builder().build(),
+        None => internal_err!("swapping a join with a projection added an operator"),
+    }
+}
+
+/// What holds for the rows of a join even if it spills: no order, and for a broadcast join no partitioning.
+fn guaranteed_properties(join: &HashJoinExec) -> Arc<PlanProperties> {
+    let mut properties = PlanProperties::clone(join.properties());
+    properties.set_eq_properties(EquivalenceProperties::new(join.schema()));
+    if join.mode == PartitionMode::CollectLeft {
+        properties.partitioning = Partitioning::UnknownPartitioning(properties.partitioning.partition_count());
+    }
+    Arc::new(properties)
+}
+
+impl SpillingJoinExec {
+    fn new(join: HashJoinExec, key_filters: Vec<Arc<KeyFilter>>, is_planned: bool) -> Self {
+        let properties = is_planned.then(|| guaranteed_properties(&join));
+        let (broadcast, metrics) = Default::default();
+        Self { join, key_filters, properties, broadcast, is_replicated: false, metrics }
+    }
+
+    fn with_join(&self, join: HashJoinExec) -> Self {
+        Self {
+            is_replicated: self.is_replicated,
+            ..Self::new(join, self.key_filters.clone(), self.properties.is_some())
+        }
+    }
+
+    /// A join whose sides and mode were chosen by cost. `probe_domains` has the distinct values of each probe key.
+    pub fn planned(join: HashJoinExec, probe_domains: &[Option<u64>]) -> Self {
+        let (_, drops_unmatched) = join.join_type.on_lr_is_preserved();
+        let can_filter = |key: &Arc<dyn PhysicalExpr>| {
+            drops_unmatched
+                && (join.mode, join.null_equality) == (PartitionMode::CollectLeft, NullEquality::NullEqualsNothing)
+                && key.data_type(&join.left.schema()).is_ok_and(|key| key_filter::is_supported(&key))
+        };
+
+        let keys = join.on.iter().zip(probe_domains).enumerate().filter(|(_, ((key, _), _))| can_filter(key));
+        let filters = keys.map(|(key, (_, domain))| Arc::new(KeyFilter::new(key, *domain))).collect();
+        Self::new(join, filters, true)
+    }
+
+    /// Replaces a hash join whose inputs are both partitioned by the join keys. Other plans are unchanged.
+    pub(crate) fn replace(plan: Arc<dyn ExecutionPlan>) -> DataFusionResult<Transformed<Arc<dyn ExecutionPlan>>> {
+        let Some(join) = plan.downcast_ref::<HashJoinExec>() else { return Ok(Transformed::no(plan)) };
+        // A null-aware join (NOT IN) must see a whole input at once, and spilling would destroy an output ordering.
+        if join.mode != PartitionMode::Partitioned || join.null_aware || plan.output_ordering().is_some() {
+            return Ok(Transformed::no(plan));
+        }
+        Ok(Transformed::yes(Arc::new(Self::new(join.builder().build()?, Vec::new(), false))))
+    }
+}
+
+/// Replaces a broadcast join that needs all probe rows in one process by a join of two repartitionings, without key
+/// filters. None for other operators.
+pub fn partitioned_join(node: &Plan) -> DataFusionResult<Option<Plan>> {
+    let Some(SpillingJoinExec { join, .. }) = node.downcast_ref() else { return Ok(None) };
+    let count = partition_count(node);
+    if Dependency::of_join(join) != Dependency::Wide || join.null_aware || count < 2 {
+        return Ok(None);
+    }
+
+    let by_hash =
+        |input: &Plan, keys| RepartitionExec::try_new(Arc::clone(input), Partitioning::Hash(keys, count)).map(Arc::new);
+    let (left_keys, right_keys) = join.on.iter().cloned().unzip();
+    let left = merged_input(&join.left).unwrap_or(&join.left);
+    let inputs: Vec<Plan> = vec![by_hash(left, left_keys)?, by_hash(&join.right, right_keys)?];
+    let join = join.builder().with_partition_mode(PartitionMode::Partitioned).with_new_children(inputs)?.build()?;
+    Ok(Some(Arc::new(SpillingJoinExec::new(join, Vec::new(), true))))
+}
+
+impl EmbeddedProjection for SpillingJoinExec {
+    fn with_projection(&self, projection: Option<Vec<usize>>) -> DataFusionResult<Self> {
+        Ok(self.with_join(self.join.with_projection(projection)?))
+    }
+}
+
+impl DisplayAs for SpillingJoinExec {
+    fn fmt_as(&self, kind: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Spilling")?;
+        self.join.fmt_as(kind, f)
+    }
+}
+
+impl ExecutionPlan for SpillingJoinExec {
+    fn name(&self) -> &str {
+        "SpillingJoinExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.properties.as_ref().unwrap_or_else(|| self.join.properties())
+    }
+
+    fn input_distribution_requirements(&self) -> InputDistributionRequirements {
+        self.join.input_distribution_requirements()
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        self.join.children()
+    }
+
+    fn apply_expressions(
+        &self,
+        f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> DataFusionResult<TreeNodeRecursion>,
+    ) -> DataFusionResult<TreeNodeRecursion> {
+        self.join.apply_expressions(f)
+    }
+
+    fn with_new_children(
+        self: Arc<Self>,
+        children: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
+        Ok(Arc::new(self.with_join(self.join.builder().with_new_children(children)?.build()?)))
+    }
+
+    fn try_swapping_with_projection(
+        &self,
+        projection: &ProjectionExec,
+    ) -> DataFusionResult<Option<Arc<dyn ExecutionPlan>>> {
+        try_embed_projection(projection, self)
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DataFusionResult<SendableRecordBatchStream> {
+        let work = Arc::new(Work {
+            join: self.join.builder().reset_state().build()?,
+            context: Arc::clone(&context),
+            metrics: SpillMetrics::new(&self.metrics, partition),
+        });
+        let rows = if self.join.mode == PartitionMode::CollectLeft {
+            self.broadcast.joined(work, &self.key_filters, partition, self.is_replicated)
+        } else {
+            let left = self.join.left.execute(partition, Arc::clone(&context))?;
+            work.joined(Side::Stream(left), Side::Stream(self.join.right.execute(partition, context)?), 0)
+        };
+
+        let rows = Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows));
+        // The wrapped join applies `fetch` per spill partition, so apply it again to the combined output.
+        let limited = BaselineMetrics::new(&self.metrics, partition);
+        Ok(Box::pin(LimitStream::new(rows, 0, self.join.fetch(), limited)))
+    }
+
+    fn metrics(&self) -> Option<MetricsSet> {
+        Some(self.metrics.clone_inner())
+    }
+}
+
+impl NodeCodec for SpillingJoinExec {
+    type Node = Self;
+    type Spec = (Blob, Vec<FilterSpec>, bool);
+
+    fn dependency(node: &Self) -> Dependency {
+        Dependency::of_join(&node.join)
+    }
+
+    fn encode(node: &Self, encoder: &Encoder<'_>) -> DataFusionResult<Self::Spec> {
+        let join = encoder.built_in(&node.join.builder().build_exec()?)?;
+        Ok((join, node.key_filters.iter().map(FilterSpec::of).collect(), node.properties.is_some()))
+    }
+
+    fn decode(
+        (join, filters, is_planned): Self::Spec,
+        inputs: Vec<Plan>,
+        decoder: &Decoder<'_>,
+    ) -> DataFusionResult<Plan> {
+        let join = decoder.built_in(join, &inputs)?;
+        let Some(join) = join.downcast_ref::<HashJoinExec>() else {
+            return internal_err!("a join was decoded as another operator");
+        };
+        let filters = filters.iter().map(|filter| filter.decode(decoder)).collect();
+        let is_replicated = Dependency::of_join(join) == Dependency::Broadcast;
+        Ok(Arc::new(Self { is_replicated, ..Self::new(join.builder().build()?, filters, is_planned) }))
+    }
+}

@@ -1,0 +1,164 @@
+//! Sorts of many rows. DataFusion sorts the batches as they arrive and merges them; merging costs less when they are
+//! larger and fewer.
+
+mod within;
+
+use std::fmt;
+use std::sync::Arc;
+
+use andiron_values::limits::{BATCH_ROWS, SORT_BATCH_ROWS};
+use arrow::array::RecordBatch;
+use arrow::compute::BatchCoalescer;
+use arrow::datatypes::SchemaRef;
+use datafusion_common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion_common::{DataFusionError, Result as DataFusionResult};
+use datafusion_execution::{SendableRecordBatchStream, TaskContext};
+use datafusion_physical_expr::{LexOrdering, PhysicalExpr};
+use datafusion_physical_plan::sorts::sort::SortExec;
+use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion_physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, replace_children_if_necessary,
+};
+use futures::{StreamExt, TryStreamExt};
+
+use crate::batch_size::with_batch_size;
+use crate::compact::compact;
+use crate::memory::{pool_bytes, sort_batch_bytes};
+use crate::stream_input::StreamInput;
+
+pub use within::SortWithinExec;
+
+/// A full sort that works on larger batches.
+#[derive(Debug)]
+pub(crate) struct LargeSortExec {
+    pub(crate) sort: Arc<dyn ExecutionPlan>,
+    order: LexOrdering,
+    input: Arc<dyn ExecutionPlan>,
+}
+
+impl LargeSortExec {
+    /// Replaces a sort without a limit. Other plans are unchanged.
+    pub(crate) fn replace(plan: Arc<dyn ExecutionPlan>) -> DataFusionResult<Transformed<Arc<dyn ExecutionPlan>>> {
+        let Some(sort) = plan.downcast_ref::<SortExec>().filter(|sort| sort.fetch().is_none()) else {
+            return Ok(Transformed::no(plan));
+        };
+        let (order, input) = (sort.expr().clone(), Arc::clone(sort.input()));
+        Ok(Transformed::yes(Arc::new(Self { sort: plan, order, input })))
+    }
+}
+
+impl DisplayAs for LargeSortExec {
+    fn fmt_as(&self, kind: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Large")?;
+        self.sort.fmt_as(kind, f)
+    }
+}
+
+impl ExecutionPlan for LargeSortExec {
+    fn name(&self) -> &str {
+        "LargeSortExec"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.sort.properties()
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        vec![&self.input]
+    }
+
+    fn apply_expressions(
+        &self,
+        f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> DataFusionResult<TreeNodeRecursion>,
+    ) -> DataFusionResult<TreeNodeRecursion> {
+        self.sort.apply_expressions(f)
+    }
+
+    fn with_new_children(
+        self: Arc<Self>,
+        children: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
+        Ok(Self::replace(replace_children_if_necessary(Arc::clone(&self.sort), children)?)?.data)
+    }
+
+    fn execute(&self, partition: usize, context: Arc<TaskContext>) -> DataFusionResult<SendableRecordBatchStream> {
+        let rows = self.input.execute(partition, Arc::clone(&context))?;
+        Ok(sorted(rows, self.order.clone(), context))
+    }
+}
+
+/// Sorts a stream. Rows that do not fit in memory are merged from spill files.
+pub(crate) fn sorted(
+    mut rows: SendableRecordBatchStream,
+    order: LexOrdering,
+    context: Arc<TaskContext>,
+) -> SendableRecordBatchStream {
+    let schema = rows.schema();
+    if schema.fields().is_empty() {
+        return rows;
+    }
+
+    let input_schema = Arc::clone(&schema);
+    let result = async move {
+        let first = loop {
+            match rows.next().await.transpose()? {
+                Some(batch) if batch.num_rows() == 0 => {}
+                Some(batch) => break batch,
+                None => {
+                    let empty = RecordBatchStreamAdapter::new(input_schema, futures::stream::empty());
+                    return Ok(Box::pin(empty) as SendableRecordBatchStream);
+                }
+            }
+        };
+
+        let batch_rows = batch_rows(&first, &context)?;
+        let rows = futures::stream::iter([Ok(first)]).chain(rows).boxed();
+        let input = StreamInput::plan(rebatched(rows, input_schema, batch_rows))?;
+        let sorted = SortExec::new(order, input).execute(0, with_batch_size(&context, batch_rows))?;
+        Ok::<SendableRecordBatchStream, DataFusionError>(sorted)
+    };
+
+    let sorted = futures::stream::once(result).try_flatten();
+    // The strings of a merged batch point into the buffers of all merged batches, so keeping it would keep them all in
+    // memory.
+    let compacted = sorted.and_then(|batch| std::future::ready(compact(&batch).map_err(DataFusionError::from)));
+    let sliced = compacted.map_ok(|batch| {
+        let starts = (0..batch.num_rows()).step_by(BATCH_ROWS);
+        let slices = starts
+            .map(move |from| Ok::<_, DataFusionError>(batch.slice(from, (batch.num_rows() - from).min(BATCH_ROWS))));
+        futures::stream::iter(slices)
+    });
+    Box::pin(RecordBatchStreamAdapter::new(schema, sliced.try_flatten()))
+}
+
+/// The number of rows per batch, estimated from the first batch so that a batch takes a small part of the pool.
+fn batch_rows(first: &RecordBatch, context: &TaskContext) -> DataFusionResult<usize> {
+    let bytes = sort_batch_bytes(pool_bytes(context.memory_pool().as_ref()));
+    let row = compact(first)?.get_array_memory_size().div_ceil(first.num_rows().max(1)).max(1);
+    Ok((bytes / row).clamp(1, SORT_BATCH_ROWS))
+}
+
+type Rows = futures::stream::BoxStream<'static, DataFusionResult<RecordBatch>>;
+
+/// Regroups a stream into batches of `batch_rows` rows.
+fn rebatched(rows: Rows, schema: SchemaRef, batch_rows: usize) -> SendableRecordBatchStream {
+    let batches = BatchCoalescer::new(Arc::clone(&schema), batch_rows);
+    let rows = futures::stream::try_unfold((rows, batches, false), |(mut rows, mut batches, mut ended)| async move {
+        loop {
+            if let Some(batch) = batches.next_completed_batch() {
+                return Ok::<_, DataFusionError>(Some((compact(&batch)?, (rows, batches, ended))));
+            }
+            if ended {
+                return Ok(None);
+            }
+            match rows.next().await.transpose()? {
+                Some(batch) => batches.push_batch(batch)?,
+                None => {
+                    ended = true;
+                    batches.finish_buffered_batch()?;
+                }
+            }
+        }
+    });
+    Box::pin(RecordBatchStreamAdapter::new(schema, rows))
+}

@@ -1,0 +1,54 @@
+//! A stream as the input of an operator.
+
+use std::fmt;
+use std::sync::Arc;
+
+use arrow::datatypes::SchemaRef;
+use datafusion_catalog::TableProvider;
+use datafusion_catalog::streaming::StreamingTable;
+use datafusion_common::{DataFusionError, Result as DataFusionResult};
+use datafusion_execution::{SendableRecordBatchStream, TaskContext};
+use datafusion_physical_plan::ExecutionPlan;
+use datafusion_physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion_physical_plan::streaming::{PartitionStream, StreamingTableExec};
+use parking_lot::Mutex;
+
+/// Wraps an open stream as the input of an operator, which may execute it only once.
+pub struct StreamInput {
+    schema: SchemaRef,
+    rows: Mutex<Option<SendableRecordBatchStream>>,
+}
+
+impl StreamInput {
+    pub(crate) fn plan(rows: SendableRecordBatchStream) -> DataFusionResult<Arc<dyn ExecutionPlan>> {
+        Ok(Arc::new(StreamingTableExec::try_new(rows.schema(), Self::partitions(rows), None, Vec::new(), false, None)?))
+    }
+
+    pub fn table(rows: SendableRecordBatchStream) -> DataFusionResult<Arc<dyn TableProvider>> {
+        Ok(Arc::new(StreamingTable::try_new(rows.schema(), Self::partitions(rows))?))
+    }
+
+    fn partitions(rows: SendableRecordBatchStream) -> Vec<Arc<dyn PartitionStream>> {
+        vec![Arc::new(Self { schema: rows.schema(), rows: Mutex::new(Some(rows)) })]
+    }
+}
+
+impl fmt::Debug for StreamInput {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StreamInput").field("schema", &self.schema).finish_non_exhaustive()
+    }
+}
+
+impl PartitionStream for StreamInput {
+    fn schema(&self) -> &SchemaRef {
+        &self.schema
+    }
+
+    fn execute(&self, _context: Arc<TaskContext>) -> SendableRecordBatchStream {
+        self.rows.lock().take().unwrap_or_else(|| {
+            let error = DataFusionError::Internal("a stream input was executed twice".to_owned());
+            let failed = futures::stream::once(async { Err(error) });
+            Box::pin(RecordBatchStreamAdapter::new(Arc::clone(&self.schema), failed))
+        })
+    }
+}

@@ -1,0 +1,20 @@
+//! Replaces the operators of DataFusion that buffer rows without a memory limit.
+
+use std::sync::Arc;
+
+use andiron_traversal::Traverse as _;
+use datafusion_common::Result;
+use datafusion_common::tree_node::TransformedResult as _;
+use datafusion_physical_plan::ExecutionPlan;
+
+use crate::held::HeldRowsExec;
+use crate::join::SpillingJoinExec;
+use crate::repartition::ParallelRepartitionExec;
+use crate::sort::LargeSortExec;
+
+pub fn within_memory(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
+    let plan = plan.transform_up(ParallelRepartitionExec::replace).data()?;
+    let plan = plan.transform_up(SpillingJoinExec::replace).data()?;
+    let plan = plan.transform_up(HeldRowsExec::below).data()?;
+    plan.transform_up(LargeSortExec::replace).data()
+}

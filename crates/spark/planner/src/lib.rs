@@ -1,0 +1,25 @@
+//! Resolved plans, and how they become physical ones with Spark's semantics: optimizer rules, costs, the session's
+//! context.
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests prepare and inspect files"))]
+
+pub mod cached;
+pub mod cluster;
+pub mod column_ids;
+pub mod context;
+mod cost;
+pub mod exact_filters;
+pub mod file_property;
+pub mod layout;
+pub mod observe;
+pub mod once;
+pub mod optimizer;
+mod physical;
+pub mod plans;
+pub mod python;
+pub mod resolved;
+pub mod show;
+pub mod small_input;
+pub mod streaming;
+mod workarounds;
+
+pub use resolved::{Resolved, StreamingSource};

@@ -1,0 +1,131 @@
+//! Computes an aggregation once that a plan has several times, as it does for each use of a common table expression.
+//!
+//! The optimized plan is searched, so each use has had its own filters pushed down, and only what is still equal is
+//! shared. Other operators are computed again: their results are seldom smaller than their inputs.
+//! The relations that [`crate::once`] has marked are shared in the same way.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use andiron_functions::scalar::effects::Effects;
+use andiron_operators::shared::SharedExec;
+use andiron_operators::stored::Rows;
+use andiron_traversal::TraversePlan as _;
+use async_trait::async_trait;
+use datafusion::catalog::Session;
+use datafusion::common::Result;
+use datafusion::common::tree_node::{Transformed, TransformedResult as _, TreeNodeRecursion};
+use datafusion::datasource::source_as_provider;
+use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
+use datafusion::logical_expr::{Aggregate, LogicalPlan, UserDefinedLogicalNode};
+use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_planner::{ExtensionPlanner, PhysicalPlanner};
+use parking_lot::Mutex;
+
+use crate::once::Shared;
+use crate::streaming::{extension, plan_of};
+
+type Plan = Arc<dyn ExecutionPlan>;
+
+/// Marks the aggregations that occur more than once.
+pub(super) fn marked(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let (mut seen, mut repeated, mut has_marks) = (Vec::new(), Vec::new(), false);
+    let end = plan.apply_into_subqueries(|node| match node {
+        // Each iteration has other rows.
+        LogicalPlan::RecursiveQuery(_) => Ok(TreeNodeRecursion::Stop),
+        LogicalPlan::Aggregate(aggregate) if position(&seen, aggregate).is_some() => {
+            repeated.push(aggregate.clone());
+            Ok(TreeNodeRecursion::Jump)
+        }
+        LogicalPlan::Aggregate(aggregate) => {
+            seen.push(aggregate.clone());
+            Ok(TreeNodeRecursion::Continue)
+        }
+        other => {
+            has_marks |= extension::<Shared>(other).is_some();
+            Ok(TreeNodeRecursion::Continue)
+        }
+    })?;
+    let plan = if has_marks { with_equal_inputs(plan, repeated.len())? } else { plan };
+    if end == TreeNodeRecursion::Stop || repeated.is_empty() {
+        return Ok(plan);
+    }
+
+    // An aggregation is compared before those below it are marked.
+    let numbers = std::cell::RefCell::new(Vec::new());
+    let compare = |node: LogicalPlan| {
+        let number = if let LogicalPlan::Aggregate(aggregate) = &node { position(&repeated, aggregate) } else { None };
+        numbers.borrow_mut().push(number);
+        Ok(Transformed::no(node))
+    };
+    let mark = |input: LogicalPlan| match numbers.borrow_mut().pop().flatten() {
+        Some(number) => Ok(Transformed::yes(plan_of(Shared { input, number: number as u64 }))),
+        None => Ok(Transformed::no(input)),
+    };
+    plan.transform_down_up_with_subqueries(compare, mark).data()
+}
+
+/// Numbers the marks that the plan came with, from `first`. All of one number get the input of the first, because their
+/// own may have been given other seeds.
+fn with_equal_inputs(plan: LogicalPlan, first: usize) -> Result<LogicalPlan> {
+    let mut known: Vec<Shared> = Vec::new();
+    let renumbered = |node: LogicalPlan| {
+        let Some(Shared { input, number }) = extension(&node) else { return Ok(Transformed::no(node)) };
+        // A hidden column may have been added to one of them.
+        let is_same = |it: &Shared| it.number == *number && it.input.schema().columns() == input.schema().columns();
+        let index = known.iter().position(is_same).unwrap_or(known.len());
+        if index == known.len() {
+            known.push(Shared { input: input.clone(), number: *number });
+        }
+        Ok(Transformed::yes(plan_of(Shared { input: known[index].input.clone(), number: (first + index) as u64 })))
+    };
+    plan.transform_down_into_subqueries(renumbered).data()
+}
+
+/// Finds an aggregation that has the same result.
+fn position(known: &[Aggregate], wanted: &Aggregate) -> Option<usize> {
+    // The schemas are quick to compare.
+    known.iter().position(|other| {
+        other.schema == wanted.schema
+            && other == wanted
+            && tables(other).is_some_and(|read| Some(read) == tables(wanted))
+    })
+}
+
+/// The addresses of the tables that an aggregation reads, which DataFusion compares only by name. `None` if a second run
+/// could have other rows or side effects.
+fn tables(aggregate: &Aggregate) -> Option<Vec<usize>> {
+    let mut addresses = Vec::new();
+    let end = LogicalPlan::Aggregate(aggregate.clone()).apply_into_subqueries(|node| {
+        if let LogicalPlan::TableScan(scan) = node {
+            addresses.push(Arc::as_ptr(&source_as_provider(&scan.source)?).addr());
+        }
+        let varies =
+            matches!(node, LogicalPlan::Extension(_)) || !Effects::of_all(&node.expressions()).is_deterministic();
+        Ok(if varies { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
+    });
+    (end.ok()? != TreeNodeRecursion::Stop).then_some(addresses)
+}
+
+/// Plans the shared relations of one query.
+#[derive(Default)]
+pub(super) struct SharedPlanner(Mutex<HashMap<u64, Rows>>);
+
+#[async_trait]
+impl ExtensionPlanner for SharedPlanner {
+    async fn plan_extension(
+        &self,
+        _planner: &dyn PhysicalPlanner,
+        node: &dyn UserDefinedLogicalNode,
+        _logical_inputs: &[&LogicalPlan],
+        physical_inputs: &[Plan],
+        _session: &dyn Session,
+        _context: &PhysicalPlanningContext,
+    ) -> Result<Option<Plan>> {
+        let (Some(&Shared { number, .. }), [input]) = (node.as_any().downcast_ref(), physical_inputs) else {
+            return Ok(None);
+        };
+        let rows = Arc::clone(self.0.lock().entry(number).or_default());
+        Ok(Some(SharedExec::above(Arc::clone(input), number, rows)))
+    }
+}
