@@ -54,7 +54,8 @@ fn the_code_reads_the_honoured_keys_and_none_of_the_harmless_ones() {
     let crates = ["kafka/broker", "kafka/coordinator", "kafka/metadata", "kafka/security", "server"];
     let mut code: String = crates.iter().map(|name| source(&root().join("crates").join(name).join("src"))).collect();
     // A node logs in at other nodes with the code of the client.
-    code.extend(["sasl", "sasl.rs"].map(|name| source(&root().join("crates/kafka/client/src").join(name))));
+    let login = ["kafka/client/src/sasl.rs", "http/src/oauth.rs", "http/src/oauth"];
+    code.extend(login.map(|path| source(&root().join("crates").join(path))));
     let is_named = |name: &str| code.contains(&format!("\"{name}\""));
     let inherited: BTreeSet<&str> =
         definitions().filter(|key| is_named(key.name)).flat_map(|key| &key.synonyms).map(|(name, _)| *name).collect();
