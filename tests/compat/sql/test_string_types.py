@@ -110,6 +110,32 @@ def test_parquet_files_keep_a_collation_and_text_files_the_text(spark, tmp_path)
     assert spark.read.schema("id INT, name STRING COLLATE UTF8_LCASE").csv(str(tmp_path / "csv")).where("name = 'ada'").count() == 2
 
 
+def test_a_delta_table_gets_the_text_without_its_collation(spark, tmp_path):
+    frame = spark.sql(MIXED_CASE).selectExpr("id", "name", "array(name) AS names")
+    frame.createOrReplaceTempView("mixed")
+    frame.write.format("delta").saveAsTable("saved")
+    spark.sql("CREATE TABLE created USING delta AS SELECT * FROM mixed")
+    spark.sql("CREATE TABLE changed (id INT, name STRING, names ARRAY<STRING>) USING delta")
+    spark.sql("INSERT INTO changed SELECT * FROM mixed WHERE id < 2")
+    spark.sql("MERGE INTO changed USING mixed ON changed.id = mixed.id WHEN NOT MATCHED THEN INSERT *")
+    for table in map(spark.table, ["saved", "created", "changed"]):
+        assert rows(table) == rows(frame)
+        assert rows(table.where("name = 'Ada'")) == [(1, "Ada", ["Ada"])]
+
+    stream = streamed(spark, spark.sql("VALUES ('Ada', 'x') AS t(c, v)"), tmp_path / "in").selectExpr("c COLLATE UTF8_LCASE AS c")
+    run(stream.writeStream.format("delta"), tmp_path / "checkpoint", "streamed")
+    assert rows(spark.table("streamed")) == [("Ada",)]
+    with pytest.raises(PySparkException, match="not supported: .*UTF8_LCASE"):
+        spark.sql("CREATE TABLE declared (name STRING COLLATE UTF8_LCASE) USING delta")
+
+
+def test_kafka_gets_the_bytes_of_the_text(andiron, spark):
+    kafka = {"kafka.bootstrap.servers": andiron.bootstrap}
+    spark.sql(MIXED_CASE).selectExpr("name AS key", "name AS value").write.format("kafka").options(topic="names", **kafka).save()
+    records = spark.read.format("kafka").options(subscribe="names", **kafka).load()
+    assert rows(records.selectExpr("string(key)", "string(value)")) == [(name, name) for name in ["ADA", "Ada", "bob", None]]
+
+
 def test_a_python_function_gets_the_text(spark):
     assert rows(spark.sql(MIXED_CASE).where("id < 3").select(F.udf(lambda name: name.swapcase())("name"))) == [("aDA",), ("ada",)]
 
@@ -124,7 +150,6 @@ def test_a_stream_filters_by_a_collation_but_keeps_no_state_by_it(spark, tmp_pat
 
 
 @pytest.mark.parametrize("operation", [
-    lambda frame: frame.write.format("delta").saveAsTable("refused"),
     lambda frame: frame.repartition("name").collect(),
     lambda frame: frame.fillna("none").collect(),
     lambda frame: frame.summary().collect(),

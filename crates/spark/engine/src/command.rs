@@ -23,12 +23,12 @@ pub(crate) mod view_command;
 
 use andiron_catalog::{databases, restriction, views};
 use andiron_connectors::connector::{Capability, Connector, Replaced, RowCounts, SinkWrite, TableWrite};
-use andiron_execution::resolved::{Resolved, refuse_streaming};
 use andiron_plan::spec::{
     Command, DropKind, Expr, Literal, MergeIntoTable, Relation, RelationNode, SaveMode, Show, Statement,
     TableOperation, ViewChange, Write, WriteTarget, WriteV2, WriteV2Mode, clustering, delta_path,
 };
 use andiron_plan::sql::clustering_property;
+use andiron_planner::resolved::{Resolved, refuse_streaming};
 use andiron_resolver::ResolverSession;
 use andiron_values::conf::machine_time_zone;
 use andiron_values::{Options, SparkError, settings};
@@ -303,7 +303,7 @@ async fn run_statement(session: &ResolverSession, statement: &Statement) -> Resu
             session_command::set(session, key, value)?;
             catalog_command::settings(session, Some(key)).map(rows)
         }
-        Statement::Reset { key: Some(key) } => session.conf().reset(key).map(done),
+        Statement::Reset { key: Some(key) } => session_command::reset(session, key).map(done),
         Statement::Use { name } => databases::use_database(session, name).await.map(done),
         Statement::Explain { query, extended } => {
             let mode = if *extended { ExplainMode::Extended } else { ExplainMode::Simple };

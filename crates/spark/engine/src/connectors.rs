@@ -7,13 +7,13 @@ mod state;
 
 use andiron_connectors::connector::Connectors;
 use andiron_connectors::connector::{Capability, Connector};
-use andiron_connectors::formats::files::{self, Files};
 use andiron_connectors::formats::{noop, rate, socket};
 use andiron_delta as delta;
-use andiron_execution::Resolved;
-use andiron_execution::codec::Codec;
+use andiron_files::{self as files, Files};
 use andiron_nosql as nosql;
-use andiron_values::{SparkError, collation};
+use andiron_operators::codec::Codec;
+use andiron_planner::Resolved;
+use andiron_values::SparkError;
 
 pub(crate) const ALL: Connectors = Connectors::new(&[
     &console::Console,
@@ -53,14 +53,13 @@ pub(crate) const CODECS: &[&[Codec]] = &[
     andiron_stateful::CODECS,
 ];
 
-/// The rows as a sink takes them. Files get the text of collated strings; a sink that does not know them is refused.
+/// The rows as a sink takes them: with the text of collated strings, unless it knows collations.
 pub(crate) fn writable(sink: &dyn Connector, rows: Resolved) -> Result<Resolved, SparkError> {
-    if sink.has(Capability::ListsFiles) {
-        return andiron_strings::tables::for_files(rows);
+    if sink.has(Capability::Collations) {
+        Ok(rows)
+    } else if sink.has(Capability::ListsFiles) {
+        andiron_strings::tables::for_files(rows)
+    } else {
+        andiron_strings::tables::without_collations(rows)
     }
-    if !sink.has(Capability::Collations) {
-        let types = rows.plan.schema().fields().iter().map(|field| field.data_type());
-        collation::refuse(&format!("writing to {} a string", sink.name()), types)?;
-    }
-    Ok(rows)
 }

@@ -1,23 +1,22 @@
 //! The errors that are found before resolution, with Spark's error classes.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
-use thiserror::Error;
-
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PlanError {
     /// A feature of Spark that is not supported. `what` names it in the user's terms.
-    #[error("[UNSUPPORTED_FEATURE] The feature is not supported: {what}.")]
-    Unsupported { what: String },
-    #[error(
-        "[CANNOT_LOAD_FUNCTION_CLASS] Can not load class {name}: user-defined functions in Java are not supported. SQLSTATE: 46103"
-    )]
-    JavaClass { name: String },
+    Unsupported {
+        what: String,
+    },
+    JavaClass {
+        name: String,
+    },
     /// A malformed message: a required field is missing or contradicts another.
-    #[error("[CONNECT_INVALID_PLAN] The Spark Connect plan is invalid: {what}.")]
-    Invalid { what: String },
+    Invalid {
+        what: String,
+    },
     /// A syntax error in SQL text, a column expression or a DDL schema.
-    #[error("[PARSE_SYNTAX_ERROR] Syntax error at or near {near}{hint}. SQLSTATE: 42601 {context}")]
     Syntax {
         /// The token at which the parser stopped, quoted as Spark quotes it, or `end of input`.
         near: String,
@@ -27,53 +26,50 @@ pub enum PlanError {
         context: String,
     },
     /// Any other error of Spark's parser. `context` is as for [`Self::Syntax`].
-    #[error("[{class}] {message} SQLSTATE: {sql_state} {context}")]
-    Parse { class: &'static str, sql_state: &'static str, message: String, context: String },
+    Parse {
+        class: &'static str,
+        sql_state: &'static str,
+        message: String,
+        context: String,
+    },
     /// An error that Spark finds after parsing, although the text alone shows it.
-    #[error("[{class}] {message} SQLSTATE: {sql_state}")]
-    Analysis { class: &'static str, sql_state: &'static str, message: String },
+    Analysis {
+        class: &'static str,
+        sql_state: &'static str,
+        message: String,
+    },
     /// An unknown type name in a schema.
-    #[error("[UNSUPPORTED_DATATYPE] Unsupported data type {name}. SQLSTATE: 0A000")]
     DataType {
         /// The type, as Spark quotes it: upper case within double quotes.
         name: String,
     },
     /// An invalid JSON schema.
-    #[error(
-        "[INVALID_JSON_DATA_TYPE] Failed to convert the JSON string '{json}' to a data type. Please enter a valid data type. SQLSTATE: 2203G"
-    )]
     JsonDataType {
         /// The text, truncated.
         json: String,
     },
     /// A literal that is invalid for its type.
-    #[error("[INVALID_TYPED_LITERAL] The value of the typed literal {type_name} is invalid: {value}. SQLSTATE: 42604")]
     TypedLiteral {
         type_name: String,
         /// The text of the literal, quoted.
         value: String,
     },
     /// A numeric literal that is out of range for its type.
-    #[error(
-        "[INVALID_NUMERIC_LITERAL_RANGE] Numeric literal {value} is outside the valid range for its type. SQLSTATE: 22003"
-    )]
-    NumberRange { value: String },
-    #[error(
-        "[DECIMAL_PRECISION_EXCEEDS_MAX_PRECISION] Decimal precision {precision} exceeds max precision 38. SQLSTATE: 22003"
-    )]
-    DecimalPrecision { precision: usize },
+    NumberRange {
+        value: String,
+    },
+    DecimalPrecision {
+        precision: usize,
+    },
     /// A plan, SQL text or schema exceeds its depth limit in [`crate::limits`].
-    #[error("[PLAN_TOO_DEEP] The plan nests more than {depth_max} levels deep.")]
-    TooDeep { depth_max: usize },
+    TooDeep {
+        depth_max: usize,
+    },
     /// A malformed column name.
-    #[error(
-        "[INVALID_ATTRIBUTE_NAME_SYNTAX] Syntax error in the attribute name: {name}. Check that backticks appear in pairs, a quoted string is a complete name part and use a backtick only inside quoted name parts. SQLSTATE: 42604"
-    )]
-    AttributeName { name: String },
+    AttributeName {
+        name: String,
+    },
     /// A parameter marker without a value.
-    #[error(
-        "[UNBOUND_SQL_PARAMETER] Found the unbound parameter: {name}. Please, fix `args` and provide a mapping of the parameter to either a SQL literal or collection constructor functions such as `map()`, `array()`, `struct()`. SQLSTATE: 42P02"
-    )]
     UnboundParameter {
         /// The marker's name, or its position for `?`.
         name: String,
@@ -142,6 +138,49 @@ impl PlanError {
         }
     }
 
+    /// The message without the error class and SQLSTATE.
+    #[must_use]
+    pub fn message(&self) -> String {
+        self.context().map_or_else(|| self.description(), |context| format!("{} {context}", self.description()))
+    }
+
+    fn context(&self) -> Option<&str> {
+        match self {
+            Self::Syntax { context, .. } | Self::Parse { context, .. } => Some(context),
+            _ => None,
+        }
+    }
+
+    fn description(&self) -> String {
+        match self {
+            Self::Unsupported { what } => format!("The feature is not supported: {what}."),
+            Self::JavaClass { name } => {
+                format!("Can not load class {name}: user-defined functions in Java are not supported.")
+            }
+            Self::Invalid { what } => format!("The Spark Connect plan is invalid: {what}."),
+            Self::Syntax { near, hint, .. } => format!("Syntax error at or near {near}{hint}."),
+            Self::Parse { message, .. } | Self::Analysis { message, .. } => message.clone(),
+            Self::DataType { name } => format!("Unsupported data type {name}."),
+            Self::JsonDataType { json } => {
+                format!("Failed to convert the JSON string '{json}' to a data type. Please enter a valid data type.")
+            }
+            Self::TypedLiteral { type_name, value } => {
+                format!("The value of the typed literal {type_name} is invalid: {value}.")
+            }
+            Self::NumberRange { value } => format!("Numeric literal {value} is outside the valid range for its type."),
+            Self::DecimalPrecision { precision } => format!("Decimal precision {precision} exceeds max precision 38."),
+            Self::TooDeep { depth_max } => format!("The plan nests more than {depth_max} levels deep."),
+            Self::AttributeName { name } => format!(
+                "Syntax error in the attribute name: {name}. Check that backticks appear in pairs, a quoted string is a \
+                 complete name part and use a backtick only inside quoted name parts."
+            ),
+            Self::UnboundParameter { name } => format!(
+                "Found the unbound parameter: {name}. Please, fix `args` and provide a mapping of the parameter to either \
+                 a SQL literal or collection constructor functions such as `map()`, `array()`, `struct()`."
+            ),
+        }
+    }
+
     /// The message parameters of the error class.
     #[must_use]
     pub fn parameters(&self) -> BTreeMap<String, String> {
@@ -166,6 +205,15 @@ impl PlanError {
         pairs.into_iter().map(|(k, v)| (k.to_owned(), v)).collect()
     }
 }
+
+impl fmt::Display for PlanError {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "[{}] {} SQLSTATE: {}", self.error_class(), self.description(), self.sql_state())?;
+        self.context().map_or(Ok(()), |context| write!(formatter, " {context}"))
+    }
+}
+
+impl std::error::Error for PlanError {}
 
 /// The line and position of a byte offset, and the text with a mark below it.
 fn excerpt(text: &str, offset: usize) -> String {

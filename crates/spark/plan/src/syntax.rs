@@ -63,7 +63,7 @@ pub enum Leniency {
     Synonym,
     /// `{d '2024-01-02'}`, `{fn abs(a)}`.
     OdbcEscape,
-    /// `SET a-b = c;d`.
+    /// `SET a-b = c;d`, `SET a b = c`.
     SettingSyntax,
     /// A hint with any text and in any place, and a comment directly after a star.
     Hint,

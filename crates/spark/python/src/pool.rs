@@ -18,6 +18,9 @@ use parking_lot::{Condvar, Mutex};
 
 use super::worker::Tail;
 
+/// The parameter that the error of a crashed worker has.
+pub(crate) const EXIT_STATUS: &str = "exitStatus";
+
 macro_rules! modules {
     ($($name:literal),*) => { [$(($name, include_str!(concat!("andiron_worker/", $name, ".py")))),*] };
 }
@@ -227,7 +230,7 @@ impl Worker {
             self.process.child.lock().wait().map_or_else(|error| error.to_string(), |status| status.to_string());
 
         let message = format!("Python worker exited unexpectedly (crashed): {status}\n{}", self.printed.lock().text());
-        SparkError::plain(Exception::Spark, message.trim_end())
+        SparkError::plain(Exception::Spark, message.trim_end()).with(EXIT_STATUS, status)
     }
 }
 

@@ -209,7 +209,7 @@ impl PythonSpec {
     /// Adds a hint to the error of a worker that has crashed without a traceback.
     pub(crate) fn with_crash_hint(&self, error: SparkError) -> SparkError {
         let is_off = self.call.settings.get(FAULT_HANDLER).and_then(|text| units::flag(text)) == Some(false);
-        if is_off && error.message().contains("(crashed)") {
+        if is_off && error.parameters().contains_key(crate::pool::EXIT_STATUS) {
             return error
                 .with_note(&format!("Consider setting '{FAULT_HANDLER}' to 'true' for the better Python traceback."));
         }

@@ -25,7 +25,6 @@ use object_store::{
 use tokio::sync::OnceCell;
 use uuid::Uuid;
 
-pub use self::deletion::is_denied;
 pub(crate) use self::reason::is_secret;
 pub(crate) use self::transport::{Connector, Peer};
 
@@ -252,6 +251,18 @@ fn generic(error: SparkError) -> Error {
 
 fn failure(message: String) -> SparkError {
     SparkError::plain(Exception::Spark, message)
+}
+
+/// The parameter of an error that names what a request had no permission for.
+const DENIED: &str = "denied";
+
+fn denied(resource: &str, details: &str) -> SparkError {
+    failure(format!("Access to {resource} was denied {details}.")).with(DENIED, resource)
+}
+
+/// Whether an object store has refused a request for lack of a permission.
+pub fn is_denied(error: &SparkError) -> bool {
+    error.parameters().contains_key(DENIED)
 }
 
 fn unconditional(bucket: &str) -> String {

@@ -49,12 +49,6 @@ pub fn terminated(id: &str, run_id: &str, exception: Option<&str>, error_class: 
     Event { kind: EventKind::Terminated, json: value.to_string() }
 }
 
-/// The message of a `StreamingQueryException`, as `awaitTermination()` throws it.
-#[must_use]
-pub fn failure_message(id: &str, run_id: &str, cause: &str) -> String {
-    format!("[STREAM_FAILED] Query [id = {id}, runId = {run_id}] terminated with exception: {cause}")
-}
-
 /// The Java exception class that `awaitTermination()` throws.
 pub const STREAMING_QUERY_EXCEPTION: &str = "org.apache.spark.sql.streaming.StreamingQueryException";
 

@@ -338,3 +338,25 @@ pub fn interval_text(amount: i64, spark_type: &SparkType) -> String {
         _ => format!("INTERVAL '{text}' {}", fields[0].0),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use arrow::array::{ArrayRef, BinaryViewArray, StructArray};
+    use arrow::datatypes::{DataType, Field};
+
+    use super::to_text;
+    use crate::datetime::Zone;
+    use crate::types::variant_type;
+
+    #[test]
+    fn a_malformed_variant_below_a_null_is_not_printed() {
+        let DataType::Struct(parts) = variant_type() else { unreachable!() };
+        let empty: ArrayRef = Arc::new(BinaryViewArray::from(vec![b"".as_slice()]));
+        let variants = Arc::new(StructArray::new(parts, vec![empty; 2], None));
+        let fields = vec![Field::new("v", variant_type(), false)].into();
+        let null: ArrayRef = Arc::new(StructArray::new(fields, vec![variants], Some(vec![false].into())));
+        assert_eq!(Vec::from_iter(&to_text(&null, Zone::UTC).unwrap()), [None]);
+    }
+}

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use andiron_catalog::partitions;
 use andiron_catalog::tables::{self, ColumnStatistics, Statistics, TableEntry};
 use andiron_catalog::{databases, views};
-use andiron_connectors::formats::files::options::OPTIONAL_PATH;
-use andiron_connectors::formats::files::paths;
+use andiron_connectors::folders::OPTIONAL_PATH;
+use andiron_files::paths;
 use andiron_plan::spec::{
     Aggregate, Analysis, DataType, Expr, GroupKind, NameParts, PartitionValues, RelationNode, StructField,
 };

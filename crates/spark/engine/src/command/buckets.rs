@@ -2,8 +2,8 @@
 
 use andiron_catalog::tables::Buckets;
 use andiron_connectors::connector::Capability;
-use andiron_execution::Resolved;
 use andiron_plan::spec::{Expr, Relation, RelationNode, SortOrder, Write, WriteTarget};
+use andiron_planner::Resolved;
 use andiron_resolver::ResolverSession;
 use andiron_values::limits::SHUFFLE_PARTITIONS_MAX;
 use andiron_values::{Exception, SparkError};

@@ -152,7 +152,7 @@ pub(super) async fn checkpoint(session: &ResolverSession, input: &Relation) -> R
     let (mut rows, runner) = (session.resolve(input).await?, session.runner());
     if !rows.is_streaming() {
         let plan = runner.physical_plan(&rows).await?;
-        rows = andiron_execution::cached::checkpoint(rows, plan, runner.context().task_ctx()).await?;
+        rows = andiron_planner::cached::checkpoint(rows, plan, runner.context().task_ctx()).await?;
     }
     let relation_id = uuid::Uuid::new_v4().to_string();
     session.catalog().remember(&relation_id, rows)?;

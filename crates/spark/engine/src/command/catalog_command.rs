@@ -9,8 +9,8 @@ use andiron_plan::spec::{
 use andiron_plan::sql::name_parts;
 use andiron_plan::types::{schema_from_text, simple_string};
 use andiron_resolver::ResolverSession;
+use andiron_values::SparkError;
 use andiron_values::options::redacted;
-use andiron_values::{SparkError, settings};
 
 use crate::command::described::{Described, uri};
 use crate::command::show::{listed, matching};
@@ -257,11 +257,8 @@ async fn columns(session: &ResolverSession, name: &NameParts) -> Rows {
 /// The result of SET: one setting, or all that were set.
 pub(crate) fn settings(session: &ResolverSession, key: Option<&str>) -> Rows {
     let conf = session.conf();
-    let value = |key: &str| match key {
-        _ if key == settings::WAREHOUSE_DIR.key => session.shared().warehouse_dir.display().to_string(),
-        _ => {
-            conf.get_or_default(key).map_or_else(|| "<undefined>".to_owned(), |value| redacted(key, &value).to_owned())
-        }
+    let value = |key: &str| {
+        session.setting(key).map_or_else(|| "<undefined>".to_owned(), |value| redacted(key, &value).to_owned())
     };
     let keys = key.map_or_else(|| conf.all().into_keys().collect(), |key| vec![key.to_owned()]);
     rows("key string, value string", keys.iter().map(|key| vec![text(key), text(value(key))]))

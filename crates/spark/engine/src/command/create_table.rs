@@ -3,11 +3,11 @@
 use andiron_catalog::tables::{self, TableEntry};
 use andiron_catalog::views;
 use andiron_connectors::connector::{Capability, Connector, SinkWrite, TableWrite};
-use andiron_connectors::formats::files::check_names;
-use andiron_execution::resolved::refuse_streaming;
+use andiron_files::check_names;
 use andiron_plan::spec::{CreateTable, DataType, NameParts, SaveMode, StructField, StructType, Write, clustering};
 use andiron_plan::sql::clustering_property;
 use andiron_plan::types::to_json;
+use andiron_planner::resolved::refuse_streaming;
 use andiron_resolver::ResolverSession;
 use andiron_store::{Location, catalog};
 use andiron_values::datetime::now_ms;
@@ -81,7 +81,11 @@ pub(crate) async fn create_table(
     };
 
     if let Some(format) = sink.table_format() {
-        format.create(session, create, request, path.is_none()).await?;
+        let rows = match &create.query {
+            Some(query) => Some(crate::connectors::writable(sink, session.resolve(query).await?)?),
+            None => None,
+        };
+        format.create(session, create, rows, request, path.is_none()).await?;
         entry = TableEntry::new(provider, entry.location, entry.external);
     } else {
         entry.schema = Some(create_files(session, create, &entry, &request, sink).await?);

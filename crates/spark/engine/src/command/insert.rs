@@ -3,11 +3,11 @@
 use andiron_catalog::partitions::{self, PartitionValues};
 use andiron_catalog::tables::TableEntry;
 use andiron_connectors::connector::{Capability, Replaced, SinkWrite, TableWrite};
-use andiron_execution::resolved::{Resolved, refuse_streaming};
 use andiron_plan::spec::{
     CastMode, DataType, Expr, Literal, NameParts, Relation, RelationNode, SaveMode, StructField, StructType, Write,
     WriteTarget,
 };
+use andiron_planner::resolved::{Resolved, refuse_streaming};
 use andiron_resolver::ResolverSession;
 use andiron_values::{Options, SparkError};
 

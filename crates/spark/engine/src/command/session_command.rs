@@ -9,6 +9,7 @@ use andiron_routines::variables;
 use andiron_values::SparkError;
 use andiron_values::conf::SparkVersion;
 use andiron_values::error::quote_name;
+use andiron_values::settings::WAREHOUSE_DIR;
 
 use super::{CommandOutcome, boxed_statement, done, function_command, indirect, table_command, variable_command};
 
@@ -46,14 +47,39 @@ pub(super) fn set(session: &ResolverSession, key: &str, value: &str) -> Result<(
         let error = SparkError::analysis("UNSUPPORTED_FEATURE.SET_VARIABLE_USING_SET", "0A000", message);
         return Err(error.with("variableName", name));
     }
+    if key == WAREHOUSE_DIR.key {
+        set_warehouse(session, Some(value));
+        return Ok(());
+    }
     session.conf().set(key, value)
+}
+
+/// `RESET key`.
+pub(super) fn reset(session: &ResolverSession, key: &str) -> Result<(), SparkError> {
+    if key == WAREHOUSE_DIR.key {
+        set_warehouse(session, None);
+        return Ok(());
+    }
+    session.conf().reset(key)
+}
+
+/// Gives the session its own warehouse, or else the server's. Unlike in Spark, SQL can change this static setting.
+fn set_warehouse(session: &ResolverSession, directory: Option<&str>) {
+    // The cache finds tables by their names, which now mean others.
+    if session.conf().get(WAREHOUSE_DIR.key).as_deref() != directory {
+        session.catalog().cache.clear();
+    }
+    match directory {
+        Some(directory) => session.conf().insert(WAREHOUSE_DIR.key, directory),
+        None => session.conf().unset(WAREHOUSE_DIR.key),
+    }
 }
 
 /// RESET without a key.
 pub(super) fn reset_all(session: &ResolverSession) -> CommandOutcome {
     for key in session.conf().all().into_keys() {
         // That fails only for a static setting, which stays.
-        let _ = session.conf().reset(&key);
+        let _ = reset(session, &key);
     }
     CommandOutcome::Done
 }

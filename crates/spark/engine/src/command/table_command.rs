@@ -3,10 +3,10 @@
 use andiron_catalog::tables::{self, TableEntry};
 use andiron_catalog::{bindings, views};
 use andiron_connectors::connector::{Capability, TableDetails, TableFormat, TargetTable};
-use andiron_execution::resolved::Resolved;
 use andiron_plan::spec::{
     ChangedTable, NameParts, ReadSource, Relation, RelationNode, StructType, TableChange, TableOperation, clustering,
 };
+use andiron_planner::resolved::Resolved;
 use andiron_resolver::ResolverSession;
 use andiron_values::SparkError;
 use andiron_values::datetime::Zone;

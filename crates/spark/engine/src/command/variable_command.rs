@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use andiron_catalog::routines::Variable;
-use andiron_execution::Resolved;
 use andiron_plan::spec::{CastMode, DataType, Expr, Literal, NameParts, Relation, RelationNode as Node, walk};
+use andiron_planner::Resolved;
 use andiron_resolver::ResolverSession;
 use andiron_routines::{body, variables};
 use andiron_values::error::quote_name;

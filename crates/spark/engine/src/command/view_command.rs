@@ -70,7 +70,7 @@ async fn define(
     name: &[String],
     view: View,
     is_temporary: bool,
-) -> Result<(Definition, andiron_execution::Resolved), SparkError> {
+) -> Result<(Definition, andiron_planner::Resolved), SparkError> {
     let mut definition = Definition {
         name: name.join(".").to_lowercase(),
         view,

@@ -16,25 +16,26 @@ use tokio::sync::watch;
 #[derive(Debug, Clone)]
 pub struct QueryFailure {
     pub cause: SparkError,
-    /// The exception's message, which names the query and the cause.
-    pub message: String,
+    /// Names the query and the cause.
+    description: String,
 }
 
 impl QueryFailure {
+    pub const ERROR_CLASS: &str = "STREAM_FAILED";
+
     /// The exception that waiting for the query throws.
     pub fn error(&self) -> SparkError {
-        let (_, text) = self.message.split_once("] ").unwrap_or(("", &self.message));
-        SparkError::new(Exception::StreamingQuery, "STREAM_FAILED", "XXKST", text)
+        SparkError::new(Exception::StreamingQuery, Self::ERROR_CLASS, "XXKST", &self.description)
+    }
+
+    /// The exception's message, as listeners get it.
+    pub(crate) fn message(&self) -> String {
+        format!("[{}] {}", Self::ERROR_CLASS, self.description)
     }
 
     /// The text that `exception()` sends to a client.
     pub fn exception_text(&self) -> String {
-        events::exception_text(&self.message)
-    }
-
-    /// The error class that `exception()` sends.
-    pub fn error_class(&self) -> &'static str {
-        "STREAM_FAILED"
+        events::exception_text(&self.message())
     }
 }
 
@@ -268,8 +269,9 @@ impl StreamingQuery {
 
     pub(crate) fn end(&self, failure: Option<SparkError>) -> Option<QueryFailure> {
         let failure = failure.map(|cause| {
-            let message = events::failure_message(&self.id, &self.run_id, &cause.to_string());
-            QueryFailure { cause, message }
+            let description =
+                format!("Query [id = {}, runId = {}] terminated with exception: {cause}", self.id, self.run_id);
+            QueryFailure { cause, description }
         });
         let mut state = self.state.lock();
         state.status = match &failure {

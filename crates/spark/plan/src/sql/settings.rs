@@ -38,9 +38,11 @@ impl Parser<'_> {
         Some(key.to_owned()).filter(|key| !key.is_empty())
     }
 
-    /// Whether a text can be a key without backticks.
+    /// Whether a text can be a key without backticks. A malformed SET VARIABLE must not change a setting.
     fn is_key(&mut self, key: &str) -> bool {
-        let is_valid = !key.is_empty() && !key.contains(char::is_whitespace);
+        let is_keyword = |word: &str| ["VAR", "VARIABLE"].iter().any(|keyword| word.eq_ignore_ascii_case(keyword));
+        let is_valid =
+            !key.is_empty() && !key.split_once(char::is_whitespace).is_some_and(|(first, _)| is_keyword(first));
         if is_valid && !key.chars().all(|c| c.is_ascii_alphanumeric() || "_.:".contains(c)) {
             self.lenient(Leniency::SettingSyntax);
         }

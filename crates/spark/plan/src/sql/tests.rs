@@ -356,6 +356,9 @@ fn ddl_and_dml_statements_are_lowered() {
         |key: &str, value: Option<&str>| Statement::Set { key: Some(key.to_owned()), value: value.map(str::to_owned) };
     assert_eq!(parse("SET spark.sql.shuffle.partitions = 4"), set("spark.sql.shuffle.partitions", Some("4")));
     assert_eq!(parse("set a.b"), set("a.b", None));
+    assert_eq!(parse("SET my  key = 1"), set("my  key", Some("1")));
+    assert_eq!(parse("RESET my key"), Statement::Reset { key: Some("my key".to_owned()) });
+    assert!(refused("SET VAR x = 1 +").starts_with("[INVALID_SET_SYNTAX]"));
 
     assert!(matches!(
         parse("show tables"),
@@ -386,6 +389,7 @@ fn syntax_errors_give_their_position() {
         ("select 1 from t where a =", "[PARSE_SYNTAX_ERROR] Syntax error at or near end of input"),
         ("selec 1", "at or near 'selec'"),
         ("select a b c", "at or near 'c'"),
+        ("select * from kafka.web-1", "at or near '-': a name with hyphens or dots goes in backticks"),
         ("a +", "end of input"),
         ("a = 'x", "PARSE_SYNTAX_ERROR"),
     ] {

@@ -195,7 +195,13 @@ impl<'a, S> Parser<'a, S> {
 
     /// A syntax error at the token that is [`Self::reached`].
     pub(crate) fn error<T>(&self) -> Parsed<T> {
-        Err(self.syntax_error_at(self.reached() - self.at, String::new()))
+        let follows_qualified_name = self.reached().checked_sub(2).is_some_and(|dot| self.tokens[dot].is("."));
+        let ahead = self.reached() - self.at;
+        let hint = match follows_qualified_name && self.peek(ahead).is("-") {
+            true => ": a name with hyphens or dots goes in backticks, as in kafka.`page-views`",
+            false => "",
+        };
+        Err(self.syntax_error_at(ahead, hint.to_owned()))
     }
 
     /// A syntax error at the next token. `hint` is empty or begins with a colon.

@@ -2,25 +2,19 @@
 
 use std::sync::Arc;
 
-use andiron_values::SparkError;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use object_store::path::Path;
 use object_store::{Error, ObjectStore, Result};
 use tokio::time::{Instant, sleep};
 
-use super::{failure, generic, shortened, transport_error};
+use super::{denied, failure, generic, shortened, transport_error};
 use crate::aliases::{self, is_alias, unaliased};
 use crate::limits::{BACKOFF, CONCURRENT_DELETIONS_MAX, DELETION_KEYS_MAX, RETRY_PERIOD};
 
 /// How the codes of a key begin that may be deleted by another attempt. Azure's are statuses.
 const TRANSIENT_CODES: [&str; 7] =
     ["InternalError", "OperationAborted", "RequestTimeout", "ServiceUnavailable", "SlowDown", "Throttl", "50"];
-
-/// Whether an object store has refused a request for lack of a permission.
-pub fn is_denied(error: &SparkError) -> bool {
-    error.message().starts_with("Access to ")
-}
 
 /// Takes one group of keys after the other. A key that does not exist counts as deleted.
 pub(super) fn delete(
@@ -77,7 +71,7 @@ fn result(bucket: &str, key: Path, outcome: Result<Path>) -> Result<Path> {
     let object = format!("{bucket}/{}", unaliased(key.as_ref()));
     Err(match code(&error) {
         Some(code) if ["AccessDenied", "403"].contains(&code.as_str()) => {
-            generic(failure(format!("Access to {object} was denied ({code}), so it cannot be deleted.")))
+            generic(denied(&object, &format!("({code}), so it cannot be deleted")))
         }
         Some(code) => generic(failure(format!("Cannot delete {object} ({code})."))),
         None => shortened(error),

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use andiron_security::secret::Secret;
+use andiron_values::SparkError;
 use async_trait::async_trait;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -77,7 +78,7 @@ enum Failure {
     /// No byte was sent or received for too long. Holds the cause.
     Silent(String),
     /// Holds the message for the user.
-    Permanent(String),
+    Permanent(SparkError),
 }
 
 impl From<HttpError> for Failure {
@@ -95,10 +96,10 @@ impl HttpService for Transport {
         let mut first_failure = None;
         let mut retries = 0;
 
-        let message = loop {
+        let error = loop {
             let (cause, period, retries_min) = match self.attempt(&request, started).await {
                 Ok(response) => return Ok(response),
-                Err(Failure::Permanent(message)) => break message,
+                Err(Failure::Permanent(error)) => break error,
                 Err(Failure::Transient(cause)) => (cause, RETRY_PERIOD, RETRIES_MIN),
                 Err(Failure::Throttled(cause)) => (cause, THROTTLING_RETRY_PERIOD, RETRIES_MIN),
                 Err(Failure::Silent(cause)) => (cause, RETRY_PERIOD, 0),
@@ -108,7 +109,7 @@ impl HttpService for Transport {
             let deadline = if self.has_responded() { failed + period } else { started + FIRST_CONTACT_RETRY_PERIOD };
             let backoff = BACKOFF.after(retries + 1);
             if Instant::now() + backoff > deadline && retries >= retries_min {
-                break self.unreachable(&request, &cause, failed.elapsed());
+                break failure(self.unreachable(&request, &cause, failed.elapsed()));
             }
 
             tracing::debug!(bucket = self.names.bucket, method = %request.method(), cause, "retrying a request");
@@ -117,7 +118,7 @@ impl HttpService for Transport {
         };
 
         // `object_store` does not retry an error of this kind.
-        Err(HttpError::new(HttpErrorKind::Unknown, failure(message)))
+        Err(HttpError::new(HttpErrorKind::Unknown, error))
     }
 }
 
@@ -198,7 +199,7 @@ impl Transport {
         match status.as_u16() {
             _ if reason.is_throttling() || (is_head && status == 503) => Err(Failure::Throttled(reason.to_string())),
             _ if reason.is_transient() => Err(Failure::Transient(reason.to_string())),
-            _ if !is_store => Err(Failure::Permanent(self.not_issued(request, &reason.to_string()))),
+            _ if !is_store => Err(Failure::Permanent(failure(self.not_issued(request, &reason.to_string())))),
             // These are responses about one object, which the caller expects.
             304 | 409 | 412 => Ok(response),
             400 if is_head => Ok(response),
@@ -207,12 +208,12 @@ impl Transport {
         }
     }
 
-    fn refused(&self, request: &HttpRequest, reason: &Reason) -> String {
+    fn refused(&self, request: &HttpRequest, reason: &Reason) -> SparkError {
         let Connector { bucket, credential_settings, endpoint_setting, .. } = &self.names;
         let (origin, status, code, region) = (origin(request), reason.status, &reason.code, &reason.region);
         let is_wrong_region = status == 301 || code == "AuthorizationHeaderMalformed";
 
-        match (status.as_u16(), region) {
+        failure(match (status.as_u16(), region) {
             (_, Some(region)) if is_wrong_region => {
                 format!("The bucket {bucket} is in the region {region}; set fs.s3a.endpoint.region to it.")
             }
@@ -221,12 +222,11 @@ impl Transport {
             }
             (501, _) if request.headers().contains_key("if-none-match") => super::unconditional(bucket),
             _ if status == 401 || status == 403 || code.contains("Token") => {
-                format!(
-                    "Access to {bucket} at {origin} was denied ({reason}); check {credential_settings}, and their permissions."
-                )
+                let details = format!("({reason}); check {credential_settings}, and their permissions");
+                return super::denied(&format!("{bucket} at {origin}"), &details);
             }
             _ => format!("{origin} refused a {} request for {bucket} ({reason}).", request.method()),
-        }
+        })
     }
 
     fn not_issued(&self, request: &HttpRequest, cause: &str) -> String {

@@ -1,8 +1,8 @@
 //! Table formats, such as Delta. Unlike a directory of plain files, such a table keeps its schema, partitioning and
 //! properties in a transaction log, has versions, and supports DELETE, UPDATE and MERGE.
 
-use andiron_execution::Resolved;
 use andiron_plan::spec::{CreateTable, Expr, MergeIntoTable, Relation, StructType, TableOperation};
+use andiron_planner::Resolved;
 use andiron_store::Location;
 use andiron_values::SparkError;
 use andiron_values::conf::Conf;
@@ -54,11 +54,12 @@ pub trait TableFormat: Send + Sync {
     fn details<'a>(&'a self, path: &'a str, conf: &'a Conf) -> Pending<'a, TableDetails>;
 
     /// CREATE TABLE at the path of `request`. If a table exists there, checks it against the statement. `is_named` is
-    /// false if the statement has a path in place of the name.
+    /// false if the statement has a path in place of the name. `rows` are those of AS SELECT.
     fn create<'a>(
         &'a self,
         session: &'a dyn ConnectorSession,
         create: &'a CreateTable,
+        rows: Option<Resolved>,
         request: SinkWrite,
         is_named: bool,
     ) -> Pending<'a, ()>;
