@@ -14,7 +14,7 @@ from pyspark.sql.connect import column, dataframe, expressions, group, plan, rea
 from pyspark.sql.connect.client import SparkConnectClient
 from pyspark.sql.connect.streaming import readwriter as streaming
 
-# The extension of a request by which the server keeps its relation; see crates/server/src/connect/analyze.rs.
+# The extension of a request by which the server keeps its relation; see crates/spark/connect/src/analyze.rs.
 KEEP = "andiron/KeepRelation"
 # Each analysis sends the whole plan. A larger one is analyzed only by its actions.
 NODES_MAX, BYTES_MAX = 50, 1 << 20

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use andiron_metadata::config::{self, properties};
 use andiron_protocol::messages::create_topics_request::CreatableTopic;
 use andiron_server::{BrokerConfig, Running, SCHEMA_REGISTRY_LISTENERS, SPARK_CONNECT_PORT};
-use andiron_tools::print::say;
+use andiron_tools::print::print_line;
 use andiron_tools::scripts::ScramUser;
 use anyhow::{Context as _, bail};
 
@@ -115,9 +115,9 @@ impl Deployment {
         topics::create(node, self.topics.clone()).await;
 
         let id = self.config.node_id;
-        say(format_args!("[BrokerLifecycleManager id={id}] Transitioning from RECOVERY to RUNNING."));
-        say(format_args!("[KafkaServer id={id}] started (kafka.server.KafkaServer)"));
-        say(format_args!("[KafkaRaftServer nodeId={id}] Kafka Server started"));
+        print_line(format_args!("[BrokerLifecycleManager id={id}] Transitioning from RECOVERY to RUNNING."));
+        print_line(format_args!("[KafkaServer id={id}] started (kafka.server.KafkaServer)"));
+        print_line(format_args!("[KafkaRaftServer nodeId={id}] Kafka Server started"));
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use andiron_client::http::HttpServer;
 use andiron_metadata::config;
-use andiron_tools::print::say;
+use andiron_tools::print::print_line;
 use anyhow::{Context as _, anyhow, ensure};
 use clap::Args;
 
@@ -32,7 +32,7 @@ impl Health {
             .map_err(|error| anyhow!("no answer from {node}: {error}"))?;
 
         ensure!((200..300).contains(&status), "{node} is not ready: {}", String::from_utf8_lossy(&body).trim());
-        say("ready");
+        print_line("ready");
         Ok(ExitCode::SUCCESS)
     }
 }

@@ -80,7 +80,7 @@ fn is_returned_error(event: &tracing::Metadata<'_>) -> bool {
 }
 
 /// Crates whose level also applies to the crates that are their parts, unless those are named themselves.
-const PARTS: [(&str, &[&str]); 3] = [
+const PARTS: [(&str, &[&str]); 4] = [
     (
         "engine",
         &[
@@ -88,10 +88,12 @@ const PARTS: [(&str, &[&str]); 3] = [
             "codecs",
             "python",
             "functions",
-            "execution",
+            "operators",
+            "planner",
             "distributed",
             "store",
             "connectors",
+            "files",
             "topics",
             "delta",
             "resolver",
@@ -99,8 +101,10 @@ const PARTS: [(&str, &[&str]); 3] = [
             "stateful",
         ],
     ),
-    ("client", &["security"]),
+    ("client", &["security", "http", "registry_client"]),
     ("registry", &["schemas"]),
+    // A target is matched by its start, and `connect` is that of `connectors`.
+    ("server", &["network", "connect::"]),
 ];
 
 /// Reads a filter as in `ANDIRON_LOG`.

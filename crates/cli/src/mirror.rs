@@ -11,7 +11,7 @@ use andiron_client::{Admin, Isolation};
 use andiron_connect_client::proto::write_stream_operation_start::{SinkDestination, Trigger};
 use andiron_connect_client::{Column, QueriesClient, QueriesError, SparkSession, proto};
 use andiron_tools::commands::dead_letters::{DEFAULT_SUFFIX, partitions};
-use andiron_tools::print::say;
+use andiron_tools::print::print_line;
 use anyhow::{Context as _, bail};
 use clap::Args;
 
@@ -103,7 +103,7 @@ impl Mirror {
             ranges.map(|ranges| ranges.iter().all(std::ops::Range::is_empty))
         };
         if is_empty().await? {
-            say(format_args!("{topic} has no records yet"));
+            print_line(format_args!("{topic} has no records yet"));
             if self.available_now {
                 return Ok(());
             }
@@ -119,7 +119,10 @@ impl Mirror {
         let query = self.query(options, upserts);
         stop_earlier_run(remote, &query.query_name).await?;
         let id = watch::start(session, query).await?;
-        say(format_args!("Mirroring {topic} to {path}{}", if upserts { ", the latest value of each key" } else { "" }));
+        print_line(format_args!(
+            "Mirroring {topic} to {path}{}",
+            if upserts { ", the latest value of each key" } else { "" }
+        ));
         watch::report(session, id).await
     }
 
@@ -237,7 +240,7 @@ async fn stop_earlier_run(remote: &str, name: &str) -> Result<(), QueriesError> 
     let mut client = QueriesClient::connect(remote).await?;
     for query in client.list().await?.iter().filter(|query| query.is_active && query.name.as_deref() == Some(name)) {
         client.stop(&query.run_id).await?;
-        say("Stopped an earlier run of this mirror");
+        print_line("Stopped an earlier run of this mirror");
     }
     Ok(())
 }

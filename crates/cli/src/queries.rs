@@ -8,7 +8,7 @@ use andiron_connect_client::v1::Query;
 use andiron_connect_client::{QueriesClient, QueriesError, redact_url};
 use andiron_server::{SPARK_CONNECT_PORT, SPARK_CONNECT_TLS};
 use andiron_tools::print::table::{Cell, printable, table};
-use andiron_tools::print::{print_json, say};
+use andiron_tools::print::{print_json, print_line};
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -57,7 +57,7 @@ impl Queries {
                     let mut client = QueriesClient::connect(&remote).await?;
                     for query in chosen {
                         client.stop(&query.run_id).await?;
-                        say(format_args!("Stopped query {}{}", query.id, named(query)));
+                        print_line(format_args!("Stopped query {}{}", query.id, named(query)));
                     }
                 }
                 Some(Command::List) | None if self.json => print_json(&to_json(&queries)),
@@ -160,7 +160,7 @@ pub(crate) async fn list(remote: &str) -> Result<Vec<Query>, QueriesError> {
 /// The table. It has the columns for state only if a query has state or a watermark.
 pub(crate) fn print(queries: &[Query], remote: &str) {
     if queries.is_empty() {
-        say(format_args!("No streaming queries at {}", redact_url(remote)));
+        print_line(format_args!("No streaming queries at {}", redact_url(remote)));
         return;
     }
     let is_unique = |chars: usize| {
@@ -199,7 +199,7 @@ pub(crate) fn print(queries: &[Query], remote: &str) {
     for query in queries {
         if let Some(error) = &query.error {
             let id: String = query.id.chars().take(chars).collect();
-            say(format_args!("{id} failed: {}", printable(error.lines().next().unwrap_or_default())));
+            print_line(format_args!("{id} failed: {}", printable(error.lines().next().unwrap_or_default())));
         }
     }
 }

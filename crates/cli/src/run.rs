@@ -136,7 +136,7 @@ async fn beside_spark(
 /// Tells the process that started us the variables, and waits for SIGTERM or for its end, which closes our standard input.
 async fn wait_for_caller(variables: &Variables) -> anyhow::Result<ExitCode> {
     let mut terminate = signal(SignalKind::terminate())?;
-    andiron_tools::print::say(format_args!("{}", serde_json::to_string(variables)?));
+    andiron_tools::print::print_line(format_args!("{}", serde_json::to_string(variables)?));
     let (closed, wait) = tokio::sync::oneshot::channel();
     // A thread of its own: the runtime would wait for one of its threads at the end.
     std::thread::Builder::new()

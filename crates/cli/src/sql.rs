@@ -8,8 +8,8 @@ use std::io::{self, IsTerminal, Read};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use andiron_metadata::config::text;
 use andiron_connect_client::SparkSession;
+use andiron_metadata::config::text;
 use andiron_tools::load_properties;
 use anyhow::{Context as _, anyhow};
 use clap::Args;

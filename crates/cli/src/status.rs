@@ -74,11 +74,11 @@ impl Status {
                 status::print(&kafka);
                 #[cfg(feature = "spark")]
                 {
-                    use andiron_tools::print::say;
-                    say("");
+                    use andiron_tools::print::print_line;
+                    print_line("");
                     match &queries {
                         Ok(queries) => crate::queries::print(queries, &remote),
-                        Err(error) => say(format_args!("No streaming queries: {error}")),
+                        Err(error) => print_line(format_args!("No streaming queries: {error}")),
                     }
                     workers::print(&workers);
                 }

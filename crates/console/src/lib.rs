@@ -19,6 +19,7 @@ mod sessions;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use hyper::{HeaderMap, Method};
 use tokio::sync::Semaphore;
 
@@ -70,7 +71,11 @@ impl Console {
     }
 
     /// Answers a request whose `Host` and `Origin` the caller has checked. This can keep its thread busy for seconds.
-    pub async fn handle(&self, request: Request, peer: SocketAddr) -> Reply {
+    pub fn handle(&self, request: Request, peer: SocketAddr) -> BoxFuture<'_, Reply> {
+        Box::pin(self.reply(request, peer))
+    }
+
+    async fn reply(&self, request: Request, peer: SocketAddr) -> Reply {
         let outcome = match (assets::find(request.uri().path()), &self.options.refusal) {
             (Some(file), _) if [Method::GET, Method::HEAD].contains(request.method()) => Ok(file),
             (Some(_), _) => Err(Code::MethodNotAllowed.with("only GET and HEAD are supported")),

@@ -8,6 +8,9 @@ use ring::hmac;
 /// What is shown in place of a secret, as by Java's `Password`.
 pub const HIDDEN: &str = "[hidden]";
 
+/// The environment variable from which the servers and clients of Spark Connect read their token.
+pub const SPARK_CONNECT_TOKEN_VARIABLE: &str = "SPARK_CONNECT_AUTHENTICATE_TOKEN";
+
 /// A string that is redacted when printed.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Secret(Arc<str>);

@@ -22,10 +22,10 @@ use crate::http::body::BodyError;
 use crate::http::{self, Answer};
 use crate::limits::CONSOLE_THREADS;
 use crate::monitoring::Monitoring;
-use crate::net;
 use crate::registry::RegistryGate;
 use access::Demands;
 pub(crate) use access::choose_listener;
+use andiron_network::listener::{Context, LocalListener};
 use broker::LocalBroker;
 #[cfg(feature = "spark")]
 pub(crate) use engine::LocalEngine;
@@ -38,11 +38,11 @@ static THREADS: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
 /// Gives each HTTP listener its console, as a client of `kafka`, which is one of `listeners`. The task ends when the node drains.
 pub(crate) fn mount(
     monitoring: &mut Monitoring,
-    (listeners, kafka): (&[net::Context], &net::Context),
+    (listeners, kafka): (&[Context], &Context),
     registry: &RegistryGate,
     engine: Option<Arc<dyn Engine>>,
 ) -> JoinHandle<()> {
-    let (demands, (local, accepting)) = (Demands::new(listeners, kafka), net::LocalListener::open(kafka.clone()));
+    let (demands, (local, accepting)) = (Demands::new(listeners, kafka), LocalListener::open(kafka.clone()));
     for http in &monitoring.listeners {
         let options = demands.options(http);
         let url = format!("{}://{}/", if http.is_https { "https" } else { "http" }, http.address.authority());

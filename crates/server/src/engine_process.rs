@@ -17,9 +17,11 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 
+use andiron_connect_client::messages;
 use andiron_console::host::Engine;
 use andiron_engine::EngineOptions;
 use andiron_security::secret::Secret;
+use futures::future::BoxFuture;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
@@ -28,17 +30,10 @@ use crate::console::LocalEngine;
 use crate::limits::{ENGINE_CONNECTIONS_SILENT_MAX, ENGINE_FIRST_BYTE_MAX};
 use crate::ports::PortTls;
 use crate::{SPARK_CONNECT, Token, WORKER};
-// The generated messages refer to it.
-use crate::queries;
 
 pub use child::run_engine;
 pub use messages::EngineLog;
 pub use metrics::QueryMetrics;
-
-#[allow(clippy::all)]
-pub(crate) mod messages {
-    include!(concat!(env!("OUT_DIR"), "/andiron.engine.rs"));
-}
 
 /// The subcommand with which the binary is started as the engine process. It must call [`run_engine`].
 pub const ENGINE_COMMAND: &str = "engine";
@@ -167,10 +162,12 @@ impl EngineProcess {
     }
 
     /// Stops all queries and the engine process, and closes the listener.
-    pub async fn shutdown(mut self) {
-        let _ = self.stop.send(());
-        let _ = self.supervising.await;
-        self.accepting.shutdown().await;
+    pub fn shutdown(mut self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let _ = self.stop.send(());
+            let _ = self.supervising.await;
+            self.accepting.shutdown().await;
+        })
     }
 }
 
@@ -189,7 +186,7 @@ async fn accept(listener: TcpListener, name: &str, accepted: mpsc::Sender<Accept
     let is_for_worker = name == WORKER;
     let mut silent = JoinSet::new();
     loop {
-        let next = crate::descriptors::accept(&listener, name, false);
+        let next = andiron_network::descriptors::accept(&listener, name, false);
         tokio::select! {
             Some(_) = silent.join_next() => {}
             (connection, _, permit) = next, if silent.len() < ENGINE_CONNECTIONS_SILENT_MAX => {

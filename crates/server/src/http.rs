@@ -19,9 +19,10 @@ use tokio::sync::{Semaphore, watch};
 
 use andiron_broker::config::{BrokerConfig, Listener};
 
+use crate::StartError;
 use crate::limits::{HTTP_HEAD_BYTES_MAX, HTTP_HEAD_MAX};
 use crate::ports::{self, PortTls};
-use crate::{StartError, descriptors};
+use andiron_network::descriptors;
 use browser::BrowserGuard;
 
 pub(crate) type Answer = Response<Full<Bytes>>;

@@ -1,11 +1,7 @@
-//! The listeners of a node (Kafka, Spark Connect, schema registry) and its background threads. Requests are handled by
-//! the `broker` and `engine` crates.
+//! Starts a node: binds its ports, serves HTTP (schema registry, metrics, console) and supervises the engine process. Kafka's
+//! connections are served by `network`, those of Spark Connect by `connect`.
 
-mod clock;
-#[cfg(feature = "spark")]
-pub mod connect;
 mod console;
-mod descriptors;
 #[cfg(feature = "spark")]
 mod engine_process;
 mod error;
@@ -13,18 +9,12 @@ mod http;
 mod instance;
 mod limits;
 mod monitoring;
-mod net;
 mod node;
-mod peers;
 mod ports;
-#[cfg(feature = "spark")]
-pub mod queries;
 mod registry;
-mod security;
+mod sockets;
 #[cfg(feature = "spark")]
 mod spark_listener;
-mod status;
-mod threads;
 mod token;
 #[cfg(feature = "spark")]
 mod worker_node;
@@ -36,7 +26,7 @@ pub use andiron_broker::{Level, Loggers, ROOT_LOGGER};
 pub use andiron_console::without_formula;
 #[cfg(feature = "spark")]
 pub use andiron_engine::EngineOptions;
-pub use clock::now_ms;
+pub use andiron_network::now_ms;
 #[cfg(feature = "spark")]
 pub use engine_process::{
     ENGINE_COMMAND, EngineLog, EngineProcess, Protection, QueryMetrics, run_engine, set_engine_log,
@@ -45,10 +35,9 @@ pub use error::StartError;
 pub use instance::{Instance, Starter};
 pub use monitoring::Monitoring;
 pub use node::{
-    Address, Running, SPARK_CONNECT, SPARK_CONNECT_PORT, SPARK_CONNECT_TLS, WORKER, start, start_for_script,
+    Address, Running, SPARK_CONNECT, SPARK_CONNECT_PORT, SPARK_CONNECT_TLS, WORKER, runtime, start, start_for_script,
 };
 pub use registry::{SCHEMA_REGISTRY, SCHEMA_REGISTRY_LISTENERS};
-pub use threads::runtime;
 pub use token::{SPARK_CONNECT_TOKEN, Token};
 #[cfg(feature = "spark")]
 pub use worker_node::WorkerNode;

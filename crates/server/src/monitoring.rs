@@ -23,8 +23,8 @@ use andiron_security::tls::ClientAuth;
 use crate::http::{self, Answer, HttpServer};
 use crate::limits::MONITORING_BODY_BYTES_MAX;
 use crate::ports::PortTls;
-use crate::threads::run_blocking;
-use crate::{Address, StartError, console, net, now_ms};
+use crate::{Address, StartError, console, now_ms, sockets};
+use andiron_network::run_blocking;
 use process::Process;
 
 /// The setting of where the port listens.
@@ -91,7 +91,7 @@ impl Monitoring {
             let needs_certificate = matches!(client_auth, Some(ClientAuth::Required));
             let tls =
                 client_auth.map(|client_auth| PortTls::new(config, "andiron.http.", client_auth, &[])).transpose()?;
-            let bound = match net::bind(&listener) {
+            let bound = match sockets::bind(&listener) {
                 Err(StartError::PortInUse { address, .. }) if config.settings.given(HTTP_LISTENERS).is_none() => {
                     tracing::info!(%address, "the port is in use; this node serves no metrics or console ({HTTP_LISTENERS})");
                     continue;

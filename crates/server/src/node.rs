@@ -6,22 +6,22 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use tokio::sync::{Notify, watch};
+use futures::future::BoxFuture;
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::watch;
 
 use andiron_broker::config::{BrokerConfig, Listener};
-use andiron_broker::{Environment, ListenerType, Node, NodeStatus};
+use andiron_broker::{Environment, Node, NodeStatus};
+use andiron_network::descriptors::{self, Permit};
+use andiron_network::security::NodeSecurity;
+use andiron_network::{StatusWatch, TcpNetwork, listener, now_ms, run_blocking, start_threads};
 
-use crate::descriptors::{self, Permit};
 use crate::instance::{self, Instance, Starter};
-use crate::limits::{DRAIN_MS_MAX, SYNC_THREADS, TIMER_SLEEP_MS_MAX};
+use crate::limits::DRAIN_MS_MAX;
 use crate::monitoring::{HTTP_LISTENERS, Monitoring};
-use crate::net::{self, Context, ListenerSockets};
-use crate::peers::TcpNetwork;
 use crate::registry::RegistryListeners;
-use crate::security::{ListenerSecurity, NodeSecurity};
-use crate::status::StatusWatch;
-use crate::threads::run_blocking;
-use crate::{StartError, clock, console, now_ms};
+use crate::sockets::{self, ListenerSockets};
+use crate::{StartError, console};
 
 /// The name of Spark Connect's listener among those of Kafka.
 pub const SPARK_CONNECT: &str = "Spark Connect";
@@ -110,41 +110,50 @@ impl Running {
 
     /// Hands leadership to other nodes, closes the listeners, completes pending requests, flushes the logs and writes the
     /// clean-shutdown marker.
-    pub async fn shutdown(self) {
-        // Queries first: they may still write to Kafka.
-        #[cfg(feature = "spark")]
-        if let Some(spark) = self.spark {
-            spark.shutdown().await;
-        }
-        let Running { monitoring, node, status, draining, accepting, helpers, registrations, .. } = self;
-        node.begin_shutdown(now_ms());
-        status.wait(|status| matches!(status, NodeStatus::ShutDown | NodeStatus::Failed(_)).then_some(())).await;
-        // It holds the node, and with it the locks of the log directories.
-        drop(status);
-        let _ = draining.send(true);
-        for task in accepting {
-            let _ = task.await;
-        }
-        node.drain();
-        // Every reader holds a receiver until its connection has ended.
-        let _ = tokio::time::timeout(Duration::from_millis(DRAIN_MS_MAX), draining.closed()).await;
-        let closed = run_blocking(move || {
-            node.stop();
-            for helper in helpers {
-                if helper.join().is_err() {
-                    tracing::error!("a background thread panicked");
-                }
+    pub fn shutdown(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            // Queries first: they may still write to Kafka.
+            #[cfg(feature = "spark")]
+            if let Some(spark) = self.spark {
+                spark.shutdown().await;
             }
-            node.close(now_ms());
-        });
-        if closed.await.is_err() {
-            tracing::error!("the node was not closed cleanly");
-        }
-        monitoring.close().await;
-        tracing::info!("stopped");
-        // Last of all: a process that waits for this may open the folder at once.
-        drop(registrations);
+            let Running { monitoring, node, status, draining, accepting, helpers, registrations, .. } = self;
+            node.begin_shutdown(now_ms());
+            status.wait(|status| matches!(status, NodeStatus::ShutDown | NodeStatus::Failed(_)).then_some(())).await;
+            // It holds the node, and with it the locks of the log directories.
+            drop(status);
+            let _ = draining.send(true);
+            for task in accepting {
+                let _ = task.await;
+            }
+            node.drain();
+            // Every reader holds a receiver until its connection has ended.
+            let _ = tokio::time::timeout(Duration::from_millis(DRAIN_MS_MAX), draining.closed()).await;
+            let closed = run_blocking(move || {
+                node.stop();
+                for helper in helpers {
+                    if helper.join().is_err() {
+                        tracing::error!("a background thread panicked");
+                    }
+                }
+                node.close(now_ms());
+            });
+            if closed.await.is_err() {
+                tracing::error!("the node was not closed cleanly");
+            }
+            monitoring.close().await;
+            tracing::info!("stopped");
+            // Last of all: a process that waits for this may open the folder at once.
+            drop(registrations);
+        })
     }
+}
+
+/// The runtime in which nodes are started.
+pub fn runtime() -> Result<Runtime, StartError> {
+    // Tokio panics if it cannot start its first thread.
+    let _ = std::thread::Builder::new().spawn(|| ()).map_err(StartError::Thread)?.join();
+    Builder::new_multi_thread().enable_all().thread_name("andiron-net").build().map_err(StartError::Socket)
 }
 
 /// Starts a node within the current runtime, until it is stopped.
@@ -176,10 +185,10 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
     if config.settings.is_worker() && !cfg!(feature = "spark") {
         return Err(StartError::Workers("this binary was built without workers (feature `spark`)".to_owned()));
     }
-    let (disk, descriptors) = descriptors::add_node()?;
+    let (disk, descriptors) = descriptors::add_node().map_err(|full| StartError::OpenFiles(full.limit))?;
     let mut endpoints = Vec::new();
     for listener in &config.listeners {
-        endpoints.push((listener.clone(), net::bind(listener)?));
+        endpoints.push((listener.clone(), sockets::bind(listener)?));
     }
     let registry = RegistryListeners::bind(&config)?;
     #[cfg(feature = "spark")]
@@ -208,9 +217,11 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
 
     let status = StatusWatch::new(&node);
     let (draining, drained) = watch::channel(false);
-    let helpers = helpers(&node)?;
-    let endpoints = secured.into_iter().zip(endpoints).map(|(security, (listener, at))| (security, listener, at));
-    let (contexts, mut accepting) = accept_kafka(&node, &security, endpoints.collect(), &status, &drained)?;
+    let helpers = start_threads(&node).map_err(StartError::Thread)?;
+    let endpoints =
+        secured.into_iter().zip(endpoints).map(|(security, (listener, at))| (security, listener, at.sockets));
+    let (contexts, mut accepting) =
+        listener::accept_all(&node, &security, endpoints.collect(), &status, &drained).map_err(StartError::Socket)?;
     addresses.extend(registry.addresses());
     #[cfg(feature = "spark")]
     let registry_url = registry.url();
@@ -248,42 +259,6 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
     })
 }
 
-/// Starts a task that accepts connections for each socket of the Kafka listeners. Also returns the context of each listener.
-fn accept_kafka(
-    node: &Arc<Node>,
-    users: &Arc<NodeSecurity>,
-    endpoints: Vec<(ListenerSecurity, Listener, ListenerSockets)>,
-    status: &StatusWatch,
-    draining: &watch::Receiver<bool>,
-) -> Result<(Vec<Context>, Vec<tokio::task::JoinHandle<()>>), StartError> {
-    let config = node.config();
-    let (mut contexts, mut accepting) = (Vec::new(), Vec::new());
-    let connection_closed = [Arc::new(Notify::new()), Arc::new(Notify::new())];
-    for (security, listener, at) in endpoints {
-        let is_controller = config.is_controller_listener(&listener.name);
-        let context = Context {
-            node: Arc::clone(node),
-            status: status.clone(),
-            listener: Arc::from(listener.name.as_str()),
-            listener_type: if is_controller { ListenerType::Controller } else { ListenerType::Broker },
-            security: Arc::new(security),
-            users: Arc::clone(users),
-            request_bytes_max: config.socket_request_max_bytes,
-            send_buffer_bytes: config.send_buffer_bytes(),
-            receive_buffer_bytes: config.receive_buffer_bytes(),
-            idle_max: idle_max(config),
-            connection_closed: Arc::clone(&connection_closed[usize::from(is_controller)]),
-            draining: draining.clone(),
-        };
-        for socket in at.sockets {
-            let socket = tokio::net::TcpListener::from_std(socket).map_err(StartError::Socket)?;
-            accepting.push(tokio::spawn(net::accept(socket, context.clone())));
-        }
-        contexts.push(context);
-    }
-    Ok((contexts, accepting))
-}
-
 fn log_starting(config: &BrokerConfig) {
     let dirs = config.log_dirs.iter().map(|dir| std::path::absolute(dir).unwrap_or_else(|_| dir.clone()));
     let log_dirs = dirs.map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(",");
@@ -296,11 +271,6 @@ fn log_started(node: &Node, addresses: &[Address]) {
     tracing::info!(cluster_id = node.cluster_id(), listeners = listeners.join(","), "started");
 }
 
-/// How long a connection may be idle; none for ever.
-fn idle_max(config: &BrokerConfig) -> Option<Duration> {
-    u64::try_from(config.settings.long("connections.max.idle.ms")).ok().map(Duration::from_millis)
-}
-
 pub(crate) fn address(listener: &Listener, at: &ListenerSockets) -> Address {
     let host = if listener.host.is_empty() { "*".to_owned() } else { listener.host.clone() };
     Address { listener: listener.name.clone(), host, port: at.port }
@@ -310,39 +280,4 @@ pub(crate) fn address(listener: &Listener, at: &ListenerSockets) -> Address {
 pub(crate) fn host_name() -> String {
     let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
     if name.is_empty() { "localhost".to_owned() } else { name }
-}
-
-fn helpers(node: &Arc<Node>) -> Result<Vec<JoinHandle<()>>, StartError> {
-    let mut helpers = Vec::new();
-    for number in 0..SYNC_THREADS {
-        helpers.push(helper(format!("andiron-sync-{number}"), node, |node| node.run_syncs(&now_ms))?);
-    }
-    for number in 0..node.cleaner_threads() {
-        helpers.push(helper(format!("andiron-cleaner-{number}"), node, |node| node.run_cleaner(&now_ms))?);
-    }
-    helpers.push(helper("andiron-metadata".to_owned(), node, |node| node.run_metadata(&now_ms))?);
-    helpers.push(helper("andiron-timer".to_owned(), node, |node| {
-        while node.is_running() {
-            let now = clock::synchronize(node.wall_clock());
-            let sleep = (node.tick(now) - now_ms()).clamp(0, TIMER_SLEEP_MS_MAX);
-            node.sleep_until_alarm(Duration::from_millis(sleep.unsigned_abs()));
-        }
-    })?);
-    helpers.push(helper("andiron-maintenance".to_owned(), node, |node| {
-        while node.is_running() {
-            let now = now_ms();
-            let sleep = (node.run_maintenance(now) - now_ms()).max(1);
-            node.sleep_until_stopped(Duration::from_millis(sleep.unsigned_abs()));
-        }
-    })?);
-    Ok(helpers)
-}
-
-fn helper(
-    name: String,
-    node: &Arc<Node>,
-    work: impl FnOnce(&Arc<Node>) + Send + 'static,
-) -> Result<JoinHandle<()>, StartError> {
-    let node = Arc::clone(node);
-    std::thread::Builder::new().name(name).spawn(move || work(&node)).map_err(StartError::Thread)
 }

@@ -6,7 +6,7 @@ mod tls;
 use andiron_broker::config::{BrokerConfig, Listener};
 
 use crate::StartError;
-use crate::net::ListenerSockets;
+use crate::sockets::ListenerSockets;
 pub(crate) use reloading::Reloading;
 pub(crate) use tls::PortTls;
 

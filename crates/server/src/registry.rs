@@ -20,8 +20,8 @@ use crate::http::body::{self, BodyError};
 use crate::limits::{
     REGISTRY_ANSWER_MS_MAX, REGISTRY_CATCH_UP_MAX, REGISTRY_LEADER_WAIT_MAX, REGISTRY_RETRY, REGISTRY_WORKERS_MAX,
 };
-use crate::threads::run_blocking;
 use crate::{http, now_ms};
+use andiron_network::run_blocking;
 pub(crate) use listeners::{RegistryGate, RegistryListeners};
 use login::Login;
 

@@ -14,8 +14,8 @@ use andiron_metadata::config::SESSION_PREFIXES;
 use andiron_security::tls::ClientAuth;
 
 use crate::engine_process::Protection;
-use crate::net::{self, ListenerSockets};
 use crate::ports::{self, PortTls};
+use crate::sockets::{self, ListenerSockets};
 use crate::workers::Workers;
 use crate::{
     Address, EngineProcess, Monitoring, SPARK_CONNECT, SPARK_CONNECT_PORT, SPARK_CONNECT_TLS, SPARK_CONNECT_TOKEN,
@@ -123,7 +123,7 @@ fn bind(config: &BrokerConfig) -> Result<Option<(Listener, ListenerSockets)>, St
     })?;
     let listener = ports::listener(SPARK_CONNECT, host.as_deref().unwrap_or("localhost"), port);
 
-    match net::bind(&listener) {
+    match sockets::bind(&listener) {
         Ok(at) => Ok(Some((listener, at))),
         // Kafka's files for several brokers on one machine do not set this port.
         Err(StartError::PortInUse { address, .. }) if !is_given && config.has_peers() => {

@@ -2,15 +2,12 @@
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use andiron_security::secret::Secret;
+use andiron_security::secret::{SPARK_CONNECT_TOKEN_VARIABLE as TOKEN_VARIABLE, Secret};
 
 use crate::StartError;
 
 /// The setting of the token.
 pub const SPARK_CONNECT_TOKEN: &str = "spark.connect.authenticate.token";
-
-/// The environment variable that servers and clients read in its place.
-pub(crate) const TOKEN_VARIABLE: &str = "SPARK_CONNECT_AUTHENTICATE_TOKEN";
 
 /// A token that fits into a header.
 #[derive(Debug, Clone)]

@@ -2,10 +2,11 @@
 
 use andiron_broker::config::BrokerConfig;
 use andiron_broker::metrics::BrokerState;
+use futures::future::BoxFuture;
 
-use crate::descriptors::{self, Permit};
 use crate::spark_listener::SparkListener;
 use crate::{Address, EngineProcess, Monitoring, StartError};
+use andiron_network::descriptors::{self, Permit};
 
 /// A running node that is only a worker.
 pub struct WorkerNode {
@@ -32,10 +33,12 @@ impl WorkerNode {
     }
 
     /// Ends the running tasks, which their drivers repeat on other workers, and closes the ports.
-    pub async fn shutdown(self) {
-        self.monitoring.set_state(BrokerState::ShuttingDown);
-        self.engine.shutdown().await;
-        self.monitoring.close().await;
-        tracing::info!("stopped");
+    pub fn shutdown(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            self.monitoring.set_state(BrokerState::ShuttingDown);
+            self.engine.shutdown().await;
+            self.monitoring.close().await;
+            tracing::info!("stopped");
+        })
     }
 }

@@ -15,9 +15,9 @@ use andiron_metadata::config::WORKER_LISTENER;
 use andiron_metadata::image::{Image, WORKER_ENDPOINT};
 
 use crate::engine_process::Cluster;
-use crate::engine_process::messages::ClusterSettings;
-use crate::net::{self, ListenerSockets};
+use crate::sockets::{self, ListenerSockets};
 use crate::{Address, StartError, WORKER, node, ports};
+use andiron_connect_client::messages::ClusterSettings;
 use transport::SET_STORES;
 
 const ADVERTISED: &str = "andiron.worker.advertised.listener";
@@ -90,7 +90,7 @@ impl Workers {
 fn bind_port(config: &mut BrokerConfig, has_tls: bool) -> Result<(Address, ListenerSockets), StartError> {
     let given = config.settings.get(WORKER_LISTENER).unwrap_or_default();
     let listener = parse(WORKER_LISTENER, &given)?;
-    let at = net::bind(&listener)?;
+    let at = sockets::bind(&listener)?;
     if !has_tls && !at.is_loopback() {
         return Err(beyond_loopback(WORKER_LISTENER, &given));
     }

@@ -275,8 +275,8 @@ def test_every_route_has_a_line():
         "console": map(" ".join, found("console/src/api.rs", r'\("([A-Z]+)", "(.+?)"\)')),
         "monitoring": ["/", *found("server/src/monitoring.rs", r'"(/\w+)" =>')],
         "registry": map(path, found("schema/registry/src/rest/path.rs", r"^ +\[(.*)\] =>")),
-        "connect": [*(f"SparkConnectService/{name}" for name in found("server/src/connect/service.rs", grpc_method)),
-                    *(f"StreamingQueries/{name}" for name in found("server/src/connect/queries.rs", grpc_method))]}
+        "connect": [*(f"SparkConnectService/{name}" for name in found("spark/connect/src/service.rs", grpc_method)),
+                    *(f"StreamingQueries/{name}" for name in found("spark/connect/src/queries.rs", grpc_method))]}
     listed = {(port, route.partition(": ")[0]) for port, route, *_ in ROWS if port in routes}
     assert listed == {(port, route) for port in routes for route in routes[port]}
 

@@ -7,7 +7,7 @@ use andiron_connect_client::proto::streaming_query_command::{AwaitTerminationCom
 use andiron_connect_client::proto::streaming_query_command_result::ResultType;
 use andiron_connect_client::proto::{StreamingQueryCommand, StreamingQueryInstanceId, WriteStreamOperationStart};
 use andiron_tools::commands::dead_letters::counted;
-use andiron_tools::print::say;
+use andiron_tools::print::print_line;
 use anyhow::Context as _;
 use serde_json::Value;
 
@@ -44,13 +44,13 @@ pub(super) async fn report(session: &SparkSession, id: StreamingQueryInstanceId)
                 if let Some((batch, line)) =
                     summary(&serde_json::from_str(text)?).filter(|(batch, _)| *batch > reported)
                 {
-                    say(format_args!("Batch {batch}: {line}"));
+                    print_line(format_args!("Batch {batch}: {line}"));
                     reported = batch;
                 }
             }
         }
         if matches!(waited, Some(ResultType::AwaitTermination(result)) if result.terminated) {
-            say(if reported < 0 { "Stopped; there were no new records" } else { "Stopped" });
+            print_line(if reported < 0 { "Stopped; there were no new records" } else { "Stopped" });
             return Ok(());
         }
     }

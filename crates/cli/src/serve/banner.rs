@@ -2,7 +2,7 @@
 
 use andiron_metadata::config::{BrokerConfig, SecurityProtocol};
 use andiron_server::{Address, Running, SPARK_CONNECT, SPARK_CONNECT_TLS, SPARK_CONNECT_TOKEN, Token, WORKER};
-use andiron_tools::print::say;
+use andiron_tools::print::print_line;
 
 use super::Data;
 
@@ -10,10 +10,10 @@ pub(super) fn print(nodes: &[Running], data: &Data) {
     let addresses = || nodes.iter().flat_map(|node| &node.addresses);
     print_listeners(addresses().chain(nodes.iter().flat_map(|node| &node.monitoring.addresses)));
     let dirs: Vec<String> = data.dirs.iter().map(|dir| dir.display().to_string()).collect();
-    say(format_args!("Data folder: {}{}", dirs.join(", "), if data.is_new { " (new)" } else { "" }));
+    print_line(format_args!("Data folder: {}{}", dirs.join(", "), if data.is_new { " (new)" } else { "" }));
 
     for url in &nodes[0].monitoring.console_urls {
-        say(format_args!("Console: {url}"));
+        print_line(format_args!("Console: {url}"));
     }
 
     let settings = &nodes[0].node().config().settings;
@@ -25,7 +25,7 @@ pub(super) fn print(nodes: &[Running], data: &Data) {
 
 pub(super) fn print_listeners<'a>(addresses: impl Iterator<Item = &'a Address>) {
     for address in addresses {
-        say(format_args!("{} listens on {}:{}", address.listener, address.host, address.port));
+        print_line(format_args!("{} listens on {}:{}", address.listener, address.host, address.port));
     }
 }
 
@@ -34,7 +34,7 @@ pub(super) fn print_engine(addresses: &[Address], settings: &BrokerConfig) {
     if addresses.iter().any(|address| address.listener == WORKER) {
         let has_tls = settings.all_given().keys().any(|key| key.starts_with("andiron.worker.ssl."));
         let reach = if has_tls { "nodes with a trusted certificate" } else { "programs of this machine only" };
-        say(format_args!("The worker port serves {reach}, and runs their code"));
+        print_line(format_args!("The worker port serves {reach}, and runs their code"));
     }
     if let Some(spark) = addresses.iter().find(|address| address.listener == SPARK_CONNECT) {
         print_spark_connect(spark, settings);
@@ -48,7 +48,7 @@ fn print_security(settings: &BrokerConfig) {
     };
     let listeners: Vec<String> = settings.listeners_in_use().iter().map(describe).collect();
     let acls = if settings.has_authorizer() { "enforced" } else { "not enforced" };
-    say(format_args!("Security: {}; ACLs are {acls}", listeners.join(", ")));
+    print_line(format_args!("Security: {}; ACLs are {acls}", listeners.join(", ")));
 }
 
 fn print_spark_connect(spark: &Address, settings: &BrokerConfig) {
@@ -60,11 +60,11 @@ fn print_spark_connect(spark: &Address, settings: &BrokerConfig) {
         "everyone who reaches this address, and lets them run Python on this machine"
     };
     let address = settings.get("spark.connect.grpc.binding.address").unwrap_or_default();
-    say(format_args!("Spark Connect serves {reach} (spark.connect.grpc.binding.address={address})"));
+    print_line(format_args!("Spark Connect serves {reach} (spark.connect.grpc.binding.address={address})"));
 
     if settings.bool(SPARK_CONNECT_TLS) {
-        say(format_args!("export SPARK_REMOTE='{}/;use_ssl=true'", spark.spark_remote()));
+        print_line(format_args!("export SPARK_REMOTE='{}/;use_ssl=true'", spark.spark_remote()));
     } else {
-        say(format_args!("export SPARK_REMOTE={}", spark.spark_remote()));
+        print_line(format_args!("export SPARK_REMOTE={}", spark.spark_remote()));
     }
 }

@@ -5,7 +5,7 @@ use std::io::{self, BufWriter, Write};
 
 use andiron_connect_client::{Column, Rows, SparkSession};
 use andiron_server::without_formula;
-use andiron_tools::print::complain;
+use andiron_tools::print::print_error;
 use andiron_tools::print::table::{self, Cell, printable};
 
 /// A table is held in memory to find the widths of its columns.
@@ -79,7 +79,7 @@ async fn write_table(out: &mut impl Write, mut rows: Rows, rows_max: usize) -> a
     }
     out.flush()?;
     if is_cut {
-        complain(format_args!("only showing top {rows_max} rows; use --max-rows, or --format csv for all"));
+        print_error(format_args!("only showing top {rows_max} rows; use --max-rows, or --format csv for all"));
     }
     Ok(())
 }

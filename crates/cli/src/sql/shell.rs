@@ -6,7 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use andiron_tools::print::{complain, say};
+use andiron_tools::print::{print_error, print_line};
 use liner::{BasicCompleter, Context, Editor, Emacs, KeyMap, Prompt};
 use termion::event::Key;
 use termion::input::TermRead;
@@ -20,10 +20,10 @@ const SECRET_WORDS: [&str; 7] = ["password", "secret", "token", "jaas", "user.in
 
 /// Reads statements until Ctrl-D, `exit` or `quit`.
 pub(super) fn run(execute: impl Fn(&str) -> anyhow::Result<ExitCode>) -> anyhow::Result<()> {
-    say("End a statement with a semicolon. SHOW TABLES IN kafka; lists the topics. Ctrl-D exits.");
+    print_line("End a statement with a semicolon. SHOW TABLES IN kafka; lists the topics. Ctrl-D exits.");
     let mut context = Context::new();
     let mut history = open_history(&mut context).unwrap_or_else(|error| {
-        complain(format_args!("andiron: the history is not saved ({HISTORY_VARIABLE}): {error}"));
+        print_error(format_args!("andiron: the history is not saved ({HISTORY_VARIABLE}): {error}"));
         None
     });
     // One reader for all lines, because it reads ahead in pasted text.
@@ -47,7 +47,7 @@ pub(super) fn run(execute: impl Fn(&str) -> anyhow::Result<ExitCode>) -> anyhow:
             let _ = file.write_all((serde_json::to_string(&text)? + "\n").as_bytes());
         }
         if let Err(error) = execute(&text) {
-            complain(error);
+            print_error(error);
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use andiron_connect_client::QueriesClient;
 use andiron_connect_client::v1::Worker;
-use andiron_tools::print::say;
+use andiron_tools::print::print_line;
 use serde_json::{Value, json};
 
 use super::table::{Cell, printable, table};
@@ -29,13 +29,13 @@ pub(super) fn print(workers: &[Worker]) {
             Cell::number(worker.started_tasks.to_string()),
         ]
     };
-    say("");
+    print_line("");
     table(
         &["WORKER", "STATE", "CORES", "RUNNING TASKS", "STARTED TASKS"],
         &workers.iter().map(row).collect::<Vec<_>>(),
     );
     for worker in workers.iter().filter(|worker| worker.problem.is_some()) {
-        say(printable(&format!("{} is not used: {}", worker.address, worker.problem())));
+        print_line(printable(&format!("{} is not used: {}", worker.address, worker.problem())));
     }
 }
 

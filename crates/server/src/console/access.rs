@@ -7,8 +7,8 @@ use andiron_console::Options;
 
 use crate::StartError;
 use crate::monitoring::HttpListener;
-use crate::net::Context;
-use crate::security::ListenerSecurity;
+use andiron_network::listener::Context;
+use andiron_network::security::ListenerSecurity;
 
 const LISTENER_NAME: &str = "andiron.console.listener.name";
 

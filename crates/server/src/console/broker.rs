@@ -15,10 +15,10 @@ use andiron_protocol::scram::Mechanism;
 use andiron_registry::State;
 use andiron_security::sasl::{Method, ScramUsers as _};
 
-use crate::net::{Context, LocalListener};
 use crate::registry::RegistryGate;
-use crate::security::{ListenerSecurity, NodeSecurity};
 use crate::{now_ms, registry};
+use andiron_network::listener::{Context, LocalListener};
+use andiron_network::security::{ListenerSecurity, NodeSecurity};
 
 pub(super) struct LocalBroker {
     /// Weak, so that an open connection does not keep the log directories locked.

@@ -9,8 +9,8 @@ use andiron_console::{ApiError, Code};
 use andiron_engine::restriction::{CONFINED, READABLE_TOPICS};
 
 use super::progress;
-use crate::queries::{QueriesClient, QueriesError, SparkSession};
 use crate::{QueryMetrics, Token};
+use andiron_connect_client::{QueriesClient, QueriesError, SparkSession};
 
 pub(crate) struct LocalEngine {
     /// Has the token, and no TLS.
@@ -22,10 +22,10 @@ pub(crate) struct LocalEngine {
 impl From<QueriesError> for ApiError {
     fn from(error: QueriesError) -> ApiError {
         match error {
-            QueriesError::Failed { message } if message.starts_with("[INSUFFICIENT_PERMISSIONS]") => {
+            QueriesError::Failed { class, message } if class.as_deref() == Some("INSUFFICIENT_PERMISSIONS") => {
                 Code::Forbidden.with(message)
             }
-            QueriesError::Failed { message } => Code::Sql.with(message),
+            QueriesError::Failed { message, .. } => Code::Sql.with(message),
             QueriesError::NotFound => Code::NotFound.with(error),
             _ => ApiError::unavailable(error),
         }

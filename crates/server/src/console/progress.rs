@@ -8,7 +8,7 @@ use andiron_client::TopicPartition;
 use andiron_console::Exact;
 use andiron_console::host::{Batch, Dataset, Kind, Query};
 
-use crate::queries::{summary, v1};
+use andiron_connect_client::{summary, v1};
 
 pub(super) fn query(query: v1::Query) -> Query {
     let (report, state) = (summary::progress(&query), summary::state(&query));

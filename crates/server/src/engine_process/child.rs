@@ -11,10 +11,9 @@ use rustix::process::{Signal, getpid, kill_process_group};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
-use super::messages::{Command, Report, Session, Start};
 use super::{EngineLog, channel, exit};
-use crate::workers::membership::{self, Membership};
-use crate::{Token, connect};
+use crate::workers::membership::Membership;
+use andiron_connect_client::messages::{Command, Report, Session, Start};
 
 /// Serves the connections that the server passes on, until SIGTERM or the server's end. `start_log` sets up logging and returns
 /// the function that changes its filter.
@@ -51,8 +50,8 @@ pub fn run_engine<F: Fn(&str) + Send + 'static>(start_log: impl FnOnce(EngineLog
     };
 
     let (passed, connections) = mpsc::channel(1);
-    let token = Token::configured(start.token.as_deref()).map_err(io::Error::other)?;
-    let server = connect::serve_passed(
+    let token = crate::Token::configured(start.token.as_deref()).map_err(io::Error::other)?.map(|token| token.0);
+    let server = andiron_connect::serve_passed(
         connections,
         token,
         Arc::clone(&engine),
@@ -67,7 +66,7 @@ pub fn run_engine<F: Fn(&str) + Send + 'static>(start_log: impl FnOnce(EngineLog
         while let Ok((command, connection)) = channel::receive_blocking(&socket) {
             let Command { log_filter, list_queries, is_for_worker, workers } = command;
             if list_queries {
-                let cluster = member.engine.node().map(membership::report);
+                let cluster = member.engine.node().map(andiron_connect::cluster_report);
                 send(Report { queries: Some(queries()), cluster, ..Report::default() });
             }
             if let Some(filter) = log_filter {

@@ -10,7 +10,7 @@ use tokio::process::ChildStderr;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::limits::{ENGINE_OUTPUT_WAIT_MAX, READ_STEP_BYTES};
+use crate::limits::{ENGINE_OUTPUT_STEP_BYTES, ENGINE_OUTPUT_WAIT_MAX};
 
 /// What Rust's runtime prints before it aborts, and the cause.
 const FATAL_MESSAGES: [(&str, &str); 2] = [
@@ -29,7 +29,7 @@ impl ExitWatch {
         let (found, fatal) = watch::channel(None);
         let copying = tokio::spawn(async move {
             let Some(mut output) = output else { return };
-            let mut buffer = vec![0; READ_STEP_BYTES];
+            let mut buffer = vec![0; ENGINE_OUTPUT_STEP_BYTES];
             while let Ok(count @ 1..) = output.read(&mut buffer).await {
                 let chunk = buffer[..count].to_vec();
                 let text = String::from_utf8_lossy(&chunk);
@@ -37,7 +37,7 @@ impl ExitWatch {
                     found.send_replace(Some(*cause));
                 }
                 // A query that prints faster than the log is read must not block a thread that serves Kafka clients.
-                let _ = crate::threads::run_blocking(move || io::stderr().write_all(&chunk)).await;
+                let _ = andiron_network::run_blocking(move || io::stderr().write_all(&chunk)).await;
             }
         });
         Self { copying, fatal }

@@ -9,10 +9,10 @@ use tokio::sync::{Notify, watch};
 use andiron_broker::metrics::{Exposition, Labels};
 
 use super::Cluster;
-use super::messages::{ClusterReport, Session};
 use crate::limits::ENGINE_METRICS_WAIT_MAX;
-use crate::queries::summary::{epoch_ms, lag, progress, state, state_rows, state_total, watermark};
-use crate::queries::v1::Query;
+use andiron_connect_client::messages::{ClusterReport, Session};
+use andiron_connect_client::summary::{epoch_ms, lag, progress, state, state_rows, state_total, watermark};
+use andiron_connect_client::v1::Query;
 
 /// Reads a value from a progress report.
 type Read = fn(&Value) -> Option<f64>;

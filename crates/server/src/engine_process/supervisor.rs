@@ -6,6 +6,8 @@ use std::io;
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::process::{ExitStatus, Stdio};
 
+use andiron_connect_client::messages::{Addresses, Command, Report, Session, Start};
+use andiron_security::secret::SPARK_CONNECT_TOKEN_VARIABLE;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tokio::io::BufReader;
 use tokio::net::UnixStream;
@@ -15,10 +17,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 
 use super::exit::{ExitWatch, oom_kills};
-use super::messages::{Addresses, Command, Report, Session, Start};
 use super::{Accepted, ENGINE_COMMAND, LOG, QueryMetrics, channel};
 use crate::limits::ENGINE_STOP_MAX;
-use crate::token::TOKEN_VARIABLE;
 
 /// Runs one engine process after the other, each from a client's connection until it ends.
 pub(super) async fn supervise(
@@ -106,7 +106,7 @@ impl Engine {
         }
         let mut child = command
             // With this variable, PySpark 4 in a worker would expect TLS.
-            .env_remove(TOKEN_VARIABLE)
+            .env_remove(SPARK_CONNECT_TOKEN_VARIABLE)
             .arg0("andiron")
             .arg(ENGINE_COMMAND)
             .stdin(OwnedFd::from(theirs))

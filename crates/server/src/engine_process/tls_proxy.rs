@@ -9,9 +9,10 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio_rustls::server::TlsStream;
 
+use crate::SPARK_CONNECT;
 use crate::limits::ENGINE_CONNECTIONS_SILENT_MAX;
 use crate::ports::PortTls;
-use crate::{SPARK_CONNECT, descriptors};
+use andiron_network::descriptors;
 
 /// Forwards the connections of `listener` to the port `plain`.
 pub(super) async fn accept(listener: TcpListener, tls: PortTls, plain: SocketAddr) {

@@ -17,10 +17,10 @@ use super::login::{self, Login};
 use super::{Context, SCHEMA_REGISTRY, SCHEMA_REGISTRY_LISTENERS, handle};
 use crate::http::{self, HttpServer};
 use crate::limits::REGISTRY_CONNECTIONS_MAX;
-use crate::net::{self, ListenerSockets};
 use crate::ports::{self, PortTls};
-use crate::status::StatusWatch;
+use crate::sockets::{self, ListenerSockets};
 use crate::{Address, StartError};
+use andiron_network::StatusWatch;
 
 const PREFIX: &str = "schema.registry.";
 const CLIENT_AUTHENTICATION: &str = "schema.registry.ssl.client.authentication";
@@ -68,7 +68,7 @@ impl RegistryListeners {
 
         let mut bound = Vec::new();
         for (listener, is_https) in listeners {
-            let at = match net::bind(&listener) {
+            let at = match sockets::bind(&listener) {
                 Err(StartError::PortInUse { address, .. })
                     if config.settings.given(SCHEMA_REGISTRY_LISTENERS).is_none() =>
                 {

@@ -14,7 +14,7 @@ use andiron_security::jaas::{self, FILE_PROPERTY};
 use super::{failed, respond};
 use crate::http::Answer;
 use crate::ports::Reloading;
-use crate::security::{jaas_path, read_jaas};
+use andiron_network::security::{jaas_path, read_jaas};
 
 pub(super) const METHOD: &str = "schema.registry.authentication.method";
 pub(super) const REALM: &str = "schema.registry.authentication.realm";

@@ -7,12 +7,11 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 
+use andiron_connect_client::messages::ClusterSettings;
 use andiron_engine::Engine;
-use andiron_engine::distributed::{ClusterOptions, DriverStatus, Node, TaskCounts, WorkerStatus};
+use andiron_engine::distributed::{ClusterOptions, Node};
 
 use super::{build_id, transport};
-use crate::engine_process::messages::{ClusterReport, ClusterSettings};
-use crate::queries::v1::Worker;
 
 pub(crate) struct Membership {
     pub(crate) engine: Arc<Engine>,
@@ -51,18 +50,4 @@ impl Membership {
             transport: transport::new(tls),
         })
     }
-}
-
-pub(crate) fn report(node: &Node) -> ClusterReport {
-    let DriverStatus { workers, completed, retries, fallbacks } = node.status();
-    let TaskCounts { running, started } = node.tasks();
-    let worker = |WorkerStatus { address, cores, problem, running_tasks, started_tasks }| Worker {
-        address,
-        cores: cores.map(|cores| cores as u64),
-        problem,
-        running_tasks,
-        started_tasks,
-    };
-    let workers = workers.into_iter().map(worker).collect();
-    ClusterReport { workers, plans: completed, retries, fallbacks, running_tasks: running, started_tasks: started }
 }

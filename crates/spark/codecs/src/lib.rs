@@ -18,6 +18,7 @@ pub mod parse_mode;
 pub mod protobuf;
 pub mod records;
 pub mod registry;
+pub mod result_text;
 mod scalar_builder;
 pub mod search;
 #[cfg(test)]

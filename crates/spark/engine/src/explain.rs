@@ -1,8 +1,8 @@
 //! The text output of `explain`.
 
 use andiron_connectors::connector::ConnectorSession;
-use andiron_execution::Resolved;
 use andiron_plan::spec::{Relation, RelationNode};
+use andiron_planner::Resolved;
 use andiron_resolver::ResolverSession;
 use andiron_values::SparkError;
 use datafusion::physical_plan::{ExecutionPlan, StatisticsArgs, StatisticsContext, displayable};

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::task::Poll;
 
+use andiron_connectors::connector::Pending;
 use andiron_values::SparkError;
 use andiron_values::limits::{CLIENT_CHUNK_BYTES, CLIENT_CHUNK_ROWS_MAX};
 use andiron_values::nulls::masked_for_python;
@@ -11,7 +12,8 @@ use arrow::datatypes::{DataType, FieldRef, Fields, Schema, SchemaRef};
 use arrow::ipc::writer::StreamWriter;
 use arrow::record_batch::RecordBatch;
 use bytes::Bytes;
-use futures::{Stream, TryStreamExt, stream};
+use futures::stream::{self, BoxStream};
+use futures::{Stream as _, StreamExt as _, TryStreamExt as _};
 
 use crate::Execution;
 
@@ -24,7 +26,7 @@ pub struct Chunk {
 
 impl Execution {
     /// Splits the rows into chunks. An empty result has one empty chunk, from which the client takes the schema.
-    pub fn into_chunks(self) -> impl Stream<Item = Result<Chunk, SparkError>> + Send {
+    pub fn into_chunks(self) -> BoxStream<'static, Result<Chunk, SparkError>> {
         let schema =
             Arc::new(Schema::new(self.arrow_schema.fields().iter().map(with_unique_names).collect::<Fields>()));
         let of_chunks = Arc::clone(&schema);
@@ -51,16 +53,19 @@ impl Execution {
                 Poll::Pending => Poll::Pending,
             }
         })
+        .boxed()
     }
 
     /// All rows as one Arrow IPC stream: for small results that become part of a plan.
     ///
     /// # Errors
     /// When the rows cannot be computed.
-    pub async fn into_one_stream(self) -> Result<Bytes, SparkError> {
-        let schema = self.arrow_schema;
-        let batches: Vec<RecordBatch> = self.batches.try_collect().await?;
-        Ok(encode(&schema, &batches)?.data)
+    pub fn into_one_stream(self) -> Pending<'static, Bytes> {
+        Box::pin(async move {
+            let schema = self.arrow_schema;
+            let batches: Vec<RecordBatch> = self.batches.try_collect().await?;
+            Ok(encode(&schema, &batches)?.data)
+        })
     }
 }
 

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use andiron_codecs::json::{JsonWriteOptions, JsonWriter};
-use andiron_execution::physical::observe::Observation;
 use andiron_plan::connect::data_type_to_proto;
 use andiron_plan::proto;
 use andiron_plan::proto::execute_plan_response::ObservedMetrics;
 use andiron_plan::proto::expression::Literal;
 use andiron_plan::proto::expression::literal::{self, LiteralType};
+use andiron_planner::observe::Observation;
 use andiron_values::conf::Conf;
 use andiron_values::number::write_decimal;
 use andiron_values::{Options, SparkError, types};

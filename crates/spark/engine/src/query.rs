@@ -10,7 +10,4 @@ mod start;
 mod supported;
 
 pub use crate::query_manager::{EventStream, ListenerBus, QueryFailure, QueryManager, StreamingQuery};
-pub use start::{Started, start};
-
-#[cfg(test)]
-mod tests;
+pub use start::{Started, run_until_crash, start, start_resolved};

@@ -6,16 +6,17 @@ mod runner;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use andiron_connectors::connector::ConnectorSession;
-use andiron_execution::resolved::BatchStream;
+use andiron_connectors::connector::{ConnectorSession, Pending};
 use andiron_plan::proto::StorageLevel;
 use andiron_plan::spec::{Command, Relation, RelationNode, StructType};
+use andiron_planner::resolved::BatchStream;
 use andiron_python::{UserCode, WorkerSetup};
 use andiron_resolver::ResolverSession;
 use andiron_values::{SparkError, types};
 use arrow::datatypes::SchemaRef;
 use bytes::Bytes;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 
 pub use self::engine::{Engine, EngineOptions};
 use self::runner::Runner;
@@ -24,6 +25,8 @@ use crate::explain::{ExplainMode, explain};
 use crate::query_manager::QueryManager;
 
 /// A client's session. It dereferences to its settings and catalog, which are all that the layers below get of it.
+///
+/// Its futures are boxed, because an `async fn` is compiled in each crate that awaits it.
 pub struct Session {
     engine: Arc<Engine>,
     resolver: ResolverSession,
@@ -66,7 +69,7 @@ impl Session {
         &self.engine
     }
 
-    pub(crate) fn for_connectors(&self) -> &dyn ConnectorSession {
+    pub fn for_connectors(&self) -> &dyn ConnectorSession {
         &self.resolver
     }
 
@@ -76,8 +79,10 @@ impl Session {
     }
 
     /// Adds a pickled listener that runs on the server, as those of PySpark 3.5 do.
-    pub async fn add_listener(&self, id: &str, listener: &Bytes, python_version: &str) -> Result<(), SparkError> {
-        self.queries.listeners().add_worker(id, self.worker_setup(listener, python_version)?).await
+    pub fn add_listener<'a>(&'a self, id: &'a str, listener: &'a Bytes, python_version: &'a str) -> Pending<'a, ()> {
+        Box::pin(
+            async move { self.queries.listeners().add_worker(id, self.worker_setup(listener, python_version)?).await },
+        )
     }
 
     /// The setup of a Python worker that connects to this session.
@@ -94,57 +99,63 @@ impl Session {
     }
 
     /// Whether a relation reads a stream.
-    pub async fn is_streaming(&self, relation: &Relation) -> Result<bool, SparkError> {
-        Ok(self.resolve(relation).await?.is_streaming())
+    pub fn is_streaming<'a>(&'a self, relation: &'a Relation) -> Pending<'a, bool> {
+        Box::pin(async move { Ok(self.resolve(relation).await?.is_streaming()) })
     }
 
     /// The URIs of the files that a relation reads.
-    pub async fn input_files(&self, relation: &Relation) -> Result<Vec<String>, SparkError> {
-        andiron_catalog::bindings::input_files(self.connectors(), &self.resolve(relation).await?.plan)
+    pub fn input_files<'a>(&'a self, relation: &'a Relation) -> Pending<'a, Vec<String>> {
+        Box::pin(async move {
+            andiron_catalog::bindings::input_files(self.connectors(), &self.resolve(relation).await?.plan)
+        })
     }
 
     /// The output of `printSchema`.
-    pub async fn tree_string(&self, relation: &Relation, level: Option<usize>) -> Result<String, SparkError> {
-        Ok(andiron_plan::types::tree_string(&self.analyze_schema(relation).await?, level))
+    pub fn tree_string<'a>(&'a self, relation: &'a Relation, level: Option<usize>) -> Pending<'a, String> {
+        Box::pin(async move { Ok(andiron_plan::types::tree_string(&self.analyze_schema(relation).await?, level)) })
     }
 
     /// The output of `explain`.
-    pub async fn explain(&self, relation: &Relation, mode: ExplainMode) -> Result<String, SparkError> {
-        explain(self, relation, mode).await
+    pub fn explain<'a>(&'a self, relation: &'a Relation, mode: ExplainMode) -> Pending<'a, String> {
+        Box::pin(explain(self, relation, mode))
     }
 
     /// Caches the rows of a relation when they are first computed.
-    pub async fn persist(&self, relation: &Relation, level: Option<StorageLevel>) -> Result<(), SparkError> {
-        cache_command::persist(self, relation, level, false).await
+    pub fn persist<'a>(&'a self, relation: &'a Relation, level: Option<StorageLevel>) -> Pending<'a, ()> {
+        Box::pin(cache_command::persist(self, relation, level, false))
     }
 
-    pub async fn unpersist(&self, relation: &Relation) {
-        cache_command::entries(self, relation).await.iter().for_each(|entry| self.catalog().cache.remove(entry));
+    pub fn unpersist<'a>(&'a self, relation: &'a Relation) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            cache_command::entries(self, relation).await.iter().for_each(|entry| self.catalog().cache.remove(entry));
+        })
     }
 
     /// None if the relation is not cached.
-    pub async fn storage_level(&self, relation: &Relation) -> Option<StorageLevel> {
-        cache_command::entries(self, relation).await.last().map(|entry| entry.level)
+    pub fn storage_level<'a>(&'a self, relation: &'a Relation) -> BoxFuture<'a, Option<StorageLevel>> {
+        Box::pin(async move { cache_command::entries(self, relation).await.last().map(|entry| entry.level) })
     }
 
     /// Runs a relation for a client.
-    pub async fn execute(&self, relation: &Relation) -> Result<Execution, SparkError> {
-        let resolved = match &relation.node {
-            RelationNode::Change(statement) => {
-                self.resolve(&andiron_delta::track_reads(crate::command::rows_of(self, statement)).await?).await?
-            }
-            _ => andiron_resolver::resolve::action(self, relation).await?,
-        };
-        let schema = resolved.schema()?;
-        let arrow_schema = types::client_schema(&resolved.arrow_schema(), &self.conf().time_zone_name());
-        let target = Arc::clone(&arrow_schema);
-        let batches = self.runner().run(&resolved).await?;
-        let batches = batches.map(move |batch| types::to_client(&batch?, &target)).boxed();
-        Ok(Execution { schema, arrow_schema, batches })
+    pub fn execute<'a>(&'a self, relation: &'a Relation) -> Pending<'a, Execution> {
+        Box::pin(async move {
+            let resolved = match &relation.node {
+                RelationNode::Change(statement) => {
+                    self.resolve(&andiron_delta::track_reads(crate::command::rows_of(self, statement)).await?).await?
+                }
+                _ => andiron_resolver::resolve::action(self, relation).await?,
+            };
+            let schema = resolved.schema()?;
+            let arrow_schema = types::client_schema(&resolved.arrow_schema(), &self.conf().time_zone_name());
+            let target = Arc::clone(&arrow_schema);
+            let batches = self.runner().run(&resolved).await?;
+            let batches = batches.map(move |batch| types::to_client(&batch?, &target)).boxed();
+            Ok(Execution { schema, arrow_schema, batches })
+        })
     }
 
     /// Runs a command.
-    pub async fn command(&self, command: &Command) -> Result<CommandOutcome, SparkError> {
-        andiron_delta::track_reads(crate::command::run(self, command)).await
+    pub fn command<'a>(&'a self, command: &'a Command) -> Pending<'a, CommandOutcome> {
+        Box::pin(andiron_delta::track_reads(crate::command::run(self, command)))
     }
 }

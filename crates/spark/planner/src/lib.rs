@@ -17,6 +17,7 @@ mod physical;
 pub mod plans;
 pub mod python;
 pub mod resolved;
+pub mod run;
 pub mod show;
 pub mod small_input;
 pub mod streaming;

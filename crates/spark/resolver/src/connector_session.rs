@@ -7,8 +7,8 @@ use andiron_catalog::CatalogSession;
 use andiron_catalog::bindings::BindingSession;
 use andiron_connectors::connector::{ConnectorSession, Pending};
 use andiron_connectors::kafka_access::{KafkaConnector, with_aliases};
-use andiron_execution::resolved::{BatchStream, Resolved};
 use andiron_plan::spec::{Expr, GroupKind, Relation, RelationNode, StructType};
+use andiron_planner::resolved::{BatchStream, Resolved};
 use andiron_python::UserCode;
 use andiron_values::SparkError;
 use andiron_values::conf::{Conf, Settings};
@@ -22,8 +22,8 @@ use crate::session::ResolverSession;
 
 impl ResolverSession {
     /// Resolves names, types and functions, and opens the sources.
-    pub async fn resolve(&self, relation: &Relation) -> Result<Resolved, SparkError> {
-        resolve::relation(self, relation).await
+    pub fn resolve<'a>(&'a self, relation: &'a Relation) -> Pending<'a, Resolved> {
+        resolve::relation(self, relation)
     }
 
     /// Resolves the relation that `make` builds on top of an already resolved input.
@@ -40,26 +40,28 @@ impl ResolverSession {
     }
 
     /// Returns the schema of a relation, and keeps its seeds and what its names mean for all later plans with its plan id.
-    pub async fn keep(&self, relation: &Relation) -> Result<StructType, SparkError> {
-        let finds_columns = match &relation.node {
-            RelationNode::ReadSource(_) | RelationNode::Parse { .. } => true,
-            RelationNode::Aggregate(aggregate) => matches!(aggregate.kind, GroupKind::Pivot { .. }),
-            _ => false,
-        };
-        let (rows, sources) = match finds_columns {
-            true => resolve::keyed(self, relation).await.map(|(rows, key)| (rows, key.sources))?,
-            false => (self.resolve(relation).await?, Vec::new()),
-        };
-        let schema = rows.schema()?;
-
-        if let Some(plan_id) = relation.plan_id {
-            let kept = match finds_columns && !rows.is_streaming() {
-                true => Kept::Rows(rows.with_seeds(&RandomState::new())?, sources),
-                false => Kept::Names(self.snapshot(), RandomState::new()),
+    pub fn keep<'a>(&'a self, relation: &'a Relation) -> Pending<'a, StructType> {
+        Box::pin(async move {
+            let finds_columns = match &relation.node {
+                RelationNode::ReadSource(_) | RelationNode::Parse { .. } => true,
+                RelationNode::Aggregate(aggregate) => matches!(aggregate.kind, GroupKind::Pivot { .. }),
+                _ => false,
             };
-            self.kept().insert(plan_id, kept);
-        }
-        Ok(schema)
+            let (rows, sources) = match finds_columns {
+                true => resolve::keyed(self, relation).await.map(|(rows, key)| (rows, key.sources))?,
+                false => (self.resolve(relation).await?, Vec::new()),
+            };
+            let schema = rows.schema()?;
+
+            if let Some(plan_id) = relation.plan_id {
+                let kept = match finds_columns && !rows.is_streaming() {
+                    true => Kept::Rows(rows.with_seeds(&RandomState::new())?, sources),
+                    false => Kept::Names(self.snapshot(), RandomState::new()),
+                };
+                self.kept().insert(plan_id, kept);
+            }
+            Ok(schema)
+        })
     }
 
     /// Forgets a relation that [`Self::keep`] has kept.

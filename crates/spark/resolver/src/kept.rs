@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use andiron_catalog::CatalogSession;
 use andiron_catalog::cache::Source;
-use andiron_execution::Resolved;
+use andiron_planner::Resolved;
 use andiron_values::limits::SESSION_RELATIONS_MAX;
 use parking_lot::RwLock;
 

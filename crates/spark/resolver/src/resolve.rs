@@ -53,13 +53,13 @@ use std::sync::Arc;
 
 use andiron_catalog::bindings;
 use andiron_catalog::cache::Source;
-use andiron_connectors::formats::files;
-use andiron_execution::Resolved;
-use andiron_execution::column_ids::ColumnIds;
-use andiron_execution::resolved::OutputColumn;
+use andiron_connectors::connector::{Capability, Pending};
 use andiron_functions::scalar::cast::CastRules;
 use andiron_names as names;
 use andiron_plan::spec::{self, GroupKind, Relation, RelationNode as Node, walk};
+use andiron_planner::Resolved;
+use andiron_planner::column_ids::ColumnIds;
+use andiron_planner::resolved::OutputColumn;
 use andiron_routines::Routines;
 use andiron_routines::references::References;
 use andiron_values::datetime::Zone;
@@ -84,25 +84,33 @@ use scope::Scope;
 use subqueries::{Outer, ResolvedSubquery};
 
 /// Resolves a relation within a session.
-pub async fn relation(session: &ResolverSession, relation: &Relation) -> Result<Resolved, SparkError> {
-    let resolver = Resolver::new(session)?;
-    resolver.relation(relation, &Names::default(), 0).await
+pub fn relation<'a>(session: &'a ResolverSession, relation: &'a Relation) -> Pending<'a, Resolved> {
+    Box::pin(async move {
+        let resolver = Resolver::new(session)?;
+        resolver.relation(relation, &Names::default(), 0).await
+    })
 }
 
 /// Resolves a relation that is about to run, so that no later filter can give a join its condition.
-pub async fn action(session: &ResolverSession, relation: &Relation) -> Result<Resolved, SparkError> {
-    let refuses_products = !session.conf().value(settings::CROSS_JOINS);
-    Resolver::new(session)?.relation(relation, &Names { refuses_products, ..Names::default() }, 0).await
+pub fn action<'a>(session: &'a ResolverSession, relation: &'a Relation) -> Pending<'a, Resolved> {
+    Box::pin(async move {
+        let refuses_products = !session.conf().value(settings::CROSS_JOINS);
+        Resolver::new(session)?.relation(relation, &Names { refuses_products, ..Names::default() }, 0).await
+    })
 }
 
 /// Resolves a relation whose plan is kept, and brought up to date by [`bindings::current`] whenever it runs.
-pub async fn stored(session: &ResolverSession, relation: &Relation) -> Result<Resolved, SparkError> {
-    Resolver::new(session)?.relation(relation, &Names { is_stored: true, ..Names::default() }, 0).await
+pub fn stored<'a>(session: &'a ResolverSession, relation: &'a Relation) -> Pending<'a, Resolved> {
+    Box::pin(async move {
+        Resolver::new(session)?.relation(relation, &Names { is_stored: true, ..Names::default() }, 0).await
+    })
 }
 
 /// Resolves the query of CREATE VIEW.
-pub async fn new_view(session: &ResolverSession, view: &andiron_catalog::Definition) -> Result<Resolved, SparkError> {
-    Resolver::new(session)?.view_query(view, true, &Names { is_stored: true, ..Names::default() }, 0).await
+pub fn new_view<'a>(session: &'a ResolverSession, view: &'a andiron_catalog::Definition) -> Pending<'a, Resolved> {
+    Box::pin(async move {
+        Resolver::new(session)?.view_query(view, true, &Names { is_stored: true, ..Names::default() }, 0).await
+    })
 }
 
 /// Makes a relation from a table provider, for views without a user plan. `names` renames the leading columns; the
@@ -448,7 +456,8 @@ impl<'a> Resolver<'a> {
                 self.text_row("html_string", &text)
             }
             Node::Parse { format, schema, options, .. } => {
-                let records = files::parse(self.session, input, format, schema.as_ref(), options).boxed().await?;
+                let connector = self.session.connectors().get(format, Capability::Read)?;
+                let records = connector.parse(self.session, input, schema.as_ref(), options).await?;
                 self.distinct_from_outer(self.ids.import(records)?)
             }
             Node::Statistic { kind, .. } => self.statistic(input, kind).await,

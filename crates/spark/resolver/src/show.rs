@@ -1,7 +1,7 @@
 //! The text output of `show`.
 
-use andiron_execution::Resolved;
-use andiron_execution::show::{Cells, cells_of, html_text, table_text, vertical_text};
+use andiron_planner::Resolved;
+use andiron_planner::show::{Cells, cells_of, html_text, table_text, vertical_text};
 use andiron_values::SparkError;
 use andiron_values::datetime::Zone;
 use andiron_values::limits::SHOW_ROWS_MAX;

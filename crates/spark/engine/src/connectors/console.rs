@@ -3,8 +3,8 @@
 use andiron_connectors::connector::{
     Batch, Capability, Connector, ConnectorSession, MicroBatchSink, Pending, SinkWrite, StreamWrite,
 };
-use andiron_execution::Resolved;
-use andiron_execution::show::{cells_of, table_text};
+use andiron_planner::Resolved;
+use andiron_planner::show::{cells_of, table_text};
 use andiron_values::limits::CONSOLE_BYTES_MAX;
 use andiron_values::options::OptionTable;
 use andiron_values::options::OptionUse::{Flag, Integer};

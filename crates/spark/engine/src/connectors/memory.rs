@@ -6,8 +6,8 @@ use std::sync::Arc;
 use andiron_connectors::connector::{
     Batch, Capability, Connector, ConnectorSession, MicroBatchSink, OutputMode, Pending, StreamWrite,
 };
-use andiron_execution::physical::{MemoryTable, compact};
-use andiron_execution::table_scan::{Planned, table_scan};
+use andiron_operators::table_scan::{Planned, table_scan};
+use andiron_operators::{MemoryTable, compact};
 use andiron_values::limits::MEMORY_SINK_BYTES_MAX;
 use andiron_values::types::conformed;
 use andiron_values::{Exception, SparkError};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use andiron_connectors::checkpoint::CheckpointStore;
 use andiron_connectors::connector::{Capability, Connector, ConnectorSession, Pending, SourceRead};
-use andiron_execution::physical::MemoryTable;
+use andiron_operators::MemoryTable;
 use andiron_stateful::{DEFAULT_STORE, StoreId, StoredState, Variable};
 use andiron_store::Location;
 use andiron_values::options::{OptionTable, OptionUse};

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use andiron_connectors::checkpoint::CheckpointStore;
 use andiron_connectors::connector::{MicroBatchSink, MicroBatchSource};
-use andiron_execution::resolved::{Resolved, StreamingSource};
+use andiron_planner::resolved::{Resolved, StreamingSource};
 use andiron_resolver::ResolverSession;
 use andiron_stateful::StatefulQuery;
 use andiron_streaming::checkpoint::OffsetSeq;
@@ -80,7 +80,7 @@ pub(super) fn terminate(query: &Arc<StreamingQuery>, session: &Weak<Session>, fa
     let Some(session) = session.upgrade() else { return };
 
     session.queries().ended(query);
-    let (text, class) = failure.as_ref().map_or((None, None), |f| (Some(f.message.clone()), f.cause.class()));
+    let (text, class) = failure.as_ref().map_or((None, None), |f| (Some(f.message()), f.cause.class()));
     session.queries().listeners().post(events::terminated(query.id(), query.run_id(), text.as_deref(), class));
 }
 

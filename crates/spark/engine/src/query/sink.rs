@@ -8,8 +8,8 @@ mod target;
 use std::sync::Arc;
 
 use andiron_connectors::connector::{Capability, Connector, MicroBatchSink, StreamWrite};
-use andiron_execution::resolved::Resolved;
 use andiron_plan::spec::{StreamTarget, WriteStreamStart};
+use andiron_planner::resolved::Resolved;
 use andiron_values::{Options, SparkError};
 
 use super::supported;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use andiron_connectors::checkpoint::CheckpointStore;
-use andiron_connectors::connector::{Capability, Connector};
-use andiron_execution::resolved::Resolved;
+use andiron_connectors::connector::{Capability, Connector, MicroBatchSink, Pending};
 use andiron_plan::spec::{self, WriteStreamStart};
+use andiron_planner::resolved::Resolved;
 use andiron_stateful::StatefulQuery;
 use andiron_store::Location;
 use andiron_streaming::time::interval_ms;
@@ -32,39 +32,70 @@ pub struct Started {
 /// Starts a streaming query. Must be called within the engine's runtime.
 ///
 /// If the relation, an option or the checkpoint is invalid for a streaming query.
-pub async fn start(session: &Arc<Session>, start: &WriteStreamStart) -> Result<Started, SparkError> {
-    let rows = andiron_resolver::resolve::stored(session, &start.input).await?;
-    start_resolved(session, start, rows).await
+pub fn start<'a>(session: &'a Arc<Session>, start: &'a WriteStreamStart) -> Pending<'a, Started> {
+    Box::pin(async move {
+        let rows = andiron_resolver::resolve::stored(session, &start.input).await?;
+        start_resolved(session, start, rows).await
+    })
 }
 
-pub(crate) async fn start_resolved(
-    session: &Arc<Session>,
-    start: &WriteStreamStart,
+/// Like [`start`], with other rows than those of `start.input`.
+pub fn start_resolved<'a>(
+    session: &'a Arc<Session>,
+    start: &'a WriteStreamStart,
     rows: Resolved,
-) -> Result<Started, SparkError> {
-    let driver = prepare(session, start, rows).await?;
-    let query = Arc::clone(&driver.query);
-    let (listeners, event) =
-        (session.queries().listeners(), events::started(query.id(), query.run_id(), query.name(), now_ms()));
-    let event_json = listeners.is_open().then(|| event.json.clone());
-    listeners.post(event);
+) -> Pending<'a, Started> {
+    Box::pin(async move {
+        let driver = prepare(session, start, rows).await?;
+        let query = Arc::clone(&driver.query);
+        let (listeners, event) =
+            (session.queries().listeners(), events::started(query.id(), query.run_id(), query.name(), now_ms()));
+        let event_json = listeners.is_open().then(|| event.json.clone());
+        listeners.post(event);
 
-    let (watched, session) = (Arc::clone(&query), Arc::downgrade(session));
-    tokio::spawn(async move {
-        // Waiters must see the query end even if closing its sources or its sink panics.
-        if let Err(join_error) = tokio::spawn(driver.run()).await {
-            terminate(&watched, &session, Some(SparkError::unexpected(join_error)));
+        let (watched, session) = (Arc::clone(&query), Arc::downgrade(session));
+        tokio::spawn(async move {
+            // Waiters must see the query end even if closing its sources or its sink panics.
+            if let Err(join_error) = tokio::spawn(driver.run()).await {
+                terminate(&watched, &session, Some(SparkError::unexpected(join_error)));
+            }
+        });
+        Ok(Started { query, event_json })
+    })
+}
+
+/// For tests: runs a query, perhaps into another sink, and leaves it without closing anything once `crashes` holds for the
+/// number of actions done. Returns false if the query ended first.
+pub fn run_until_crash<'a>(
+    session: &'a Arc<Session>,
+    start: &'a WriteStreamStart,
+    rows: Resolved,
+    sink: Option<Box<dyn MicroBatchSink>>,
+    crashes: &'a (dyn Fn(u32) -> bool + Sync),
+) -> Pending<'a, bool> {
+    Box::pin(async move {
+        let mut driver = prepare(session, start, rows).await?;
+        if let Some(sink) = sink {
+            driver.sink = sink;
         }
-    });
-    Ok(Started { query, event_json })
+        let actions = async {
+            let (mut machine, mut done) = (driver.recover().await?, 0);
+            while !crashes(done) && driver.step(&mut machine).await?.is_continue() {
+                done += 1;
+            }
+            Ok(crashes(done))
+        };
+        let outcome = actions.await;
+
+        // A restarted process would not have the query in its session.
+        driver.query.end(None);
+        session.queries().ended(&driver.query);
+        outcome
+    })
 }
 
 /// Validates and registers the query, and returns its driver without running it.
-pub(super) async fn prepare(
-    session: &Arc<Session>,
-    start: &WriteStreamStart,
-    rows: Resolved,
-) -> Result<Driver, SparkError> {
+async fn prepare(session: &Arc<Session>, start: &WriteStreamStart, rows: Resolved) -> Result<Driver, SparkError> {
     if !rows.is_streaming() {
         return Err(SparkError::analysis(
             "WRITE_STREAM_NOT_ALLOWED",

@@ -3,17 +3,18 @@
 //! The resolver refuses the operations that it turns into others, such as INTERSECT and sampling. The stateful operators
 //! check the rules that depend on their expressions, such as the bounds of a join.
 
-use andiron_execution::physical::layout;
-use andiron_execution::resolved::{Resolved, streaming_scan};
-use andiron_execution::streaming::{
+use andiron_functions::scalar::{random, udf};
+use andiron_planner::layout;
+use andiron_planner::resolved::{Resolved, streaming_scan};
+use andiron_planner::streaming::{
     Deduplicate, PythonState, SessionAggregate, aggregate_of, event_time_delay, extension, is_stream,
 };
-use andiron_functions::scalar::{random, udf};
 use andiron_python::TimeMode;
 use andiron_streaming::OutputMode;
+use andiron_traversal::{Traverse as _, TraversePlan as _};
 use andiron_values::conf::Conf;
 use andiron_values::{Exception, SparkError, settings};
-use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::utils::grouping_set_to_exprlist;
 use datafusion::logical_expr::{Distinct, Expr, Join, JoinType, LogicalPlan, Window};
 
@@ -169,7 +170,7 @@ fn check_calls(plan: &LogicalPlan) -> Result<(), SparkError> {
         Ok(TreeNodeRecursion::Continue)
     };
 
-    plan.apply_with_subqueries(|node| node.apply_expressions(|expr| expr.apply(check_call)))?;
+    plan.apply_into_subqueries(|node| node.apply_exprs(|expr| expr.apply(check_call)))?;
     Ok(())
 }
 
@@ -197,7 +198,7 @@ fn check_subqueries(plan: &LogicalPlan) -> Result<(), SparkError> {
 fn has_node(plan: &LogicalPlan, is_kind: impl Fn(&LogicalPlan) -> bool) -> bool {
     let visit =
         |node: &LogicalPlan| Ok(if is_kind(node) { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue });
-    matches!(plan.apply_with_subqueries(visit), Ok(TreeNodeRecursion::Stop))
+    matches!(plan.apply_into_subqueries(visit), Ok(TreeNodeRecursion::Stop))
 }
 
 /// Complete mode needs an aggregation. In append mode a group is emitted when the watermark has passed it, so each

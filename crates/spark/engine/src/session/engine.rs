@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use andiron_catalog::SharedState;
 use andiron_connectors::kafka_access::{KafkaConnector, Sockets};
 use andiron_distributed::{ClusterOptions, Node};
-use andiron_execution::memory::QueryMemory;
+use andiron_operators::memory::QueryMemory;
 use andiron_values::Options;
 use datafusion::prelude::SessionContext;
 use parking_lot::{Mutex, RwLock};
@@ -92,7 +92,7 @@ impl Engine {
 
     /// A new DataFusion context with the engine's cores and memory.
     pub(super) fn context(&self) -> SessionContext {
-        andiron_execution::context::context(self.options.partitions, self.memory())
+        andiron_planner::context::context(self.options.partitions, self.memory())
     }
 
     /// Lets the engine use workers and be one. Sessions that have run a query before stay without workers.

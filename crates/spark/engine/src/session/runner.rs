@@ -3,18 +3,13 @@
 use std::sync::{Arc, OnceLock};
 
 use andiron_connectors::connector::Pending;
-use andiron_execution::cluster;
-use andiron_execution::physical::execute_in_order;
-use andiron_execution::resolved::{BatchStream, Resolved, streaming_must_be_started};
-use andiron_functions::result_limit::with_result_limit;
 use andiron_plan::spec::{CatalogOperation, Relation};
+use andiron_planner::resolved::{BatchStream, Resolved};
+use andiron_planner::run;
 use andiron_python::UserCode;
 use andiron_resolver::{PlanRunner, ResolverSession};
-use andiron_values::types;
-use arrow::datatypes::SchemaRef;
 use datafusion::execution::context::SessionContext;
 use datafusion::physical_plan::ExecutionPlan;
-use futures::StreamExt;
 
 use super::Engine;
 use crate::command::catalog_command;
@@ -48,25 +43,11 @@ impl PlanRunner for Runner {
     }
 
     fn physical_plan<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, Arc<dyn ExecutionPlan>> {
-        Box::pin(async move {
-            if let Some(source) = rows.streaming_sources().first() {
-                return Err(streaming_must_be_started(&source.read.format));
-            }
-            let mut state = self.context().state();
-            andiron_execution::small_input::configure(&mut state, &rows.plan);
-            let mut planning =
-                std::pin::pin!(async { cluster::physical_plan(&state.optimize(&rows.plan)?, &state).await });
-            // The optimizer evaluates constant expressions.
-            let limit = self.engine.memory().bytes();
-            Ok(std::future::poll_fn(|cx| with_result_limit(limit, || planning.as_mut().poll(cx)).0).await?)
-        })
+        run::physical_plan(self.context(), self.engine.memory(), rows)
     }
 
     fn run<'a>(&'a self, rows: &'a Resolved) -> Pending<'a, BatchStream> {
-        Box::pin(async move {
-            let stream = execute_in_order(self.physical_plan(rows).await?, self.context().task_ctx())?;
-            Ok(renamed(stream, rows.arrow_schema()))
-        })
+        run::batches(self.context(), self.engine.memory(), rows)
     }
 
     fn run_catalog_operation<'a>(
@@ -76,14 +57,4 @@ impl PlanRunner for Runner {
     ) -> Pending<'a, Relation> {
         Box::pin(catalog_command::run(session, operation))
     }
-}
-
-/// Renames the columns to the names that the user sees, without changing their types.
-fn renamed(stream: datafusion::execution::SendableRecordBatchStream, schema: SchemaRef) -> BatchStream {
-    stream
-        .map(move |batch| {
-            let batch = batch?;
-            types::under_names(&batch, &schema)
-        })
-        .boxed()
 }

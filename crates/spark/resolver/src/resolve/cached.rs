@@ -4,8 +4,9 @@
 use std::sync::Arc;
 
 use andiron_catalog::cache::{CacheKey, Source};
-use andiron_execution::Resolved;
+use andiron_connectors::connector::Pending;
 use andiron_plan::spec::Relation;
+use andiron_planner::Resolved;
 use andiron_values::SparkError;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -30,10 +31,12 @@ impl Sources {
 }
 
 /// Like [`super::stored`], and returns the key under which the relation would be cached.
-pub async fn keyed(session: &ResolverSession, relation: &Relation) -> Result<(Resolved, CacheKey), SparkError> {
-    let names = Names { is_stored: true, ..Names::default() };
-    let rows = Resolver::new(session)?.uncached(relation, &names, 0).await?.0;
-    Ok((rows, CacheKey::new(relation, names.sources.list())))
+pub fn keyed<'a>(session: &'a ResolverSession, relation: &'a Relation) -> Pending<'a, (Resolved, CacheKey)> {
+    Box::pin(async move {
+        let names = Names { is_stored: true, ..Names::default() };
+        let rows = Resolver::new(session)?.uncached(relation, &names, 0).await?.0;
+        Ok((rows, CacheKey::new(relation, names.sources.list())))
+    })
 }
 
 impl Resolver<'_> {

@@ -1,8 +1,8 @@
 //! Common table expressions.
 
-use andiron_execution::Resolved;
-use andiron_execution::once::Once;
 use andiron_plan::spec::{Relation, RelationNode};
+use andiron_planner::Resolved;
+use andiron_planner::once::Once;
 use andiron_values::{SparkError, settings};
 
 use super::{Names, Resolver};

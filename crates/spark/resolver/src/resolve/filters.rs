@@ -1,10 +1,9 @@
 //! Filters, and random samples.
 
-use andiron_execution::Resolved;
-use andiron_execution::physical::layout;
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::Nulls;
 use andiron_plan::spec::{Expr as E, Literal};
+use andiron_planner::{Resolved, layout};
 use andiron_rewrites::decorrelate;
 use andiron_values::{SparkError, keys};
 use arrow::datatypes::DataType;

@@ -1,8 +1,8 @@
 //! Spark Connect's rules for `df.column`, which a session gets by setting [`STRICT`]. They refuse references that a local
 //! Spark resolves, so by default any column of that name will do.
 
-use andiron_execution::Resolved;
 use andiron_plan::spec::{Expr, Relation, RelationNode as Node, SetOperationKind};
+use andiron_planner::Resolved;
 use andiron_values::{SparkError, settings};
 
 use super::walk::parts;

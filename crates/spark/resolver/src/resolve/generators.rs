@@ -1,12 +1,12 @@
 //! Generator functions such as `explode`, in a select list, in LATERAL VIEW and in FROM.
 
 use andiron_coercion::{check_arity, tightest};
-use andiron_execution::Resolved;
-use andiron_execution::column_ids::ColumnIds;
-use andiron_execution::plans::projected;
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::{Arg, Nulls, element_of, has_nullable_values, list_of};
 use andiron_plan::spec::{self, Function};
+use andiron_planner::Resolved;
+use andiron_planner::column_ids::ColumnIds;
+use andiron_planner::plans::projected;
 use andiron_rewrites::decorrelate;
 use andiron_values::SparkError;
 use andiron_values::types::{struct_fields, variant_type};

@@ -3,21 +3,22 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use andiron_execution::Resolved;
-use andiron_execution::plans::projected;
-use andiron_execution::resolved::OutputColumn;
-use andiron_execution::streaming::{
+use andiron_plan::spec::{self, GroupKind, RelationNode as Node};
+use andiron_planner::Resolved;
+use andiron_planner::plans::projected;
+use andiron_planner::resolved::OutputColumn;
+use andiron_planner::streaming::{
     Deduplicate, SessionAggregate, is_session_window, plan_of, row_count, with_column_names, with_key_names,
 };
-use andiron_plan::spec::{self, GroupKind, RelationNode as Node};
 use andiron_rewrites::decorrelate;
 use andiron_rewrites::equivalence::is_same;
 use andiron_rewrites::grouping_sets::keys_of_sessions;
 use andiron_strings::groups as collated;
+use andiron_traversal::Traverse as _;
 use andiron_values::conf::SparkVersion;
 use andiron_values::keys::{check_group_key, check_set_column};
 use andiron_values::{SparkError, settings};
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::{Aggregate, Expr, GroupingSet, LogicalPlan, LogicalPlanBuilder, lit};
 
 use super::aggregates::{has_aggregate, is_aggregate};

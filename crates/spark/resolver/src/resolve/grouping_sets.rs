@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use andiron_execution::Resolved;
-use andiron_execution::plans::projected;
 use andiron_plan::spec::{self, GroupKind};
+use andiron_planner::Resolved;
+use andiron_planner::plans::projected;
 use andiron_rewrites::equivalence::is_same;
 use andiron_rewrites::grouping_sets::{aggregated, listed};
 use andiron_values::SparkError;

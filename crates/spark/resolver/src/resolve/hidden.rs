@@ -3,10 +3,10 @@
 
 use std::collections::HashSet;
 
-use andiron_execution::Resolved;
-use andiron_execution::plans::projected;
-use andiron_execution::resolved::OutputColumn;
 use andiron_plan::spec::{self, RelationNode as Node};
+use andiron_planner::Resolved;
+use andiron_planner::plans::projected;
+use andiron_planner::resolved::OutputColumn;
 use andiron_rewrites::columns::pull_up_column;
 use andiron_values::SparkError;
 

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 
 use andiron_catalog::bindings;
 use andiron_connectors::connector::{Connectors, FileProperty};
-use andiron_execution::Resolved;
-use andiron_execution::column_ids::ColumnIds;
-use andiron_execution::plans::projected;
 use andiron_functions::scalar::conditional::coalesce;
 use andiron_plan::spec;
+use andiron_planner::Resolved;
+use andiron_planner::column_ids::ColumnIds;
+use andiron_planner::plans::projected;
 use andiron_rewrites::columns::propagate_column;
 use andiron_values::SparkError;
 use datafusion::datasource::{provider_as_source, source_as_provider};

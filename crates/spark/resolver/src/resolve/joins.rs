@@ -1,10 +1,10 @@
 //! Joins.
 
-use andiron_execution::Resolved;
-use andiron_execution::plans::joined;
-use andiron_execution::resolved::OutputColumn;
-use andiron_execution::streaming::{is_stream, with_column_names};
 use andiron_plan::spec::{self, JoinCriteria, JoinKind, RelationNode as Node};
+use andiron_planner::Resolved;
+use andiron_planner::plans::joined;
+use andiron_planner::resolved::OutputColumn;
+use andiron_planner::streaming::{is_stream, with_column_names};
 use andiron_rewrites::decorrelate;
 use andiron_values::{Exception, SparkError, settings};
 use arrow::datatypes::DataType;

@@ -1,7 +1,7 @@
 //! The metadata of columns and of nested fields, which aliases, `struct` and the access of a field pass on.
 
-use andiron_execution::resolved::udt_of;
 use andiron_plan::spec::{DataType, Expr, Literal, StructField};
+use andiron_planner::resolved::udt_of;
 use andiron_values::{SparkError, types};
 
 use super::names::column_name;

@@ -1,8 +1,8 @@
 //! `fillna`, `dropna` and `replace`. NaN counts as missing, as null does.
 
-use andiron_execution::Resolved;
 use andiron_functions::scalar::conditional::coalesce;
 use andiron_plan::spec::Literal;
+use andiron_planner::Resolved;
 use andiron_values::SparkError;
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::{Expr, LogicalPlanBuilder};

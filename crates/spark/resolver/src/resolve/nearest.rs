@@ -1,9 +1,9 @@
 //! `nearestByJoin`, as a cross join whose rows are ranked for each left row.
 
-use andiron_execution::Resolved;
-use andiron_execution::plans::{column, joined, numbered};
 use andiron_functions::scalar::effects::Effects;
 use andiron_plan::spec::SortOrder;
+use andiron_planner::Resolved;
+use andiron_planner::plans::{column, joined, numbered};
 use andiron_rewrites::columns::evaluated_once;
 use andiron_values::{SparkError, settings};
 use datafusion::logical_expr::{JoinType, LogicalPlanBuilder, lit};

@@ -2,10 +2,10 @@
 
 use std::cell::RefCell;
 
-use andiron_execution::Resolved;
-use andiron_execution::physical::observe::{Metrics, observed};
 use andiron_functions::scalar::effects::Effects;
 use andiron_plan::spec::Expr;
+use andiron_planner::Resolved;
+use andiron_planner::observe::{Metrics, observed};
 use andiron_values::SparkError;
 
 use super::aggregates::{has_aggregate, is_aggregate};

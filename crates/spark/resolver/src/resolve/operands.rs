@@ -6,12 +6,12 @@ use andiron_functions::scalar::effects::{Effects, has_subquery, node_count};
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::Nulls;
 use andiron_plan::spec;
+use andiron_traversal::Traverse as _;
 pub(super) use andiron_values::error::mismatch;
 use andiron_values::limits::COPIED_OPERAND_NODES_MAX;
 use andiron_values::{SparkError, keys};
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
-use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::expr::Sort;
 use datafusion::logical_expr::{Expr, ExprSchemable, Volatility};
 

@@ -1,8 +1,7 @@
 //! `coalesce` and `repartition`.
 
-use andiron_execution::Resolved;
-use andiron_execution::physical::layout;
 use andiron_plan::spec::{Expr, Literal, PARTITION_ID};
+use andiron_planner::{Resolved, layout};
 use andiron_rewrites::columns::evaluated_once;
 use andiron_values::keys::check_partition_key;
 use andiron_values::limits::SHUFFLE_PARTITIONS_MAX;

@@ -1,7 +1,7 @@
 //! The pipe operators that the parser cannot write as other relations.
 
-use andiron_execution::Resolved;
 use andiron_plan::spec::{Aggregate, Expr, GroupKind, Literal, NamedExpr, PipeOperator, RelationNode};
+use andiron_planner::Resolved;
 use andiron_values::SparkError;
 
 use super::Resolver;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use andiron_coercion::tightest;
-use andiron_execution::Resolved;
 use andiron_plan::spec::{self, Function, GroupKind, Literal};
+use andiron_planner::Resolved;
 use andiron_values::SparkError;
 use andiron_values::print::to_text;
 use andiron_values::settings::{self, Setting};

@@ -3,11 +3,11 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use andiron_execution::Resolved;
-use andiron_execution::column_ids::original;
-use andiron_execution::resolved::OutputColumn;
 use andiron_plan::spec::{self, NamedExpr, RelationNode as Node};
 use andiron_plan::types::Metadata;
+use andiron_planner::Resolved;
+use andiron_planner::column_ids::original;
+use andiron_planner::resolved::OutputColumn;
 use andiron_rewrites::{decorrelate, shared_calls};
 use andiron_values::limits::{COPIED_OPERAND_NODES_MAX, EXPANDED_ALIAS_NODES_MAX};
 use andiron_values::{SparkError, types};

@@ -2,19 +2,20 @@
 
 use std::sync::Arc;
 
-use andiron_execution::Resolved;
-use andiron_execution::column_ids::ColumnIds;
-use andiron_execution::physical::python::PythonMap;
-use andiron_execution::plans::{joined, projected};
-use andiron_execution::resolved::udt_of;
-use andiron_execution::streaming::plan_of;
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
 use andiron_plan::spec::{self, PythonUdf, Relation, SubqueryRef, TablePartitioning};
+use andiron_planner::Resolved;
+use andiron_planner::column_ids::ColumnIds;
+use andiron_planner::plans::{joined, projected};
+use andiron_planner::python::PythonMap;
+use andiron_planner::resolved::udt_of;
+use andiron_planner::streaming::plan_of;
 use andiron_python::{Argument, Grouping, Mode, PythonFunction};
 use andiron_rewrites::decorrelate;
+use andiron_traversal::Traverse as _;
 use andiron_values::{Exception, SparkError, settings, types};
 use arrow::datatypes::{Field, Fields};
-use datafusion::common::tree_node::{Transformed, TreeNode as _};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, ScalarValue};
 use datafusion::logical_expr::{Expr, JoinType, LogicalPlan};
 

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use andiron_execution::Resolved;
-use andiron_execution::streaming::{PythonState, StateCall, plan_of};
 use andiron_plan::spec::{DataType as SparkType, GroupMapWithState};
 use andiron_plan::types::to_json;
+use andiron_planner::Resolved;
+use andiron_planner::streaming::{PythonState, StateCall, plan_of};
 use andiron_python::{Mode, PythonFunction, TimeMode};
 use andiron_values::{SparkError, types};
 use datafusion::common::DFSchema;

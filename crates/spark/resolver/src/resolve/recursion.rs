@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use andiron_execution::Resolved;
 use andiron_functions::scalar::cast::cast_array;
 use andiron_plan::spec::Relation;
+use andiron_planner::Resolved;
 use andiron_values::settings::{self, Setting};
 use andiron_values::{Exception, SparkError};
 use arrow::array::RecordBatch;

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use andiron_catalog::routines::Function;
-use andiron_execution::Resolved;
+use andiron_connectors::connector::Pending;
 use andiron_plan::spec::{self, CastMode, DataType as SparkType};
+use andiron_planner::Resolved;
 use andiron_rewrites::decorrelate::arguments::{self, Argument};
 use andiron_routines::body::{self, Body, Output};
 use andiron_routines::limits::EXPANDED_FUNCTION_NODES_MAX;
@@ -25,8 +26,8 @@ use super::{Names, Resolver, size};
 use crate::session::ResolverSession;
 
 /// Resolves the body of CREATE FUNCTION.
-pub async fn new_function(session: &ResolverSession, function: Function) -> Result<Body, SparkError> {
-    Resolver::new(session)?.body(Arc::new(function), true, &Names::default(), 0).await
+pub fn new_function(session: &ResolverSession, function: Function) -> Pending<'_, Body> {
+    Box::pin(async move { Resolver::new(session)?.body(Arc::new(function), true, &Names::default(), 0).await })
 }
 
 fn is_complex(expr: &spec::Expr) -> bool {

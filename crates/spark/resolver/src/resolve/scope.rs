@@ -3,20 +3,20 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use andiron_execution::column_ids::{ColumnIds, original};
-pub(crate) use andiron_execution::plans::column;
-use andiron_execution::resolved::OutputColumn;
 use andiron_functions::scalar::cast::CastRules;
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::{Nulls, list_of};
 use andiron_functions::scalar::words::distance;
 pub(crate) use andiron_names::HIDDEN;
+use andiron_planner::column_ids::{ColumnIds, original};
+pub(crate) use andiron_planner::plans::column;
+use andiron_planner::resolved::OutputColumn;
 use andiron_rewrites::equivalence::is_same;
+use andiron_traversal::Traverse as _;
 use andiron_values::SparkError;
 use andiron_values::types::struct_fields;
 pub(crate) use andiron_values::types::{is_bytes, is_text};
 use arrow::datatypes::{DataType, Field, Fields};
-use datafusion::common::tree_node::TreeNode as _;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::logical_expr::{Expr, ExprSchemable};
 use parking_lot::Mutex;

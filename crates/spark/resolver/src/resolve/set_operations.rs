@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use andiron_execution::Resolved;
-use andiron_execution::column_ids::ColumnIds;
-use andiron_execution::physical::{MemoryTable, execute_in_order};
-use andiron_execution::plans::{joined, not_distinct, numbered, projected};
-use andiron_execution::resolved::OutputColumn;
-use andiron_execution::streaming::with_column_names;
 use andiron_functions::scalar::conditional::coalesce;
+use andiron_operators::{MemoryTable, execute_in_order};
 use andiron_plan::spec::SetOperationKind;
+use andiron_planner::Resolved;
+use andiron_planner::column_ids::ColumnIds;
+use andiron_planner::plans::{joined, not_distinct, numbered, projected};
+use andiron_planner::resolved::OutputColumn;
+use andiron_planner::streaming::with_column_names;
 use andiron_strings::groups;
 use andiron_strings::precedence::is_indeterminate;
 use andiron_values::intervals::{widest, widest_fields};

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use andiron_traversal::TraversePlan as _;
 use andiron_values::SparkError;
 use andiron_values::limits::{COLUMN_NAME_BYTES_MAX, COLUMNS_MAX, PLAN_NODES_MAX, TYPE_NODES_MAX};
 use arrow::datatypes::DataType;
@@ -37,7 +38,7 @@ impl PlanSize {
     /// Sets the count to `before` plus the operators of a plan.
     pub(super) fn recount(&self, before: usize, plan: &LogicalPlan) -> Result<(), SparkError> {
         let mut nodes = before;
-        plan.apply_with_subqueries(|_| {
+        plan.apply_into_subqueries(|_| {
             nodes += 1;
             Ok(if nodes > PLAN_NODES_MAX { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
         })?;

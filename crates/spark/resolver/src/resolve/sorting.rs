@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use andiron_execution::Resolved;
-use andiron_execution::physical::layout;
 use andiron_plan::spec::{self, Literal, RelationNode as Node, SortOrder};
+use andiron_planner::{Resolved, layout};
 use andiron_rewrites::columns::evaluated_once;
 use andiron_rewrites::decorrelate;
 use andiron_values::{SparkError, settings};

@@ -1,8 +1,8 @@
 //! Stars: `*`, `table.*` and `struct.*`, with or without EXCEPT, and the columns that match a regular expression.
 
-use andiron_execution::resolved::OutputColumn;
 use andiron_functions::scalar::regex::Patterns;
 use andiron_plan::spec::{self, NameParts};
+use andiron_planner::resolved::OutputColumn;
 use andiron_values::SparkError;
 use andiron_values::error::quote_name;
 use andiron_values::types::struct_fields;

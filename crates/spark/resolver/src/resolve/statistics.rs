@@ -1,9 +1,9 @@
 //! `describe`, `summary` and the `DataFrame.stat` functions, built from aggregates.
 
-use andiron_execution::Resolved;
-use andiron_execution::plans::joined;
 use andiron_plan::spec::{self, Expr as E, Literal, Statistic};
 use andiron_plan::sql;
+use andiron_planner::Resolved;
+use andiron_planner::plans::joined;
 use andiron_values::SparkError;
 
 use super::Resolver;

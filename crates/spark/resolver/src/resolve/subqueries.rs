@@ -3,17 +3,18 @@
 
 use std::sync::Arc;
 
-use andiron_execution::Resolved;
-use andiron_execution::plans::projected;
-use andiron_execution::resolved::OutputColumn;
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::Nulls;
 use andiron_plan::spec::{self, GroupKind, SubqueryKind, SubqueryRef};
+use andiron_planner::Resolved;
+use andiron_planner::plans::projected;
+use andiron_planner::resolved::OutputColumn;
 use andiron_rewrites::decorrelate::{always_has_a_row, has_one_row_at_most, membership, subquery};
+use andiron_traversal::Traverse as _;
 use andiron_values::SparkError;
 use arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::Column;
-use datafusion::common::tree_node::{Transformed, TreeNode as _};
+use datafusion::common::tree_node::Transformed;
 use datafusion::functions_aggregate::{count::count, first_last::first_value};
 use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::{Aggregate, Expr, LogicalPlan, lit};

@@ -2,13 +2,13 @@
 //! and adds the window as a column that the select list and GROUP BY refer to. `session_window(time, gap)` is such a
 //! column too.
 
-use andiron_execution::Resolved;
-use andiron_execution::plans::projected;
-use andiron_execution::streaming::{SESSION_WINDOW, is_session_window};
 use andiron_functions::scalar::calendar;
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::{Nulls, instant, list_of};
 use andiron_plan::spec::{self, Function};
+use andiron_planner::Resolved;
+use andiron_planner::plans::projected;
+use andiron_planner::streaming::{SESSION_WINDOW, is_session_window};
 use andiron_values::SparkError;
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::ScalarValue;

@@ -1,10 +1,10 @@
 //! `DataFrame.to`: matches columns and nested fields with those of a schema by name, and casts them as an INSERT does.
 
-use andiron_execution::Resolved;
-use andiron_execution::resolved::udt_of;
 use andiron_functions::scalar::cast_rules::is_store_assignment;
 use andiron_plan::spec::{DataType as SparkType, Expr, Literal, StructField, StructType};
 use andiron_plan::types::sql_string;
+use andiron_planner::Resolved;
+use andiron_planner::resolved::udt_of;
 use andiron_values::error::quote_name;
 use andiron_values::{SparkError, types};
 

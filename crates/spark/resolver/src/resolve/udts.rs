@@ -7,9 +7,9 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use andiron_execution::resolved::udt_of;
 use andiron_plan::spec::{DataType as SparkType, Expr, Literal, StructField};
 use andiron_plan::types::{from_json, to_json};
+use andiron_planner::resolved::udt_of;
 use andiron_values::{SparkError, types};
 use arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::DFSchema;

@@ -1,7 +1,7 @@
 //! `withWatermark`.
 
-use andiron_execution::Resolved;
-use andiron_execution::streaming::{Watermark, plan_of};
+use andiron_planner::Resolved;
+use andiron_planner::streaming::{Watermark, plan_of};
 use andiron_values::SparkError;
 use arrow::datatypes::DataType;
 use datafusion::logical_expr::Expr;

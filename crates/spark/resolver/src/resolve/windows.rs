@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use andiron_coercion::check_arity;
-use andiron_execution::column_ids::ColumnIds;
 use andiron_functions::aggregates::sliding::Sliding;
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::Nulls;
 use andiron_plan::spec::{self, FrameBound};
+use andiron_planner::column_ids::ColumnIds;
 use andiron_python::Mode;
+use andiron_traversal::Traverse as _;
 use andiron_values::datetime::SECOND_US;
 use andiron_values::{Exception, SparkError};
 use arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
-use datafusion::common::tree_node::TreeNode;
 use datafusion::functions_aggregate::min_max;
 use datafusion::functions_window::{cume_dist, lead_lag, nth_value, ntile, rank, row_number};
 use datafusion::logical_expr::expr::{AggregateFunction, NullTreatment, Sort, WindowFunction};

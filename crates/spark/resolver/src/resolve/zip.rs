@@ -1,8 +1,8 @@
 //! `zip`: the projections of both sides are computed one above the other, over the relation that they share.
 
-use andiron_execution::Resolved;
-use andiron_execution::plans::projected;
 use andiron_plan::spec::{Relation, RelationNode as Node};
+use andiron_planner::Resolved;
+use andiron_planner::plans::projected;
 use andiron_values::SparkError;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 

@@ -2,16 +2,17 @@
 //! A mirror is also resolved again before its first batch, and each time with the columns that its table has.
 
 use andiron_connectors::connector::Connector;
-use andiron_execution::Resolved;
 use andiron_functions::scalar::bound::{Binding, BoundCall};
 use andiron_functions::scalar::dead_letters::DECODERS;
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
 use andiron_plan::spec::{DataType, Relation, RelationNode, WriteStreamStart};
+use andiron_planner::Resolved;
 use andiron_resolver::ResolverSession;
 use andiron_topics::dead_letters::{self, Check};
 use andiron_topics::table::TARGET_SCHEMA;
+use andiron_traversal::{Traverse as _, TraversePlan as _};
 use andiron_values::{Options, SparkError};
-use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
 use serde_json::Value;
@@ -79,7 +80,7 @@ fn versioned_calls(rows: &Resolved, is_mirror: bool) -> Result<Vec<BoundCall>, S
         }
         Ok(TreeNodeRecursion::Continue)
     };
-    rows.plan.apply(|node| node.apply_expressions(|expr| expr.apply(&mut visit)))?;
+    rows.plan.apply(|node| node.apply_exprs(|expr| expr.apply(&mut visit)))?;
     Ok(calls)
 }
 

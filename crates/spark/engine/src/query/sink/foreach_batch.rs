@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use andiron_connectors::connector::{Batch, Capability, Connector, MicroBatchSink, Pending};
-use andiron_execution::cluster;
 use andiron_plan::spec::WriteStreamStart;
+use andiron_planner::cluster;
 use andiron_python::BatchWorker;
 use andiron_resolver::ResolverSession;
 use andiron_values::SparkError;

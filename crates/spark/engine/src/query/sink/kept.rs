@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use andiron_execution::physical::MemoryTable;
-use andiron_execution::resolved::Resolved;
-use andiron_execution::table_scan::{Planned, table_scan};
+use andiron_operators::MemoryTable;
+use andiron_operators::table_scan::{Planned, table_scan};
+use andiron_planner::resolved::Resolved;
 use andiron_resolver::ResolverSession;
 use andiron_values::SparkError;
 use andiron_values::types::conformed;

@@ -11,10 +11,11 @@ use andiron_functions::scalar::table::{
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
 use andiron_plan::spec;
 use andiron_rewrites::decorrelate::subquery_of;
+use andiron_traversal::Traverse as _;
 use andiron_values::SparkError;
 use arrow::datatypes::{DataType, Field};
 use datafusion::common::DFSchema;
-use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::Expr;
 
 use super::super::coerce::sql_name;

@@ -1,8 +1,8 @@
 //! Calls of Python functions.
 
-use andiron_execution::resolved::OutputColumn;
 use andiron_functions::scalar::bound::KernelSpec;
 use andiron_plan::spec::{self, PythonUdf, TablePartitioning};
+use andiron_planner::resolved::OutputColumn;
 use andiron_python::{Argument, Grouping, Mode, PythonSpec};
 use andiron_values::{Exception, SparkError, types};
 use datafusion::logical_expr::expr::Sort;

@@ -1,11 +1,11 @@
 //! Date, timestamp and interval functions that need more than a table entry.
 
 use andiron_coercion::TIMESTAMP_NTZ;
-use andiron_execution::streaming::WINDOW_TIME;
 use andiron_functions::scalar::intervals::{CALENDAR, DAY_TIME, YEAR_MONTH, is_ansi_interval, is_interval};
 use andiron_functions::scalar::kernels::KernelId;
 use andiron_functions::scalar::table::Arg::{self, Int, Seconds, Text};
 use andiron_functions::scalar::table::{Nulls, instant};
+use andiron_planner::streaming::WINDOW_TIME;
 use andiron_values::SparkError;
 use arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;

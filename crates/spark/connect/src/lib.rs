@@ -1,0 +1,160 @@
+//! The Spark Connect server. It receives plans over gRPC, passes them to the engine, and streams the results back. It
+//! runs in the engine process on its own runtime. DataFusion is not initialized until a client sends the first plan.
+
+mod analyze;
+mod artifacts;
+mod authentication;
+mod codec;
+mod config;
+mod errors;
+mod execute;
+pub mod jvm_errors;
+mod limits;
+mod operation;
+mod queries;
+mod recovery;
+mod service;
+mod service_state;
+mod session;
+mod streaming;
+
+use std::{io, sync::Arc};
+
+use andiron_engine::Engine;
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _};
+use tokio::net::TcpStream;
+use tokio::sync::{mpsc, watch};
+use tokio::{
+    runtime::{Handle, Runtime},
+    task::JoinHandle,
+};
+use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
+use tonic::service::InterceptorLayer;
+use tonic::transport::server::Server;
+
+use andiron_connect_client::messages::Session;
+use andiron_connect_client::v1::ListResponse;
+use andiron_secret::Secret;
+use authentication::Authenticator;
+pub use queries::cluster_report;
+pub use recovery::Reporter;
+use service_state::ServiceState;
+
+type Incoming = BoxStream<'static, io::Result<TcpStream>>;
+
+/// A running Spark Connect server.
+pub struct ConnectServer {
+    closing: watch::Sender<bool>,
+    serving: JoinHandle<()>,
+    /// The threads on which queries run.
+    pub threads: Handle,
+    runtime: Option<Runtime>,
+    service_state: Arc<ServiceState>,
+}
+
+/// Starts a server within this process, for tests, and returns at once.
+///
+/// # Errors
+/// If the threads cannot be started or the socket cannot be used.
+pub fn serve(listener: std::net::TcpListener, engine: Arc<Engine>) -> io::Result<ConnectServer> {
+    engine.set_connect_url(format!("sc://localhost:{}", listener.local_addr()?.port()));
+    listener.set_nonblocking(true)?;
+    let incoming = || Ok(TcpListenerStream::new(tokio::net::TcpListener::from_std(listener)?).boxed());
+    ConnectServer::start(ServiceState::new(engine, Box::new(|_, _| {})), None, Box::new(incoming))
+}
+
+/// Starts the server of an engine process and restores the sessions of the previous one. `exit` describes how that
+/// ended.
+pub fn serve_passed(
+    connections: mpsc::Receiver<std::net::TcpStream>,
+    token: Option<Secret>,
+    engine: Arc<Engine>,
+    reporter: Reporter,
+    sessions: Vec<Session>,
+    exit: &str,
+) -> io::Result<ConnectServer> {
+    let service_state = ServiceState::new(engine, reporter);
+    for session in sessions {
+        service_state.sessions.restore(&service_state, session, exit);
+    }
+    ConnectServer::start(
+        service_state,
+        token,
+        Box::new(|| Ok(ReceiverStream::new(connections).map(TcpStream::from_std).boxed())),
+    )
+}
+
+impl ConnectServer {
+    fn start(
+        service_state: ServiceState,
+        token: Option<Secret>,
+        incoming: Box<dyn FnOnce() -> io::Result<Incoming>>,
+    ) -> io::Result<Self> {
+        // Queries also run on these threads, and recursion over plans needs large stacks.
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(service_state.engine.options().partitions.max(limits::THREADS_MIN))
+            .thread_name("andiron-spark")
+            .thread_stack_size(limits::THREAD_STACK_BYTES)
+            .enable_all()
+            .build()?;
+        let authenticator = Authenticator::new(token);
+        let incoming = {
+            let _inside = runtime.enter();
+            let authenticator = authenticator.clone();
+            incoming()?.inspect_ok(move |socket| {
+                let _ = socket.set_nodelay(true);
+                authenticator.expect_token(socket);
+            })
+        };
+
+        let service_state = Arc::new(service_state);
+        let (closing, mut closed) = watch::channel(false);
+        runtime.spawn(session::expire_sessions(Arc::clone(&service_state), closed.clone()));
+        let service = service::ConnectService::new(Arc::clone(&service_state));
+        let queries = queries::QueriesService::new(Arc::clone(&service_state));
+        let serving = runtime.spawn(async move {
+            let until = async move {
+                let _ = closed.wait_for(|closing| *closing).await;
+            };
+            let router =
+                Server::builder().layer(InterceptorLayer::new(authenticator)).add_service(service).add_service(queries);
+            if let Err(error) = router.serve_with_incoming_shutdown(incoming, until).await {
+                tracing::error!(target: "andiron_connect::service", %error, "the Spark Connect server stopped");
+            }
+        });
+        Ok(Self { closing, serving, threads: runtime.handle().clone(), runtime: Some(runtime), service_state })
+    }
+
+    /// Returns a function that lists the queries of all sessions.
+    pub fn query_lister(&self) -> impl Fn() -> ListResponse + use<> {
+        let service_state = Arc::clone(&self.service_state);
+        move || service_state.queries()
+    }
+
+    /// Stops all queries and then the server, and waits briefly for each.
+    pub fn shutdown(mut self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let Some(runtime) = self.runtime.take() else { return };
+            let service_state = Arc::clone(&self.service_state);
+            let stopped = runtime.spawn(async move { service_state.stop_all().await });
+            let _ = tokio::time::timeout(limits::SHUTDOWN_MAX, stopped).await;
+            if let Some(node) = self.service_state.engine.node() {
+                node.stop().await;
+            }
+            let _ = self.closing.send(true);
+            let _ = tokio::time::timeout(limits::SHUTDOWN_MAX, &mut self.serving).await;
+            runtime.shutdown_background();
+        })
+    }
+}
+
+impl Drop for ConnectServer {
+    fn drop(&mut self) {
+        let _ = self.closing.send(true);
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}

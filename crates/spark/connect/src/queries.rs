@@ -1,0 +1,139 @@
+//! A service that lists and stops the queries of all sessions. Queries outlive the script that started them, and Spark
+//! Connect shows a client only those of its own session.
+
+use std::{
+    convert::Infallible,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use andiron_engine::{Session, query::StreamingQuery};
+use tonic::{
+    Request, Response, Status,
+    body::Body,
+    codegen::{BoxFuture, Service, http},
+    server::NamedService,
+};
+
+use super::{
+    limits::WORKER_CHECK_MAX,
+    service::{Handler, grpc, unary},
+    service_state::ServiceState,
+};
+use andiron_connect_client::messages::ClusterReport;
+use andiron_connect_client::{SERVICE, v1};
+use andiron_engine::distributed::{DriverStatus, Node, TaskCounts, WorkerStatus};
+
+#[derive(Clone)]
+pub(super) struct QueriesService {
+    service_state: Arc<ServiceState>,
+}
+
+impl QueriesService {
+    pub(super) fn new(service_state: Arc<ServiceState>) -> Self {
+        Self { service_state }
+    }
+}
+
+impl NamedService for QueriesService {
+    const NAME: &'static str = SERVICE;
+}
+
+impl Service<http::Request<Body>> for QueriesService {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<Self::Response, Infallible>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        let service_state = Arc::clone(&self.service_state);
+        match request.uri().path().rsplit('/').next().unwrap_or("") {
+            "List" => unary!(service_state, request, v1::ListRequest => v1::ListResponse, list_queries),
+            "Stop" => unary!(service_state, request, v1::StopRequest => v1::StopResponse, stop_query),
+            "Describe" => unary!(service_state, request, v1::DescribeRequest => v1::DescribeResponse, describe_query),
+            "ListWorkers" => {
+                unary!(service_state, request, v1::ListWorkersRequest => v1::ListWorkersResponse, list_workers)
+            }
+            method => {
+                let text = format!("Method not found: {SERVICE}/{method}");
+                Box::pin(async move { Ok(Status::unimplemented(text).into_http()) })
+            }
+        }
+    }
+}
+
+/// Describes the running and terminated queries of a session.
+pub(super) fn described(session: &Session) -> Vec<v1::Query> {
+    let query = |query: &Arc<StreamingQuery>| v1::Query {
+        id: query.id().to_owned(),
+        run_id: query.run_id().to_owned(),
+        name: query.name().map(str::to_owned),
+        user: session.user().to_owned(),
+        session_id: session.id().to_owned(),
+        started_ms: query.started_ms(),
+        is_active: query.is_active(),
+        message: query.status().message,
+        error: query.exception().map(|failure| failure.cause.to_string()),
+        last_progress_json: query.last_progress(),
+        sources: query.endpoints().sources.clone(),
+        sink: query.endpoints().sink.clone(),
+        sink_topic: query.endpoints().sink_topic.clone(),
+    };
+    session.queries().all().iter().map(query).collect()
+}
+
+/// The state of the engine as a driver and as a worker.
+pub fn cluster_report(node: &Node) -> ClusterReport {
+    let DriverStatus { workers, completed, retries, fallbacks } = node.status();
+    let TaskCounts { running, started } = node.tasks();
+    let worker = |WorkerStatus { address, cores, problem, running_tasks, started_tasks }| v1::Worker {
+        address,
+        cores: cores.map(|cores| cores as u64),
+        problem,
+        running_tasks,
+        started_tasks,
+    };
+    let workers = workers.into_iter().map(worker).collect();
+    ClusterReport { workers, plans: completed, retries, fallbacks, running_tasks: running, started_tasks: started }
+}
+
+impl ServiceState {
+    async fn list_queries(&self, _: v1::ListRequest) -> Result<v1::ListResponse, Status> {
+        Ok(self.queries())
+    }
+
+    pub(super) fn queries(&self) -> v1::ListResponse {
+        let mut queries: Vec<v1::Query> =
+            self.sessions.all().iter().flat_map(|session| described(&session.session)).collect();
+        // Omit a failed query that has been restarted.
+        let failed = self.sessions.failed_queries().into_iter();
+        let failed: Vec<v1::Query> = failed.filter(|old| queries.iter().all(|query| query.id != old.id)).collect();
+        queries.extend(failed);
+        v1::ListResponse { queries }
+    }
+
+    async fn list_workers(&self, _: v1::ListWorkersRequest) -> Result<v1::ListWorkersResponse, Status> {
+        let Some(node) = self.engine.node() else { return Ok(v1::ListWorkersResponse::default()) };
+        let _ = tokio::time::timeout(WORKER_CHECK_MAX, node.check_workers()).await;
+        Ok(v1::ListWorkersResponse { workers: cluster_report(node).workers })
+    }
+
+    async fn stop_query(&self, request: v1::StopRequest) -> Result<v1::StopResponse, Status> {
+        self.run(&request.run_id)?.stop().await;
+        Ok(v1::StopResponse {})
+    }
+
+    async fn describe_query(&self, request: v1::DescribeRequest) -> Result<v1::DescribeResponse, Status> {
+        let query = self.run(&request.run_id)?;
+        Ok(v1::DescribeResponse { plan: query.explain(), recent_progress_json: query.brief_progress() })
+    }
+
+    fn run(&self, run_id: &str) -> Result<Arc<StreamingQuery>, Status> {
+        let mut queries = self.sessions.all().into_iter().flat_map(|session| session.session.queries().all());
+        let query = queries.find(|query| query.run_id() == run_id);
+        query.ok_or_else(|| Status::not_found(format!("no query has the run id {run_id}")))
+    }
+}

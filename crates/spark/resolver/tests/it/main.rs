@@ -1,0 +1,7 @@
+//! Tests that resolve queries and run them, without the engine and its connectors.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+mod growth;
+mod physical;
+mod resolution;
+mod session;
