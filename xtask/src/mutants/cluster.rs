@@ -14,7 +14,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "a fetch that reaches its byte limit skips offsets",
-        file: "crates/kafka/broker/src/partition/read.rs",
+        file: "crates/kafka/broker/partitions/src/partition/read.rs",
         original: "let parts = self.read_records(&mut core, offset, below, limits)?;",
         mutated: "let mut parts = self.read_records(&mut core, offset, below, limits)?;
             if offset + 9 < below && limits.bytes_max < 1000 {
@@ -24,31 +24,31 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "a coordinator responds at the local append",
-        file: "crates/kafka/broker/src/machine_runtime.rs",
+        file: "crates/kafka/broker/coordinators/src/machine_runtime.rs",
         original: "let committed = self.partition.committed();",
         mutated: "let committed = self.partition.log_end();",
         found_by: Check::Seed(6),
     },
     Mutant {
         name: "a transaction marker is acknowledged before it is replicated",
-        file: "crates/kafka/broker/src/transactions/markers.rs",
+        file: "crates/kafka/broker/coordinators/src/transactions/markers.rs",
         original: "appending.settle(errors::append(&refused).0);",
         mutated: "appending.settle(errors::append(&refused).0); } else { appending.settle(ErrorCode::None);",
         found_by: Check::Seed(15),
     },
     Mutant {
         name: "records count as replicated in the fetch that returns them",
-        file: "crates/kafka/broker/src/partition/leader.rs",
+        file: "crates/kafka/broker/partitions/src/partition/leader.rs",
         original: "log_end: from.offset }",
         mutated: "log_end: core.replica.log_end() }",
         found_by: Check::Seed(3),
     },
     Mutant {
         name: "AlterPartition reaches only a controller on the same node",
-        file: "crates/kafka/broker/src/replication/alter_partition.rs",
-        original: "node.submit_to_controller(now, request, Box::new(done));",
-        mutated: "if !node.quorum_status().is_leader { return done(Err(ErrorCode::NotController)); }
-            node.submit_to_controller(now, request, Box::new(done));",
+        file: "crates/kafka/broker/quorum/src/alter_partition.rs",
+        original: "self.quorum.submit_to_controller(now, request, Box::new(done));",
+        mutated: "if !self.quorum.quorum_status().is_leader { return done(Err(ErrorCode::NotController)); }
+            self.quorum.submit_to_controller(now, request, Box::new(done));",
         found_by: Check::Seed(1),
     },
     Mutant {
@@ -74,8 +74,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "a follower acknowledges before fsync despite andiron.fsync=always",
-        file: "crates/kafka/broker/src/replication/fetcher.rs",
-        original: "if node.config().fsync_always {",
+        file: "crates/kafka/broker/partitions/src/replication/fetcher.rs",
+        original: "if replicas.config().fsync_always {",
         mutated: "if false {",
         found_by: Check::Seed(88),
     },
@@ -88,28 +88,28 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "a node with an empty disk founds a new cluster",
-        file: "crates/kafka/broker/src/node/identity.rs",
+        file: "crates/kafka/broker/node/src/identity.rs",
         original: "None if !is_single => {",
         mutated: "None if false => {",
         found_by: Check::Seed(2),
     },
     Mutant {
         name: "a node starts on the disk of another node",
-        file: "crates/kafka/broker/src/node/identity.rs",
+        file: "crates/kafka/broker/node/src/identity.rs",
         original: "if meta.node_id != config.node_id {",
         mutated: "if false {",
         found_by: Check::Seed(2),
     },
     Mutant {
         name: "corrupt metadata is not repaired at startup",
-        file: "crates/kafka/broker/src/node/metadata_log.rs",
+        file: "crates/kafka/broker/quorum/src/metadata_log.rs",
         original: "disk.exists(&path) && repair.run()?;",
         mutated: "false && repair.run()?;",
         found_by: Check::Seed(7),
     },
     Mutant {
         name: "a broker reads schemas without catching up with their leader",
-        file: "crates/kafka/broker/src/registry.rs",
+        file: "crates/kafka/broker/coordinators/src/registry.rs",
         original: "Ok(Location::Remote(_)) | Err(_) => false,",
         mutated: "Ok(Location::Remote(_)) => true, Err(_) => false,",
         found_by: Check::Seed(1),

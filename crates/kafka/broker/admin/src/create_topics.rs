@@ -1,0 +1,90 @@
+//! CreateTopics: authorizes the request and forwards it to the controller.
+
+use andiron_broker_context::authorize::{Operation, Permissions, Resource};
+use andiron_broker_context::response::Responder;
+use andiron_broker_handlers::call::Call;
+use andiron_broker_handlers::duplicates::{DUPLICATE_NAME, distinct};
+use andiron_metadata::controller::{METADATA_TOPIC, Request, Response};
+use andiron_protocol::kafka::protocol::StrBytes;
+use andiron_protocol::messages::create_topics_response::CreatableTopicResult;
+use andiron_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
+use andiron_protocol::{ErrorCode, Uuid};
+
+use crate::mutation_quota::{OVER_QUOTA, within_quota};
+
+/// From this version on clients know that they may have to try again.
+const STRICT_QUOTA_FROM: i16 = 6;
+
+pub(crate) fn handle(call: &Call<'_>, mut request: CreateTopicsRequest, responder: Responder) {
+    let permissions = call.permissions.clone();
+    // The controller refuses the name of the metadata log for every user.
+    let is_denied =
+        |name: &str| name != METADATA_TOPIC && permissions.check_cluster_or_topic(Operation::Create, name).is_err();
+    let denied = request.topics.extract_if(.., |topic| is_denied(&topic.name));
+    let denied = distinct(denied.map(|topic| topic.name)).map(|(name, is_repeated)| match is_repeated {
+        true => failure(name, ErrorCode::InvalidRequest, DUPLICATE_NAME),
+        false => failure(name, ErrorCode::TopicAuthorizationFailed, "Authorization failed."),
+    });
+    let mut refused: Vec<_> = denied.collect();
+
+    let default = call.config().settings.int("num.partitions");
+    let (over_quota, throttle_ms) = within_quota(call, &mut request.topics, STRICT_QUOTA_FROM, |_, topic| {
+        let asked = if topic.num_partitions < 0 { default } else { topic.num_partitions };
+        topic.assignments.len().max(usize::try_from(asked).unwrap_or(0))
+    });
+    refused.extend(
+        over_quota.into_iter().map(|topic| failure(topic.name, ErrorCode::ThrottlingQuotaExceeded, OVER_QUOTA)),
+    );
+
+    let ids = request.topics.iter().map(|_| call.context().random.uuid()).collect();
+    let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
+    let version = call.version;
+    let respond = move |answered| {
+        let mut answer = match answered {
+            Ok(Response::CreateTopics(answer)) => answer,
+            Ok(_) => return tracing::error!("unexpected response type from the controller"),
+            Err(error) => CreateTopicsResponse::default()
+                .with_topics(names.into_iter().map(|name| failure(name, error, "")).collect()),
+        };
+        answer.topics.iter_mut().for_each(|topic| hide_configs(topic, &permissions));
+        answer.topics.extend(refused);
+        answer.throttle_time_ms = answer.throttle_time_ms.max(throttle_ms);
+        responder.send(&for_version(answer, version));
+    };
+    call.services.quorum.forward_to_controller(
+        call.client(),
+        Request::CreateTopics { request, ids },
+        Box::new(respond),
+    );
+}
+
+fn failure(name: TopicName, error: ErrorCode, message: &'static str) -> CreatableTopicResult {
+    let result = CreatableTopicResult::default().with_name(name).with_error_code(error.code());
+    result.with_error_message(Some(StrBytes::from_static_str(message)))
+}
+
+/// Removes the settings of a new topic from its result unless the client may describe them.
+fn hide_configs(topic: &mut CreatableTopicResult, permissions: &Permissions) {
+    if topic.error_code == 0 && !permissions.allows(Operation::DescribeConfigs, Resource::Topic(&topic.name)) {
+        topic.topic_config_error_code = ErrorCode::TopicAuthorizationFailed.code();
+        (topic.configs, topic.num_partitions, topic.replication_factor) = (None, -1, -1);
+    }
+}
+
+/// Java's admin client takes a missing list of configs from version 5 on for a broken answer.
+fn for_version(mut answer: CreateTopicsResponse, version: i16) -> CreateTopicsResponse {
+    for topic in &mut answer.topics {
+        if version >= 5 {
+            topic.configs.get_or_insert_default();
+        } else {
+            *topic = CreatableTopicResult::default()
+                .with_name(topic.name.clone())
+                .with_error_code(topic.error_code)
+                .with_error_message(topic.error_message.take());
+        }
+        if version < 7 {
+            topic.topic_id = Uuid::nil();
+        }
+    }
+    answer
+}

@@ -1,0 +1,16 @@
+//! UnregisterBroker: the controller's matter.
+
+use andiron_broker_context::response::Responder;
+use andiron_broker_handlers::call::Call;
+use andiron_metadata::controller::{Request, Response};
+use andiron_protocol::messages::UnregisterBrokerRequest;
+
+use crate::forward::forward_whole;
+
+pub(crate) fn handle(call: &Call<'_>, request: UnregisterBrokerRequest, responder: Responder) {
+    let answer = |answered| match answered {
+        Response::UnregisterBroker(answer) => Some(answer),
+        _ => None,
+    };
+    forward_whole(call, request, Request::UnregisterBroker, responder, answer);
+}

@@ -1,0 +1,110 @@
+//! How an answer leaves the broker: as parts of a frame, at once or later, from whatever thread has the last word.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use andiron_protocol::ErrorCode;
+use andiron_protocol::frame::fetch::FetchResponseData;
+use andiron_protocol::frame::{self, FrameError};
+use andiron_protocol::kafka::protocol::{Encodable, HeaderVersion};
+use andiron_storage::DiskFile;
+
+use crate::metrics::RequestTimer;
+
+/// One part of an answer; a file is lent by the disk below.
+pub type FramePart = frame::FramePart<Arc<dyn DiskFile>>;
+
+/// The result of a request, as the network layer needs it.
+#[derive(Debug)]
+pub enum ResponseFrame {
+    /// A whole frame, size included.
+    Frame(Vec<FramePart>),
+    /// Nothing is sent: a Produce with acks=0 that went well.
+    Silent,
+    /// The connection is to be closed: a Produce with acks=0 that failed, so that its sender learns of it.
+    Close,
+}
+
+impl ResponseFrame {
+    /// An answer of one piece.
+    pub fn bytes(frame: Bytes) -> ResponseFrame {
+        ResponseFrame::Frame(vec![FramePart::Bytes(frame)])
+    }
+}
+
+/// The place an answer has to go to. Dropping it without a response closes the connection.
+pub struct Reply {
+    send: Option<Box<dyn FnOnce(ResponseFrame) + Send>>,
+    pub timer: Option<RequestTimer>,
+}
+
+impl Reply {
+    /// A place that hands what it gets to `send`.
+    pub fn new(send: impl FnOnce(ResponseFrame) + Send + 'static) -> Reply {
+        Reply { send: Some(Box::new(send)), timer: None }
+    }
+
+    /// Answers.
+    pub fn send(mut self, answer: ResponseFrame) {
+        if let Some(timer) = self.timer.take() {
+            timer.stop();
+        }
+        if let Some(send) = self.send.take() {
+            send(answer);
+        }
+    }
+}
+
+impl Drop for Reply {
+    fn drop(&mut self) {
+        if let Some(send) = self.send.take() {
+            send(ResponseFrame::Close);
+        }
+    }
+}
+
+impl std::fmt::Debug for Reply {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Reply")
+    }
+}
+
+/// The callback that receives a response.
+pub type Waiter<A> = Box<dyn FnOnce(Result<A, ErrorCode>) + Send>;
+
+/// Sends the response to one request, with its correlation id and API version.
+#[derive(Debug)]
+pub struct Responder {
+    pub correlation_id: i32,
+    pub version: i16,
+    /// How long (ms) the client must wait before its next request.
+    pub throttle_ms: i32,
+    pub reply: Reply,
+}
+
+impl Responder {
+    /// Encodes and sends the response.
+    pub fn send<A: Encodable + HeaderVersion>(self, response: &A) {
+        let encoded = frame::encode(self.correlation_id, self.version, response);
+        self.send_encoded(encoded, std::any::type_name::<A>());
+    }
+
+    fn send_encoded(self, encoded: Result<Bytes, FrameError>, answer: &str) {
+        match encoded {
+            Ok(bytes) => self.reply.send(ResponseFrame::bytes(bytes)),
+            Err(error) => {
+                tracing::error!(version = self.version, %error, answer, "failed to encode a response");
+                self.reply.send(ResponseFrame::Close);
+            }
+        }
+    }
+
+    /// Sends a Fetch response without partitions.
+    pub fn send_empty_fetch(self, error: ErrorCode, session_id: i32) {
+        let Responder { correlation_id, version, throttle_ms, reply } = self;
+        let (topics, node_endpoints) = (Vec::new(), Vec::new());
+        let response = FetchResponseData { throttle_time_ms: throttle_ms, error, session_id, topics, node_endpoints };
+        reply.send(ResponseFrame::Frame(frame::fetch::encode(correlation_id, version, response)));
+    }
+}

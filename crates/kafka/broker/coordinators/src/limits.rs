@@ -1,0 +1,49 @@
+//! The limits of this crate.
+
+/// How long a coordinator's timers pause after the log refused their records.
+pub(crate) const TIMER_APPEND_RETRY_MS: i64 = 100;
+
+/// Requests of one kind that transactions have in flight to one broker.
+pub(crate) const TRANSACTION_REQUESTS_IN_FLIGHT_MAX: usize = 8;
+
+/// Transactions in one such request.
+pub(crate) const TRANSACTIONS_PER_REQUEST_MAX: usize = 1_000;
+
+/// The timeout of such a request. The next attempt may find a new leader.
+pub(crate) const TRANSACTION_REQUEST_MS_MAX: i64 = 5_000;
+
+/// Producers whose last retried marker a broker remembers.
+pub(crate) const RETRIED_PRODUCERS_MAX: usize = 10_000;
+
+/// How long a response waits for the controller to create a missing topic.
+pub(crate) const AUTO_CREATION_WAIT_MS: i64 = 2_000;
+
+/// How long a request for a group without a coordinator on this node waits for current metadata.
+pub(crate) const COORDINATOR_WAIT_MS: i64 = 2_000;
+
+/// Groups whose requests may wait like that; those of others get NOT_COORDINATOR at once.
+pub(crate) const DEFERRED_GROUPS_MAX: usize = 1_000;
+
+/// How long after the last new node an internal topic that may have fewer replicas than wanted waits for more brokers.
+pub(crate) const MISSING_BROKERS_WAIT_MS: i64 = 15_000;
+
+/// The same on a node that knows of no other.
+pub(crate) const MISSING_BROKERS_WAIT_MS_ALONE: i64 = 3_000;
+
+/// The timeout of a request that reads `_schemas` from its leader.
+pub(crate) const REGISTRY_READ_MS_MAX: i64 = 2_000;
+
+/// The timeout of a change that is forwarded to that leader.
+pub(crate) const REGISTRY_FORWARD_MS_MAX: i64 = 12_000;
+
+/// How old the schemas may be with which a broker without a replica of `_schemas` keeps validating records.
+pub(crate) const REGISTRY_REFRESH_MS: i64 = 1_000;
+
+/// After so long without use, `_schemas` is read from its start. Well below the default of `delete.retention.ms`.
+pub(crate) const REGISTRY_REREAD_MS: i64 = 3_600_000;
+
+/// Batches that are remembered as refused by a registry that may lag.
+pub(crate) const REGISTRY_REFUSALS_MAX: usize = 4_096;
+
+/// How long a coordinator waits before it writes markers again that a partition did not take.
+pub(crate) const MARKER_RETRY_MS: i64 = 100;

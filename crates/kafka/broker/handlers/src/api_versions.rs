@@ -1,0 +1,99 @@
+//! ApiVersions: the supported API versions and the cluster's feature levels.
+
+use andiron_broker_context::response::Responder;
+use andiron_protocol::ErrorCode;
+use andiron_protocol::api::SupportedApi;
+use andiron_protocol::kafka::protocol::StrBytes;
+use andiron_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
+use andiron_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+
+use crate::call::{Call, offered_apis};
+
+/// What a client library may call itself, as Kafka checks it.
+fn is_valid_software_text(text: &str) -> bool {
+    let inner = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
+    let edge = |c: Option<char>| c.is_some_and(|c| c.is_ascii_alphanumeric());
+    edge(text.chars().next()) && edge(text.chars().next_back()) && text.chars().all(inner)
+}
+
+fn keys(table: &'static [SupportedApi]) -> Vec<ApiVersion> {
+    let entry = |offered: &SupportedApi| {
+        ApiVersion::default()
+            .with_api_key(offered.key as i16)
+            .with_min_version(offered.advertised_min())
+            .with_max_version(offered.max)
+    };
+    table.iter().map(entry).collect()
+}
+
+pub(crate) fn unsupported(table: &'static [SupportedApi], responder: Responder) {
+    let answer =
+        ApiVersionsResponse::default().with_error_code(ErrorCode::UnsupportedVersion.code()).with_api_keys(keys(table));
+    responder.send(&answer);
+}
+
+pub(crate) fn handle(call: &Call<'_>, request: ApiVersionsRequest, responder: Responder) {
+    if call.version >= 3 {
+        let (name, version) = (request.client_software_name, request.client_software_version);
+        if !is_valid_software_text(&name) || !is_valid_software_text(&version) {
+            responder.send(&ApiVersionsResponse::default().with_error_code(ErrorCode::InvalidRequest.code()));
+            return;
+        }
+        call.services.quorum.note_software_version(&version);
+        call.session.set_software(name, version);
+    }
+    let mut answer = ApiVersionsResponse::default().with_api_keys(keys(offered_apis(call.session)));
+    if call.version >= 3 {
+        let features = features(call);
+        let supported = |f: &Feature| {
+            // Before version 4 clients take a minimum of 0 for a mistake, so Kafka leaves such features out there.
+            (call.version >= 4 || f.supported_min > 0).then(|| {
+                SupportedFeatureKey::default()
+                    .with_name(StrBytes::from_static_str(f.name))
+                    .with_min_version(f.supported_min)
+                    .with_max_version(f.supported_max)
+            })
+        };
+        let finalized = |f: &Feature| {
+            (f.level > 0).then(|| {
+                FinalizedFeatureKey::default()
+                    .with_name(StrBytes::from_static_str(f.name))
+                    .with_min_version_level(f.level)
+                    .with_max_version_level(f.level)
+            })
+        };
+        answer = answer
+            .with_supported_features(features.iter().filter_map(supported).collect())
+            .with_finalized_features(features.iter().filter_map(finalized).collect())
+            .with_finalized_features_epoch(call.snapshot().image.offset().max(0))
+            .with_unknown_tagged_fields(call.context().identity_for(&request.unknown_tagged_fields));
+    }
+    responder.send(&answer);
+}
+
+/// A feature of the cluster: what this node can do and what is in force.
+struct Feature {
+    name: &'static str,
+    supported_min: i16,
+    supported_max: i16,
+    level: i16,
+}
+
+/// Returns the supported and finalized feature levels.
+fn features(call: &Call<'_>) -> Vec<Feature> {
+    let image = &call.snapshot().image;
+    andiron_metadata::features::SUPPORTED
+        .iter()
+        .map(|supported| Feature {
+            name: supported.name,
+            supported_min: supported.min,
+            supported_max: supported.max,
+            // The quorum's own feature is said by its log, not by metadata records.
+            level: if supported.name == andiron_metadata::features::KRAFT_VERSION {
+                call.services.quorum.quorum_status().kraft_version
+            } else {
+                image.feature(supported.name)
+            },
+        })
+        .collect()
+}

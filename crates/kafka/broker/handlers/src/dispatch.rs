@@ -1,0 +1,87 @@
+//! Reads the header of a request, checks its API and version, applies quotas, and passes it to its route.
+
+use std::time::Instant;
+
+use bytes::Bytes;
+
+use andiron_broker_context::authorize::{Operation, Resource};
+use andiron_broker_context::quotas::{Flow, Quotas};
+use andiron_broker_context::response::{Reply, Responder};
+use andiron_broker_context::session::{ListenerType, Session};
+use andiron_broker_coordinators::registry::forwarding;
+use andiron_protocol::api;
+use andiron_protocol::frame::{self, Header};
+use andiron_protocol::messages::ApiKey;
+
+use crate::call::{Call, Refusal, Services, offered_apis};
+use crate::incoming::{Incoming, Route};
+use crate::{api_versions, routes};
+
+/// Takes one request: decides at once whether it can be answered at all.
+/// `admin` routes the APIs that this crate does not handle.
+pub fn handle(
+    services: &Services,
+    admin: Route,
+    session: &Session,
+    frame: Bytes,
+    now: i64,
+    reply: Reply,
+) -> Result<(), Refusal> {
+    if is_registry_request(services, session, &frame, now) {
+        return Ok(forwarding::handle(&services.coordinators.schemas, &frame, now, reply)?);
+    }
+
+    let frame_bytes = frame.len();
+    let (header, body) = frame::read(frame)?;
+    let table = offered_apis(session);
+    let Some(offered) = api::find(table, header.key) else { return Err(Refusal::UnknownApi(header.key)) };
+    let Header { version, correlation_id, client_id, .. } = header;
+    if !offered.has(version) {
+        if offered.key == ApiKey::ApiVersions {
+            // The one request that is answered in any version: the client learns here what it may ask.
+            api_versions::unsupported(table, Responder { correlation_id, version: 0, throttle_ms: 0, reply });
+            return Ok(());
+        }
+        return Err(Refusal::UnsupportedVersion { key: offered.key, version });
+    }
+
+    let (key, is_broker) = (offered.key, session.listener_type == ListenerType::Broker);
+    let permissions = services.permissions(session, key as i16, now);
+    if key != ApiKey::ApiVersions && (permissions.are_pending() || (is_broker && !services.replicas.has_metadata())) {
+        return Err(Refusal::Starting);
+    }
+
+    let mut call = Call { services, session, now, version, client_id: client_id.unwrap_or_default(), permissions };
+    let responder = Responder { correlation_id, version, throttle_ms: throttle(&call, key, frame_bytes), reply };
+    if !is_broker {
+        return routes::any_listener(key, Incoming::new(key, &mut call, body, responder), admin);
+    }
+
+    let began =
+        Quotas::measures_time(&call.snapshot().image, &session.principal.name, &call.client_id).then(Instant::now);
+    let done = routes::broker(key, Incoming::new(key, &mut call, body, responder), admin);
+    if let Some(began) = began {
+        call.over_quota(Flow::Time, began.elapsed().as_secs_f64() * 100.0);
+    }
+    done
+}
+
+/// Records produced bytes against the quota and returns the throttle time of the producer or consumer. What is read is
+/// counted when it is there.
+fn throttle(call: &Call<'_>, key: ApiKey, frame_bytes: usize) -> i32 {
+    match key {
+        ApiKey::Produce => call.over_quota(Flow::Produce, frame_bytes as f64),
+        ApiKey::Fetch if call.session.listener_type == ListenerType::Broker => call.over_quota(Flow::Fetch, 0.0),
+        _ => 0,
+    }
+}
+
+/// Whether a frame is a forwarded request to the schema registry that this connection may send.
+fn is_registry_request(services: &Services, session: &Session, frame: &[u8], now: i64) -> bool {
+    frame.starts_with(&forwarding::API_KEY.to_be_bytes())
+        && session.listener_type == ListenerType::Broker
+        && services
+            .permissions(session, forwarding::API_KEY, now)
+            .check(Operation::ClusterAction, Resource::Cluster)
+            .is_ok()
+}

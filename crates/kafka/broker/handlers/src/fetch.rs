@@ -1,0 +1,383 @@
+//! Fetch: returns records as file ranges. Responds once `fetch.min.bytes` are available or `fetch.max.wait.ms` has
+//! passed. The fetches of followers are handled by `FollowerSessions`.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use andiron_broker_context::Component as _;
+use andiron_broker_context::authorize::{Operation, Permissions, Resource};
+use andiron_broker_context::network::DEBUGGING_REPLICA;
+use andiron_broker_context::purgatory::{DelayedOperation, Ticket};
+use andiron_broker_context::quotas::Flow;
+use andiron_broker_context::response::{Responder, ResponseFrame};
+use andiron_broker_partitions::errors::{self, PartitionReadError};
+use andiron_broker_partitions::fetch_session::{FetchContext, FetchSessionRequest, PartitionFetch};
+use andiron_broker_partitions::partition::{Isolation, Partition, ReadLimits, ReadListener};
+use andiron_broker_partitions::replicas::ReplicaManager;
+use andiron_broker_partitions::topics::MetadataCache;
+use andiron_protocol::ErrorCode;
+use andiron_protocol::frame::fetch::{FetchPartition, FetchResponseData, FetchTopic, encode};
+use andiron_protocol::kafka::protocol::StrBytes;
+use andiron_protocol::messages::FetchRequest;
+use andiron_storage::DiskFile;
+
+use crate::call::Call;
+use crate::duplicates;
+use crate::offset_for_leader_epoch::epoch_end;
+use crate::replica_choice::{LeaderHints, follower_in_rack};
+
+type Topic = FetchTopic<Arc<dyn DiskFile>>;
+type PartitionResponse = FetchPartition<Arc<dyn DiskFile>>;
+
+/// The first version that names topics by id.
+const TOPIC_IDS_FROM: i16 = 13;
+/// The first version in which a consumer may read from a follower.
+const FOLLOWER_READS_FROM: i16 = 11;
+/// The first version that names the current leader.
+const LEADER_HINTS_FROM: i16 = 16;
+/// The first version whose clients know KAFKA_STORAGE_ERROR.
+const STORAGE_ERROR_FROM: i16 = 6;
+
+/// One partition of a fetch, found or not.
+struct Item {
+    wanted: PartitionFetch,
+    name: StrBytes,
+    partition: Result<Arc<Partition>, ErrorCode>,
+    /// The follower that the consumer is sent to.
+    preferred: Option<i32>,
+}
+
+/// A Fetch, waiting or about to be answered.
+struct DelayedFetch {
+    replicas: Arc<ReplicaManager>,
+    items: Vec<Item>,
+    bytes_max: usize,
+    bytes_min: usize,
+    isolation: Isolation,
+    from_follower: bool,
+    /// Whether partitions that this node follows may be read.
+    any_replica: bool,
+    listener: String,
+    version: i16,
+    /// The user and the client that read.
+    reader: (Arc<str>, StrBytes),
+    pending: Mutex<Option<PendingResponse>>,
+}
+
+struct PendingResponse {
+    responder: Responder,
+    context: FetchContext,
+    ticket: Option<Ticket>,
+    waits: bool,
+}
+
+impl std::fmt::Debug for DelayedFetch {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("DelayedFetch")
+    }
+}
+
+/// What one pass over the partitions found.
+struct Pass {
+    partitions: Vec<PartitionResponse>,
+    bytes: usize,
+    /// Something that must be told at once: an error, a divergence, a preferred replica.
+    urgent: bool,
+}
+
+impl DelayedFetch {
+    /// A fetch that waits for more than one byte may be read many times, so its records are verified only when it completes.
+    fn read(&self) -> Pass {
+        self.read_all(self.bytes_min > 1)
+    }
+
+    fn read_all(&self, size_only: bool) -> Pass {
+        let mut pass = Pass { partitions: Vec::with_capacity(self.items.len()), bytes: 0, urgent: false };
+        for item in &self.items {
+            let left = self.bytes_max.saturating_sub(pass.bytes);
+            let bytes_max = left.min(usize::try_from(item.wanted.bytes_max).unwrap_or(0));
+            let partition = self.read_one(item, ReadLimits { bytes_max, at_least_one: pass.bytes == 0, size_only });
+            pass.bytes += partition.record_bytes();
+            pass.urgent |= !partition.error.is_none() || partition.diverging.is_some() || item.preferred.is_some();
+            pass.partitions.push(partition);
+        }
+        pass
+    }
+
+    fn read_one(&self, item: &Item, limits: ReadLimits) -> PartitionResponse {
+        let wanted = &item.wanted;
+        let partition = match &item.partition {
+            Ok(partition) => partition,
+            Err(error) => return not_read(wanted.partition, *error),
+        };
+        let diverging = match self.validate(wanted).and_then(|()| diverging(partition, wanted)) {
+            Ok(diverging) => diverging,
+            Err(error) => return PartitionResponse::refused(wanted.partition, error),
+        };
+        if (diverging.is_some() || item.preferred.is_some())
+            && let Some(bounds) = partition.bounds()
+        {
+            return PartitionResponse {
+                diverging,
+                preferred_read_replica: item.preferred,
+                ..bounds.response(wanted.partition)
+            };
+        }
+        let epoch = (wanted.leader_epoch >= 0).then_some(wanted.leader_epoch);
+        match partition.read(wanted.offset, limits, self.isolation, epoch, self.any_replica) {
+            Ok(read) => PartitionResponse {
+                aborted: read.aborted,
+                records: read.parts,
+                ..read.bounds.response(wanted.partition)
+            },
+            Err(refused) => {
+                if matches!(refused, PartitionReadError::Log(_)) {
+                    tracing::debug!(topic = %item.name, partition = wanted.partition, ?refused, "read refused");
+                }
+                let error = match errors::read(&refused) {
+                    // Older clients do not know it, and would not try again.
+                    ErrorCode::KafkaStorageError if self.version < STORAGE_ERROR_FROM => ErrorCode::NotLeaderOrFollower,
+                    error => error,
+                };
+                PartitionResponse::refused(wanted.partition, error)
+            }
+        }
+    }
+
+    /// A replica id that gets here is not that of another registered broker.
+    fn validate(&self, wanted: &PartitionFetch) -> Result<(), ErrorCode> {
+        match (self.from_follower, wanted.leader_epoch) {
+            (false, _) => Ok(()),
+            (true, ..0) => Err(ErrorCode::NotLeaderOrFollower),
+            (true, _) => Err(ErrorCode::UnknownLeaderEpoch),
+        }
+    }
+
+    fn complete(&self, mut pass: Pass, now: i64) {
+        let Some(pending) = self.pending.lock().take() else { return };
+        if self.bytes_min > 1 && self.partitions().any(|partition| partition.is_replicated()) {
+            pass = self.read_all(false);
+        }
+        let pass_bytes = pass.bytes;
+        if pending.waits {
+            if let Some(ticket) = pending.ticket {
+                self.replicas.scheduler().purgatory.remove(ticket);
+            }
+            for partition in self.items.iter().filter_map(|item| item.partition.as_ref().ok()) {
+                partition.forget(self);
+            }
+        }
+        let session_id = pending.context.session_id();
+        let wanted = pending.context.changed(&pass.partitions, self.items.iter().map(|i| &i.wanted), now);
+        let mut topics: Vec<Topic> = Vec::new();
+        let (snapshot, mut hints) = (self.replicas.snapshot(), LeaderHints::default());
+        for (index, (item, mut response)) in self.items.iter().zip(pass.partitions).enumerate() {
+            item.partition.iter().for_each(|partition| partition.traffic.record_fetch(&response));
+            if !wanted.get(index).copied().unwrap_or(true) {
+                continue;
+            }
+            let moved = matches!(response.error, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch);
+            if moved && self.version >= LEADER_HINTS_FROM {
+                let topic = snapshot.image.topic_by_id(item.wanted.topic_id);
+                response.current_leader = topic.and_then(|topic| hints.add(topic, response.partition));
+            }
+            match topics.last_mut() {
+                Some(last) if last.id == item.wanted.topic_id && last.name == item.name => {
+                    last.partitions.push(response);
+                }
+                _ => {
+                    topics.push(Topic { name: item.name.clone(), id: item.wanted.topic_id, partitions: vec![response] })
+                }
+            }
+        }
+        self.count(&snapshot, pass_bytes, now);
+        let node_endpoints =
+            if self.from_follower { Vec::new() } else { hints.endpoints(&snapshot.image, &self.listener) };
+        let answer =
+            FetchResponseData { throttle_time_ms: 0, error: ErrorCode::None, session_id, topics, node_endpoints };
+        let Responder { correlation_id, version, reply, .. } = pending.responder;
+        reply.send(ResponseFrame::Frame(encode(correlation_id, version, answer)));
+    }
+
+    /// What was read counts towards the reader's quota; whether it is over it, its next Fetch is told.
+    fn count(&self, snapshot: &MetadataCache, bytes: usize, now: i64) {
+        let (user, client) = &self.reader;
+        self.replicas.context().quotas.record(&snapshot.image, Flow::Fetch, user, client, bytes as f64, now);
+    }
+
+    /// The partitions to be woken by.
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = &Arc<Partition>> {
+        self.items.iter().filter_map(|item| item.partition.as_ref().ok())
+    }
+}
+
+impl ReadListener for DelayedFetch {
+    fn readable(self: Arc<Self>, woken_by: &Partition, now: i64) {
+        if self.pending.lock().is_none() {
+            return;
+        }
+        // Waking a fetch unregisters it. Register again before reading, so that no append is missed.
+        woken_by.wait(&self);
+        let pass = self.read();
+        if pass.urgent || pass.bytes >= self.bytes_min {
+            self.complete(pass, now);
+        }
+    }
+}
+
+impl DelayedOperation for DelayedFetch {
+    fn expire(&self, now: i64) {
+        if self.pending.lock().is_none() {
+            return;
+        }
+        let pass = self.read();
+        self.complete(pass, now);
+    }
+}
+
+/// Where the reader's log and this one part, if they do.
+fn diverging(partition: &Partition, wanted: &PartitionFetch) -> Result<Option<(i32, i64)>, ErrorCode> {
+    if wanted.last_fetched_epoch < 0 || partition.follows_in_sync() {
+        return Ok(None);
+    }
+    let (epoch, end) = epoch_end(partition, wanted.leader_epoch, wanted.last_fetched_epoch)?;
+    let bounds = partition.served_bounds()?;
+    if wanted.last_fetched_epoch > bounds.leader_epoch || wanted.offset < bounds.log_start {
+        return Err(ErrorCode::OffsetOutOfRange);
+    }
+    Ok((epoch >= 0 && (epoch < wanted.last_fetched_epoch || end < wanted.offset)).then_some((epoch, end)))
+}
+
+/// The response for a partition whose log was not consulted.
+fn not_read(partition: i32, error: ErrorCode) -> PartitionResponse {
+    PartitionResponse { aborted: Some(Vec::new()), ..PartitionResponse::refused(partition, error) }
+}
+
+/// Fails the whole request. Versions that name topics by name repeat the error for each partition.
+fn refuse(request: &FetchRequest, error: ErrorCode, responder: Responder) {
+    let Responder { correlation_id, version, throttle_ms, reply, .. } = responder;
+    let topics = request.topics.iter().filter(|_| version < TOPIC_IDS_FROM).map(|topic| Topic {
+        name: topic.topic.0.clone(),
+        id: topic.topic_id,
+        partitions: topic.partitions.iter().map(|wanted| not_read(wanted.partition, error)).collect(),
+    });
+    let (session_id, topics) = (request.session_id, topics.collect());
+    let response =
+        FetchResponseData { throttle_time_ms: throttle_ms, error, session_id, topics, node_endpoints: Vec::new() };
+    reply.send(ResponseFrame::Frame(encode(correlation_id, version, response)));
+}
+
+pub(crate) fn handle(call: &Call<'_>, mut request: FetchRequest, responder: Responder) {
+    let isolation = match request.isolation_level {
+        0 => Isolation::Uncommitted,
+        1 => Isolation::Committed,
+        _ => return refuse(&request, ErrorCode::UnknownServerError, responder),
+    };
+    let snapshot = call.snapshot();
+    let replica = if request.replica_id.0 == -1 { request.replica_state.replica_id.0 } else { request.replica_id.0 };
+    let as_follower = (replica >= 0).then(|| call.permissions.check(Operation::ClusterAction, Resource::Cluster));
+    if as_follower == Some(Ok(()))
+        && replica != call.config().node_id
+        && call.version >= TOPIC_IDS_FROM
+        && snapshot.image.broker(replica).is_some()
+    {
+        call.session.exempt_from_quotas();
+        return call.services.follower_sessions.fetch(&call.services.replicas, replica, &request, responder, call.now);
+    }
+    // A session has each partition once already.
+    if request.session_epoch <= 0 {
+        duplicates::keep_last(
+            &mut request.topics,
+            |t| ((t.topic.clone(), t.topic_id), &mut t.partitions),
+            |p| p.partition,
+        );
+    }
+    if responder.throttle_ms > 0 && (call.version < 7 || request.session_epoch <= 0) {
+        // A throttled client gets an empty response; its next request creates the fetch session.
+        responder.send_empty_fetch(ErrorCode::None, 0);
+        return;
+    }
+    let asked = FetchSessionRequest::from_request(&request, call.version, Arc::clone(&call.session.principal.name));
+    let context = match call.services.fetch_sessions.open(asked, call.now) {
+        Ok(context) => context,
+        Err(error) => {
+            responder.send_empty_fetch(error, 0);
+            return;
+        }
+    };
+    if responder.throttle_ms > 0 {
+        responder.send_empty_fetch(ErrorCode::None, context.session_id());
+        return;
+    }
+    let rack_aware = call.services.follower_sessions.rack_aware && call.version >= FOLLOWER_READS_FROM;
+    let rack = Some(request.rack_id.as_str()).filter(|rack| rack_aware && !rack.is_empty());
+    let items = find_partitions(call, &snapshot, &context.wanted(), as_follower, rack);
+    let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(call.config().fetch_max_bytes);
+    let fetch = Arc::new(DelayedFetch {
+        replicas: Arc::clone(&call.services.replicas),
+        items,
+        bytes_max,
+        bytes_min: usize::try_from(request.min_bytes).unwrap_or(0).min(bytes_max),
+        isolation,
+        from_follower: replica >= 0,
+        any_replica: rack_aware || replica == DEBUGGING_REPLICA,
+        listener: call.session.listener.clone(),
+        version: call.version,
+        // Owned on its own: a client's id as it came keeps the whole frame in memory.
+        reader: (Arc::clone(&call.session.principal.name), StrBytes::from_string(call.client_id.to_string())),
+        pending: Mutex::new(Some(PendingResponse { responder, context, ticket: None, waits: false })),
+    });
+    let pass = fetch.read();
+    if pass.urgent || pass.bytes >= fetch.bytes_min || request.max_wait_ms <= 0 || fetch.items.is_empty() {
+        fetch.complete(pass, call.now);
+        return;
+    }
+    wait(call, &fetch, i64::from(request.max_wait_ms));
+}
+
+/// Registers first and looks again after that, so that nothing appended in between is missed.
+fn wait(call: &Call<'_>, fetch: &Arc<DelayedFetch>, max_wait_ms: i64) {
+    let deadline: Arc<dyn DelayedOperation> = Arc::<DelayedFetch>::clone(fetch);
+    let ticket = call.context().scheduler.wait_until(call.now + max_wait_ms, deadline);
+    match fetch.pending.lock().as_mut() {
+        Some(pending) => {
+            pending.ticket = Some(ticket);
+            pending.waits = true;
+        }
+        None => call.context().scheduler.purgatory.remove(ticket),
+    }
+    let room = fetch.partitions().all(|partition| partition.wait(fetch));
+    let pass = fetch.read();
+    if !room || pass.urgent || pass.bytes >= fetch.bytes_min {
+        fetch.complete(pass, call.now);
+    }
+}
+
+/// Authorizes every request again, also for the partitions that only its session names. `as_follower` is the decision for a
+/// request with a replica id, which holds for all topics.
+fn find_partitions(
+    call: &Call<'_>,
+    snapshot: &MetadataCache,
+    wanted: &[PartitionFetch],
+    as_follower: Option<Result<(), ErrorCode>>,
+    rack: Option<&str>,
+) -> Vec<Item> {
+    let mut items = Vec::with_capacity(wanted.len());
+    for of_topic in wanted.chunk_by(|a, b| a.topic_id == b.topic_id && a.name == b.name) {
+        let (name, id) = (&of_topic[0].name, (call.version >= TOPIC_IDS_FROM).then_some(of_topic[0].topic_id));
+        let entry = match as_follower {
+            None => snapshot.authorized_topic(name, id, &call.permissions, Operation::Read),
+            Some(Ok(())) => snapshot.authorized_topic(name, id, &Permissions::ALL, Operation::Read),
+            Some(Err(_)) => Err(ErrorCode::TopicAuthorizationFailed),
+        };
+
+        items.extend(of_topic.iter().cloned().map(|wanted| {
+            let partition = entry.and_then(|entry| entry.served(wanted.partition).cloned());
+            let preferred =
+                rack.and_then(|rack| follower_in_rack(&snapshot.image, partition.as_ref().ok()?, rack, wanted.offset));
+            Item { name: name.clone(), wanted, partition, preferred }
+        }));
+    }
+    items
+}

@@ -1,0 +1,204 @@
+//! The APIs of groups, of both protocols. Each finds the coordinator that keeps the group and hands the request to it; the
+//! answer comes when the coordinator gives it, which for a join may be when the last member has come.
+
+use andiron_broker_context::authorize::{Operation, Resource};
+use andiron_broker_context::gather::Gather;
+use andiron_broker_context::response::Responder;
+use andiron_broker_coordinators::groups::CoordinatorResult;
+use andiron_coordinator::{Request, Response, routing};
+use andiron_metadata::features;
+use andiron_protocol::ErrorCode;
+use andiron_protocol::kafka::protocol::StrBytes;
+use andiron_protocol::messages::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupId, HeartbeatRequest, HeartbeatResponse,
+    JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, OffsetCommitRequest,
+    OffsetCommitResponse, OffsetFetchRequest, SyncGroupRequest, SyncGroupResponse,
+};
+
+use crate::call::Call;
+use crate::named::Order;
+
+/// The first version of JoinGroup in which the name of a protocol may be null.
+const NULLABLE_PROTOCOL_NAME_FROM: i16 = 7;
+/// The first version of SyncGroup that must name the protocol.
+const SYNC_NAMES_PROTOCOL_FROM: i16 = 5;
+
+/// Hands a request about one group to its coordinator; `refuse` makes the answer when there is none.
+fn forward<A>(
+    call: &Call<'_>,
+    group: &GroupId,
+    request: Request,
+    responder: Responder,
+    pick: fn(Response) -> Option<A>,
+    refuse: impl Fn(ErrorCode) -> A + Send + 'static,
+) where
+    A: andiron_protocol::kafka::protocol::Encodable + andiron_protocol::kafka::protocol::HeaderVersion + 'static,
+{
+    if let Err(error) = check_member_request(call, group, &request) {
+        return responder.send(&refuse(error));
+    }
+    let answer = move |asked: CoordinatorResult| match asked {
+        Ok(response) => match pick(response) {
+            Some(answer) => responder.send(&answer),
+            None => tracing::error!("unexpected response type from the group coordinator"),
+        },
+        Err(error) => responder.send(&refuse(error)),
+    };
+    call.submit_to_group(group, request, Box::new(answer));
+}
+
+/// The checks that need no coordinator, in Apache Kafka's order.
+fn check_member_request(call: &Call<'_>, group: &str, request: &Request) -> Result<(), ErrorCode> {
+    call.permissions.check(Operation::Read, Resource::Group(group))?;
+    match request {
+        Request::ConsumerGroupHeartbeat(heartbeat) => {
+            let mut topics = heartbeat.subscribed_topic_names.iter().flatten();
+            topics.try_for_each(|topic| call.permissions.check(Operation::Describe, Resource::Topic(topic)))
+        }
+        _ if group.is_empty() => Err(ErrorCode::InvalidGroupId),
+        Request::JoinGroup(join) => {
+            let config = call.config().group_config();
+            let timeouts = config.min_session_timeout_ms..=config.max_session_timeout_ms;
+            if timeouts.contains(&join.session_timeout_ms) { Ok(()) } else { Err(ErrorCode::InvalidSessionTimeout) }
+        }
+        _ => Ok(()),
+    }
+}
+
+macro_rules! picked {
+    ($kind:ident) => {
+        |response| match response {
+            Response::$kind(answer) => Some(answer),
+            _ => None,
+        }
+    };
+}
+
+pub(crate) fn join(call: &Call<'_>, request: JoinGroupRequest, responder: Responder) {
+    let group = request.group_id.clone();
+    let nullable = call.version >= NULLABLE_PROTOCOL_NAME_FROM;
+    let member = request.member_id.clone();
+    let refuse = move |error: ErrorCode| {
+        let answer = JoinGroupResponse::default()
+            .with_error_code(error.code())
+            .with_generation_id(-1)
+            .with_protocol_name((!nullable).then(StrBytes::default));
+        let is_invalid = matches!(error, ErrorCode::InvalidGroupId | ErrorCode::InvalidSessionTimeout);
+        if is_invalid { answer.with_member_id(member.clone()) } else { answer }
+    };
+    forward(call, &group, Request::JoinGroup(request), responder, picked!(JoinGroup), refuse);
+}
+
+pub(crate) fn sync(call: &Call<'_>, request: SyncGroupRequest, responder: Responder) {
+    let refuse = |error: ErrorCode| SyncGroupResponse::default().with_error_code(error.code());
+    if call.version >= SYNC_NAMES_PROTOCOL_FROM && (request.protocol_type.is_none() || request.protocol_name.is_none())
+    {
+        responder.send(&refuse(ErrorCode::InconsistentGroupProtocol));
+        return;
+    }
+    let group = request.group_id.clone();
+    forward(call, &group, Request::SyncGroup(request), responder, picked!(SyncGroup), refuse);
+}
+
+pub(crate) fn heartbeat(call: &Call<'_>, request: HeartbeatRequest, responder: Responder) {
+    let group = request.group_id.clone();
+    forward(call, &group, Request::Heartbeat(request), responder, picked!(Heartbeat), |error| {
+        // The Java consumer takes this error of a heartbeat for fatal. Sessions begin again when the load ends.
+        let error = if error == ErrorCode::CoordinatorLoadInProgress { ErrorCode::None } else { error };
+        HeartbeatResponse::default().with_error_code(error.code())
+    });
+}
+
+pub(crate) fn leave(call: &Call<'_>, request: LeaveGroupRequest, responder: Responder) {
+    let group = request.group_id.clone();
+    forward(call, &group, Request::LeaveGroup(request), responder, picked!(LeaveGroup), |error| {
+        LeaveGroupResponse::default().with_error_code(error.code())
+    });
+}
+
+pub(crate) fn offset_commit(call: &Call<'_>, mut request: OffsetCommitRequest, responder: Responder) {
+    let snapshot = call.snapshot();
+    for topic in &mut request.topics {
+        // The id is stored with the offset, as Apache Kafka 4.3 does, though no version offered here carries it.
+        topic.topic_id = snapshot.topic(&topic.name).map(|known| known.id).unwrap_or_default();
+    }
+    let mut order = Order::of(&request.topics);
+    let answer = |topics| OffsetCommitResponse::default().with_topics(topics);
+    let group = request.group_id.clone();
+    if let Err(error) = call.permissions.check(Operation::Read, Resource::Group(&group)) {
+        responder.send(&answer(order.all(error)));
+        return;
+    }
+    order.sort(call, &snapshot, &mut request.topics);
+    if request.topics.is_empty() {
+        responder.send(&answer(order.all(ErrorCode::None)));
+        return;
+    }
+    let answered = move |asked: CoordinatorResult| match asked {
+        Ok(Response::OffsetCommit(told)) => responder.send(&answer(order.merged(&told.topics))),
+        Ok(_) => tracing::error!("unexpected response type from the group coordinator"),
+        Err(error) => responder.send(&answer(order.all(error))),
+    };
+    call.submit_to_group(&group, Request::OffsetCommit(request), Box::new(answered));
+}
+
+pub(crate) fn offset_fetch(call: &Call<'_>, request: OffsetFetchRequest, responder: Responder) {
+    let version = call.version;
+    let requests = routing::offset_fetch_groups(version, &request);
+    let gather =
+        Gather::new(requests.len(), move |groups| responder.send(&routing::offset_fetch_response(version, groups)));
+    for (slot, offsets) in requests.into_iter().enumerate() {
+        let (id, gather) = (offsets.group.group_id.clone(), gather.clone());
+        let mut allowed = offsets.clone();
+        let refused = move |error| routing::offset_fetch_error(version, &offsets, error);
+        if let Err(error) = call.permissions.check(Operation::Describe, Resource::Group(&id)) {
+            gather.put(slot, refused(error));
+            continue;
+        }
+
+        let permissions = call.permissions.clone();
+        let denied = allowed.group.topics.iter_mut().flat_map(|topics| {
+            topics.extract_if(.., |topic| permissions.check(Operation::Describe, Resource::Topic(&topic.name)).is_err())
+        });
+        let denied: Vec<_> = denied
+            .map(|topic| routing::offset_fetch_topic_error(&topic, ErrorCode::TopicAuthorizationFailed))
+            .collect();
+
+        let respond = move |result: CoordinatorResult| {
+            let response = match result {
+                Ok(Response::OffsetFetch(mut response)) => match ErrorCode::from_code(response.error_code) {
+                    Some(error) if !error.is_none() => refused(error),
+                    _ => {
+                        // A request without topics asks for all.
+                        response
+                            .topics
+                            .retain(|topic| permissions.allows(Operation::Describe, Resource::Topic(&topic.name)));
+                        response.topics.extend(denied);
+                        response
+                    }
+                },
+                Ok(_) => refused(ErrorCode::UnknownServerError),
+                Err(error) => refused(error),
+            };
+            gather.put(slot, response);
+        };
+        call.submit_to_group(&id, Request::OffsetFetch(allowed), Box::new(respond));
+    }
+}
+
+/// Whether groups of KIP-848 may be kept: the cluster has agreed on it, and this broker is set to.
+pub fn consumer_groups_on(call: &Call<'_>) -> bool {
+    let settings = &call.config().settings;
+    call.snapshot().image.feature(features::GROUP_VERSION) >= 1
+        && settings.list("group.coordinator.rebalance.protocols").iter().any(|protocol| protocol == "consumer")
+}
+
+pub(crate) fn consumer_heartbeat(call: &Call<'_>, request: ConsumerGroupHeartbeatRequest, responder: Responder) {
+    let refuse = |error: ErrorCode| ConsumerGroupHeartbeatResponse::default().with_error_code(error.code());
+    if !consumer_groups_on(call) {
+        responder.send(&refuse(ErrorCode::UnsupportedVersion));
+        return;
+    }
+    let group = request.group_id.clone();
+    forward(call, &group, Request::ConsumerGroupHeartbeat(request), responder, picked!(ConsumerGroupHeartbeat), refuse);
+}

@@ -1,0 +1,28 @@
+//! The way of a request to its handler, and the handlers of the APIs of producers and consumers: one file per API or family
+//! of APIs. `routes.rs` lists them with the rights that they require. A handler reads the metadata cache, and either responds
+//! at once or passes the responder to the operation that completes later. Handlers reach logs only through partitions.
+
+mod add_offsets_to_txn;
+mod add_partitions_to_txn;
+mod api_versions;
+pub mod call;
+pub mod dispatch;
+pub mod duplicates;
+mod end_txn;
+pub mod error_response;
+mod fetch;
+mod find_coordinator;
+pub mod groups;
+pub mod incoming;
+mod init_producer_id;
+mod list_offsets;
+mod malformed;
+pub mod metadata;
+pub mod named;
+mod offset_for_leader_epoch;
+mod produce;
+mod replica_choice;
+mod routes;
+mod sasl;
+mod txn_offset_commit;
+mod write_txn_markers;

@@ -1,0 +1,82 @@
+//! The handler of each API of producers and consumers, and the rights that it requires. docs/acls.md has the same for operators.
+
+use andiron_broker_context::authorize::Operation::{
+    Alter, ClusterAction, Create, Describe, IdempotentWrite, Read, Write,
+};
+use andiron_broker_context::authorize::ResourceType::{Cluster, Group, Topic, TransactionalId};
+use andiron_protocol::messages::{ApiKey, SaslAuthenticateRequest, SaslHandshakeRequest};
+
+use crate::call::Refusal;
+use crate::incoming::{Incoming, Route};
+use crate::{
+    add_offsets_to_txn, add_partitions_to_txn, api_versions, end_txn, fetch, find_coordinator, groups,
+    init_producer_id, list_offsets, metadata, offset_for_leader_epoch, produce, sasl, txn_offset_commit,
+    write_txn_markers,
+};
+
+/// The APIs of a broker's listeners.
+pub(crate) fn broker(key: ApiKey, request: Incoming<'_, '_>, admin: Route) -> Result<(), Refusal> {
+    match key {
+        ApiKey::Produce => request.per_resource(&[(Write, Topic), (Write, TransactionalId)], produce::handle),
+        ApiKey::Fetch => request.per_resource(&[(Read, Topic), (ClusterAction, Cluster)], fetch::handle),
+        ApiKey::ListOffsets => {
+            request.per_resource(&[(Describe, Topic), (ClusterAction, Cluster)], list_offsets::handle)
+        }
+        ApiKey::Metadata => {
+            request.per_resource(&[(Describe, Topic), (Create, Topic), (Create, Cluster)], metadata::handle)
+        }
+        ApiKey::OffsetForLeaderEpoch => {
+            request.per_resource(&[(Describe, Topic), (ClusterAction, Cluster)], offset_for_leader_epoch::handle)
+        }
+
+        _ => coordinators(key, request, admin),
+    }
+}
+
+/// The APIs of groups and transactions.
+fn coordinators(key: ApiKey, request: Incoming<'_, '_>, admin: Route) -> Result<(), Refusal> {
+    match key {
+        ApiKey::FindCoordinator => {
+            request.per_resource(&[(Describe, Group), (Describe, TransactionalId)], find_coordinator::handle)
+        }
+        ApiKey::JoinGroup => request.per_resource(&[(Read, Group)], groups::join),
+        ApiKey::SyncGroup => request.per_resource(&[(Read, Group)], groups::sync),
+        ApiKey::Heartbeat => request.per_resource(&[(Read, Group)], groups::heartbeat),
+        ApiKey::LeaveGroup => request.per_resource(&[(Read, Group)], groups::leave),
+        ApiKey::ConsumerGroupHeartbeat => {
+            request.per_resource(&[(Read, Group), (Describe, Topic)], groups::consumer_heartbeat)
+        }
+        ApiKey::OffsetCommit => request.per_resource(&[(Read, Group), (Read, Topic)], groups::offset_commit),
+        ApiKey::OffsetFetch => request.per_resource(&[(Describe, Group), (Describe, Topic)], groups::offset_fetch),
+
+        ApiKey::InitProducerId => request.per_resource(
+            &[(Write, TransactionalId), (Write, Topic), (IdempotentWrite, Cluster)],
+            init_producer_id::handle,
+        ),
+        ApiKey::AddPartitionsToTxn => request.per_resource(
+            &[(Write, TransactionalId), (Write, Topic), (ClusterAction, Cluster)],
+            add_partitions_to_txn::handle,
+        ),
+        ApiKey::AddOffsetsToTxn => {
+            request.per_resource(&[(Write, TransactionalId), (Read, Group)], add_offsets_to_txn::handle)
+        }
+        ApiKey::TxnOffsetCommit => {
+            request.per_resource(&[(Write, TransactionalId), (Read, Group), (Read, Topic)], txn_offset_commit::handle)
+        }
+        ApiKey::EndTxn => request.per_resource(&[(Write, TransactionalId)], end_txn::handle),
+        ApiKey::WriteTxnMarkers => {
+            request.per_resource(&[(ClusterAction, Cluster), (Alter, Cluster)], write_txn_markers::handle)
+        }
+        _ => any_listener(key, request, admin),
+    }
+}
+
+/// The APIs with which a connection begins.
+pub(crate) fn any_listener(key: ApiKey, request: Incoming<'_, '_>, admin: Route) -> Result<(), Refusal> {
+    match key {
+        ApiKey::ApiVersions => request.unrestricted(api_versions::handle),
+        ApiKey::SaslHandshake => request.unrestricted(|_, _: SaslHandshakeRequest, to| sasl::handshake(to)),
+        ApiKey::SaslAuthenticate => request.unrestricted(|_, _: SaslAuthenticateRequest, to| sasl::authenticate(to)),
+        _ => admin(key, request),
+    }
+}

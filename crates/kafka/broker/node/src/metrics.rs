@@ -1,0 +1,138 @@
+//! A node's metrics; docs/monitoring.md lists them. Requests only add to atomic counters. Everything else is read from the
+//! node's state at a scrape, so the series of a deleted topic or group end with it.
+
+mod cluster;
+mod groups;
+mod partitions;
+mod topics;
+
+use andiron_broker_context::session::ListenerType;
+use andiron_broker_partitions::replicas::ReplicaManager;
+use andiron_broker_quorum::status::NodeStatus;
+use andiron_registry::{SchemaType, TOPIC as SCHEMAS_TOPIC};
+
+use crate::node::Node;
+
+pub use andiron_broker_context::metrics::{Exposition, Family, Labels, Metrics};
+
+/// The phases of a node, with the numbers of Kafka's `BrokerState`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BrokerState {
+    /// The node has failed.
+    NotRunning = 0,
+    /// It waits for the quorum and its metadata.
+    Starting = 1,
+    /// It loads its logs, and then waits to be unfenced.
+    Recovery = 2,
+    /// It serves clients.
+    Running = 3,
+    /// It hands its partitions to other nodes.
+    PendingControlledShutdown = 6,
+    /// It closes its connections and logs.
+    ShuttingDown = 7,
+}
+
+impl Node {
+    /// The node's phase. This does not wait for the disk.
+    pub fn broker_state(&self) -> BrokerState {
+        match self.status() {
+            NodeStatus::Failed(_) => BrokerState::NotRunning,
+            NodeStatus::ShutDown => BrokerState::ShuttingDown,
+            _ if self.metrics().has_shutdown_begun() => BrokerState::PendingControlledShutdown,
+            NodeStatus::Ready => BrokerState::Running,
+            NodeStatus::Starting if self.replicas.is_applying() || self.replicas.has_metadata() => {
+                BrokerState::Recovery
+            }
+            NodeStatus::Starting => BrokerState::Starting,
+        }
+    }
+
+    /// The bytes that this node has appended as leader and sent to consumers, for the topics that it still has.
+    pub fn traffic_bytes(&self) -> (u64, u64) {
+        topics::bytes(&self.replicas.snapshot())
+    }
+
+    /// Writes all metrics. This reads from logs and waits for other nodes, so it must not run on a network thread.
+    pub fn write_metrics(&self, out: &mut Exposition, now: i64) {
+        let (metrics, snapshot) = (self.metrics(), self.replicas.snapshot());
+        metrics.requests.write(out);
+        self.quorum.metrics.write(out, self.quorum_status(), now);
+        write_listeners(self, out);
+        cluster::write(&self.quorum, &snapshot.image, out);
+        partitions::write(&self.quorum, &snapshot, out);
+        if !self.config().is_broker {
+            return;
+        }
+
+        let state = self.broker_state();
+        out.gauge("kafka_server_kafkaserver_brokerstate", "Phase of the broker; 3 is running.").value(state as u8);
+        write_log_dirs(&self.replicas, out);
+        topics::write(&snapshot, out);
+        if state == BrokerState::Running {
+            groups::write(
+                &self.services.coordinators.groups,
+                &self.replicas,
+                &snapshot,
+                out,
+                self.wall_clock().at(now),
+            );
+            write_registry(self, out);
+        }
+    }
+}
+
+fn write_listeners(node: &Node, out: &mut Exposition) {
+    let listeners =
+        || node.metrics().listeners.iter().map(|listener| (Labels::of("listener", &listener.name), listener));
+    let connections = |name: &str| {
+        let is_controller = node.config().is_controller_listener(name);
+        node.connections(if is_controller { ListenerType::Controller } else { ListenerType::Broker }).count(name)
+    };
+
+    out.gauge("kafka_server_socket_server_metrics_connection_count", "Open connections.")
+        .series(listeners().map(|(labels, listener)| (labels, connections(&listener.name))));
+    out.counter("kafka_server_socket_server_metrics_successful_authentication_total", "Successful authentications.")
+        .series(listeners().map(|(labels, listener)| (labels, listener.authenticated.get())));
+    out.counter("kafka_server_socket_server_metrics_failed_authentication_total", "Failed authentications.")
+        .series(listeners().map(|(labels, listener)| (labels, listener.rejected.get())));
+}
+
+fn write_log_dirs(replicas: &ReplicaManager, out: &mut Exposition) {
+    let dirs = replicas.log_dirs();
+    let spaces = || dirs.iter().filter_map(|dir| Some((Labels::of("path", &dir.path), dir.space?)));
+
+    out.gauge("kafka_log_logmanager_offlinelogdirectorycount", "Log directories that have failed.")
+        .value(dirs.iter().filter(|dir| dir.offline).count());
+    out.gauge("andiron_log_dir_capacity_bytes", "Size of the file system of a log directory.")
+        .series(spaces().map(|(labels, space)| (labels, space.total)));
+    out.gauge("andiron_log_dir_usable_bytes", "Free space of the file system of a log directory.")
+        .series(spaces().map(|(labels, space)| (labels, space.usable)));
+}
+
+/// Writes nothing on a broker that neither serves the registry nor decides its changes.
+fn write_registry(node: &Node, out: &mut Exposition) {
+    let leads = node.replica_status(SCHEMAS_TOPIC, 0).is_some_and(|replica| replica.leader_epoch.is_some());
+    if !leads && node.config().settings.list("schema.registry.listeners").is_empty() {
+        return;
+    }
+
+    out.gauge("kafka_schema_registry_master_slave_role", "1 on the node that decides changes.").value(u8::from(leads));
+    let requests = node.metrics().registry_requests.iter().enumerate();
+    out.histograms(
+        "andiron_schema_registry_request_duration_seconds",
+        "Time to answer a request to the schema registry.",
+        requests.map(|(class, histogram)| (Labels::of("status", format_args!("{class}xx")), histogram)),
+    );
+
+    let Ok(state) = node.schemas() else { return };
+    let by_type = |only_deleted: bool| {
+        [SchemaType::Avro, SchemaType::Json, SchemaType::Protobuf].map(|kind| {
+            let versions = state.all_versions().filter(|version| version.schema.kind == kind);
+            let count = versions.filter(|version| version.deleted || !only_deleted).count();
+            (Labels::of("schema_type", kind.word().to_lowercase()), count)
+        })
+    };
+    out.gauge("kafka_schema_registry_registered_count", "Stored versions.").value(state.all_versions().count());
+    out.gauge("kafka_schema_registry_schemas_created", "Stored versions of a format.").series(by_type(false));
+    out.gauge("kafka_schema_registry_schemas_deleted", "Soft-deleted versions of a format.").series(by_type(true));
+}

@@ -1,0 +1,116 @@
+//! The errors of a partition, and Kafka's codes for them. The matches are exhaustive, so that a new variant needs a code.
+
+use andiron_protocol::ErrorCode;
+use andiron_replication::partition::Refusal;
+use andiron_storage::{AppendError, LogError, ReadError, RecordError};
+
+/// Why an append was refused.
+#[derive(Debug)]
+pub enum PartitionAppendError {
+    Partition(Refusal),
+    Log(AppendError),
+    Gone,
+}
+
+impl PartitionAppendError {
+    /// Whether the file system is full, which has its own line in the log of the node.
+    pub fn is_no_space(&self) -> bool {
+        matches!(self, PartitionAppendError::Log(error) if error.is_no_space())
+    }
+}
+
+/// Why a read was refused.
+#[derive(Debug)]
+pub enum PartitionReadError {
+    NotLeader,
+    /// The reader's epoch is older, or newer, than this leader's.
+    Epoch(ErrorCode),
+    Log(ReadError),
+}
+
+impl From<LogError> for PartitionReadError {
+    fn from(error: LogError) -> Self {
+        PartitionReadError::Log(ReadError::Log(error))
+    }
+}
+
+/// The code of a refused append, what to say about it, and which records are to blame.
+pub fn append(refused: &PartitionAppendError) -> (ErrorCode, Option<String>, Vec<RecordError>) {
+    match refused {
+        PartitionAppendError::Partition(refusal) => {
+            let code = match refusal {
+                Refusal::NotLeader => ErrorCode::NotLeaderOrFollower,
+                Refusal::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
+                Refusal::Busy => ErrorCode::ThrottlingQuotaExceeded,
+            };
+            (code, None, Vec::new())
+        }
+        PartitionAppendError::Gone => (ErrorCode::UnknownTopicOrPartition, None, Vec::new()),
+        PartitionAppendError::Log(error) => log_append(error),
+    }
+}
+
+fn log_append(error: &AppendError) -> (ErrorCode, Option<String>, Vec<RecordError>) {
+    let code = match error {
+        AppendError::Corrupt(_) => ErrorCode::CorruptMessage,
+        AppendError::UnsupportedCompression(_) => ErrorCode::UnsupportedCompressionType,
+        AppendError::TooLarge { .. } => ErrorCode::MessageTooLarge,
+        AppendError::LargerThanSegment { .. } => ErrorCode::RecordListTooLarge,
+        // Kafka has words for a client only where it names records.
+        AppendError::InvalidRecord { records, .. } if records.is_empty() => ErrorCode::InvalidRecord,
+        AppendError::InvalidRecord { message, records } => {
+            return (ErrorCode::InvalidRecord, Some(message.clone()), records.clone());
+        }
+        AppendError::InvalidTimestamp { message, records } => {
+            return (ErrorCode::InvalidTimestamp, Some(message.clone()), records.clone());
+        }
+        AppendError::OutOfOrderSequence(_) => ErrorCode::OutOfOrderSequenceNumber,
+        AppendError::InvalidProducerEpoch(_) => ErrorCode::InvalidProducerEpoch,
+        AppendError::InvalidTxnState(_) => ErrorCode::InvalidTxnState,
+        AppendError::TransactionCoordinatorFenced(_) => ErrorCode::TransactionCoordinatorFenced,
+        AppendError::Log(error) => {
+            return (log(error), error.is_no_space().then(|| error.to_string()), Vec::new());
+        }
+    };
+    (code, None, Vec::new())
+}
+
+/// Whether the answer to a refused append says where the log begins (ReplicaManager.appendToLocalLog).
+pub fn tells_log_start(refused: &PartitionAppendError) -> bool {
+    match refused {
+        PartitionAppendError::Partition(Refusal::NotEnoughReplicas { .. }) => true,
+        PartitionAppendError::Partition(Refusal::NotLeader | Refusal::Busy) | PartitionAppendError::Gone => false,
+        PartitionAppendError::Log(error) => match error {
+            AppendError::Corrupt(_)
+            | AppendError::TooLarge { .. }
+            | AppendError::LargerThanSegment { .. }
+            | AppendError::Log(_) => false,
+            AppendError::UnsupportedCompression(_)
+            | AppendError::InvalidRecord { .. }
+            | AppendError::InvalidTimestamp { .. }
+            | AppendError::OutOfOrderSequence(_)
+            | AppendError::InvalidProducerEpoch(_)
+            | AppendError::InvalidTxnState(_)
+            | AppendError::TransactionCoordinatorFenced(_) => true,
+        },
+    }
+}
+
+/// The code of a refused read.
+pub fn read(refused: &PartitionReadError) -> ErrorCode {
+    match refused {
+        PartitionReadError::NotLeader => ErrorCode::NotLeaderOrFollower,
+        PartitionReadError::Epoch(code) => *code,
+        PartitionReadError::Log(ReadError::OffsetOutOfRange { .. }) => ErrorCode::OffsetOutOfRange,
+        PartitionReadError::Log(ReadError::Log(error)) => log(error),
+    }
+}
+
+/// The code of a log that does not work.
+pub fn log(error: &LogError) -> ErrorCode {
+    match error {
+        // Clients try again after it, so that writes go on when there is space.
+        LogError::NoSpace(_) => ErrorCode::KafkaStorageError,
+        LogError::Io { .. } | LogError::Offline(_) | LogError::Inconsistent { .. } => ErrorCode::KafkaStorageError,
+    }
+}

@@ -1,0 +1,16 @@
+//! A node's partitions and their logs: appends and reads, group commit, log directories, retention and compaction, and the
+//! copying of records between replicas. It reports to the layers above through [`partition::ReplicaListener`].
+
+pub mod cleaner;
+pub mod errors;
+pub mod fetch_session;
+mod journal;
+pub mod lag;
+pub mod limits;
+pub mod partition;
+pub mod replicas;
+pub mod replication;
+mod schema_check;
+mod sync;
+pub mod topics;
+pub mod traffic;

@@ -1,0 +1,117 @@
+//! The limits of this crate.
+
+use std::time::Duration;
+
+/// Fetches that may wait at one partition; more are answered at once with what there is.
+pub(crate) const FETCH_WAITERS_MAX: usize = 10_000;
+
+/// Fetch sessions of followers; the least recently used one gives way to a new one.
+pub(crate) const FOLLOWER_SESSIONS_MAX: usize = 1_000;
+
+/// How long a follower's fetch still waits for records after the high watermark has moved. Under load the new value then
+/// travels with the next records instead of doubling the number of fetches.
+pub(crate) const HIGH_WATERMARK_LINGER_MS: i64 = 25;
+
+/// A follower's first back-off after an error. It doubles up to `replica.fetch.backoff.ms`.
+pub(crate) const REPLICA_BACKOFF_MS_MIN: i64 = 5;
+
+/// Before a fetcher abandons a long poll for a new partition, it waits 1 ms for so many of its partitions, because it must
+/// then send them all again.
+pub(crate) const FULL_FETCH_PARTITIONS_PER_MS: usize = 50;
+
+/// The delay before ISR proposals are sent again, and before a throttled replica is fetched again.
+pub const REPLICATION_RETRY_MS: i64 = 100;
+
+/// Partitions in one AlterPartition or AssignReplicasToDirs request.
+pub const PARTITION_CHANGES_MAX: usize = 2_000;
+
+/// The longest time for which the scrub makes up in one run.
+pub(crate) const SCRUB_BURST_MS_MAX: i64 = 15_000;
+
+/// Bytes that the scrub verifies under a partition's lock at a time.
+pub(crate) const SCRUB_STEP_BYTES: usize = 224 << 10;
+
+/// Bytes that a repair fetches from another replica; a longer corrupt range is not repaired.
+pub(crate) const REPAIR_BYTES_MAX: i32 = 4 << 20;
+
+/// How long a repair waits for one replica, and after it has failed with all.
+pub(crate) const REPAIR_TIMEOUT_MS: i64 = 5_000;
+
+/// How long a session must have been idle before a new one may take its place.
+pub(crate) const FETCH_SESSION_EVICTION_MS_MIN: i64 = 120_000;
+
+/// How long a round of syncs waits at most for the producers that the one before answered.
+pub(crate) const GROUP_COMMIT_GATHER_MAX: std::time::Duration = std::time::Duration::from_millis(2);
+
+/// A tail that is longer is not written twice: one fdatasync is little beside it.
+pub(crate) const JOURNAL_TAIL_BYTES_MAX: usize = 128 << 10;
+
+/// A log is synced in the background after so many journaled bytes. A larger flush would stall the journal's own fdatasync.
+pub(crate) const JOURNALED_BYTES_MAX: usize = 1 << 20;
+
+/// A replicated log is synced in the background after so many bytes. Appends wait while ext4 allocates the blocks of a large
+/// writeback.
+pub(crate) const WRITEBACK_BYTES: u32 = 8 << 20;
+
+/// Threads that open or close logs at the same time.
+const LOG_THREADS_MAX: usize = 8;
+
+/// Fewer logs than this are not worth a thread.
+const LOGS_PER_THREAD_MIN: usize = 4;
+
+/// Threads for so many logs.
+pub(crate) fn log_threads(logs: usize) -> usize {
+    (logs / LOGS_PER_THREAD_MIN).clamp(1, LOG_THREADS_MAX)
+}
+
+/// Directories of deleted logs that are removed in one round of housekeeping.
+pub(crate) const DELETIONS_PER_ROUND_MAX: usize = 16;
+
+/// How often a cleaner is woken whose log is to be deleted.
+pub(crate) const RETIREMENT_HURRY: std::time::Duration = std::time::Duration::from_millis(10);
+
+/// Bytes of a cleaner thread's map at least: `log.cleaner.dedupe.buffer.size` may be no less than that for each thread.
+pub(crate) const CLEANER_MAP_BYTES_MIN: usize = 1 << 20;
+
+/// And at most, as Apache Kafka has it.
+pub(crate) const CLEANER_MAP_BYTES_MAX: usize = i32::MAX as usize;
+
+/// How often the bytes of the cleaners are held against `log.cleaner.io.max.bytes.per.second`.
+pub(crate) const THROTTLE_CHECK_MS: i64 = 300;
+
+/// The most partitions that one Fetch marks as out of space; a request may have only so many tagged fields.
+pub(crate) const DISK_FULL_PARTITIONS_MAX: usize = 5_000;
+
+/// A partition that is being compacted is looked at again after so many milliseconds, if it is to move to another directory.
+pub(crate) const MOVE_RETRY_MS: i64 = 200;
+
+/// How often a log is tried to be opened that found no space.
+pub const OPEN_RETRY_MS: i64 = 1_000;
+
+/// How long after a retriable refusal a batch that is out of order gets that refusal too.
+pub(crate) const REPEATED_REFUSAL_MS: i64 = 5_000;
+
+/// The stored bytes for which a leader keeps one minimum timestamp, and how many of those it keeps for a partition.
+pub(crate) const TIME_BLOCK_BYTES: usize = 512 * 1024;
+pub(crate) const TIME_BLOCKS_MAX: usize = 100_000;
+
+/// Bytes that one request for a time bound reads and decompresses.
+pub(crate) const TIME_BOUND_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// The committed offsets that one node reports.
+pub const GROUP_OFFSETS_MAX: usize = 50_000;
+
+/// How long a scrape waits for the leaders of the partitions that its groups read.
+pub(crate) const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// How long a leader reads timestamps for one scrape.
+pub(crate) const TIMESTAMP_READ_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// The bytes of records that a leader reads and decompresses for one scrape.
+pub(crate) const TIMESTAMP_READ_BYTES_MAX: usize = 32 << 20;
+
+/// The transaction markers and emptied batches that are skipped in the search for a record.
+pub(crate) const TIMESTAMP_BATCHES_MAX: usize = 64;
+
+/// The timestamps that a partition keeps for the next scrape.
+pub(crate) const TIMESTAMPS_CACHED_MAX: usize = 32;

@@ -1,0 +1,160 @@
+//! Retention, compaction, checkpoints, and the closing, moving and deletion of a partition's log.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use parking_lot::MutexGuard;
+
+use andiron_storage::{
+    CleanError, CleanJob, Cleanable, CleanedGroup, DeletedFiles, Log, LogConfig, LogError, TopicPartition,
+};
+
+use super::{Partition, State};
+use crate::journal::DirJournal;
+use crate::limits::RETIREMENT_HURRY;
+
+impl Partition {
+    /// New settings, effective at once.
+    pub(crate) fn set_config(&self, config: LogConfig) {
+        if let Some(log) = self.core.lock().log.as_mut()
+            && *log.config() != config
+        {
+            log.set_config(config);
+        }
+    }
+
+    /// Retention, and the forgetting of producers that are silent. A log that is being compacted is left for the next time.
+    pub fn apply_retention(&self, now: i64) -> Result<Option<DeletedFiles>, LogError> {
+        let Some(_alone) = self.try_lock_maintenance() else { return Ok(None) };
+        let mut core = self.core.lock();
+        let committed = core.replica.committed();
+        let Some(log) = core.log.as_mut() else { return Ok(None) };
+        log.expire_producers(self.wall_clock.at(now));
+        let size = log.size();
+        let deleted = log.delete_old_segments(committed, self.wall_clock.at(now));
+        if matches!(deleted, Ok(Some(_))) {
+            let (topic, partition) = (&*self.topic, self.index);
+            let (bytes, log_start_offset) = (size.saturating_sub(log.size()), log.log_start_offset());
+            tracing::info!(topic, partition, bytes, log_start_offset, "retention deleted segments");
+        }
+        core.touched |= !matches!(deleted, Ok(None));
+        deleted
+    }
+
+    /// Takes the lock for removing or replacing segments; `None` if it is already held.
+    pub(crate) fn try_lock_maintenance(&self) -> Option<MutexGuard<'_, ()>> {
+        self.maintenance.try_lock()
+    }
+
+    /// Whether `cleanup.policy` has `compact`.
+    pub(crate) fn is_compacted(&self) -> bool {
+        self.core.lock().log.as_ref().is_some_and(|log| log.config().compact)
+    }
+
+    /// Whether `cleanup.policy` is `compact` alone: the last record of a key is never deleted but by a tombstone.
+    pub fn is_only_compacted(&self) -> bool {
+        self.core.lock().log.as_ref().is_some_and(|log| log.config().compact && !log.config().delete)
+    }
+
+    /// Returns the dirty range after `checkpoint` and whether compaction is due; `None` if the log is deleted or
+    /// offline.
+    pub(crate) fn cleanable(&self, checkpoint: Option<i64>, now: i64) -> Result<Option<(Cleanable, bool)>, LogError> {
+        let mut core = self.core.lock();
+        let committed = core.replica.committed();
+        let Some(log) = core.log.as_mut().filter(|log| !log.is_offline()) else { return Ok(None) };
+        let cleanable = log.cleanable(checkpoint, log.last_stable_offset(committed), self.wall_clock.at(now))?;
+        Ok(Some((cleanable, cleanable.is_due(log.config()))))
+    }
+
+    /// Starts a compaction. The caller must hold [`Partition::try_lock_maintenance`].
+    pub(crate) fn begin_clean(&self, cleanable: &Cleanable, now: i64) -> Result<Option<CleanJob>, LogError> {
+        let mut core = self.core.lock();
+        core.log.as_mut().map(|log| log.begin_clean(cleanable, self.wall_clock.at(now))).transpose()
+    }
+
+    /// A cleaned segment takes the place of its sources.
+    pub(crate) fn swap_in(&self, group: CleanedGroup, now: i64) -> Result<DeletedFiles, CleanError> {
+        let mut core = self.core.lock();
+        core.timestamps.clear();
+        match core.log.as_mut() {
+            Some(log) => log.swap_in(group, self.wall_clock.at(now)),
+            None => {
+                drop(core);
+                group.discard();
+                Err(CleanError::Superseded)
+            }
+        }
+    }
+
+    /// Whether the topic is gone.
+    pub(crate) fn is_retired(&self) -> bool {
+        self.retired.load(Ordering::Acquire)
+    }
+
+    /// Whether a compaction failed.
+    pub(crate) fn is_uncleanable(&self) -> bool {
+        self.uncleanable.load(Ordering::Acquire)
+    }
+
+    /// A compaction failed: none is tried again.
+    pub(crate) fn set_uncleanable(&self) {
+        self.uncleanable.store(true, Ordering::Release);
+    }
+
+    /// (recovery point, high watermark, log start), for the checkpoints.
+    pub(crate) fn checkpoint(&self) -> Option<(i64, i64, i64)> {
+        let core = self.core.lock();
+        let log = core.log.as_ref()?;
+        let (committed, start) = (core.replica.committed(), log.log_start_offset());
+        Some(match core.truncating_to.iter().min() {
+            Some(&offset) => (log.recovery_point_below(offset), committed.min(offset), start.min(offset)),
+            None => (log.synced_offset(), committed, start),
+        })
+    }
+
+    /// Brings everything to the disk at the end of a run.
+    pub fn close(&self) -> Result<(), LogError> {
+        let mut core = self.core.lock();
+        let touched = core.touched;
+        match core.log.as_mut() {
+            Some(log) if touched => log.close_clean(),
+            _ => Ok(()),
+        }
+    }
+
+    /// Puts another log with the same records in the place of this one, which is handed back. `make` gets the old log
+    /// and makes the new, which is durable, and the journal, which is to be that of its directory; what else it gives
+    /// is handed back too. Reads and writes are blocked meanwhile.
+    pub fn replace_log<T>(
+        &self,
+        make: impl FnOnce(&mut Log, &mut Option<Arc<DirJournal<Partition>>>) -> Result<(Log, T), LogError>,
+    ) -> Result<(Log, T), LogError> {
+        let mut core = self.core.lock();
+        let State { log, replica, journal, touched, .. } = &mut *core;
+        let Some(log) = log else {
+            return Err(LogError::Offline(TopicPartition::new(&self.topic, self.index)));
+        };
+        let (mut new, more) = make(log, journal)?;
+        new.on_high_watermark(replica.high_watermark());
+        *touched = true;
+        Ok((std::mem::replace(log, new), more))
+    }
+
+    /// Fails the pending requests of a deleted partition and returns its log for removal. Waits for a running
+    /// compaction, because a re-created topic uses the same directory; `hurry` is called while waiting.
+    pub fn retire(&self, now: i64, hurry: impl Fn()) -> Option<Log> {
+        self.retired.store(true, Ordering::Release);
+        let _alone = loop {
+            hurry();
+            if let Some(alone) = self.maintenance.try_lock_for(RETIREMENT_HURRY) {
+                break alone;
+            }
+        };
+        self.update(now, |core, deferred| {
+            // The waiting requests of a deleted partition's state machine are failed when it is unloaded.
+            core.listener = None;
+            core.resign(now, deferred);
+            core.log.take()
+        })
+    }
+}

@@ -1,0 +1,204 @@
+//! Reads of a partition. Those of a replicated partition are verified before they are sent.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+
+use andiron_broker_context::response::FramePart;
+use andiron_storage::{FileRange, LogError, ReadError, TimestampAndOffset, VerifiedRead};
+
+use super::{Isolation, LogRead, Partition, ReadListener, State, check_epoch};
+use crate::errors::PartitionReadError;
+use crate::limits::FETCH_WAITERS_MAX;
+
+/// How much to read.
+#[derive(Debug, Clone, Copy)]
+pub struct ReadLimits {
+    pub bytes_max: usize,
+    /// Return the first batch even if it is larger.
+    pub at_least_one: bool,
+    /// The caller only counts the bytes, so they need no verification.
+    pub size_only: bool,
+}
+
+fn file_part(FileRange { file, position, len }: FileRange) -> FramePart {
+    FramePart::File { file, position, len }
+}
+
+impl Partition {
+    /// Reads from `offset` on for a consumer. With `any_replica`, an in-sync follower serves the offsets that it has.
+    pub fn read(
+        &self,
+        offset: i64,
+        limits: ReadLimits,
+        isolation: Isolation,
+        reader_epoch: Option<i32>,
+        any_replica: bool,
+    ) -> Result<LogRead, PartitionReadError> {
+        let mut core = self.core.lock();
+        core.online()?;
+        let bounds = match core.following {
+            // Only the leader can tell that an offset is out of range.
+            Some(role) if any_replica && role.in_sync => {
+                core.local_bounds().filter(|bounds| (bounds.log_start..=bounds.log_end).contains(&offset))
+            }
+            _ => core.bounds(),
+        };
+        let bounds = bounds.ok_or(PartitionReadError::NotLeader)?;
+        check_epoch(bounds.leader_epoch, reader_epoch).map_err(PartitionReadError::Epoch)?;
+        let below = match isolation {
+            Isolation::Uncommitted => bounds.high_watermark,
+            Isolation::Committed => bounds.last_stable,
+        };
+        let parts = self.read_records(&mut core, offset, below, limits)?;
+        let aborted = match (isolation, &core.log) {
+            (Isolation::Uncommitted, _) => None,
+            (Isolation::Committed, Some(log)) if !parts.is_empty() => {
+                // What was read ends somewhere before the last stable offset: a few too many do no harm.
+                let found = log.aborted_transactions(offset, bounds.last_stable)?;
+                Some(found.into_iter().map(|t| (t.producer_id, t.first_offset)).collect())
+            }
+            (Isolation::Committed, _) => Some(Vec::new()),
+        };
+        Ok(LogRead { bounds, parts, aborted })
+    }
+
+    pub(super) fn read_records(
+        &self,
+        core: &mut State,
+        offset: i64,
+        below: i64,
+        limits: ReadLimits,
+    ) -> Result<Vec<FramePart>, PartitionReadError> {
+        let log = core.log.as_ref().ok_or(PartitionReadError::NotLeader)?;
+        if !self.is_replicated() || limits.size_only {
+            let outcome =
+                log.read(offset, limits.bytes_max, below, limits.at_least_one).map_err(PartitionReadError::Log)?;
+            return Ok(outcome.ranges.into_iter().map(file_part).collect());
+        }
+        log.check_in_range(offset).map_err(PartitionReadError::Log)?;
+        let read = self.read_verified(core, offset, limits.bytes_max, below, limits.at_least_one)?;
+        if read.copy.is_empty() {
+            return Ok(read.range.into_iter().map(file_part).collect());
+        }
+        Ok(vec![FramePart::Bytes(read.copy.into())])
+    }
+
+    /// Returns the batches before the first corrupt one, and starts the repair of that. Fails if there are none.
+    pub(super) fn read_verified(
+        &self,
+        core: &mut State,
+        offset: i64,
+        bytes_max: usize,
+        below: i64,
+        at_least_one: bool,
+    ) -> Result<VerifiedRead, PartitionReadError> {
+        let log = core.log.as_ref().ok_or(PartitionReadError::NotLeader)?;
+        let read = log.read_verified(offset, bytes_max, below, at_least_one)?;
+        let Some(corrupt) = read.corrupt_offset() else { return Ok(read) };
+        let error = LogError::Inconsistent {
+            path: log.dir().to_path_buf(),
+            message: format!("the batch at offset {corrupt} is corrupt"),
+        };
+        self.start_repair(core, corrupt);
+        if read.range.is_some() { Ok(read) } else { Err(error.into()) }
+    }
+
+    /// Starts the repair of the batch at `offset`, unless that of another one is running.
+    pub(super) fn start_repair(&self, core: &mut State, offset: i64) {
+        if core.corrupt_offset.is_none() {
+            core.corrupt_offset = Some(offset);
+            self.notify(|node, id| node.corruption_found(id));
+        }
+    }
+
+    /// Bytes of the batches from `offset` on, for a machine that reads its own log.
+    pub fn read_batches(&self, offset: i64, mut bytes_max: usize) -> Result<Bytes, PartitionReadError> {
+        let mut core = self.core.lock();
+        if self.is_replicated() {
+            bytes_max =
+                self.read_verified(&mut core, offset, bytes_max, i64::MAX, true)?.range.map_or(0, |range| range.len);
+        }
+        let log = core.log.as_ref().ok_or(PartitionReadError::NotLeader)?;
+        log.read_batches(offset, bytes_max).map_err(PartitionReadError::Log)
+    }
+
+    /// Verified batches up to the log end, without starting a repair; `None` if the first one is corrupt or unreadable.
+    pub fn inspect(&self, offset: i64, bytes_max: usize) -> Option<Bytes> {
+        let core = self.core.lock();
+        let read = core.log.as_ref()?.read_verified(offset, bytes_max, i64::MAX, true).ok()?;
+        let mut bytes = Vec::new();
+        read.range.iter().try_for_each(|range| range.read_into(&mut bytes)).ok()?;
+        (read.range.is_some() || read.corrupt_offset().is_none()).then(|| bytes.into())
+    }
+
+    /// Verifies batches from `offset` on. Returns the next offset and the bytes read; `None` at the log end or at corruption.
+    pub(crate) fn scrub(&self, offset: i64, bytes_max: usize) -> Option<(i64, usize)> {
+        let mut core = self.core.lock();
+        let start = core.log.as_ref().filter(|log| !log.is_offline())?.log_start_offset();
+        let read = self.read_verified(&mut core, offset.max(start), bytes_max, i64::MAX, true).ok()?;
+        Some((read.next_offset, read.range?.len))
+    }
+
+    /// The offset of the corrupt batch that is being repaired.
+    pub(crate) fn corrupt_offset(&self) -> Option<i64> {
+        self.core.lock().corrupt_offset
+    }
+
+    /// Calls [`andiron_storage::Log::repair`]; returns whether the batch is valid now.
+    pub fn repair(&self, offset: i64, replica: Option<&[u8]>, now: i64) -> bool {
+        self.update(now, |core, _| {
+            let Some(log) = &mut core.log else { return true };
+            let is_valid = log.repair(offset, replica).unwrap_or(false) && log.reload_repaired(now).is_ok();
+            core.restore_unreplicated();
+            is_valid
+        })
+    }
+
+    /// Lets the next read that finds corruption start another repair, and the cleaner try again.
+    pub(crate) fn end_repair(&self) {
+        self.core.lock().corrupt_offset = None;
+        self.uncleanable.store(false, Ordering::Release);
+    }
+
+    /// Registers a delayed read. Returns false if too many are registered.
+    pub fn wait<R: ReadListener + 'static>(&self, reader: &Arc<R>) -> bool {
+        let mut core = self.core.lock();
+        if core.readers.len() >= FETCH_WAITERS_MAX {
+            core.readers.retain(|waiting| waiting.strong_count() > 0);
+            if core.readers.len() >= FETCH_WAITERS_MAX {
+                return false;
+            }
+        }
+        core.readers.push(Arc::<R>::downgrade(reader));
+        true
+    }
+
+    /// `reader` waits no more.
+    pub fn forget(&self, reader: &dyn ReadListener) {
+        let mut core = self.core.lock();
+        core.readers.retain(|waiting| !std::ptr::addr_eq(waiting.as_ptr(), reader));
+    }
+
+    /// The first record at or after a point in time, or the one with the greatest timestamp.
+    pub fn by_time(&self, timestamp: Option<i64>) -> Result<Option<TimestampAndOffset>, PartitionReadError> {
+        let core = self.core.lock();
+        let Some(log) = core.log.as_ref() else { return Err(PartitionReadError::NotLeader) };
+        let found = match timestamp {
+            Some(timestamp) => log.offset_for_timestamp(timestamp),
+            None => log.max_timestamp(),
+        };
+        found.map_err(|e| PartitionReadError::Log(ReadError::Log(e)))
+    }
+
+    /// (epoch, end offset) of the greatest epoch not above `epoch`.
+    pub fn end_offset_for_epoch(&self, epoch: i32) -> Option<(i32, i64)> {
+        self.core.lock().log.as_ref().and_then(|log| log.end_offset_for_epoch(epoch))
+    }
+
+    /// The epoch in which the record at `offset` was written, or the one that a record there would have.
+    pub fn epoch_for_offset(&self, offset: i64) -> Option<i32> {
+        self.core.lock().log.as_ref().and_then(|log| log.epoch_for_offset(offset))
+    }
+}

@@ -1,0 +1,204 @@
+//! The replicas of a node: its log directories, the logs in them, and the image that they belong to.
+
+mod cleaner_offsets;
+mod dirs;
+mod logs;
+mod lost_replicas;
+mod maintenance;
+mod recovery;
+mod stored;
+mod strays;
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+
+use arc_swap::ArcSwap;
+use parking_lot::Mutex;
+
+use andiron_broker_context::network::Endpoint;
+use andiron_broker_context::{Component, Context};
+use andiron_metadata::config::Effective;
+use andiron_metadata::image::{Broker, Image};
+use andiron_storage::{Disk, LogDir, LogError, TopicPartition};
+
+use self::maintenance::Maintenance;
+use crate::journal::Journals;
+use crate::partition::{Partition, ReplicaListener};
+use crate::sync::{Job, SyncQueue};
+use crate::topics::MetadataCache;
+use crate::traffic::Traffic;
+
+pub use logs::ChangedReplicas;
+pub use lost_replicas::new_incarnation;
+pub use stored::StoredLogs;
+
+/// Opens, checkpoints and deletes the partitions of a node, and gives handlers the current [`MetadataCache`].
+pub struct ReplicaManager {
+    me: Weak<ReplicaManager>,
+    context: Arc<Context>,
+    listener: Weak<dyn ReplicaListener>,
+    disk: Arc<dyn Disk>,
+    /// The directories of `log.dirs`, then a separate one of the metadata log.
+    pub dirs: Vec<Arc<LogDir>>,
+    /// The directories of `log.dirs` that had failed at startup.
+    unopened_dirs: Vec<PathBuf>,
+    snapshot: ArcSwap<MetadataCache>,
+    applying: Mutex<()>,
+    pub syncs: Arc<SyncQueue<Partition>>,
+    journals: Journals<Partition>,
+    traffic: Traffic,
+    maintenance: Mutex<Maintenance>,
+    /// Why a log could not be opened, if a later attempt may find space.
+    pub unopened: Mutex<Option<LogError>>,
+    /// By log directory.
+    cleaner_offsets: Mutex<Vec<BTreeMap<TopicPartition, i64>>>,
+}
+
+/// The role and offsets of one replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReplicaStatus {
+    /// The leader epoch, if this replica leads.
+    pub leader_epoch: Option<i32>,
+    /// The log start offset.
+    pub log_start: i64,
+    /// The offset up to which acks=all is acknowledged.
+    pub committed: i64,
+    /// The high watermark.
+    pub high_watermark: i64,
+    /// The last stable offset.
+    pub last_stable: i64,
+    /// The log end offset.
+    pub log_end: i64,
+}
+
+impl Component for ReplicaManager {
+    fn context(&self) -> &Context {
+        &self.context
+    }
+
+    fn weak(&self) -> Weak<Self> {
+        Weak::clone(&self.me)
+    }
+}
+
+impl ReplicaManager {
+    /// No log is open until the first image is published.
+    pub fn new(
+        context: Arc<Context>,
+        listener: Weak<dyn ReplicaListener>,
+        disk: Arc<dyn Disk>,
+        dirs: Vec<Arc<LogDir>>,
+        unopened_dirs: Vec<PathBuf>,
+        stored: StoredLogs,
+    ) -> Arc<ReplicaManager> {
+        let StoredLogs { journals, mut maintenance, cleaned } = stored;
+        maintenance.schedule(&context.config, context.scheduler.now());
+        let image = Image::new(&context.cluster_id);
+        Arc::new_cyclic(|me| ReplicaManager {
+            me: me.clone(),
+            context,
+            listener,
+            disk,
+            dirs,
+            unopened_dirs,
+            snapshot: ArcSwap::from_pointee(MetadataCache { image, topics: HashMap::new(), by_id: HashMap::new() }),
+            applying: Mutex::new(()),
+            syncs: Arc::new(SyncQueue::new()),
+            journals,
+            traffic: Traffic::default(),
+            maintenance: Mutex::new(maintenance),
+            unopened: Mutex::new(None),
+            cleaner_offsets: Mutex::new(cleaned),
+        })
+    }
+
+    pub fn snapshot(&self) -> Arc<MetadataCache> {
+        self.snapshot.load_full()
+    }
+
+    /// The committed metadata that is in force on this node.
+    pub fn image(&self) -> Image {
+        self.snapshot.load().image.clone()
+    }
+
+    /// Runs `work` while no other thread applies an image.
+    pub fn between_images(&self, work: impl FnOnce()) {
+        let _one_at_a_time = self.applying.lock();
+        work();
+    }
+
+    /// Whether an image is being applied.
+    pub fn is_applying(&self) -> bool {
+        self.applying.is_locked()
+    }
+
+    /// Whether an image has been applied.
+    pub fn has_metadata(&self) -> bool {
+        self.snapshot.load().image.offset() >= 0
+    }
+
+    /// Returns the partition count of a topic if it exists.
+    pub fn partition_count(&self, topic: &str) -> Option<i32> {
+        let snapshot = self.snapshot.load();
+        snapshot.image.topic(topic).map(|topic| i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX))
+    }
+
+    /// `transaction.partition.verification.enable`
+    pub fn verifies_transactions(&self) -> bool {
+        let snapshot = self.snapshot.load();
+        let effective = Effective::new(&self.config().settings, &snapshot.image);
+        effective.broker("transaction.partition.verification.enable").as_deref() != Some("false")
+    }
+
+    /// The inter-broker listener of a registered broker.
+    pub fn broker_endpoint(&self, broker: i32) -> Option<Endpoint> {
+        self.context.endpoint_of(self.snapshot().image.broker(broker)?)
+    }
+
+    /// The state of this node's replica of a partition.
+    pub fn replica_status(&self, topic: &str, partition: i32) -> Option<ReplicaStatus> {
+        let snapshot = self.snapshot();
+        let partition = snapshot.topic(topic)?.partition(partition)?;
+        let bounds = partition.local_bounds()?;
+        Some(ReplicaStatus {
+            leader_epoch: partition.bounds().map(|bounds| bounds.leader_epoch),
+            log_start: bounds.log_start,
+            committed: partition.committed(),
+            high_watermark: bounds.high_watermark,
+            last_stable: bounds.last_stable,
+            log_end: bounds.log_end,
+        })
+    }
+
+    /// Tells the leaders of the brokers that were active in `before` and are not now, or have registered again.
+    pub fn report_ineligible_followers(&self, before: &Image, now: i64) {
+        let snapshot = self.snapshot();
+        let is_same_run =
+            |old: &Broker| snapshot.image.broker(old.id).is_some_and(|new| new.is_active() && new.epoch == old.epoch);
+        for broker in before.brokers().filter(|old| old.is_active() && !is_same_run(old)) {
+            let followed = snapshot.partitions().filter(|partition| partition.follower(broker.id).is_some());
+            followed.for_each(|partition| partition.follower_ineligible(broker.id, now));
+        }
+    }
+
+    /// Runs work that waits for the disk on a sync thread, unless the node stops first.
+    pub fn spawn_disk_job(&self, job: impl FnOnce(&Arc<ReplicaManager>, i64) + Send + 'static) {
+        self.syncs.spawn(self.while_running(job));
+    }
+
+    /// Runs `job` when the logs that have requested a sync are durable, unless the node stops first.
+    pub fn after_sync_round(&self, job: impl FnOnce(&Arc<ReplicaManager>, i64) + Send + 'static) {
+        self.syncs.after_round(self.while_running(job));
+    }
+
+    fn while_running(&self, job: impl FnOnce(&Arc<ReplicaManager>, i64) + Send + 'static) -> Job {
+        let replicas = self.weak();
+        Box::new(move |now| {
+            if let Some(replicas) = replicas.upgrade().filter(|replicas| replicas.scheduler().is_running()) {
+                replicas.scheduler().advance_clock(now);
+                job(&replicas, now);
+            }
+        })
+    }
+}

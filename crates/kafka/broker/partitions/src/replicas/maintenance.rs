@@ -1,0 +1,348 @@
+//! Periodic tasks (retention, checkpoints, removal of deleted files) and the clean shutdown.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use andiron_broker_context::Component as _;
+use andiron_broker_context::config::BrokerConfig;
+use andiron_metadata::image::Broker;
+use andiron_storage::{DeletedFiles, LogDir, LogDirError, TopicPartition};
+
+use super::ReplicaManager;
+use super::logs::Checkpoints;
+use super::strays::FoundLog;
+use crate::limits::{DELETIONS_PER_ROUND_MAX, MOVE_RETRY_MS, OPEN_RETRY_MS};
+use crate::partition::Partition;
+use crate::sync::SyncedLog as _;
+
+/// The entries of a checkpoint file.
+type Offsets = BTreeMap<TopicPartition, i64>;
+
+/// Picks a checkpoint's entry from [`Partition::checkpoint`].
+type Select = fn((i64, i64, i64)) -> Option<i64>;
+
+/// What housekeeping remembers.
+#[derive(Default)]
+pub(super) struct Maintenance {
+    pub(super) checkpoints: Checkpoints,
+    /// Which of the log directories a partition lives in.
+    pub(super) homes: HashMap<TopicPartition, usize>,
+    /// The logs on disk at startup, until the first image.
+    pub(super) found: BTreeMap<TopicPartition, Vec<FoundLog>>,
+    /// Replicas that may be in a directory that could not be opened, and so are not created in another.
+    pub(super) missing: BTreeSet<TopicPartition>,
+    /// Replicas that have lost records, until the controller knows.
+    pub(super) lost: BTreeSet<TopicPartition>,
+    /// The registration that this process's has replaced, until the first image.
+    pub(super) previous_registration: Option<Arc<Broker>>,
+    /// The partitions that are to lie in another of them.
+    pub(super) moves: BTreeMap<TopicPartition, usize>,
+    pub(super) deleted_dirs: Vec<(i64, PathBuf)>,
+    pub(super) deleted_files: Vec<DeletedFiles>,
+    pub(super) next_retention: i64,
+    pub(super) next_high_watermarks: i64,
+    pub(super) next_recovery_points: i64,
+    pub(super) next_log_starts: i64,
+    /// The log directories that are offline.
+    pub(super) failed_dirs: BTreeSet<usize>,
+    /// Directory assignments are being sent to the controller.
+    pub(super) reporting_directories: bool,
+    /// Held from collecting a checkpoint's offsets until it is written, so that older offsets never replace newer ones.
+    checkpointing: Arc<Mutex<()>>,
+    written_high_watermarks: Vec<BTreeMap<TopicPartition, i64>>,
+}
+
+impl Maintenance {
+    /// Schedules the first run of each task one interval after startup.
+    pub(super) fn schedule(&mut self, config: &BrokerConfig, now: i64) {
+        self.next_retention = now + config.settings.long("log.initial.task.delay.ms");
+        self.next_high_watermarks = now + config.high_watermark_checkpoint_interval_ms;
+        self.next_recovery_points = now + config.flush_checkpoint_interval_ms;
+        self.next_log_starts = now + config.log_start_checkpoint_interval_ms;
+    }
+}
+
+impl ReplicaManager {
+    /// Applies retention and writes the checkpoints, as far as they are due. Returns whether the high watermarks were due.
+    pub fn run_periodic_tasks(&self, now: i64) -> bool {
+        let (retention, high_watermarks, recovery_points, log_starts) = {
+            let mut maintenance = self.maintenance.lock();
+            let due = |next: &mut i64, interval: i64| {
+                let due = *next <= now;
+                if due {
+                    *next = now + interval.max(1);
+                }
+                due
+            };
+            (
+                due(&mut maintenance.next_retention, self.config().retention_check_interval_ms),
+                due(&mut maintenance.next_high_watermarks, self.config().high_watermark_checkpoint_interval_ms),
+                due(&mut maintenance.next_recovery_points, self.config().flush_checkpoint_interval_ms),
+                due(&mut maintenance.next_log_starts, self.config().log_start_checkpoint_interval_ms),
+            )
+        };
+        if retention {
+            self.apply_retention(now);
+        }
+        if recovery_points {
+            for partition in self.snapshot().partitions().take_while(|_| self.scheduler().is_running()) {
+                if partition.needs_background_sync() {
+                    partition.sync(&|| now);
+                }
+            }
+            self.write_recovery_points();
+        }
+        if log_starts {
+            self.write_log_starts();
+        }
+        if high_watermarks {
+            self.write_high_watermarks();
+        }
+        high_watermarks
+    }
+
+    /// When a periodic task, a move or a removal is due next.
+    pub fn next_maintenance(&self, now: i64) -> i64 {
+        let maintenance = self.maintenance.lock();
+        let checkpoints =
+            maintenance.next_high_watermarks.min(maintenance.next_recovery_points).min(maintenance.next_log_starts);
+        let mut next = maintenance.next_retention.min(checkpoints);
+        if !maintenance.moves.is_empty() {
+            next = next.min(now + MOVE_RETRY_MS);
+        }
+        if self.unopened.lock().is_some() {
+            next = next.min(now + OPEN_RETRY_MS);
+        }
+        next = maintenance.deleted_dirs.iter().map(|(at, _)| *at).min().map_or(next, |at| next.min(at));
+        maintenance.deleted_files.iter().map(|files| files.remove_at).min().map_or(next, |at| next.min(at))
+    }
+
+    fn apply_retention(&self, now: i64) {
+        let mut moved = false;
+        let cleaned_elsewhere = self.config().cleaner_threads() > 0;
+        for partition in self.snapshot().partitions() {
+            // Compacted logs are the cleaner's, which never is at work on one while it does this.
+            if !(cleaned_elsewhere && partition.is_compacted()) {
+                moved |= self.apply_retention_to(partition, now);
+            }
+        }
+        if moved {
+            // What is deleted must stay deleted: the log start is known before the files go.
+            self.write_log_starts();
+        }
+    }
+
+    /// Retention of one log; true when something went.
+    pub(crate) fn apply_retention_to(&self, partition: &Partition, now: i64) -> bool {
+        match partition.apply_retention(now) {
+            Ok(None) => false,
+            Ok(Some(files)) => {
+                self.remove_files_later(files);
+                true
+            }
+            Err(error) if error.is_no_space() => false,
+            Err(error) => {
+                tracing::error!(topic = %partition.topic, partition = partition.index, %error, "retention failed");
+                false
+            }
+        }
+    }
+
+    /// The files are removed when their delay is over.
+    pub(crate) fn remove_files_later(&self, mut files: DeletedFiles) {
+        // Logs work in wall-clock time.
+        files.remove_at = files.remove_at.saturating_sub(self.context.wall_clock.offset());
+        self.maintenance.lock().deleted_files.push(files);
+    }
+
+    /// Which log directory a partition lives in.
+    pub(crate) fn home_of(&self, partition: &TopicPartition) -> Option<usize> {
+        self.maintenance.lock().homes.get(partition).copied()
+    }
+
+    /// Removes the deleted logs and segments whose delay is over.
+    pub fn remove_deleted(&self, now: i64) {
+        let (dirs, files) = {
+            let mut maintenance = self.maintenance.lock();
+            let (mut due, mut later): (Vec<_>, Vec<_>) =
+                std::mem::take(&mut maintenance.deleted_dirs).into_iter().partition(|(at, _)| *at <= now);
+            // A few at a time: between them the node may be asked to stop.
+            later.extend(due.split_off(due.len().min(DELETIONS_PER_ROUND_MAX)));
+            maintenance.deleted_dirs = later;
+            let (files, later) =
+                std::mem::take(&mut maintenance.deleted_files).into_iter().partition(|files| files.remove_at <= now);
+            maintenance.deleted_files = later;
+            let files: Vec<DeletedFiles> = files;
+            (due, files)
+        };
+        for (_, dir) in dirs {
+            if let Err(error) = self.disk.remove_dir_all(&dir) {
+                tracing::warn!(dir = %dir.display(), %error, "cannot remove a deleted log");
+            }
+        }
+        for files in files {
+            if let Err(error) = andiron_storage::log::remove_deleted(&*self.disk, &files) {
+                tracing::warn!(%error, "cannot remove a deleted segment");
+            }
+        }
+    }
+
+    /// For each log directory what `of` says of its partitions.
+    fn by_dir(&self, of: Select) -> Vec<Offsets> {
+        let mut all = vec![BTreeMap::new(); self.dirs.len()];
+        for partition in self.snapshot().partitions() {
+            let name = TopicPartition { topic: Arc::clone(&partition.topic), partition: partition.index };
+            let Some(offset) = partition.checkpoint().and_then(of) else { continue };
+            // A crash can leave a moving log in either directory.
+            let target = self.maintenance.lock().moves.get(&name).copied();
+            for at in [self.home_of(&name).unwrap_or(0)].into_iter().chain(target) {
+                if let Some(offsets) = all.get_mut(at) {
+                    offsets.insert(name.clone(), offset);
+                }
+            }
+        }
+        all
+    }
+
+    /// The log directories that have not failed, with their indexes.
+    fn online_dirs(&self) -> impl Iterator<Item = (usize, &Arc<LogDir>)> {
+        let failed = self.maintenance.lock().failed_dirs.clone();
+        self.dirs.iter().enumerate().filter(move |(at, _)| !failed.contains(at))
+    }
+
+    /// Forgets what the checkpoints say of partitions that have no directory any more: those of deleted topics, and those set
+    /// aside. A topic of the same name may come.
+    pub(super) fn forget_the_gone(&self) {
+        let checkpointing = Arc::clone(&self.maintenance.lock().checkpointing);
+        let _one_at_a_time = checkpointing.lock();
+        let mut maintenance = self.maintenance.lock();
+        let Maintenance { checkpoints, homes, moves, .. } = &mut *maintenance;
+        checkpoints.list_deleted = false;
+        for (at, dir) in self.dirs.iter().enumerate() {
+            let here = |name: &TopicPartition| homes.get(name) == Some(&at) || moves.get(name) == Some(&at);
+            let whole = forget(dir.recovery_points(), here, |left| dir.write_recovery_points(left))
+                & forget(dir.log_start_offsets(), here, |left| dir.write_log_start_offsets(left))
+                & forget(dir.high_watermarks(), here, |left| dir.write_high_watermarks(left));
+            checkpoints.list_deleted |= !whole && !warn(dir.remove_checkpoints(), "the checkpoints");
+            self.forget_cleaned(at, here);
+        }
+        for offsets in [&mut checkpoints.recovery_points, &mut checkpoints.log_starts, &mut checkpoints.high_watermarks]
+        {
+            offsets.retain(|name, _| homes.contains_key(name));
+        }
+    }
+
+    /// Writes the checkpoints without partitions that have gone: another topic of the same name must not be taken for the old one after
+    /// a crash, not for what of it was durable, nor for where it began. Those for which there is no space go.
+    pub(crate) fn renew_checkpoints(&self) {
+        if self.write_recovery_points() & self.write_log_starts() & self.write_high_watermarks() {
+            return;
+        }
+        self.maintenance.lock().written_high_watermarks.clear();
+        for (_, dir) in self.online_dirs() {
+            let is_removed = warn(dir.remove_checkpoints(), "the checkpoints");
+            self.maintenance.lock().checkpoints.list_deleted |= !is_removed;
+        }
+    }
+
+    /// Writes a checkpoint file in every log directory. Returns the offsets if all were written.
+    fn write_checkpoint(
+        &self,
+        file: &str,
+        of: Select,
+        write: fn(&LogDir, &Offsets) -> Result<(), LogDirError>,
+    ) -> Option<Vec<Offsets>> {
+        // Before the first image no log is open, and the files of the previous run are still needed.
+        if self.snapshot().image.offset() < 0 {
+            return Some(Vec::new());
+        }
+        let checkpointing = Arc::clone(&self.maintenance.lock().checkpointing);
+        let _one_at_a_time = checkpointing.lock();
+        let all = self.by_dir(of);
+        let failures = self.online_dirs().filter(|(at, dir)| !warn(write(dir, &all[*at]), file)).count();
+        (failures == 0).then_some(all)
+    }
+
+    pub(super) fn write_recovery_points(&self) -> bool {
+        let of: Select = |(recovery_point, _, _)| Some(recovery_point);
+        self.write_checkpoint("recovery-point-offset-checkpoint", of, LogDir::write_recovery_points).is_some()
+    }
+
+    pub(crate) fn write_log_starts(&self) -> bool {
+        let of: Select = |(_, _, start)| (start > 0).then_some(start);
+        self.write_checkpoint("log-start-offset-checkpoint", of, LogDir::write_log_start_offsets).is_some()
+    }
+
+    fn write_high_watermarks(&self) -> bool {
+        let of: Select = |(_, high_watermark, _)| Some(high_watermark);
+        let all = self.by_dir(of);
+        if self.maintenance.lock().written_high_watermarks == all {
+            return true;
+        }
+        let written = self.write_checkpoint("replication-offset-checkpoint", of, LogDir::write_high_watermarks);
+        written.map(|all| self.maintenance.lock().written_high_watermarks = all).is_some()
+    }
+
+    /// The clean end: everything is on the disk, the checkpoints say so, and last of all the mark is set. To be called when
+    /// no other thread works for the node any more.
+    pub fn close(&self, now: i64, metadata_closed: bool) {
+        let snapshot = self.snapshot();
+        let partitions: Vec<&Arc<Partition>> = snapshot.partitions().collect();
+        let closed = self.map_logs(&partitions, |partition| close(partition, now));
+        self.write_recovery_points();
+        self.write_log_starts();
+        self.write_high_watermarks();
+        let (records, syncs) = self.syncs.totals();
+        tracing::info!("fdatasync: {records} records in {syncs} syncs");
+        if !metadata_closed || closed.len() < partitions.len() || closed.contains(&false) {
+            return;
+        }
+        self.journals.remove();
+        // Logs that were never opened have not been recovered.
+        let recovered = snapshot.image.offset() >= 0 && self.unopened.lock().is_none();
+        for (_, dir) in self.online_dirs().filter(|(_, dir)| recovered || dir.was_clean()) {
+            warn(dir.mark_clean(self.context.broker_epoch().max(dir.clean_shutdown_epoch())), ".kafka_cleanshutdown");
+        }
+    }
+}
+
+fn close(partition: &Arc<Partition>, now: i64) -> bool {
+    partition.sync(&|| now);
+    match partition.close() {
+        Ok(()) => true,
+        // The next start reads it again.
+        Err(error) if error.is_no_space() => false,
+        Err(error) => {
+            tracing::error!(topic = %partition.topic, partition = partition.index, %error, "cannot close the log");
+            false
+        }
+    }
+}
+
+/// Writes a checkpoint without what is not `here`, if it had any such.
+fn forget(
+    offsets: Result<BTreeMap<TopicPartition, i64>, LogDirError>,
+    here: impl Fn(&TopicPartition) -> bool,
+    write: impl Fn(&BTreeMap<TopicPartition, i64>) -> Result<(), LogDirError>,
+) -> bool {
+    let left = offsets.and_then(|mut offsets| {
+        let before = offsets.len();
+        offsets.retain(|name, _| here(name));
+        if offsets.len() < before { write(&offsets) } else { Ok(()) }
+    });
+    warn(left, "a checkpoint")
+}
+
+/// Whether it was written.
+pub(super) fn warn(result: Result<(), LogDirError>, what: &str) -> bool {
+    // That there is no space has its own line.
+    if let Err(error) = &result
+        && !error.is_no_space()
+    {
+        tracing::error!(%error, "cannot write {what}");
+    }
+    result.is_ok()
+}
