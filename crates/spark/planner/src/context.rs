@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use andiron_operators;
 use andiron_operators::memory::QueryMemory;
 use andiron_values::limits::{
     BATCH_ROWS, BROADCAST_BYTES_MAX, BROADCAST_ROWS_MAX, SORT_MERGE_BYTES_MAX, SORT_MERGE_BYTES_MIN,
@@ -15,7 +14,7 @@ use datafusion::functions_aggregate::{bit_and_or_xor, bool_and_or, count, first_
 use datafusion::prelude::SessionConfig;
 use datafusion::{functions, functions_table, functions_window};
 
-use crate::{cached, optimizer, workarounds};
+use crate::{cached, optimizer, physical, workarounds};
 
 /// Creates a DataFusion context with our rules and planner.
 pub fn context(partitions: usize, memory: &QueryMemory) -> SessionContext {

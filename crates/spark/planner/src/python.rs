@@ -105,7 +105,7 @@ impl ExtensionPlanner for PythonMapPlanner {
         &self,
         _planner: &dyn PhysicalPlanner,
         node: &dyn UserDefinedLogicalNode,
-        _logical_inputs: &[&LogicalArc<dyn ExecutionPlan>],
+        _logical_inputs: &[&LogicalPlan],
         physical_inputs: &[Arc<dyn ExecutionPlan>],
         session: &dyn Session,
         _context: &PhysicalPlanningContext,
