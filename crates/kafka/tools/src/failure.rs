@@ -1,5 +1,5 @@
-//! What ends a tool early: wrong words on the command line, or what in Java is an exception. Java's tools show the class and
-//! the message of their exceptions, so both are kept; the lines of a stack trace that name places in Java's code are not.
+//! How a tool fails: with a usage error, or with a Java exception. Kafka's tools print the class and message of an
+//! exception, so both are kept; stack frames are not.
 
 use std::fmt;
 
@@ -7,14 +7,14 @@ use andiron_client::{AdminError, AuthenticationError, ConfigError, ListOffsetsEr
 use andiron_protocol::error::ErrorCode;
 use andiron_protocol::error::exceptions;
 
-use crate::print::complain;
+use crate::print::print_error;
 
-/// Why a tool stops before its end.
+/// Why a tool ends early.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ToolExit {
-    /// `CommandLineUtils.printUsageAndExit`: the sentence and the help on standard error, exit code 1.
+    /// `CommandLineUtils.printUsageAndExit`: the message and the help on standard error, exit code 1.
     Usage(String),
-    /// All is said; the exit code.
+    /// Everything has been printed; exit with this code.
     Exit(u8),
     /// An exception; each tool has its own way to report one.
     Exception(JavaException),
@@ -31,41 +31,68 @@ pub struct JavaException {
     pub(crate) cause: Option<Box<JavaException>>,
     /// `getSuppressed()`.
     pub(crate) suppressed: Vec<JavaException>,
+    /// For an unknown option, the known option that it resembles.
+    pub(crate) closest_option: Option<&'static str>,
 }
 
 pub(crate) const ILLEGAL_ARGUMENT: &str = "java.lang.IllegalArgumentException";
+pub(crate) const NUMBER_FORMAT: &str = "java.lang.NumberFormatException";
+pub(crate) const TERSE: &str = "org.apache.kafka.tools.TerseException";
 const TIMEOUT: &str = "org.apache.kafka.common.errors.TimeoutException";
 
 impl JavaException {
-    /// An exception of a class with a message.
     pub(crate) fn new(class: impl Into<String>, message: impl Into<String>) -> JavaException {
-        JavaException { class: class.into(), message: Some(message.into()), cause: None, suppressed: Vec::new() }
+        JavaException {
+            class: class.into(),
+            message: Some(message.into()),
+            cause: None,
+            suppressed: Vec::new(),
+            closest_option: None,
+        }
     }
 
-    /// An exception of a class without a message.
-    pub(crate) fn bare(class: impl Into<String>) -> JavaException {
+    pub(crate) fn without_message(class: impl Into<String>) -> JavaException {
         JavaException { message: None, ..JavaException::new(class, "") }
     }
 
-    /// `IllegalArgumentException`.
-    pub(crate) fn illegal(message: impl Into<String>) -> JavaException {
+    pub(crate) fn illegal_argument(message: impl Into<String>) -> JavaException {
         JavaException::new(ILLEGAL_ARGUMENT, message)
     }
 
-    /// The exception of an error code, in the broker's words if it had any.
-    pub(crate) fn of(code: ErrorCode, words: &str) -> JavaException {
-        let message = if words.is_empty() { exceptions::message(code) } else { words };
+    /// `TerseException`, which the tools print without a trace.
+    pub(crate) fn terse(message: impl Into<String>) -> JavaException {
+        JavaException::new(TERSE, message)
+    }
+
+    /// `NumberFormatException`.
+    pub(crate) fn number_format(text: &str) -> JavaException {
+        JavaException::new(NUMBER_FORMAT, format!("For input string: \"{text}\""))
+    }
+
+    /// `IOException`.
+    pub(crate) fn io(error: impl fmt::Display) -> JavaException {
+        JavaException::new("java.io.IOException", error.to_string())
+    }
+
+    /// The `ExecutionException` of a failed call of the admin client.
+    pub(crate) fn execution(error: impl Into<JavaException>) -> JavaException {
+        error.into().in_execution_exception()
+    }
+
+    /// The exception of an error code, with the broker's message unless that is empty.
+    pub(crate) fn from_code(code: ErrorCode, detail: &str) -> JavaException {
+        let message = if detail.is_empty() { exceptions::message(code) } else { detail };
         JavaException::new(exceptions::class(code), message)
     }
 
-    /// This one as the cause of another, which then says what this one says, as `new RuntimeException(e)` does.
-    pub(crate) fn within(self, class: &str) -> JavaException {
+    /// Wraps this exception as `new RuntimeException(e)` does: it becomes the cause and the message.
+    pub(crate) fn wrapped_in(self, class: &str) -> JavaException {
         JavaException { cause: Some(Box::new(self.clone())), ..JavaException::new(class, self.to_string()) }
     }
 
-    /// As a call of Java's admin client throws it from `KafkaFuture.get`.
-    pub(crate) fn in_execution(self) -> JavaException {
-        self.within("java.util.concurrent.ExecutionException")
+    /// Wraps this exception as `KafkaFuture.get` does.
+    pub(crate) fn in_execution_exception(self) -> JavaException {
+        self.wrapped_in("java.util.concurrent.ExecutionException")
     }
 
     /// `getMessage()` as Java prints it.
@@ -73,7 +100,7 @@ impl JavaException {
         self.message.as_deref().unwrap_or("null")
     }
 
-    /// The exception, what it suppressed and its causes, as much of `Utils.stackTrace` as is not about Java's own code.
+    /// `Utils.stackTrace` without the frames: the exception, its suppressed exceptions and its causes.
     pub(crate) fn trace(&self) -> String {
         let mut text = self.to_string();
         for suppressed in &self.suppressed {
@@ -85,26 +112,26 @@ impl JavaException {
         text
     }
 
-    /// `printStackTrace`: on standard error.
+    /// `printStackTrace`.
     pub(crate) fn print_trace(&self) {
-        complain(self.trace());
+        print_error(self.trace());
     }
 
-    /// What most of Java's tools do with an exception: message and trace on standard error, exit code 1.
-    pub(crate) fn told(&self) -> u8 {
-        complain(self.text());
-        complain(self.trace());
+    /// Prints the message and the trace to standard error, as most of Kafka's tools do, and returns the exit code.
+    pub(crate) fn report(&self) -> u8 {
+        print_error(self.text());
+        print_error(self.trace());
         1
     }
 
-    /// As an exception within a `RuntimeException`, of a future whose failure was not told apart.
-    pub(crate) fn in_runtime(self) -> JavaException {
-        self.in_execution().within("java.lang.RuntimeException")
+    /// Wraps this exception as a tool does that rethrows a future's `ExecutionException` unchecked.
+    pub(crate) fn in_runtime_exception(self) -> JavaException {
+        self.in_execution_exception().wrapped_in("java.lang.RuntimeException")
     }
 
     /// Prints the exception as the JVM prints an uncaught one; the exit code is 1.
-    pub(crate) fn uncaught(&self) -> u8 {
-        complain(format!("Exception in thread \"main\" {}", self.trace()));
+    pub(crate) fn report_uncaught(&self) -> u8 {
+        print_error(format!("Exception in thread \"main\" {}", self.trace()));
         1
     }
 }
@@ -120,25 +147,25 @@ impl fmt::Display for JavaException {
 
 impl From<andiron_java::base64::InvalidBase64> for JavaException {
     fn from(error: andiron_java::base64::InvalidBase64) -> JavaException {
-        JavaException::illegal(error.to_string())
+        JavaException::illegal_argument(error.to_string())
     }
 }
 
 impl From<andiron_java::date::IllegalPatternCharacter> for JavaException {
     fn from(error: andiron_java::date::IllegalPatternCharacter) -> JavaException {
-        JavaException::illegal(error.to_string())
+        JavaException::illegal_argument(error.to_string())
     }
 }
 
 impl From<JavaException> for ToolExit {
-    fn from(thrown: JavaException) -> ToolExit {
-        ToolExit::Exception(thrown)
+    fn from(exception: JavaException) -> ToolExit {
+        ToolExit::Exception(exception)
     }
 }
 
 impl From<(ErrorCode, String)> for JavaException {
-    fn from((code, words): (ErrorCode, String)) -> JavaException {
-        JavaException::of(code, &words)
+    fn from((code, detail): (ErrorCode, String)) -> JavaException {
+        JavaException::from_code(code, &detail)
     }
 }
 
@@ -146,7 +173,7 @@ impl From<AdminError> for JavaException {
     fn from(error: AdminError) -> JavaException {
         match error {
             AdminError::Refused { code, detail } => {
-                JavaException::of(code, detail.strip_prefix(": ").unwrap_or(&detail))
+                JavaException::from_code(code, detail.strip_prefix(": ").unwrap_or(&detail))
             }
             AdminError::Metadata(error) => error.into(),
             AdminError::TimedOut { call, .. } => {
@@ -156,7 +183,7 @@ impl From<AdminError> for JavaException {
                 "org.apache.kafka.common.errors.UnsupportedVersionException",
                 format!("The node does not support {}", call.to_ascii_uppercase()),
             ),
-            AdminError::Protocol(what) => JavaException::new("org.apache.kafka.common.KafkaException", what),
+            AdminError::Protocol(message) => JavaException::new("org.apache.kafka.common.KafkaException", message),
         }
     }
 }
@@ -164,13 +191,13 @@ impl From<AdminError> for JavaException {
 impl From<MetadataError> for JavaException {
     fn from(error: MetadataError) -> JavaException {
         match error {
-            MetadataError::UnknownTopic { .. } => JavaException::of(ErrorCode::UnknownTopicOrPartition, ""),
-            MetadataError::InvalidTopic { .. } => JavaException::of(ErrorCode::InvalidTopicException, ""),
-            MetadataError::Refused { code, .. } => JavaException::of(code, ""),
+            MetadataError::UnknownTopic { .. } => JavaException::from_code(ErrorCode::UnknownTopicOrPartition, ""),
+            MetadataError::InvalidTopic { .. } => JavaException::from_code(ErrorCode::InvalidTopicException, ""),
+            MetadataError::Refused { code, .. } => JavaException::from_code(code, ""),
             MetadataError::TimedOut { .. } => {
                 JavaException::new(TIMEOUT, "Timed out waiting for a node assignment. Call: describeTopics")
             }
-            // What TLS has against the other side is the cause, as in Java.
+            // As in Java, the TLS error is the cause.
             MetadataError::Authentication(AuthenticationError::Ssl(cause)) => JavaException {
                 cause: Some(Box::new(JavaException::new("javax.net.ssl.SSLHandshakeException", cause.as_str()))),
                 ..JavaException::new(AuthenticationError::Ssl(cause).class(), "SSL handshake failed")
@@ -187,11 +214,13 @@ impl From<ListOffsetsError> for JavaException {
     fn from(error: ListOffsetsError) -> JavaException {
         match error {
             ListOffsetsError::Metadata(error) => error.into(),
-            ListOffsetsError::Refused { code, .. } => JavaException::of(code, ""),
+            ListOffsetsError::Refused { code, .. } => JavaException::from_code(code, ""),
             ListOffsetsError::TimedOut { .. } => {
                 JavaException::new(TIMEOUT, "Timed out waiting for a node assignment. Call: listOffsets")
             }
-            ListOffsetsError::Protocol(what) => JavaException::new("org.apache.kafka.common.KafkaException", what),
+            ListOffsetsError::Protocol(message) => {
+                JavaException::new("org.apache.kafka.common.KafkaException", message)
+            }
         }
     }
 }
@@ -202,7 +231,7 @@ impl From<ConfigError> for JavaException {
     }
 }
 
-macro_rules! stops_by {
+macro_rules! exits_with {
     ($($error:ty),*) => {
         $(impl From<$error> for ToolExit {
             fn from(error: $error) -> ToolExit {
@@ -212,4 +241,4 @@ macro_rules! stops_by {
     };
 }
 
-stops_by!(AdminError, MetadataError, ListOffsetsError, ConfigError, (ErrorCode, String));
+exits_with!(AdminError, MetadataError, ListOffsetsError, ConfigError, (ErrorCode, String));

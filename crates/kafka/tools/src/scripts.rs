@@ -1,7 +1,7 @@
-//! Kafka's shell tools: one binary under many names. `andiron kafka-topics …`, or a link named `kafka-topics` or
-//! `kafka-topics.sh` to this binary. What they take, print and return is Apache Kafka's; the help is ours.
+//! Kafka's shell tools, called as `andiron kafka-topics …` or through a link named `kafka-topics` or `kafka-topics.sh`.
+//! Options, output and exit codes are Apache Kafka's; the help is Andiron's own.
 //!
-//! A tool is a file of its own with a [`ToolSpec`] or a parser of its own and a function from words to an exit code.
+//! Each module has a [`ToolSpec`] or a [`Parser`], and a main function.
 
 mod acls;
 mod broker_api_versions;
@@ -46,11 +46,11 @@ pub trait Server {
     fn resolve_config(&self, properties: Vec<(String, String)>) -> Result<BrokerConfig, String>;
 }
 
-/// What a tool can be asked on its command line, for completions.
+/// A tool's command line, for the help and for completions.
 pub(crate) enum Syntax {
-    /// joptsimple's kind.
+    /// Parsed as by joptsimple.
     Options(&'static ToolSpec),
-    /// argparse4j's kind.
+    /// Parsed as by argparse4j.
     Arguments(&'static Parser),
 }
 
@@ -67,7 +67,6 @@ pub(crate) struct Tool {
     pub(crate) syntax: Syntax,
 }
 
-/// Every tool, by name.
 pub(crate) const TOOLS: &[Tool] = &[
     of_arguments(&cluster::PARSER, Main::Client(cluster::run)),
     of_arguments(&features::PARSER, Main::Client(features::run)),
@@ -113,7 +112,7 @@ pub fn run(program: &str, args: &[String], server: &dyn Server) -> Option<ExitCo
     }))
 }
 
-/// Whether the program or its first word names a tool other than the server, which logs in its own way.
+/// Whether the program name or the first argument names a tool other than the server, which has its own logging.
 pub fn is_client(program: &str, rest: &[String]) -> bool {
     let named = find(program).or_else(|| find(rest.first()?));
     named.is_some_and(|tool| tool.name != server_start::SPEC.tool)
@@ -125,10 +124,10 @@ pub(crate) fn find(program: &str) -> Option<&'static Tool> {
     TOOLS.iter().find(|tool| tool.name == name)
 }
 
-/// The command that was perhaps meant by a name that is none: a tool or one of `others`.
-pub fn near(name: &str, others: &[&str]) -> Option<String> {
+/// Suggests the tool, or the one of `others`, that is closest to an unknown command.
+pub fn closest(name: &str, others: &[&str]) -> Option<String> {
     let name = name.strip_suffix(".sh").unwrap_or(name);
     let names = TOOLS.iter().map(|tool| tool.name).chain(others.iter().copied());
-    let near = names.map(|known| (options::distance(name, known), known)).min()?;
-    (near.0 <= (name.len() / 3).min(3)).then(|| near.1.to_owned())
+    let closest = names.map(|known| (options::distance(name, known), known)).min()?;
+    (closest.0 <= (name.len() / 3).min(3)).then(|| closest.1.to_owned())
 }

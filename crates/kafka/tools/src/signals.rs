@@ -1,8 +1,8 @@
-//! SIGINT and SIGTERM end a tool that would go on for ever; as in Java, what is to be told at the end is told first.
+//! SIGINT and SIGTERM end a tool that runs indefinitely. As in Java, the tool prints its final output first.
 
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Waits for one of them: the exit code that a process ended by it has.
+/// Waits for either signal, and returns the exit code of a process that it has ended.
 pub async fn stopped() -> u8 {
     let (Ok(mut term), Ok(mut int)) = (signal(SignalKind::terminate()), signal(SignalKind::interrupt())) else {
         return std::future::pending().await;

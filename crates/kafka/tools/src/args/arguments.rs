@@ -1,59 +1,52 @@
-//! Arguments as argparse4j reads them, which some of Kafka's tools do: unique prefixes of options, values that repeat,
-//! options of which one at most or exactly one may be there, subcommands with options of their own, and its complaints word
-//! for word (but on one line: argparse4j breaks and stretches them to 75 columns).
+//! Parses arguments as argparse4j does: unique prefixes of options, repeated values, mutually exclusive groups, and
+//! subcommands with their own options. Error messages are argparse4j's, but on one line: argparse4j wraps and justifies
+//! them to 75 columns.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
-use crate::print::{complain, say};
+use crate::print::{print_error, print_line};
 
-/// What an argument takes.
+/// How many values an argument takes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Arity {
-    /// Nothing (`storeTrue`).
+    /// No value (`storeTrue`).
     Nothing,
-    /// One value; of several the last one counts.
+    /// One value. If the argument is repeated, the last value counts.
     One,
-    /// One value each time, all kept (`append`).
+    /// One value for each occurrence; all are kept (`append`).
     Each,
-    /// One value or more at once (`nargs("+")`); of several such lists the last one counts.
+    /// One or more values (`nargs("+")`). If the argument is repeated, the last list counts.
     Many,
 }
 
-/// What a value must be.
+/// The Java type of a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Anything.
     Text,
-    /// Java's `Integer`.
     Int,
-    /// Java's `Long`.
     Long,
-    /// Java's `Short`.
     Short,
-    /// Java's `Double`.
     Double,
 }
 
-/// One optional argument.
+/// A named argument.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Arg {
-    /// Its names with dashes; it is known by the first.
+    /// The names with dashes. The first is the key in [`Arguments`].
     pub(crate) names: &'static [&'static str],
-    /// What it takes.
     pub(crate) takes: Arity,
-    /// What its values must be.
     pub(crate) kind: Kind,
-    /// Whether it must be there.
     pub(crate) required: bool,
-    /// The group of which it is one.
+    /// The mutually exclusive group.
     pub(crate) group: Option<&'static str>,
-    /// The values allowed; empty for all.
+    /// The allowed values; empty allows all.
     pub(crate) choices: &'static [&'static str],
-    /// What it does, for the help.
+    /// The help text.
     pub(crate) about: &'static str,
 }
 
-/// An argument with one value of text.
+/// An argument with one string value.
 pub(crate) const fn arg(names: &'static [&'static str], about: &'static str) -> Arg {
     Arg { names, takes: Arity::One, kind: Kind::Text, required: false, group: None, choices: &[], about }
 }
@@ -64,27 +57,22 @@ pub(crate) const fn switch(names: &'static [&'static str], about: &'static str) 
 }
 
 impl Arg {
-    /// Must be there.
     pub(crate) const fn required(self) -> Arg {
         Arg { required: true, ..self }
     }
 
-    /// With values of a kind.
     pub(crate) const fn kind(self, kind: Kind) -> Arg {
         Arg { kind, ..self }
     }
 
-    /// Takes something else than one value.
     pub(crate) const fn takes(self, takes: Arity) -> Arg {
         Arg { takes, ..self }
     }
 
-    /// One of a group.
     pub(crate) const fn group(self, group: &'static str) -> Arg {
         Arg { group: Some(group), ..self }
     }
 
-    /// With one of these values only.
     pub(crate) const fn choices(self, choices: &'static [&'static str]) -> Arg {
         Arg { choices, ..self }
     }
@@ -102,12 +90,12 @@ impl Arg {
             Kind::Double => value.trim().parse::<f64>().is_err().then_some("Double"),
         };
         if let Some(name) = name {
-            let number = value.parse::<i128>().is_ok();
-            let why = match self.kind {
-                Kind::Short if number => format!("Value out of range. Value:\"{value}\" Radix:10"),
+            let is_integer = value.parse::<i128>().is_ok();
+            let reason = match self.kind {
+                Kind::Short if is_integer => format!("Value out of range. Value:\"{value}\" Radix:10"),
                 _ => format!("For input string: \"{value}\""),
             };
-            return Err(format!("argument {}: could not convert '{value}' to {name} ({why})", self.title()));
+            return Err(format!("argument {}: could not convert '{value}' to {name} ({reason})", self.title()));
         }
         if !self.choices.is_empty() && !self.choices.contains(&value) {
             let choices = self.choices.join(",");
@@ -120,46 +108,54 @@ impl Arg {
 /// A subcommand.
 #[derive(Debug)]
 pub(crate) struct Command {
-    /// Its name.
     pub(crate) name: &'static str,
-    /// Its own arguments.
     pub(crate) args: &'static [Arg],
-    /// What it does, for the help.
+    /// The help text.
     pub(crate) about: &'static str,
 }
 
 /// The arguments of one tool.
 #[derive(Debug)]
 pub(crate) struct Parser {
-    /// The tool's name.
     pub(crate) tool: &'static str,
-    /// What it calls itself in its complaints.
+    /// The program name in error messages.
     pub(crate) prog: &'static str,
-    /// One sentence on what it does.
+    /// The description in the help.
     pub(crate) about: &'static str,
     /// Arguments before the subcommand.
     pub(crate) args: &'static [Arg],
-    /// Groups of which one argument must be there; the arguments of any group exclude each other.
+    /// The groups that require one of their arguments.
     pub(crate) required_groups: &'static [&'static str],
-    /// Its subcommands; empty if it has none.
     pub(crate) commands: &'static [Command],
-    /// Whether it has a table that `--json` can print.
+    /// Whether the tool accepts `--json`.
     pub(crate) json: bool,
 }
 
-/// Why there are no arguments.
+/// Why parsing returned no arguments.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum ParseExit {
-    /// The help was asked for, and printed.
+    /// The help was requested and has been printed.
     Help,
-    /// What is wrong.
-    Wrong(String),
+    /// An error message.
+    Invalid(String),
+    /// The words that match no argument.
+    Unrecognized(String),
+}
+
+impl fmt::Display for ParseExit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ParseExit::Help => f.write_str("help"),
+            ParseExit::Invalid(message) => f.write_str(message),
+            ParseExit::Unrecognized(words) => write!(f, "unrecognized arguments: '{words}'"),
+        }
+    }
 }
 
 const HELP: Arg = switch(&["-h", "--help"], "Print this help.");
 const JSON: Arg = switch(&["--json"], "Print tables as JSON.");
 
-/// The arguments of a tool, read.
+/// A parsed command line.
 #[derive(Debug, Default)]
 pub(crate) struct Arguments {
     /// The subcommand.
@@ -168,27 +164,24 @@ pub(crate) struct Arguments {
 }
 
 impl Arguments {
-    /// Whether the argument is there, by its first name.
+    /// Whether the argument is present. `name` is its first name.
     pub(crate) fn has(&self, name: &str) -> bool {
         self.values.contains_key(name)
     }
 
-    /// Its value.
     pub(crate) fn text(&self, name: &str) -> Option<&str> {
         self.values.get(name)?.last().map(String::as_str)
     }
 
-    /// All its values.
     pub(crate) fn all(&self, name: &str) -> &[String] {
         self.values.get(name).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// Its value as a number; its kind was checked when it was read.
+    /// The value as a number. Parsing has checked its type.
     pub(crate) fn number<T: std::str::FromStr>(&self, name: &str) -> Option<T> {
         self.text(name)?.trim().parse().ok()
     }
 
-    /// Whether tables are wanted as JSON.
     pub(crate) fn json(&self) -> bool {
         self.has("--json")
     }
@@ -196,68 +189,78 @@ impl Arguments {
 
 struct ParseState<'a> {
     words: std::iter::Peekable<std::slice::Iter<'a, String>>,
-    only_words: bool,
+    is_after_separator: bool,
     found: Arguments,
-    /// The complaint of the outermost parser that misses something; everything else that is wrong goes first.
+    /// The error for a missing argument, from the outermost parser. Any other error takes precedence.
     missing: Option<String>,
 }
 
 impl Parser {
-    /// Reads a command line.
     pub(crate) fn parse(&self, words: &[String]) -> Result<Arguments, ParseExit> {
-        let mut reading = ParseState {
+        let mut state = ParseState {
             words: words.iter().peekable(),
-            only_words: false,
+            is_after_separator: false,
             found: Arguments::default(),
             missing: None,
         };
-        let args = self.common(self.args);
-        let rest = reading.read(&args, self, None)?;
+        let args = self.with_common_args(self.args);
+        let rest = state.read(&args, self, None)?;
         if let Some(word) = rest {
             if self.commands.is_empty() {
-                return Err(reading.unrecognized(&word));
+                return Err(state.unrecognized(&word));
             }
-            reading.settle(&args, self.required_groups);
+            state.check_required(&args, self.required_groups);
             let Some(command) = self.commands.iter().find(|command| command.name == word) else {
                 let names: Vec<String> = self.commands.iter().map(|command| format!("'{}'", command.name)).collect();
-                return Err(ParseExit::Wrong(format!("invalid choice: '{word}' (choose from {})", names.join(", "))));
+                return Err(ParseExit::Invalid(format!("invalid choice: '{word}' (choose from {})", names.join(", "))));
             };
-            reading.found.command = Some(command.name);
-            let args = self.common(command.args);
-            if let Some(word) = reading.read(&args, self, Some(command))? {
-                return Err(reading.unrecognized(&word));
+            state.found.command = Some(command.name);
+            let args = self.with_common_args(command.args);
+            if let Some(word) = state.read(&args, self, Some(command))? {
+                return Err(state.unrecognized(&word));
             }
-            reading.settle(&args, self.required_groups);
+            state.check_required(&args, self.required_groups);
         } else if self.commands.is_empty() {
-            reading.settle(&args, self.required_groups);
+            state.check_required(&args, self.required_groups);
         } else {
-            return Err(ParseExit::Wrong("too few arguments".to_owned()));
+            return Err(ParseExit::Invalid("too few arguments".to_owned()));
         }
-        reading.missing.map_or(Ok(reading.found), |missing| Err(ParseExit::Wrong(missing)))
+        state.missing.map_or(Ok(state.found), |missing| Err(ParseExit::Invalid(missing)))
     }
 
-    fn common(&self, args: &[Arg]) -> Vec<Arg> {
+    fn with_common_args(&self, args: &[Arg]) -> Vec<Arg> {
         let json = self.json.then_some(JSON);
         [HELP].into_iter().chain(args.iter().copied()).chain(json).collect()
     }
 
-    /// `handleError`: the usage and the complaint on standard error.
-    pub(crate) fn complain(&self, complaint: &str) {
-        complain(self.usage(None));
-        complain(format!("{}: error: {complaint}", self.prog));
-        let unknown = complaint.strip_prefix("unrecognized arguments: '").and_then(|rest| rest.strip_suffix('\''));
-        if let Some(unknown) = unknown.filter(|unknown| unknown.starts_with("--"))
-            && let Some(near) = self.near(unknown)
-        {
-            complain(format!("Did you mean {near}?"));
-        }
+    /// `handleError`: prints the usage and the message to standard error.
+    pub(crate) fn print_error(&self, message: &str) {
+        print_error(self.usage(None));
+        print_error(format!("{}: error: {message}", self.prog));
     }
 
-    fn near(&self, unknown: &str) -> Option<&'static str> {
+    /// Like [`Parser::parse`], but prints errors and returns the exit code. That is `help_code` after `--help`.
+    pub(crate) fn parse_or_exit(&self, words: &[String], help_code: u8) -> Result<Arguments, u8> {
+        self.parse(words).map_err(|exit| {
+            if exit == ParseExit::Help {
+                return help_code;
+            }
+            self.print_error(&exit.to_string());
+            if let ParseExit::Unrecognized(unknown) = &exit
+                && unknown.starts_with("--")
+                && let Some(option) = self.closest_option(unknown)
+            {
+                print_error(format!("Did you mean {option}?"));
+            }
+            1
+        })
+    }
+
+    fn closest_option(&self, unknown: &str) -> Option<&'static str> {
         let args = self.args.iter().chain(self.commands.iter().flat_map(|command| command.args));
         let names = args.flat_map(|arg| arg.names).copied();
-        let (away, name) = names.map(|name| (crate::args::options::distance(unknown, name), name)).min()?;
-        (away <= (unknown.len() / 3).max(1)).then_some(name)
+        let (distance, name) = names.map(|name| (crate::args::options::distance(unknown, name), name)).min()?;
+        (distance <= (unknown.len() / 3).max(1)).then_some(name)
     }
 
     fn usage(&self, command: Option<&Command>) -> String {
@@ -273,23 +276,27 @@ impl Parser {
 
     /// Prints the help of the tool or of one of its commands.
     pub(crate) fn help(&self, command: Option<&Command>) {
-        say(format_args!("{}\n\n{}\n", self.usage(command), command.map_or(self.about, |command| command.about)));
-        for arg in self.common(command.map_or(self.args, |command| command.args)) {
+        print_line(format_args!(
+            "{}\n\n{}\n",
+            self.usage(command),
+            command.map_or(self.about, |command| command.about)
+        ));
+        for arg in self.with_common_args(command.map_or(self.args, |command| command.args)) {
             let value = match arg.takes {
                 Arity::Nothing => "",
                 Arity::One | Arity::Each => " <value>",
                 Arity::Many => " <value> ...",
             };
-            say(format_args!("  {}{value}\n      {}", arg.names.join(", "), arg.about));
+            print_line(format_args!("  {}{value}\n      {}", arg.names.join(", "), arg.about));
         }
         if command.is_none() {
             for command in self.commands {
-                say(format_args!("  {}\n      {}", command.name, command.about));
+                print_line(format_args!("  {}\n      {}", command.name, command.about));
             }
         }
     }
 
-    /// (name, whether a value follows, what it does) of everything that may stand on the command line, for completions.
+    /// For completions: the name of each option, whether it takes a value, and its help text.
     pub(crate) fn words(&self) -> Vec<(&'static str, bool, &'static str)> {
         let all = self.args.iter().chain(self.commands.iter().flat_map(|command| command.args));
         let mut words: BTreeMap<&str, (&'static str, bool, &'static str)> = BTreeMap::new();
@@ -303,41 +310,43 @@ impl Parser {
 
 impl ParseState<'_> {
     fn is_flag(&self, word: &str) -> bool {
-        // What looks like a negative number is a value.
-        !self.only_words && word.len() > 1 && word.starts_with('-') && word.parse::<f64>().is_err()
+        // A negative number is a value.
+        !self.is_after_separator && word.len() > 1 && word.starts_with('-') && word.parse::<f64>().is_err()
     }
 
     fn unrecognized(&self, word: &str) -> ParseExit {
         let rest: Vec<String> = std::iter::once(word.to_owned()).chain(self.words.clone().cloned()).collect();
-        ParseExit::Wrong(format!("unrecognized arguments: '{}'", rest.join(" ")))
+        ParseExit::Unrecognized(rest.join(" "))
     }
 
-    /// Reads arguments up to the first word that belongs to none; that word.
+    /// Parses arguments up to the first positional word, and returns that word.
     fn read(&mut self, args: &[Arg], parser: &Parser, command: Option<&Command>) -> Result<Option<String>, ParseExit> {
-        let mut of_group: BTreeMap<&str, Arg> = BTreeMap::new();
+        let mut in_group: BTreeMap<&str, Arg> = BTreeMap::new();
         while let Some(word) = self.words.next() {
-            if word == "--" && !self.only_words {
-                self.only_words = true;
+            if word == "--" && !self.is_after_separator {
+                self.is_after_separator = true;
                 continue;
             }
             if !self.is_flag(word) {
                 return Ok(Some(word.clone()));
             }
+
             let (name, attached) = match word.split_once('=') {
                 Some((name, value)) => (name, Some(value.to_owned())),
                 None => (word.as_str(), None),
             };
             let Some((arg, attached)) = find(args, name, attached, word)? else {
-                return Err(ParseExit::Wrong(format!("unrecognized arguments: '{word}'")));
+                return Err(ParseExit::Unrecognized(word.clone()));
             };
             if arg.names == HELP.names {
                 parser.help(command);
                 return Err(ParseExit::Help);
             }
+
             if let Some(group) = arg.group {
-                let first = of_group.entry(group).or_insert(arg);
+                let first = in_group.entry(group).or_insert(arg);
                 if first.names != arg.names {
-                    return Err(ParseExit::Wrong(format!(
+                    return Err(ParseExit::Invalid(format!(
                         "argument {}: not allowed with argument {}",
                         arg.title(),
                         first.title()
@@ -353,15 +362,19 @@ impl ParseState<'_> {
         let mut values = Vec::new();
         if arg.takes == Arity::Nothing {
             if let Some(value) = attached {
-                return Err(ParseExit::Wrong(format!("argument {}: ignore implicit argument '{value}'", arg.title())));
+                return Err(ParseExit::Invalid(format!(
+                    "argument {}: ignore implicit argument '{value}'",
+                    arg.title()
+                )));
             }
         } else {
-            let most = if arg.takes == Arity::Many { usize::MAX } else { 1 };
-            let embedded = attached.is_some();
+            let values_max = if arg.takes == Arity::Many { usize::MAX } else { 1 };
+            let is_attached = attached.is_some();
             values.extend(attached);
-            while !embedded && values.len() < most {
+            while !is_attached && values.len() < values_max {
                 let next = self.words.peek().map(|word| (*word).clone());
-                let Some(next) = next.filter(|next| !self.is_flag(next) && (next != "--" || self.only_words)) else {
+                let Some(next) = next.filter(|next| !self.is_flag(next) && (next != "--" || self.is_after_separator))
+                else {
                     break;
                 };
                 self.words.next();
@@ -369,10 +382,11 @@ impl ParseState<'_> {
             }
             if values.is_empty() {
                 let how_many = if arg.takes == Arity::Many { "1 argument(s)" } else { "one argument" };
-                return Err(ParseExit::Wrong(format!("argument {}: expected {how_many}", arg.title())));
+                return Err(ParseExit::Invalid(format!("argument {}: expected {how_many}", arg.title())));
             }
-            values.iter().try_for_each(|value| arg.check(value)).map_err(ParseExit::Wrong)?;
+            values.iter().try_for_each(|value| arg.check(value)).map_err(ParseExit::Invalid)?;
         }
+
         let slot = self.found.values.entry(arg.names[0]).or_default();
         if arg.takes != Arity::Each {
             slot.clear();
@@ -381,8 +395,8 @@ impl ParseState<'_> {
         Ok(())
     }
 
-    /// Remembers what is missing; of several the last argument, then the last group.
-    fn settle(&mut self, args: &[Arg], groups: &[&str]) {
+    /// Records a missing required argument: the last one, or else the last required group.
+    fn check_required(&mut self, args: &[Arg], groups: &[&str]) {
         if self.missing.is_some() {
             return;
         }
@@ -392,10 +406,10 @@ impl ParseState<'_> {
             return;
         }
         for group in groups {
-            let of_group: Vec<&Arg> = args.iter().filter(|arg| arg.group == Some(group)).collect();
-            // A group may be the tool's or its commands' own.
-            if !of_group.is_empty() && !of_group.iter().any(|arg| self.found.has(arg.names[0])) {
-                let names: String = of_group.iter().map(|arg| format!("{} ", arg.title())).collect();
+            let in_group: Vec<&Arg> = args.iter().filter(|arg| arg.group == Some(group)).collect();
+            // A group belongs either to the tool or to its subcommands.
+            if !in_group.is_empty() && !in_group.iter().any(|arg| self.found.has(arg.names[0])) {
+                let names: String = in_group.iter().map(|arg| format!("{} ", arg.title())).collect();
                 self.missing = Some(format!("one of the arguments {names}is required"));
             }
         }
@@ -404,20 +418,20 @@ impl ParseState<'_> {
 
 type OptionMatch = Option<(Arg, Option<String>)>;
 
-/// The argument of this name, of which it is the only prefix, or of this letter with its value attached.
+/// Finds an argument by its exact name, by a unique prefix, or by its short name with an attached value.
 fn find(args: &[Arg], name: &str, attached: Option<String>, word: &str) -> Result<OptionMatch, ParseExit> {
     let exact = args.iter().find(|arg| arg.names.contains(&name));
     if let Some(arg) = exact {
         return Ok(Some((*arg, attached)));
     }
     let names: BTreeSet<&str> = args.iter().flat_map(|arg| arg.names).copied().collect();
-    let near: Vec<&str> = names.iter().copied().filter(|known| known.starts_with(name)).collect();
-    match near.as_slice() {
+    let candidates: Vec<&str> = names.iter().copied().filter(|known| known.starts_with(name)).collect();
+    match candidates.as_slice() {
         [] => {}
         [only] => return Ok(args.iter().find(|arg| arg.names.contains(only)).map(|arg| (*arg, attached))),
         several => {
             let several = several.join(", ");
-            return Err(ParseExit::Wrong(format!("ambiguous option: {name} could match {several}")));
+            return Err(ParseExit::Invalid(format!("ambiguous option: {name} could match {several}")));
         }
     }
     if name.starts_with("--") {

@@ -1,18 +1,20 @@
-//! Options as joptsimple reads them, which most of Kafka's tools do: `--name value`, `--name=value`, one dash for two, words
-//! that belong to no option allowed and ignored, no abbreviations, and its complaints word for word.
+//! Parses options as joptsimple does, which most of Kafka's tools use: `--name value` or `--name=value`, with one or
+//! two dashes and without abbreviations. Other words are allowed and ignored. Error messages are joptsimple's.
 
 use std::collections::BTreeMap;
 
-use crate::failure::{JavaException, ToolExit};
+use andiron_java::hash::in_hash_order;
 
-/// Whether an option has a value.
+use crate::failure::{JavaException, ToolExit};
+use crate::print::{print_error, print_line};
+
+/// Whether an option takes a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Arity {
-    /// None.
     Nothing,
-    /// One; what it is, for the help.
+    /// A required value, with its placeholder in the help.
     Value(&'static str),
-    /// One or none; what it is, for the help.
+    /// An optional value, with its placeholder in the help.
     MaybeValue(&'static str),
 }
 
@@ -21,13 +23,12 @@ pub(crate) enum Arity {
 pub(crate) struct Flag {
     /// The name, without dashes.
     pub(crate) name: &'static str,
-    /// Its value.
     pub(crate) takes: Arity,
-    /// What it does, for the help.
+    /// The help text.
     pub(crate) about: &'static str,
-    /// Whether joptsimple itself insists on it (`required()`).
+    /// Whether joptsimple itself requires the option (`required()`).
     pub(crate) required: bool,
-    /// Options of which at least one must be there for this one to be allowed (`availableIf`); empty for no such rule.
+    /// The option is allowed only together with one of these (`availableIf`). Empty means no restriction.
     pub(crate) only_with: &'static [&'static str],
 }
 
@@ -36,12 +37,12 @@ pub(crate) const fn flag(name: &'static str, about: &'static str) -> Flag {
     Flag { name, takes: Arity::Nothing, about, required: false, only_with: &[] }
 }
 
-/// An option with a value.
+/// An option with a required value.
 pub(crate) const fn value(name: &'static str, what: &'static str, about: &'static str) -> Flag {
     Flag { name, takes: Arity::Value(what), about, required: false, only_with: &[] }
 }
 
-/// An option with a value that may be left out.
+/// An option with an optional value.
 pub(crate) const fn maybe_value(name: &'static str, what: &'static str, about: &'static str) -> Flag {
     Flag { name, takes: Arity::MaybeValue(what), about, required: false, only_with: &[] }
 }
@@ -61,13 +62,12 @@ impl Flag {
 /// The options of one tool.
 #[derive(Debug)]
 pub(crate) struct ToolSpec {
-    /// The tool's name.
     pub(crate) tool: &'static str,
-    /// One sentence on what it does; shown when it is called without a word, and above the help.
+    /// The description, shown above the help and when the tool is called without arguments.
     pub(crate) about: &'static str,
-    /// Its own options; `--help`, `--version` and `--json` are added.
+    /// The tool's own options, without `--help`, `--version` and `--json`.
     pub(crate) flags: &'static [Flag],
-    /// Whether it has a table that `--json` can print.
+    /// Whether the tool accepts `--json`.
     pub(crate) json: bool,
 }
 
@@ -86,7 +86,7 @@ impl ToolSpec {
         self.all().find(|flag| flag.name == name)
     }
 
-    /// The help, in our own words.
+    /// The help text, which is Andiron's own.
     pub(crate) fn help(&self) -> String {
         let head = |flag: &Flag| match flag.takes {
             Arity::Nothing => format!("  --{}", flag.name),
@@ -104,41 +104,46 @@ impl ToolSpec {
         text
     }
 
-    /// Reads a command line. `--help`, `--version` and an empty line are for [`ToolSpec::begin`].
+    /// Parses a command line. [`ToolSpec::handle_help_and_version`] handles `--help`, `--version` and an empty command
+    /// line.
     pub(crate) fn parse(&'static self, args: &[String]) -> Result<ParsedArgs, JavaException> {
-        let mut given =
-            ParsedArgs { spec: self, seen: BTreeMap::new(), order: Vec::new(), rest: Vec::new(), words: args.len() };
+        let mut opts = ParsedArgs {
+            spec: self,
+            seen: BTreeMap::new(),
+            order: Vec::new(),
+            rest: Vec::new(),
+            word_count: args.len(),
+        };
         let mut args = args.iter().peekable();
-        let mut only_rest = false;
+        let mut is_after_separator = false;
         while let Some(word) = args.next() {
-            let dashes = if only_rest { 0 } else { dashes(word) };
-            if word == "--" && !only_rest {
-                only_rest = true;
+            let dashes = if is_after_separator { 0 } else { dashes(word) };
+            if word == "--" && !is_after_separator {
+                is_after_separator = true;
                 continue;
             }
             if dashes == 0 {
-                given.rest.push(word.clone());
+                opts.rest.push(word.clone());
                 continue;
             }
+
             let body = &word[dashes..];
             let (name, attached) = match body.split_once('=') {
                 Some((name, value)) => (name, Some(value.to_owned())),
                 None => (body, None),
             };
             let Some(flag) = self.find(name) else {
-                // One dash and no such option: joptsimple takes the letters one by one and trips over the first.
+                // After a single dash, joptsimple reads an unknown name as short options and rejects the first.
                 let first = if dashes == 1 {
                     body.chars().next().map(String::from).unwrap_or_default()
                 } else {
                     name.to_owned()
                 };
-                return Err(JavaException::new(
-                    "joptsimple.UnrecognizedOptionException",
-                    format!("{first} is not a recognized option"),
-                ));
+                return Err(self.unrecognized(&first));
             };
-            given.order.push(flag.name);
-            let values = given.seen.entry(flag.name).or_default();
+            opts.order.push(flag.name);
+            let values = opts.seen.entry(flag.name).or_default();
+
             match flag.takes {
                 Arity::Nothing => {}
                 Arity::Value(_) => match attached.or_else(|| args.next().cloned()) {
@@ -161,59 +166,65 @@ impl ToolSpec {
                 }
             }
         }
-        given.check()?;
-        Ok(given)
+        opts.check()?;
+        Ok(opts)
     }
 
-    /// What `CommandLineUtils.maybePrintHelpOrVersion` does: no words or `--help` end with the help, `--version` with the
-    /// version.
-    pub(crate) fn begin(&self, given: &ParsedArgs) -> Result<(), ToolExit> {
-        if given.words == 0 || given.has("help") {
+    /// `CommandLineUtils.maybePrintHelpOrVersion`: exits with the help if there are no arguments or `--help`, and with
+    /// the version on `--version`.
+    pub(crate) fn handle_help_and_version(&self, opts: &ParsedArgs) -> Result<(), ToolExit> {
+        if opts.word_count == 0 || opts.has("help") {
             return Err(ToolExit::Usage(self.about.to_owned()));
         }
-        if given.has("version") {
-            crate::print::say(crate::KAFKA_VERSION);
+        if opts.has("version") {
+            print_line(crate::KAFKA_VERSION);
             return Err(ToolExit::Exit(0));
         }
         Ok(())
     }
 
-    /// Turns a tool's outcome into its exit code; `report` tells of an exception as this tool does.
+    /// Turns a tool's outcome into its exit code. `report` prints an exception in the tool's own format.
     pub(crate) fn end(&self, outcome: Result<(), ToolExit>, report: impl FnOnce(&JavaException) -> u8) -> u8 {
         match outcome {
             Ok(()) => 0,
             Err(ToolExit::Exit(code)) => code,
-            Err(ToolExit::Usage(sentence)) => self.usage(&sentence),
-            Err(ToolExit::Exception(thrown)) => {
-                let code = report(&thrown);
-                self.suggest(thrown.text());
+            Err(ToolExit::Usage(message)) => self.usage(&message),
+            Err(ToolExit::Exception(exception)) => {
+                let code = report(&exception);
+                if let Some(option) = exception.closest_option {
+                    print_error(format!("Did you mean --{option}?"));
+                }
                 code
             }
         }
     }
 
-    /// `CommandLineUtils.printUsageAndExit`: the sentence, the help, and the exit code. The option that was perhaps meant
-    /// by one that is none stands below.
-    pub(crate) fn usage(&self, sentence: &str) -> u8 {
-        crate::print::complain(sentence);
-        crate::print::complain(self.help());
-        self.suggest(sentence);
+    /// `CommandLineUtils.printUsageAndExit`: prints the message and the help, and returns the exit code.
+    pub(crate) fn usage(&self, message: &str) -> u8 {
+        print_error(message);
+        print_error(self.help());
         1
     }
 
-    /// After the complaint of an unknown option: what was perhaps meant.
-    pub(crate) fn suggest(&self, complaint: &str) {
-        let Some(unknown) = complaint.strip_suffix(" is not a recognized option") else { return };
-        let near = self.all().map(|flag| (distance(unknown, flag.name), flag.name)).min();
-        if let Some((away, name)) = near
-            && away <= (unknown.chars().count() / 3).max(1)
-        {
-            crate::print::complain(format!("Did you mean --{name}?"));
+    /// Like [`ToolSpec::parse`], for the tools that report invalid options with the help.
+    pub(crate) fn parse_or_usage(&'static self, args: &[String]) -> Result<ParsedArgs, ToolExit> {
+        self.parse(args).map_err(|exception| {
+            ToolExit::Exit(self.end(Err(exception.into()), |exception| self.usage(exception.text())))
+        })
+    }
+
+    fn unrecognized(&self, name: &str) -> JavaException {
+        let closest = self.all().map(|flag| (distance(name, flag.name), flag.name)).min();
+        let closest = closest.filter(|(distance, _)| *distance <= (name.chars().count() / 3).max(1));
+        let message = format!("{name} is not a recognized option");
+        JavaException {
+            closest_option: closest.map(|(_, option)| option),
+            ..JavaException::new("joptsimple.UnrecognizedOptionException", message)
         }
     }
 }
 
-/// Wider option columns than this put their text on the next line.
+/// The help text of a wider option begins on the next line.
 const HELP_COLUMN_MAX: usize = 38;
 
 fn dashes(word: &str) -> usize {
@@ -226,7 +237,7 @@ fn dashes(word: &str) -> usize {
     }
 }
 
-/// How many letters must be put in, taken out or exchanged to make one word of the other.
+/// The Levenshtein distance.
 pub(crate) fn distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();
@@ -245,11 +256,11 @@ pub(crate) fn distance(a: &str, b: &str) -> usize {
     row[b.len()]
 }
 
-/// The value of an option that is no number.
+/// The exception for an option whose value is not a number.
 pub(crate) fn unreadable(name: &str, text: &str) -> JavaException {
-    let why = JavaException::new("java.lang.NumberFormatException", format!("For input string: \"{text}\""));
+    let cause = JavaException::number_format(text);
     JavaException {
-        cause: Some(Box::new(why.within("joptsimple.internal.ReflectionException"))),
+        cause: Some(Box::new(cause.wrapped_in("joptsimple.internal.ReflectionException"))),
         ..JavaException::new(
             "joptsimple.OptionArgumentConversionException",
             format!("Cannot parse argument '{text}' of option {name}"),
@@ -257,14 +268,14 @@ pub(crate) fn unreadable(name: &str, text: &str) -> JavaException {
     }
 }
 
-/// A command line that was read.
+/// A parsed command line.
 #[derive(Debug)]
 pub(crate) struct ParsedArgs {
     spec: &'static ToolSpec,
     seen: BTreeMap<&'static str, Vec<String>>,
     order: Vec<&'static str>,
     rest: Vec<String>,
-    words: usize,
+    word_count: usize,
 }
 
 impl ParsedArgs {
@@ -275,31 +286,29 @@ impl ParsedArgs {
         let names = |names: Vec<&'static str>| names.join(", ");
         let missing: Vec<&str> = self.spec.all().filter(|f| f.required && !self.has(f.name)).map(|f| f.name).collect();
         if !missing.is_empty() {
-            let message = format!("Missing required option(s) [{}]", names(andiron_java::hash::in_hash_order(missing)));
+            let message = format!("Missing required option(s) [{}]", names(in_hash_order(missing)));
             return Err(JavaException::new("joptsimple.MissingRequiredOptionsException", message));
         }
-        let lonely = |f: &Flag| self.has(f.name) && !f.only_with.is_empty() && !self.any(f.only_with);
-        let lonely: Vec<&str> = self.spec.all().filter(lonely).map(|f| f.name).collect();
-        if !lonely.is_empty() {
+        let unavailable = |f: &Flag| self.has(f.name) && !f.only_with.is_empty() && !self.any(f.only_with);
+        let unavailable: Vec<&str> = self.spec.all().filter(unavailable).map(|f| f.name).collect();
+        if !unavailable.is_empty() {
             let message =
-                format!("Option(s) [{}] are unavailable given other options on the command line", names(lonely));
+                format!("Option(s) [{}] are unavailable given other options on the command line", names(unavailable));
             return Err(JavaException::new("joptsimple.UnavailableOptionException", message));
         }
         Ok(())
     }
 
-    /// Whether the option is there.
     pub(crate) fn has(&self, name: &str) -> bool {
         debug_assert!(self.spec.find(name).is_some() || name == "json", "{} has no --{name}", self.spec.tool);
         self.seen.contains_key(name)
     }
 
-    /// Whether one of them is there.
     pub(crate) fn any(&self, names: &[&str]) -> bool {
         names.iter().any(|name| self.has(name))
     }
 
-    /// How many of them are there.
+    /// How many of the options are present.
     pub(crate) fn count(&self, names: &[&str]) -> usize {
         names.iter().filter(|name| self.has(name)).count()
     }
@@ -309,7 +318,7 @@ impl ParsedArgs {
         self.seen.get(name).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// The value of an option; two of them are one too many.
+    /// The value of an option. Fails if there are several.
     pub(crate) fn one(&self, name: &str) -> Result<Option<&str>, JavaException> {
         match self.all(name) {
             [] => Ok(None),
@@ -335,17 +344,16 @@ impl ParsedArgs {
         self.number(name)
     }
 
-    /// Those of the options that are there, each as often as it is, in the order of the command line.
+    /// Every occurrence of the options, in the order of the command line.
     pub(crate) fn in_order(&self, names: &[&str]) -> Vec<&'static str> {
         self.order.iter().copied().filter(|name| names.contains(name)).collect()
     }
 
-    /// The words that belong to no option.
+    /// The positional arguments.
     pub(crate) fn rest(&self) -> &[String] {
         &self.rest
     }
 
-    /// Whether tables are wanted as JSON.
     pub(crate) fn json(&self) -> bool {
         self.has("json")
     }
@@ -358,7 +366,7 @@ impl ParsedArgs {
         }
     }
 
-    /// `CommandLineUtils.checkInvalidArgs`: with the one there, none of the others.
+    /// `CommandLineUtils.checkInvalidArgs`: fails if `used` is present together with one of `others`.
     pub(crate) fn forbid(&self, used: &str, others: &[&str]) -> Result<(), ToolExit> {
         match others.iter().find(|other| **other != used && self.has(other)) {
             Some(other) if self.has(used) => {

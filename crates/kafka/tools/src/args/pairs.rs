@@ -1,6 +1,6 @@
-//! `name=value` on the command line, and options that stand for properties (`CommandLineUtils`, `ToolsUtils`).
+//! `name=value` pairs on the command line, and options that set properties (`CommandLineUtils`, `ToolsUtils`).
 
-use crate::clients::session::with;
+use crate::clients::session::{with, with_default};
 
 /// `parseKeyValueArgs`: a name without a value has an empty one.
 pub(crate) fn key_values(words: &[String]) -> Vec<(String, String)> {
@@ -11,7 +11,12 @@ pub(crate) fn key_values(words: &[String]) -> Vec<(String, String)> {
     words.iter().map(pair).collect()
 }
 
-/// `maybeMergeOptions`: an option that is given stands over the property, its default only where there is none.
-pub(crate) fn merge(properties: Vec<(String, String)>, name: &str, given: bool, value: &str) -> Vec<(String, String)> {
-    if given || !properties.iter().any(|(known, _)| known == name) { with(properties, name, value) } else { properties }
+/// `maybeMergeOptions`: an explicit option overrides the property; its default applies only if the property is absent.
+pub(crate) fn merge(
+    properties: Vec<(String, String)>,
+    name: &str,
+    is_explicit: bool,
+    value: &str,
+) -> Vec<(String, String)> {
+    if is_explicit { with(properties, name, value) } else { with_default(properties, name, value) }
 }

@@ -1,25 +1,24 @@
-//! Consuming tools: a consumer from properties, with the complaints of Java's.
+//! Creates consumers from properties, and maps their errors to Java's exceptions.
 
 use std::time::Duration;
 
 use andiron_client::{Client, ClientConfig, CommitError, Consumer, ConsumerError, FetchError};
 
-use crate::clients::sending::constructing;
+use crate::clients::sending::construction_exception;
 use crate::failure::{ILLEGAL_ARGUMENT, JavaException};
 
-/// How long a consumer may take to leave.
-const CLOSE: Duration = Duration::from_secs(30);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 const KAFKA: &str = "org.apache.kafka.common.KafkaException";
 
 /// `new KafkaConsumer(properties)`. Must be called within a runtime.
 pub(crate) fn consumer(properties: Vec<(String, String)>) -> Result<Consumer, JavaException> {
-    let made = ClientConfig::from_properties(properties).and_then(|config| Client::new(config).consumer());
-    made.map_err(|error| constructing(error, "Failed to construct kafka consumer"))
+    let created = ClientConfig::from_properties(properties).and_then(|config| Client::new(config).consumer());
+    created.map_err(|error| construction_exception(error, "Failed to construct kafka consumer"))
 }
 
 /// Closes the consumer. A failed final commit is ignored, as in Java.
 pub(crate) async fn close(consumer: Consumer) {
-    let _ = consumer.close(CLOSE).await;
+    let _ = consumer.close(CLOSE_TIMEOUT).await;
 }
 
 impl From<ConsumerError> for JavaException {
@@ -33,7 +32,7 @@ impl From<ConsumerError> for JavaException {
             ConsumerError::NoOffset { .. } => "org.apache.kafka.clients.consumer.NoOffsetForPartitionException",
             ConsumerError::OffsetOutOfRange { .. } => "org.apache.kafka.clients.consumer.OffsetOutOfRangeException",
             ConsumerError::LogTruncation { .. } => "org.apache.kafka.clients.consumer.LogTruncationException",
-            ConsumerError::Group { code, message } => return JavaException::of(*code, message),
+            ConsumerError::Group { code, message } => return JavaException::from_code(*code, message),
             ConsumerError::Commit(CommitError::NotAMember) => "org.apache.kafka.clients.consumer.CommitFailedException",
             ConsumerError::Commit(CommitError::Rebalancing) => {
                 "org.apache.kafka.common.errors.RebalanceInProgressException"
@@ -43,7 +42,7 @@ impl From<ConsumerError> for JavaException {
             }
             ConsumerError::Metadata(error) => return error.clone().into(),
             ConsumerError::ListOffsets(error) => return error.clone().into(),
-            ConsumerError::Fetch(FetchError::Refused { code, .. }) => return JavaException::of(*code, ""),
+            ConsumerError::Fetch(FetchError::Refused { code, .. }) => return JavaException::from_code(*code, ""),
             ConsumerError::TimedOut { .. } => "org.apache.kafka.common.errors.TimeoutException",
             ConsumerError::Commit(_) | ConsumerError::Fetch(_) => KAFKA,
         };

@@ -1,4 +1,4 @@
-//! What Java's client warns of while a tool runs, above all brokers that cannot be reached: on standard error, as log4j has it.
+//! Prints the client's network warnings, such as unreachable brokers, to standard error in the format of log4j.
 
 use std::fmt::Debug;
 
@@ -11,7 +11,7 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 
 use crate::print::{log_error, log_warn};
 
-/// Shows the network layer's warnings and errors from now on, and nothing else of what the program logs.
+/// Installs a subscriber that prints the warnings and errors of the network layer, and no other events.
 pub fn begin() {
     tracing_subscriber::registry().with(NetworkLog).init();
 }

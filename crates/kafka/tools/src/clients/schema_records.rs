@@ -15,9 +15,10 @@ type Properties = BTreeMap<String, String>;
 /// A client whose properties may have the prefix `schema.registry.`. In the properties of a Kafka client, `ssl.*` without the
 /// prefix is for the brokers.
 pub(crate) fn connect(url: &str, properties: &BTreeMap<String, String>) -> Result<RegistryClient, RegistryError> {
-    let is_kafkas = ["bootstrap.servers", "security.protocol"].iter().any(|name| properties.contains_key(*name));
+    let is_for_kafka_client =
+        ["bootstrap.servers", "security.protocol"].iter().any(|name| properties.contains_key(*name));
     let client = RegistryClient::new(url, |name| {
-        let bare = properties.get(name).filter(|_| !(is_kafkas && name.starts_with("ssl.")));
+        let bare = properties.get(name).filter(|_| !(is_for_kafka_client && name.starts_with("ssl.")));
         properties.get(&format!("schema.registry.{name}")).or(bare).cloned()
     })?;
     Ok(client.with_headers(properties.iter().map(|(name, value)| (name.as_str(), value.as_str()))))
@@ -31,7 +32,7 @@ pub(crate) fn serialization_error(error: impl Into<anyhow::Error>) -> JavaExcept
 /// Fails at once if the registry cannot be reached or refuses the credentials, before any offset is committed.
 pub(crate) fn decoder(url: &str, properties: &Properties) -> Result<RecordDecoder, JavaException> {
     let client = connect(url, properties).map_err(serialization_error)?;
-    // Unknown ids are remembered for a while.
+    // The client for keys caches unknown ids for a few seconds.
     let mut for_keys = properties.clone();
     for_keys.entry("missing.id.cache.ttl.sec".to_owned()).or_insert_with(|| "5".to_owned());
     let key_client = connect(url, &for_keys).map_err(serialization_error)?;
@@ -42,7 +43,8 @@ pub(crate) fn decoder(url: &str, properties: &Properties) -> Result<RecordDecode
     }
 }
 
-/// By the schema that the properties give, else by the latest of the topic's subject. None for keys that have neither.
+/// The encoder for the schema that the properties name, or else for the latest schema of the topic's subject. `None`
+/// for keys that have neither.
 pub(crate) fn encoder(
     url: &str,
     properties: &Properties,
@@ -82,12 +84,13 @@ pub(crate) fn encoder(
         schema.references = references
             .with_context(|| format!("{prefix}.refs is a JSON array of objects with name, subject and version"))?;
     }
+
     let codec = codec(&client, &subject, &schema)?;
-    let registers =
+    let auto_register =
         properties.get("auto.register.schemas").is_none_or(|value| value.trim().eq_ignore_ascii_case("true"));
     let id = match id {
         Some(id) => id,
-        None => client.id_for_writing(&subject, &schema, registers, false, setting)?,
+        None => client.id_for_writing(&subject, &schema, auto_register, false, setting)?,
     };
     Ok(Some(RecordEncoder { id, codec, message: property("schema.full.name").map(str::to_owned) }))
 }

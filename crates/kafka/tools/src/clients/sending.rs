@@ -1,5 +1,4 @@
-//! Producing tools: a producer from properties with the complaints of Java's, and what becomes of records that are on their
-//! way.
+//! Creates producers from properties, maps their errors to Java's exceptions, and tracks records in flight.
 
 use std::collections::VecDeque;
 
@@ -10,27 +9,26 @@ use andiron_client::{
 
 use crate::failure::JavaException;
 
-/// Threads for the client of a tool that measures.
+/// The runtime's threads in performance tests.
 const CLIENT_THREADS: usize = 2;
 
 const TIMEOUT: &str = "org.apache.kafka.common.errors.TimeoutException";
 
-/// Runs a tool's asynchronous part where the client's tasks have threads of their own: a loop that only sends does not
-/// wait for them.
+/// Runs a future on a multi-threaded runtime, so that a send loop does not wait for the client's tasks.
 pub(crate) fn block_on_threads<T>(work: impl Future<Output = T>) -> Result<T, JavaException> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(CLIENT_THREADS).enable_all().build();
-    let runtime = runtime.map_err(|error| JavaException::new("java.io.IOException", error.to_string()))?;
+    let runtime = runtime.map_err(JavaException::io)?;
     Ok(runtime.block_on(work))
 }
 
 /// `new KafkaProducer(properties)`. Must be called within a runtime.
 pub(crate) fn producer(properties: Vec<(String, String)>) -> Result<Producer, JavaException> {
-    let made = ClientConfig::from_properties(properties).and_then(|config| Client::new(config).producer());
-    made.map_err(|error| constructing(error, "Failed to construct kafka producer"))
+    let created = ClientConfig::from_properties(properties).and_then(|config| Client::new(config).producer());
+    created.map_err(|error| construction_exception(error, "Failed to construct kafka producer"))
 }
 
-/// Wrong addresses are wrapped in another exception, wrong values are not.
-pub(crate) fn constructing(error: ConfigError, what: &str) -> JavaException {
+/// Java's constructors wrap an invalid bootstrap address in a `KafkaException`, but not other invalid values.
+pub(crate) fn construction_exception(error: ConfigError, what: &str) -> JavaException {
     match error {
         ConfigError::Bootstrap { .. } | ConfigError::Missing(_) => JavaException {
             cause: Some(Box::new(error.into())),
@@ -71,7 +69,7 @@ impl From<ProduceError> for JavaException {
     fn from(error: ProduceError) -> JavaException {
         match &error {
             ProduceError::Refused { code, detail, .. } => {
-                JavaException::of(*code, detail.trim_start_matches([':', ' ']))
+                JavaException::from_code(*code, detail.trim_start_matches([':', ' ']))
             }
             ProduceError::Expired { .. } => JavaException::new(TIMEOUT, error.to_string()),
             ProduceError::Transport { .. } => {
@@ -82,7 +80,7 @@ impl From<ProduceError> for JavaException {
     }
 }
 
-/// Records on their way, each with what the tool wants to know of it when it has arrived.
+/// Records in flight, each with a context for its completion callback.
 #[derive(Debug)]
 pub(crate) struct InFlight<T> {
     sent: VecDeque<(Delivery, T)>,
@@ -95,24 +93,26 @@ impl<T> Default for InFlight<T> {
 }
 
 impl<T> InFlight<T> {
-    /// One more.
-    pub(crate) fn add(&mut self, delivery: Delivery, about: T) {
-        self.sent.push_back((delivery, about));
+    pub(crate) fn add(&mut self, delivery: Delivery, context: T) {
+        self.sent.push_back((delivery, context));
     }
 
-    /// Those that have arrived since, up to the first that has not.
-    pub(crate) fn arrived(&mut self, mut tell: impl FnMut(Result<RecordMetadata, ProduceError>, T)) {
+    /// Calls `on_completion` for the completed records, up to the first that is still in flight.
+    pub(crate) fn complete_ready(&mut self, mut on_completion: impl FnMut(Result<RecordMetadata, ProduceError>, T)) {
         while let Some(outcome) = self.sent.front().and_then(|(delivery, _)| delivery.poll_outcome()) {
-            if let Some((_, about)) = self.sent.pop_front() {
-                tell(outcome, about);
+            if let Some((_, context)) = self.sent.pop_front() {
+                on_completion(outcome, context);
             }
         }
     }
 
-    /// Waits for all of them.
-    pub(crate) async fn all(&mut self, mut tell: impl FnMut(Result<RecordMetadata, ProduceError>, T)) {
-        while let Some((delivery, about)) = self.sent.pop_front() {
-            tell(delivery.wait().await, about);
+    /// Waits for all records, and calls `on_completion` for each.
+    pub(crate) async fn complete_all(
+        &mut self,
+        mut on_completion: impl FnMut(Result<RecordMetadata, ProduceError>, T),
+    ) {
+        while let Some((delivery, context)) = self.sent.pop_front() {
+            on_completion(delivery.wait().await, context);
         }
     }
 }

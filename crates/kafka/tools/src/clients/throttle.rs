@@ -1,13 +1,13 @@
-//! `org.apache.kafka.server.util.ThroughputThrottler`: so many records a second, on average.
+//! `org.apache.kafka.server.util.ThroughputThrottler`: limits the average number of records per second.
 
 use std::time::Duration;
 
 use crate::clock::now_ms;
 
-/// Shorter pauses are saved up.
+/// Shorter pauses accumulate until they reach this length.
 const SLEEP_MIN: Duration = Duration::from_millis(2);
 
-/// Holds a sender to a rate. A negative one is none; 0 lets nothing more through.
+/// A negative rate means no limit, and a rate of 0 blocks forever.
 #[derive(Debug)]
 pub(crate) struct Throttle {
     per_second: f64,
@@ -16,18 +16,17 @@ pub(crate) struct Throttle {
 }
 
 impl Throttle {
-    /// From now on.
     pub(crate) fn new(per_second: f64) -> Throttle {
         Throttle { per_second, started_ms: now_ms(), deficit: Duration::ZERO }
     }
 
-    /// After a record: waits if there were too many. `so_far` counts those before it.
-    pub(crate) async fn pace(&mut self, so_far: i64) {
+    /// Called after each record; sleeps if the rate is exceeded. `sent` counts the earlier records.
+    pub(crate) async fn pace(&mut self, sent: i64) {
         if self.per_second < 0.0 {
             return;
         }
         let elapsed = (now_ms() - self.started_ms) as f64 / 1_000.0;
-        if elapsed <= 0.0 || so_far as f64 / elapsed <= self.per_second {
+        if elapsed <= 0.0 || sent as f64 / elapsed <= self.per_second {
             return;
         }
         if self.per_second == 0.0 {

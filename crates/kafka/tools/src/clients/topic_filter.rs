@@ -1,4 +1,4 @@
-//! Topics chosen by a pattern, as Kafka's tools choose them: a comma means "or", the whole name must match.
+//! The topic patterns of Kafka's tools: a comma separates alternatives, and the whole name must match.
 
 use andiron_java::regex::Pattern;
 
@@ -10,16 +10,14 @@ pub(crate) struct TopicFilter {
 }
 
 impl TopicFilter {
-    /// Reads the pattern.
     pub(crate) fn new(text: &str) -> Result<TopicFilter, JavaException> {
         let text = text.trim().replace(',', "|").replace(' ', "");
         let text = text.trim_matches(['"', '\'']);
-        let wrong = || JavaException::new("java.lang.RuntimeException", format!("{text} is an invalid regex."));
-        let regex = Pattern::whole(text).map_err(|_| wrong())?;
+        let invalid = || JavaException::new("java.lang.RuntimeException", format!("{text} is an invalid regex."));
+        let regex = Pattern::whole(text).map_err(|_| invalid())?;
         Ok(TopicFilter { regex })
     }
 
-    /// Whether a topic is meant.
     pub(crate) fn allows(&self, topic: &str) -> bool {
         self.regex.is_match(topic).unwrap_or(false)
     }

@@ -1,4 +1,4 @@
-//! `andiron completions SHELL`: what makes the tab key know the tools and their options.
+//! `andiron completions SHELL`: shell completion for the tools and their options.
 
 use std::process::ExitCode;
 
@@ -21,7 +21,7 @@ enum Shell {
 }
 
 impl Tool {
-    /// (name without dashes, whether a value follows, what it does).
+    /// The name of each option without dashes, whether it takes a value, and its help text.
     fn words(&self) -> Vec<(&'static str, bool, &'static str)> {
         match &self.syntax {
             Syntax::Options(spec) => {
@@ -33,7 +33,6 @@ impl Tool {
 }
 
 impl Completions {
-    /// Prints the script.
     pub fn run(self) -> anyhow::Result<ExitCode> {
         crate::print::write(match self.shell {
             Shell::Bash => bash(),
@@ -44,7 +43,7 @@ impl Completions {
     }
 }
 
-/// One function for all: the tool is the command itself or the word after `andiron`.
+/// One completion function for all tools. The tool is the command itself or the word after `andiron`.
 fn bash() -> String {
     let names: Vec<&str> = TOOLS.iter().map(|tool| tool.name).collect();
     let names = names.join(" ");
@@ -81,9 +80,9 @@ fn fish() -> String {
     let mut text = String::new();
     for tool in TOOLS {
         text.push_str(&format!("complete -c andiron -n __fish_use_subcommand -a {}\n", tool.name));
-        for (name, takes, about) in tool.words() {
+        for (name, takes_value, about) in tool.words() {
             let about = about.replace('\'', "\\'");
-            let value = if takes { " -r" } else { "" };
+            let value = if takes_value { " -r" } else { "" };
             for command in [tool.name.to_owned(), format!("{}.sh", tool.name)] {
                 text.push_str(&format!("complete -c {command} -l {name}{value} -d '{about}'\n"));
             }

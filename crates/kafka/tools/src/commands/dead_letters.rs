@@ -17,7 +17,7 @@ use serde_json::json;
 
 use self::pending::Pending;
 use crate::print::table::{Cell, table};
-use crate::print::{print_json, say};
+use crate::print::{print_json, print_line};
 
 /// What `andiron mirror` appends to a topic's name for its dead letters.
 pub const DEFAULT_SUFFIX: &str = ".dead-letters";
@@ -96,7 +96,7 @@ impl List {
         if self.json {
             print_json(&objects.into());
         } else if cells.is_empty() {
-            say(format_args!("No dead letters to replay in {}", self.selection.topic));
+            print_line(format_args!("No dead letters to replay in {}", self.selection.topic));
         } else {
             table(titles, &cells);
         }

@@ -1,8 +1,8 @@
-//! Kafka's tools by what they are for: the list below `andiron --help`, and the help of one of them.
+//! The list of Kafka's tools in `andiron --help`, and the help of a single tool.
 
 use crate::scripts::{Syntax, TOOLS};
 
-/// The tools in groups, each with what it does in a few words.
+/// The tools by group, each with a short description.
 const GROUPS: &[(&str, &[(&str, &str)])] = &[
     (
         "Server",
@@ -62,7 +62,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
     ),
 ];
 
-/// All tools, a line each.
+/// Lists all tools, one per line.
 pub fn overview() -> String {
     let width = TOOLS.iter().map(|tool| tool.name.len()).max().unwrap_or(0);
     let mut text = "Kafka's tools, with their own options (andiron help kafka-topics):".to_owned();
@@ -75,7 +75,7 @@ pub fn overview() -> String {
     text
 }
 
-/// Prints the help of a tool on standard output; whether there is one of this name.
+/// Prints a tool's help to standard output. Returns false if there is no such tool.
 pub fn help(name: &str) -> bool {
     match crate::scripts::find(name).map(|tool| &tool.syntax) {
         Some(Syntax::Options(spec)) => crate::print::write(format_args!("{}\n\n{}", spec.about, spec.help())),
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_tool_stands_in_one_group() {
+    fn every_tool_is_in_exactly_one_group() {
         let mut listed: Vec<&str> = GROUPS.iter().flat_map(|(_, tools)| *tools).map(|(name, _)| *name).collect();
         let mut tools: Vec<&str> = TOOLS.iter().map(|tool| tool.name).collect();
         listed.sort_unstable();

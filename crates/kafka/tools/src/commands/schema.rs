@@ -17,12 +17,11 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use crate::clients::schema_records::connect;
-use crate::input::schema_file::{self, FileOptions};
-use crate::print::{complain, print_json, say};
+use crate::input::schema_file::{self, FileOptions, LATEST, version};
+use crate::print::{print_error, print_json, print_line};
 
 const INCOMPATIBLE: u8 = 1;
 const FAILED: u8 = 2;
-const LATEST: i32 = -1;
 
 /// Register, check, show and copy the schemas of a schema registry
 #[derive(Debug, Args)]
@@ -126,17 +125,12 @@ impl Candidate {
     }
 }
 
-fn version(text: &str) -> Result<i32, String> {
-    let number = if text == "latest" { Some(LATEST) } else { text.parse().ok().filter(|number| *number > 0) };
-    number.ok_or_else(|| "a version is a number from 1, or latest".to_owned())
-}
-
 impl SchemaTool {
     /// Runs the action and reports its failure.
     pub fn run(self) -> ExitCode {
         let result = self.client().and_then(|client| Session { client, json: self.json }.run(self.action));
         result.unwrap_or_else(|error| {
-            complain(format_args!("andiron: {error:#}"));
+            print_error(format_args!("andiron: {error:#}"));
             ExitCode::from(FAILED)
         })
     }
@@ -185,11 +179,11 @@ impl Session {
     }
 
     fn print(&self, json: &Value, text: &str) {
-        if self.json { print_json(json) } else { say(text) }
+        if self.json { print_json(json) } else { print_line(text) }
     }
 
     fn list<T: Into<Value> + std::fmt::Display>(&self, items: Vec<T>) {
-        if self.json { print_json(&items.into()) } else { items.iter().for_each(say) }
+        if self.json { print_json(&items.into()) } else { items.iter().for_each(print_line) }
     }
 
     fn get(&self, subject: &str, version: i32, id: Option<i32>) -> anyhow::Result<()> {
@@ -231,14 +225,14 @@ impl Session {
             .incompatibilities(subject, version, &candidate.read()?, candidate.normalize)
             .map_err(explain)?;
         if optional(self.client.versions(subject, false))?.is_none() {
-            complain(format_args!(
+            print_error(format_args!(
                 "andiron: the subject {subject} has no versions yet, so any valid schema is compatible"
             ));
         }
         Ok(self.verdict(subject, &reasons, json!({})))
     }
 
-    /// Prints the result of a compatibility check; with `--json` as further members of `json`.
+    /// Prints the result of a compatibility check. With `--json` the result is added to `json`.
     fn verdict(&self, against: &str, reasons: &[String], mut json: Value) -> ExitCode {
         json["is_compatible"] = json!(reasons.is_empty());
         json["messages"] = json!(reasons);
@@ -260,6 +254,7 @@ impl Session {
             // After the soft deletion, `latest` would be another version.
             path = format!("{path}/versions/{}", self.client.version(subject, version)?.version);
         }
+
         let mut deleted = self.client.request(Method::DELETE, &path, None);
         if permanent {
             optional(deleted)?;
@@ -279,7 +274,8 @@ impl Session {
     }
 }
 
-/// The reason of "Invalid schema", without the registry's repetitions around it.
+/// Extracts the reason from an "Invalid schema" error. Registries use one error code for all reasons, so the hint about
+/// references depends on their text.
 fn explain(error: RegistryError) -> anyhow::Error {
     let RegistryError::Refused { code: 42201, message, .. } = &error else { return error.into() };
     let reason = message.rsplit("details: ").next().unwrap_or_default();
@@ -289,7 +285,8 @@ fn explain(error: RegistryError) -> anyhow::Error {
     anyhow!("invalid schema: {reason}{hint}")
 }
 
-/// One of Confluent's compatibility messages, which look like JSON and are not, as a line. None for the copy of the old schema.
+/// Formats one of Confluent's compatibility messages, which resemble JSON but are not. Returns `None` for the copy of
+/// the old schema.
 fn readable(message: &str) -> Option<String> {
     let bare = |text: &str| text.trim_matches(['\'', '"', '}', ' ']).to_owned();
     if message.starts_with("{oldSchema:") {

@@ -7,7 +7,7 @@ use andiron_client::admin::{Quorum, QuorumReplica};
 use futures::future::LocalBoxFuture;
 use serde_json::{Value, json};
 
-use crate::print::say;
+use crate::print::print_line;
 use crate::print::table::{Cell, bytes, table};
 use describe::Topic;
 pub use describe::{Kafka, admin};
@@ -27,28 +27,29 @@ pub fn print(kafka: &Kafka) {
     let state = |id| if kafka.unreachable.contains(id) { ", unreachable" } else { "" };
     let brokers: Vec<String> =
         kafka.brokers.iter().map(|(id, address)| format!("{address} (node {id}{})", state(id))).collect();
-    say(format_args!("Kafka        {}", brokers.join(", ")));
+    print_line(format_args!("Kafka        {}", brokers.join(", ")));
     match &kafka.quorum {
         Some(quorum) if kafka.brokers.len() == 1 && quorum.voters.len() == 1 && quorum.observers.is_empty() => {}
-        Some(quorum) => say(format_args!("Controllers  {}", voters(quorum))),
-        None if !kafka.is_authorized => say("Controllers  unknown: the user may not describe the cluster"),
-        None => say("Controllers  no leader answers"),
+        Some(quorum) => print_line(format_args!("Controllers  {}", voters(quorum))),
+        None if !kafka.is_authorized => print_line("Controllers  unknown: the user may not describe the cluster"),
+        None => print_line("Controllers  no leader answers"),
     }
+
     for dir in &kafka.dirs {
         let free = dir.space.map_or(String::new(), |(_, usable)| format!(", {} free on the disk", bytes(usable)));
         let error = dir.error.as_ref().map_or(String::new(), |error| format!(", offline: {error}"));
-        say(format_args!("Data folder  {}: {} used{free}{error}", dir.path, bytes(dir.size)));
+        print_line(format_args!("Data folder  {}: {} used{free}{error}", dir.path, bytes(dir.size)));
     }
     let (under_replicated, offline) = kafka.unhealthy_counts();
     if kafka.brokers.len() > 1 || under_replicated + offline > 0 {
-        say(format_args!("Partitions   {under_replicated} under-replicated, {offline} offline"));
+        print_line(format_args!("Partitions   {under_replicated} under-replicated, {offline} offline"));
     }
     print_unhealthy(kafka);
 
-    say("");
+    print_line("");
     let topics: Vec<&Topic> = kafka.topics.iter().filter(|topic| !topic.internal).collect();
     if topics.is_empty() {
-        say("No topics");
+        print_line("No topics");
     } else {
         let row = |topic: &&Topic| {
             let records = topic.records().map_or_else(|| "-".to_owned(), |records| records.to_string());
@@ -62,11 +63,12 @@ pub fn print(kafka: &Kafka) {
         };
         table(&["TOPIC", "PARTITIONS", "RECORDS", "SIZE"], &topics.iter().map(row).collect::<Vec<_>>());
     }
-    say("");
+
+    print_line("");
     if !kafka.unreachable.is_empty() {
-        say("Consumer groups cannot be listed while a broker is unreachable");
+        print_line("Consumer groups cannot be listed while a broker is unreachable");
     } else if kafka.groups.is_empty() {
-        say("No consumer groups");
+        print_line("No consumer groups");
     } else {
         let row = |group: &describe::Group| {
             let lag = group.lag.map_or_else(|| "-".to_owned(), |lag| lag.to_string());
@@ -95,10 +97,10 @@ fn print_unhealthy(kafka: &Kafka) {
         let leader = Cell::text(partition.leader.map_or_else(|| "none".to_owned(), |id| id.to_string()));
         vec![name, leader, ids(&partition.replicas), ids(&partition.isr)]
     });
-    say("");
+    print_line("");
     table(&["PARTITION", "LEADER", "REPLICAS", "IN SYNC"], &rows.collect::<Vec<_>>());
     if unhealthy.len() > LISTED_PARTITIONS_MAX {
-        say(format_args!("and {} more; --json lists all", unhealthy.len() - LISTED_PARTITIONS_MAX));
+        print_line(format_args!("and {} more; --json lists all", unhealthy.len() - LISTED_PARTITIONS_MAX));
     }
 }
 

@@ -1,13 +1,13 @@
-//! Standard input line by line, as Java's `BufferedReader` cuts it: at `\n`, `\r` or both; what is no UTF-8 is replaced.
+//! Reads lines as Java's `BufferedReader` does: a line ends at `\n`, `\r` or `\r\n`, and invalid UTF-8 is replaced.
 
 use std::io::{BufRead, Read};
 
 use tokio::sync::mpsc;
 
-/// Lines read ahead of who takes them.
+/// The maximum number of lines that wait for the receiver.
 const LINES_AHEAD_MAX: usize = 1_024;
 
-/// One line without its end; none when there is no more.
+/// Reads a line without its terminator; `None` at the end of the input.
 pub(crate) fn next_line(input: &mut impl BufRead) -> std::io::Result<Option<String>> {
     let mut line = Vec::new();
     loop {
@@ -33,7 +33,7 @@ pub(crate) fn next_line(input: &mut impl BufRead) -> std::io::Result<Option<Stri
     }
 }
 
-/// Reads lines on a thread of its own, for a terminal must not stop what goes on besides.
+/// Reads lines on a separate thread, so that waiting for a terminal does not block the runtime.
 pub(crate) fn read_ahead(input: impl Read + Send + 'static, prompt: fn()) -> mpsc::Receiver<std::io::Result<String>> {
     let (sender, lines) = mpsc::channel(LINES_AHEAD_MAX);
     std::thread::spawn(move || {
@@ -45,8 +45,8 @@ pub(crate) fn read_ahead(input: impl Read + Send + 'static, prompt: fn()) -> mps
                 Ok(Some(line)) => Ok(line),
                 Err(error) => Err(error),
             };
-            let last = line.is_err();
-            if sender.blocking_send(line).is_err() || last {
+            let is_last = line.is_err();
+            if sender.blocking_send(line).is_err() || is_last {
                 return;
             }
         }
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_end_where_javas_end() {
+    fn lines_end_as_in_java() {
         let mut input: &[u8] = b"a\nb\r\nc\rd\n\n\xff\nlast";
         let mut lines = Vec::new();
         while let Ok(Some(line)) = next_line(&mut input) {

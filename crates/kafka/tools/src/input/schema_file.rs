@@ -12,7 +12,9 @@ use anyhow::{Context as _, ensure};
 use clap::Args;
 use serde_json::Value;
 
-/// Bytes of any file that is read whole, such as an export.
+pub(crate) const LATEST: i32 = -1;
+
+/// The size limit of a file that is read whole, such as an export.
 const FILE_BYTES_MAX: usize = 1 << 30;
 
 /// What a schema file does not say itself.
@@ -32,7 +34,6 @@ impl FileOptions {
     }
 }
 
-/// The schema in a file.
 pub(crate) fn read_schema(path: &Path, kind: Option<SchemaType>) -> anyhow::Result<Schema> {
     let text = read_limited(path, BODY_BYTES_MAX)?;
     // A registry would take an empty text for the subject's latest schema.
@@ -65,7 +66,8 @@ fn read_limited(path: &Path, limit: usize) -> anyhow::Result<String> {
     read().with_context(|| format!("cannot read {}", path.display()))
 }
 
-/// The language of a text. What is valid as both Avro and JSON Schema, like `{"type": "string"}`, is Avro.
+/// Detects the schema type. A text that is valid both as Avro and as JSON Schema, such as `{"type": "string"}`, is
+/// Avro.
 pub(crate) fn detect(text: &str) -> SchemaType {
     if !text.trim_start().starts_with(['{', '[', '"']) {
         return SchemaType::Protobuf;
@@ -80,11 +82,16 @@ pub(crate) fn detect(text: &str) -> SchemaType {
     if is_json || json.get("$schema").is_some() { SchemaType::Json } else { SchemaType::Avro }
 }
 
+pub(crate) fn version(text: &str) -> Result<i32, String> {
+    let number = if text == "latest" { Some(LATEST) } else { text.parse().ok().filter(|number| *number > 0) };
+    number.ok_or_else(|| "a version is a number from 1, or latest".to_owned())
+}
+
 fn reference(text: &str) -> Result<Reference, String> {
     let (name, target) =
         text.rsplit_once('=').ok_or("a reference looks like shop.Money=money or money.proto=money:2")?;
     let versioned =
-        target.rsplit_once(':').and_then(|(subject, version)| Some((subject, super::version(version).ok()?)));
-    let (subject, version) = versioned.unwrap_or((target, super::LATEST));
+        target.rsplit_once(':').and_then(|(subject, version)| Some((subject, self::version(version).ok()?)));
+    let (subject, version) = versioned.unwrap_or((target, LATEST));
     Ok(Reference { name: name.to_owned(), subject: subject.to_owned(), version })
 }

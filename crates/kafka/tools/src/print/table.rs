@@ -1,8 +1,7 @@
-//! Tables for people: columns as wide as their widest cell, numbers to the right.
+//! Aligned tables: each column is as wide as its widest cell, and numbers are right-aligned.
 
-use crate::print::say;
+use crate::print::print_line;
 
-/// A cell and the side it stands on.
 #[derive(Debug, Clone)]
 pub struct Cell {
     text: String,
@@ -10,18 +9,18 @@ pub struct Cell {
 }
 
 impl Cell {
-    /// Words, to the left. What would steer a terminal is shown instead.
+    /// Left-aligned text, with control characters escaped.
     pub fn text(text: impl AsRef<str>) -> Cell {
         Cell { text: printable(text.as_ref()), is_number: false }
     }
 
-    /// A number, to the right.
+    /// A right-aligned number.
     pub fn number(text: String) -> Cell {
         Cell { text, is_number: true }
     }
 }
 
-/// The text with its control characters as escapes, in one line.
+/// Escapes control characters, so that the text fits on one line and cannot control a terminal.
 pub fn printable(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
@@ -30,9 +29,8 @@ pub fn printable(text: &str) -> String {
     out
 }
 
-/// Prints a table.
 pub fn table(headers: &[&str], rows: &[Vec<Cell>]) {
-    lines(headers, rows).iter().for_each(say);
+    lines(headers, rows).iter().for_each(print_line);
 }
 
 pub fn lines(headers: &[&str], rows: &[Vec<Cell>]) -> Vec<String> {
@@ -54,7 +52,7 @@ pub fn lines(headers: &[&str], rows: &[Vec<Cell>]) -> Vec<String> {
     std::iter::once(head).chain(body).collect()
 }
 
-/// A number of bytes with three digits.
+/// Formats a size with three significant digits.
 pub fn bytes(bytes: i64) -> String {
     const UNITS: [&str; 6] = ["kB", "MB", "GB", "TB", "PB", "EB"];
     if bytes < 1_000 {

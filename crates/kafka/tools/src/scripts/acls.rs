@@ -9,9 +9,9 @@ use andiron_client::admin::{Acl, AclFilter};
 use serde_json::json;
 
 use crate::args::options::{ParsedArgs, ToolSpec, flag, maybe_value, value};
-use crate::clients::session::{admin, block_on, load_properties, with};
+use crate::clients::session::{admin, block_on, load_optional, with};
 use crate::failure::{JavaException, ToolExit};
-use crate::print::{Rows, say};
+use crate::print::{Rows, print_line};
 use entries::{ANY, Entry, Resource};
 
 pub(super) const SPEC: ToolSpec = ToolSpec {
@@ -58,71 +58,73 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
 };
 
 pub(super) fn run(args: &[String]) -> u8 {
-    let outcome = prepare(args).and_then(|given| block_on(act(&given, &client(&given)?))?);
-    SPEC.end(outcome, |thrown| {
-        say(format_args!("Error while executing ACL command: {}", thrown.text()));
-        say(format_args!("{}\n", thrown.trace()));
+    let outcome = prepare(args).and_then(|opts| block_on(act(&opts, &client(&opts)?))?);
+    SPEC.end(outcome, |exception| {
+        print_line(format_args!("Error while executing ACL command: {}", exception.text()));
+        print_line(format_args!("{}\n", exception.trace()));
         1
     })
 }
 
-fn usage(sentence: &str) -> ToolExit {
-    ToolExit::Usage(sentence.to_owned())
+fn usage(message: &str) -> ToolExit {
+    ToolExit::Usage(message.to_owned())
 }
 
 fn prepare(args: &[String]) -> Result<ParsedArgs, ToolExit> {
-    let given = SPEC.parse(args).map_err(|thrown| usage(thrown.text()))?;
-    SPEC.begin(&given)?;
-    match given.count(&["bootstrap-server", "bootstrap-controller"]) {
+    let opts = SPEC.parse_or_usage(args)?;
+    SPEC.handle_help_and_version(&opts)?;
+    match opts.count(&["bootstrap-server", "bootstrap-controller"]) {
         0 => return Err(usage("One of --bootstrap-server or --bootstrap-controller must be specified")),
         1 => {}
         _ => return Err(usage("Only one of --bootstrap-server or --bootstrap-controller must be specified")),
     }
-    if given.count(&["add", "remove", "list"]) != 1 {
+    if opts.count(&["add", "remove", "list"]) != 1 {
         return Err(usage("Command must include exactly one action: --list, --add, --remove."));
     }
-    let not_to_list = ["producer", "consumer", "allow-host", "allow-principal", "deny-host", "deny-principal"];
-    given.forbid("list", &not_to_list)?;
-    let of_roles = ["operation", "deny-principal", "deny-host"];
-    given.forbid("producer", &of_roles)?;
-    given.forbid("consumer", &of_roles)?;
-    if given.has("principal") && !given.has("list") {
+
+    let invalid_with_list = ["producer", "consumer", "allow-host", "allow-principal", "deny-host", "deny-principal"];
+    opts.forbid("list", &invalid_with_list)?;
+    let invalid_with_roles = ["operation", "deny-principal", "deny-host"];
+    opts.forbid("producer", &invalid_with_roles)?;
+    opts.forbid("consumer", &invalid_with_roles)?;
+    if opts.has("principal") && !opts.has("list") {
         return Err(usage("The --principal option is only available if --list is set"));
     }
-    if given.has("producer") && !given.has("topic") {
+    if opts.has("producer") && !opts.has("topic") {
         return Err(usage("With --producer you must specify a --topic"));
     }
-    if given.has("idempotent") && !given.has("producer") {
+    if opts.has("idempotent") && !opts.has("producer") {
         return Err(usage("The --idempotent option is only available if --producer is set"));
     }
-    let whole = given.has("topic") && given.has("group");
-    let foreign = !given.has("producer") && given.any(&["cluster", "transactional-id"]);
-    if given.has("consumer") && (!whole || foreign) {
+
+    let has_topic_and_group = opts.has("topic") && opts.has("group");
+    let has_other_resource = !opts.has("producer") && opts.any(&["cluster", "transactional-id"]);
+    if opts.has("consumer") && (!has_topic_and_group || has_other_resource) {
         return Err(usage(
             "With --consumer you must specify a --topic and a --group and no --cluster or --transactional-id option should be specified.",
         ));
     }
-    Ok(given)
+    Ok(opts)
 }
 
-fn client(given: &ParsedArgs) -> Result<Admin, JavaException> {
-    let properties = given.one("command-config")?.map_or_else(|| Ok(Vec::new()), load_properties)?;
-    // Controllers are asked as brokers are.
-    let place = if given.has("bootstrap-server") { "bootstrap-server" } else { "bootstrap-controller" };
-    admin(with(properties, "bootstrap.servers", given.one(place)?.unwrap_or_default()))
+fn client(opts: &ParsedArgs) -> Result<Admin, JavaException> {
+    let properties = load_optional(opts.one("command-config")?)?;
+    // The client connects to controllers as to brokers.
+    let option = if opts.has("bootstrap-server") { "bootstrap-server" } else { "bootstrap-controller" };
+    admin(with(properties, "bootstrap.servers", opts.one(option)?.unwrap_or_default()))
 }
 
-async fn act(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
-    if given.has("add") {
-        add(given, admin).await
-    } else if given.has("remove") {
-        remove(given, admin).await
+async fn act(opts: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
+    if opts.has("add") {
+        add(opts, admin).await
+    } else if opts.has("remove") {
+        remove(opts, admin).await
     } else {
-        list(given, admin).await
+        list(opts, admin).await
     }
 }
 
-/// The entries of a resource that are asked for; all that are there without any.
+/// A filter for one entry of a resource, or for all its entries.
 fn filter(resource: &Resource, entry: Option<&Entry>) -> AclFilter {
     AclFilter {
         resource_type: resource.kind,
@@ -135,8 +137,8 @@ fn filter(resource: &Resource, entry: Option<&Entry>) -> AclFilter {
     }
 }
 
-async fn described(admin: &Admin, filter: &AclFilter) -> Result<Vec<(Resource, Entry)>, JavaException> {
-    let found = admin.describe_acls(filter).await.map_err(|error| JavaException::from(error).in_execution())?;
+async fn describe(admin: &Admin, filter: &AclFilter) -> Result<Vec<(Resource, Entry)>, JavaException> {
+    let found = admin.describe_acls(filter).await.map_err(JavaException::execution)?;
     let binding = |acl: Acl| {
         let resource = Resource { kind: acl.resource_type, name: acl.resource_name, pattern: acl.pattern_type };
         let Acl { principal, host, operation, permission, .. } = acl;
@@ -149,13 +151,13 @@ fn lines(entries: &[Entry]) -> String {
     entries.iter().map(|entry| format!("\t{entry}")).collect::<Vec<String>>().join("\n")
 }
 
-async fn add(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
-    for (resource, entries) in entries::to_add(given)? {
-        let there = described(admin, &filter(&resource, None)).await?;
+async fn add(opts: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
+    for (resource, entries) in entries::to_add(opts)? {
+        let existing = describe(admin, &filter(&resource, None)).await?;
         let (mut new, mut acls) = (Vec::new(), Vec::new());
         for entry in entries {
-            if there.iter().any(|(of, known)| *of == resource && *known == entry) {
-                say(format_args!("Acl (pattern={resource}, entry={entry}) already exists."));
+            if existing.iter().any(|(other, known)| *other == resource && *known == entry) {
+                print_line(format_args!("Acl (pattern={resource}, entry={entry}) already exists."));
                 continue;
             }
             acls.push(Acl {
@@ -169,27 +171,28 @@ async fn add(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
             });
             new.push(entry);
         }
+
         if new.is_empty() {
             continue;
         }
-        say(format_args!("Adding ACLs for resource `{resource}`: \n {}\n", lines(&new)));
-        let outcomes = admin.create_acls(&acls).await.map_err(|error| JavaException::from(error).in_execution())?;
+        print_line(format_args!("Adding ACLs for resource `{resource}`: \n {}\n", lines(&new)));
+        let outcomes = admin.create_acls(&acls).await.map_err(JavaException::execution)?;
         if let Some(refusal) = outcomes.into_iter().find_map(Result::err) {
-            return Err(JavaException::from(refusal).in_execution().into());
+            return Err(JavaException::execution(refusal).into());
         }
     }
     Ok(())
 }
 
-async fn remove(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
-    for (resource, entries) in entries::wanted(given)? {
+async fn remove(opts: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
+    for (resource, entries) in entries::requested(opts)? {
         let question = if entries.is_empty() {
             format!("Are you sure you want to delete all ACLs for resource filter `{resource}`? (y/n)")
         } else {
             let lines = lines(&entries);
             format!("Are you sure you want to remove ACLs: \n {lines}\n from resource filter `{resource}`? (y/n)")
         };
-        if !given.has("force") && !confirmed(&question)? {
+        if !opts.has("force") && !confirmed(&question)? {
             continue;
         }
         let filters: Vec<AclFilter> = if entries.is_empty() {
@@ -197,18 +200,17 @@ async fn remove(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
         } else {
             entries.iter().map(|entry| filter(&resource, Some(entry))).collect()
         };
-        let outcomes = admin.delete_acls(&filters).await.map_err(|error| JavaException::from(error).in_execution())?;
+        let outcomes = admin.delete_acls(&filters).await.map_err(JavaException::execution)?;
         if let Some(refusal) = outcomes.into_iter().find_map(Result::err) {
-            return Err(JavaException::from(refusal).in_execution().into());
+            return Err(JavaException::execution(refusal).into());
         }
     }
     Ok(())
 }
 
-/// Asks on a terminal. Without a terminal nothing is removed: Java has no `Console` then, and its tool fails the same
-/// way.
+/// Asks for confirmation on the terminal. Without a terminal this fails, as Kafka's tool does without a `Console`.
 fn confirmed(question: &str) -> Result<bool, JavaException> {
-    say(question);
+    print_line(question);
     if !std::io::stdin().is_terminal() || !std::io::stdout().is_terminal() {
         return Err(JavaException::new(
             "java.lang.NullPointerException",
@@ -217,16 +219,16 @@ fn confirmed(question: &str) -> Result<bool, JavaException> {
     }
     let mut answer = String::new();
     let read = std::io::stdin().lock().read_line(&mut answer);
-    read.map_err(|error| JavaException::new("java.io.IOException", error.to_string()))?;
+    read.map_err(JavaException::io)?;
     Ok(answer.trim_end_matches(['\n', '\r']).eq_ignore_ascii_case("y"))
 }
 
-async fn list(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
-    let resources = entries::resources(given, false)?;
-    let principals = entries::principals(given, "principal")?;
+async fn list(opts: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
+    let resources = entries::resources(opts)?;
+    let principals = entries::principals(opts, "principal")?;
     let mut found = Vec::new();
     if resources.is_empty() {
-        let every = AclFilter {
+        let all = AclFilter {
             resource_type: ANY,
             resource_name: None,
             pattern_type: ANY,
@@ -235,36 +237,37 @@ async fn list(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
             operation: ANY,
             permission: ANY,
         };
-        found = described(admin, &every).await?;
+        found = describe(admin, &all).await?;
     }
+
     for resource in &resources {
-        found.extend(described(admin, &filter(resource, None)).await?);
+        found.extend(describe(admin, &filter(resource, None)).await?);
     }
     let mut by_resource: Vec<(Resource, Vec<Entry>)> = Vec::new();
     for (resource, entry) in found {
-        entries::put(&mut by_resource, resource, [entry]);
+        entries::add_entries(&mut by_resource, resource, [entry]);
     }
-    if given.json() {
+    if opts.json() {
         rows(&by_resource, &principals).print();
         return Ok(());
     }
     if principals.is_empty() {
-        show(&by_resource);
+        print_acls(&by_resource);
     }
     for principal in &principals {
-        say(format_args!("ACLs for principal `{principal}`"));
-        let own = |(resource, entries): &(Resource, Vec<Entry>)| {
-            let own: Vec<Entry> = entries.iter().filter(|entry| entry.principal == *principal).cloned().collect();
-            (!own.is_empty()).then(|| (resource.clone(), own))
+        print_line(format_args!("ACLs for principal `{principal}`"));
+        let of_principal = |(resource, entries): &(Resource, Vec<Entry>)| {
+            let entries: Vec<Entry> = entries.iter().filter(|entry| entry.principal == *principal).cloned().collect();
+            (!entries.is_empty()).then(|| (resource.clone(), entries))
         };
-        show(&by_resource.iter().filter_map(own).collect::<Vec<_>>());
+        print_acls(&by_resource.iter().filter_map(of_principal).collect::<Vec<_>>());
     }
     Ok(())
 }
 
-fn show(by_resource: &[(Resource, Vec<Entry>)]) {
+fn print_acls(by_resource: &[(Resource, Vec<Entry>)]) {
     for (resource, entries) in by_resource {
-        say(format_args!("Current ACLs for resource `{resource}`:\n{}\n", lines(entries)));
+        print_line(format_args!("Current ACLs for resource `{resource}`:\n{}\n", lines(entries)));
     }
 }
 

@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::args::options::{ParsedArgs, ToolSpec, value};
 use crate::clients::session::{admin_of, block_on};
 use crate::failure::{JavaException, ToolExit};
-use crate::print::{Rows, say};
+use crate::print::{Rows, print_line};
 
 pub(super) const SPEC: ToolSpec = ToolSpec {
     tool: "kafka-broker-api-versions",
@@ -21,8 +21,8 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
     ],
 };
 
-/// Kafka's APIs: the number, the name, the newest version that Apache Kafka's tool speaks (-1: none any more), and whether
-/// it is one for clients, which is named even where a broker does not have it.
+/// Kafka's APIs: the key, the name, the latest version that Kafka's tool supports (-1 if the API was removed), and
+/// whether it is a client API. A client API is listed even if the broker does not support it.
 const APIS: &[(i16, &str, i16, bool)] = &[
     (0, "Produce", 13, true),
     (1, "Fetch", 18, true),
@@ -121,43 +121,44 @@ const APIS: &[(i16, &str, i16, bool)] = &[
 
 pub(super) fn run(args: &[String]) -> u8 {
     let outcome = prepare(args)
-        .and_then(|(given, admin)| block_on(show(&given, &admin)).unwrap_or_else(|thrown| Err(thrown.into())));
-    SPEC.end(outcome, JavaException::told)
+        .and_then(|(opts, admin)| block_on(show(&opts, &admin)).unwrap_or_else(|exception| Err(exception.into())));
+    SPEC.end(outcome, JavaException::report)
 }
 
 fn prepare(args: &[String]) -> Result<(ParsedArgs, Admin), ToolExit> {
-    let given = SPEC.parse(args)?;
-    SPEC.begin(&given)?;
-    given.require(&["bootstrap-server"])?;
-    // The original has a client of its own for this, whose addresses are checked without a wrapping.
-    let admin =
-        admin_of(&given).map_err(|thrown| thrown.cause.map_or_else(|| JavaException::illegal(""), |cause| *cause))?;
-    Ok((given, admin))
+    let opts = SPEC.parse(args)?;
+    SPEC.handle_help_and_version(&opts)?;
+    opts.require(&["bootstrap-server"])?;
+    // Kafka's tool has its own client, which does not wrap the exception for an invalid address.
+    let admin = admin_of(&opts)
+        .map_err(|exception| exception.cause.map_or_else(|| JavaException::illegal_argument(""), |cause| *cause))?;
+    Ok((opts, admin))
 }
 
-async fn show(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
+async fn show(opts: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
     let mut rows = Rows::default();
     for (broker, versions) in admin.broker_versions().await? {
         let rack = broker.rack.as_deref().unwrap_or("null");
         let node = format!("{} (id: {} rack: {rack} isFenced: false)", broker.address, broker.id);
         match versions {
-            Ok(versions) if given.json() => {
-                for (key, least, most) in &versions.apis {
+            Ok(versions) if opts.json() => {
+                for (key, min, max) in &versions.apis {
                     let name = APIS.iter().find(|(known, ..)| known == key).map(|(_, name, ..)| *name);
                     rows.row([
                         ("broker", json!(broker.id)),
                         ("apiKey", json!(key)),
                         ("api", json!(name)),
-                        ("minVersion", json!(least)),
-                        ("maxVersion", json!(most)),
+                        ("minVersion", json!(min)),
+                        ("maxVersion", json!(max)),
                     ]);
                 }
             }
-            Ok(versions) => say(format_args!("{node} -> (\n\t{}\n)", lines(&versions).join(",\n\t"))),
-            Err(error) => say(format_args!("{node} -> ERROR: {}", JavaException::from(error).in_execution().text())),
+            Ok(versions) => print_line(format_args!("{node} -> (\n\t{}\n)", lines(&versions).join(",\n\t"))),
+            Err(error) => print_line(format_args!("{node} -> ERROR: {}", JavaException::execution(error).text())),
         }
     }
-    if given.json() {
+
+    if opts.json() {
         rows.print();
     }
     Ok(())
@@ -165,23 +166,23 @@ async fn show(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
 
 fn lines(versions: &NodeVersions) -> Vec<String> {
     let mut lines: BTreeMap<i16, String> = BTreeMap::new();
-    for (key, least, most) in &versions.apis {
-        let range = if least == most { least.to_string() } else { format!("{least} to {most}") };
+    for (key, min, max) in &versions.apis {
+        let range = if min == max { min.to_string() } else { format!("{min} to {max}") };
         let line = match APIS.iter().find(|(known, ..)| known == key) {
             None => format!("UNKNOWN({key}): {range}"),
             Some((_, name, newest, _)) => {
-                let usable = if newest < least {
+                let usable = if newest < min {
                     "unusable: node too new".to_owned()
                 } else {
-                    format!("usable: {}", newest.min(most))
+                    format!("usable: {}", newest.min(max))
                 };
                 format!("{name}({key}): {range} [{usable}]")
             }
         };
         lines.insert(*key, line);
     }
-    for (key, name, _, of_clients) in APIS {
-        if *of_clients {
+    for (key, name, _, is_client_api) in APIS {
+        if *is_client_api {
             lines.entry(*key).or_insert_with(|| format!("{name}({key}): UNSUPPORTED"));
         }
     }

@@ -3,10 +3,10 @@
 use andiron_client::{Admin, AdminError};
 use serde_json::json;
 
-use crate::args::arguments::{Arg, Arguments, Command, Kind, ParseExit, Parser, arg, switch};
-use crate::clients::session::{admin, block_on, bootstrap_of, load_properties};
+use crate::args::arguments::{Arg, Arguments, Command, Kind, Parser, arg, switch};
+use crate::clients::session::{admin, block_on, bootstrap_of, load_optional};
 use crate::failure::{JavaException, ToolExit};
-use crate::print::{Rows, pad, print_json, say};
+use crate::print::{Rows, pad, print_json, print_line};
 
 const SERVER: Arg = arg(&["--bootstrap-server", "-b"], "Brokers to connect to.").group("where");
 const CONTROLLER: Arg = arg(&["--bootstrap-controller", "-C"], "Controllers to connect to.").group("where");
@@ -52,27 +52,23 @@ pub(super) const PARSER: Parser = Parser {
 };
 
 pub(super) fn run(args: &[String]) -> u8 {
-    let read = match PARSER.parse(args) {
-        Ok(read) => read,
-        Err(ParseExit::Help) => return 1,
-        Err(ParseExit::Wrong(complaint)) => {
-            PARSER.complain(&complaint);
-            return 1;
-        }
+    let arguments = match PARSER.parse_or_exit(args, 1) {
+        Ok(arguments) => arguments,
+        Err(code) => return code,
     };
-    match act(&read) {
+    match act(&arguments) {
         Ok(()) => 0,
-        Err(ToolExit::Exception(thrown)) => thrown.told(),
+        Err(ToolExit::Exception(exception)) => exception.report(),
         Err(ToolExit::Exit(code)) => code,
-        Err(ToolExit::Usage(complaint)) => {
-            PARSER.complain(&complaint);
+        Err(ToolExit::Usage(message)) => {
+            PARSER.print_error(&message);
             1
         }
     }
 }
 
-fn act(read: &Arguments) -> Result<(), ToolExit> {
-    let (old, new) = (read.text("--config"), read.text("--command-config"));
+fn act(arguments: &Arguments) -> Result<(), ToolExit> {
+    let (old, new) = (arguments.text("--config"), arguments.text("--command-config"));
     if old.is_some() && new.is_some() {
         return Err(JavaException::new(
             "net.sourceforge.argparse4j.inf.ArgumentParserException",
@@ -80,64 +76,65 @@ fn act(read: &Arguments) -> Result<(), ToolExit> {
         )
         .into());
     }
+
     if old.is_some() {
-        say(
+        print_line(
             "Option --config has been deprecated and will be removed in a future version. Use --command-config instead.",
         );
     }
-    let properties = old.or(new).map_or_else(|| Ok(Vec::new()), load_properties)?;
-    let (server, controller) = (read.text("--bootstrap-server"), read.text("--bootstrap-controller"));
+    let properties = load_optional(old.or(new))?;
+    let (server, controller) = (arguments.text("--bootstrap-server"), arguments.text("--bootstrap-controller"));
     let admin = admin(bootstrap_of(properties, server, controller).map_err(ToolExit::Usage)?)?;
     block_on(async {
-        match read.command {
-            Some("unregister") => unregister(read, &admin).await,
-            Some("list-endpoints") => endpoints(read, &admin).await,
-            _ => cluster_id(read, &admin).await,
+        match arguments.command {
+            Some("unregister") => unregister(arguments, &admin).await,
+            Some("list-endpoints") => endpoints(arguments, &admin).await,
+            _ => cluster_id(arguments, &admin).await,
         }
     })?
 }
 
-async fn cluster_id(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
-    let cluster = admin.describe_cluster(false).await.map_err(|error| JavaException::from(error).in_execution())?;
-    if read.json() {
+async fn cluster_id(arguments: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
+    let cluster = admin.describe_cluster(false).await.map_err(JavaException::execution)?;
+    if arguments.json() {
         print_json(&json!({"clusterId": cluster.cluster_id}));
     } else {
-        say(format_args!("Cluster ID: {}", cluster.cluster_id));
+        print_line(format_args!("Cluster ID: {}", cluster.cluster_id));
     }
     Ok(())
 }
 
-async fn unregister(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
-    let id: i32 = read.number("--id").unwrap_or_default();
+async fn unregister(arguments: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
+    let id: i32 = arguments.number("--id").unwrap_or_default();
     match admin.unregister_broker(id).await {
         Ok(Ok(())) => {
-            say(format_args!("Broker {id} is no longer registered."));
+            print_line(format_args!("Broker {id} is no longer registered."));
             Ok(())
         }
-        Ok(Err(refusal)) => Err(JavaException::from(refusal).in_execution().into()),
+        Ok(Err(refusal)) => Err(JavaException::execution(refusal).into()),
         Err(error) => {
             if matches!(error, AdminError::Unsupported { .. }) {
-                say("The target cluster does not support the broker unregistration API.");
+                print_line("The target cluster does not support the broker unregistration API.");
             }
-            Err(JavaException::from(error).in_execution().into())
+            Err(JavaException::execution(error).into())
         }
     }
 }
 
-async fn endpoints(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
-    let fenced = read.has("--include-fenced-brokers");
-    let controllers = read.text("--bootstrap-controller").is_some();
-    if fenced && controllers {
-        return Err(JavaException::illegal(
+async fn endpoints(arguments: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
+    let include_fenced = arguments.has("--include-fenced-brokers");
+    let lists_controllers = arguments.text("--bootstrap-controller").is_some();
+    if include_fenced && lists_controllers {
+        return Err(JavaException::illegal_argument(
             "The option --include-fenced-brokers is only supported with --bootstrap-server option",
         )
         .into());
     }
-    let cluster =
-        admin.describe_nodes(controllers, fenced).await.map_err(|error| JavaException::from(error).in_execution())?;
-    let kind = if controllers { "controller" } else { "broker" };
+
+    let cluster = admin.describe_nodes(lists_controllers, include_fenced).await.map_err(JavaException::execution)?;
+    let kind = if lists_controllers { "controller" } else { "broker" };
     let state = |fenced: bool| if fenced { "fenced" } else { "unfenced" };
-    if read.json() {
+    if arguments.json() {
         let mut rows = Rows::default();
         for (node, is_fenced) in &cluster.brokers {
             rows.row([
@@ -145,21 +142,24 @@ async fn endpoints(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
                 ("host", json!(node.address.host)),
                 ("port", json!(node.address.port)),
                 ("rack", json!(node.rack)),
-                ("state", if controllers { json!(null) } else { json!(state(*is_fenced)) }),
+                ("state", if lists_controllers { json!(null) } else { json!(state(*is_fenced)) }),
                 ("endpointType", json!(kind)),
             ]);
         }
         rows.print();
         return Ok(());
     }
-    let host = cluster.brokers.iter().map(|(node, _)| node.address.host.len()).max().unwrap_or(100);
-    let rack = cluster.brokers.iter().filter_map(|(node, _)| node.rack.as_ref().map(String::len)).max().unwrap_or(10);
+
+    let host_width = cluster.brokers.iter().map(|(node, _)| node.address.host.len()).max().unwrap_or(100);
+    let rack_width =
+        cluster.brokers.iter().filter_map(|(node, _)| node.rack.as_ref().map(String::len)).max().unwrap_or(10);
     let line = |cells: [&str; 6]| {
-        let widths = [10, host, 10, rack, 10, 15];
-        let kept = cells.iter().zip(widths).enumerate().filter(|(column, _)| !(controllers && *column == 4));
-        say(kept.map(|(_, (cell, width))| pad(cell, width)).collect::<Vec<String>>().join(" "));
+        let widths = [10, host_width, 10, rack_width, 10, 15];
+        let kept = cells.iter().zip(widths).enumerate().filter(|(column, _)| !(lists_controllers && *column == 4));
+        print_line(kept.map(|(_, (cell, width))| pad(cell, width)).collect::<Vec<String>>().join(" "));
     };
     line(["ID", "HOST", "PORT", "RACK", "STATE", "ENDPOINT_TYPE"]);
+
     for (node, is_fenced) in &cluster.brokers {
         let (id, port) = (node.id.to_string(), node.address.port.to_string());
         let rack = node.rack.as_deref().unwrap_or("null");

@@ -8,13 +8,12 @@ use andiron_client::admin::{ConfigKind, QuotaMatch};
 
 use crate::args::options::{ParsedArgs, ToolSpec, flag, value};
 use crate::clients::session::{admin, block_on, bootstrap, command_config};
-use crate::failure::{ILLEGAL_ARGUMENT, JavaException, ToolExit};
-use crate::print::complain;
+use crate::failure::{ILLEGAL_ARGUMENT, JavaException, NUMBER_FORMAT, ToolExit};
+use crate::print::print_error;
 
 const UNSUPPORTED_VERSION: &str = "org.apache.kafka.common.errors.UnsupportedVersionException";
 const INVALID_CONFIGURATION: &str = "org.apache.kafka.common.errors.InvalidConfigurationException";
 const INVALID_TOPIC: &str = "org.apache.kafka.common.errors.InvalidTopicException";
-const NUMBER_FORMAT: &str = "java.lang.NumberFormatException";
 const TYPES: &[&str] = &["topics", "clients", "users", "brokers", "ips", "client-metrics", "groups", "broker-loggers"];
 /// Options that name an entity, with its type.
 const NAMED: &[(&str, &str)] = &[
@@ -27,7 +26,7 @@ const NAMED: &[(&str, &str)] = &[
     ("client-metrics", "client-metrics"),
     ("group", "groups"),
 ];
-/// Options that mean the default of all entities of a type.
+/// Options that select the default entity of a type.
 const DEFAULTS: &[(&str, &str)] = &[
     ("client-defaults", "clients"),
     ("user-defaults", "users"),
@@ -67,146 +66,157 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
     ],
 };
 
-/// What the words are about.
+/// The entities that the command line selects.
 struct Entities {
-    /// The types, each once.
+    /// Without duplicates.
     types: Vec<String>,
     /// The names in the order of the types; empty for a default.
     names: Vec<String>,
 }
 
 pub(super) fn run(args: &[String]) -> u8 {
-    let outcome = prepare(args).and_then(|(given, entities, admin)| {
+    let outcome = prepare(args).and_then(|(opts, entities, admin)| {
         let work = async {
-            if given.has("alter") {
-                alter::alter(&given, &entities, &admin).await
+            if opts.has("alter") {
+                alter::alter(&opts, &entities, &admin).await
             } else {
-                describe::describe(&given, &entities, &admin).await
+                describe::describe(&opts, &entities, &admin).await
             }
         };
-        block_on(work).unwrap_or_else(|thrown| Err(thrown.into()))
+        block_on(work).unwrap_or_else(|exception| Err(exception.into()))
     });
-    SPEC.end(outcome, |thrown| {
-        // With those that Java derives from them.
+    SPEC.end(outcome, |exception| {
+        // These classes include the subclasses that Kafka's tool catches with them.
         let known = [UNSUPPORTED_VERSION, ILLEGAL_ARGUMENT, NUMBER_FORMAT, INVALID_CONFIGURATION, INVALID_TOPIC];
-        if known.contains(&thrown.class.as_str()) || thrown.class.starts_with("joptsimple.") {
-            complain(thrown.text());
+        if known.contains(&exception.class.as_str()) || exception.class.starts_with("joptsimple.") {
+            print_error(exception.text());
         } else {
-            complain(format_args!("Error while executing config command with args '{}'", args.join(" ")));
-            thrown.print_trace();
+            print_error(format_args!("Error while executing config command with args '{}'", args.join(" ")));
+            exception.print_trace();
         }
         1
     })
 }
 
 fn prepare(args: &[String]) -> Result<(ParsedArgs, Entities, Admin), ToolExit> {
-    let given = SPEC.parse(args)?;
-    SPEC.begin(&given)?;
-    let entities = check(&given)?;
-    let admin = admin(bootstrap(&given, command_config(&given)?)?)?;
-    if given.has("alter") && entities.types.len() != entities.names.len() {
-        return Err(JavaException::illegal("An entity name must be specified for every entity type").into());
+    let opts = SPEC.parse(args)?;
+    SPEC.handle_help_and_version(&opts)?;
+    let entities = check(&opts)?;
+    let admin = admin(bootstrap(&opts, command_config(&opts)?)?)?;
+    if opts.has("alter") && entities.types.len() != entities.names.len() {
+        return Err(JavaException::illegal_argument("An entity name must be specified for every entity type").into());
     }
-    Ok((given, entities, admin))
+    Ok((opts, entities, admin))
 }
 
-fn entities(given: &ParsedArgs) -> Result<Entities, JavaException> {
-    let mut types = given.all("entity-type").to_vec();
-    let here = |flags: &'static [(&'static str, &'static str)]| flags.iter().filter(|(name, _)| given.has(name));
-    types.extend(here(NAMED).chain(here(DEFAULTS)).map(|(_, of_type)| (*of_type).to_owned()));
-    let mut of_name = given.all("entity-name").iter();
-    let placed = given.in_order(&["entity-name", "entity-default"]).into_iter();
-    let mut names: Vec<String> = placed
-        .map(|name| if name == "entity-name" { of_name.next().cloned().unwrap_or_default() } else { String::new() })
+fn entities(opts: &ParsedArgs) -> Result<Entities, JavaException> {
+    let mut types = opts.all("entity-type").to_vec();
+    let present = |flags: &'static [(&'static str, &'static str)]| flags.iter().filter(|(name, _)| opts.has(name));
+    types.extend(present(NAMED).chain(present(DEFAULTS)).map(|(_, entity_type)| (*entity_type).to_owned()));
+    let mut explicit_names = opts.all("entity-name").iter();
+    let occurrences = opts.in_order(&["entity-name", "entity-default"]).into_iter();
+    let mut names: Vec<String> = occurrences
+        .map(
+            |name| {
+                if name == "entity-name" { explicit_names.next().cloned().unwrap_or_default() } else { String::new() }
+            },
+        )
         .collect();
-    for (name, _) in here(NAMED) {
-        names.extend(given.one(name)?.map(str::to_owned));
+    for (name, _) in present(NAMED) {
+        names.extend(opts.one(name)?.map(str::to_owned));
     }
-    names.extend(here(DEFAULTS).map(|_| String::new()));
+    names.extend(present(DEFAULTS).map(|_| String::new()));
     Ok(Entities { types, names })
 }
 
-fn check(given: &ParsedArgs) -> Result<Entities, ToolExit> {
-    let wrong = |message: String| ToolExit::from(JavaException::illegal(message));
-    if given.count(&["alter", "describe"]) != 1 {
+fn check(opts: &ParsedArgs) -> Result<Entities, ToolExit> {
+    let invalid = |message: String| ToolExit::from(JavaException::illegal_argument(message));
+    if opts.count(&["alter", "describe"]) != 1 {
         return Err(ToolExit::Usage("Command must include exactly one action: --describe, --alter".to_owned()));
     }
-    given.forbid("describe", &["add-config", "delete-config"])?;
-    let entities = entities(given)?;
+    opts.forbid("describe", &["add-config", "delete-config"])?;
+    let entities = entities(opts)?;
     let types = &entities.types;
-    let twice: Vec<&str> = types
+    let duplicates: Vec<&str> = types
         .iter()
         .enumerate()
-        .filter(|(at, of_type)| types[..*at].contains(of_type))
+        .filter(|(at, entity_type)| types[..*at].contains(entity_type))
         .map(|(_, t)| t.as_str())
         .collect();
-    if !twice.is_empty() {
-        return Err(wrong(format!("Duplicate entity type(s) specified: {}", twice.join(","))));
+    if !duplicates.is_empty() {
+        return Err(invalid(format!("Duplicate entity type(s) specified: {}", duplicates.join(","))));
     }
-    if !given.any(&["bootstrap-server", "bootstrap-controller"]) {
-        return Err(wrong("Either --bootstrap-server or --bootstrap-controller must be specified.".to_owned()));
+
+    if !opts.any(&["bootstrap-server", "bootstrap-controller"]) {
+        return Err(invalid("Either --bootstrap-server or --bootstrap-controller must be specified.".to_owned()));
     }
-    if let Some(foreign) = types.iter().find(|of_type| !TYPES.contains(&of_type.as_str())) {
-        return Err(wrong(format!(
-            "Invalid entity type {foreign}, the entity type must be one of {} with a --bootstrap-server or --bootstrap-controller argument",
+    if let Some(unknown) = types.iter().find(|entity_type| !TYPES.contains(&entity_type.as_str())) {
+        return Err(invalid(format!(
+            "Invalid entity type {unknown}, the entity type must be one of {} with a --bootstrap-server or --bootstrap-controller argument",
             TYPES.join(", ")
         )));
     }
-    let Some(head) = types.first() else {
-        return Err(wrong("At least one entity type must be specified".to_owned()));
+
+    let Some(first_type) = types.first() else {
+        return Err(invalid("At least one entity type must be specified".to_owned()));
     };
-    let both = types.len() == 2 && ["users", "clients"].iter().all(|of_type| types.iter().any(|t| t == of_type));
-    if types.len() > 1 && !both {
-        return Err(wrong("Only 'users' and 'clients' entity types may be specified together".to_owned()));
+    let is_user_and_client =
+        types.len() == 2 && ["users", "clients"].iter().all(|entity_type| types.iter().any(|t| t == entity_type));
+    if types.len() > 1 && !is_user_and_client {
+        return Err(invalid("Only 'users' and 'clients' entity types may be specified together".to_owned()));
     }
-    let specific = NAMED.iter().chain(DEFAULTS).any(|(name, _)| given.has(name));
-    if given.any(&["entity-name", "entity-type", "entity-default"]) && specific {
-        return Err(wrong(
+
+    let has_specific_flag = NAMED.iter().chain(DEFAULTS).any(|(name, _)| opts.has(name));
+    if opts.any(&["entity-name", "entity-type", "entity-default"]) && has_specific_flag {
+        return Err(invalid(
             "--entity-{type,name,default} should not be used in conjunction with specific entity flags".to_owned(),
         ));
     }
-    if given.count(&["bootstrap-server", "bootstrap-controller"]) > 1 {
-        return Err(wrong("Only one of --bootstrap-server or --bootstrap-controller can be specified".to_owned()));
+    if opts.count(&["bootstrap-server", "bootstrap-controller"]) > 1 {
+        return Err(invalid("Only one of --bootstrap-server or --bootstrap-controller can be specified".to_owned()));
     }
-    let has = |of_type: &str| types.iter().any(|t| t == of_type);
-    let named = entities.names.iter().any(|name| !name.is_empty());
-    if named && (has("brokers") || has("broker-loggers")) {
+
+    let has = |entity_type: &str| types.iter().any(|t| t == entity_type);
+    let has_name = entities.names.iter().any(|name| !name.is_empty());
+    if has_name && (has("brokers") || has("broker-loggers")) {
         for option in ["entity-name", "broker", "broker-logger"] {
-            if let Some(id) = given.one(option)?.filter(|id| id.parse::<i32>().is_err()) {
-                return Err(wrong(format!(
-                    "The entity name for {head} must be a valid integer broker id, but it is: {id}"
+            if let Some(id) = opts.one(option)?.filter(|id| id.parse::<i32>().is_err()) {
+                return Err(invalid(format!(
+                    "The entity name for {first_type} must be a valid integer broker id, but it is: {id}"
                 )));
             }
         }
     }
-    if named && has("ips") {
+
+    if has_name && has("ips") {
         for option in ["entity-name", "ip"] {
-            let resolves =
+            let is_unresolvable =
                 |ip: &&str| !std::net::ToSocketAddrs::to_socket_addrs(&(*ip, 0)).is_ok_and(|a| a.count() > 0);
-            if let Some(ip) = given.one(option)?.filter(resolves) {
-                return Err(wrong(format!(
-                    "The entity name for {head} must be a valid IP or resolvable host, but it is: {ip}"
+            if let Some(ip) = opts.one(option)?.filter(is_unresolvable) {
+                return Err(invalid(format!(
+                    "The entity name for {first_type} must be a valid IP or resolvable host, but it is: {ip}"
                 )));
             }
         }
     }
-    check_action(given, &entities, named).map_err(wrong)?;
+    check_action(opts, &entities, has_name).map_err(invalid)?;
     Ok(entities)
 }
 
-fn check_action(given: &ParsedArgs, entities: &Entities, named: bool) -> Result<(), String> {
+fn check_action(opts: &ParsedArgs, entities: &Entities, has_name: bool) -> Result<(), String> {
     let types = entities.types.join(",");
-    let has = |of_type: &str| entities.types.iter().any(|t| t == of_type);
+    let has = |entity_type: &str| entities.types.iter().any(|t| t == entity_type);
     let has_default = has("users") || has("clients") || has("brokers") || has("ips");
-    if given.has("describe") {
-        if !has_default && given.has("entity-default") {
+    if opts.has("describe") {
+        if !has_default && opts.has("entity-default") {
             return Err(format!("--entity-default must not be specified with --describe of {types}"));
         }
-        if has("broker-loggers") && !named {
+        if has("broker-loggers") && !has_name {
             return Err(format!("An entity name must be specified with --describe of {types}"));
         }
         return Ok(());
     }
+
     if has_default {
         if entities.names.is_empty() {
             return Err(
@@ -214,13 +224,14 @@ fn check_action(given: &ParsedArgs, entities: &Entities, named: bool) -> Result<
                     .to_owned(),
             );
         }
-    } else if !named {
+    } else if !has_name {
         return Err(format!("An entity name must be specified with --alter of {types}"));
     }
-    if given.has("add-config") && given.has("add-config-file") {
+
+    if opts.has("add-config") && opts.has("add-config-file") {
         return Err("Only one of --add-config or --add-config-file must be specified".to_owned());
     }
-    if !given.any(&["add-config", "add-config-file", "delete-config"]) {
+    if !opts.any(&["add-config", "add-config-file", "delete-config"]) {
         return Err(
             "At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter"
                 .to_owned(),
@@ -229,9 +240,9 @@ fn check_action(given: &ParsedArgs, entities: &Entities, named: bool) -> Result<
     Ok(())
 }
 
-/// What a type of entity is to the protocol, if its configs are configs and not quotas.
-fn kind(of_type: &str) -> Option<ConfigKind> {
-    match of_type {
+/// The resource type of an entity type; `None` for those that have quotas instead of configs.
+fn kind(entity_type: &str) -> Option<ConfigKind> {
+    match entity_type {
         "topics" => Some(ConfigKind::Topic),
         "brokers" => Some(ConfigKind::Broker),
         "broker-loggers" => Some(ConfigKind::BrokerLogger),
@@ -242,31 +253,31 @@ fn kind(of_type: &str) -> Option<ConfigKind> {
 }
 
 /// A type without its last letter: `topic`, `client-metric`.
-fn singular(of_type: &str) -> &str {
-    of_type.get(..of_type.len().saturating_sub(1)).unwrap_or(of_type)
+fn singular(entity_type: &str) -> &str {
+    entity_type.get(..entity_type.len().saturating_sub(1)).unwrap_or(entity_type)
 }
 
-fn quota_type(of_type: &str) -> &'static str {
-    match of_type {
+fn quota_type(entity_type: &str) -> &'static str {
+    match entity_type {
         "users" => "user",
         "clients" => "client-id",
         _ => "ip",
     }
 }
 
-/// Types with their names; a type without a name is meant with any.
+/// The components of a quota filter. A type without a name matches any name.
 fn components(entities: &Entities) -> Result<Vec<(&'static str, QuotaMatch)>, JavaException> {
     if entities.names.len() > entities.types.len() {
-        return Err(JavaException::illegal("More entity names specified than entity types"));
+        return Err(JavaException::illegal_argument("More entity names specified than entity types"));
     }
     let mut names = entities.names.iter();
-    let component = |of_type: &String| {
+    let component = |entity_type: &String| {
         let matches = match names.next() {
             None => QuotaMatch::Any,
             Some(name) if name.is_empty() => QuotaMatch::Default,
             Some(name) => QuotaMatch::Named(name.clone()),
         };
-        (quota_type(of_type), matches)
+        (quota_type(entity_type), matches)
     };
     Ok(entities.types.iter().map(component).collect())
 }

@@ -8,19 +8,20 @@ use std::io::{self, BufWriter, Write};
 use std::time::{Duration, Instant};
 
 use andiron_client::{Consumer, ConsumerRecord, TopicPartition};
+use andiron_java::hash::in_hash_order;
 
 use crate::args::options::{ParsedArgs, ToolSpec, flag, value};
 use crate::args::pairs::{key_values, merge};
 use crate::clients::consuming::{close, consumer};
 use crate::clients::schema_records;
-use crate::clients::session::{block_on, load_properties, with};
+use crate::clients::session::{block_on, load_optional, load_properties, with, with_default};
 use crate::failure::{JavaException, ToolExit};
-use crate::print::{complain, log_error, say};
+use crate::print::{log_error, print_error, print_line};
 use crate::signals::stopped;
 use formatter::Formatter;
 
 const LOGGER: &str = "org.apache.kafka.tools.consumer.ConsoleConsumer";
-/// Without `--timeout-ms`; a point in time must still be found behind it.
+/// The timeout without `--timeout-ms`. It must not overflow when added to an `Instant`.
 const FOREVER: Duration = Duration::from_secs(10 * 365 * 86_400);
 const FORMATTER: &str = "org.apache.kafka.tools.consumer.DefaultMessageFormatter";
 
@@ -63,7 +64,7 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
     ],
 };
 
-/// Where a partition is read from.
+/// The start position in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Start {
     Earliest,
@@ -71,7 +72,6 @@ enum Start {
     Offset(i64),
 }
 
-/// What is read.
 #[derive(Debug)]
 enum Subscription {
     Topic(String),
@@ -79,143 +79,141 @@ enum Subscription {
     Partition(TopicPartition, Start),
 }
 
-/// What the command line comes to.
 struct Settings {
-    what: Subscription,
+    subscription: Subscription,
     properties: Vec<(String, String)>,
     formatter: Formatter,
     max_messages: i64,
     timeout: Duration,
     skip_errors: bool,
-    events: bool,
+    prints_systest_events: bool,
 }
 
-/// Runs the tool: the exit code.
 pub(super) fn run(args: &[String]) -> u8 {
     let settings = match prepare(args) {
         Ok(settings) => settings,
         Err(ToolExit::Exit(code)) => return code,
-        Err(ToolExit::Usage(sentence)) => return SPEC.usage(&sentence),
-        Err(ToolExit::Exception(thrown)) => return thrown.uncaught(),
+        Err(ToolExit::Usage(message)) => return SPEC.usage(&message),
+        Err(ToolExit::Exception(exception)) => return exception.report_uncaught(),
     };
-    let events = settings.events;
+    let prints_systest_events = settings.prints_systest_events;
     let code = match block_on(consume(settings)).and_then(|done| done) {
         Ok(code) => code,
-        Err(thrown) => {
+        Err(exception) => {
             log_error(LOGGER, "Unknown error when running consumer: ");
-            complain(thrown.trace());
+            print_error(exception.trace());
             1
         }
     };
-    if events {
-        say("shutdown_complete");
+    if prints_systest_events {
+        print_line("shutdown_complete");
     }
     code
 }
 
 fn prepare(args: &[String]) -> Result<Settings, ToolExit> {
-    let given = SPEC.parse(args).map_err(|thrown| ToolExit::Usage(thrown.text().to_owned()))?;
-    SPEC.begin(&given)?;
-    given.exactly_one(&["topic", "include"])?;
-    let partition = given.int("partition")?;
-    let from_beginning = given.has("from-beginning");
-    let usage = |sentence: &str| Err(ToolExit::Usage(sentence.to_owned()));
+    let opts = SPEC.parse_or_usage(args)?;
+    SPEC.handle_help_and_version(&opts)?;
+    opts.exactly_one(&["topic", "include"])?;
+    let partition = opts.int("partition")?;
+    let from_beginning = opts.has("from-beginning");
+    let usage = |message: &str| Err(ToolExit::Usage(message.to_owned()));
     if partition.is_some() {
-        if !given.has("topic") {
+        if !opts.has("topic") {
             return usage("The topic is required when partition is specified.");
         }
-        if from_beginning && given.has("offset") {
+        if from_beginning && opts.has("offset") {
             return usage("Options from-beginning and offset cannot be specified together.");
         }
-    } else if given.has("offset") {
+    } else if opts.has("offset") {
         return usage("The partition is required when offset is specified.");
     }
-    given.require(&["bootstrap-server"])?;
+
+    opts.require(&["bootstrap-server"])?;
     for (old, new) in [("consumer-property", "command-property"), ("consumer.config", "command-config")] {
-        if given.has(old) && given.has(new) {
+        if opts.has(old) && opts.has(new) {
             return Err(ToolExit::Usage(format!("Options --{old} and --{new} cannot be specified together.")));
         }
     }
     for (old, new) in [("consumer-property", "command-property"), ("consumer.config", "command-config")] {
-        if given.has(old) {
-            say(format_args!(
+        if opts.has(old) {
+            print_line(format_args!(
                 "Option --{old} is deprecated and will be removed in a future version. Use --{new} instead."
             ));
         }
     }
-    let properties = consumer_properties(&given, partition.is_some())?;
-    let from = offset(&given)?;
-    let timeout = given.long("timeout-ms")?.filter(|ms| *ms >= 0);
+
+    let properties = consumer_properties(&opts, partition.is_some())?;
+    let from = offset(&opts)?;
+    let timeout = opts.long("timeout-ms")?.filter(|ms| *ms >= 0);
     let timeout = timeout.map_or(FOREVER, |ms| Duration::from_millis(ms.unsigned_abs()).min(FOREVER));
-    let formatter = formatter(&given, &properties)?;
-    let topic = given.one("topic")?.unwrap_or_default().to_owned();
-    let what = match (partition, given.one("include")?) {
+    let formatter = formatter(&opts, &properties)?;
+    let topic = opts.one("topic")?.unwrap_or_default().to_owned();
+    let subscription = match (partition, opts.one("include")?) {
         (Some(partition), _) => Subscription::Partition(TopicPartition::new(topic, partition), from),
         (None, Some(pattern)) => Subscription::Pattern(pattern.to_owned()),
         (None, None) => Subscription::Topic(topic),
     };
     Ok(Settings {
-        what,
+        subscription,
         properties,
         formatter,
-        max_messages: given.int("max-messages")?.map_or(-1, i64::from),
+        max_messages: opts.int("max-messages")?.map_or(-1, i64::from),
         timeout,
-        skip_errors: given.has("skip-message-on-error"),
-        events: given.has("enable-systest-events"),
+        skip_errors: opts.has("skip-message-on-error"),
+        prints_systest_events: opts.has("enable-systest-events"),
     })
 }
 
-fn consumer_properties(given: &ParsedArgs, assigned: bool) -> Result<Vec<(String, String)>, ToolExit> {
-    let file = given.one(if given.has("consumer.config") { "consumer.config" } else { "command-config" })?;
-    let of_file = file.map_or_else(|| Ok(Vec::new()), load_properties)?;
-    let option = if given.has("consumer-property") { "consumer-property" } else { "command-property" };
-    let extra = key_values(given.all(option));
+fn consumer_properties(opts: &ParsedArgs, is_assigned: bool) -> Result<Vec<(String, String)>, ToolExit> {
+    let file = opts.one(if opts.has("consumer.config") { "consumer.config" } else { "command-config" })?;
+    let from_file = load_optional(file)?;
+    let option = if opts.has("consumer-property") { "consumer-property" } else { "command-property" };
+    let extra = key_values(opts.all(option));
     let group_of = |pairs: &[(String, String)]| {
         pairs.iter().rev().find(|(name, _)| name == "group.id").map(|(_, group)| group.clone())
     };
-    let places = [given.one("group")?.map(str::to_owned), group_of(&of_file), group_of(&extra)];
-    let mut groups: Vec<String> = places.into_iter().flatten().collect();
+    let sources = [opts.one("group")?.map(str::to_owned), group_of(&from_file), group_of(&extra)];
+
+    let mut groups: Vec<String> = sources.into_iter().flatten().collect();
     groups.sort();
     groups.dedup();
     if groups.len() > 1 {
-        let groups: Vec<String> =
-            andiron_java::hash::in_hash_order(groups).iter().map(|group| format!("'{group}'")).collect();
+        let groups: Vec<String> = in_hash_order(groups).iter().map(|group| format!("'{group}'")).collect();
         return Err(ToolExit::Usage(format!(
             "The group ids provided in different places (directly using '--group', via '--consumer-property', or via '--consumer.config') do not match. Detected group ids: {}",
             groups.join(", ")
         )));
     }
-    if !groups.is_empty() && assigned {
+
+    if !groups.is_empty() && is_assigned {
         return Err(ToolExit::Usage("Options group and partition cannot be specified together.".to_owned()));
     }
-    let mut properties = of_file;
+    let mut properties = from_file;
     for (name, value) in extra {
         properties = with(properties, &name, &value);
     }
-    properties = offset_reset(given, properties)?;
-    properties = with(properties, "bootstrap.servers", given.one("bootstrap-server")?.unwrap_or_default());
-    let has = |properties: &[(String, String)], name: &str| properties.iter().any(|(known, _)| known == name);
-    if !has(&properties, "client.id") {
-        properties = with(properties, "client.id", "console-consumer");
-    }
-    let isolation = given.one("isolation-level")?.unwrap_or("read_uncommitted");
-    properties = merge(properties, "isolation.level", given.has("isolation-level"), isolation);
+
+    properties = offset_reset(opts, properties)?;
+    properties = with(properties, "bootstrap.servers", opts.one("bootstrap-server")?.unwrap_or_default());
+    properties = with_default(properties, "client.id", "console-consumer");
+    let isolation = opts.one("isolation-level")?.unwrap_or("read_uncommitted");
+    properties = merge(properties, "isolation.level", opts.has("isolation-level"), isolation);
     if let Some(group) = groups.pop() {
         return Ok(with(properties, "group.id", &group));
     }
+
     let number = andiron_protocol::Uuid::new_v4().as_u128() % 100_000;
     properties = with(properties, "group.id", &format!("console-consumer-{number}"));
-    if !has(&properties, "enable.auto.commit") {
-        properties = with(properties, "enable.auto.commit", "false");
-    }
+    properties = with_default(properties, "enable.auto.commit", "false");
     Ok(properties)
 }
 
-fn offset_reset(given: &ParsedArgs, properties: Vec<(String, String)>) -> Result<Vec<(String, String)>, ToolExit> {
-    let from_beginning = given.has("from-beginning");
+fn offset_reset(opts: &ParsedArgs, properties: Vec<(String, String)>) -> Result<Vec<(String, String)>, ToolExit> {
+    let from_beginning = opts.has("from-beginning");
     match properties.iter().find(|(name, _)| name == "auto.offset.reset") {
         Some((_, reset)) if from_beginning && reset != "earliest" => {
-            complain(format_args!(
+            print_error(format_args!(
                 "Can't simultaneously specify --from-beginning and 'auto.offset.reset={reset}', please remove one option"
             ));
             Err(ToolExit::Exit(1))
@@ -225,9 +223,9 @@ fn offset_reset(given: &ParsedArgs, properties: Vec<(String, String)>) -> Result
     }
 }
 
-fn offset(given: &ParsedArgs) -> Result<Start, ToolExit> {
-    let Some(text) = given.one("offset")? else {
-        return Ok(if given.has("from-beginning") { Start::Earliest } else { Start::Latest });
+fn offset(opts: &ParsedArgs) -> Result<Start, ToolExit> {
+    let Some(text) = opts.one("offset")? else {
+        return Ok(if opts.has("from-beginning") { Start::Earliest } else { Start::Latest });
     };
     match (text.to_lowercase().as_str(), text.parse::<i64>()) {
         ("earliest", _) => Ok(Start::Earliest),
@@ -239,33 +237,35 @@ fn offset(given: &ParsedArgs) -> Result<Start, ToolExit> {
     }
 }
 
-fn formatter(given: &ParsedArgs, consumer: &[(String, String)]) -> Result<Formatter, ToolExit> {
-    let class = given.one("formatter")?.unwrap_or(FORMATTER);
-    // Whether the class is there is asked before anything else.
+fn formatter(opts: &ParsedArgs, consumer: &[(String, String)]) -> Result<Formatter, ToolExit> {
+    let class = opts.one("formatter")?.unwrap_or(FORMATTER);
+    // Kafka's tool checks the class before all other formatter options.
     Formatter::new(class, &BTreeMap::new()).map_err(ToolExit::Usage)?;
-    if given.has("formatter-property") && given.has("property") {
+    if opts.has("formatter-property") && opts.has("property") {
         return Err(ToolExit::Usage(
             "Options --property and --formatter-property cannot be specified together.".to_owned(),
         ));
     }
-    if given.has("property") {
-        say(
+    if opts.has("property") {
+        print_line(
             "Option --property is deprecated and will be removed in a future version. Use --formatter-property instead.",
         );
     }
+
     let mut properties: BTreeMap<String, String> = BTreeMap::new();
-    if let Some(file) = given.one("formatter-config")? {
-        let read = load_properties(file).map_err(|thrown| ToolExit::Usage(thrown.text().to_owned()))?;
+    if let Some(file) = opts.one("formatter-config")? {
+        let read = load_properties(file).map_err(|exception| ToolExit::Usage(exception.text().to_owned()))?;
         properties.extend(read);
     }
     for (option, name) in [("key-deserializer", "key.deserializer"), ("value-deserializer", "value.deserializer")] {
-        if let Some(class) = given.one(option)?.filter(|class| !class.is_empty()) {
+        if let Some(class) = opts.one(option)?.filter(|class| !class.is_empty()) {
             properties.insert(name.to_owned(), class.to_owned());
         }
     }
-    properties.extend(key_values(given.all(if given.has("property") { "property" } else { "formatter-property" })));
+
+    properties.extend(key_values(opts.all(if opts.has("property") { "property" } else { "formatter-property" })));
     let mut formatter = Formatter::new(class, &properties).map_err(ToolExit::Usage)?;
-    if let (Some(url), Formatter::Columns(columns)) = (given.one("schema-registry")?, &mut formatter) {
+    if let (Some(url), Formatter::Columns(columns)) = (opts.one("schema-registry")?, &mut formatter) {
         columns.registry = Some(schema_records::decoder(url, &consumer.iter().cloned().chain(properties).collect())?);
     }
     Ok(formatter)
@@ -274,25 +274,25 @@ fn formatter(given: &ParsedArgs, consumer: &[(String, String)]) -> Result<Format
 async fn consume(settings: Settings) -> Result<u8, JavaException> {
     let mut consumer = consumer(settings.properties.clone())?;
     let protocol = settings.properties.iter().find(|(name, _)| name == "group.protocol");
-    let classic = protocol.is_none_or(|(_, protocol)| protocol.eq_ignore_ascii_case("classic"));
-    if classic && !matches!(settings.what, Subscription::Partition(..)) {
-        complain(
+    let is_classic = protocol.is_none_or(|(_, protocol)| protocol.eq_ignore_ascii_case("classic"));
+    if is_classic && !matches!(settings.subscription, Subscription::Partition(..)) {
+        print_error(
             "The consumer rebalance protocol (KIP-848) is production-ready! Set group.protocol=consumer to try it out. See https://kafka.apache.org/documentation/#consumer_rebalance_protocol",
         );
     }
-    match &settings.what {
+    match &settings.subscription {
         Subscription::Topic(topic) => consumer.subscribe([topic.as_str()]).await?,
         Subscription::Pattern(pattern) => consumer.subscribe_pattern(pattern)?,
         Subscription::Partition(partition, start) => seek(&mut consumer, partition, *start).await?,
     }
-    let mut printing = Printer { settings: &settings, received: VecDeque::new(), printed: 0 };
+    let mut printer = Printer { settings: &settings, received: VecDeque::new(), printed: 0 };
     let done = tokio::select! {
-        done = printing.print_all(&mut consumer) => done.map(|()| 0),
+        done = printer.print_all(&mut consumer) => done.map(|()| 0),
         code = stopped() => Ok(code),
     };
-    printing.give_back(&mut consumer);
+    printer.rewind_unprinted(&mut consumer);
     close(consumer).await;
-    complain(format_args!("Processed a total of {} messages", printing.printed));
+    print_error(format_args!("Processed a total of {} messages", printer.printed));
     done
 }
 
@@ -307,7 +307,7 @@ async fn seek(consumer: &mut Consumer, partition: &TopicPartition, start: Start)
     Ok(())
 }
 
-/// The records on their way to the output.
+/// Holds the records that were polled but not printed yet.
 struct Printer<'a> {
     settings: &'a Settings,
     received: VecDeque<ConsumerRecord>,
@@ -324,49 +324,49 @@ impl Printer<'_> {
             }
             let Some(record) = self.received.pop_front() else { continue };
             self.printed += 1;
-            if let Err(thrown) = settings.formatter.write(&record, &mut out) {
+            if let Err(exception) = settings.formatter.write(&record, &mut out) {
                 if !settings.skip_errors {
                     let _ = out.flush();
-                    return Err(thrown);
+                    return Err(exception);
                 }
                 log_error(LOGGER, "Error processing message, skipping this message: ");
-                complain(thrown.trace());
+                print_error(exception.trace());
             }
         }
         if out.flush().is_err() {
-            complain("Unable to write to standard out, closing consumer.");
+            print_error("Unable to write to standard out, closing consumer.");
         }
         Ok(())
     }
 
-    /// Waits for records; false when it is time to end.
+    /// Waits for records. Returns false after a timeout or an error.
     async fn receive(&mut self, consumer: &mut Consumer) -> bool {
         let began = Instant::now();
         loop {
-            let thrown = match consumer.poll(self.settings.timeout).await {
+            let exception = match consumer.poll(self.settings.timeout).await {
                 Ok(records) if !records.is_empty() => {
                     self.received.extend(records);
                     return true;
                 }
                 Ok(_) if began.elapsed() <= self.settings.timeout => continue,
-                // Where an exception is logged, log4j says so when it has no message.
+                // log4j prints "null" for an exception without a message.
                 Ok(_) => JavaException::new("org.apache.kafka.common.errors.TimeoutException", "null"),
                 Err(error) => error.into(),
             };
             log_error(LOGGER, "Error processing message, terminating consumer process: ");
-            complain(thrown.trace());
+            print_error(exception.trace());
             return false;
         }
     }
 
-    /// What was received and not printed is not to be committed.
-    fn give_back(&mut self, consumer: &mut Consumer) {
+    /// Seeks back to the first unprinted record of each partition, so that its offset is not committed.
+    fn rewind_unprinted(&mut self, consumer: &mut Consumer) {
         let mut first: BTreeMap<TopicPartition, i64> = BTreeMap::new();
         for record in self.received.drain(..) {
             first.entry(record.partition).or_insert(record.offset);
         }
         for (partition, offset) in first {
-            // A partition that went to another member meanwhile is no longer ours to seek in.
+            // The seek fails for a partition that has been reassigned to another member.
             let _ = consumer.seek(&partition, offset);
         }
     }

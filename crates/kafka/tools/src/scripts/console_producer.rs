@@ -12,10 +12,10 @@ use andiron_client::{ProduceError, ProducerRecord, RecordMetadata};
 use crate::args::options::{ParsedArgs, ToolSpec, flag, maybe_value, value};
 use crate::args::pairs::{key_values, merge};
 use crate::clients::sending::{InFlight, producer};
-use crate::clients::session::{block_on, load_properties, with};
+use crate::clients::session::{block_on, load_optional, load_properties, with, with_default};
 use crate::failure::{JavaException, ToolExit};
 use crate::input::lines;
-use crate::print::{complain, log_error, say};
+use crate::print::{log_error, print_error, print_line};
 use line_reader::LineReader;
 use serializer::{Record, Serializer};
 
@@ -62,28 +62,26 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
     ],
 };
 
-/// Runs the tool: the exit code.
 pub(super) fn run(args: &[String]) -> u8 {
     let settings = match prepare(args) {
         Ok(settings) => settings,
         Err(ToolExit::Exit(code)) => return code,
-        Err(ToolExit::Usage(sentence)) => return SPEC.usage(&sentence),
-        Err(ToolExit::Exception(thrown)) => {
-            thrown.print_trace();
+        Err(ToolExit::Usage(message)) => return SPEC.usage(&message),
+        Err(ToolExit::Exception(exception)) => {
+            exception.print_trace();
             return 1;
         }
     };
     let done = block_on(produce(settings)).and_then(|done| done);
     match done {
         Ok(()) => 0,
-        Err(thrown) => {
-            thrown.print_trace();
+        Err(exception) => {
+            exception.print_trace();
             1
         }
     }
 }
 
-/// What the command line comes to.
 struct Settings {
     topic: String,
     sync: bool,
@@ -93,76 +91,77 @@ struct Settings {
 }
 
 fn prepare(args: &[String]) -> Result<Settings, ToolExit> {
-    let given = SPEC.parse(args).map_err(|thrown| ToolExit::Usage(thrown.text().to_owned()))?;
-    SPEC.begin(&given)?;
-    given.require(&["topic"])?;
+    let opts = SPEC.parse_or_usage(args)?;
+    SPEC.handle_help_and_version(&opts)?;
+    opts.require(&["topic"])?;
     let alternatives = [
         ("command-config", "producer.config"),
         ("command-property", "producer-property"),
         ("reader-property", "property"),
     ];
     for (new, old) in alternatives {
-        if given.has(new) && given.has(old) {
+        if opts.has(new) && opts.has(old) {
             return Err(ToolExit::Usage(format!("Options --{new} and --{old} cannot be specified together.")));
         }
     }
+
     for (new, old) in [
         ("command-property", "producer-property"),
         ("command-config", "producer.config"),
         ("reader-property", "property"),
     ] {
-        if given.has(old) {
-            say(format_args!(
+        if opts.has(old) {
+            print_line(format_args!(
                 "Warning: --{old} is deprecated and will be removed in a future version. Use --{new} instead."
             ));
         }
     }
-    if given.has("max-partition-memory-bytes") {
-        say(
+
+    if opts.has("max-partition-memory-bytes") {
+        print_line(
             "Warning: --max-partition-memory-bytes is deprecated and will be removed in Apache Kafka 5.0. Use --batch-size instead.",
         );
     }
-    crate::clients::session::valid_servers(given.one("bootstrap-server")?.unwrap_or_default())?;
-    settings(&given).map_err(ToolExit::Exception)
+    crate::clients::session::validate_bootstrap_servers(opts.one("bootstrap-server")?.unwrap_or_default())?;
+    settings(&opts).map_err(ToolExit::Exception)
 }
 
-fn settings(given: &ParsedArgs) -> Result<Settings, JavaException> {
-    let class = given.one("line-reader")?.unwrap_or(READER);
+fn settings(opts: &ParsedArgs) -> Result<Settings, JavaException> {
+    let class = opts.one("line-reader")?.unwrap_or(READER);
     if class != READER {
         return Err(JavaException::new("java.lang.ClassNotFoundException", class));
     }
-    let topic = given.one("topic")?.unwrap_or_default().to_owned();
+    let topic = opts.one("topic")?.unwrap_or_default().to_owned();
     let mut reader = BTreeMap::new();
-    if let Some(file) = given.one("reader-config")? {
+    if let Some(file) = opts.one("reader-config")? {
         reader.extend(load_properties(file)?);
     }
     reader.insert("topic".to_owned(), topic.clone());
-    reader.extend(key_values(either(given, "reader-property", "property")));
+    reader.extend(key_values(values_of_either(opts, "reader-property", "property")));
     LineReader::new(&reader)?;
-    let registry = given.one("schema-registry")?.map(str::to_owned);
-    Ok(Settings { topic, registry, sync: given.has("sync"), reader, producer: producer_properties(given)? })
+    let registry = opts.one("schema-registry")?.map(str::to_owned);
+    Ok(Settings { topic, registry, sync: opts.has("sync"), reader, producer: producer_properties(opts)? })
 }
 
-fn either<'g>(given: &'g ParsedArgs, new: &str, old: &str) -> &'g [String] {
-    given.all(if given.has(old) { old } else { new })
+fn values_of_either<'g>(opts: &'g ParsedArgs, new: &str, old: &str) -> &'g [String] {
+    opts.all(if opts.has(old) { old } else { new })
 }
 
-fn producer_properties(given: &ParsedArgs) -> Result<Vec<(String, String)>, JavaException> {
-    let file = given.one(if given.has("producer.config") { "producer.config" } else { "command-config" })?;
-    let mut properties = file.map_or_else(|| Ok(Vec::new()), load_properties)?;
-    for (name, value) in key_values(either(given, "command-property", "producer-property")) {
+fn producer_properties(opts: &ParsedArgs) -> Result<Vec<(String, String)>, JavaException> {
+    let file = opts.one(if opts.has("producer.config") { "producer.config" } else { "command-config" })?;
+    let mut properties = load_optional(file)?;
+    for (name, value) in key_values(values_of_either(opts, "command-property", "producer-property")) {
         properties = with(properties, &name, &value);
     }
-    properties = with(properties, "bootstrap.servers", given.one("bootstrap-server")?.unwrap_or_default());
-    let codec = match given.one("compression-codec")? {
-        _ if !given.has("compression-codec") => "none",
+    properties = with(properties, "bootstrap.servers", opts.one("bootstrap-server")?.unwrap_or_default());
+    let codec = match opts.one("compression-codec")? {
+        _ if !opts.has("compression-codec") => "none",
         None | Some("") => "gzip",
         Some(codec) => codec,
     };
     properties = with(properties, "compression.type", codec);
-    if !properties.iter().any(|(name, _)| name == "client.id") {
-        properties = with(properties, "client.id", "console-producer");
-    }
+    properties = with_default(properties, "client.id", "console-producer");
+
     for (name, option, default) in [
         ("linger.ms", "timeout", 1_000),
         ("request.timeout.ms", "request-timeout-ms", 1_500),
@@ -175,11 +174,11 @@ fn producer_properties(given: &ParsedArgs) -> Result<Vec<(String, String)>, Java
         ("metadata.max.age.ms", "metadata-expiry-ms", 300_000),
         ("max.block.ms", "max-block-ms", 60_000),
     ] {
-        let value = given.long(option)?.unwrap_or(default);
-        properties = merge(properties, name, given.has(option), &value.to_string());
+        let value = opts.long(option)?.unwrap_or(default);
+        properties = merge(properties, name, opts.has(option), &value.to_string());
     }
-    let acks = given.one("request-required-acks")?.unwrap_or("-1");
-    Ok(merge(properties, "acks", given.has("request-required-acks"), acks))
+    let acks = opts.one("request-required-acks")?.unwrap_or("-1");
+    Ok(merge(properties, "acks", opts.has("request-required-acks"), acks))
 }
 
 async fn produce(settings: Settings) -> Result<(), JavaException> {
@@ -194,8 +193,8 @@ async fn produce(settings: Settings) -> Result<(), JavaException> {
         let line = match line.and_then(|line| serializer.record(&line)) {
             Ok(Some(record)) => record,
             Ok(None) => continue,
-            Err(thrown) => {
-                outcome = Err(thrown);
+            Err(exception) => {
+                outcome = Err(exception);
                 break;
             }
         };
@@ -204,24 +203,25 @@ async fn produce(settings: Settings) -> Result<(), JavaException> {
         match sent {
             Ok(delivery) if settings.sync => {
                 if let Err(error) = delivery.wait().await {
-                    outcome = Err(JavaException::from(error).within("java.util.concurrent.ExecutionException"));
+                    outcome = Err(JavaException::execution(error));
                     break;
                 }
             }
             Ok(delivery) => {
                 in_flight.add(delivery, sizes);
-                in_flight.arrived(|outcome, sizes| tell(&settings.topic, outcome, sizes));
+                in_flight.complete_ready(|outcome, sizes| on_completion(&settings.topic, outcome, sizes));
             }
-            Err(thrown) if settings.sync => {
-                outcome = Err(thrown.within("java.util.concurrent.ExecutionException"));
+            Err(exception) if settings.sync => {
+                outcome = Err(exception.in_execution_exception());
                 break;
             }
-            Err(thrown) => failed(&settings.topic, sizes, &thrown),
+            Err(exception) => log_failure(&settings.topic, sizes, &exception),
         }
     }
-    // What was sent is still delivered, whatever came after it.
+
+    // Records that were already sent are delivered, even after an error.
     let _ = producer.flush().await;
-    in_flight.all(|outcome, sizes| tell(&settings.topic, outcome, sizes)).await;
+    in_flight.complete_all(|outcome, sizes| on_completion(&settings.topic, outcome, sizes)).await;
     outcome
 }
 
@@ -244,21 +244,21 @@ async fn send(
 
 type Sizes = (Option<usize>, Option<usize>);
 
-fn tell(topic: &str, outcome: Result<RecordMetadata, ProduceError>, sizes: Sizes) {
+fn on_completion(topic: &str, outcome: Result<RecordMetadata, ProduceError>, sizes: Sizes) {
     if let Err(error) = outcome {
-        failed(topic, sizes, &error.into());
+        log_failure(topic, sizes, &error.into());
     }
 }
 
-fn failed(topic: &str, (key, value): Sizes, thrown: &JavaException) {
+fn log_failure(topic: &str, (key, value): Sizes, exception: &JavaException) {
     let size = |bytes: Option<usize>| bytes.map_or("null".to_owned(), |bytes| format!("{bytes} bytes"));
     let (key, value) = (size(key), size(value));
     let text = format!("Error when sending message to topic {topic} with key: {key}, value: {value} with error:");
     log_error(LOGGER, text);
-    complain(thrown.trace());
+    print_error(exception.trace());
 }
 
-/// Only who sits at a terminal is asked.
+/// Prints the prompt if standard input and output are terminals.
 fn prompt() {
     let mut out = std::io::stdout();
     if std::io::stdin().is_terminal() && out.is_terminal() {

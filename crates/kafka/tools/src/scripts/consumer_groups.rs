@@ -1,5 +1,5 @@
-//! `kafka-consumer-groups` (`org.apache.kafka.tools.consumer.group.ConsumerGroupCommand`). What fails at the cluster is told
-//! on standard output and ends with 0, as in Java; only wrong words end with 1.
+//! `kafka-consumer-groups` (`org.apache.kafka.tools.consumer.group.ConsumerGroupCommand`). As in Java, errors from the
+//! cluster go to standard output with exit code 0; only usage errors exit with 1.
 
 mod describe;
 mod partitions;
@@ -18,14 +18,13 @@ use andiron_protocol::error::exceptions;
 use serde_json::json;
 
 use crate::args::options::{ParsedArgs, ToolSpec, flag, maybe_value, value};
-use crate::clients::session::{admin, block_on, command_config, with};
+use crate::clients::session::{PARTITIONS_PER_RESPONSE, admin, block_on, command_config, with};
 use crate::failure::{ILLEGAL_ARGUMENT, JavaException, ToolExit};
-use crate::print::{Rows, complain, pad, say, write};
+use crate::print::{Rows, pad, print_error, print_line, write};
 
-/// What stands where there is no value.
+/// The cell for a missing value.
 const MISSING: &str = "-";
 const TIMEOUT_MS: i64 = 30_000;
-const PARTITIONS_PER_ANSWER: i32 = 2000;
 const ACTIONS: &[&str] = &["list", "describe", "delete", "reset-offsets", "delete-offsets", "validate-regex"];
 const SCENARIOS: &[&str] =
     &["to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "to-current", "shift-by", "from-file"];
@@ -71,277 +70,296 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
 };
 
 pub(super) fn run(args: &[String]) -> u8 {
-    let given = match SPEC.parse(args) {
-        Ok(given) => given,
-        Err(thrown) => return SPEC.end(Err(thrown.into()), JavaException::uncaught),
+    let opts = match SPEC.parse(args) {
+        Ok(opts) => opts,
+        Err(exception) => return SPEC.end(Err(exception.into()), JavaException::report_uncaught),
     };
-    // Options that cannot be read are told with the help only once all are checked, uncaught before.
-    if let Err(stop) = check(&given) {
-        return SPEC.end(Err(stop), JavaException::uncaught);
+    // An invalid option value is an uncaught exception during the checks, and a usage error after them.
+    if let Err(exit) = check(&opts) {
+        return SPEC.end(Err(exit), JavaException::report_uncaught);
     }
-    match act(&given) {
-        Err(ToolExit::Exception(thrown)) if thrown.class == ILLEGAL_ARGUMENT => SPEC.usage(thrown.text()),
-        outcome => SPEC.end(outcome, |thrown| {
-            error(format_args!("Executing consumer group command failed due to {}", thrown.text()));
-            thrown.print_trace();
+    match act(&opts) {
+        Err(ToolExit::Exception(exception)) if exception.class == ILLEGAL_ARGUMENT => SPEC.usage(exception.text()),
+        outcome => SPEC.end(outcome, |exception| {
+            error(format_args!("Executing consumer group command failed due to {}", exception.text()));
+            exception.print_trace();
             0
         }),
     }
 }
 
-/// `printError`: on standard output.
+/// `printError`, which prints to standard output.
 fn error(text: impl std::fmt::Display) {
-    say(format_args!("\nError: {text}"));
+    print_line(format_args!("\nError: {text}"));
 }
 
 fn usage(text: impl Into<String>) -> ToolExit {
     ToolExit::Usage(text.into())
 }
 
-fn check(given: &ParsedArgs) -> Result<(), ToolExit> {
-    SPEC.begin(given)?;
-    if !given.has("validate-regex") {
-        given.require(&["bootstrap-server"])?;
+fn check(opts: &ParsedArgs) -> Result<(), ToolExit> {
+    SPEC.handle_help_and_version(opts)?;
+    if !opts.has("validate-regex") {
+        opts.require(&["bootstrap-server"])?;
     }
-    let of_groups = given.any(&["group", "all-groups"]);
-    let takes_one =
+    let has_groups = opts.any(&["group", "all-groups"]);
+    let needs_groups =
         |action: &str| usage(format!("Option [{action}] takes one of these options: [all-groups], [group]"));
-    if given.has("describe") {
-        if !of_groups {
-            return Err(takes_one("describe"));
+    if opts.has("describe") {
+        if !has_groups {
+            return Err(needs_groups("describe"));
         }
-        if given.count(&["members", "offsets", "state"]) > 1 {
+        if opts.count(&["members", "offsets", "state"]) > 1 {
             return Err(usage("Option [describe] takes at most one of these options: [members], [offsets], [state]"));
         }
-        if given.one("state")?.is_some() {
+        if opts.one("state")?.is_some() {
             return Err(usage("Option [describe] does not take a value for [state]"));
         }
     }
-    if given.has("delete") {
-        if !of_groups {
-            return Err(takes_one("delete"));
+
+    if opts.has("delete") {
+        if !has_groups {
+            return Err(needs_groups("delete"));
         }
-        if given.has("topic") {
+        if opts.has("topic") {
             return Err(usage("The consumer does not support topic-specific offset deletion from a consumer group."));
         }
     }
-    if given.has("delete-offsets") && !(given.has("group") && given.has("topic")) {
+
+    if opts.has("delete-offsets") && !(opts.has("group") && opts.has("topic")) {
         return Err(usage("Option [delete-offsets] takes the following options: [topic], [group]"));
     }
-    if given.has("reset-offsets") {
-        if given.has("dry-run") && given.has("execute") {
+    if opts.has("reset-offsets") {
+        if opts.has("dry-run") && opts.has("execute") {
             return Err(usage("Option [reset-offsets] only accepts one of [execute] and [dry-run]"));
         }
-        if !given.any(&["dry-run", "execute"]) {
-            complain(
+        if !opts.any(&["dry-run", "execute"]) {
+            print_error(
                 "WARN: No action will be performed as the --execute option is missing. In version 5.0, this command will require either --dry-run or --execute to be specified. You should add the --dry-run option explicitly if you are scripting this command and want to keep the current default behavior without prompting.",
             );
         }
-        if !of_groups {
-            return Err(takes_one("reset-offsets"));
+        if !has_groups {
+            return Err(needs_groups("reset-offsets"));
         }
         for scenario in SCENARIOS {
-            given.forbid(scenario, SCENARIOS)?;
+            opts.forbid(scenario, SCENARIOS)?;
         }
     }
-    given.forbid("group", &["all-groups"])?;
-    given.forbid("group", &["list"])?;
-    given.forbid("topic", &["list", "describe"])
+    opts.forbid("group", &["all-groups"])?;
+    opts.forbid("group", &["list"])?;
+    opts.forbid("topic", &["list", "describe"])
 }
 
-fn act(given: &ParsedArgs) -> Result<(), ToolExit> {
-    if given.count(ACTIONS) != 1 {
+fn act(opts: &ParsedArgs) -> Result<(), ToolExit> {
+    if opts.count(ACTIONS) != 1 {
         let actions: Vec<String> = ACTIONS.iter().map(|action| format!("--{action}")).collect();
         return Err(usage(format!("Command must include exactly one action: {}", actions.join(", "))));
     }
-    if let Some(regex) = given.one("validate-regex")? {
+    if let Some(regex) = opts.one("validate-regex")? {
         match re2::syntax_error(regex) {
-            None => say(format_args!("The regular expression `{regex}` is valid.")),
-            Some(complaint) => say(format_args!("The regular expression `{regex}` is invalid: {complaint}.")),
+            None => print_line(format_args!("The regular expression `{regex}` is valid.")),
+            Some(message) => print_line(format_args!("The regular expression `{regex}` is invalid: {message}.")),
         }
         return Ok(());
     }
-    let timeout = given.long("timeout")?.unwrap_or(TIMEOUT_MS);
-    let servers = given.one("bootstrap-server")?.unwrap_or_default();
-    let properties =
-        with(command_config(given).map_err(|e| e.within("java.lang.RuntimeException"))?, "bootstrap.servers", servers);
+
+    let timeout = opts.long("timeout")?.unwrap_or(TIMEOUT_MS);
+    let servers = opts.one("bootstrap-server")?.unwrap_or_default();
+    let properties = with(
+        command_config(opts).map_err(|e| e.wrapped_in("java.lang.RuntimeException"))?,
+        "bootstrap.servers",
+        servers,
+    );
     let admin = admin(with(properties, "default.api.timeout.ms", &timeout.to_string()))?;
     block_on(async {
-        if given.has("list") {
-            list(given, &admin).await
-        } else if given.has("describe") {
-            describe::describe(given, &admin).await
-        } else if given.has("delete") {
-            delete(given, &admin).await
-        } else if given.has("reset-offsets") {
-            reset::reset(given, &admin).await
+        if opts.has("list") {
+            list(opts, &admin).await
+        } else if opts.has("describe") {
+            describe::describe(opts, &admin).await
+        } else if opts.has("delete") {
+            delete(opts, &admin).await
+        } else if opts.has("reset-offsets") {
+            reset::reset(opts, &admin).await
         } else {
-            delete_offsets(given, &admin).await
+            delete_offsets(opts, &admin).await
         }
     })?
 }
 
-/// Consumer groups of either protocol, and those that only commit offsets.
-async fn listed(admin: &Admin, states: &[String], types: &[String]) -> Result<Vec<GroupListing>, JavaException> {
+/// Lists the consumer groups of both protocols, and the groups that only commit offsets.
+async fn list_groups(admin: &Admin, states: &[String], types: &[String]) -> Result<Vec<GroupListing>, JavaException> {
     let both = ["Classic".to_owned(), "Consumer".to_owned()];
     let types = if types.is_empty() { &both[..] } else { types };
-    let groups = admin.list_groups(states, types).await.map_err(|error| JavaException::from(error).in_execution())?;
+    let groups = admin.list_groups(states, types).await.map_err(JavaException::execution)?;
     let groups = groups.into_iter().filter(|group| group.protocol == "consumer" || group.protocol.is_empty());
     Ok(hash_order(groups.collect(), |group| string_hash(&group.group)))
 }
 
-/// The groups that are meant, each once.
-async fn chosen(given: &ParsedArgs, admin: &Admin) -> Result<Vec<String>, JavaException> {
-    if given.has("all-groups") {
-        let groups = listed(admin, &[], &[]).await.map_err(|thrown| thrown.within("java.lang.RuntimeException"))?;
+/// The groups that the options select, without duplicates.
+async fn selected_groups(opts: &ParsedArgs, admin: &Admin) -> Result<Vec<String>, JavaException> {
+    if opts.has("all-groups") {
+        let groups = list_groups(admin, &[], &[])
+            .await
+            .map_err(|exception| exception.wrapped_in("java.lang.RuntimeException"))?;
         return Ok(groups.into_iter().map(|group| group.group).collect());
     }
-    let once: BTreeSet<&String> = given.all("group").iter().collect();
-    Ok(in_hash_order(once.into_iter().cloned().collect()))
+    let unique: BTreeSet<&String> = opts.all("group").iter().collect();
+    Ok(in_hash_order(unique.into_iter().cloned().collect()))
 }
 
-fn words(text: Option<&str>) -> Vec<String> {
+fn split_list(text: Option<&str>) -> Vec<String> {
     text.unwrap_or_default().split(',').map(|word| word.trim().to_owned()).filter(|_| text != Some("")).collect()
 }
 
-fn states(given: &ParsedArgs) -> Result<Vec<String>, JavaException> {
-    let Some(text) = given.one("state")?.filter(|text| !text.is_empty()) else { return Ok(Vec::new()) };
+fn states(opts: &ParsedArgs) -> Result<Vec<String>, JavaException> {
+    let Some(text) = opts.one("state")?.filter(|text| !text.is_empty()) else { return Ok(Vec::new()) };
     let known = |word: &String| STATES.iter().find(|state| state.eq_ignore_ascii_case(word)).map(|s| (*s).to_owned());
-    let wrong =
-        || JavaException::illegal(format!("Invalid state list '{text}'. Valid states are: {}", STATES.join(", ")));
-    words(Some(text)).iter().map(|word| known(word).ok_or_else(wrong)).collect()
+    let invalid = || {
+        JavaException::illegal_argument(format!("Invalid state list '{text}'. Valid states are: {}", STATES.join(", ")))
+    };
+    split_list(Some(text)).iter().map(|word| known(word).ok_or_else(invalid)).collect()
 }
 
-fn types(given: &ParsedArgs) -> Result<Vec<String>, JavaException> {
-    let Some(text) = given.one("type")?.filter(|text| !text.is_empty()) else { return Ok(Vec::new()) };
+fn types(opts: &ParsedArgs) -> Result<Vec<String>, JavaException> {
+    let Some(text) = opts.one("type")?.filter(|text| !text.is_empty()) else { return Ok(Vec::new()) };
     let known =
         |word: &String| ["Classic", "Consumer"].iter().find(|t| t.eq_ignore_ascii_case(word)).map(|t| (*t).to_owned());
-    let wrong = || JavaException::illegal(format!("Invalid types list '{text}'. Valid types are: Consumer, Classic"));
-    words(Some(text)).iter().map(|word| known(word).ok_or_else(wrong)).collect()
+    let invalid =
+        || JavaException::illegal_argument(format!("Invalid types list '{text}'. Valid types are: Consumer, Classic"));
+    split_list(Some(text)).iter().map(|word| known(word).ok_or_else(invalid)).collect()
 }
 
-async fn list(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
-    let (show_type, show_state) = (given.has("type"), given.has("state"));
+async fn list(opts: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
+    let (show_type, show_state) = (opts.has("type"), opts.has("state"));
     let groups = if show_type || show_state {
-        let (types, states) = (types(given)?, states(given)?);
-        listed(admin, &states, &types).await?
+        let (types, states) = (types(opts)?, states(opts)?);
+        list_groups(admin, &states, &types).await?
     } else {
-        listed(admin, &[], &[]).await.map_err(|thrown| thrown.within("java.lang.RuntimeException"))?
+        list_groups(admin, &[], &[]).await.map_err(|exception| exception.wrapped_in("java.lang.RuntimeException"))?
     };
-    if given.json() {
+    if opts.json() {
         let mut rows = Rows::default();
         for group in &groups {
-            let (of_type, state) = (json!(super::groups::shown_type(&group.group_type)), json!(group.state));
-            rows.row([("group", json!(group.group)), ("type", of_type), ("state", state)]);
+            let (group_type, state) = (json!(super::groups::shown_type(&group.group_type)), json!(group.state));
+            rows.row([("group", json!(group.group)), ("type", group_type), ("state", state)]);
         }
         rows.print();
         return Ok(());
     }
+
     if !(show_type || show_state) {
-        groups.iter().for_each(|group| say(&group.group));
+        groups.iter().for_each(|group| print_line(&group.group));
         return Ok(());
     }
     let width = groups.iter().map(|group| group.group.encode_utf16().count()).max().unwrap_or(0).max(15) + 10;
-    let line = |group: &str, of_type: &str, state: &str| {
+    let line = |group: &str, group_type: &str, state: &str| {
         let mut line = pad(group, width);
         if show_type {
-            line = format!("{line} {}", pad(of_type, 20));
+            line = format!("{line} {}", pad(group_type, 20));
         }
         if show_state {
             line = format!("{line} {}", pad(state, 20));
         }
-        say(line);
+        print_line(line);
     };
     line("GROUP", "TYPE", "STATE");
+
     for group in &groups {
         line(&group.group, super::groups::shown_type(&group.group_type), &group.state);
     }
     Ok(())
 }
 
-async fn delete(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
-    let (mut gone, mut failed) = (Vec::new(), Vec::new());
-    for group in chosen(given, admin).await? {
+async fn delete(opts: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
+    let (mut deleted, mut failed) = (Vec::new(), Vec::new());
+    for group in selected_groups(opts, admin).await? {
         match admin.delete_group(&group).await {
-            Ok(Ok(())) => gone.push(group),
+            Ok(Ok(())) => deleted.push(group),
             Ok(Err(refusal)) => failed.push((group, JavaException::from(refusal))),
             Err(error) => failed.push((group, JavaException::from(error))),
         }
     }
+
     let quoted = |groups: &[String]| groups.iter().map(|g| format!("'{g}'")).collect::<Vec<String>>().join(", ");
-    if given.json() {
+    if opts.json() {
         let mut rows = Rows::default();
-        gone.iter().for_each(|group| rows.row([("group", json!(group)), ("error", json!(null))]));
-        failed.iter().for_each(|(group, why)| rows.row([("group", json!(group)), ("error", json!(why.to_string()))]));
-        rows.print();
-    } else if failed.is_empty() {
-        say(format_args!("Deletion of requested consumer groups ({}) was successful.", quoted(&gone)));
-    } else {
-        error("Deletion of some consumer groups failed:");
+        deleted.iter().for_each(|group| rows.row([("group", json!(group)), ("error", json!(null))]));
         failed
             .iter()
-            .for_each(|(group, why)| say(format_args!("* Group '{group}' could not be deleted due to: {why}")));
-        if !gone.is_empty() {
-            say(format_args!("\nThese consumer groups were deleted successfully: {}", quoted(&gone)));
+            .for_each(|(group, reason)| rows.row([("group", json!(group)), ("error", json!(reason.to_string()))]));
+        rows.print();
+    } else if failed.is_empty() {
+        print_line(format_args!("Deletion of requested consumer groups ({}) was successful.", quoted(&deleted)));
+    } else {
+        error("Deletion of some consumer groups failed:");
+        failed.iter().for_each(|(group, reason)| {
+            print_line(format_args!("* Group '{group}' could not be deleted due to: {reason}"))
+        });
+        if !deleted.is_empty() {
+            print_line(format_args!("\nThese consumer groups were deleted successfully: {}", quoted(&deleted)));
         }
     }
     Ok(())
 }
 
-async fn delete_offsets(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
-    let group = given.one("group")?.unwrap_or_default();
+async fn delete_offsets(opts: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
+    let group = opts.one("group")?.unwrap_or_default();
     let mut outcomes: Vec<(TopicPartition, Option<String>)> = Vec::new();
-    let (with_partitions, whole): (Vec<&String>, Vec<&String>) =
-        given.all("topic").iter().partition(|topic| topic.contains(':'));
+    let (with_partitions, whole_topics): (Vec<&String>, Vec<&String>) =
+        opts.all("topic").iter().partition(|topic| topic.contains(':'));
     let mut wanted = BTreeSet::new();
     for text in with_partitions {
         wanted.extend(partitions::parse(text)?);
     }
-    let whole: Vec<String> = whole.into_iter().cloned().collect();
-    for (name, topic) in admin.describe_topics(&whole, PARTITIONS_PER_ANSWER).await? {
+
+    let whole_topics: Vec<String> = whole_topics.into_iter().cloned().collect();
+    for (name, topic) in admin.describe_topics(&whole_topics, PARTITIONS_PER_RESPONSE).await? {
         match topic {
             Ok(topic) => {
                 wanted.extend(topic.partitions.iter().map(|p| TopicPartition::new(name.as_str(), p.partition)))
             }
             Err(refusal) => {
-                let why = JavaException::from(refusal).in_execution().text().to_owned();
-                outcomes.push((TopicPartition::new(name.as_str(), -1), Some(why)));
+                let reason = JavaException::execution(refusal).text().to_owned();
+                outcomes.push((TopicPartition::new(name.as_str(), -1), Some(reason)));
             }
         }
     }
+
     let wanted: Vec<TopicPartition> = wanted.into_iter().collect();
-    let mut whole_call = ErrorCode::None;
+    let mut top_level_error = ErrorCode::None;
     match admin.delete_group_offsets(group, &wanted).await? {
-        Ok(each) => {
-            for (partition, code) in each {
+        Ok(partition_errors) => {
+            for (partition, code) in partition_errors {
                 if !code.is_none() {
-                    whole_call = code;
+                    top_level_error = code;
                 }
-                outcomes.push((partition, (!code.is_none()).then(|| JavaException::of(code, "").to_string())));
+                outcomes.push((partition, (!code.is_none()).then(|| JavaException::from_code(code, "").to_string())));
             }
         }
-        Err((code, words)) => {
-            whole_call = code;
-            let why = JavaException::of(code, &words).to_string();
-            outcomes.extend(wanted.into_iter().map(|partition| (partition, Some(why.clone()))));
+        Err((code, message)) => {
+            top_level_error = code;
+            let reason = JavaException::from_code(code, &message).to_string();
+            outcomes.extend(wanted.into_iter().map(|partition| (partition, Some(reason.clone()))));
         }
     }
+
     outcomes.sort_by_key(|(partition, _)| format!("{}{}", partition.topic, partition.partition));
-    if given.json() {
+    if opts.json() {
         let mut rows = Rows::default();
-        for (partition, why) in &outcomes {
+        for (partition, reason) in &outcomes {
             let number = (partition.partition >= 0).then_some(partition.partition);
-            rows.row([("topic", json!(*partition.topic)), ("partition", json!(number)), ("error", json!(why))]);
+            rows.row([("topic", json!(*partition.topic)), ("partition", json!(number)), ("error", json!(reason))]);
         }
         rows.print();
         return Ok(());
     }
-    match whole_call {
-        ErrorCode::None => say(format_args!("Request succeeded for deleting offsets from group {group}.")),
+
+    match top_level_error {
+        ErrorCode::None => print_line(format_args!("Request succeeded for deleting offsets from group {group}.")),
         ErrorCode::InvalidGroupId
         | ErrorCode::GroupIdNotFound
         | ErrorCode::GroupAuthorizationFailed
-        | ErrorCode::NonEmptyGroup => error(exceptions::message(whole_call)),
+        | ErrorCode::NonEmptyGroup => error(exceptions::message(top_level_error)),
         ErrorCode::GroupSubscribedToTopic
         | ErrorCode::TopicAuthorizationFailed
         | ErrorCode::UnknownTopicOrPartition => {
@@ -349,16 +367,17 @@ async fn delete_offsets(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExi
         }
         code => error(format_args!("Encountered some unknown error: {code}")),
     }
+
     let width = outcomes.iter().map(|(p, _)| p.topic.encode_utf16().count()).max().unwrap_or(0).max(15);
     let line = |topic: &str, partition: &str, status: &str| {
         write(format_args!("\n{} {} {}", pad(topic, width), pad(partition, 10), pad(status, 15)));
     };
     line("TOPIC", "PARTITION", "STATUS");
-    for (partition, why) in &outcomes {
+    for (partition, reason) in &outcomes {
         let number = if partition.partition >= 0 { partition.partition.to_string() } else { MISSING.to_owned() };
-        let status = why.as_ref().map_or_else(|| "Successful".to_owned(), |why| format!("Error: {why}"));
+        let status = reason.as_ref().map_or_else(|| "Successful".to_owned(), |reason| format!("Error: {reason}"));
         line(&partition.topic, &number, &status);
     }
-    say("");
+    print_line("");
     Ok(())
 }

@@ -12,12 +12,12 @@ use crate::args::options::{ParsedArgs, ToolSpec, flag, maybe_value, value};
 use crate::args::pairs::key_values;
 use crate::clients::consuming::{close, consumer};
 use crate::clients::sending::block_on_threads;
-use crate::clients::session::{load_properties, with};
+use crate::clients::session::{load_optional, with, with_default};
 use crate::clock::now_ms;
 use crate::failure::{JavaException, ToolExit};
-use crate::print::{complain, say};
+use crate::print::print_line;
 
-const POLL: Duration = Duration::from_millis(100);
+const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 const MEGABYTE: f64 = 1_024.0 * 1_024.0;
 
 pub(super) const SPEC: ToolSpec = ToolSpec {
@@ -46,71 +46,58 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
     ],
 };
 
-/// Runs the tool: the exit code.
 pub(super) fn run(args: &[String]) -> u8 {
     let done = prepare(args)
-        .and_then(|given| block_on_threads(measure(&given)).and_then(|done| done).map_err(ToolExit::Exception));
-    match done {
-        Ok(()) => 0,
-        Err(ToolExit::Exit(code)) => code,
-        Err(ToolExit::Usage(sentence)) => SPEC.usage(&sentence),
-        Err(ToolExit::Exception(thrown)) => {
-            complain(thrown.text());
-            complain(thrown.trace());
-            1
-        }
-    }
+        .and_then(|opts| block_on_threads(measure(&opts)).and_then(|done| done).map_err(ToolExit::Exception));
+    SPEC.end(done, JavaException::report)
 }
 
 fn prepare(args: &[String]) -> Result<ParsedArgs, ToolExit> {
-    let given = SPEC.parse(args).map_err(|thrown| ToolExit::Usage(thrown.text().to_owned()))?;
-    SPEC.begin(&given)?;
-    given.require(&["bootstrap-server"])?;
-    given.exactly_one(&["topic", "include"])?;
-    given.exactly_one(&["messages", "num-records"])?;
-    given.forbid("consumer.config", &["command-config"])?;
-    if given.has("messages") {
-        say("Warning: --messages is deprecated. Use --num-records instead.");
+    let opts = SPEC.parse_or_usage(args)?;
+    SPEC.handle_help_and_version(&opts)?;
+    opts.require(&["bootstrap-server"])?;
+    opts.exactly_one(&["topic", "include"])?;
+    opts.exactly_one(&["messages", "num-records"])?;
+    opts.forbid("consumer.config", &["command-config"])?;
+    if opts.has("messages") {
+        print_line("Warning: --messages is deprecated. Use --num-records instead.");
     }
-    if given.has("consumer.config") {
-        say("Warning: --consumer.config is deprecated. Use --command-config instead.");
+    if opts.has("consumer.config") {
+        print_line("Warning: --consumer.config is deprecated. Use --command-config instead.");
     }
-    Ok(given)
+    Ok(opts)
 }
 
-fn properties(given: &ParsedArgs) -> Result<Vec<(String, String)>, JavaException> {
-    let file = given.one(if given.has("consumer.config") { "consumer.config" } else { "command-config" })?;
-    let mut properties = file.map_or_else(|| Ok(Vec::new()), load_properties)?;
-    for (name, value) in key_values(given.all("command-property")) {
+fn properties(opts: &ParsedArgs) -> Result<Vec<(String, String)>, JavaException> {
+    let file = opts.one(if opts.has("consumer.config") { "consumer.config" } else { "command-config" })?;
+    let mut properties = load_optional(file)?;
+    for (name, value) in key_values(opts.all("command-property")) {
         properties = with(properties, &name, &value);
     }
     let group = format!("perf-consumer-{}", andiron_protocol::Uuid::new_v4().as_u128() % 100_000);
-    let number = |name: &str, default: i32| Ok::<_, JavaException>(given.int(name)?.unwrap_or(default).to_string());
+    let number = |name: &str, default: i32| Ok::<_, JavaException>(opts.int(name)?.unwrap_or(default).to_string());
     for (name, value) in [
-        ("bootstrap.servers", given.one("bootstrap-server")?.unwrap_or_default()),
-        ("group.id", given.one("group")?.unwrap_or(&group)),
+        ("bootstrap.servers", opts.one("bootstrap-server")?.unwrap_or_default()),
+        ("group.id", opts.one("group")?.unwrap_or(&group)),
         ("receive.buffer.bytes", number("socket-buffer-size", 2 << 20)?.as_str()),
         ("max.partition.fetch.bytes", number("fetch-size", 1 << 20)?.as_str()),
-        ("auto.offset.reset", if given.has("from-latest") { "latest" } else { "earliest" }),
+        ("auto.offset.reset", if opts.has("from-latest") { "latest" } else { "earliest" }),
         ("check.crcs", "false"),
     ] {
         properties = with(properties, name, value);
     }
-    if !properties.iter().any(|(name, _)| name == "client.id") {
-        properties = with(properties, "client.id", "perf-consumer-client");
-    }
+    properties = with_default(properties, "client.id", "perf-consumer-client");
     Ok(properties)
 }
 
-/// How long the consumer was without partitions, as its listener sees it.
+/// How long the consumer had no partitions, in milliseconds, as measured by its rebalance listener.
 #[derive(Debug, Default)]
 struct RebalanceTime {
-    /// All of it, in ms.
     total: AtomicI64,
-    /// Since the last report.
-    round: AtomicI64,
+    /// The time since the last report.
+    in_interval: AtomicI64,
     since: AtomicI64,
-    held: AtomicUsize,
+    assigned_count: AtomicUsize,
 }
 
 struct Listener(Arc<RebalanceTime>);
@@ -118,64 +105,66 @@ struct Listener(Arc<RebalanceTime>);
 #[async_trait::async_trait]
 impl RebalanceListener for Listener {
     async fn partitions_revoked(&mut self, _consumer: &mut Consumer, partitions: &[TopicPartition]) {
-        let held = self.0.held.load(Ordering::Relaxed).saturating_sub(partitions.len());
-        self.0.held.store(held, Ordering::Relaxed);
-        if held == 0 {
+        let assigned_count = self.0.assigned_count.load(Ordering::Relaxed).saturating_sub(partitions.len());
+        self.0.assigned_count.store(assigned_count, Ordering::Relaxed);
+        if assigned_count == 0 {
             self.0.since.store(now_ms(), Ordering::Relaxed);
         }
     }
 
     async fn partitions_assigned(&mut self, _consumer: &mut Consumer, partitions: &[TopicPartition]) {
-        if self.0.held.fetch_add(partitions.len(), Ordering::Relaxed) == 0 {
+        if self.0.assigned_count.fetch_add(partitions.len(), Ordering::Relaxed) == 0 {
             let elapsed = now_ms() - self.0.since.load(Ordering::Relaxed);
             self.0.total.fetch_add(elapsed, Ordering::Relaxed);
-            self.0.round.fetch_add(elapsed, Ordering::Relaxed);
+            self.0.in_interval.fetch_add(elapsed, Ordering::Relaxed);
         }
     }
 }
 
-/// What was read up to a moment.
+/// The totals that were consumed up to the time `at`.
 #[derive(Clone, Copy, Debug, Default)]
-struct Read {
+struct Progress {
     at: i64,
     bytes: u64,
     records: i64,
 }
 
-async fn measure(given: &ParsedArgs) -> Result<(), JavaException> {
-    let detailed = given.has("show-detailed-stats");
-    let date_format = given.one("date-format")?.unwrap_or("yyyy-MM-dd HH:mm:ss:SSS");
-    if !given.has("hide-header") {
+async fn measure(opts: &ParsedArgs) -> Result<(), JavaException> {
+    let detailed = opts.has("show-detailed-stats");
+    let date_format = opts.one("date-format")?.unwrap_or("yyyy-MM-dd HH:mm:ss:SSS");
+    if !opts.has("hide-header") {
         let first = if detailed { "time, threadId" } else { "start.time, end.time" };
-        say(format_args!(
+        print_line(format_args!(
             "{first}, data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec"
         ));
     }
-    let mut consumer = consumer(properties(given)?)?;
+
+    let mut consumer = consumer(properties(opts)?)?;
     let started = now_ms();
-    let joining = Arc::new(RebalanceTime { since: AtomicI64::new(started), ..RebalanceTime::default() });
-    consumer.set_rebalance_listener(Some(Box::new(Listener(joining.clone()))));
-    match given.one("topic")? {
+    let rebalance_time = Arc::new(RebalanceTime { since: AtomicI64::new(started), ..RebalanceTime::default() });
+    consumer.set_rebalance_listener(Some(Box::new(Listener(rebalance_time.clone()))));
+    match opts.one("topic")? {
         Some(topic) => consumer.subscribe([topic]).await?,
-        None => consumer.subscribe_pattern(given.one("include")?.unwrap_or_default())?,
+        None => consumer.subscribe_pattern(opts.one("include")?.unwrap_or_default())?,
     }
-    let read = consume(given, &mut consumer, &joining, detailed.then_some(date_format)).await?;
+
+    let progress = consume(opts, &mut consumer, &rebalance_time, detailed.then_some(date_format)).await?;
     let ended = now_ms();
     if !detailed {
-        let joined = joining.total.load(Ordering::Relaxed);
-        let (elapsed, fetching) = ((ended - started) as f64 / 1_000.0, ended - started - joined);
-        let megabytes = read.bytes as f64 / MEGABYTE;
-        let fetching_seconds = fetching as f64 / 1_000.0;
-        say(format_args!(
-            "{}, {}, {}, {}, {}, {}, {joined}, {fetching}, {}, {}",
+        let rebalance_ms = rebalance_time.total.load(Ordering::Relaxed);
+        let (elapsed, fetch_ms) = ((ended - started) as f64 / 1_000.0, ended - started - rebalance_ms);
+        let megabytes = progress.bytes as f64 / MEGABYTE;
+        let fetching_seconds = fetch_ms as f64 / 1_000.0;
+        print_line(format_args!(
+            "{}, {}, {}, {}, {}, {}, {rebalance_ms}, {fetch_ms}, {}, {}",
             date::format(date_format, started)?,
             date::format(date_format, ended)?,
             fixed(megabytes, 4),
             fixed(megabytes / elapsed, 4),
-            read.records,
-            fixed(read.records as f64 / elapsed, 4),
+            progress.records,
+            fixed(progress.records as f64 / elapsed, 4),
             fixed(megabytes / fetching_seconds, 4),
-            fixed(read.records as f64 / fetching_seconds, 4)
+            fixed(progress.records as f64 / fetching_seconds, 4)
         ));
     }
     close(consumer).await;
@@ -183,58 +172,60 @@ async fn measure(given: &ParsedArgs) -> Result<(), JavaException> {
 }
 
 async fn consume(
-    given: &ParsedArgs,
+    opts: &ParsedArgs,
     consumer: &mut Consumer,
-    joining: &RebalanceTime,
+    rebalance_time: &RebalanceTime,
     detailed: Option<&str>,
-) -> Result<Read, JavaException> {
-    let wanted = given.long("messages")?.or(given.long("num-records")?).unwrap_or(0);
-    let timeout = given.long("timeout")?.unwrap_or(10_000);
-    let interval = given.long("reporting-interval")?.unwrap_or(5_000);
+) -> Result<Progress, JavaException> {
+    let wanted = opts.long("messages")?.or(opts.long("num-records")?).unwrap_or(0);
+    let timeout = opts.long("timeout")?.unwrap_or(10_000);
+    let interval = opts.long("reporting-interval")?.unwrap_or(5_000);
     if interval <= 0 {
-        return Err(JavaException::illegal("Reporting interval must be greater than 0."));
+        return Err(JavaException::illegal_argument("Reporting interval must be greater than 0."));
     }
-    let mut read = Read { at: now_ms(), ..Read::default() };
-    let (mut reported, mut last_record) = (read, read.at);
-    while read.records < wanted && read.at - last_record <= timeout {
-        let records = consumer.poll(POLL).await?;
-        read.at = now_ms();
+
+    let mut progress = Progress { at: now_ms(), ..Progress::default() };
+    let (mut reported, mut last_record) = (progress, progress.at);
+    while progress.records < wanted && progress.at - last_record <= timeout {
+        let records = consumer.poll(POLL_TIMEOUT).await?;
+        progress.at = now_ms();
         if !records.is_empty() {
-            last_record = read.at;
+            last_record = progress.at;
         }
         for record in &records {
-            read.records += 1;
+            progress.records += 1;
             let size = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, |bytes| bytes.len() as u64);
-            read.bytes += size(&record.key) + size(&record.value);
-            if read.at - reported.at >= interval {
-                let joined = joining.round.swap(0, Ordering::Relaxed);
+            progress.bytes += size(&record.key) + size(&record.value);
+            if progress.at - reported.at >= interval {
+                let rebalance_ms = rebalance_time.in_interval.swap(0, Ordering::Relaxed);
                 if let Some(date_format) = detailed {
-                    report(&read, &reported, joined, date_format)?;
+                    report(&progress, &reported, rebalance_ms, date_format)?;
                 }
-                reported = read;
+                reported = progress;
             }
         }
     }
-    if read.records < wanted {
-        say(format_args!(
+
+    if progress.records < wanted {
+        print_line(format_args!(
             "WARNING: Exiting before consuming the expected number of records: timeout ({timeout} ms) exceeded. You can use the --timeout option to increase the timeout."
         ));
     }
-    Ok(read)
+    Ok(progress)
 }
 
-fn report(read: &Read, before: &Read, joined: i64, date_format: &str) -> Result<(), JavaException> {
-    let elapsed = (read.at - before.at) as f64;
-    let megabytes = (read.bytes - before.bytes) as f64 / MEGABYTE;
-    let records = (read.records - before.records) as f64;
-    let fetching = read.at - before.at - joined;
-    let while_fetching = |amount: f64| if fetching <= 0 { 0.0 } else { 1_000.0 * amount / fetching as f64 };
-    say(format_args!(
-        "{}, 0, {}, {}, {}, {}, {joined}, {fetching}, {}, {}",
-        date::format(date_format, read.at)?,
-        fixed(read.bytes as f64 / MEGABYTE, 4),
+fn report(progress: &Progress, before: &Progress, rebalance_ms: i64, date_format: &str) -> Result<(), JavaException> {
+    let elapsed = (progress.at - before.at) as f64;
+    let megabytes = (progress.bytes - before.bytes) as f64 / MEGABYTE;
+    let records = (progress.records - before.records) as f64;
+    let fetch_ms = progress.at - before.at - rebalance_ms;
+    let while_fetching = |amount: f64| if fetch_ms <= 0 { 0.0 } else { 1_000.0 * amount / fetch_ms as f64 };
+    print_line(format_args!(
+        "{}, 0, {}, {}, {}, {}, {rebalance_ms}, {fetch_ms}, {}, {}",
+        date::format(date_format, progress.at)?,
+        fixed(progress.bytes as f64 / MEGABYTE, 4),
         fixed(1_000.0 * megabytes / elapsed, 4),
-        read.records,
+        progress.records,
         fixed(records / elapsed * 1_000.0, 4),
         fixed(while_fetching(megabytes), 4),
         fixed(while_fetching(records), 4)

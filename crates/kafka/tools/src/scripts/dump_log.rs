@@ -1,5 +1,5 @@
-//! `kafka-dump-log`: shows what stands in the files of a log directory, and where a log and its indexes disagree. What is
-//! printed, and where it ends when a file is broken, is Apache Kafka's.
+//! `kafka-dump-log`: prints the files of a log directory, and the mismatches between a log and its indexes. The output
+//! is Apache Kafka's, and it stops at the same place in a corrupt file.
 
 mod batches;
 mod decoder;
@@ -20,7 +20,6 @@ use findings::Findings;
 
 const STRING_DECODER: &str = "org.apache.kafka.tools.api.StringDecoder";
 
-/// The options.
 pub(super) const SPEC: ToolSpec = ToolSpec {
     tool: "kafka-dump-log",
     about: "This tool helps to parse a log file and dump its contents to the console, useful for debugging a seemingly corrupt log segment.",
@@ -54,45 +53,35 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
     json: false,
 };
 
-/// Runs the tool: the exit code.
 pub(super) fn run(args: &[String]) -> u8 {
-    match begin(args) {
-        Ok(()) => 0,
-        Err(ToolExit::Exit(code)) => code,
-        Err(ToolExit::Usage(sentence)) => SPEC.usage(&sentence),
-        Err(ToolExit::Exception(thrown)) => {
-            let code = thrown.uncaught();
-            SPEC.suggest(thrown.text());
-            code
-        }
-    }
+    SPEC.end(execute(args), JavaException::report_uncaught)
 }
 
-fn begin(args: &[String]) -> Result<(), ToolExit> {
-    let given = SPEC.parse(args)?;
-    SPEC.begin(&given)?;
-    given.require(&["files"])?;
+fn execute(args: &[String]) -> Result<(), ToolExit> {
+    let opts = SPEC.parse(args)?;
+    SPEC.handle_help_and_version(&opts)?;
+    opts.require(&["files"])?;
     let mut out = BufWriter::with_capacity(1 << 16, io::stdout().lock());
-    let done = dump(&Options { given: &given }, &mut out, &mut io::stderr().lock());
-    let flushed = written(out.flush());
+    let done = dump(&Options { opts: &opts }, &mut out, &mut io::stderr().lock());
+    let flushed = checked_write(out.flush());
     done.and(flushed)?;
     Ok(())
 }
 
-/// What is asked for. As in the original an option's value is not looked at before it is needed.
+/// As in Kafka's tool, an option's value is parsed only when it is needed.
 #[derive(Debug)]
 struct Options<'a> {
-    given: &'a ParsedArgs,
+    opts: &'a ParsedArgs,
 }
 
 impl Options<'_> {
     fn has(&self, name: &str) -> bool {
-        self.given.has(name)
+        self.opts.has(name)
     }
 
     fn files(&self) -> Result<Vec<String>, JavaException> {
         let mut files: Vec<String> =
-            self.given.one("files")?.unwrap_or_default().split(',').map(str::to_owned).collect();
+            self.opts.one("files")?.unwrap_or_default().split(',').map(str::to_owned).collect();
         while files.len() > 1 && files.last().is_some_and(String::is_empty) {
             files.pop();
         }
@@ -100,7 +89,7 @@ impl Options<'_> {
     }
 
     fn print_data_log(&self) -> bool {
-        self.given.any(&[
+        self.opts.any(&[
             "print-data-log",
             "schema-registry",
             "offsets-decoder",
@@ -114,16 +103,16 @@ impl Options<'_> {
     }
 
     fn max_message_size(&self) -> Result<i32, JavaException> {
-        Ok(self.given.int("max-message-size")?.unwrap_or(5 << 20))
+        Ok(self.opts.int("max-message-size")?.unwrap_or(5 << 20))
     }
 
     fn max_bytes(&self) -> Result<i32, JavaException> {
-        Ok(self.given.int("max-bytes")?.unwrap_or(i32::MAX))
+        Ok(self.opts.int("max-bytes")?.unwrap_or(i32::MAX))
     }
 
     fn registry(&self) -> Result<Option<RecordDecoder>, JavaException> {
-        let Some(url) = self.given.one("schema-registry")? else { return Ok(None) };
-        schema_records::decoder(url, &crate::clients::session::command_config(self.given)?.into_iter().collect())
+        let Some(url) = self.opts.one("schema-registry")? else { return Ok(None) };
+        schema_records::decoder(url, &crate::clients::session::command_config(self.opts)?.into_iter().collect())
             .map(Some)
     }
 
@@ -143,18 +132,18 @@ impl Options<'_> {
         if self.has("share-group-state-decoder") {
             return Ok(Decoder::ShareGroupState);
         }
-        let value = Plain::of_class(self.given.one("value-decoder-class")?.unwrap_or(STRING_DECODER))?;
-        let key = Plain::of_class(self.given.one("key-decoder-class")?.unwrap_or(STRING_DECODER))?;
+        let value = Plain::of_class(self.opts.one("value-decoder-class")?.unwrap_or(STRING_DECODER))?;
+        let key = Plain::of_class(self.opts.one("key-decoder-class")?.unwrap_or(STRING_DECODER))?;
         Ok(Decoder::Plain { key, value })
     }
 }
 
-/// Shows one file after the other; what disagrees comes last, on `err`.
+/// Dumps each file, and then prints the mismatches to `err`.
 fn dump(options: &Options<'_>, out: &mut dyn Write, err: &mut dyn Write) -> Result<(), JavaException> {
     let mut findings = Findings::default();
     for file in &options.files()? {
         let shown = java_path(file);
-        written(writeln!(out, "Dumping {shown}"))?;
+        checked_write(writeln!(out, "Dumping {shown}"))?;
         let path = Path::new(&shown);
         let name = shown.rsplit('/').next().unwrap_or_default();
         match name.rsplit_once('.').map(|(_, suffix)| suffix) {
@@ -163,30 +152,31 @@ fn dump(options: &Options<'_>, out: &mut dyn Write, err: &mut dyn Write) -> Resu
             Some("timeindex") => index::dump_times(path, &shown, options, out, &mut findings)?,
             Some("snapshot") => dump_producers(path, out, err)?,
             Some("txnindex") => dump_aborted(path, out)?,
-            _ => written(writeln!(err, "Ignoring unknown file {shown}"))?,
+            _ => checked_write(writeln!(err, "Ignoring unknown file {shown}"))?,
         }
     }
-    written(out.flush())?;
-    written(findings.tell(err))
+    checked_write(out.flush())?;
+    checked_write(findings.print(err))
 }
 
 fn dump_producers(path: &Path, out: &mut dyn Write, err: &mut dyn Write) -> Result<(), JavaException> {
     let producers = match inspect::producers(&read(path)?) {
         Ok(producers) => producers,
-        Err(fault) => return written(writeln!(err, "{fault}")),
+        Err(fault) => return checked_write(writeln!(err, "{fault}")),
     };
     for (id, producer) in producers {
-        let open = match producer.current_txn_first_offset {
+        let first_offset = match producer.current_txn_first_offset {
             Some(offset) => format!("OptionalLong[{offset}]"),
             None => "OptionalLong.empty".to_owned(),
         };
-        written(write!(
+        checked_write(write!(
             out,
-            "producerId: {id} producerEpoch: {} coordinatorEpoch: {} currentTxnFirstOffset: {open} lastTimestamp: {}",
+            "producerId: {id} producerEpoch: {} coordinatorEpoch: {} currentTxnFirstOffset: {first_offset} lastTimestamp: {}",
             producer.epoch, producer.coordinator_epoch, producer.last_timestamp
         ))?;
+
         if let Some(batch) = producer.batches.first() {
-            written(write!(
+            checked_write(write!(
                 out,
                 " firstSequence: {} lastSequence: {} lastOffset: {} offsetDelta: {} timestamp: {}",
                 batch.first_sequence(),
@@ -196,14 +186,14 @@ fn dump_producers(path: &Path, out: &mut dyn Write, err: &mut dyn Write) -> Resu
                 batch.timestamp
             ))?;
         }
-        written(writeln!(out))?;
+        checked_write(writeln!(out))?;
     }
     Ok(())
 }
 
 fn dump_aborted(path: &Path, out: &mut dyn Write) -> Result<(), JavaException> {
     base_offset(path)?;
-    // An index of aborted transactions that is not there is one without entries.
+    // A missing transaction index has no entries.
     if !path.exists() {
         return Ok(());
     }
@@ -217,7 +207,7 @@ fn dump_aborted(path: &Path, out: &mut dyn Write) -> Result<(), JavaException> {
         return Err(JavaException::new("org.apache.kafka.common.KafkaException", text));
     }
     for (version, aborted) in entries {
-        written(writeln!(
+        checked_write(writeln!(
             out,
             "version: {version} producerId: {} firstOffset: {} lastOffset: {} lastStableOffset: {}",
             aborted.producer_id, aborted.first_offset, aborted.last_offset, aborted.last_stable_offset
@@ -226,8 +216,8 @@ fn dump_aborted(path: &Path, out: &mut dyn Write) -> Result<(), JavaException> {
     Ok(())
 }
 
-/// A file that cannot be opened or read.
-fn unreadable(path: &Path, error: &io::Error) -> JavaException {
+/// The exception for a file that cannot be opened or read.
+fn io_exception(path: &Path, error: &io::Error) -> JavaException {
     let path = path.display().to_string();
     match error.kind() {
         io::ErrorKind::NotFound => JavaException::new("java.nio.file.NoSuchFileException", path),
@@ -236,24 +226,18 @@ fn unreadable(path: &Path, error: &io::Error) -> JavaException {
     }
 }
 
-/// A text that should be a number.
-fn not_a_number(text: &str) -> JavaException {
-    JavaException::new("java.lang.NumberFormatException", format!("For input string: \"{text}\""))
-}
-
-/// The whole of a small file.
 fn read(path: &Path) -> Result<Vec<u8>, JavaException> {
-    std::fs::read(path).map_err(|error| unreadable(path, &error))
+    std::fs::read(path).map_err(|error| io_exception(path, &error))
 }
 
-/// The offset that a segment's file names begin with.
+/// The base offset in the name of a segment's file.
 fn base_offset(path: &Path) -> Result<i64, JavaException> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let digits = name.split('.').next().unwrap_or_default();
-    digits.parse().map_err(|_| not_a_number(digits))
+    digits.parse().map_err(|_| JavaException::number_format(digits))
 }
 
-/// A path as `java.io.File` writes it: one slash between names, none at the end.
+/// Normalises a path as `java.io.File` does: no repeated or trailing slashes.
 fn java_path(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
@@ -269,14 +253,14 @@ fn java_path(text: &str) -> String {
 
 fn absolute(path: &Path) -> PathBuf {
     match std::env::current_dir() {
-        Ok(here) if path.is_relative() => here.join(path),
+        Ok(current_dir) if path.is_relative() => current_dir.join(path),
         _ => path.to_path_buf(),
     }
 }
 
-/// A reader that went away (`… | head`) ends the tool.
-fn written(done: io::Result<()>) -> Result<(), JavaException> {
-    done.map_err(|error| JavaException::new("java.io.IOException", error.to_string()))
+/// Turns a write error, such as a closed pipe (`… | head`), into an exception that ends the tool.
+fn checked_write(done: io::Result<()>) -> Result<(), JavaException> {
+    done.map_err(JavaException::io)
 }
 
 #[cfg(test)]

@@ -14,12 +14,12 @@ use bytes::Bytes;
 use crate::args::options::{ParsedArgs, ToolSpec, maybe_value, value};
 use crate::clients::consuming::{close, consumer};
 use crate::clients::sending::producer;
-use crate::clients::session::{block_on, load_properties, with};
+use crate::clients::session::{block_on, load_optional, with};
 use crate::clock::now_ms;
 use crate::failure::{JavaException, ToolExit};
-use crate::print::{complain, say};
+use crate::print::{print_error, print_line};
 
-const POLL: Duration = Duration::from_secs(60);
+const POLL_TIMEOUT: Duration = Duration::from_secs(60);
 const REQUIRED: &[&str] = &["bootstrap-server", "topic", "num-records", "producer-acks", "record-size"];
 
 pub(super) const SPEC: ToolSpec = ToolSpec {
@@ -40,33 +40,23 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
     ],
 };
 
-/// Runs the tool: the exit code.
 pub(super) fn run(args: &[String]) -> u8 {
-    let args = match by_name(args) {
+    let args = match to_named_arguments(args) {
         Ok(args) => args,
-        Err(sentence) => {
-            complain(sentence);
+        Err(message) => {
+            print_error(message);
             return 1;
         }
     };
-    let done =
-        prepare(&args).and_then(|asked| block_on(measure(&asked)).and_then(|done| done).map_err(ToolExit::Exception));
-    match done {
-        Ok(()) => 0,
-        Err(ToolExit::Exit(code)) => code,
-        Err(ToolExit::Usage(sentence)) => SPEC.usage(&sentence),
-        Err(ToolExit::Exception(thrown)) => {
-            complain(thrown.text());
-            complain(thrown.trace());
-            1
-        }
-    }
+    let done = prepare(&args)
+        .and_then(|settings| block_on(measure(&settings)).and_then(|done| done).map_err(ToolExit::Exception));
+    SPEC.end(done, JavaException::report)
 }
 
-/// Before Kafka 4.2 the words stood for themselves, by their place.
-fn by_name(args: &[String]) -> Result<Vec<String>, String> {
-    let named = |word: &String| word.strip_prefix("--").is_some_and(|name| REQUIRED.contains(&name));
-    if args.is_empty() || args.iter().any(named) {
+/// Converts positional arguments, the only form before Kafka 4.2, to options.
+fn to_named_arguments(args: &[String]) -> Result<Vec<String>, String> {
+    let is_option = |word: &String| word.strip_prefix("--").is_some_and(|name| REQUIRED.contains(&name));
+    if args.is_empty() || args.iter().any(is_option) {
         return Ok(args.to_vec());
     }
     if !(5..=6).contains(&args.len()) {
@@ -75,14 +65,13 @@ fn by_name(args: &[String]) -> Result<Vec<String>, String> {
             args.len()
         ));
     }
-    say(
+    print_line(
         "WARNING: Positional argument usage is deprecated and will be removed in Apache Kafka 5.0. Please use named arguments instead: --bootstrap-server, --topic, --num-records, --producer-acks, --record-size, --command-config",
     );
     let names = REQUIRED.iter().chain(&["command-config"]);
     Ok(names.zip(args).flat_map(|(name, word)| [format!("--{name}"), word.clone()]).collect())
 }
 
-/// What is measured.
 struct Settings {
     topic: String,
     records: usize,
@@ -96,104 +85,110 @@ struct Settings {
 }
 
 fn prepare(args: &[String]) -> Result<Settings, ToolExit> {
-    let given = SPEC.parse(args).map_err(|thrown| ToolExit::Usage(thrown.text().to_owned()))?;
-    SPEC.begin(&given)?;
-    given.require(REQUIRED)?;
-    let acks = given.one("producer-acks")?.unwrap_or_default().to_owned();
+    let opts = SPEC.parse_or_usage(args)?;
+    SPEC.handle_help_and_version(&opts)?;
+    opts.require(REQUIRED)?;
+    let acks = opts.one("producer-acks")?.unwrap_or_default().to_owned();
     if !["1", "all"].contains(&acks.as_str()) {
-        let sentence = "Invalid value for --producer-acks. Latency testing requires synchronous acknowledgement. Please use '1' or 'all'.";
-        return Err(ToolExit::Usage(sentence.to_owned()));
+        let message = "Invalid value for --producer-acks. Latency testing requires synchronous acknowledgement. Please use '1' or 'all'.";
+        return Err(ToolExit::Usage(message.to_owned()));
     }
-    let file = given.one("command-config")?;
-    let properties = file.map_or_else(|| Ok(Vec::new()), load_properties);
-    let size = |name: &str| number(&given, name, 0, "a non-negative integer");
-    let records = match given.int("num-records")?.unwrap_or(0) {
+
+    let file = opts.one("command-config")?;
+    let properties = load_optional(file);
+    let size = |name: &str| number(&opts, name, 0, "a non-negative integer");
+    let records = match opts.int("num-records")?.unwrap_or(0) {
         records if records > 0 => records.unsigned_abs() as usize,
         _ => return Err(ToolExit::Usage("Value for --num-records must be a positive integer.".to_owned())),
     };
-    let (size_of_value, key_size) = (size("record-size")?, size("record-key-size")?);
+    let (value_size, key_size) = (size("record-size")?, size("record-key-size")?);
     let header_key_size = size("record-header-key-size")?;
-    let header_size = number(&given, "record-header-size", -1, "a non-negative integer or -1 for null header value")?;
-    let asked = Settings {
-        topic: given.one("topic")?.unwrap_or_default().to_owned(),
+    let header_size = number(&opts, "record-header-size", -1, "a non-negative integer or -1 for null header value")?;
+    let settings = Settings {
+        topic: opts.one("topic")?.unwrap_or_default().to_owned(),
         records,
         acks,
-        size: size_of_value.unwrap_or(0),
+        size: value_size.unwrap_or(0),
         key_size: key_size.unwrap_or(0),
         header_key_size: header_key_size.unwrap_or(0),
         header_size,
         headers: size("num-headers")?.unwrap_or(0),
-        properties: with(properties?, "bootstrap.servers", given.one("bootstrap-server")?.unwrap_or_default()),
+        properties: with(properties?, "bootstrap.servers", opts.one("bootstrap-server")?.unwrap_or_default()),
     };
-    Ok(asked)
+    Ok(settings)
 }
 
-/// A size; `None` for -1, where that is allowed.
-fn number(given: &ParsedArgs, name: &str, least: i32, what: &str) -> Result<Option<usize>, ToolExit> {
-    match given.int(name)?.unwrap_or(0) {
-        size if size < least => Err(ToolExit::Usage(format!("Value for --{name} must be {what}."))),
+/// Parses a size; `None` for -1, if `min` allows it.
+fn number(opts: &ParsedArgs, name: &str, min: i32, expected: &str) -> Result<Option<usize>, ToolExit> {
+    match opts.int(name)?.unwrap_or(0) {
+        size if size < min => Err(ToolExit::Usage(format!("Value for --{name} must be {expected}."))),
         size => Ok(usize::try_from(size).ok()),
     }
 }
 
-async fn measure(asked: &Settings) -> Result<(), JavaException> {
-    let mut reading = asked.properties.clone();
+async fn measure(settings: &Settings) -> Result<(), JavaException> {
+    let mut consumer_properties = settings.properties.clone();
     for (name, value) in [
         ("group.id", format!("test-group-{}", now_ms()).as_str()),
         ("enable.auto.commit", "false"),
         ("auto.offset.reset", "latest"),
         ("fetch.max.wait.ms", "0"),
     ] {
-        reading = with(reading, name, value);
+        consumer_properties = with(consumer_properties, name, value);
     }
-    let mut consumer = consumer(reading)?;
-    let mut writing = asked.properties.clone();
-    for (name, value) in [("linger.ms", "0"), ("max.block.ms", "9223372036854775807"), ("acks", asked.acks.as_str())] {
-        writing = with(writing, name, value);
+
+    let mut consumer = consumer(consumer_properties)?;
+    let mut producer_properties = settings.properties.clone();
+    for (name, value) in [("linger.ms", "0"), ("max.block.ms", "9223372036854775807"), ("acks", settings.acks.as_str())]
+    {
+        producer_properties = with(producer_properties, name, value);
     }
-    let producer = producer(writing)?;
-    let partitions = partitions(asked).await?;
+
+    let producer = producer(producer_properties)?;
+    let partitions = partitions(settings).await?;
     consumer.assign(&partitions).await?;
     consumer.seek_to_end(&partitions)?;
     for partition in &partitions {
         consumer.position(partition).await?;
     }
+
     let mut random = Random::new(0);
-    let (mut total, mut latencies) = (Duration::ZERO, Vec::with_capacity(asked.records));
-    for number in 0..asked.records {
-        let sent = Payload::new(&mut random, asked);
+    let (mut total, mut latencies) = (Duration::ZERO, Vec::with_capacity(settings.records));
+    for number in 0..settings.records {
+        let sent = Payload::new(&mut random, settings);
         let began = Instant::now();
-        let outcome = there_and_back(&producer, &mut consumer, asked, &sent).await;
+        let outcome = round_trip(&producer, &mut consumer, settings, &sent).await;
         let elapsed = began.elapsed();
         let checked = outcome.and_then(|records| sent.check(&records));
-        if let Err(thrown) = checked {
+        if let Err(exception) = checked {
             let _ = consumer.commit_sync().await;
-            return Err(thrown);
+            return Err(exception);
         }
         if number % 1_000 == 0 {
-            say(format_args!("{number}\t{}", Json::Real(elapsed.as_nanos() as f64 / 1_000.0 / 1_000.0)));
+            print_line(format_args!("{number}\t{}", Json::Real(elapsed.as_nanos() as f64 / 1_000.0 / 1_000.0)));
         }
         total += elapsed;
         latencies.push(elapsed.as_millis());
     }
+
     latencies.sort_unstable();
     let percentile = |share: f64| latencies.get((latencies.len() as f64 * share) as usize).copied().unwrap_or(0);
-    let average = total.as_nanos() as f64 / asked.records as f64 / 1_000.0 / 1_000.0;
-    say(format_args!("Avg latency: {} ms", fixed(average, 4)));
+    let average = total.as_nanos() as f64 / settings.records as f64 / 1_000.0 / 1_000.0;
+    print_line(format_args!("Avg latency: {} ms", fixed(average, 4)));
     let (p50, p99, p999) = (percentile(0.5), percentile(0.99), percentile(0.999));
-    say(format_args!("Percentiles: 50th = {p50}, 99th = {p99}, 99.9th = {p999}"));
+    print_line(format_args!("Percentiles: 50th = {p50}, 99th = {p99}, 99.9th = {p999}"));
     consumer.commit_sync().await?;
     close(consumer).await;
     Ok(())
 }
 
-/// The topic's partitions; it is made if it is not there.
-async fn partitions(asked: &Settings) -> Result<Vec<TopicPartition>, JavaException> {
-    let client = Client::new(ClientConfig::from_properties(asked.properties.clone())?);
+/// Returns the topic's partitions, and creates the topic if it is missing.
+async fn partitions(settings: &Settings) -> Result<Vec<TopicPartition>, JavaException> {
+    let client = Client::new(ClientConfig::from_properties(settings.properties.clone())?);
     let known = client.topics(&Topics::All).await?;
-    if !known.iter().any(|topic| *topic.name == *asked.topic) {
-        let topic = &asked.topic;
-        say(format_args!(
+    if !known.iter().any(|topic| *topic.name == *settings.topic) {
+        let topic = &settings.topic;
+        print_line(format_args!(
             "Topic \"{topic}\" does not exist. Will create topic with 1 partition(s) and replication factor = 1"
         ));
         let new = NewTopic {
@@ -203,14 +198,15 @@ async fn partitions(asked: &Settings) -> Result<Vec<TopicPartition>, JavaExcepti
             assignments: Vec::new(),
             configs: Vec::new(),
         };
-        if let Err(thrown) = create(&client, new).await {
-            say(format_args!("Creation of topic {topic} failed"));
-            return Err(thrown.within("java.util.concurrent.ExecutionException").within("java.lang.RuntimeException"));
+        if let Err(exception) = create(&client, new).await {
+            print_line(format_args!("Creation of topic {topic} failed"));
+            return Err(exception.in_execution_exception().wrapped_in("java.lang.RuntimeException"));
         }
     }
+
     let topic = loop {
-        // What was just made may not be everywhere yet.
-        match client.topic(&asked.topic).await {
+        // A new topic may not have reached every broker yet.
+        match client.topic(&settings.topic).await {
             Ok(topic) if !topic.partitions.is_empty() => break topic,
             Ok(_) | Err(andiron_client::MetadataError::UnknownTopic { .. }) => {
                 tokio::time::sleep(Duration::from_millis(50)).await;
@@ -222,39 +218,34 @@ async fn partitions(asked: &Settings) -> Result<Vec<TopicPartition>, JavaExcepti
 }
 
 async fn create(client: &Client, topic: NewTopic) -> Result<(), JavaException> {
-    let made = client.admin().create_topics(&[topic], false).await?;
-    made.into_iter().try_for_each(|topic| topic.result).map_err(JavaException::from)
+    let created = client.admin().create_topics(&[topic], false).await?;
+    created.into_iter().try_for_each(|topic| topic.result).map_err(JavaException::from)
 }
 
-async fn there_and_back(
+async fn round_trip(
     producer: &Producer,
     consumer: &mut Consumer,
-    asked: &Settings,
+    settings: &Settings,
     sent: &Payload,
 ) -> Result<Vec<ConsumerRecord>, JavaException> {
     let headers: Vec<Header<'_>> =
         sent.headers.iter().map(|(key, value)| Header { key, value: value.as_deref() }).collect();
     let record = ProducerRecord {
-        topic: &asked.topic,
+        topic: &settings.topic,
         key: Some(&sent.key),
         value: Some(&sent.value),
         headers: &headers,
         ..ProducerRecord::default()
     };
     let delivery = producer.send(&record).await?;
-    delivery
-        .wait()
-        .await
-        .map_err(|error| JavaException::from(error).within("java.util.concurrent.ExecutionException"))?;
-    Ok(consumer.poll(POLL).await?.into_iter().collect())
+    delivery.wait().await.map_err(JavaException::execution)?;
+    Ok(consumer.poll(POLL_TIMEOUT).await?.into_iter().collect())
 }
 
-/// A header as it is sent.
 type SentHeader = (String, Option<Vec<u8>>);
-/// A header as it comes back.
 type ReadHeader = (Bytes, Option<Bytes>);
 
-/// What one record carries: one letter each, drawn in the original's order.
+/// The content of one record. Each field repeats one random letter, drawn in the same order as in Kafka's tool.
 struct Payload {
     key: Vec<u8>,
     value: Vec<u8>,
@@ -262,43 +253,48 @@ struct Payload {
 }
 
 impl Payload {
-    fn new(random: &mut Random, asked: &Settings) -> Payload {
+    fn new(random: &mut Random, settings: &Settings) -> Payload {
         let mut letters = |size: usize| vec![b'A' + random.below(26) as u8; size];
-        let (key, value) = (letters(asked.key_size), letters(asked.size));
+        let (key, value) = (letters(settings.key_size), letters(settings.size));
         let mut headers = Vec::new();
-        for _ in 0..asked.headers {
-            let name = String::from_utf8_lossy(&letters(asked.header_key_size)).into_owned();
-            headers.push((name, asked.header_size.map(&mut letters)));
+        for _ in 0..settings.headers {
+            let name = String::from_utf8_lossy(&letters(settings.header_key_size)).into_owned();
+            headers.push((name, settings.header_size.map(&mut letters)));
         }
         Payload { key, value, headers }
     }
 
     fn check(&self, records: &[ConsumerRecord]) -> Result<(), JavaException> {
-        let wrong = |text: String| Err(JavaException::new("java.lang.RuntimeException", text));
+        let mismatch = |text: String| Err(JavaException::new("java.lang.RuntimeException", text));
         let Some(record) = records.first() else {
-            return wrong(format!("poll() timed out before finding a result (timeout:[{}ms])", POLL.as_millis()));
+            return mismatch(format!(
+                "poll() timed out before finding a result (timeout:[{}ms])",
+                POLL_TIMEOUT.as_millis()
+            ));
         };
         let text = |bytes: Option<&[u8]>| String::from_utf8_lossy(bytes.unwrap_or_default()).into_owned();
         let (read, sent) = (text(record.value.as_deref()), text(Some(&self.value)));
         if read != sent {
-            return wrong(format!("The message value read [{read}] did not match the message value sent [{sent}]"));
+            return mismatch(format!("The message value read [{read}] did not match the message value sent [{sent}]"));
         }
+
         let (read, sent) = (text(record.key.as_deref()), text(Some(&self.key)));
         if record.key.is_none() {
-            return wrong("Expected message key but received null".to_owned());
+            return mismatch("Expected message key but received null".to_owned());
         }
         if read != sent {
-            return wrong(format!("The message key read [{read}] did not match the message key sent [{sent}]"));
+            return mismatch(format!("The message key read [{read}] did not match the message key sent [{sent}]"));
         }
         if !self.headers.is_empty() && record.headers.is_empty() {
-            return wrong("Expected message headers but received none".to_owned());
+            return mismatch("Expected message headers but received none".to_owned());
         }
+
         let equal = |(sent, read): (&SentHeader, &ReadHeader)| {
             *read.0 == *sent.0.as_bytes() && read.1.as_deref() == sent.1.as_deref()
         };
         if !self.headers.is_empty() {
             if let Some((sent, read)) = self.headers.iter().zip(&record.headers).find(|pair| !equal(*pair)) {
-                return wrong(format!(
+                return mismatch(format!(
                     "The message header read [{}:{:?}] did not match the message header sent [{}:{:?}]",
                     text(Some(&read.0)),
                     read.1,
@@ -307,11 +303,12 @@ impl Payload {
                 ));
             }
             if self.headers.len() != record.headers.len() {
-                return wrong("Header count mismatch between sent and received messages".to_owned());
+                return mismatch("Header count mismatch between sent and received messages".to_owned());
             }
         }
+
         if records.len() != 1 {
-            return wrong(format!("Only one result was expected during this test. We found [{}]", records.len()));
+            return mismatch(format!("Only one result was expected during this test. We found [{}]", records.len()));
         }
         Ok(())
     }

@@ -7,9 +7,9 @@ use andiron_client::admin::FeatureUpdate;
 use serde_json::json;
 
 use crate::args::arguments::{Arg, Arguments, Arity, Command, Kind, ParseExit, Parser, arg, switch};
-use crate::clients::session::{admin, block_on, bootstrap_of, load_properties};
+use crate::clients::session::{admin, block_on, bootstrap_of, load_optional};
 use crate::failure::{JavaException, ToolExit};
-use crate::print::{Rows, complain, pad, say};
+use crate::print::{Rows, pad, print_error, print_line};
 
 const METADATA: &str = "metadata.version";
 /// The metadata versions by their levels, beginning with 7 (`MetadataVersion`).
@@ -18,13 +18,13 @@ const METADATA_VERSIONS: &[&str] = &[
     "3.7-IV2", "3.7-IV3", "3.7-IV4", "3.8-IV0", "3.9-IV0", "4.0-IV0", "4.0-IV1", "4.0-IV2", "4.0-IV3", "4.1-IV0",
     "4.1-IV1", "4.2-IV0", "4.2-IV1", "4.3-IV0", "4.4-IV0",
 ];
-const LEAST_LEVEL: i16 = 7;
-/// The newest that is for production; a release without `-IV` means its last one up to this.
+const LEVEL_MIN: i16 = 7;
+/// The latest production level. A release without `-IV` means its last level up to this one.
 const PRODUCTION_LEVEL: i16 = 30;
-/// (metadata level, the level that a feature has from there on).
-type Steps = &'static [(i16, i16)];
-/// The other features: the greatest level, and from which metadata level on a release has which level.
-const FEATURES: &[(&str, i16, Steps)] = &[
+/// Pairs of a metadata level and the feature's default level from then on.
+type DefaultLevels = &'static [(i16, i16)];
+/// The other features, each with its maximum level and its default levels.
+const FEATURES: &[(&str, i16, DefaultLevels)] = &[
     ("kraft.version", 1, &[(21, 1)]),
     ("transaction.version", 2, &[(24, 2)]),
     ("group.version", 1, &[(22, 1)]),
@@ -77,93 +77,89 @@ pub(super) const PARSER: Parser = Parser {
 };
 
 pub(super) fn run(args: &[String]) -> u8 {
-    let read = match PARSER.parse(args) {
-        Ok(read) => read,
+    let arguments = match PARSER.parse(args) {
+        Ok(arguments) => arguments,
         Err(ParseExit::Help) => return 0,
-        Err(ParseExit::Wrong(complaint)) => return command_line_error(&complaint),
+        Err(error) => return command_line_error(&error.to_string()),
     };
-    match act(&read) {
+    match act(&arguments) {
         Ok(()) => 0,
         Err(ToolExit::Exit(code)) => code,
-        Err(ToolExit::Usage(complaint)) => command_line_error(&complaint),
-        Err(ToolExit::Exception(thrown)) => {
-            complain(thrown.text());
+        Err(ToolExit::Usage(message)) => command_line_error(&message),
+        Err(ToolExit::Exception(exception)) => {
+            print_error(exception.text());
             1
         }
     }
 }
 
-fn command_line_error(complaint: &str) -> u8 {
-    complain(format_args!("Command line error: {complaint}. Type --help for help."));
+fn command_line_error(message: &str) -> u8 {
+    print_error(format_args!("Command line error: {message}. Type --help for help."));
     1
 }
 
-fn terse(message: impl Into<String>) -> JavaException {
-    JavaException::new("org.apache.kafka.tools.TerseException", message)
-}
-
-fn act(read: &Arguments) -> Result<(), ToolExit> {
-    match read.command {
-        Some("version-mapping") => return Ok(mapping(read)?),
-        Some("feature-dependencies") => return Ok(dependencies(read)?),
+fn act(arguments: &Arguments) -> Result<(), ToolExit> {
+    match arguments.command {
+        Some("version-mapping") => return Ok(mapping(arguments)?),
+        Some("feature-dependencies") => return Ok(dependencies(arguments)?),
         _ => {}
     }
-    let properties = read.text("--command-config").map_or_else(|| Ok(Vec::new()), load_properties)?;
-    let (server, controller) = (read.text("--bootstrap-server"), read.text("--bootstrap-controller"));
+    let properties = load_optional(arguments.text("--command-config"))?;
+    let (server, controller) = (arguments.text("--bootstrap-server"), arguments.text("--bootstrap-controller"));
     let admin = admin(bootstrap_of(properties, server, controller).map_err(ToolExit::Usage)?)?;
-    let dry = read.has("--dry-run");
-    let down = if read.has("--unsafe") { UNSAFE_DOWNGRADE } else { SAFE_DOWNGRADE };
-    match read.command {
-        Some("upgrade") => block_on(update("upgrade", levels(read, UPGRADE)?, dry, &admin))?,
-        Some("downgrade") => block_on(update("downgrade", levels(read, down)?, dry, &admin))?,
+    let is_dry_run = arguments.has("--dry-run");
+    let downgrade_type = if arguments.has("--unsafe") { UNSAFE_DOWNGRADE } else { SAFE_DOWNGRADE };
+    match arguments.command {
+        Some("upgrade") => block_on(update("upgrade", levels(arguments, UPGRADE)?, is_dry_run, &admin))?,
+        Some("downgrade") => block_on(update("downgrade", levels(arguments, downgrade_type)?, is_dry_run, &admin))?,
         Some("disable") => {
             let mut levels = BTreeMap::new();
-            for feature in read.all("--feature") {
-                put(&mut levels, feature, 0, down)?;
+            for feature in arguments.all("--feature") {
+                add_update(&mut levels, feature, 0, downgrade_type)?;
             }
-            block_on(update("disable", levels, dry, &admin))?
+            block_on(update("disable", levels, is_dry_run, &admin))?
         }
-        _ => block_on(describe(read, &admin))?,
+        _ => block_on(describe(arguments, &admin))?,
     }
 }
 
 fn level_name(level: i16) -> Option<&'static str> {
-    METADATA_VERSIONS.get(usize::try_from(level.checked_sub(LEAST_LEVEL)?).ok()?).copied()
+    METADATA_VERSIONS.get(usize::try_from(level.checked_sub(LEVEL_MIN)?).ok()?).copied()
 }
 
 /// `MetadataVersion.fromVersionString`.
 fn metadata_level(text: &str) -> Result<i16, JavaException> {
-    let levels = || (LEAST_LEVEL..).zip(METADATA_VERSIONS.iter().copied());
-    let of_release = |(level, name): &(i16, &str)| {
+    let levels = || (LEVEL_MIN..).zip(METADATA_VERSIONS.iter().copied());
+    let is_of_release = |(level, name): &(i16, &str)| {
         *level <= PRODUCTION_LEVEL && name.split_once('-').is_some_and(|(release, _)| release == text)
     };
-    let found = levels().find(|(_, name)| *name == text).or_else(|| levels().filter(of_release).last());
+    let found = levels().find(|(_, name)| *name == text).or_else(|| levels().filter(is_of_release).last());
     found.map(|(level, _)| level).ok_or_else(|| {
-        JavaException::illegal(format!(
+        JavaException::illegal_argument(format!(
             "Unknown metadata.version '{text}'. Supported metadata.version are: {}",
             METADATA_VERSIONS.join(", ")
         ))
     })
 }
 
-/// A feature's level in a release of this metadata level.
-fn level_at(steps: Steps, metadata: i16) -> i16 {
-    steps.iter().filter(|(from, _)| *from <= metadata).map(|(_, level)| *level).next_back().unwrap_or(0)
+/// A feature's default level at a metadata level.
+fn level_at(defaults: DefaultLevels, metadata: i16) -> i16 {
+    defaults.iter().filter(|(from, _)| *from <= metadata).map(|(_, level)| *level).next_back().unwrap_or(0)
 }
 
 fn name_and_level(text: &str) -> Result<(String, i16), JavaException> {
-    let wrong = |what: String| {
-        JavaException::new("java.lang.RuntimeException", format!("Can't parse feature=level string {text}: {what}"))
+    let invalid = |reason: String| {
+        JavaException::new("java.lang.RuntimeException", format!("Can't parse feature=level string {text}: {reason}"))
     };
-    let (name, level) = text.split_once('=').ok_or_else(|| wrong("equals sign not found.".to_owned()))?;
+    let (name, level) = text.split_once('=').ok_or_else(|| invalid("equals sign not found.".to_owned()))?;
     let level = level.trim();
-    let number = level.parse().map_err(|_| wrong(format!("unable to parse {level} as a short.")))?;
+    let number = level.parse().map_err(|_| invalid(format!("unable to parse {level} as a short.")))?;
     Ok((name.trim().to_owned(), number))
 }
 
 type Updates = BTreeMap<String, FeatureUpdate>;
 
-fn put(updates: &mut Updates, feature: &str, level: i16, upgrade_type: i8) -> Result<(), JavaException> {
+fn add_update(updates: &mut Updates, feature: &str, level: i16, upgrade_type: i8) -> Result<(), JavaException> {
     let update = FeatureUpdate { feature: feature.to_owned(), level, upgrade_type };
     match updates.insert(feature.to_owned(), update) {
         None => Ok(()),
@@ -174,77 +170,84 @@ fn put(updates: &mut Updates, feature: &str, level: i16, upgrade_type: i8) -> Re
     }
 }
 
-fn levels(read: &Arguments, upgrade_type: i8) -> Result<Updates, JavaException> {
+fn levels(arguments: &Arguments, upgrade_type: i8) -> Result<Updates, JavaException> {
     let mut updates = Updates::new();
-    if let Some(release) = read.text("--release-version") {
-        if read.has("--metadata") || read.has("--feature") {
-            return Err(terse("Can not specify `release-version` with other feature flags."));
+    if let Some(release) = arguments.text("--release-version") {
+        if arguments.has("--metadata") || arguments.has("--feature") {
+            return Err(JavaException::terse("Can not specify `release-version` with other feature flags."));
         }
         let metadata = metadata_level(release)?;
-        put(&mut updates, METADATA, metadata, upgrade_type)?;
-        for (feature, _, steps) in FEATURES {
-            let level = level_at(steps, metadata);
+        add_update(&mut updates, METADATA, metadata, upgrade_type)?;
+        for (feature, _, defaults) in FEATURES {
+            let level = level_at(defaults, metadata);
             if upgrade_type != UPGRADE || level > 0 {
-                put(&mut updates, feature, level, upgrade_type)?;
+                add_update(&mut updates, feature, level, upgrade_type)?;
             }
         }
     }
-    if let Some(metadata) = read.text("--metadata") {
-        say(" `metadata` flag is deprecated and may be removed in a future release.");
-        put(&mut updates, METADATA, metadata_level(metadata)?, upgrade_type)?;
+
+    if let Some(metadata) = arguments.text("--metadata") {
+        print_line(" `metadata` flag is deprecated and may be removed in a future release.");
+        add_update(&mut updates, METADATA, metadata_level(metadata)?, upgrade_type)?;
     }
-    for text in read.all("--feature") {
+    for text in arguments.all("--feature") {
         let (feature, level) = name_and_level(text)?;
-        put(&mut updates, &feature, level, upgrade_type)?;
+        add_update(&mut updates, &feature, level, upgrade_type)?;
     }
     Ok(updates)
 }
 
-async fn update(op: &str, updates: Updates, dry: bool, admin: &Admin) -> Result<(), ToolExit> {
+async fn update(operation: &str, updates: Updates, is_dry_run: bool, admin: &Admin) -> Result<(), ToolExit> {
     if updates.is_empty() {
-        return Err(terse(format!("You must specify at least one feature to {op}")).into());
+        return Err(JavaException::terse(format!("You must specify at least one feature to {operation}")).into());
     }
     let all: Vec<FeatureUpdate> = updates.values().cloned().collect();
-    let outcomes: Vec<(String, Option<String>)> = match admin.update_features(&all, dry).await {
+    let outcomes: Vec<(String, Option<String>)> = match admin.update_features(&all, is_dry_run).await {
         Ok(outcomes) => outcomes
             .into_iter()
             .map(|outcome| (outcome.resource, outcome.result.err().map(|r| JavaException::from(r).text().to_owned())))
             .collect(),
         Err(error) => {
-            let thrown = JavaException::from(error);
-            updates.keys().map(|feature| (feature.clone(), Some(thrown.text().to_owned()))).collect()
+            let exception = JavaException::from(error);
+            updates.keys().map(|feature| (feature.clone(), Some(exception.text().to_owned()))).collect()
         }
     };
+
     let mut failures = 0;
-    for (feature, why) in &outcomes {
+    for (feature, reason) in &outcomes {
         let level = updates.get(feature).map_or(0, |update| update.level);
-        match why {
-            Some(why) => {
+        match reason {
+            Some(reason) => {
                 failures += 1;
-                let helper = if dry { "Can not" } else { "Could not" };
-                let what =
-                    if op == "disable" { format!("disable {feature}") } else { format!("{op} {feature} to {level}") };
-                say(format_args!("{helper} {what}. {why}"));
+                let prefix = if is_dry_run { "Can not" } else { "Could not" };
+                let change = if operation == "disable" {
+                    format!("disable {feature}")
+                } else {
+                    format!("{operation} {feature} to {level}")
+                };
+                print_line(format_args!("{prefix} {change}. {reason}"));
             }
             None => {
-                let verb = if dry { "can be" } else { "was" };
-                let what = if op == "disable" { "disabled.".to_owned() } else { format!("{op}d to {level}.") };
-                say(format_args!("{feature} {verb} {what}"));
+                let verb = if is_dry_run { "can be" } else { "was" };
+                let change =
+                    if operation == "disable" { "disabled.".to_owned() } else { format!("{operation}d to {level}.") };
+                print_line(format_args!("{feature} {verb} {change}"));
             }
         }
     }
+
     if failures > 0 {
-        return Err(terse(format!("{failures} out of {} operation(s) failed.", updates.len())).into());
+        return Err(JavaException::terse(format!("{failures} out of {} operation(s) failed.", updates.len())).into());
     }
     Ok(())
 }
 
-async fn describe(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
-    let node: Option<i32> = read.number("--node-id");
+async fn describe(arguments: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
+    let node: Option<i32> = arguments.number("--node-id");
     if let Some(node) = node.filter(|node| *node < 0) {
-        return Err(JavaException::illegal(format!("Invalid node id {node}: must be non-negative.")).into());
+        return Err(JavaException::illegal_argument(format!("Invalid node id {node}: must be non-negative.")).into());
     }
-    let mut found = admin.describe_features(node).await.map_err(|error| JavaException::from(error).in_execution())?;
+    let mut found = admin.describe_features(node).await.map_err(JavaException::execution)?;
     found.supported.sort();
     let shown = |feature: &str, level: i16| match level_name(level) {
         _ if feature != METADATA => level.to_string(),
@@ -252,72 +255,81 @@ async fn describe(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
         None => format!("UNKNOWN {level}"),
     };
     let mut rows = Rows::default();
-    for (feature, least, most) in &found.supported {
+    for (feature, min, max) in &found.supported {
         let level = found.finalized.iter().find(|(known, _)| known == feature).map_or(0, |(_, level)| *level);
         let epoch = (found.finalized_epoch >= 0).then_some(found.finalized_epoch);
-        if read.json() {
+        if arguments.json() {
             rows.row([
                 ("feature", json!(feature)),
-                ("supportedMinVersion", json!(shown(feature, *least))),
-                ("supportedMaxVersion", json!(shown(feature, *most))),
+                ("supportedMinVersion", json!(shown(feature, *min))),
+                ("supportedMaxVersion", json!(shown(feature, *max))),
                 ("finalizedVersionLevel", json!(shown(feature, level))),
                 ("epoch", json!(epoch)),
             ]);
             continue;
         }
-        say(format_args!(
+        print_line(format_args!(
             "Feature: {}  SupportedMinVersion: {}  SupportedMaxVersion: {}  FinalizedVersionLevel: {}  Epoch: {}",
             pad(feature, 40),
-            pad(shown(feature, *least), 15),
-            pad(shown(feature, *most), 15),
+            pad(shown(feature, *min), 15),
+            pad(shown(feature, *max), 15),
             pad(shown(feature, level), 15),
             epoch.map_or_else(|| "-".to_owned(), |epoch| epoch.to_string()),
         ));
     }
-    if read.json() {
+
+    if arguments.json() {
         rows.print();
     }
     Ok(())
 }
 
-fn mapping(read: &Arguments) -> Result<(), JavaException> {
+fn mapping(arguments: &Arguments) -> Result<(), JavaException> {
     let latest = level_name(PRODUCTION_LEVEL).unwrap_or_default();
-    let release = read.text("--release-version").unwrap_or(latest);
+    let release = arguments.text("--release-version").unwrap_or(latest);
     let metadata = metadata_level(release)?;
-    if read.json() {
+    if arguments.json() {
         let mut rows = Rows::default();
         rows.row([("feature", json!(METADATA)), ("level", json!(metadata))]);
-        FEATURES
-            .iter()
-            .for_each(|(f, _, steps)| rows.row([("feature", json!(f)), ("level", json!(level_at(steps, metadata)))]));
+        FEATURES.iter().for_each(|(f, _, defaults)| {
+            rows.row([("feature", json!(f)), ("level", json!(level_at(defaults, metadata)))])
+        });
         rows.print();
         return Ok(());
     }
-    say(format_args!("{METADATA}={metadata} ({release})"));
-    FEATURES.iter().for_each(|(feature, _, steps)| say(format_args!("{feature}={}", level_at(steps, metadata))));
+    print_line(format_args!("{METADATA}={metadata} ({release})"));
+    FEATURES
+        .iter()
+        .for_each(|(feature, _, defaults)| print_line(format_args!("{feature}={}", level_at(defaults, metadata))));
     Ok(())
 }
 
-fn dependencies(read: &Arguments) -> Result<(), JavaException> {
-    for text in read.all("--feature") {
+fn dependencies(arguments: &Arguments) -> Result<(), JavaException> {
+    for text in arguments.all("--feature") {
         let (feature, level) = name_and_level(text)?;
         if feature == METADATA {
-            let name = level_name(level).ok_or_else(|| terse(format!("Unknown metadata.version {level}")))?;
-            say(format_args!("{feature}={level} ({name}) has no dependencies."));
+            let name =
+                level_name(level).ok_or_else(|| JavaException::terse(format!("Unknown metadata.version {level}")))?;
+            print_line(format_args!("{feature}={level} ({name}) has no dependencies."));
             continue;
         }
+
         let known = FEATURES.iter().find(|(known, ..)| *known == feature);
-        let (_, most, _) = known.ok_or_else(|| terse(format!("Unknown feature: {feature}")))?;
-        if !(0..=*most).contains(&level) {
-            return Err(JavaException::illegal(format!("No feature:{feature} with feature level {level}")));
+        let (_, max, _) = known.ok_or_else(|| JavaException::terse(format!("Unknown feature: {feature}")))?;
+        if !(0..=*max).contains(&level) {
+            return Err(JavaException::illegal_argument(format!("No feature:{feature} with feature level {level}")));
         }
-        // Only one level of one feature needs another.
-        const ELR_NEEDS: i16 = 23;
+
+        // Only this level of this feature has a dependency.
+        const ELR_METADATA_LEVEL: i16 = 23;
         if feature == "eligible.leader.replicas.version" && level == 1 {
-            say(format_args!("{feature}={level} requires:"));
-            say(format_args!("    {METADATA}={ELR_NEEDS} ({})", level_name(ELR_NEEDS).unwrap_or_default()));
+            print_line(format_args!("{feature}={level} requires:"));
+            print_line(format_args!(
+                "    {METADATA}={ELR_METADATA_LEVEL} ({})",
+                level_name(ELR_METADATA_LEVEL).unwrap_or_default()
+            ));
         } else {
-            say(format_args!("{feature}={level} has no dependencies."));
+            print_line(format_args!("{feature}={level} has no dependencies."));
         }
     }
     Ok(())

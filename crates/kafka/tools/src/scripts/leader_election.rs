@@ -7,9 +7,10 @@ use andiron_protocol::error::ErrorCode;
 use serde_json::{Value, json};
 
 use crate::args::options::{ParsedArgs, ToolSpec, flag, value};
-use crate::clients::session::{admin, block_on, load_properties, read_file, with};
+use crate::clients::session::{admin, block_on, load_optional, read_file, with, with_default};
 use crate::failure::{JavaException, ToolExit};
-use crate::print::{Rows, say};
+use crate::input::json;
+use crate::print::{Rows, print_line};
 
 const FAILED: &str = "org.apache.kafka.tools.AdminCommandFailedException";
 const OPERATION: &str = "org.apache.kafka.tools.AdminOperationException";
@@ -32,10 +33,10 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
 };
 
 pub(super) fn run(args: &[String]) -> u8 {
-    let outcome = prepare(args).and_then(|(given, admin, election, partitions)| {
-        block_on(elect(&given, &admin, election, partitions)).unwrap_or_else(|thrown| Err(thrown.into()))
+    let outcome = prepare(args).and_then(|(opts, admin, election, partitions)| {
+        block_on(elect(&opts, &admin, election, partitions)).unwrap_or_else(|exception| Err(exception.into()))
     });
-    SPEC.end(outcome, JavaException::told)
+    SPEC.end(outcome, JavaException::report)
 }
 
 fn failed(message: impl Into<String>) -> JavaException {
@@ -45,52 +46,53 @@ fn failed(message: impl Into<String>) -> JavaException {
 type ElectionPlan = (ParsedArgs, Admin, Election, Option<Vec<TopicPartition>>);
 
 fn prepare(args: &[String]) -> Result<ElectionPlan, ToolExit> {
-    let given = SPEC.parse(args)?;
-    SPEC.begin(&given)?;
-    let missing: Vec<&str> =
-        ["bootstrap-server", "election-type"].into_iter().filter(|name| !given.has(name)).collect();
+    let opts = SPEC.parse(args)?;
+    SPEC.handle_help_and_version(&opts)?;
+    let missing: Vec<&str> = ["bootstrap-server", "election-type"].into_iter().filter(|name| !opts.has(name)).collect();
     if !missing.is_empty() {
         return Err(failed(format!("Missing required option(s): {}", missing.join(", "))).into());
     }
-    given.forbid("admin.config", &["command-config"])?;
-    let ways = ["topic", "all-topic-partitions", "path-to-json-file"];
-    if given.count(&ways) != 1 {
-        let ways = ways.join(", ");
-        return Err(failed(format!("One and only one of the following options is required: {ways}")).into());
+
+    opts.forbid("admin.config", &["command-config"])?;
+    let selectors = ["topic", "all-topic-partitions", "path-to-json-file"];
+    if opts.count(&selectors) != 1 {
+        let selectors = selectors.join(", ");
+        return Err(failed(format!("One and only one of the following options is required: {selectors}")).into());
     }
-    if given.has("topic") && !given.has("partition") {
+    if opts.has("topic") && !opts.has("partition") {
         return Err(failed("Missing required option(s): partition").into());
     }
-    if !given.has("topic") && given.has("partition") {
+    if !opts.has("topic") && opts.has("partition") {
         return Err(failed("Option partition is only allowed if topic is used").into());
     }
-    let election = election(&given)?;
-    let partitions = match given.one("path-to-json-file")? {
+
+    let election = election(&opts)?;
+    let partitions = match opts.one("path-to-json-file")? {
         Some(file) => Some(from_file(file)?),
-        None => match (given.one("topic")?, given.int("partition")?) {
+        None => match (opts.one("topic")?, opts.int("partition")?) {
             (Some(topic), Some(partition)) => Some(vec![TopicPartition::new(topic, partition)]),
             _ => None,
         },
     };
-    let old = given.one("admin.config")?;
+
+    let old = opts.one("admin.config")?;
     if old.is_some() {
-        say(
+        print_line(
             "Option --admin.config has been deprecated and will be removed in a future version. Use --command-config instead.",
         );
     }
-    let file = old.or(given.one("command-config")?);
-    let mut properties = file.map_or_else(|| Ok(Vec::new()), load_properties)?;
+
+    let file = old.or(opts.one("command-config")?);
+    let mut properties = load_optional(file)?;
     for (name, ms) in [("default.api.timeout.ms", TIMEOUT_MS), ("request.timeout.ms", TIMEOUT_MS / 2)] {
-        if !properties.iter().any(|(known, _)| known == name) {
-            properties = with(properties, name, &ms.to_string());
-        }
+        properties = with_default(properties, name, &ms.to_string());
     }
-    let admin = admin(with(properties, "bootstrap.servers", given.one("bootstrap-server")?.unwrap_or_default()))?;
-    Ok((given, admin, election, partitions))
+    let admin = admin(with(properties, "bootstrap.servers", opts.one("bootstrap-server")?.unwrap_or_default()))?;
+    Ok((opts, admin, election, partitions))
 }
 
-fn election(given: &ParsedArgs) -> Result<Election, JavaException> {
-    let text = given.one("election-type")?.unwrap_or_default();
+fn election(opts: &ParsedArgs) -> Result<Election, JavaException> {
+    let text = opts.one("election-type")?.unwrap_or_default();
     match text.to_ascii_uppercase().as_str() {
         "PREFERRED" => Ok(Election::Preferred),
         "UNCLEAN" => Ok(Election::Unclean),
@@ -108,35 +110,37 @@ fn election(given: &ParsedArgs) -> Result<Election, JavaException> {
 }
 
 fn from_file(file: &str) -> Result<Vec<TopicPartition>, JavaException> {
-    let text = read_file(file).map_err(|thrown| thrown.within("java.lang.RuntimeException"))?;
+    let text = read_file(file).map_err(|exception| exception.wrapped_in("java.lang.RuntimeException"))?;
     let empty = || JavaException::new(OPERATION, "Replica election data is empty");
     let file: Value = serde_json::from_str(&text).map_err(|_| empty())?;
     let missing = || JavaException::new(OPERATION, "Replica election data is missing \"partitions\" field");
     let list = file.get("partitions").ok_or_else(missing)?;
-    let in_runtime = |thrown: JavaException| thrown.within("java.lang.RuntimeException");
+    let unchecked = |exception: JavaException| exception.wrapped_in("java.lang.RuntimeException");
     let mut partitions = Vec::new();
-    for entry in crate::input::json::array(list).map_err(in_runtime)? {
-        let topic = crate::input::json::text(entry, "topic").map_err(in_runtime)?;
-        partitions.push(TopicPartition::new(topic, crate::input::json::int(entry, "partition").map_err(in_runtime)?));
+    for entry in json::array(list).map_err(unchecked)? {
+        let topic = json::text(entry, "topic").map_err(unchecked)?;
+        partitions.push(TopicPartition::new(topic, json::int(entry, "partition").map_err(unchecked)?));
     }
-    let mut once: Vec<TopicPartition> = Vec::new();
-    let mut twice: Vec<String> = Vec::new();
+
+    let mut unique: Vec<TopicPartition> = Vec::new();
+    let mut duplicates: Vec<String> = Vec::new();
     for partition in partitions {
-        if !once.contains(&partition) {
-            once.push(partition);
-        } else if !twice.contains(&partition.to_string()) {
-            twice.push(partition.to_string());
+        if !unique.contains(&partition) {
+            unique.push(partition);
+        } else if !duplicates.contains(&partition.to_string()) {
+            duplicates.push(partition.to_string());
         }
     }
-    if !twice.is_empty() {
-        let message = format!("Replica election data contains duplicate partitions: [{}]", twice.join(", "));
+
+    if !duplicates.is_empty() {
+        let message = format!("Replica election data contains duplicate partitions: [{}]", duplicates.join(", "));
         return Err(JavaException::new(OPERATION, message));
     }
-    Ok(once)
+    Ok(unique)
 }
 
 async fn elect(
-    given: &ParsedArgs,
+    opts: &ParsedArgs,
     admin: &Admin,
     election: Election,
     partitions: Option<Vec<TopicPartition>>,
@@ -145,51 +149,54 @@ async fn elect(
         Ok(outcomes) => outcomes,
         Err(error @ AdminError::TimedOut { .. }) => {
             let message = "Timeout waiting for election results";
-            say(message);
+            print_line(message);
             return Err(JavaException { cause: Some(Box::new(error.into())), ..failed(message) }.into());
         }
         Err(AdminError::Refused { code: ErrorCode::ClusterAuthorizationFailed, .. }) => {
             let message = "Not authorized to perform leader election";
-            say(message);
+            print_line(message);
             return Err(failed(message).into());
         }
-        Err(error) => return Err(JavaException::from(error).in_runtime().into()),
+        Err(error) => return Err(JavaException::from(error).in_runtime_exception().into()),
     };
+
     let kind = if election == Election::Preferred { "PREFERRED" } else { "UNCLEAN" };
     let outcomes = hash_order(outcomes, |o| partition_hash(&o.resource.topic, o.resource.partition));
-    let (mut done, mut needless, mut wrong) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut elected, mut not_needed, mut failures) = (Vec::new(), Vec::new(), Vec::new());
     let mut rows = Rows::default();
     for outcome in outcomes {
         let partition = outcome.resource;
-        let why = outcome.result.err();
+        let reason = outcome.result.err();
         rows.row([
             ("topic", json!(*partition.topic)),
             ("partition", json!(partition.partition)),
-            ("error", json!(why.as_ref().map(|(code, _)| code.name()))),
+            ("error", json!(reason.as_ref().map(|(code, _)| code.name()))),
         ]);
-        match why {
-            None => done.push(partition.to_string()),
-            Some((ErrorCode::ElectionNotNeeded, _)) => needless.push(partition.to_string()),
-            Some(refusal) => wrong.push((partition, JavaException::from(refusal))),
+        match reason {
+            None => elected.push(partition.to_string()),
+            Some((ErrorCode::ElectionNotNeeded, _)) => not_needed.push(partition.to_string()),
+            Some(refusal) => failures.push((partition, JavaException::from(refusal))),
         }
     }
-    if given.json() {
+
+    if opts.json() {
         rows.print();
     } else {
-        if !done.is_empty() {
-            let done = done.join(", ");
-            say(format_args!("Successfully completed leader election ({kind}) for partitions {done}"));
+        if !elected.is_empty() {
+            let elected = elected.join(", ");
+            print_line(format_args!("Successfully completed leader election ({kind}) for partitions {elected}"));
         }
-        if !needless.is_empty() {
-            say(format_args!("Valid replica already elected for partitions {}", needless.join(", ")));
+        if !not_needed.is_empty() {
+            print_line(format_args!("Valid replica already elected for partitions {}", not_needed.join(", ")));
         }
-        for (partition, why) in &wrong {
-            say(format_args!("Error completing leader election ({kind}) for partition: {partition}: {why}"));
+        for (partition, reason) in &failures {
+            print_line(format_args!("Error completing leader election ({kind}) for partition: {partition}: {reason}"));
         }
     }
-    if wrong.is_empty() {
+
+    if failures.is_empty() {
         return Ok(());
     }
-    let rest = failed(format!("{} replica(s) could not be elected", wrong.len()));
-    Err(JavaException { suppressed: wrong.into_iter().map(|(_, why)| why).collect(), ..rest }.into())
+    let summary = failed(format!("{} replica(s) could not be elected", failures.len()));
+    Err(JavaException { suppressed: failures.into_iter().map(|(_, reason)| reason).collect(), ..summary }.into())
 }

@@ -6,12 +6,11 @@ use andiron_protocol::KafkaUuid as _;
 use andiron_protocol::Uuid;
 use serde_json::{Value, json};
 
-use crate::args::arguments::{Arguments, Command, Kind, ParseExit, Parser, arg, switch};
+use crate::args::arguments::{Arguments, Command, Kind, Parser, arg, switch};
 use crate::clients::session::{admin, block_on, bootstrap_of, load_properties};
-use crate::failure::{JavaException, ToolExit};
-use crate::print::{Rows, complain, print_json, say, tab_table};
+use crate::failure::{JavaException, TERSE, ToolExit};
+use crate::print::{Rows, print_error, print_json, print_line, tab_table};
 
-const TERSE: &str = "org.apache.kafka.tools.TerseException";
 type Properties = Vec<(String, String)>;
 
 pub(super) const PARSER: Parser = Parser {
@@ -53,74 +52,71 @@ pub(super) const PARSER: Parser = Parser {
 };
 
 pub(super) fn run(args: &[String]) -> u8 {
-    let read = match PARSER.parse(args) {
-        Ok(read) => read,
-        Err(ParseExit::Help) => return 0,
-        Err(ParseExit::Wrong(complaint)) => {
-            PARSER.complain(&complaint);
-            return 1;
-        }
+    let arguments = match PARSER.parse_or_exit(args, 0) {
+        Ok(arguments) => arguments,
+        Err(code) => return code,
     };
-    match act(&read) {
+    match act(&arguments) {
         Ok(()) => 0,
         Err(ToolExit::Exit(code)) => code,
-        Err(ToolExit::Exception(thrown)) if thrown.class == TERSE => {
-            complain(thrown.text());
+        Err(ToolExit::Exception(exception)) if exception.class == TERSE => {
+            print_error(exception.text());
             1
         }
-        Err(ToolExit::Exception(thrown)) => thrown.told(),
-        Err(ToolExit::Usage(complaint)) => {
-            PARSER.complain(&complaint);
+        Err(ToolExit::Exception(exception)) => exception.report(),
+        Err(ToolExit::Usage(message)) => {
+            PARSER.print_error(&message);
             1
         }
     }
 }
 
-fn terse(message: impl Into<String>) -> JavaException {
-    JavaException::new(TERSE, message)
-}
-
-fn act(read: &Arguments) -> Result<(), ToolExit> {
-    let properties = match read.text("--command-config") {
+fn act(arguments: &Arguments) -> Result<(), ToolExit> {
+    let properties = match arguments.text("--command-config") {
         None => Vec::new(),
         Some(file) if !std::path::Path::new(file).exists() => {
-            return Err(terse(format!("Properties file {file} does not exists!")).into());
+            return Err(JavaException::terse(format!("Properties file {file} does not exists!")).into());
         }
         Some(file) => load_properties(file)?,
     };
-    let (server, controller) = (read.text("--bootstrap-server"), read.text("--bootstrap-controller"));
+    let (server, controller) = (arguments.text("--bootstrap-server"), arguments.text("--bootstrap-controller"));
     let admin = admin(bootstrap_of(properties.clone(), server, controller).map_err(ToolExit::Usage)?)?;
-    match read.command {
+
+    match arguments.command {
         Some("add-controller") => {
-            if read.text("--command-config").is_none() {
-                return Err(terse(
+            if arguments.text("--command-config").is_none() {
+                return Err(JavaException::terse(
                     "You must supply the configuration file of the controller you are adding when using add-controller.",
                 )
                 .into());
             }
-            block_on(add(read, &admin, &properties))?
+            block_on(add(arguments, &admin, &properties))?
         }
-        Some("remove-controller") => block_on(remove(read, &admin))?,
+        Some("remove-controller") => block_on(remove(arguments, &admin))?,
         _ => {
-            let (status, replication) = (read.has("--status"), read.has("--replication"));
+            let (status, replication) = (arguments.has("--status"), arguments.has("--replication"));
             if status && replication {
-                return Err(terse(
+                return Err(JavaException::terse(
                     "Only one of --status or --replication should be specified with describe sub-command",
                 )
                 .into());
             }
             if replication {
-                return block_on(replicas(read, &admin))?;
+                return block_on(replicas(arguments, &admin))?;
             }
             if !status {
-                return Err(
-                    terse("One of --status or --replication must be specified with describe sub-command").into()
-                );
+                return Err(JavaException::terse(
+                    "One of --status or --replication must be specified with describe sub-command",
+                )
+                .into());
             }
-            if read.has("--human-readable") {
-                return Err(terse("The option --human-readable is only supported along with --replication").into());
+            if arguments.has("--human-readable") {
+                return Err(JavaException::terse(
+                    "The option --human-readable is only supported along with --replication",
+                )
+                .into());
             }
-            block_on(self::status(read, &admin))?
+            block_on(self::status(arguments, &admin))?
         }
     }
 }
@@ -130,23 +126,24 @@ fn leader(quorum: &Quorum) -> Result<&QuorumReplica, JavaException> {
     quorum.voters.iter().find(|voter| voter.node == quorum.leader).ok_or_else(none)
 }
 
-async fn status(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
-    let controllers = read.has("--bootstrap-controller");
-    let cluster = admin.describe_nodes(controllers, false).await;
-    let cluster = cluster.map_err(|error| JavaException::from(error).in_execution())?;
-    let quorum = admin.describe_quorum().await.map_err(|error| JavaException::from(error).in_execution())?;
+async fn status(arguments: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
+    let asks_controllers = arguments.has("--bootstrap-controller");
+    let cluster = admin.describe_nodes(asks_controllers, false).await;
+    let cluster = cluster.map_err(JavaException::execution)?;
+    let quorum = admin.describe_quorum().await.map_err(JavaException::execution)?;
     let leader = leader(&quorum)?;
-    let last = quorum.voters.iter().min_by_key(|voter| voter.log_end_offset).unwrap_or(leader);
-    let lag = leader.log_end_offset - last.log_end_offset;
-    let known = |replica: &QuorumReplica| replica.last_caught_up_ms >= 0;
-    let lag_ms = if leader.node == last.node {
+    let slowest = quorum.voters.iter().min_by_key(|voter| voter.log_end_offset).unwrap_or(leader);
+    let lag = leader.log_end_offset - slowest.log_end_offset;
+    let has_caught_up = |replica: &QuorumReplica| replica.last_caught_up_ms >= 0;
+    let lag_ms = if leader.node == slowest.node {
         0
-    } else if known(leader) && known(last) {
-        leader.last_caught_up_ms - last.last_caught_up_ms
+    } else if has_caught_up(leader) && has_caught_up(slowest) {
+        leader.last_caught_up_ms - slowest.last_caught_up_ms
     } else {
         -1
     };
-    if read.json() {
+
+    if arguments.json() {
         let replicas = |all: &[QuorumReplica]| -> Vec<Value> {
             all.iter().map(|replica| json!({"id": replica.node, "directoryId": replica.directory.to_kafka()})).collect()
         };
@@ -157,18 +154,19 @@ async fn status(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
         );
         return Ok(());
     }
+
     let replicas = |all: &[QuorumReplica]| {
         let texts: Vec<String> = all.iter().map(|replica| node(&quorum, replica)).collect();
         format!("[{}]", texts.join(", "))
     };
-    say(format_args!("ClusterId:              {}", cluster.cluster_id));
-    say(format_args!("LeaderId:               {}", quorum.leader));
-    say(format_args!("LeaderEpoch:            {}", quorum.leader_epoch));
-    say(format_args!("HighWatermark:          {}", quorum.high_watermark));
-    say(format_args!("MaxFollowerLag:         {lag}"));
-    say(format_args!("MaxFollowerLagTimeMs:   {lag_ms}"));
-    say(format_args!("CurrentVoters:          {}", replicas(&quorum.voters)));
-    say(format_args!("CurrentObservers:       {}", replicas(&quorum.observers)));
+    print_line(format_args!("ClusterId:              {}", cluster.cluster_id));
+    print_line(format_args!("LeaderId:               {}", quorum.leader));
+    print_line(format_args!("LeaderEpoch:            {}", quorum.leader_epoch));
+    print_line(format_args!("HighWatermark:          {}", quorum.high_watermark));
+    print_line(format_args!("MaxFollowerLag:         {lag}"));
+    print_line(format_args!("MaxFollowerLagTimeMs:   {lag_ms}"));
+    print_line(format_args!("CurrentVoters:          {}", replicas(&quorum.voters)));
+    print_line(format_args!("CurrentObservers:       {}", replicas(&quorum.observers)));
     Ok(())
 }
 
@@ -190,21 +188,21 @@ fn endpoint(name: &str, host: &str, port: u16) -> String {
     if host.contains(':') { format!("{name}://[{host}]:{port}") } else { format!("{name}://{host}:{port}") }
 }
 
-async fn replicas(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
-    let quorum = admin.describe_quorum().await.map_err(|error| JavaException::from(error).in_execution())?;
+async fn replicas(arguments: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
+    let quorum = admin.describe_quorum().await.map_err(JavaException::execution)?;
     let leader = leader(&quorum)?;
     let followers = quorum.voters.iter().filter(|voter| voter.node != quorum.leader);
     let all = std::iter::once((leader, "Leader"))
         .chain(followers.map(|replica| (replica, "Follower")))
         .chain(quorum.observers.iter().map(|replica| (replica, "Observer")));
     let now = crate::clock::now_ms();
-    let time = |at: i64, what: &str| -> Result<String, JavaException> {
-        if at < 0 || !read.has("--human-readable") {
+    let time = |at: i64, label: &str| -> Result<String, JavaException> {
+        if at < 0 || !arguments.has("--human-readable") {
             return Ok(at.max(-1).to_string());
         }
         if at == 0 || at > now {
             let message = format!(
-                "Error while computing relative time, possible drift in system clock.\nCurrent timestamp is {now}, {what} timestamp is {at}"
+                "Error while computing relative time, possible drift in system clock.\nCurrent timestamp is {now}, {label} timestamp is {at}"
             );
             return Err(JavaException::new("org.apache.kafka.common.KafkaException", message));
         }
@@ -233,7 +231,8 @@ async fn replicas(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
             status.to_owned(),
         ]);
     }
-    if read.json() {
+
+    if arguments.json() {
         rows.print();
     } else {
         let headers =
@@ -243,22 +242,22 @@ async fn replicas(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
     Ok(())
 }
 
-async fn remove(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
-    let id: i32 = read.number("--controller-id").unwrap_or_default();
+async fn remove(arguments: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
+    let id: i32 = arguments.number("--controller-id").unwrap_or_default();
     if id < 0 {
-        return Err(terse(format!("Invalid negative --controller-id: {id}")).into());
+        return Err(JavaException::terse(format!("Invalid negative --controller-id: {id}")).into());
     }
-    let text = read.text("--controller-directory-id").unwrap_or_default();
-    let directory = super::topics::topic_id(text)
-        .map_err(|thrown| terse(format!("Failed to parse --controller-directory-id: {}", thrown.text())))?;
-    let dry = read.has("--dry-run");
-    if !dry {
-        let outcome =
-            admin.remove_voter(id, directory).await.map_err(|error| JavaException::from(error).in_execution())?;
-        outcome.map_err(|refusal| JavaException::from(refusal).in_execution())?;
+    let text = arguments.text("--controller-directory-id").unwrap_or_default();
+    let directory = super::topics::topic_id(text).map_err(|exception| {
+        JavaException::terse(format!("Failed to parse --controller-directory-id: {}", exception.text()))
+    })?;
+    let is_dry_run = arguments.has("--dry-run");
+    if !is_dry_run {
+        let outcome = admin.remove_voter(id, directory).await.map_err(JavaException::execution)?;
+        outcome.map_err(JavaException::execution)?;
     }
-    let what = if dry { "DRY RUN of removing " } else { "Removed " };
-    say(format_args!("{what} KRaft controller {id} with directory id {}", directory.to_kafka()));
+    let verb = if is_dry_run { "DRY RUN of removing " } else { "Removed " };
+    print_line(format_args!("{verb} KRaft controller {id} with directory id {}", directory.to_kafka()));
     Ok(())
 }
 
@@ -267,24 +266,28 @@ fn get<'a>(properties: &'a Properties, name: &str) -> Option<&'a str> {
 }
 
 fn controller(properties: &Properties) -> Result<(i32, Uuid, Vec<NodeListener>), JavaException> {
-    let valid = "Is this a valid controller configuration file?";
-    let id =
-        get(properties, "node.id").ok_or_else(|| terse(format!("node.id not found in configuration file. {valid}")))?;
-    let wrong = |_| JavaException::new("java.lang.NumberFormatException", format!("For input string: \"{id}\""));
-    let id: i32 = id.parse().map_err(wrong)?;
+    let hint = "Is this a valid controller configuration file?";
+    let id = get(properties, "node.id")
+        .ok_or_else(|| JavaException::terse(format!("node.id not found in configuration file. {hint}")))?;
+    let id: i32 = id.parse().map_err(|_| JavaException::number_format(id))?;
     if id < 0 {
-        return Err(terse(format!("node.id was negative in configuration file. {valid}")));
+        return Err(JavaException::terse(format!("node.id was negative in configuration file. {hint}")));
     }
     if !get(properties, "process.roles").unwrap_or_default().contains("controller") {
-        return Err(terse(format!("process.roles did not contain 'controller' in configuration file. {valid}")));
+        return Err(JavaException::terse(format!(
+            "process.roles did not contain 'controller' in configuration file. {hint}"
+        )));
     }
+
     let first = |dirs: &str| dirs.trim().split(',').next().unwrap_or_default().to_owned();
     let dir = get(properties, "metadata.log.dir").map(str::to_owned).or_else(|| get(properties, "log.dirs").map(first));
-    let dir = dir.ok_or_else(|| terse(format!("Neither metadata.log.dir nor log.dirs were found. {valid}")))?;
+    let dir =
+        dir.ok_or_else(|| JavaException::terse(format!("Neither metadata.log.dir nor log.dirs were found. {hint}")))?;
     let meta = load_properties(&format!("{dir}/meta.properties"))
-        .map_err(|_| terse(format!("Unable to read meta.properties from {dir}")))?;
+        .map_err(|_| JavaException::terse(format!("Unable to read meta.properties from {dir}")))?;
     let directory = get(&meta, "directory.id").and_then(Uuid::from_kafka);
-    let directory = directory.ok_or_else(|| terse(format!("No directory id found in {dir}")))?;
+    let directory = directory.ok_or_else(|| JavaException::terse(format!("No directory id found in {dir}")))?;
+
     let mut listeners = Vec::new();
     for name in ["listeners", "advertised.listeners"] {
         for entry in get(properties, name).unwrap_or_default().split(',').map(str::trim) {
@@ -299,29 +302,33 @@ fn controller(properties: &Properties) -> Result<(i32, Uuid, Vec<NodeListener>),
             }
         }
     }
+
     let names = get(properties, "controller.listener.names")
-        .ok_or_else(|| terse(format!("controller.listener.names was not found. {valid}")))?;
+        .ok_or_else(|| JavaException::terse(format!("controller.listener.names was not found. {hint}")))?;
     let mut endpoints = Vec::new();
     for name in names.split(',').map(str::to_ascii_uppercase) {
         let found = listeners.iter().find(|(known, ..)| *known == name).cloned();
-        endpoints.push(
-            found.ok_or_else(|| terse(format!("Cannot find information about controller listener name: {name}")))?,
-        );
+        endpoints.push(found.ok_or_else(|| {
+            JavaException::terse(format!("Cannot find information about controller listener name: {name}"))
+        })?);
     }
     Ok((id, directory, endpoints))
 }
 
-async fn add(read: &Arguments, admin: &Admin, properties: &Properties) -> Result<(), ToolExit> {
+async fn add(arguments: &Arguments, admin: &Admin, properties: &Properties) -> Result<(), ToolExit> {
     let (id, directory, endpoints) = controller(properties)?;
-    let dry = read.has("--dry-run");
-    if !dry {
+    let is_dry_run = arguments.has("--dry-run");
+    if !is_dry_run {
         let outcome = admin.add_voter(id, directory, &endpoints).await;
-        let outcome = outcome.map_err(|error| JavaException::from(error).in_execution())?;
-        outcome.map_err(|refusal| JavaException::from(refusal).in_execution())?;
+        let outcome = outcome.map_err(JavaException::execution)?;
+        outcome.map_err(JavaException::execution)?;
     }
-    let what = if dry { "DRY RUN of adding" } else { "Added" };
+    let verb = if is_dry_run { "DRY RUN of adding" } else { "Added" };
     let endpoints: Vec<String> = endpoints.iter().map(|(name, host, port)| endpoint(name, host, *port)).collect();
     let directory = directory.to_kafka();
-    say(format_args!("{what} controller {id} with directory id {directory} and endpoints: {}", endpoints.join(", ")));
+    print_line(format_args!(
+        "{verb} controller {id} with directory id {directory} and endpoints: {}",
+        endpoints.join(", ")
+    ));
     Ok(())
 }

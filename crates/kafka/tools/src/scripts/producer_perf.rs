@@ -6,16 +6,16 @@ use andiron_client::{ProduceError, ProducerRecord};
 use andiron_java::random::SplittableRandom;
 use andiron_java::regex::Pattern;
 
-use crate::args::arguments::{Arguments, Arity, Kind, ParseExit, Parser, arg, switch};
+use crate::args::arguments::{Arguments, Arity, Kind, Parser, arg, switch};
 use crate::clients::sending::{InFlight, block_on_threads, producer};
-use crate::clients::session::{load_properties, with};
+use crate::clients::session::{load_optional, with, with_default};
 use crate::clients::throttle::Throttle;
 use crate::clock::now_ms;
 use crate::failure::JavaException;
-use crate::print::say;
-use stats::Stats;
+use crate::print::print_line;
+use stats::{Period, Stats};
 
-/// How long a transaction is held open if nothing else is said.
+/// The default duration of a transaction.
 const TRANSACTION_MS: i64 = 3_000;
 
 pub(super) const PARSER: Parser = Parser {
@@ -49,24 +49,24 @@ pub(super) const PARSER: Parser = Parser {
     json: false,
 };
 
-/// Runs the tool: the exit code.
 pub(super) fn run(args: &[String]) -> u8 {
-    let settings = match PARSER.parse(args).map(|arguments| settings(&arguments)) {
+    if args.is_empty() {
+        PARSER.help(None);
+        return 0;
+    }
+    let settings = match PARSER.parse_or_exit(args, 0).map(|arguments| settings(&arguments)) {
         Ok(Ok(settings)) => settings,
-        Err(ParseExit::Help) => return 0,
-        Err(ParseExit::Wrong(_)) if args.is_empty() => {
-            let _ = PARSER.parse(&["--help".to_owned()]);
-            return 0;
-        }
-        Err(ParseExit::Wrong(complaint)) | Ok(Err(SetupError::Argument(complaint))) => {
-            PARSER.complain(&complaint);
+        Err(code) => return code,
+        Ok(Err(SetupError::Argument(message))) => {
+            PARSER.print_error(&message);
             return 1;
         }
-        Ok(Err(SetupError::Exception(thrown))) => return thrown.uncaught(),
+        Ok(Err(SetupError::Exception(exception))) => return exception.report_uncaught(),
     };
+
     match block_on_threads(produce(settings)).and_then(|done| done) {
         Ok(()) => 0,
-        Err(thrown) => thrown.uncaught(),
+        Err(exception) => exception.report_uncaught(),
     }
 }
 
@@ -76,12 +76,12 @@ enum SetupError {
 }
 
 impl From<JavaException> for SetupError {
-    fn from(thrown: JavaException) -> SetupError {
-        SetupError::Exception(thrown)
+    fn from(exception: JavaException) -> SetupError {
+        SetupError::Exception(exception)
     }
 }
 
-/// What the records are.
+/// The source of the records' values.
 enum Payload {
     Size(usize),
     Lines(Vec<Vec<u8>>),
@@ -95,7 +95,7 @@ struct Settings {
     payload: Payload,
     throughput: f64,
     interval_ms: i64,
-    /// How long a transaction is held open, in ms; none without transactions.
+    /// `None` without transactions.
     transaction_ms: Option<i64>,
     properties: Vec<(String, String)>,
 }
@@ -106,10 +106,10 @@ fn settings(arguments: &Arguments) -> Result<Settings, SetupError> {
     let size: Option<i32> = arguments.number("--record-size");
     let has = |name: &str| arguments.has(name);
     let servers = arguments.text("--bootstrap-server");
-    let anything = ["--command-property", "--producer-props", "--producer.config", "--command-config"];
+    let property_options = ["--command-property", "--producer-props", "--producer.config", "--command-config"];
     let duration: Option<i64> = arguments.number("--transaction-duration-ms");
     let interval_ms = long("--reporting-interval", 5_000);
-    let complaints = [
+    let checks = [
         (records <= 0, "--num-records should be greater than zero."),
         (
             warmup >= records,
@@ -117,7 +117,7 @@ fn settings(arguments: &Arguments) -> Result<Settings, SetupError> {
         ),
         (size.is_some_and(|size| size <= 0), "--record-size should be greater than zero."),
         (
-            servers.is_none() && !anything.iter().any(|name| has(name)),
+            servers.is_none() && !property_options.iter().any(|name| has(name)),
             "At least one of --bootstrap-server, --command-property, --producer-props, --producer.config or --command-config must be specified.",
         ),
         (
@@ -131,9 +131,10 @@ fn settings(arguments: &Arguments) -> Result<Settings, SetupError> {
         (duration.is_some_and(|ms| ms <= 0), "--transaction-duration-ms should be greater than zero."),
         (interval_ms <= 0, "--reporting-interval should be greater than zero."),
     ];
-    if let Some((_, complaint)) = complaints.iter().find(|(wrong, _)| *wrong) {
-        return Err(SetupError::Argument((*complaint).to_owned()));
+    if let Some((_, message)) = checks.iter().find(|(is_invalid, _)| *is_invalid) {
+        return Err(SetupError::Argument((*message).to_owned()));
     }
+
     let payload = match (arguments.text("--payload-file"), size) {
         (Some(file), _) => Payload::Lines(lines(file, arguments.text("--payload-delimiter").unwrap_or("\\n"))?),
         (None, Some(size)) => Payload::Size(size.unsigned_abs() as usize),
@@ -141,11 +142,12 @@ fn settings(arguments: &Arguments) -> Result<Settings, SetupError> {
     };
     for (old, new) in [("--producer-props", "--command-property"), ("--producer.config", "--command-config")] {
         if has(old) {
-            say(format_args!(
+            print_line(format_args!(
                 "Option {old} has been deprecated and will be removed in a future version. Use {new} instead."
             ));
         }
     }
+
     let topic = arguments.text("--topic").unwrap_or_default().to_owned();
     let throughput = arguments.number("--throughput").unwrap_or(-1.0);
     let properties = properties(arguments)?;
@@ -156,19 +158,18 @@ fn settings(arguments: &Arguments) -> Result<Settings, SetupError> {
 
 fn properties(arguments: &Arguments) -> Result<Vec<(String, String)>, JavaException> {
     let file = arguments.text("--producer.config").or(arguments.text("--command-config"));
-    let mut properties = file.map_or_else(|| Ok(Vec::new()), load_properties)?;
+    let mut properties = load_optional(file)?;
     let old = arguments.all("--producer-props");
-    let given = if old.is_empty() { arguments.all("--command-property") } else { old };
-    for pair in given {
+    let pairs = if old.is_empty() { arguments.all("--command-property") } else { old };
+    for pair in pairs {
         let pieces: Vec<&str> = pair.split('=').collect();
         let [name, value] = pieces.as_slice() else {
-            return Err(JavaException::illegal(format!("Invalid property: {pair}")));
+            return Err(JavaException::illegal_argument(format!("Invalid property: {pair}")));
         };
         properties = with(properties, name, value);
     }
-    if !properties.iter().any(|(name, _)| name == "client.id") {
-        properties = with(properties, "client.id", "perf-producer-client");
-    }
+
+    properties = with_default(properties, "client.id", "perf-producer-client");
     if let Some(servers) = arguments.text("--bootstrap-server") {
         properties = with(properties, "bootstrap.servers", servers);
     }
@@ -183,13 +184,14 @@ fn properties(arguments: &Arguments) -> Result<Vec<(String, String)>, JavaExcept
     Ok(properties)
 }
 
-/// The records of a file; as Java's `Scanner`, with a regular expression between them and nothing behind the last.
+/// Reads the payloads of a file as Java's `Scanner` does: the delimiter is a regular expression, and a trailing
+/// delimiter adds no payload.
 fn lines(file: &str, delimiter: &str) -> Result<Vec<Vec<u8>>, JavaException> {
     let path = std::path::absolute(file).unwrap_or_else(|_| file.into());
-    say(format_args!("Reading payloads from: {}", path.display()));
+    print_line(format_args!("Reading payloads from: {}", path.display()));
     let text = std::fs::read(&path).unwrap_or_default();
     if text.is_empty() {
-        return Err(JavaException::illegal("File does not exist or empty file provided."));
+        return Err(JavaException::illegal_argument("File does not exist or empty file provided."));
     }
     let text = String::from_utf8_lossy(&text).into_owned();
     let invalid = |reason: String| JavaException::new("java.util.regex.PatternSyntaxException", reason);
@@ -200,7 +202,7 @@ fn lines(file: &str, delimiter: &str) -> Result<Vec<Vec<u8>>, JavaException> {
     if lines.last().is_some_and(Vec::is_empty) {
         lines.pop();
     }
-    say(format_args!("Number of records read: {}", lines.len()));
+    print_line(format_args!("Number of records read: {}", lines.len()));
     Ok(lines)
 }
 
@@ -210,17 +212,19 @@ async fn produce(settings: Settings) -> Result<(), JavaException> {
     let mut payload = Vec::new();
     if settings.warmup > 0 {
         let warmup = settings.warmup;
-        say(format_args!(
+        print_line(format_args!(
             "Warmup first {warmup} records. Steady state results will print after the complete test summary."
         ));
     }
-    let mut stats = Stats::new(settings.records, settings.interval_ms, false);
+
+    let mut stats = Stats::new(settings.records, settings.interval_ms, Period::WholeTest);
     let mut steady: Option<Stats> = None;
     let mut throttle = Throttle::new(settings.throughput);
     let mut in_flight = InFlight::default();
     if settings.transaction_ms.is_some() {
         producer.init_transactions().await?;
     }
+
     let mut open_since: Option<i64> = None;
     for i in 0..settings.records {
         fill(&mut payload, &settings.payload, &mut random, i);
@@ -230,31 +234,34 @@ async fn produce(settings: Settings) -> Result<(), JavaException> {
         }
         let started = now_ms();
         if settings.warmup > 0 && i == settings.warmup {
-            steady = Some(Stats::new(settings.records - settings.warmup, settings.interval_ms, true));
+            steady = Some(Stats::new(settings.records - settings.warmup, settings.interval_ms, Period::SteadyState));
             stats.suppress();
         }
+
         let record = ProducerRecord { topic: &settings.topic, value: Some(&payload), ..ProducerRecord::default() };
         match producer.send(&record).await {
             Ok(delivery) => {
-                let about = SentRecord { started, bytes: payload.len(), steady: steady.is_some() };
-                in_flight.add(delivery, about);
+                let context = SentRecord { started, bytes: payload.len(), steady: steady.is_some() };
+                in_flight.add(delivery, context);
             }
             Err(error) => JavaException::from(error).print_trace(),
         }
-        if let (Some(held), Some(since)) = (settings.transaction_ms, open_since)
-            && held <= started - since
+
+        if let (Some(duration_ms), Some(since)) = (settings.transaction_ms, open_since)
+            && duration_ms <= started - since
         {
             producer.commit_transaction().await?;
             open_since = None;
         }
-        in_flight.arrived(|outcome, sent| tell(outcome, &sent, &mut stats, &mut steady));
+        in_flight.complete_ready(|outcome, sent| on_completion(outcome, &sent, &mut stats, &mut steady));
         throttle.pace(i).await;
     }
+
     if open_since.is_some() {
         producer.commit_transaction().await?;
     }
     let _ = producer.flush().await;
-    in_flight.all(|outcome, sent| tell(outcome, &sent, &mut stats, &mut steady)).await;
+    in_flight.complete_all(|outcome, sent| on_completion(outcome, &sent, &mut stats, &mut steady)).await;
     stats.print_total();
     if let Some(steady) = &mut steady {
         steady.print_total();
@@ -262,14 +269,19 @@ async fn produce(settings: Settings) -> Result<(), JavaException> {
     Ok(())
 }
 
-/// What is remembered of a record.
+/// The context of a record in flight.
 struct SentRecord {
     started: i64,
     bytes: usize,
     steady: bool,
 }
 
-fn tell<T>(outcome: Result<T, ProduceError>, sent: &SentRecord, stats: &mut Stats, steady: &mut Option<Stats>) {
+fn on_completion<T>(
+    outcome: Result<T, ProduceError>,
+    sent: &SentRecord,
+    stats: &mut Stats,
+    steady: &mut Option<Stats>,
+) {
     let now = now_ms();
     let latency = i32::try_from(now - sent.started).unwrap_or(i32::MAX);
     match outcome {
@@ -283,9 +295,9 @@ fn tell<T>(outcome: Result<T, ProduceError>, sent: &SentRecord, stats: &mut Stat
     }
 }
 
-fn fill(payload: &mut Vec<u8>, what: &Payload, random: &mut SplittableRandom, number: i64) {
+fn fill(payload: &mut Vec<u8>, source: &Payload, random: &mut SplittableRandom, number: i64) {
     payload.clear();
-    match what {
+    match source {
         Payload::Size(size) => payload.extend((0..*size).map(|_| b'A' + random.below(26) as u8)),
         Payload::Lines(lines) => {
             let bound = u32::try_from(lines.len()).unwrap_or(u32::MAX).max(1);

@@ -17,18 +17,15 @@ use andiron_protocol::error::ErrorCode;
 use serde_json::json;
 
 use crate::args::options::{ParsedArgs, ToolSpec, flag, maybe_value, value};
-use crate::clients::session::{admin, block_on, load_properties, read_file, with};
-use crate::failure::{JavaException, ToolExit};
-use crate::print::{Rows, say, write};
+use crate::clients::session::{PARTITIONS_PER_RESPONSE, admin, block_on, load_optional, read_file, with, with_default};
+use crate::failure::{JavaException, TERSE, ToolExit};
+use crate::print::{Rows, print_line, write};
 use placement::UsableBroker;
 use plan::{Plan, Replica};
 use throttles::Moves;
 
 const ADMIN_OPERATION: &str = "org.apache.kafka.tools.AdminOperationException";
-const TERSE: &str = "org.apache.kafka.tools.TerseException";
-const UNKNOWN: &str = "org.apache.kafka.common.errors.UnknownTopicOrPartitionException";
-/// Partitions asked for at once.
-const PARTITIONS_PER_ANSWER: i32 = 2000;
+const UNKNOWN_TOPIC_OR_PARTITION: &str = "org.apache.kafka.common.errors.UnknownTopicOrPartitionException";
 
 pub(super) const SPEC: ToolSpec = ToolSpec {
     tool: "kafka-reassign-partitions",
@@ -76,7 +73,7 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
     ],
 };
 
-/// What the tool can be asked for; what each must have, and what else it may have.
+/// Each action with its required options and its other allowed options.
 const ACTIONS: &[(&str, &[&str], &[&str])] = &[
     (
         "generate",
@@ -106,17 +103,17 @@ const ACTIONS: &[(&str, &[&str], &[&str])] = &[
 ];
 
 pub(super) fn run(args: &[String]) -> u8 {
-    let given = match prepare(args) {
-        Ok(given) => given,
-        Err(stop) => return SPEC.end(Err(stop), JavaException::uncaught),
+    let opts = match prepare(args) {
+        Ok(opts) => opts,
+        Err(exit) => return SPEC.end(Err(exit), JavaException::report_uncaught),
     };
-    let outcome = client(&given).and_then(|admin| block_on(act(&given, &admin))?).map_err(ToolExit::from);
-    SPEC.end(outcome, |thrown| {
-        if thrown.class == TERSE {
-            say(thrown.text());
+    let outcome = client(&opts).and_then(|admin| block_on(act(&opts, &admin))?).map_err(ToolExit::from);
+    SPEC.end(outcome, |exception| {
+        if exception.class == TERSE {
+            print_line(exception.text());
         } else {
-            say(format_args!("Error: {}", thrown.text()));
-            say(format_args!("{}\n", thrown.trace()));
+            print_line(format_args!("Error: {}", exception.text()));
+            print_line(format_args!("{}\n", exception.trace()));
         }
         1
     })
@@ -126,31 +123,23 @@ fn failed(message: impl Into<String>) -> JavaException {
     JavaException::new("org.apache.kafka.tools.AdminCommandFailedException", message)
 }
 
-fn terse(message: impl Into<String>) -> JavaException {
-    JavaException::new(TERSE, message)
-}
-
-fn joined<T: Display>(things: impl IntoIterator<Item = T>, between: &str) -> String {
-    things.into_iter().map(|thing| thing.to_string()).collect::<Vec<String>>().join(between)
+fn joined<T: Display>(items: impl IntoIterator<Item = T>, separator: &str) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<String>>().join(separator)
 }
 
 fn plural(count: usize) -> &'static str {
     if count == 1 { "" } else { "s" }
 }
 
-fn in_call(error: impl Into<JavaException>) -> JavaException {
-    error.into().in_execution()
-}
-
 fn prepare(args: &[String]) -> Result<ParsedArgs, ToolExit> {
-    let given = SPEC.parse(args)?;
-    SPEC.begin(&given)?;
-    let mut asked = ACTIONS.iter().filter(|(action, _, _)| given.has(action));
-    let (Some((action, required, allowed)), None) = (asked.next(), asked.next()) else {
+    let opts = SPEC.parse(args)?;
+    SPEC.handle_help_and_version(&opts)?;
+    let mut actions = ACTIONS.iter().filter(|(action, _, _)| opts.has(action));
+    let (Some((action, required, allowed)), None) = (actions.next(), actions.next()) else {
         let actions = joined(ACTIONS.iter().map(|(action, _, _)| format!("--{action}")), ", ");
         return Err(ToolExit::Usage(format!("Command must include exactly one action: {actions}")));
     };
-    match given.count(&["bootstrap-server", "bootstrap-controller"]) {
+    match opts.count(&["bootstrap-server", "bootstrap-controller"]) {
         0 => {
             return Err(ToolExit::Usage(
                 "Please specify either --bootstrap-server or --bootstrap-controller".to_owned(),
@@ -158,80 +147,80 @@ fn prepare(args: &[String]) -> Result<ParsedArgs, ToolExit> {
         }
         1 => {}
         _ => {
-            let complaint = "Please don't specify both --bootstrap-server and --bootstrap-controller";
-            return Err(ToolExit::Usage(complaint.to_owned()));
+            let message = "Please don't specify both --bootstrap-server and --bootstrap-controller";
+            return Err(ToolExit::Usage(message.to_owned()));
         }
     }
-    given.require(required)?;
+
+    opts.require(required)?;
     let names: Vec<&str> = SPEC.flags.iter().map(|flag| flag.name).collect();
     let known = |name: &&str| name == action || required.contains(name) || allowed.contains(name);
-    match given.in_order(&names).iter().find(|name| !known(name)) {
+    match opts.in_order(&names).iter().find(|name| !known(name)) {
         Some(other) => Err(ToolExit::Usage(format!("Option \"[{other}]\" can't be used with action \"[{action}]\""))),
-        None => Ok(given),
+        None => Ok(opts),
     }
 }
 
-fn client(given: &ParsedArgs) -> Result<Admin, JavaException> {
-    let mut properties = given.one("command-config")?.map_or_else(|| Ok(Vec::new()), load_properties)?;
-    // Controllers are asked as brokers are.
-    let place = if given.has("bootstrap-controller") { "bootstrap-controller" } else { "bootstrap-server" };
-    let servers = given.one(place)?.ok_or_else(|| JavaException::bare("java.lang.NullPointerException"))?;
+fn client(opts: &ParsedArgs) -> Result<Admin, JavaException> {
+    let mut properties = load_optional(opts.one("command-config")?)?;
+    // The client connects to controllers as to brokers.
+    let option = if opts.has("bootstrap-controller") { "bootstrap-controller" } else { "bootstrap-server" };
+    let servers = opts.one(option)?.ok_or_else(|| JavaException::without_message("java.lang.NullPointerException"))?;
     properties = with(properties, "bootstrap.servers", servers);
-    if !properties.iter().any(|(name, _)| name == "client.id") {
-        properties = with(properties, "client.id", "reassign-partitions-tool");
-    }
+    properties = with_default(properties, "client.id", "reassign-partitions-tool");
     admin(properties)
 }
 
-async fn act(given: &ParsedArgs, admin: &Admin) -> Result<(), JavaException> {
-    let file = |name: &str| read_file(given.one(name)?.unwrap_or_default());
-    if given.has("verify") {
-        verify(given, admin, &file("reassignment-json-file")?).await
-    } else if given.has("generate") {
-        generate(given, admin, &file("topics-to-move-json-file")?).await
-    } else if given.has("execute") {
-        execute(given, admin, &file("reassignment-json-file")?).await
-    } else if given.has("cancel") {
-        cancel(given, admin, &file("reassignment-json-file")?).await
+async fn act(opts: &ParsedArgs, admin: &Admin) -> Result<(), JavaException> {
+    let file = |name: &str| read_file(opts.one(name)?.unwrap_or_default());
+    if opts.has("verify") {
+        verify(opts, admin, &file("reassignment-json-file")?).await
+    } else if opts.has("generate") {
+        generate(opts, admin, &file("topics-to-move-json-file")?).await
+    } else if opts.has("execute") {
+        execute(opts, admin, &file("reassignment-json-file")?).await
+    } else if opts.has("cancel") {
+        cancel(opts, admin, &file("reassignment-json-file")?).await
     } else {
-        list(given, admin).await
+        list(opts, admin).await
     }
 }
 
-async fn list(given: &ParsedArgs, admin: &Admin) -> Result<(), JavaException> {
-    let mut found = admin.list_partition_reassignments(None).await.map_err(in_call)?;
+async fn list(opts: &ParsedArgs, admin: &Admin) -> Result<(), JavaException> {
+    let mut found = admin.list_partition_reassignments(None).await.map_err(JavaException::execution)?;
     found.sort_by(|a, b| a.partition.cmp(&b.partition));
-    if given.json() {
+    if opts.json() {
         let mut rows = Rows::default();
-        for one in found {
+        for entry in found {
             rows.row([
-                ("topic", json!(*one.partition.topic)),
-                ("partition", json!(one.partition.partition)),
-                ("replicas", json!(one.replicas)),
-                ("adding", json!(one.adding)),
-                ("removing", json!(one.removing)),
+                ("topic", json!(*entry.partition.topic)),
+                ("partition", json!(entry.partition.partition)),
+                ("replicas", json!(entry.replicas)),
+                ("adding", json!(entry.adding)),
+                ("removing", json!(entry.removing)),
             ]);
         }
         rows.print();
         return Ok(());
     }
+
     if found.is_empty() {
-        say("No partition reassignments found.");
+        print_line("No partition reassignments found.");
         return Ok(());
     }
-    say("Current partition reassignments:");
-    for one in found {
-        let part = |what: &str, ids: &[i32]| match ids {
+    print_line("Current partition reassignments:");
+    for entry in found {
+        let part = |label: &str, ids: &[i32]| match ids {
             [] => String::new(),
-            ids => format!(" {what}: {}.", joined(ids, ",")),
+            ids => format!(" {label}: {}.", joined(ids, ",")),
         };
-        let (adding, removing) = (part("adding", &one.adding), part("removing", &one.removing));
-        say(format_args!("{}: replicas: {}.{adding}{removing}", one.partition, joined(&one.replicas, ",")));
+        let (adding, removing) = (part("adding", &entry.adding), part("removing", &entry.removing));
+        print_line(format_args!("{}: replicas: {}.{adding}{removing}", entry.partition, joined(&entry.replicas, ",")));
     }
     Ok(())
 }
 
-/// How far the reassignment of a partition is.
+/// The progress of one partition's reassignment.
 struct State {
     partition: TopicPartition,
     current: Vec<i32>,
@@ -240,7 +229,7 @@ struct State {
 }
 
 impl State {
-    fn told(&self) -> String {
+    fn describe(&self) -> String {
         let partition = &self.partition;
         if !self.done {
             return format!("Reassignment of partition {partition} is still in progress.");
@@ -255,18 +244,19 @@ impl State {
     }
 }
 
-async fn verify(given: &ParsedArgs, admin: &Admin, file: &str) -> Result<(), JavaException> {
+async fn verify(opts: &ParsedArgs, admin: &Admin, file: &str) -> Result<(), JavaException> {
     let plan = Plan::read(file)?;
-    let under_way = admin.list_partition_reassignments(None).await.map_err(in_call)?;
-    let mut states = states(admin, &plan, &under_way).await?;
+    let in_progress = admin.list_partition_reassignments(None).await.map_err(JavaException::execution)?;
+    let mut states = states(admin, &plan, &in_progress).await?;
     states.sort_by(|a, b| a.partition.cmp(&b.partition));
     states.dedup_by(|a, b| a.partition == b.partition);
-    if !given.json() {
-        say("Status of partition reassignment:");
-        states.iter().for_each(|state| say(state.told()));
+    if !opts.json() {
+        print_line("Status of partition reassignment:");
+        states.iter().for_each(|state| print_line(state.describe()));
     }
+
     let moves = moves::states(admin, &plan.dirs).await?;
-    if given.json() {
+    if opts.json() {
         let mut rows = Rows::default();
         for state in &states {
             rows.row([
@@ -275,36 +265,39 @@ async fn verify(given: &ParsedArgs, admin: &Admin, file: &str) -> Result<(), Jav
                 ("replicas", json!(state.current)),
                 ("target", json!(state.target)),
                 ("done", json!(state.done)),
-                ("moves", json!(moves::told(&moves, Some(&state.partition)))),
+                ("moves", json!(moves::status_lines(&moves, Some(&state.partition)))),
             ]);
         }
         rows.print();
     } else {
-        // An empty line where no directories are named.
-        say(moves::told(&moves, None).join("\n"));
+        // Without log directories in the plan this prints an empty line.
+        print_line(moves::status_lines(&moves, None).join("\n"));
     }
-    if under_way.is_empty() && !moves::any_under_way(&moves) && !given.has("preserve-throttles") {
-        clear_throttles(admin, &plan, given.json()).await?;
+
+    if in_progress.is_empty() && !moves::any_in_progress(&moves) && !opts.has("preserve-throttles") {
+        clear_throttles(admin, &plan, if opts.json() { drop } else { print_line }).await?;
     }
     Ok(())
 }
 
-async fn states(admin: &Admin, plan: &Plan, under_way: &[Reassignment]) -> Result<Vec<State>, JavaException> {
-    let moving: HashMap<&TopicPartition, &Reassignment> = under_way.iter().map(|one| (&one.partition, one)).collect();
-    let still = plan.partitions.iter().filter(|(partition, _)| !moving.contains_key(partition));
-    let names: BTreeSet<String> = still.map(|(partition, _)| partition.topic.to_string()).collect();
+async fn states(admin: &Admin, plan: &Plan, in_progress: &[Reassignment]) -> Result<Vec<State>, JavaException> {
+    let moving: HashMap<&TopicPartition, &Reassignment> =
+        in_progress.iter().map(|entry| (&entry.partition, entry)).collect();
+    let idle = plan.partitions.iter().filter(|(partition, _)| !moving.contains_key(partition));
+    let names: BTreeSet<String> = idle.map(|(partition, _)| partition.topic.to_string()).collect();
     let names: Vec<String> = names.into_iter().collect();
-    let described = admin.describe_topics(&names, PARTITIONS_PER_ANSWER).await.map_err(in_call)?;
+    let described = admin.describe_topics(&names, PARTITIONS_PER_RESPONSE).await.map_err(JavaException::execution)?;
     let described: HashMap<String, _> = described.into_iter().collect();
+
     let mut states = Vec::new();
-    // Of two entries for a partition the last counts.
+    // For a repeated partition the last entry counts.
     for (partition, target) in plan.partitions.iter().rev() {
         let (current, done) = match moving.get(partition) {
             Some(moving) => (moving.replicas.clone(), false),
             None => match described.get(&*partition.topic) {
                 Some(Ok(topic)) => (replicas_in(topic, partition.partition), true),
-                Some(Err((code, words))) if *code != ErrorCode::UnknownTopicOrPartition => {
-                    return Err(in_call((*code, words.clone())));
+                Some(Err((code, message))) if *code != ErrorCode::UnknownTopicOrPartition => {
+                    return Err(JavaException::execution((*code, message.clone())));
                 }
                 _ => (Vec::new(), true),
             },
@@ -315,31 +308,26 @@ async fn states(admin: &Admin, plan: &Plan, under_way: &[Reassignment]) -> Resul
 }
 
 fn replicas_in(topic: &TopicDescription, partition: i32) -> Vec<i32> {
-    let found = topic.partitions.iter().find(|one| one.partition == partition);
+    let found = topic.partitions.iter().find(|entry| entry.partition == partition);
     found.map(|found| found.replicas.clone()).unwrap_or_default()
 }
 
-async fn clear_throttles(admin: &Admin, plan: &Plan, quiet: bool) -> Result<(), JavaException> {
-    let cluster = admin.describe_cluster(false).await.map_err(in_call)?;
+async fn clear_throttles(admin: &Admin, plan: &Plan, report: fn(String)) -> Result<(), JavaException> {
+    let cluster = admin.describe_cluster(false).await.map_err(JavaException::execution)?;
     let mut brokers: BTreeSet<i32> = cluster.brokers.iter().map(|(broker, _)| broker.id).collect();
     brokers.extend(plan.partitions.iter().flat_map(|(_, replicas)| replicas));
     let brokers = hash_order(brokers.into_iter().collect(), |id| *id);
-    let told = |line: String| {
-        if !quiet {
-            say(line)
-        }
-    };
-    told(format!("Clearing broker-level throttles on broker{} {}", plural(brokers.len()), joined(&brokers, ",")));
+    report(format!("Clearing broker-level throttles on broker{} {}", plural(brokers.len()), joined(&brokers, ",")));
     throttles::clear_brokers(admin, &brokers).await?;
     let topics: BTreeSet<&str> = plan.partitions.iter().map(|(partition, _)| &*partition.topic).collect();
     let topics = in_hash_order(topics.into_iter().collect());
-    told(format!("Clearing topic-level throttles on topic{} {}", plural(topics.len()), topics.join(",")));
+    report(format!("Clearing topic-level throttles on topic{} {}", plural(topics.len()), topics.join(",")));
     throttles::clear_topics(admin, &topics).await
 }
 
 /// The partitions of topics with their replicas.
 async fn partitions_of(admin: &Admin, topics: Vec<String>) -> Result<Vec<(TopicPartition, Vec<i32>)>, JavaException> {
-    let described = admin.describe_topics(&topics, PARTITIONS_PER_ANSWER).await.map_err(in_call)?;
+    let described = admin.describe_topics(&topics, PARTITIONS_PER_RESPONSE).await.map_err(JavaException::execution)?;
     let mut found = Vec::new();
     for (name, topic) in described {
         match topic {
@@ -347,47 +335,51 @@ async fn partitions_of(admin: &Admin, topics: Vec<String>) -> Result<Vec<(TopicP
                 topic.partitions.into_iter().map(|p| (TopicPartition::new(name.as_str(), p.partition), p.replicas)),
             ),
             Err((ErrorCode::UnknownTopicOrPartition, _)) => {
-                return Err(in_call(JavaException::new(UNKNOWN, format!("Topic {name} not found."))));
+                return Err(JavaException::execution(JavaException::new(
+                    UNKNOWN_TOPIC_OR_PARTITION,
+                    format!("Topic {name} not found."),
+                )));
             }
-            Err(refusal) => return Err(in_call(refusal)),
+            Err(refusal) => return Err(JavaException::execution(refusal)),
         }
     }
     Ok(found)
 }
 
-/// The directories in which replicas are, of those whose brokers live.
+/// The current log directory of each replica on a live broker.
 async fn dirs_of(
     admin: &Admin,
     partitions: &[(TopicPartition, Vec<i32>)],
     alive: &BTreeSet<i32>,
 ) -> Result<BTreeMap<Replica, String>, JavaException> {
     let all = partitions.iter().flat_map(|(partition, ids)| ids.iter().map(|id| Replica::new(partition, *id)));
-    let there: BTreeSet<Replica> = all.filter(|replica| alive.contains(&replica.broker)).collect();
-    let found = moves::dirs(admin, there.iter()).await?;
+    let live: BTreeSet<Replica> = all.filter(|replica| alive.contains(&replica.broker)).collect();
+    let found = moves::dirs(admin, live.iter()).await?;
     Ok(found.into_iter().filter_map(|(replica, dirs)| Some((replica, dirs.current?))).collect())
 }
 
-async fn generate(given: &ParsedArgs, admin: &Admin, file: &str) -> Result<(), JavaException> {
-    let (brokers, topics) = plan::generation(given.one("broker-list")?.unwrap_or_default(), file)?;
+async fn generate(opts: &ParsedArgs, admin: &Admin, file: &str) -> Result<(), JavaException> {
+    let (brokers, topics) = plan::parse_generate_input(opts.one("broker-list")?.unwrap_or_default(), file)?;
     let current = partitions_of(admin, topics).await?;
-    let cluster = admin.describe_cluster(false).await.map_err(in_call)?;
+    let cluster = admin.describe_cluster(false).await.map_err(JavaException::execution)?;
     let alive = cluster.brokers.iter().map(|(broker, _)| broker.id).collect();
     let dirs = dirs_of(admin, &current, &alive).await?;
-    let racks = !given.has("disable-rack-aware");
+    let is_rack_aware = !opts.has("disable-rack-aware");
     let usable: Vec<UsableBroker> = cluster
         .brokers
         .into_iter()
         .filter(|(broker, _)| brokers.contains(&broker.id))
-        .map(|(broker, _)| UsableBroker { id: broker.id, rack: broker.rack.filter(|_| racks) })
+        .map(|(broker, _)| UsableBroker { id: broker.id, rack: broker.rack.filter(|_| is_rack_aware) })
         .collect();
-    let without = usable.iter().filter(|broker| broker.rack.is_none()).count();
-    if racks && without != 0 && without != usable.len() {
+    let without_rack = usable.iter().filter(|broker| broker.rack.is_none()).count();
+    if is_rack_aware && without_rack != 0 && without_rack != usable.len() {
         return Err(JavaException::new(
             ADMIN_OPERATION,
             "Not all brokers have rack information. Add --disable-rack-aware in command line to make replica assignment without rack information.",
         ));
     }
-    // As in Java the start of the placement is another one each time.
+
+    // As in Kafka's tool, the placement starts at random.
     let mut random = Random::new(RandomState::new().hash_one(std::process::id()));
     let mut by_topic: BTreeMap<&str, Vec<&Vec<i32>>> = BTreeMap::new();
     let in_order: Vec<&(TopicPartition, Vec<i32>)> =
@@ -395,78 +387,84 @@ async fn generate(given: &ParsedArgs, admin: &Admin, file: &str) -> Result<(), J
     for (partition, replicas) in in_order {
         by_topic.entry(&partition.topic).or_default().push(replicas);
     }
+
     let mut proposed = Vec::new();
     for (topic, partitions) in by_topic {
-        // All partitions get as many replicas as one of them has.
+        // All partitions get the replication factor of the first in hash order.
         let factor = partitions.first().map_or(0, |replicas| replicas.len());
         let placed = placement::place(partitions.len(), factor, &usable, &mut random)?;
         proposed.extend((0..).zip(placed).map(|(number, ids)| (TopicPartition::new(topic, number), ids)));
     }
-    say(format_args!("Current partition replica assignment\n{}\n", plan::write(&current, &dirs)));
+
+    print_line(format_args!("Current partition replica assignment\n{}\n", plan::write(&current, &dirs)));
     let proposed = plan::write(&proposed, &BTreeMap::new());
-    say(format_args!("Proposed partition reassignment configuration\n{proposed}"));
+    print_line(format_args!("Proposed partition reassignment configuration\n{proposed}"));
     Ok(())
 }
 
-async fn execute(given: &ParsedArgs, admin: &Admin, file: &str) -> Result<(), JavaException> {
-    let rate = |name: &str| given.long(name).map(|rate| rate.unwrap_or(-1));
+async fn execute(opts: &ParsedArgs, admin: &Admin, file: &str) -> Result<(), JavaException> {
+    let rate = |name: &str| opts.long(name).map(|rate| rate.unwrap_or(-1));
     let (throttle, dirs_throttle) = (rate("throttle")?, rate("replica-alter-log-dirs-throttle")?);
-    let timeout = timeout(given)?;
+    let timeout = timeout(opts)?;
     let plan = Plan::read_to_execute(file)?;
-    let under_way = admin.list_partition_reassignments(None).await.map_err(in_call)?;
-    if !given.has("additional") && !under_way.is_empty() {
-        return Err(terse(
+    let in_progress = admin.list_partition_reassignments(None).await.map_err(JavaException::execution)?;
+    if !opts.has("additional") && !in_progress.is_empty() {
+        return Err(JavaException::terse(
             "Cannot execute because there is an existing partition assignment.  Use --additional to override this and create a new partition assignment in addition to the existing one. The --additional flag can also be used to change the throttle by resubmitting the current reassignment.",
         ));
     }
-    let cluster = admin.describe_cluster(false).await.map_err(in_call)?;
+
+    let cluster = admin.describe_cluster(false).await.map_err(JavaException::execution)?;
     let alive: BTreeSet<i32> = cluster.brokers.iter().map(|(broker, _)| broker.id).collect();
     let named: BTreeSet<i32> = plan.partitions.iter().flat_map(|(_, replicas)| replicas.iter().copied()).collect();
     let named = hash_order(named.into_iter().collect(), |id| *id);
     if let Some(unknown) = named.iter().find(|id| !alive.contains(id)) {
         return Err(failed(format!("Unknown broker id {unknown}")));
     }
+
     let current = current_of(admin, &plan).await?;
     let dirs = dirs_of(admin, &current, &alive).await?;
-    say(format_args!(
+    print_line(format_args!(
         "Current partition replica assignment\n\n{}\n\nSave this to use as the --reassignment-json-file option during rollback",
         plan::write(&current, &dirs)
     ));
     if throttle >= 0 || dirs_throttle >= 0 {
-        say(
+        print_line(
             "Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed.",
         );
     }
     if throttle >= 0 {
-        let moves = Moves::new(&under_way, &plan.partitions, &current);
+        let moves = Moves::new(&in_progress, &plan.partitions, &current);
         throttles::between_brokers(admin, &moves, throttle).await?;
     }
     if dirs_throttle >= 0 {
         let brokers = plan.dirs.keys().map(|replica| replica.broker).collect();
         throttles::between_dirs(admin, &brokers, dirs_throttle).await?;
     }
+
     let wanted: Vec<_> =
         plan.partitions.iter().map(|(partition, ids)| (partition.clone(), Some(ids.clone()))).collect();
-    let wrong = alter(admin, &wanted, !given.has("disallow-replication-factor-change")).await;
-    if !wrong.is_empty() {
-        return Err(terse(format!("Error reassigning partition(s):\n{}", wrong.join("\n"))));
+    let errors = alter(admin, &wanted, !opts.has("disallow-replication-factor-change")).await;
+    if !errors.is_empty() {
+        return Err(JavaException::terse(format!("Error reassigning partition(s):\n{}", errors.join("\n"))));
     }
+
     let mut names: Vec<&TopicPartition> = plan.partitions.iter().map(|(partition, _)| partition).collect();
     names.sort();
     let s = plural(names.len());
-    say(format_args!("Successfully started partition reassignment{s} for {}", joined(names, ",")));
+    print_line(format_args!("Successfully started partition reassignment{s} for {}", joined(names, ",")));
     if !plan.dirs.is_empty() {
         moves::execute(admin, plan.dirs, timeout).await?;
     }
     Ok(())
 }
 
-fn timeout(given: &ParsedArgs) -> Result<i64, JavaException> {
+fn timeout(opts: &ParsedArgs) -> Result<i64, JavaException> {
     const TIMEOUT_MS: i64 = 10_000;
-    Ok(given.long("timeout")?.unwrap_or(TIMEOUT_MS))
+    Ok(opts.long("timeout")?.unwrap_or(TIMEOUT_MS))
 }
 
-/// The replicas that the partitions of a plan have now; all of them must be there.
+/// The current replicas of the plan's partitions. Fails if a partition does not exist.
 async fn current_of(admin: &Admin, plan: &Plan) -> Result<Vec<(TopicPartition, Vec<i32>)>, JavaException> {
     let wanted: BTreeSet<&TopicPartition> = plan.partitions.iter().map(|(partition, _)| partition).collect();
     let topics: BTreeSet<String> = wanted.iter().map(|partition| partition.topic.to_string()).collect();
@@ -478,56 +476,63 @@ async fn current_of(admin: &Admin, plan: &Plan) -> Result<Vec<(TopicPartition, V
         return Ok(current);
     }
     let missing = joined(hash_order(missing, |p| partition_hash(&p.topic, p.partition)), ", ");
-    Err(in_call(JavaException::new(UNKNOWN, format!("Unable to find partition: {missing}"))))
+    Err(JavaException::execution(JavaException::new(
+        UNKNOWN_TOPIC_OR_PARTITION,
+        format!("Unable to find partition: {missing}"),
+    )))
 }
 
-/// Begins or ends reassignments; what went wrong, a line for each partition, sorted by partition.
+/// Starts or cancels reassignments. Returns an error line for each failed partition, sorted by partition.
 async fn alter(admin: &Admin, wanted: &[(TopicPartition, Option<Vec<i32>>)], may_change_factor: bool) -> Vec<String> {
-    let mut wrong: Vec<(TopicPartition, JavaException)> =
+    let mut errors: Vec<(TopicPartition, JavaException)> =
         match admin.alter_partition_reassignments(wanted, may_change_factor).await {
             Ok(outcomes) => {
-                let wrong = |refusal: (ErrorCode, String)| JavaException::from(refusal);
-                outcomes.into_iter().filter_map(|one| Some((one.resource, one.result.err().map(wrong)?))).collect()
+                let to_exception = |refusal: (ErrorCode, String)| JavaException::from(refusal);
+                outcomes
+                    .into_iter()
+                    .filter_map(|entry| Some((entry.resource, entry.result.err().map(to_exception)?)))
+                    .collect()
             }
-            // What the whole call met, each of its partitions met.
+            // An error of the whole call applies to every partition.
             Err(error) => {
-                let thrown = JavaException::from(error);
-                wanted.iter().map(|(partition, _)| (partition.clone(), thrown.clone())).collect()
+                let exception = JavaException::from(error);
+                wanted.iter().map(|(partition, _)| (partition.clone(), exception.clone())).collect()
             }
         };
-    wrong.sort_by(|a, b| a.0.cmp(&b.0));
-    wrong.into_iter().map(|(partition, thrown)| format!("{partition}: {}", thrown.text())).collect()
+    errors.sort_by(|a, b| a.0.cmp(&b.0));
+    errors.into_iter().map(|(partition, exception)| format!("{partition}: {}", exception.text())).collect()
 }
 
-async fn cancel(given: &ParsedArgs, admin: &Admin, file: &str) -> Result<(), JavaException> {
-    let timeout = timeout(given)?;
+async fn cancel(opts: &ParsedArgs, admin: &Admin, file: &str) -> Result<(), JavaException> {
+    let timeout = timeout(opts)?;
     let plan = Plan::read(file)?;
     let named: BTreeSet<TopicPartition> = plan.partitions.iter().map(|(partition, _)| partition.clone()).collect();
     let named: Vec<TopicPartition> = named.into_iter().collect();
-    let found = admin.list_partition_reassignments(Some(&named)).await.map_err(in_call)?;
-    let under_way = found.into_iter().filter(|one| !one.adding.is_empty() || !one.removing.is_empty());
-    let under_way: BTreeSet<TopicPartition> = under_way.map(|one| one.partition).collect();
-    if under_way.is_empty() {
-        say("None of the specified partition reassignments are active.");
+    let found = admin.list_partition_reassignments(Some(&named)).await.map_err(JavaException::execution)?;
+    let in_progress = found.into_iter().filter(|entry| !entry.adding.is_empty() || !entry.removing.is_empty());
+    let in_progress: BTreeSet<TopicPartition> = in_progress.map(|entry| entry.partition).collect();
+    if in_progress.is_empty() {
+        print_line("None of the specified partition reassignments are active.");
     } else {
-        let ended: Vec<_> = under_way.iter().map(|partition| (partition.clone(), None)).collect();
-        let wrong = alter(admin, &ended, true).await;
-        if !wrong.is_empty() {
-            let (s, wrong) = (plural(wrong.len()), wrong.join("\n"));
-            return Err(terse(format!("Error cancelling partition reassignment{s} for:\n{wrong}")));
+        let cancellations: Vec<_> = in_progress.iter().map(|partition| (partition.clone(), None)).collect();
+        let errors = alter(admin, &cancellations, true).await;
+        if !errors.is_empty() {
+            let (s, errors) = (plural(errors.len()), errors.join("\n"));
+            return Err(JavaException::terse(format!("Error cancelling partition reassignment{s} for:\n{errors}")));
         }
-        let (s, names) = (plural(under_way.len()), joined(&under_way, ","));
-        say(format_args!("Successfully cancelled partition reassignment{s} for: {names}"));
+        let (s, names) = (plural(in_progress.len()), joined(&in_progress, ","));
+        print_line(format_args!("Successfully cancelled partition reassignment{s} for: {names}"));
     }
-    let back = moves::back(&moves::states(admin, &plan.dirs).await?);
-    if back.is_empty() {
-        // Without an end of line, as scripts have come to know it.
+
+    let rollback_moves = moves::rollback(&moves::states(admin, &plan.dirs).await?);
+    if rollback_moves.is_empty() {
+        // Without a newline, as in Kafka's tool.
         write("None of the specified partition moves are active.");
     } else {
-        moves::execute(admin, back, timeout).await?;
+        moves::execute(admin, rollback_moves, timeout).await?;
     }
-    if !given.has("preserve-throttles") {
-        clear_throttles(admin, &plan, false).await?;
+    if !opts.has("preserve-throttles") {
+        clear_throttles(admin, &plan, print_line).await?;
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! `kafka-server-start`: `andiron serve` under the name and with the words of Kafka's script.
+//! `kafka-server-start`: `andiron serve` with the name and arguments of Kafka's script.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -9,7 +9,7 @@ use std::process::Command;
 
 use super::Server;
 use crate::args::options::{ParsedArgs, ToolSpec, flag, value};
-use crate::print::{complain, say, write};
+use crate::print::{print_error, print_line, write};
 
 pub(super) const SPEC: ToolSpec = ToolSpec {
     tool: "kafka-server-start",
@@ -22,42 +22,44 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
     ],
 };
 
-/// Tells a server in the background that its starter waits at the other end of its standard input.
+/// Tells a background server that its parent waits on the pipe that is its standard input.
 const STARTED_BY: &str = "ANDIRON_STARTED_BY_DAEMON_OPTION";
-/// How much of its output is shown of a server that did not start.
+/// How much of the output is shown when the server fails to start.
 const TAIL_BYTES: usize = 4_096;
 
 pub(super) fn run(args: &[String], server: &dyn Server) -> u8 {
     if args.is_empty() {
         let program = std::env::args().next().unwrap_or_default();
         let script = if super::find(&program).is_some() { program } else { format!("{program} {}", SPEC.tool) };
-        say(format_args!("USAGE: {script} [-daemon] server.properties [--override property=value]*"));
+        print_line(format_args!("USAGE: {script} [-daemon] server.properties [--override property=value]*"));
         return 1;
     }
-    let given = match SPEC.parse(args) {
-        Ok(given) => given,
-        Err(thrown) => return SPEC.end(Err(thrown.into()), |thrown| SPEC.usage(thrown.text())),
+
+    let opts = match SPEC.parse(args) {
+        Ok(opts) => opts,
+        Err(exception) => return SPEC.end(Err(exception.into()), |exception| SPEC.usage(exception.text())),
     };
-    if let Err(stop) = SPEC.begin(&given) {
-        return SPEC.end(Err(stop), crate::failure::JavaException::told);
+    if let Err(exit) = SPEC.handle_help_and_version(&opts) {
+        return SPEC.end(Err(exit), crate::failure::JavaException::report);
     }
-    let [file] = given.rest() else {
-        let superfluous = given.rest().get(1..).unwrap_or_default().join(",");
+
+    let [file] = opts.rest() else {
+        let superfluous = opts.rest().get(1..).unwrap_or_default().join(",");
         return SPEC.usage(&match superfluous.as_str() {
             "" => "The server.properties is missing".to_owned(),
-            words => format!("Found non argument parameters: {words}"),
+            extra => format!("Found non argument parameters: {extra}"),
         });
     };
-    let served = if given.has("daemon") {
-        start_in_background(file, &given)
+    let served = if opts.has("daemon") {
+        start_in_background(file, &opts)
     } else {
-        let log_format = given.all("log-format").last().map(String::as_str);
-        server.serve(file, given.all("override"), log_format, report_ready).map(|()| 0)
+        let log_format = opts.all("log-format").last().map(String::as_str);
+        server.serve(file, opts.all("override"), log_format, report_ready).map(|()| 0)
     };
     match served {
         Ok(code) => code,
         Err(error) => {
-            complain(format_args!("andiron: {error:#}"));
+            print_error(format_args!("andiron: {error:#}"));
             1
         }
     }
@@ -73,44 +75,47 @@ fn report_ready() {
     }
 }
 
-/// Starts this program once more and waits until its listeners are open, or until it has ended.
-fn start_in_background(file: &str, given: &ParsedArgs) -> anyhow::Result<u8> {
+/// Starts this program as a child, and waits until its listeners are open or it has exited.
+fn start_in_background(file: &str, opts: &ParsedArgs) -> anyhow::Result<u8> {
     use anyhow::Context as _;
     let folder = log_folder();
     std::fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
     let output = folder.join("kafkaServer.out");
-    let printed = File::create(&output).with_context(|| format!("cannot write {}", output.display()))?;
-    let (mut from_server, to_starter) = std::io::pipe()?;
+    let output_file = File::create(&output).with_context(|| format!("cannot write {}", output.display()))?;
+    let (mut from_server, to_parent) = std::io::pipe()?;
+
     let mut command = Command::new(std::env::current_exe()?);
     command.args([SPEC.tool, file]);
-    for pair in given.all("override") {
+    for pair in opts.all("override") {
         command.args(["--override", pair]);
     }
-    for format in given.all("log-format") {
+    for format in opts.all("log-format") {
         command.args(["--log-format", format]);
     }
-    // In a process group of its own, so that Ctrl-C at this terminal is not for it.
+
+    // In its own process group, the server does not get this terminal's Ctrl-C.
     command.process_group(0).env(STARTED_BY, std::process::id().to_string());
-    let mut server = command.stdin(to_starter).stderr(printed.try_clone()?).stdout(printed).spawn()?;
-    // The command holds this side's copy of the pipe's end.
+    let mut server = command.stdin(to_parent).stderr(output_file.try_clone()?).stdout(output_file).spawn()?;
+    // Close this process's copy of the pipe's write end, which the command holds.
     drop(command);
     if from_server.read(&mut [0])? == 1 {
-        complain(format_args!(
+        print_error(format_args!(
             "The broker runs in the background (process {}) and prints to {}",
             server.id(),
             output.display()
         ));
         return Ok(0);
     }
+
     let status = server.wait()?;
-    complain(format_args!("The broker did not start ({status}); {} ends with:", output.display()));
+    print_error(format_args!("The broker did not start ({status}); {} ends with:", output.display()));
     let text = std::fs::read(&output)?;
     write(String::from_utf8_lossy(&text[text.len().saturating_sub(TAIL_BYTES)..]));
     Ok(1)
 }
 
-/// `$LOG_DIR`, else `logs` beside the folder of the script, as Kafka's own; called by another name than the script's, in the
-/// current folder.
+/// `$LOG_DIR`, or else `logs` beside the script's folder, as in Kafka. If the program was not called by the script's
+/// path, `logs` in the current folder.
 fn log_folder() -> PathBuf {
     if let Some(folder) = std::env::var_os("LOG_DIR").filter(|folder| !folder.is_empty()) {
         return folder.into();

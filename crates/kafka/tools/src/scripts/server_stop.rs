@@ -1,5 +1,5 @@
-//! `kafka-server-stop`: ends the servers that this user started by `kafka-server-start`. As Kafka's script it finds them among
-//! the running processes.
+//! `kafka-server-stop`: stops the servers that this user started with `kafka-server-start`. Like Kafka's script, it
+//! searches the running processes.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, geteuid, kill_process};
 use crate::args::options::{ParsedArgs, ToolSpec, value};
 use crate::failure;
 use crate::input::properties;
-use crate::print::{complain, say};
+use crate::print::{print_error, print_line};
 
 pub(super) const SPEC: ToolSpec = ToolSpec {
     tool: "kafka-server-stop",
@@ -22,25 +22,26 @@ pub(super) const SPEC: ToolSpec = ToolSpec {
 };
 
 pub(super) fn run(args: &[String]) -> u8 {
-    let stopped = SPEC.parse(args).map_err(failure::ToolExit::from).and_then(|given| {
+    let stopped = SPEC.parse(args).map_err(failure::ToolExit::from).and_then(|opts| {
         if !args.is_empty() {
-            SPEC.begin(&given)?;
+            SPEC.handle_help_and_version(&opts)?;
         }
-        stop(&given)
+        stop(&opts)
     });
-    SPEC.end(stopped, |thrown| SPEC.usage(thrown.text()))
+    SPEC.end(stopped, |exception| SPEC.usage(exception.text()))
 }
 
-fn stop(given: &ParsedArgs) -> Result<(), failure::ToolExit> {
-    let (node, roles) = (given.one("node-id")?, given.one("process-role")?);
+fn stop(opts: &ParsedArgs) -> Result<(), failure::ToolExit> {
+    let (node, roles) = (opts.one("node-id")?, opts.one("process-role")?);
     if node.is_some() && roles.is_some() {
-        say("When both node-id and process-role are provided, the value for node-id will take precedence");
+        print_line("When both node-id and process-role are provided, the value for node-id will take precedence");
     }
     let all = servers();
     if all.is_empty() {
-        say("No kafka server to stop");
+        print_line("No kafka server to stop");
         return Err(failure::ToolExit::Exit(1));
     }
+
     let wanted = |server: &&Server| match (node, roles) {
         (Some(id), _) => server.setting("node.id").as_deref() == Some(id),
         (None, Some(roles)) => server.setting("process.roles").as_deref() == Some(roles),
@@ -48,12 +49,13 @@ fn stop(given: &ParsedArgs) -> Result<(), failure::ToolExit> {
     };
     let wanted: Vec<&Server> = all.iter().filter(wanted).collect();
     if wanted.is_empty() {
-        complain("None of the running brokers is meant");
+        print_error("None of the running brokers is meant");
     }
+
     let mut code = 0;
     for server in wanted {
         if let Err(error) = kill_process(server.process, Signal::TERM) {
-            complain(format_args!("cannot stop process {}: {error}", server.process.as_raw_nonzero()));
+            print_error(format_args!("cannot stop process {}: {error}", server.process.as_raw_nonzero()));
             code = 1;
         }
     }
@@ -63,51 +65,54 @@ fn stop(given: &ParsedArgs) -> Result<(), failure::ToolExit> {
 /// A process that runs `kafka-server-start`.
 struct Server {
     process: Pid,
-    /// Its words behind the name of the script.
-    words: Vec<String>,
-    /// The folder in which it was started.
+    /// The arguments after the script's name.
+    args: Vec<String>,
+    /// The working directory.
     folder: PathBuf,
 }
 
 impl Server {
-    /// A setting of its command line or its file.
+    /// Looks a setting up in the overrides, then in the properties file.
     fn setting(&self, key: &str) -> Option<String> {
-        let given = super::server_start::SPEC.parse(&self.words).ok()?;
-        let mut over = given.all("override").iter().filter_map(|pair| pair.split_once('='));
-        if let Some((_, value)) = over.rfind(|(known, _)| known.trim() == key) {
+        let opts = super::server_start::SPEC.parse(&self.args).ok()?;
+        let mut overrides = opts.all("override").iter().filter_map(|pair| pair.split_once('='));
+        if let Some((_, value)) = overrides.rfind(|(known, _)| known.trim() == key) {
             return Some(value.trim().to_owned());
         }
-        let file = std::fs::read(self.folder.join(given.rest().first()?)).ok()?;
+        let file = std::fs::read(self.folder.join(opts.rest().first()?)).ok()?;
         properties::parse(&file).ok()?.into_iter().find(|(known, _)| known == key).map(|(_, value)| value)
     }
 }
 
-/// The servers of this user. The program's own file must have the name of this one: an editor of the script is no server.
+/// Finds this user's servers. The executable must have this program's name, which excludes, for example, an editor that
+/// has the script open.
 fn servers() -> Vec<Server> {
     let Ok(processes) = std::fs::read_dir("/proc") else { return Vec::new() };
-    let own = std::env::current_exe().ok();
+    let this_program = std::env::current_exe().ok();
     let server = |process: PathBuf| {
         let number = process.file_name()?.to_str()?.parse().ok()?;
-        let is_own = std::fs::metadata(&process).ok()?.uid() == geteuid().as_raw();
-        if !is_own || program(&std::fs::read_link(process.join("exe")).ok()?) != program(own.as_deref()?) {
+        let is_this_users = std::fs::metadata(&process).ok()?.uid() == geteuid().as_raw();
+        if !is_this_users
+            || program(&std::fs::read_link(process.join("exe")).ok()?) != program(this_program.as_deref()?)
+        {
             return None;
         }
         let line = std::fs::read(process.join("cmdline")).ok()?;
         let line = String::from_utf8_lossy(&line);
-        let mut words: Vec<String> = line.split_terminator('\0').map(str::to_owned).collect();
+        let mut args: Vec<String> = line.split_terminator('\0').map(str::to_owned).collect();
         let is_start =
             |word: &String| super::find(word).is_some_and(|tool| tool.name == super::server_start::SPEC.tool);
-        let name = words.iter().take(2).position(is_start)?;
-        let words = words.split_off(name + 1);
-        // With this option it is the one that starts the server.
-        let is_starter = words.iter().any(|word| word.trim_start_matches('-') == "daemon");
+        let name = args.iter().take(2).position(is_start)?;
+        let args = args.split_off(name + 1);
+        // A process with `-daemon` only starts the server.
+        let is_starter = args.iter().any(|word| word.trim_start_matches('-') == "daemon");
         let folder = std::fs::read_link(process.join("cwd")).ok()?;
-        (!is_starter).then_some(Server { process: Pid::from_raw(number)?, words, folder })
+        (!is_starter).then_some(Server { process: Pid::from_raw(number)?, args, folder })
     };
     processes.flatten().filter_map(|entry| server(entry.path())).collect()
 }
 
-/// The name of a program's file, also of one that was replaced since the process began.
+/// The file name of an executable, even if the file was replaced after the process started.
 fn program(file: &Path) -> Option<String> {
     let name = file.file_name()?.to_str()?;
     Some(name.strip_suffix(" (deleted)").unwrap_or(name).to_owned())

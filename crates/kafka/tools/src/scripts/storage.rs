@@ -1,5 +1,5 @@
-//! `kafka-storage`: formats log directories, tells what they are, and which levels of which features go together
-//! (`kafka.tools.StorageTool`).
+//! `kafka-storage` (`kafka.tools.StorageTool`): formats and describes log directories, and shows the default levels and
+//! dependencies of features.
 
 mod directories;
 mod format;
@@ -12,10 +12,10 @@ use andiron_metadata::features::versions::{FEATURES, LATEST_PRODUCTION, Levels, 
 use andiron_protocol::KafkaUuid as _;
 
 use super::Server;
-use crate::args::arguments::{Arg, Arguments, Arity, Command, ParseExit, Parser, arg, switch};
+use crate::args::arguments::{Arg, Arguments, Arity, Command, Parser, arg, switch};
 use crate::clients::session::load_properties;
 use crate::failure::JavaException;
-use crate::print::{complain, say};
+use crate::print::{print_error, print_line};
 use format::{Format, FormatError, unknown_release};
 pub use scram::ScramUser;
 
@@ -65,23 +65,18 @@ pub(super) const PARSER: Parser = Parser {
     json: false,
 };
 
-/// Runs the tool: the exit code.
 pub(super) fn run(args: &[String], server: &dyn Server) -> u8 {
-    let arguments = match PARSER.parse(args) {
+    let arguments = match PARSER.parse_or_exit(args, 0) {
         Ok(arguments) => arguments,
-        Err(ParseExit::Help) => return 0,
-        Err(ParseExit::Wrong(complaint)) => {
-            PARSER.complain(&complaint);
-            return 1;
-        }
+        Err(code) => return code,
     };
     match act(&arguments, server) {
         Ok(code) => code,
-        Err(FormatError::Terse(sentence)) => {
-            complain(sentence);
+        Err(FormatError::Terse(message)) => {
+            print_error(message);
             1
         }
-        Err(FormatError::Exception(thrown)) => thrown.uncaught(),
+        Err(FormatError::Exception(exception)) => exception.report_uncaught(),
     }
 }
 
@@ -93,7 +88,7 @@ fn act(arguments: &Arguments, server: &dyn Server) -> Result<u8, FormatError> {
         }
         "format" => {
             let config = config(arguments, server)?;
-            asked(arguments).run(&config, &directories_of(&config))?;
+            format_options(arguments).run(&config, &directories_of(&config))?;
             Ok(0)
         }
         "version-mapping" => version_mapping(arguments.text("--release-version")),
@@ -102,13 +97,13 @@ fn act(arguments: &Arguments, server: &dyn Server) -> Result<u8, FormatError> {
             Ok(0)
         }
         _ => {
-            say(directories::new_id(&[]).to_kafka());
+            print_line(directories::new_id(&[]).to_kafka());
             Ok(0)
         }
     }
 }
 
-fn asked(arguments: &Arguments) -> Format {
+fn format_options(arguments: &Arguments) -> Format {
     Format {
         cluster_id: arguments.text("--cluster-id").unwrap_or_default().to_owned(),
         release_version: arguments.text("--release-version").map(str::to_owned),
@@ -122,13 +117,13 @@ fn asked(arguments: &Arguments) -> Format {
     }
 }
 
-/// The voters with which a dynamic quorum begins.
+/// The initial voters of a dynamic quorum.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum InitialVoters<'a> {
     /// The quorum is static, or exists already.
     None,
     Standalone,
-    /// As after `--initial-controllers`.
+    /// The value of `--initial-controllers`.
     List(&'a str),
 }
 
@@ -150,29 +145,30 @@ pub fn format_new(
     };
     format.run(config, &directories_of(config)).map_err(|error| match error {
         FormatError::Terse(reason) => anyhow::anyhow!("cannot format the storage: {reason}"),
-        FormatError::Exception(thrown) => anyhow::anyhow!("cannot format the storage: {}", thrown.text()),
+        FormatError::Exception(exception) => anyhow::anyhow!("cannot format the storage: {}", exception.text()),
     })
 }
 
 fn config(arguments: &Arguments, server: &dyn Server) -> Result<BrokerConfig, JavaException> {
     let mut properties = load_properties(arguments.text("--config").unwrap_or_default())?;
     if properties.iter().any(|(key, _)| key == "config.providers") {
-        // The directories and the node's id may be references, which a node resolves. Only the node needs its secrets.
+        // The directories and the node id may be references to providers. Secrets are dropped, since only the node
+        // needs them.
         properties.retain(|(key, _)| key.starts_with("config.providers") || !andiron_client::secret::is_secret(key));
         return server.resolve_config(properties).map_err(|reason| JavaException::new(CONFIG_EXCEPTION, reason));
     }
 
-    let refused = |error: andiron_metadata::config::ConfigError| {
+    let to_exception = |error: andiron_metadata::config::ConfigError| {
         let class = match error {
             andiron_metadata::config::ConfigError::Conflict(_) => crate::failure::ILLEGAL_ARGUMENT,
             _ => CONFIG_EXCEPTION,
         };
         JavaException::new(class, error.to_string())
     };
-    BrokerConfig::new(Some(properties), Vec::new()).map(|(config, _)| config).map_err(refused)
+    BrokerConfig::new(Some(properties), Vec::new()).map(|(config, _)| config).map_err(to_exception)
 }
 
-/// All directories of the log, that of the metadata log among them, sorted.
+/// The sorted log directories, including that of the metadata log.
 fn directories_of(config: &BrokerConfig) -> Vec<String> {
     let mut dirs = config.log_dirs();
     dirs.push(config.metadata_log_dir());
@@ -185,9 +181,9 @@ fn version_mapping(release: Option<&str>) -> Result<u8, FormatError> {
     let release = release.unwrap_or(LATEST_PRODUCTION.name);
     let version = MetadataVersion::of_release(release);
     let version = version.ok_or_else(|| FormatError::Terse(unknown_release(release, true)))?;
-    say(format_args!("{METADATA_VERSION}={} ({release})", version.level));
+    print_line(format_args!("{METADATA_VERSION}={} ({release})", version.level));
     for feature in FEATURES {
-        say(format_args!("{}={}", feature.name, feature.default_at(version)));
+        print_line(format_args!("{}={}", feature.name, feature.default_at(version)));
     }
     Ok(0)
 }
@@ -201,24 +197,27 @@ fn dependencies(text: &str) -> Result<(), FormatError> {
     let (name, level_text) = (name.trim(), level.trim());
     let invalid = |_| FormatError::Terse(format!("Invalid version format: {level_text} for feature {name}"));
     let level: i16 = level_text.parse().map_err(invalid)?;
+
     if name == METADATA_VERSION {
         let unknown = || FormatError::Terse(format!("Unknown {METADATA_VERSION} {level}"));
         let version = MetadataVersion::of_level(level).ok_or_else(unknown)?;
-        say(format_args!("{name}={level} ({}) has no dependencies.", version.name));
+        print_line(format_args!("{name}={level} ({}) has no dependencies.", version.name));
         return Ok(());
     }
+
     let feature = Levels::of(name).ok_or_else(|| FormatError::Terse(format!("Unknown feature: {name}")))?;
     let unsupported = || FormatError::Terse(format!("Feature level {level} is not supported for feature {name}"));
     let needs = feature.get(level).ok_or_else(unsupported)?.needs;
     if needs.is_empty() {
-        say(format_args!("{name}={level} has no dependencies."));
+        print_line(format_args!("{name}={level} has no dependencies."));
         return Ok(());
     }
-    say(format_args!("{name}={level} requires:"));
-    for (needed, least) in needs {
-        match MetadataVersion::of_level(*least).filter(|_| *needed == METADATA_VERSION) {
-            Some(version) => say(format_args!("    {needed}={least} ({})", version.name)),
-            None => say(format_args!("    {needed}={least}")),
+
+    print_line(format_args!("{name}={level} requires:"));
+    for (needed, min) in needs {
+        match MetadataVersion::of_level(*min).filter(|_| *needed == METADATA_VERSION) {
+            Some(version) => print_line(format_args!("    {needed}={min} ({})", version.name)),
+            None => print_line(format_args!("    {needed}={min}")),
         }
     }
     Ok(())

@@ -8,13 +8,12 @@ use andiron_java::hash::{hash_order, partition_hash};
 use andiron_protocol::error::ErrorCode;
 use serde_json::{Value, json};
 
-use crate::args::arguments::{Arguments, Command, Kind, ParseExit, Parser, arg, switch};
-use crate::clients::session::{admin, block_on, load_properties, with};
+use crate::args::arguments::{Arguments, Command, Kind, Parser, arg, switch};
+use crate::clients::session::{PARTITIONS_PER_RESPONSE, admin, block_on, load_properties, with};
 use crate::clock::now_ms;
 use crate::failure::{JavaException, ToolExit};
-use crate::print::{complain, say, tab_table};
+use crate::print::{print_error, print_json, print_line, tab_table};
 
-const PARTITIONS_PER_ANSWER: i32 = 2000;
 const MAX_TIMEOUT_MINUTES: i64 = 15;
 
 pub(super) const PARSER: Parser = Parser {
@@ -84,54 +83,52 @@ pub(super) const PARSER: Parser = Parser {
 
 pub(super) fn run(args: &[String]) -> u8 {
     if args.iter().take_while(|word| word.starts_with('-')).any(|word| word == "-v" || word == "--version") {
-        say(format_args!("{} (Commit:{})", crate::KAFKA_VERSION, crate::KAFKA_COMMIT));
+        print_line(format_args!("{} (Commit:{})", crate::KAFKA_VERSION, crate::KAFKA_COMMIT));
         return 0;
     }
-    let read = match PARSER.parse(args) {
-        Ok(read) => read,
-        Err(ParseExit::Help) => return 1,
-        Err(ParseExit::Wrong(complaint)) => {
-            PARSER.complain(&complaint);
-            return 1;
-        }
+    let arguments = match PARSER.parse_or_exit(args, 1) {
+        Ok(arguments) => arguments,
+        Err(code) => return code,
     };
-    match act(&read) {
+    match act(&arguments) {
         Ok(()) => 0,
         Err(ToolExit::Exit(code)) => code,
-        Err(ToolExit::Exception(thrown)) => thrown.uncaught(),
-        Err(ToolExit::Usage(complaint)) => {
-            complain(complaint);
+        Err(ToolExit::Exception(exception)) => exception.report_uncaught(),
+        Err(ToolExit::Usage(message)) => {
+            print_error(message);
             1
         }
     }
 }
 
 /// `printErrorAndExit`.
-fn told(message: impl std::fmt::Display, why: impl Into<JavaException>) -> ToolExit {
-    ToolExit::Usage(format!("{message}: {}. Enable debug logging for additional detail.", why.into().text()))
+fn failure(message: impl std::fmt::Display, cause: impl Into<JavaException>) -> ToolExit {
+    ToolExit::Usage(format!("{message}: {}. Enable debug logging for additional detail.", cause.into().text()))
 }
 
-fn act(read: &Arguments) -> Result<(), ToolExit> {
-    let properties = match read.text("--command-config") {
-        Some(file) => load_properties(file).map_err(|why| told("Failed to load admin client properties", why))?,
+fn act(arguments: &Arguments) -> Result<(), ToolExit> {
+    let properties = match arguments.text("--command-config") {
+        Some(file) => {
+            load_properties(file).map_err(|cause| failure("Failed to load admin client properties", cause))?
+        }
         None => Vec::new(),
     };
-    let admin = admin(with(properties, "bootstrap.servers", read.text("--bootstrap-server").unwrap_or_default()))?;
+    let admin = admin(with(properties, "bootstrap.servers", arguments.text("--bootstrap-server").unwrap_or_default()))?;
     block_on(async {
-        match read.command {
-            Some("describe") => describe(read, &admin).await,
-            Some("describe-producers") => producers(read, &admin).await,
-            Some("abort") => abort(read, &admin).await,
-            Some("find-hanging") => hanging(read, &admin).await,
-            Some("forceTerminateTransaction") => terminate(read, &admin).await,
-            _ => list(read, &admin).await,
+        match arguments.command {
+            Some("describe") => describe(arguments, &admin).await,
+            Some("describe-producers") => producers(arguments, &admin).await,
+            Some("abort") => abort(arguments, &admin).await,
+            Some("find-hanging") => find_hanging(arguments, &admin).await,
+            Some("forceTerminateTransaction") => terminate(arguments, &admin).await,
+            _ => list(arguments, &admin).await,
         }
     })?
 }
 
-/// The table, or the same rows as JSON under their headers.
-fn show(read: &Arguments, headers: &[&str], table: &[Vec<String>]) {
-    if !read.json() {
+/// Prints a table, or with `--json` its rows as objects whose keys are the headers.
+fn show(arguments: &Arguments, headers: &[&str], table: &[Vec<String>]) {
+    if !arguments.json() {
         return tab_table(headers, table);
     }
     let field = |header: &str| {
@@ -143,35 +140,40 @@ fn show(read: &Arguments, headers: &[&str], table: &[Vec<String>]) {
     let row = |row: &Vec<String>| -> Value {
         Value::Object(headers.iter().map(|header| field(header)).zip(row.iter().map(cell)).collect())
     };
-    crate::print::print_json(&table.iter().map(row).collect());
+    print_json(&table.iter().map(row).collect());
 }
 
-async fn list(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
+async fn list(arguments: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
     let filter = TransactionFilter {
-        duration_ms: read.number("--duration-filter"),
-        id_pattern: read.text("--transactional-id-pattern").map(str::to_owned),
+        duration_ms: arguments.number("--duration-filter"),
+        id_pattern: arguments.text("--transactional-id-pattern").map(str::to_owned),
         ..TransactionFilter::default()
     };
-    let listed = admin.list_transactions(&filter).await.map_err(|why| told("Failed to list transactions", why))?;
+    let listed =
+        admin.list_transactions(&filter).await.map_err(|cause| failure("Failed to list transactions", cause))?;
     let row = |t: &andiron_client::admin::TransactionListing| {
         vec![t.transactional_id.clone(), t.coordinator.to_string(), t.producer_id.to_string(), t.state.clone()]
     };
     let table: Vec<Vec<String>> = listed.iter().map(row).collect();
-    show(read, &["TransactionalId", "Coordinator", "ProducerId", "TransactionState"], &table);
+    show(arguments, &["TransactionalId", "Coordinator", "ProducerId", "TransactionState"], &table);
     Ok(())
 }
 
-async fn describe(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
-    let id = read.text("--transactional-id").unwrap_or_default();
-    let failed =
-        |why: JavaException| told(format_args!("Failed to describe transaction state of transactional-id `{id}`"), why);
+async fn describe(arguments: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
+    let id = arguments.text("--transactional-id").unwrap_or_default();
+    let failed = |cause: JavaException| {
+        failure(format_args!("Failed to describe transaction state of transactional-id `{id}`"), cause)
+    };
     let found = admin.describe_transaction(id).await.map_err(|error| failed(error.into()))?;
-    let found = found.map_err(|(code, words)| {
+    let found = found.map_err(|(code, message)| {
         let unknown =
             format!("DescribeTransactions request for transactionalId `{id}` failed because the ID could not be found");
-        failed(JavaException::of(code, if code == ErrorCode::TransactionalIdNotFound { &unknown } else { &words }))
+        failed(JavaException::from_code(
+            code,
+            if code == ErrorCode::TransactionalIdNotFound { &unknown } else { &message },
+        ))
     })?;
-    let (started, lasted) = match found.started_ms {
+    let (started, duration) = match found.started_ms {
         Some(at) => (at.to_string(), (now_ms() - at).to_string()),
         None => ("None".to_owned(), "None".to_owned()),
     };
@@ -185,9 +187,10 @@ async fn describe(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
         found.state,
         found.timeout_ms.to_string(),
         started,
-        lasted,
+        duration,
         partitions.join(","),
     ];
+
     let headers = [
         "CoordinatorId",
         "TransactionalId",
@@ -199,16 +202,16 @@ async fn describe(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
         "TransactionDurationMs",
         "TopicPartitions",
     ];
-    show(read, &headers, &[row]);
+    show(arguments, &headers, &[row]);
     Ok(())
 }
 
-fn partition(read: &Arguments) -> TopicPartition {
-    let topic = read.text("--topic").unwrap_or_default();
-    TopicPartition::new(topic, read.number("--partition").unwrap_or_default())
+fn partition(arguments: &Arguments) -> TopicPartition {
+    let topic = arguments.text("--topic").unwrap_or_default();
+    TopicPartition::new(topic, arguments.number("--partition").unwrap_or_default())
 }
 
-async fn active(
+async fn active_producers(
     admin: &Admin,
     partition: &TopicPartition,
     broker: Option<i32>,
@@ -216,12 +219,13 @@ async fn active(
     Ok(admin.describe_producers(partition, broker).await??)
 }
 
-async fn producers(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
-    let (partition, broker) = (partition(read), read.number::<i32>("--broker-id"));
+async fn producers(arguments: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
+    let (partition, broker) = (partition(arguments), arguments.number::<i32>("--broker-id"));
     let from = broker.map_or_else(|| "leader".to_owned(), |broker| format!("broker {broker}"));
-    let found = active(admin, &partition, broker).await;
-    let found = found
-        .map_err(|why| told(format_args!("Failed to describe producers for partition {partition} on {from}"), why))?;
+    let found = active_producers(admin, &partition, broker).await;
+    let found = found.map_err(|cause| {
+        failure(format_args!("Failed to describe producers for partition {partition} on {from}"), cause)
+    })?;
     let row = |producer: &ActiveProducer| {
         vec![
             producer.producer_id.to_string(),
@@ -241,13 +245,16 @@ async fn producers(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
         "LastTimestamp",
         "CurrentTransactionStartOffset",
     ];
-    show(read, &headers, &table);
+    show(arguments, &headers, &table);
     Ok(())
 }
 
-async fn abort(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
-    let partition = partition(read);
-    let (producer_id, epoch, coordinator) = match (read.number::<i64>("--start-offset"), read.number("--producer-id")) {
+async fn abort(arguments: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
+    let partition = partition(arguments);
+    let (producer_id, epoch, coordinator) = match (
+        arguments.number::<i64>("--start-offset"),
+        arguments.number("--producer-id"),
+    ) {
         (None, None) => {
             return Err(ToolExit::Usage(
                 "The transaction to abort must be identified either with --start-offset (for brokers on 3.0 or above) or with --producer-id, --producer-epoch, and --coordinator-epoch (for older brokers)"
@@ -256,14 +263,15 @@ async fn abort(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
         }
         (None, Some(producer_id)) => {
             let missing = |name: &str| ToolExit::Usage(format!("Missing required argument {name}"));
-            let epoch: i16 = read.number("--producer-epoch").ok_or_else(|| missing("--producer-epoch"))?;
-            let coordinator: i32 = read.number("--coordinator-epoch").ok_or_else(|| missing("--coordinator-epoch"))?;
+            let epoch: i16 = arguments.number("--producer-epoch").ok_or_else(|| missing("--producer-epoch"))?;
+            let coordinator: i32 =
+                arguments.number("--coordinator-epoch").ok_or_else(|| missing("--coordinator-epoch"))?;
             (producer_id, epoch, coordinator.max(0))
         }
         (Some(start), _) => {
-            let found = active(admin, &partition, None).await;
-            let found = found.map_err(|why| {
-                told(format_args!("Failed to validate producer state for partition {partition}"), why)
+            let found = active_producers(admin, &partition, None).await;
+            let found = found.map_err(|cause| {
+                failure(format_args!("Failed to validate producer state for partition {partition}"), cause)
             })?;
             let Some(producer) = found.iter().find(|producer| producer.open_since == Some(start)) else {
                 return Err(ToolExit::Usage(format!(
@@ -273,33 +281,34 @@ async fn abort(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
             (producer.producer_id, producer.producer_epoch as i16, producer.coordinator_epoch.max(0))
         }
     };
-    let failed = |why: JavaException| {
-        told(
+
+    let failed = |cause: JavaException| {
+        failure(
             format_args!(
                 "Failed to abort transaction AbortTransactionSpec(topicPartition={partition}, producerId={producer_id}, producerEpoch={epoch}, coordinatorEpoch={coordinator})"
             ),
-            why,
+            cause,
         )
     };
     let outcome = admin.abort_transaction(&partition, producer_id, epoch, coordinator).await;
     outcome.map_err(|error| failed(error.into()))?.map_err(|refusal| failed(refusal.into()))
 }
 
-async fn searched(read: &Arguments, admin: &Admin) -> Result<Vec<TopicPartition>, ToolExit> {
-    if read.has("--topic") && read.has("--partition") {
-        return Ok(vec![partition(read)]);
+async fn partitions_to_search(arguments: &Arguments, admin: &Admin) -> Result<Vec<TopicPartition>, ToolExit> {
+    if arguments.has("--topic") && arguments.has("--partition") {
+        return Ok(vec![partition(arguments)]);
     }
-    let topics = match read.text("--topic") {
+    let topics = match arguments.text("--topic") {
         Some(topic) => vec![topic.to_owned()],
         None => {
-            let topics = admin.list_topics().await.map_err(|why| told("Failed to list topics", why))?;
+            let topics = admin.list_topics().await.map_err(|cause| failure("Failed to list topics", cause))?;
             topics.into_iter().map(|topic| topic.name).collect()
         }
     };
-    let broker = read.number::<i32>("--broker-id");
-    let failed = |why: JavaException| told(format_args!("Failed to describe {} topics", topics.len()), why);
+    let broker = arguments.number::<i32>("--broker-id");
+    let failed = |cause: JavaException| failure(format_args!("Failed to describe {} topics", topics.len()), cause);
     let mut partitions = Vec::new();
-    for (name, topic) in admin.describe_topics(&topics, PARTITIONS_PER_ANSWER).await.map_err(|e| failed(e.into()))? {
+    for (name, topic) in admin.describe_topics(&topics, PARTITIONS_PER_RESPONSE).await.map_err(|e| failed(e.into()))? {
         for p in topic.map_err(|refusal| failed(refusal.into()))?.partitions {
             if broker.is_none_or(|broker| p.replicas.contains(&broker)) {
                 partitions.push(TopicPartition::new(name.as_str(), p.partition));
@@ -309,38 +318,43 @@ async fn searched(read: &Arguments, admin: &Admin) -> Result<Vec<TopicPartition>
     Ok(partitions)
 }
 
-async fn hanging(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
-    if !read.has("--topic") && !read.has("--broker-id") {
+async fn find_hanging(arguments: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
+    if !arguments.has("--topic") && !arguments.has("--broker-id") {
         return Err(ToolExit::Usage(
             "The `find-hanging` command requires either --topic or --broker-id to limit the scope of the search"
                 .to_owned(),
         ));
     }
-    if read.has("--partition") && !read.has("--topic") {
+    if arguments.has("--partition") && !arguments.has("--topic") {
         return Err(ToolExit::Usage("The --partition argument requires --topic to be provided".to_owned()));
     }
-    let broker = read.number::<i32>("--broker-id");
-    let most_ms = read.number("--max-transaction-timeout").unwrap_or(MAX_TIMEOUT_MINUTES) * 60_000;
-    let partitions = searched(read, admin).await?;
+
+    let broker = arguments.number::<i32>("--broker-id");
+    let timeout_ms_max = arguments.number("--max-transaction-timeout").unwrap_or(MAX_TIMEOUT_MINUTES) * 60_000;
+    let partitions = partitions_to_search(arguments, admin).await?;
     let mut open: Vec<(TopicPartition, ActiveProducer)> = Vec::new();
     for partition in &partitions {
-        let found = active(admin, partition, broker).await.map_err(|why| {
+        let found = active_producers(admin, partition, broker).await.map_err(|cause| {
             let on = broker.map_or_else(|| "Optional.empty".to_owned(), |broker| format!("Optional[{broker}]"));
-            told(format_args!("Failed to describe producers for {} partitions on broker {on}", partitions.len()), why)
+            failure(
+                format_args!("Failed to describe producers for {} partitions on broker {on}", partitions.len()),
+                cause,
+            )
         })?;
-        let old = found.into_iter().filter(|p| p.open_since.is_some() && now_ms() - p.last_timestamp > most_ms);
+        let old = found.into_iter().filter(|p| p.open_since.is_some() && now_ms() - p.last_timestamp > timeout_ms_max);
         open.extend(old.map(|producer| (partition.clone(), producer)));
     }
-    let mut kept = Vec::new();
+
+    let mut hanging = Vec::new();
     if !open.is_empty() {
         let ids: Vec<i64> = open.iter().map(|(_, producer)| producer.producer_id).collect();
         let filter = TransactionFilter { producer_ids: ids.clone(), ..TransactionFilter::default() };
         let listed = admin.list_transactions(&filter).await;
-        let listed =
-            listed.map_err(|why| told(format_args!("Failed to list transactions for {} producers", ids.len()), why))?;
+        let listed = listed
+            .map_err(|cause| failure(format_args!("Failed to list transactions for {} producers", ids.len()), cause))?;
         let mut known: HashMap<i64, Vec<TopicPartition>> = HashMap::new();
         for transaction in listed {
-            let failed = |why: JavaException| told("Failed to describe 1 transactions", why);
+            let failed = |cause: JavaException| failure("Failed to describe 1 transactions", cause);
             let described = admin.describe_transaction(&transaction.transactional_id).await;
             match described.map_err(|error| failed(error.into()))? {
                 Ok(described) => {
@@ -350,11 +364,13 @@ async fn hanging(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
                 Err(refusal) => return Err(failed(refusal.into())),
             }
         }
-        let hangs = |(partition, producer): &(TopicPartition, ActiveProducer)| {
+
+        let is_hanging = |(partition, producer): &(TopicPartition, ActiveProducer)| {
             known.get(&producer.producer_id).is_none_or(|partitions| !partitions.contains(partition))
         };
-        kept = open.into_iter().filter(hangs).collect();
+        hanging = open.into_iter().filter(is_hanging).collect();
     }
+
     let row = |(partition, producer): &(TopicPartition, ActiveProducer)| {
         vec![
             partition.topic.to_string(),
@@ -367,7 +383,7 @@ async fn hanging(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
             ((now_ms() - producer.last_timestamp) / 60_000).to_string(),
         ]
     };
-    let table: Vec<Vec<String>> = kept.iter().map(row).collect();
+    let table: Vec<Vec<String>> = hanging.iter().map(row).collect();
     let headers = [
         "Topic",
         "Partition",
@@ -378,13 +394,14 @@ async fn hanging(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
         "LastTimestamp",
         "Duration(min)",
     ];
-    show(read, &headers, &table);
+    show(arguments, &headers, &table);
     Ok(())
 }
 
-async fn terminate(read: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
-    let id = read.text("--transactionalId").unwrap_or_default();
-    let failed = |why: JavaException| told(format_args!("Failed to force terminate transactionalId `{id}`"), why);
+async fn terminate(arguments: &Arguments, admin: &Admin) -> Result<(), ToolExit> {
+    let id = arguments.text("--transactionalId").unwrap_or_default();
+    let failed =
+        |cause: JavaException| failure(format_args!("Failed to force terminate transactionalId `{id}`"), cause);
     let outcome = admin.fence_producer(id).await;
     outcome.map_err(|error| failed(error.into()))?.map_err(|refusal| failed(refusal.into()))
 }

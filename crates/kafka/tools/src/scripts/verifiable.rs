@@ -1,5 +1,5 @@
-//! `kafka-verifiable-producer` and `kafka-verifiable-consumer` tell what they do as JSON, an object a line, each with its time
-//! and its name first.
+//! `kafka-verifiable-producer` and `kafka-verifiable-consumer` print their events as JSON, one object per line. Each
+//! begins with its timestamp and name.
 
 mod consumer;
 mod producer;
@@ -7,15 +7,15 @@ mod producer;
 use andiron_protocol::schema::Json;
 
 use crate::clock::now_ms;
-use crate::print::say;
+use crate::print::print_line;
 pub(super) use consumer::{PARSER as CONSUMER, run as run_consumer};
 pub(super) use producer::{PARSER as PRODUCER, run as run_producer};
 
-/// An event with what belongs to it.
-fn event(name: &str, more: Vec<(&str, Json)>) {
+/// Prints an event.
+fn event(name: &str, fields: Vec<(&str, Json)>) {
     let mut members = vec![("timestamp", Json::Whole(now_ms())), ("name", Json::text(name))];
-    members.extend(more);
-    say(object(members));
+    members.extend(fields);
+    print_line(object(members));
 }
 
 fn object(members: Vec<(&str, Json)>) -> Json {

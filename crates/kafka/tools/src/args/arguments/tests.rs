@@ -1,4 +1,4 @@
-//! What argparse4j accepts and what it says to the rest: each sentence here was seen from `kafka-metadata-quorum.sh`.
+//! The arguments that argparse4j accepts, and its error messages as `kafka-metadata-quorum.sh` prints them.
 
 use super::*;
 
@@ -31,15 +31,12 @@ const PARSER: Parser = Parser {
 
 fn parse(line: &str) -> Result<Arguments, String> {
     let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
-    PARSER.parse(&words).map_err(|unparsed| match unparsed {
-        ParseExit::Help => "help".to_owned(),
-        ParseExit::Wrong(complaint) => complaint,
-    })
+    PARSER.parse(&words).map_err(|exit| exit.to_string())
 }
 
 #[test]
-fn complaints_are_argparse4js() {
-    for (line, complaint) in [
+fn errors_match_argparse4j() {
+    for (line, message) in [
         ("", "too few arguments"),
         ("--foo", "unrecognized arguments: '--foo'"),
         ("--bootstrap-server a:1", "too few arguments"),
@@ -60,26 +57,26 @@ fn complaints_are_argparse4js() {
         ("--boot a describe", "ambiguous option: --boot could match --bootstrap-controller, --bootstrap-server"),
         ("--bootstrap-server a remove --acks 7", "argument --acks: invalid choice: '7' (choose from {0,1,-1})"),
     ] {
-        assert_eq!(parse(line).unwrap_err(), complaint, "{line}");
+        assert_eq!(parse(line).unwrap_err(), message, "{line}");
     }
 }
 
 #[test]
-fn values_are_attached_or_follow_and_some_repeat() {
-    let read =
+fn values_can_be_attached_separate_or_repeated() {
+    let arguments =
         parse("--bootstrap-server=a:1 remove -i5 -d x --feature a=1 --feat b=2 --props p=1 q=2 --acks -1").unwrap();
-    assert_eq!(read.command, Some("remove"));
-    assert_eq!(read.text("--bootstrap-server"), Some("a:1"));
-    assert_eq!(read.number::<i32>("--id"), Some(5));
-    assert_eq!(read.all("--feature"), ["a=1", "b=2"]);
-    assert_eq!(read.all("--props"), ["p=1", "q=2"]);
-    assert_eq!(read.text("--acks"), Some("-1"));
+    assert_eq!(arguments.command, Some("remove"));
+    assert_eq!(arguments.text("--bootstrap-server"), Some("a:1"));
+    assert_eq!(arguments.number::<i32>("--id"), Some(5));
+    assert_eq!(arguments.all("--feature"), ["a=1", "b=2"]);
+    assert_eq!(arguments.all("--props"), ["p=1", "q=2"]);
+    assert_eq!(arguments.text("--acks"), Some("-1"));
     assert!(parse("--bootstrap-server a describe --stat").unwrap().has("--status"));
 }
 
-/// As in kafka-cluster, whose commands each ask where the cluster is.
+/// As in kafka-cluster, where each subcommand requires a bootstrap address.
 #[test]
-fn a_required_group_may_be_the_commands_own() {
+fn required_group_can_belong_to_a_subcommand() {
     const NESTED: Parser = Parser {
         args: &[],
         commands: &[Command {
@@ -92,6 +89,6 @@ fn a_required_group_may_be_the_commands_own() {
     let parse = |line: &str| NESTED.parse(&line.split_whitespace().map(str::to_owned).collect::<Vec<_>>());
     assert!(parse("id --here x").is_ok());
     assert!(
-        matches!(parse("id"), Err(ParseExit::Wrong(said)) if said.starts_with("one of the arguments --here --there"))
+        matches!(parse("id"), Err(ParseExit::Invalid(message)) if message.starts_with("one of the arguments --here --there"))
     );
 }

@@ -1,4 +1,4 @@
-//! What joptsimple accepts and what it says to the rest.
+//! The options that joptsimple accepts, and its error messages.
 
 use super::*;
 
@@ -18,14 +18,14 @@ const SPEC: ToolSpec = ToolSpec {
 
 fn parse(words: &[&str]) -> Result<ParsedArgs, String> {
     let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
-    SPEC.parse(&words).map_err(|thrown| thrown.to_string())
+    SPEC.parse(&words).map_err(|exception| exception.to_string())
 }
 
 #[test]
 fn values_follow_or_are_attached_and_one_dash_is_enough() {
     for words in [&["--topic", "a"][..], &["--topic=a"], &["-topic", "a"], &["-topic=a"]] {
-        let given = parse(words).unwrap();
-        assert_eq!(given.one("topic").unwrap(), Some("a"), "{words:?}");
+        let opts = parse(words).unwrap();
+        assert_eq!(opts.one("topic").unwrap(), Some("a"), "{words:?}");
     }
     assert_eq!(parse(&["--topic", "--list"]).unwrap().one("topic").unwrap(), Some("--list"));
     assert_eq!(parse(&["--topic="]).unwrap().one("topic").unwrap(), Some(""));
@@ -34,7 +34,7 @@ fn values_follow_or_are_attached_and_one_dash_is_enough() {
 }
 
 #[test]
-fn a_value_that_may_be_left_out_is_taken_unless_it_looks_like_an_option() {
+fn optional_value_is_taken_unless_it_looks_like_an_option() {
     let state = |words: &[&str]| parse(words).unwrap().one("state").unwrap().map(str::to_owned);
     assert_eq!(state(&["--list", "--state", "stable"]).as_deref(), Some("stable"));
     assert_eq!(state(&["--state", "--list"]), None);
@@ -43,17 +43,17 @@ fn a_value_that_may_be_left_out_is_taken_unless_it_looks_like_an_option() {
 }
 
 #[test]
-fn complaints_are_joptsimples() {
-    let complaint = |words: &[&str]| parse(words).unwrap_err();
-    assert_eq!(complaint(&["--foo"]), "joptsimple.UnrecognizedOptionException: foo is not a recognized option");
-    assert_eq!(complaint(&["--to"]), "joptsimple.UnrecognizedOptionException: to is not a recognized option");
-    assert_eq!(complaint(&["-foo"]), "joptsimple.UnrecognizedOptionException: f is not a recognized option");
+fn errors_match_joptsimple() {
+    let message = |words: &[&str]| parse(words).unwrap_err();
+    assert_eq!(message(&["--foo"]), "joptsimple.UnrecognizedOptionException: foo is not a recognized option");
+    assert_eq!(message(&["--to"]), "joptsimple.UnrecognizedOptionException: to is not a recognized option");
+    assert_eq!(message(&["-foo"]), "joptsimple.UnrecognizedOptionException: f is not a recognized option");
     assert_eq!(
-        complaint(&["--topic"]),
+        message(&["--topic"]),
         "joptsimple.OptionMissingRequiredArgumentException: Option topic requires an argument"
     );
     assert_eq!(
-        complaint(&["--members"]),
+        message(&["--members"]),
         "joptsimple.UnavailableOptionException: Option(s) [members] are unavailable given other options on the command line"
     );
     let twice = parse(&["--topic", "a", "--topic", "b"]).unwrap().one("topic").unwrap_err();
@@ -63,7 +63,13 @@ fn complaints_are_joptsimples() {
 }
 
 #[test]
-fn a_mistyped_option_is_near_the_one_that_was_meant() {
+fn unknown_option_names_the_closest_known_one() {
+    let closest = |word: &str| SPEC.parse(&[word.to_owned()]).unwrap_err().closest_option;
+    assert_eq!([closest("--topics"), closest("--foo"), closest("--topic")], [Some("topic"), None, None]);
+}
+
+#[test]
+fn distance_counts_edits() {
     assert_eq!(distance("topics", "topic"), 1);
     assert_eq!(distance("tpoic", "topic"), 2);
     assert_eq!(distance("", "ab"), 2);

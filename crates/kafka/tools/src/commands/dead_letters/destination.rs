@@ -1,5 +1,5 @@
-//! What a topic takes. A record that the broker refuses aborts its transaction, whose other records most consumers would
-//! then see twice, so `replay` finds out beforehand.
+//! Checks whether a topic accepts a record. A rejected record aborts its transaction, and most consumers would then see
+//! the other records twice, so `replay` checks first.
 
 use andiron_client::{Admin, Compression, MetadataError, ProducerRecord};
 use andiron_protocol::batch::{BatchBuilder, BatchOptions};
@@ -32,7 +32,7 @@ impl Destination {
         }))
     }
 
-    /// The compression with which the record fits, `current` if possible; or why it cannot be sent.
+    /// Returns a compression with which the record fits, preferably `current`, or why the record cannot be sent.
     pub fn admit(&self, record: &ProducerRecord<'_>, current: Compression, force: bool) -> anyhow::Result<Compression> {
         let topic = record.topic;
         if self.is_compacted && !force {
@@ -58,6 +58,7 @@ impl Destination {
         if batch(current).uncompressed_size() <= bytes_max / 2 {
             return Ok(current);
         }
+
         // Not every consumer reads zstd.
         let others = [Codec::None, Codec::Gzip, Codec::Zstd].map(|codec| Compression { codec, level: None });
         for compression in [current].into_iter().chain(others) {

@@ -1,4 +1,5 @@
-//! Reads the letters that have not been replayed. For each reason, a consumer group has the offsets up to which they were.
+//! Reads the dead letters that have not been replayed. One consumer group for each reason stores the progress of
+//! replays.
 
 use std::collections::HashMap;
 
@@ -16,15 +17,16 @@ pub(super) fn group(topic: &str, reason: &str) -> String {
     format!("andiron-replay-{topic}-{reason}")
 }
 
-/// By the offset and timestamp of a record, whether a letter of it was returned.
+/// Whether `next` has returned a letter for a record, by the record's offset and timestamp.
 type Returned = HashMap<(i64, i64), bool>;
 
 /// The selected letters, up to the end that the topic had when it was opened.
 pub(super) struct Pending {
-    /// By selected reason.
+    /// The offsets up to which letters were replayed, by selected reason.
     replayed: HashMap<&'static str, HashMap<TopicPartition, CommittedOffset>>,
     records: RecordReader,
-    /// The records of the letters so far, by topic and partition. Several queries may reject one record.
+    /// The original records of the letters read so far, by topic and partition. Several queries may reject the same
+    /// record.
     origins: HashMap<(String, i32), Returned>,
     other_records: u64,
 }

@@ -14,10 +14,10 @@ use clap::Args;
 use super::destination::Destination;
 use super::pending::{KEPT, Pending, group};
 use super::{Selection, counted, partitions};
-use crate::print::say;
+use crate::print::print_line;
 use crate::print::table::printable;
 
-/// How many of the letters that cannot be sent are named.
+/// The maximum number of unsendable letters that are reported individually.
 const NAMED_LETTERS_MAX: usize = 100;
 
 /// An open transaction holds up the `read_committed` consumers of its partitions.
@@ -44,8 +44,8 @@ pub struct Replay {
 struct Letter {
     record: ConsumerRecord,
     origin: DeadLetter,
-    /// Why it cannot be sent.
-    obstacle: Option<anyhow::Error>,
+    /// Why the letter cannot be sent.
+    send_error: Option<anyhow::Error>,
 }
 
 impl Letter {
@@ -57,7 +57,7 @@ impl Letter {
             .collect()
     }
 
-    fn own_headers(&self) -> Vec<Header<'_>> {
+    fn original_headers(&self) -> Vec<Header<'_>> {
         self.headers(self.record.headers.iter().rposition(|(key, _)| key == HEADERS[0]).unwrap_or_default())
     }
 
@@ -82,6 +82,7 @@ impl Replay {
             partitions(admin.client(), topic).await?;
         }
         let (mut counts, mut compression) = (Counts::default(), admin.client().config().compression);
+
         // A producer has one compression, so a letter that needs another one gets a new producer.
         let outcome = loop {
             match self.send_with_producer(admin, compression, &mut counts).await {
@@ -92,7 +93,7 @@ impl Replay {
 
         let verb = if self.dry_run { "Would send" } else { "Sent" };
         for (topic, count) in &counts.sent {
-            say(format_args!("{verb} {} to {topic}", counted(*count, "record")));
+            print_line(format_args!("{verb} {} to {topic}", counted(*count, "record")));
         }
         outcome?;
         if !counts.kept.is_empty() {
@@ -102,8 +103,9 @@ impl Replay {
                 self.selection.topic
             );
         }
+
         if counts.sent.is_empty() {
-            say(format_args!("No dead letters to replay in {}", self.selection.topic));
+            print_line(format_args!("No dead letters to replay in {}", self.selection.topic));
         }
         Ok(())
     }
@@ -130,7 +132,7 @@ impl Replay {
         outcome
     }
 
-    /// Sends the letters up to the first that needs another compression, and returns that.
+    /// Sends letters until one needs another compression, and returns that compression.
     async fn send_all(
         &self,
         admin: &Admin,
@@ -151,14 +153,14 @@ impl Replay {
             }
             let destination = destinations[topic].as_ref().ok_or_else(|| anyhow!("there is no topic {topic}"));
 
-            let mut letter = Letter { record, origin, obstacle: None };
-            let headers = letter.own_headers();
+            let mut letter = Letter { record, origin, send_error: None };
+            let headers = letter.original_headers();
             match destination.and_then(|it| it.admit(&self.original(&letter, &headers), compression, self.force)) {
                 Ok(needed) if needed != compression && producer.is_some() => {
                     self.commit(producer, &mut letters, counts).await?;
                     return Ok(Some(needed));
                 }
-                admitted => letter.obstacle = admitted.err(),
+                admitted => letter.send_error = admitted.err(),
             }
             bytes += letter.record.value.as_ref().map_or(0, |value| value.len());
             letters.push(letter);
@@ -167,9 +169,10 @@ impl Replay {
                 bytes = 0;
             }
         }
-        // Letters that precede none that can be sent stay where they are.
+
+        // Unsendable letters at the end stay in place.
         let mut rest =
-            letters.split_off(letters.iter().rposition(|letter| letter.obstacle.is_none()).map_or(0, |at| at + 1));
+            letters.split_off(letters.iter().rposition(|letter| letter.send_error.is_none()).map_or(0, |at| at + 1));
         self.commit(producer, &mut letters, counts).await?;
         self.commit(None, &mut rest, counts).await?;
         pending.warn_of_other_records(&self.selection);
@@ -202,12 +205,12 @@ impl Replay {
             if let Some(producer) = producer
                 && let Err(error) = self.send(producer, &rest[..size]).await
             {
-                if !is_refusal(&error) || size == 1 && rest[0].obstacle.is_some() {
+                if !is_refusal(&error) || size == 1 && rest[0].send_error.is_some() {
                     return Err(error.context("cannot replay the remaining letters"));
                 }
                 producer.abort_transaction().await.context("cannot replay the remaining letters")?;
                 if size == 1 {
-                    rest[0].obstacle = Some(error);
+                    rest[0].send_error = Some(error);
                 }
                 size = 1;
                 continue;
@@ -219,8 +222,8 @@ impl Replay {
         Ok(())
     }
 
-    fn count(&self, Letter { origin, obstacle, .. }: &Letter, counts: &mut Counts) {
-        let Some(obstacle) = obstacle else {
+    fn count(&self, Letter { origin, send_error, .. }: &Letter, counts: &mut Counts) {
+        let Some(send_error) = send_error else {
             return *counts.sent.entry(self.destination(origin).to_owned()).or_default() += 1;
         };
         let DeadLetter { topic, partition, offset, timestamp, .. } = origin;
@@ -229,19 +232,20 @@ impl Replay {
         {
             eprintln!(
                 "andiron: {}",
-                printable(&format!("cannot send the letter of {topic}-{partition} at offset {offset}: {obstacle}"))
+                printable(&format!("cannot send the letter of {topic}-{partition} at offset {offset}: {send_error}"))
             );
         }
     }
 
-    /// One transaction. A letter with an obstacle moves to the end of the dead-letter topic, since the offsets pass it.
+    /// Sends the letters in one transaction. An unsendable letter is appended to the dead-letter topic again, because
+    /// the committed offsets move past it.
     async fn send(&self, producer: &Producer, letters: &[Letter]) -> anyhow::Result<()> {
         producer.begin_transaction()?;
         let mut offsets: BTreeMap<&str, BTreeMap<_, _>> = BTreeMap::new();
         for letter in letters {
-            let Letter { record, origin, obstacle } = letter;
-            let queued = if obstacle.is_none() {
-                producer.send(&self.original(letter, &letter.own_headers())).await
+            let Letter { record, origin, send_error } = letter;
+            let queued = if send_error.is_none() {
+                producer.send(&self.original(letter, &letter.original_headers())).await
             } else {
                 let mut headers = letter.headers(usize::MAX);
                 headers.pop_if(|header| header.key == KEPT);
@@ -258,6 +262,7 @@ impl Replay {
             }
             offsets.entry(&origin.reason).or_default().insert(record.partition.clone(), (record.offset + 1).into());
         }
+
         producer.flush().await?;
         for (reason, offsets) in &offsets {
             let group_id = group(&self.selection.topic, reason);
@@ -269,7 +274,7 @@ impl Replay {
     }
 }
 
-/// Whether a broker has refused a record for what it is, or for its topic.
+/// Whether a broker rejected a record because of its content or its topic.
 fn is_refusal(error: &anyhow::Error) -> bool {
     use ErrorCode::{InvalidRecord, InvalidTimestamp, MessageTooLarge, RecordListTooLarge, TopicAuthorizationFailed};
     matches!(

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::{LATEST, Session, explain, version};
 use crate::input::schema_file::FileOptions;
-use crate::print::say;
+use crate::print::print_line;
 
 /// Unchanged lines that are shown around a change.
 const CONTEXT: usize = 3;
@@ -47,13 +47,14 @@ impl Diff {
         let reasons = optional(client.incompatibilities(subject, Some(old.version), &new, false)).map_err(explain)?;
         let old_name = format!("{subject} version {}", old.version);
         let reasons = reasons.with_context(|| format!("{old_name} is deleted"))?;
+
         for reference in new.references.iter_mut().filter(|reference| reference.version == LATEST) {
             reference.version = client.version(&reference.qualified_subject(subject), LATEST)?.version;
         }
         let hunks = unified(&comparable_text(client, subject, &old.schema)?, &comparable_text(client, subject, &new)?);
         let diff = if hunks.is_empty() { hunks } else { format!("--- {old_name}\n+++ {new_name}\n{hunks}") };
         if !session.json {
-            say(if diff.is_empty() { "No differences." } else { &diff });
+            print_line(if diff.is_empty() { "No differences." } else { &diff });
         }
         Ok(session.verdict(&old_name, &reasons, json!({"diff": diff})))
     }

@@ -10,7 +10,7 @@ use andiron_client::schema_registry::{
 use anyhow::{Context as _, bail, ensure};
 use serde_json::{Map, Value, json};
 
-use crate::print::complain;
+use crate::print::print_error;
 
 /// The members of a version that a registration takes.
 const MEMBERS: [&str; 7] = ["version", "id", "schemaType", "schema", "references", "metadata", "ruleSet"];
@@ -71,16 +71,18 @@ pub(super) fn import(client: &RegistryClient, text: &str) -> anyhow::Result<(usi
             missing.push(entry);
         }
     }
+
     let missing = in_dependency_order(missing)?;
     if export["config"].is_object() && client.get("/config")? != export["config"] {
         if client.subjects(true)?.is_empty() {
             put_config(client, "/config", &export["config"])?;
         } else {
-            complain(
+            print_error(
                 "andiron: the registry has subjects already and keeps its global configuration, which differs from the export's",
             );
         }
     }
+
     for entry in &missing {
         add(client, entry).with_context(|| format!("importing {} version {}", entry.subject, entry.parsed.version))?;
     }

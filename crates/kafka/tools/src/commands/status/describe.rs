@@ -1,4 +1,4 @@
-//! What a broker tells of its cluster: topics, consumer groups, log directories.
+//! Collects a cluster's brokers, quorum, log directories, topics and consumer groups.
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::{TcpStream, ToSocketAddrs as _};
@@ -10,15 +10,15 @@ use andiron_client::{Admin, AdminError, Client, ClientConfig, OffsetSpec, TopicP
 use andiron_protocol::ErrorCode;
 use anyhow::{Context as _, bail};
 
+use crate::clients::session::PARTITIONS_PER_RESPONSE;
 use crate::load_properties;
 use crate::scripts::get_offsets;
 
 const CONNECT_MAX: Duration = Duration::from_secs(3);
-/// How long one call may take with all its retries, unless the properties say otherwise.
+/// The timeout of a call including its retries, unless the properties set one.
 const CALL_MAX_MS: &str = "10000";
 /// A quorum without a leader does not answer.
 const QUORUM_WAIT_MAX: Duration = Duration::from_secs(3);
-const PARTITIONS_PER_ANSWER: i32 = 2000;
 
 /// A cluster.
 pub struct Kafka {
@@ -40,9 +40,9 @@ pub struct Kafka {
 pub(super) struct Dir {
     pub(super) broker: i32,
     pub(super) path: String,
-    /// The bytes of the replicas in it.
+    /// The total size of its replicas in bytes.
     pub(super) size: i64,
-    /// The bytes of the disk, and those that are free.
+    /// The total and the usable bytes of the disk.
     pub(super) space: Option<(i64, i64)>,
     pub(super) error: Option<String>,
 }
@@ -55,7 +55,7 @@ pub(super) struct Topic {
     pub(super) size: i64,
 }
 
-/// A partition with its offsets, as far as its leader tells them.
+/// The offsets are `None` if the leader did not return them.
 pub(super) struct Partition {
     pub(super) number: i32,
     pub(super) start: Option<i64>,
@@ -69,7 +69,7 @@ pub(super) struct Partition {
 pub(super) struct Group {
     pub(super) name: String,
     pub(super) state: String,
-    /// Records behind the committed offsets; none without any.
+    /// `None` if the group has no committed offsets.
     pub(super) lag: Option<i64>,
     pub(super) topics: Vec<String>,
 }
@@ -81,22 +81,24 @@ impl Partition {
 }
 
 impl Topic {
-    /// Records by their offsets; transactions and compaction leave fewer.
+    /// The difference of the offsets. With transactions or compaction there are fewer records.
     pub(super) fn records(&self) -> Option<i64> {
         self.partitions.iter().map(|p| Some(p.end? - p.start?)).sum()
     }
 }
 
-/// A client for the broker; an error at once if nothing listens there.
+/// Creates an admin client. Fails immediately if no bootstrap server accepts a connection.
 pub fn admin(bootstrap_server: &str, command_config: Option<&Path>) -> anyhow::Result<Admin> {
     let mut properties = vec![("default.api.timeout.ms".to_owned(), CALL_MAX_MS.to_owned())];
     if let Some(file) = command_config {
-        let given = load_properties(&file.to_string_lossy());
-        properties.extend(given.map_err(|why| anyhow::anyhow!("cannot read {}: {}", file.display(), why.text()))?);
+        let loaded = load_properties(&file.to_string_lossy());
+        properties.extend(
+            loaded.map_err(|exception| anyhow::anyhow!("cannot read {}: {}", file.display(), exception.text()))?,
+        );
     }
     properties.push(("bootstrap.servers".to_owned(), bootstrap_server.to_owned()));
     let config = ClientConfig::from_properties(properties).context("--bootstrap-server")?;
-    if !config.bootstrap.iter().any(listens) {
+    if !config.bootstrap.iter().any(accepts_connections) {
         bail!(
             "no server answers on {bootstrap_server}; start one with `andiron serve`, or name another with --bootstrap-server"
         );
@@ -104,7 +106,7 @@ pub fn admin(bootstrap_server: &str, command_config: Option<&Path>) -> anyhow::R
     Ok(Client::new(config).admin())
 }
 
-fn listens(address: &andiron_client::Address) -> bool {
+fn accepts_connections(address: &andiron_client::Address) -> bool {
     let mut found = (address.host.as_str(), address.port).to_socket_addrs().ok().into_iter().flatten();
     found.any(|address| TcpStream::connect_timeout(&address, CONNECT_MAX).is_ok())
 }
@@ -128,7 +130,7 @@ impl Kafka {
         )?;
         let (mut reachable, mut unreachable) = (Vec::new(), Vec::new());
         for (broker, _) in &cluster.brokers {
-            let is_reachable = cluster.brokers.len() == 1 || listens(&broker.address);
+            let is_reachable = cluster.brokers.len() == 1 || accepts_connections(&broker.address);
             if is_reachable { reachable.push(broker.id) } else { unreachable.push(broker.id) }
         }
         let quorum = tokio::time::timeout(QUORUM_WAIT_MAX, admin.describe_quorum()).await.ok().and_then(Result::ok);
@@ -162,18 +164,19 @@ async fn dirs(admin: &Admin, brokers: &[i32]) -> Result<(Vec<Dir>, HashMap<Strin
 }
 
 async fn topics(admin: &Admin, sizes: &HashMap<String, i64>, unreachable: &[i32]) -> anyhow::Result<Vec<Topic>> {
-    let is_led = |partition: &PartitionDescription| partition.leader.is_some_and(|id| !unreachable.contains(&id));
+    let has_leader = |partition: &PartitionDescription| partition.leader.is_some_and(|id| !unreachable.contains(&id));
     let names: Vec<String> = admin.list_topics().await?.into_iter().map(|topic| topic.name).collect();
-    let described = admin.describe_topics(&names, PARTITIONS_PER_ANSWER).await?;
-    // One that was deleted meanwhile is left out.
+    let described = admin.describe_topics(&names, PARTITIONS_PER_RESPONSE).await?;
+    // Skip topics that were deleted since the listing.
     let described: Vec<_> = described.into_iter().filter_map(|(_, topic)| topic.ok()).collect();
-    let led = described.iter().flat_map(|topic| {
-        let led = topic.partitions.iter().filter(|partition| is_led(partition));
-        led.map(|partition| TopicPartition::new(topic.name.as_str(), partition.partition))
+    let online = described.iter().flat_map(|topic| {
+        let online = topic.partitions.iter().filter(|partition| has_leader(partition));
+        online.map(|partition| TopicPartition::new(topic.name.as_str(), partition.partition))
     });
-    let led: Vec<TopicPartition> = led.collect();
-    let starts = known_offsets(admin, &led, OffsetSpec::Earliest).await;
-    let ends = known_offsets(admin, &led, OffsetSpec::Latest).await;
+    let online: Vec<TopicPartition> = online.collect();
+    let starts = known_offsets(admin, &online, OffsetSpec::Earliest).await;
+    let ends = known_offsets(admin, &online, OffsetSpec::Latest).await;
+
     let topic = |topic: andiron_client::admin::TopicDescription| {
         let partition = |described: &PartitionDescription| {
             let number = described.partition;
@@ -182,7 +185,7 @@ async fn topics(admin: &Admin, sizes: &HashMap<String, i64>, unreachable: &[i32]
                 number,
                 start: starts.get(&at).copied(),
                 end: ends.get(&at).copied(),
-                leader: described.leader.filter(|_| is_led(described)),
+                leader: described.leader.filter(|_| has_leader(described)),
                 replicas: described.replicas.clone(),
                 isr: described.isr.clone(),
             }
@@ -199,18 +202,18 @@ async fn topics(admin: &Admin, sizes: &HashMap<String, i64>, unreachable: &[i32]
     Ok(topics)
 }
 
-async fn known_offsets(admin: &Admin, of: &[TopicPartition], at: OffsetSpec) -> HashMap<TopicPartition, i64> {
-    if of.is_empty() {
+async fn known_offsets(admin: &Admin, partitions: &[TopicPartition], spec: OffsetSpec) -> HashMap<TopicPartition, i64> {
+    if partitions.is_empty() {
         return HashMap::new();
     }
-    let listed = get_offsets::list(admin, of, at).await;
+    let listed = get_offsets::list(admin, partitions, spec).await;
     listed.into_iter().filter_map(|(partition, offset)| Some((partition, offset.ok()??))).collect()
 }
 
 async fn groups(admin: &Admin, topics: &[Topic]) -> anyhow::Result<Vec<Group>> {
-    let end = |at: &TopicPartition| {
-        let topic = topics.iter().find(|topic| *topic.name == *at.topic)?;
-        topic.partitions.iter().find(|partition| partition.number == at.partition)?.end
+    let end = |key: &TopicPartition| {
+        let topic = topics.iter().find(|topic| *topic.name == *key.topic)?;
+        topic.partitions.iter().find(|partition| partition.number == key.partition)?.end
     };
     let mut groups = Vec::new();
     for group in admin.list_groups(&[], &[]).await? {
@@ -219,12 +222,12 @@ async fn groups(admin: &Admin, topics: &[Topic]) -> anyhow::Result<Vec<Group>> {
         }
         // A group that is deleted meanwhile has no offsets.
         let committed = admin.group_offsets(&group.group).await?.unwrap_or_default();
-        let behind: Vec<i64> = committed.iter().filter_map(|(at, offset)| Some(end(at)? - offset.offset)).collect();
-        let topics: BTreeSet<String> = committed.keys().map(|at| at.topic.to_string()).collect();
+        let lags: Vec<i64> = committed.iter().filter_map(|(key, offset)| Some(end(key)? - offset.offset)).collect();
+        let topics: BTreeSet<String> = committed.keys().map(|key| key.topic.to_string()).collect();
         groups.push(Group {
             name: group.group,
             state: group.state,
-            lag: (!behind.is_empty()).then(|| behind.iter().sum()),
+            lag: (!lags.is_empty()).then(|| lags.iter().sum()),
             topics: topics.into_iter().collect(),
         });
     }

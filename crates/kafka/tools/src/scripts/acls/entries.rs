@@ -1,5 +1,5 @@
-//! What the options of `kafka-acls` mean: resources, entries, and what the roles of producers and consumers need. Numbers
-//! are Kafka's (`ResourceType`, `PatternType`, `AclOperation`, `AclPermissionType`), names those of its enumerations.
+//! Turns the options of `kafka-acls` into resources and entries, including those of `--producer` and `--consumer`.
+//! Codes and names are those of Kafka's `ResourceType`, `PatternType`, `AclOperation` and `AclPermissionType`.
 
 use std::fmt;
 
@@ -77,7 +77,7 @@ pub(super) fn permission_name(permission: i8) -> &'static str {
     name(PERMISSIONS, permission)
 }
 
-/// What is guarded: one thing by its name, or all whose names a pattern fits.
+/// `ResourcePattern`: one resource by name, or all that match a pattern.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Resource {
     pub(super) kind: i8,
@@ -92,7 +92,7 @@ impl fmt::Display for Resource {
     }
 }
 
-/// Who may do what, or may not.
+/// `AccessControlEntry`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) principal: String,
@@ -109,87 +109,93 @@ impl fmt::Display for Entry {
     }
 }
 
-/// Resources with the entries that are meant; of each resource one, of each entry too.
+/// Entries by resource, without duplicate resources or entries.
 pub(super) type AclsByResource = Vec<(Resource, Vec<Entry>)>;
 
-/// Puts entries to those of their resource.
-pub(super) fn put(wanted: &mut AclsByResource, resource: Resource, entries: impl IntoIterator<Item = Entry>) {
-    let at = wanted.iter().position(|(known, _)| *known == resource).unwrap_or_else(|| {
-        wanted.push((resource, Vec::new()));
-        wanted.len() - 1
+/// Adds entries to a resource.
+pub(super) fn add_entries(
+    requested: &mut AclsByResource,
+    resource: Resource,
+    entries: impl IntoIterator<Item = Entry>,
+) {
+    let at = requested.iter().position(|(known, _)| *known == resource).unwrap_or_else(|| {
+        requested.push((resource, Vec::new()));
+        requested.len() - 1
     });
     for entry in entries {
-        if !wanted[at].1.contains(&entry) {
-            wanted[at].1.push(entry);
+        if !requested[at].1.contains(&entry) {
+            requested[at].1.push(entry);
         }
     }
 }
 
 /// Returns the entries for `--add`, which needs a concrete pattern type and at least one principal.
-pub(super) fn to_add(given: &ParsedArgs) -> Result<AclsByResource, ToolExit> {
-    let pattern = pattern(given)?;
+pub(super) fn to_add(opts: &ParsedArgs) -> Result<AclsByResource, ToolExit> {
+    let pattern = pattern(opts)?;
     if pattern != LITERAL && pattern != PREFIXED {
         let name = pattern_name(pattern);
-        let complaint = format!("A '--resource-pattern-type' value of '{name}' is not valid when adding acls.");
-        return Err(ToolExit::Usage(complaint));
+        let message = format!("A '--resource-pattern-type' value of '{name}' is not valid when adding acls.");
+        return Err(ToolExit::Usage(message));
     }
-    let wanted = wanted(given)?;
-    if wanted.iter().any(|(_, entries)| entries.is_empty()) {
-        let complaint = "You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.";
-        return Err(ToolExit::Usage(complaint.to_owned()));
+    let requested = requested(opts)?;
+    if requested.iter().any(|(_, entries)| entries.is_empty()) {
+        let message = "You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.";
+        return Err(ToolExit::Usage(message.to_owned()));
     }
-    Ok(wanted)
+    Ok(requested)
 }
 
-/// What is meant by the resources, principals, hosts, operations and roles of a command line.
-pub(super) fn wanted(given: &ParsedArgs) -> Result<AclsByResource, ToolExit> {
-    let mut wanted = AclsByResource::new();
+/// The ACLs that the resources, principals, hosts, operations and roles of a command line describe.
+pub(super) fn requested(opts: &ParsedArgs) -> Result<AclsByResource, ToolExit> {
+    let mut requested = AclsByResource::new();
     let mut role = |parts: &[(i8, &[i8])]| -> Result<(), ToolExit> {
-        let resources = resources(given, true)?;
+        let resources = required_resources(opts)?;
         for (kind, operations) in parts {
-            let entries = entries(given, operations)?;
+            let entries = entries(opts, operations)?;
             for resource in resources.iter().filter(|resource| resource.kind == *kind) {
-                put(&mut wanted, resource.clone(), entries.clone());
+                add_entries(&mut requested, resource.clone(), entries.clone());
             }
         }
         Ok(())
     };
-    if given.has("producer") {
+
+    if opts.has("producer") {
         role(&[(TOPIC, &[WRITE, DESCRIBE, CREATE]), (TRANSACTIONAL_ID, &[WRITE, DESCRIBE])])?;
-        if given.has("idempotent") {
-            put(&mut wanted, cluster(), entries(given, &[IDEMPOTENT_WRITE])?);
+        if opts.has("idempotent") {
+            add_entries(&mut requested, cluster(), entries(opts, &[IDEMPOTENT_WRITE])?);
         }
-        if given.has("consumer") {
-            let of_consumer = self::consumer(given)?;
-            of_consumer.into_iter().for_each(|(resource, entries)| put(&mut wanted, resource, entries));
+        if opts.has("consumer") {
+            let consumer_acls = self::consumer(opts)?;
+            consumer_acls.into_iter().for_each(|(resource, entries)| add_entries(&mut requested, resource, entries));
         }
-    } else if given.has("consumer") {
-        wanted = consumer(given)?;
+    } else if opts.has("consumer") {
+        requested = consumer(opts)?;
     } else {
-        let entries = entries(given, &operations(given))?;
-        for resource in resources(given, true)? {
-            put(&mut wanted, resource, entries.clone());
+        let entries = entries(opts, &operations(opts))?;
+        for resource in required_resources(opts)? {
+            add_entries(&mut requested, resource, entries.clone());
         }
     }
-    check(&wanted)?;
-    Ok(wanted)
+
+    check(&requested)?;
+    Ok(requested)
 }
 
-fn consumer(given: &ParsedArgs) -> Result<AclsByResource, ToolExit> {
-    let mut wanted = AclsByResource::new();
-    for resource in resources(given, true)? {
+fn consumer(opts: &ParsedArgs) -> Result<AclsByResource, ToolExit> {
+    let mut requested = AclsByResource::new();
+    for resource in required_resources(opts)? {
         match resource.kind {
-            TOPIC => put(&mut wanted, resource, entries(given, &[READ, DESCRIBE])?),
-            GROUP => put(&mut wanted, resource, entries(given, &[READ])?),
+            TOPIC => add_entries(&mut requested, resource, entries(opts, &[READ, DESCRIBE])?),
+            GROUP => add_entries(&mut requested, resource, entries(opts, &[READ])?),
             _ => {}
         }
     }
-    Ok(wanted)
+    Ok(requested)
 }
 
-/// Whether what can be done to the resources is what is meant.
-fn check(wanted: &AclsByResource) -> Result<(), ToolExit> {
-    for (resource, entries) in wanted {
+/// Checks that each resource type supports the operations of its entries.
+fn check(requested: &AclsByResource) -> Result<(), ToolExit> {
+    for (resource, entries) in requested {
         let supported = supported(resource.kind);
         if entries.iter().any(|entry| !supported.contains(&entry.operation)) {
             let supported: Vec<&str> = supported.iter().map(|operation| operation_name(*operation)).collect();
@@ -212,24 +218,25 @@ fn supported(kind: i8) -> &'static [i8] {
     }
 }
 
-/// The operations by the names in which Kafka writes them, in any case: `DescribeConfigs`, not `DESCRIBE_CONFIGS`.
-fn operations(given: &ParsedArgs) -> Vec<i8> {
+/// Parses the operations. Their names are case-insensitive and have no underscore: `DescribeConfigs`, not
+/// `DESCRIBE_CONFIGS`.
+fn operations(opts: &ParsedArgs) -> Vec<i8> {
     let number = |text: &String| {
         let text = text.trim().to_uppercase();
         let found = OPERATIONS.iter().position(|name| name.replace('_', "") == text);
         found.and_then(|number| i8::try_from(number).ok()).unwrap_or_default()
     };
-    let operations: Vec<i8> = given.all("operation").iter().map(number).collect();
+    let operations: Vec<i8> = opts.all("operation").iter().map(number).collect();
     if operations.is_empty() { vec![ALL] } else { operations }
 }
 
-fn entries(given: &ParsedArgs, operations: &[i8]) -> Result<Vec<Entry>, JavaException> {
+fn entries(opts: &ParsedArgs, operations: &[i8]) -> Result<Vec<Entry>, JavaException> {
     let sides = [("allow-principal", "allow-host", ALLOW), ("deny-principal", "deny-host", DENY)];
     let mut entries = Vec::new();
     let named: Vec<Vec<String>> =
-        sides.iter().map(|(who, _, _)| principals(given, who)).collect::<Result<_, JavaException>>()?;
-    for ((_, from, permission), principals) in sides.into_iter().zip(named) {
-        let hosts: Vec<String> = match given.all(from) {
+        sides.iter().map(|(option, _, _)| principals(opts, option)).collect::<Result<_, JavaException>>()?;
+    for ((_, host_option, permission), principals) in sides.into_iter().zip(named) {
+        let hosts: Vec<String> = match opts.all(host_option) {
             [] => vec!["*".to_owned()],
             hosts => hosts.iter().map(|host| host.trim().to_owned()).collect(),
         };
@@ -237,7 +244,7 @@ fn entries(given: &ParsedArgs, operations: &[i8]) -> Result<Vec<Entry>, JavaExce
             for host in &hosts {
                 for operation in operations.iter().copied() {
                     if operation == ANY {
-                        return Err(JavaException::illegal("operation must not be ANY"));
+                        return Err(JavaException::illegal_argument("operation must not be ANY"));
                     }
                     entries.push(Entry { principal: principal.clone(), host: host.clone(), operation, permission });
                 }
@@ -247,14 +254,14 @@ fn entries(given: &ParsedArgs, operations: &[i8]) -> Result<Vec<Entry>, JavaExce
     Ok(entries)
 }
 
-/// The principals that an option names, each `type:name`.
-pub(super) fn principals(given: &ParsedArgs, option: &str) -> Result<Vec<String>, JavaException> {
+/// The principals of an option, each `type:name`.
+pub(super) fn principals(opts: &ParsedArgs, option: &str) -> Result<Vec<String>, JavaException> {
     let mut principals = Vec::new();
-    for text in given.all(option) {
+    for text in opts.all(option) {
         let text = text.trim();
         if !text.contains(':') {
-            let complaint = format!("expected a string in format principalType:principalName but got {text}");
-            return Err(JavaException::illegal(complaint));
+            let message = format!("expected a string in format principalType:principalName but got {text}");
+            return Err(JavaException::illegal_argument(message));
         }
         if !principals.iter().any(|known| known == text) {
             principals.push(text.to_owned());
@@ -263,19 +270,19 @@ pub(super) fn principals(given: &ParsedArgs, option: &str) -> Result<Vec<String>
     Ok(principals)
 }
 
-fn pattern(given: &ParsedArgs) -> Result<i8, JavaException> {
-    let Some(text) = given.one("resource-pattern-type")? else { return Ok(LITERAL) };
+fn pattern(opts: &ParsedArgs) -> Result<i8, JavaException> {
+    let Some(text) = opts.one("resource-pattern-type")? else { return Ok(LITERAL) };
     let number = PATTERNS.iter().position(|name| name.eq_ignore_ascii_case(text));
     match number.and_then(|number| i8::try_from(number).ok()) {
         Some(number) if number > 0 => Ok(number),
         found => {
-            let why = if found.is_some() {
+            let reason = if found.is_some() {
                 format!("Unknown resource-pattern-type: {text}")
             } else {
                 format!("Value [{text}] is not one of [{}]", PATTERNS[1..].join("|"))
             };
             Err(JavaException {
-                cause: Some(Box::new(JavaException::new("joptsimple.ValueConversionException", why))),
+                cause: Some(Box::new(JavaException::new("joptsimple.ValueConversionException", reason))),
                 ..JavaException::new(
                     "joptsimple.OptionArgumentConversionException",
                     format!("Cannot parse argument '{text}' of option resource-pattern-type"),
@@ -289,13 +296,23 @@ fn cluster() -> Resource {
     Resource { kind: CLUSTER, name: "kafka-cluster".to_owned(), pattern: LITERAL }
 }
 
-/// The resources that are named; if there must be one, at least one.
-pub(super) fn resources(given: &ParsedArgs, needed: bool) -> Result<Vec<Resource>, ToolExit> {
-    let pattern = pattern(given)?;
+fn required_resources(opts: &ParsedArgs) -> Result<Vec<Resource>, ToolExit> {
+    let resources = resources(opts)?;
+    if resources.is_empty() {
+        return Err(ToolExit::Usage(
+            "You must provide at least one resource: --topic <topic> or --cluster or --group <group> or --delegation-token <Delegation Token ID>".to_owned(),
+        ));
+    }
+    Ok(resources)
+}
+
+/// The resources that the options name.
+pub(super) fn resources(opts: &ParsedArgs) -> Result<Vec<Resource>, ToolExit> {
+    let pattern = pattern(opts)?;
     let mut resources = Vec::new();
     let mut named = |option: &str, kind: i8| {
-        for text in given.all(option) {
-            // Of transactional ids blanks are a part.
+        for text in opts.all(option) {
+            // Whitespace is significant in a transactional id.
             let name = if kind == TRANSACTIONAL_ID { text.as_str() } else { text.trim() };
             let resource = Resource { kind, name: name.to_owned(), pattern };
             if !resources.contains(&resource) {
@@ -308,14 +325,9 @@ pub(super) fn resources(given: &ParsedArgs, needed: bool) -> Result<Vec<Resource
     named("transactional-id", TRANSACTIONAL_ID);
     named("delegation-token", DELEGATION_TOKEN);
     named("user-principal", USER);
-    // The cluster has one name, which is no beginning of others.
-    if pattern == LITERAL && given.any(&["cluster", "idempotent"]) {
+    // The cluster resource has a fixed name, so only a literal pattern applies.
+    if pattern == LITERAL && opts.any(&["cluster", "idempotent"]) {
         resources.push(cluster());
-    }
-    if resources.is_empty() && needed {
-        return Err(ToolExit::Usage(
-            "You must provide at least one resource: --topic <topic> or --cluster or --group <group> or --delegation-token <Delegation Token ID>".to_owned(),
-        ));
     }
     Ok(resources)
 }
@@ -324,10 +336,10 @@ pub(super) fn resources(given: &ParsedArgs, needed: bool) -> Result<Vec<Resource
 mod tests {
     use super::*;
 
-    fn of(line: &str) -> Result<Vec<String>, String> {
+    fn acls(line: &str) -> Result<Vec<String>, String> {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-        let given = super::super::SPEC.parse(&words).unwrap();
-        let told = |(resource, entries): (Resource, Vec<Entry>)| {
+        let opts = super::super::SPEC.parse(&words).unwrap();
+        let describe = |(resource, entries): (Resource, Vec<Entry>)| {
             let entries = entries.into_iter().map(move |entry| {
                 let (kind, operation) = (kind_name(resource.kind), operation_name(entry.operation));
                 let permission = permission_name(entry.permission);
@@ -335,20 +347,21 @@ mod tests {
             });
             entries.collect::<Vec<String>>()
         };
-        match to_add(&given) {
-            Ok(wanted) => Ok(wanted.into_iter().flat_map(told).collect()),
-            Err(ToolExit::Usage(sentence)) => Err(sentence),
-            Err(ToolExit::Exception(thrown)) => Err(thrown.text().to_owned()),
+        match to_add(&opts) {
+            Ok(requested) => Ok(requested.into_iter().flat_map(describe).collect()),
+            Err(ToolExit::Usage(message)) => Err(message),
+            Err(ToolExit::Exception(exception)) => Err(exception.text().to_owned()),
             Err(ToolExit::Exit(code)) => Err(code.to_string()),
         }
     }
 
     #[test]
     fn every_principal_host_and_operation_has_an_entry() {
-        let all =
-            of("--topic t --allow-principal User:a --deny-principal User:b --deny-host h --operation describeconfigs");
+        let all = acls(
+            "--topic t --allow-principal User:a --deny-principal User:b --deny-host h --operation describeconfigs",
+        );
         assert_eq!(all.unwrap(), ["TOPIC t ALLOW User:a DESCRIBE_CONFIGS *", "TOPIC t DENY User:b DESCRIBE_CONFIGS h"]);
-        let all = of("--cluster --group g --allow-principal User:a --allow-host h --allow-host i");
+        let all = acls("--cluster --group g --allow-principal User:a --allow-host h --allow-host i");
         assert_eq!(
             all.unwrap(),
             [
@@ -361,8 +374,8 @@ mod tests {
     }
 
     #[test]
-    fn roles_have_what_they_need() {
-        let all = of("--producer --consumer --idempotent --topic t --group g --allow-principal User:a").unwrap();
+    fn producer_and_consumer_get_their_operations() {
+        let all = acls("--producer --consumer --idempotent --topic t --group g --allow-principal User:a").unwrap();
         let all: Vec<String> = all.iter().map(|line| line.replace(" ALLOW User:a", "").replace(" *", "")).collect();
         assert_eq!(
             all,
@@ -378,14 +391,14 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_is_refused() {
-        let no = |line: &str| of(line).unwrap_err();
-        assert!(no("--topic t").starts_with("You must specify one of: --allow-principal, --deny-principal"));
-        assert!(no("--allow-principal User:a").starts_with("You must provide at least one resource"));
-        assert!(no("--topic t --allow-principal a").ends_with("principalType:principalName but got a"));
-        assert!(no("--topic t --resource-pattern-type any").contains("'ANY' is not valid when adding"));
+    fn invalid_options_are_refused() {
+        let error = |line: &str| acls(line).unwrap_err();
+        assert!(error("--topic t").starts_with("You must specify one of: --allow-principal, --deny-principal"));
+        assert!(error("--allow-principal User:a").starts_with("You must provide at least one resource"));
+        assert!(error("--topic t --allow-principal a").ends_with("principalType:principalName but got a"));
+        assert!(error("--topic t --resource-pattern-type any").contains("'ANY' is not valid when adding"));
         assert_eq!(
-            no("--delegation-token d --allow-principal User:a --operation Read"),
+            error("--delegation-token d --allow-principal User:a --operation Read"),
             "ResourceType DELEGATION_TOKEN only supports operations [ALL, DESCRIBE]"
         );
     }

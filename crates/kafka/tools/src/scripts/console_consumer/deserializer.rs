@@ -1,13 +1,12 @@
-//! Kafka's own deserializers, as what they make of bytes is printed (`org.apache.kafka.common.serialization`).
+//! Kafka's built-in deserializers (`org.apache.kafka.common.serialization`), with their results as text.
 
+use andiron_java::number::double;
 use andiron_protocol::Uuid;
-use andiron_protocol::schema::Json;
 
 use crate::failure::JavaException;
 
 const SERIALIZATION: &str = "org.apache.kafka.common.errors.SerializationException";
 
-/// One of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Deserializer {
     Text,
@@ -23,7 +22,6 @@ pub(super) enum Deserializer {
 }
 
 impl Deserializer {
-    /// The one of this class.
     pub(super) fn of_class(class: &str) -> Option<Deserializer> {
         Some(match class.strip_prefix("org.apache.kafka.common.serialization.")?.strip_suffix("Deserializer")? {
             "String" => Deserializer::Text,
@@ -40,9 +38,9 @@ impl Deserializer {
         })
     }
 
-    /// What is printed of these bytes.
+    /// Deserializes the bytes, and returns the result's `toString`.
     pub(super) fn show(self, bytes: &[u8]) -> Result<String, JavaException> {
-        let sized = |name: &str, size: usize| {
+        let wrong_size = |name: &str, size: usize| {
             let text = match self {
                 Deserializer::Boolean => "Size of data received by BooleanDeserializer is not 1".to_owned(),
                 _ => format!("Size of data received by {name}Deserializer is not {size}"),
@@ -51,15 +49,17 @@ impl Deserializer {
         };
         Ok(match self {
             Deserializer::Text => String::from_utf8_lossy(bytes).into_owned(),
-            Deserializer::Short => i16::from_be_bytes(fixed(bytes).ok_or_else(|| sized("Short", 2))?).to_string(),
-            Deserializer::Integer => i32::from_be_bytes(fixed(bytes).ok_or_else(|| sized("Integer", 4))?).to_string(),
-            Deserializer::Long => i64::from_be_bytes(fixed(bytes).ok_or_else(|| sized("Long", 8))?).to_string(),
-            Deserializer::Float => {
-                let value = f32::from_be_bytes(fixed(bytes).ok_or_else(|| sized("Float", 4))?);
-                // Through its shortest text, so that the digits stay those of 32 bits.
-                java(value.to_string().parse().unwrap_or(f64::NAN))
+            Deserializer::Short => i16::from_be_bytes(fixed(bytes).ok_or_else(|| wrong_size("Short", 2))?).to_string(),
+            Deserializer::Integer => {
+                i32::from_be_bytes(fixed(bytes).ok_or_else(|| wrong_size("Integer", 4))?).to_string()
             }
-            Deserializer::Double => java(f64::from_be_bytes(fixed(bytes).ok_or_else(|| sized("Double", 8))?)),
+            Deserializer::Long => i64::from_be_bytes(fixed(bytes).ok_or_else(|| wrong_size("Long", 8))?).to_string(),
+            Deserializer::Float => {
+                let value = f32::from_be_bytes(fixed(bytes).ok_or_else(|| wrong_size("Float", 4))?);
+                // Convert through the shortest text, to keep the digits of a 32-bit float.
+                double(value.to_string().parse().unwrap_or(f64::NAN))
+            }
+            Deserializer::Double => double(f64::from_be_bytes(fixed(bytes).ok_or_else(|| wrong_size("Double", 8))?)),
             Deserializer::Boolean => match bytes {
                 [0] => "false".to_owned(),
                 [1] => "true".to_owned(),
@@ -69,7 +69,7 @@ impl Deserializer {
                         format!("Unexpected byte received by BooleanDeserializer: {}", *other as i8),
                     ));
                 }
-                _ => return Err(sized("Boolean", 1)),
+                _ => return Err(wrong_size("Boolean", 1)),
             },
             Deserializer::Uuid => match std::str::from_utf8(bytes).ok().and_then(|text| Uuid::parse_str(text).ok()) {
                 Some(id) => id.to_string(),
@@ -78,7 +78,7 @@ impl Deserializer {
             Deserializer::Bytes => printable(bytes),
             Deserializer::Void => {
                 let text = "Data should be null for a VoidDeserializer.";
-                return Err(JavaException::illegal(text));
+                return Err(JavaException::illegal_argument(text));
             }
         })
     }
@@ -88,11 +88,7 @@ fn fixed<const N: usize>(bytes: &[u8]) -> Option<[u8; N]> {
     bytes.try_into().ok()
 }
 
-fn java(value: f64) -> String {
-    Json::Real(value).to_string().trim_matches('"').to_owned()
-}
-
-/// `Bytes.toString`: printable ASCII as it is, everything else as `\xFF`.
+/// `Bytes.toString`: printable ASCII is kept, and other bytes are written as `\xFF`.
 fn printable(bytes: &[u8]) -> String {
     let mut out = String::new();
     for byte in bytes {
@@ -109,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_shown_as_their_class_has_it() {
+    fn each_class_prints_as_in_kafka() {
         let table: [(&str, &[u8], Result<&str, &str>); 10] = [
             ("String", b"a\xff", Ok("a\u{fffd}")),
             ("Long", &[0, 0, 0, 0, 0, 0, 1, 0], Ok("256")),
@@ -125,7 +121,7 @@ mod tests {
         for (class, bytes, shown) in table {
             let class = format!("org.apache.kafka.common.serialization.{class}Deserializer");
             let found = Deserializer::of_class(&class).map(|it| it.show(bytes));
-            let found = found.map(|result| result.map_err(|thrown| thrown.text().to_owned()));
+            let found = found.map(|result| result.map_err(|exception| exception.text().to_owned()));
             assert_eq!(found, Some(shown.map(str::to_owned).map_err(str::to_owned)), "{class}");
         }
         assert_eq!(Deserializer::of_class("no.Such"), None);

@@ -1,5 +1,5 @@
-//! How `kafka-console-consumer` prints a record: by default columns of text, for the topics of the coordinators JSON
-//! (`org.apache.kafka.tools.consumer.DefaultMessageFormatter` and its siblings).
+//! The formatters of `kafka-console-consumer`: text columns by default, and JSON for the coordinators' topics
+//! (`org.apache.kafka.tools.consumer.DefaultMessageFormatter` and the others in that package).
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -17,22 +17,19 @@ use crate::print::log_error;
 
 const LOGGER: &str = "org.apache.kafka.tools.consumer.DefaultMessageFormatter";
 
-/// One of them, set up.
 #[derive(Debug)]
 pub(super) enum Formatter {
-    /// Columns.
     Columns(Box<Columns>),
-    /// Nothing.
     Nothing,
-    /// JSON of a coordinator's records of these types; all if there are none.
-    Coordinator(Read, &'static [i16]),
+    /// Prints a coordinator's records of these key types as JSON; an empty list means all types.
+    Coordinator(Decode, &'static [i16]),
 }
 
-/// Reads a coordinator's record: its key and its value.
-type Read = fn(&[u8], Option<&[u8]>) -> Result<PrintedRecord, PrintError>;
+/// Decodes the key and value of a coordinator's record.
+type Decode = fn(&[u8], Option<&[u8]>) -> Result<PrintedRecord, PrintError>;
 
 impl Formatter {
-    /// The one of this class; the name of a class that is not there is the error.
+    /// Fails with the class name if the class is unknown.
     pub(super) fn new(class: &str, properties: &BTreeMap<String, String>) -> Result<Formatter, String> {
         Ok(match class.strip_prefix("org.apache.kafka.tools.consumer.").unwrap_or_default() {
             "DefaultMessageFormatter" | "LoggingMessageFormatter" => {
@@ -47,18 +44,17 @@ impl Formatter {
         })
     }
 
-    /// Prints a record.
-    pub(super) fn write(&self, row: &ConsumerRecord, out: &mut dyn Write) -> Result<(), JavaException> {
+    pub(super) fn write(&self, record: &ConsumerRecord, out: &mut dyn Write) -> Result<(), JavaException> {
         match self {
             Formatter::Nothing => Ok(()),
-            Formatter::Columns(columns) => columns.write(row, out),
-            Formatter::Coordinator(read, types) => {
-                let Some(key) = &row.key else { return Ok(()) };
-                let printed = match read(key, row.value.as_deref()) {
+            Formatter::Columns(columns) => columns.write(record, out),
+            Formatter::Coordinator(decode, types) => {
+                let Some(key) = &record.key else { return Ok(()) };
+                let printed = match decode(key, record.value.as_deref()) {
                     Ok(printed) => printed,
                     Err(PrintError::UnknownType(_)) => return Ok(()),
                     Err(error) => {
-                        let text = format!("Could not read record at offset {} due to: {error}", row.offset);
+                        let text = format!("Could not read record at offset {} due to: {error}", record.offset);
                         return Err(JavaException::new("java.lang.RuntimeException", text));
                     }
                 };
@@ -77,7 +73,7 @@ impl Formatter {
     }
 }
 
-/// Whether what was written could be written is asked after each record.
+/// Ignores a write error. The caller detects it when it flushes.
 fn ignored(_: io::Result<()>) {}
 
 /// Writes one column.
@@ -107,7 +103,7 @@ pub(super) struct Columns {
 
 impl Columns {
     fn new(properties: &BTreeMap<String, String>) -> Columns {
-        let is = |name: &str, default: bool| {
+        let flag = |name: &str, default: bool| {
             properties.get(name).map_or(default, |value| value.trim().eq_ignore_ascii_case("true"))
         };
         let text = |name: &str, default: &str| properties.get(name).map_or(default, String::as_str).to_owned();
@@ -120,14 +116,14 @@ impl Columns {
             found
         };
         Columns {
-            timestamp: is("print.timestamp", false),
-            partition: is("print.partition", false),
-            offset: is("print.offset", false),
-            delivery: is("print.delivery", false),
-            epoch: is("print.epoch", false),
-            headers: is("print.headers", false),
-            key: is("print.key", false),
-            value: is("print.value", true),
+            timestamp: flag("print.timestamp", false),
+            partition: flag("print.partition", false),
+            offset: flag("print.offset", false),
+            delivery: flag("print.delivery", false),
+            epoch: flag("print.epoch", false),
+            headers: flag("print.headers", false),
+            key: flag("print.key", false),
+            value: flag("print.value", true),
             key_separator: text("key.separator", "\t"),
             line_separator: text("line.separator", "\n"),
             headers_separator: text("headers.separator", ","),
@@ -139,49 +135,51 @@ impl Columns {
         }
     }
 
-    fn write(&self, row: &ConsumerRecord, out: &mut dyn Write) -> Result<(), JavaException> {
-        // First, so that a record that is skipped leaves no half of a line.
-        let key = self.decoded(row, Part::Key, self.key && self.key_deserializer.is_none())?;
-        let value = self.decoded(row, Part::Value, self.value && self.value_deserializer.is_none())?;
+    fn write(&self, record: &ConsumerRecord, out: &mut dyn Write) -> Result<(), JavaException> {
+        // Decode first, so that a skipped record leaves no partial line.
+        let key = self.decoded(record, Part::Key, self.key && self.key_deserializer.is_none())?;
+        let value = self.decoded(record, Part::Value, self.value && self.value_deserializer.is_none())?;
         let columns: [(bool, Column<'_>); 8] = [
             (self.timestamp, &|out| {
-                let kind = if row.log_append_time { "LogAppendTime" } else { "CreateTime" };
-                put(out, format!("{kind}:{}", row.timestamp).as_bytes())
+                let kind = if record.log_append_time { "LogAppendTime" } else { "CreateTime" };
+                put(out, format!("{kind}:{}", record.timestamp).as_bytes())
             }),
-            (self.partition, &|out| put(out, format!("Partition:{}", row.partition.partition).as_bytes())),
-            (self.offset, &|out| put(out, format!("Offset:{}", row.offset).as_bytes())),
-            // The original hands neither on to its formatter.
+            (self.partition, &|out| put(out, format!("Partition:{}", record.partition.partition).as_bytes())),
+            (self.offset, &|out| put(out, format!("Offset:{}", record.offset).as_bytes())),
+            // Kafka's tool passes neither value to its formatter.
             (self.delivery, &|out| put(out, b"Delivery:NOT_PRESENT")),
             (self.epoch, &|out| put(out, b"Epoch:NOT_PRESENT")),
-            (self.headers, &|out| self.write_headers(row, out)),
-            (self.key, &|out| self.write_bytes(key.as_ref().or(row.key.as_ref()), self.key_deserializer, out)),
-            (self.value, &|out| self.write_bytes(value.as_ref().or(row.value.as_ref()), self.value_deserializer, out)),
+            (self.headers, &|out| self.write_headers(record, out)),
+            (self.key, &|out| self.write_bytes(key.as_ref().or(record.key.as_ref()), self.key_deserializer, out)),
+            (self.value, &|out| {
+                self.write_bytes(value.as_ref().or(record.value.as_ref()), self.value_deserializer, out)
+            }),
         ];
         for (at, (_, column)) in columns.iter().enumerate().filter(|(_, (wanted, _))| *wanted) {
             column(out)?;
-            let more = columns.iter().skip(at + 1).any(|(wanted, _)| *wanted);
-            put(out, if more { self.key_separator.as_bytes() } else { self.line_separator.as_bytes() })?;
+            let has_more = columns.iter().skip(at + 1).any(|(wanted, _)| *wanted);
+            put(out, if has_more { self.key_separator.as_bytes() } else { self.line_separator.as_bytes() })?;
         }
         Ok(())
     }
 
-    /// The JSON of a key or value that names a schema of the registry.
-    fn decoded(&self, row: &ConsumerRecord, part: Part, is_needed: bool) -> Result<Option<Bytes>, JavaException> {
-        let data = if part == Part::Key { &row.key } else { &row.value };
+    /// Decodes a key or value that refers to a registered schema to JSON.
+    fn decoded(&self, record: &ConsumerRecord, part: Part, is_needed: bool) -> Result<Option<Bytes>, JavaException> {
+        let data = if part == Part::Key { &record.key } else { &record.value };
         let (Some(registry), Some(data), true) = (&self.registry, data, is_needed) else { return Ok(None) };
-        let headers = row.headers.iter().map(|(name, value)| (name.as_ref(), value.as_deref()));
-        let located = |error: anyhow::Error| {
-            serialization_error(error.context(format!("{} at offset {}", row.partition, row.offset)))
+        let headers = record.headers.iter().map(|(name, value)| (name.as_ref(), value.as_deref()));
+        let with_offset = |error: anyhow::Error| {
+            serialization_error(error.context(format!("{} at offset {}", record.partition, record.offset)))
         };
-        let decoded = registry.decode(Some(&row.partition.topic), part, data, headers).map_err(located)?;
+        let decoded = registry.decode(Some(&record.partition.topic), part, data, headers).map_err(with_offset)?;
         Ok(decoded.map(|decoded| decoded.json.into()))
     }
 
-    fn write_headers(&self, row: &ConsumerRecord, out: &mut dyn Write) -> Result<(), JavaException> {
-        if row.headers.is_empty() {
+    fn write_headers(&self, record: &ConsumerRecord, out: &mut dyn Write) -> Result<(), JavaException> {
+        if record.headers.is_empty() {
             return put(out, b"NO_HEADERS");
         }
-        for (at, (key, value)) in row.headers.iter().enumerate() {
+        for (at, (key, value)) in record.headers.iter().enumerate() {
             if at > 0 {
                 put(out, self.headers_separator.as_bytes())?;
             }

@@ -8,7 +8,7 @@ use crate::failure::JavaException;
 
 const KAFKA: &str = "org.apache.kafka.common.KafkaException";
 
-/// A record as a line said it.
+/// The parts of one input line.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Line {
     pub(super) key: Option<String>,
@@ -16,7 +16,6 @@ pub(super) struct Line {
     pub(super) headers: Vec<(String, Option<String>)>,
 }
 
-/// How lines are cut.
 #[derive(Debug)]
 pub(super) struct LineReader {
     pub(super) parse_key: bool,
@@ -27,14 +26,13 @@ pub(super) struct LineReader {
     headers_key_separator: String,
     ignore_error: bool,
     null_marker: Option<String>,
-    /// Lines so far.
+    /// The number of lines read so far.
     pub(super) number: u64,
 }
 
 impl LineReader {
-    /// `configure`
     pub(super) fn new(properties: &BTreeMap<String, String>) -> Result<LineReader, JavaException> {
-        let is = |name: &str| properties.get(name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+        let flag = |name: &str| properties.get(name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
         let text = |name: &str, default: &str| properties.get(name).map_or(default, String::as_str).to_owned();
         let key_separator = text("key.separator", "\t");
         let headers_delimiter = text("headers.delimiter", "\t");
@@ -60,27 +58,29 @@ impl LineReader {
             (marker == Some(headers_delimiter.as_str()), "null.marker and headers.delimiter may not be equal"),
             (marker == Some(headers_key_separator.as_str()), "null.marker and headers.key.separator may not be equal"),
         ];
-        if let Some((_, sentence)) = clashes.iter().find(|(clash, _)| *clash) {
-            return Err(JavaException::new(KAFKA, *sentence));
+        if let Some((_, message)) = clashes.iter().find(|(clash, _)| *clash) {
+            return Err(JavaException::new(KAFKA, *message));
         }
+
         Ok(LineReader {
-            parse_key: is("parse.key"),
+            parse_key: flag("parse.key"),
             key_separator,
-            parse_headers: is("parse.headers"),
+            parse_headers: flag("parse.headers"),
             headers_delimiter,
             headers_separator: pattern,
             headers_key_separator,
-            ignore_error: is("ignore.error"),
+            ignore_error: flag("ignore.error"),
             null_marker,
             number: 0,
         })
     }
 
-    /// The record of the next line.
+    /// Parses the next line.
     pub(super) fn read(&mut self, line: &str) -> Result<Line, JavaException> {
         self.number += 1;
-        let (headers, rest) = self.cut(self.parse_headers, line, line, &self.headers_delimiter, "headers delimiter")?;
-        let (key, value) = self.cut(self.parse_key, line, rest, &self.key_separator, "key separator")?;
+        let (headers, rest) =
+            self.split_field(self.parse_headers, line, line, &self.headers_delimiter, "headers delimiter")?;
+        let (key, value) = self.split_field(self.parse_key, line, rest, &self.key_separator, "key separator")?;
         let headers = match headers.filter(|headers| !self.is_null(headers)) {
             Some(headers) => self.headers(headers)?,
             None => Vec::new(),
@@ -93,8 +93,8 @@ impl LineReader {
         self.null_marker.as_deref() == Some(text)
     }
 
-    /// What stands in front of the separator, and what behind it.
-    fn cut<'l>(
+    /// Splits `rest` at the first separator, if `enabled`.
+    fn split_field<'l>(
         &self,
         enabled: bool,
         line: &str,
@@ -106,7 +106,7 @@ impl LineReader {
             return Ok((None, rest));
         }
         match rest.split_once(separator) {
-            Some((front, behind)) => Ok((Some(front), behind)),
+            Some((before, after)) => Ok((Some(before), after)),
             None if self.ignore_error => Ok((None, rest)),
             None => Err(JavaException::new(KAFKA, format!("No {name} found on line number {}: '{line}'", self.number))),
         }
@@ -115,7 +115,7 @@ impl LineReader {
     fn headers(&self, text: &str) -> Result<Vec<(String, Option<String>)>, JavaException> {
         let mut pairs =
             self.headers_separator.split(text).map_err(|error| JavaException::new(KAFKA, error.to_string()))?;
-        // As Java's `split`, empty ones at the end are left out, unless there is nothing else.
+        // Like Java's `split`, drop trailing empty strings, but keep the only one.
         while pairs.len() > 1 && pairs.last().is_some_and(|pair| pair.is_empty()) {
             pairs.pop();
         }

@@ -1,4 +1,4 @@
-//! From lines to the bytes of records: UTF-8, or with `--schema-registry` the format of a schema.
+//! Serializes input lines: as UTF-8, or with `--schema-registry` in the format of a schema.
 
 use anyhow::anyhow;
 
@@ -31,7 +31,7 @@ impl Serializer {
         Ok(Serializer { reader, key, value: encoder(Part::Value)? })
     }
 
-    /// The record of the next line. Among lines of JSON, a blank one is no record.
+    /// Serializes the next line. With a schema, blank lines are skipped.
     pub(super) fn record(&mut self, mut line: &str) -> Result<Option<Record>, JavaException> {
         if self.value.is_some() {
             line = line.trim_start_matches('\u{feff}');
@@ -44,11 +44,11 @@ impl Serializer {
             }
         }
         let line = self.reader.read(line)?;
-        let bytes = |text: String, encoder: &Option<RecordEncoder>, what: &str| match encoder {
+        let bytes = |text: String, encoder: &Option<RecordEncoder>, part: &str| match encoder {
             None => Ok(text.into_bytes()),
             Some(encoder) => encoder
                 .encode(&text)
-                .map_err(|reason| serialization_error(anyhow!("the {what} on line {}: {reason}", self.reader.number))),
+                .map_err(|reason| serialization_error(anyhow!("the {part} on line {}: {reason}", self.reader.number))),
         };
         Ok(Some(Record {
             key: line.key.map(|text| bytes(text, &self.key, "key")).transpose()?,

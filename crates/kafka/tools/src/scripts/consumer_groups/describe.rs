@@ -6,48 +6,50 @@ use andiron_client::admin::{GroupDescription, GroupMember};
 use andiron_client::{Admin, OffsetSpec, TopicPartition};
 use serde_json::{Value, json};
 
-use super::{MISSING, chosen, error, partitions};
+use super::{MISSING, error, partitions, selected_groups};
 use crate::args::options::ParsedArgs;
 use crate::failure::{JavaException, ToolExit};
-use crate::print::{Rows, complain, pad, say, write};
+use crate::print::{Rows, pad, print_error, print_line, write};
 
-pub(super) async fn describe(given: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
-    let groups = chosen(given, admin).await?;
+pub(super) async fn describe(opts: &ParsedArgs, admin: &Admin) -> Result<(), ToolExit> {
+    let groups = selected_groups(opts, admin).await?;
     let mut described: BTreeMap<String, GroupDescription> = BTreeMap::new();
     for (group, found) in groups.iter().zip(admin.describe_groups(&groups).await?) {
-        let found = found.map_err(|refusal| JavaException::from(refusal).in_execution())?;
+        let found = found.map_err(JavaException::execution)?;
         if !(found.protocol_type.is_empty() || found.protocol_type == "consumer") {
             let message = format!("GroupId {group} is not a consumer group ({}).", found.protocol_type);
-            return Err(JavaException::illegal(message).in_execution().into());
+            return Err(JavaException::illegal_argument(message).in_execution_exception().into());
         }
         described.insert(group.clone(), found);
     }
+
     let mut rows = Rows::default();
-    let verbose = given.has("verbose");
+    let verbose = opts.has("verbose");
     for group in described.values() {
-        if given.has("members") {
-            if given.json() { json_members(&mut rows, group) } else { members(group, verbose)? }
-        } else if given.has("state") {
-            if given.json() { json_state(&mut rows, group) } else { state(group, verbose)? }
+        if opts.has("members") {
+            if opts.json() { json_members(&mut rows, group) } else { members(group, verbose)? }
+        } else if opts.has("state") {
+            if opts.json() { json_state(&mut rows, group) } else { state(group, verbose)? }
         } else {
             let lines = offset_lines(admin, group).await?;
-            if given.json() { json_offsets(&mut rows, &lines) } else { offsets(group, &lines, verbose)? }
+            if opts.json() { json_offsets(&mut rows, &lines) } else { offsets(group, &lines, verbose)? }
         }
     }
-    if given.json() {
+
+    if opts.json() {
         rows.print();
     }
     Ok(())
 }
 
-/// Says what is to be said of a group's state; whether its `count` rows are shown.
-fn show(group: &GroupDescription, count: usize) -> Result<bool, JavaException> {
+/// Prints the notice for a group's state, and returns whether its `count` rows should be printed.
+fn report_state(group: &GroupDescription, count: usize) -> Result<bool, JavaException> {
     let id = &group.group;
     match group.state.as_str() {
         "Dead" => error(format_args!("Consumer group '{id}' does not exist.")),
-        "Empty" => complain(format_args!("\nConsumer group '{id}' has no active members.")),
+        "Empty" => print_error(format_args!("\nConsumer group '{id}' has no active members.")),
         "PreparingRebalance" | "CompletingRebalance" | "Assigning" | "Reconciling" => {
-            complain(format_args!("\nWarning: Consumer group '{id}' is rebalancing."));
+            print_error(format_args!("\nWarning: Consumer group '{id}' is rebalancing."));
         }
         "Stable" => {}
         other => {
@@ -58,7 +60,7 @@ fn show(group: &GroupDescription, count: usize) -> Result<bool, JavaException> {
     Ok(group.state != "Dead" && count > 0)
 }
 
-/// One line of the offsets: a partition with what is known of it.
+/// One row of the offsets table.
 struct Line<'a> {
     group: &'a str,
     partition: TopicPartition,
@@ -75,21 +77,23 @@ impl Line<'_> {
 }
 
 async fn offset_lines<'a>(admin: &Admin, group: &'a GroupDescription) -> Result<Vec<Line<'a>>, ToolExit> {
-    let committed = admin.group_offsets(&group.group).await.map_err(|error| JavaException::from(error).in_runtime())?;
-    let committed = committed.map_err(|refusal| JavaException::from(refusal).in_runtime())?;
+    let committed =
+        admin.group_offsets(&group.group).await.map_err(|error| JavaException::from(error).in_runtime_exception())?;
+    let committed = committed.map_err(|refusal| JavaException::from(refusal).in_runtime_exception())?;
     let mut members: Vec<&GroupMember> = group.members.iter().filter(|member| !member.assignment.is_empty()).collect();
     members.sort_by_key(|member| std::cmp::Reverse(member.assignment.len()));
     let assigned = |partition: &TopicPartition| members.iter().any(|member| member.assignment.contains(partition));
     let unassigned: Vec<TopicPartition> = committed.keys().filter(|partition| !assigned(partition)).cloned().collect();
-    let owned = members.iter().map(|member| (Some(*member), member.assignment.clone()));
-    let free = (!unassigned.is_empty()).then_some((None, unassigned));
+    let by_member = members.iter().map(|member| (Some(*member), member.assignment.clone()));
+    let without_member = (!unassigned.is_empty()).then_some((None, unassigned));
+
     let mut lines = Vec::new();
-    for (member, mut of_member) in owned.chain(free) {
-        of_member.sort();
-        let leaderless = partitions::leaderless(admin, &of_member).await?;
-        let led: Vec<TopicPartition> = of_member.iter().filter(|p| !leaderless.contains(p)).cloned().collect();
-        let ends = partitions::offsets(admin, &led, OffsetSpec::Latest).await?;
-        for partition in of_member {
+    for (member, mut assignment) in by_member.chain(without_member) {
+        assignment.sort();
+        let leaderless = partitions::leaderless(admin, &assignment).await?;
+        let with_leader: Vec<TopicPartition> = assignment.iter().filter(|p| !leaderless.contains(p)).cloned().collect();
+        let ends = partitions::offsets(admin, &with_leader, OffsetSpec::Latest).await?;
+        for partition in assignment {
             let end = ends.iter().find(|(known, _)| *known == partition).and_then(|(_, end)| *end);
             let commit = committed.get(&partition);
             let (offset, epoch) = (commit.map(|c| c.offset), commit.and_then(|c| c.leader_epoch));
@@ -103,15 +107,15 @@ fn or_missing(value: Option<impl ToString>) -> String {
     value.map_or_else(|| MISSING.to_owned(), |value| value.to_string())
 }
 
-fn widest<'a>(least: usize, texts: impl Iterator<Item = &'a str>) -> usize {
-    texts.map(|text| text.encode_utf16().count()).max().unwrap_or(0).max(least)
+fn widest<'a>(min: usize, texts: impl Iterator<Item = &'a str>) -> usize {
+    texts.map(|text| text.encode_utf16().count()).max().unwrap_or(0).max(min)
 }
 
 fn offsets(group: &GroupDescription, lines: &[Line<'_>], verbose: bool) -> Result<(), JavaException> {
-    if !show(group, lines.len())? {
+    if !report_state(group, lines.len())? {
         return Ok(());
     }
-    let of_member = |line: &Line<'_>, field: fn(&GroupMember) -> &str| line.member.map_or(MISSING, field).to_owned();
+    let member_cell = |line: &Line<'_>, field: fn(&GroupMember) -> &str| line.member.map_or(MISSING, field).to_owned();
     let cells = |line: &Line<'_>| {
         [
             line.group.to_owned(),
@@ -121,14 +125,15 @@ fn offsets(group: &GroupDescription, lines: &[Line<'_>], verbose: bool) -> Resul
             or_missing(line.offset),
             or_missing(line.end),
             or_missing(line.lag()),
-            of_member(line, |m| &m.member_id),
-            of_member(line, |m| &m.client_host),
-            of_member(line, |m| &m.client_id),
+            member_cell(line, |m| &m.member_id),
+            member_cell(line, |m| &m.client_host),
+            member_cell(line, |m| &m.client_id),
         ]
     };
     let rows: Vec<[String; 10]> = lines.iter().map(cells).collect();
     let width = |column: usize| widest(15, rows.iter().map(|row| row[column].as_str()));
     let widths = [width(0), width(1), 10, 15, 15, 15, 15, width(7), width(8)];
+
     let print = |row: &[String; 10]| {
         let kept = row.iter().zip(widths).enumerate().filter(|(column, _)| verbose || *column != 3);
         let cells: String = kept.map(|(_, (cell, width))| format!("{} ", pad(cell, width))).collect();
@@ -150,7 +155,7 @@ fn offsets(group: &GroupDescription, lines: &[Line<'_>], verbose: bool) -> Resul
         .map(str::to_owned),
     );
     rows.iter().for_each(print);
-    say("");
+    print_line("");
     Ok(())
 }
 
@@ -159,36 +164,37 @@ fn assignment(partitions: &[TopicPartition]) -> String {
     if partitions.is_empty() {
         return MISSING.to_owned();
     }
-    let mut of_topic: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-    partitions.iter().for_each(|p| of_topic.entry(&p.topic).or_default().push(p.partition));
+    let mut by_topic: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+    partitions.iter().for_each(|p| by_topic.entry(&p.topic).or_default().push(p.partition));
     let text = |(topic, mut numbers): (&str, Vec<i32>)| {
         numbers.sort_unstable();
         let numbers: Vec<String> = numbers.iter().map(i32::to_string).collect();
         format!("{topic}:{}", numbers.join(","))
     };
-    of_topic.into_iter().map(text).collect::<Vec<String>>().join(";")
+    by_topic.into_iter().map(text).collect::<Vec<String>>().join(";")
 }
 
 fn members(group: &GroupDescription, verbose: bool) -> Result<(), JavaException> {
     let all = &group.members;
-    // Java widens the columns, and looks for static members, only in a group that it shows.
-    let seen: &[GroupMember] = if show(group, all.len())? { all } else { &[] };
-    let is_static = seen.iter().any(|member| member.instance_id.as_ref().is_some_and(|id| !id.is_empty()));
-    let upgraded = |what| seen.iter().any(|member| member.upgraded == Some(what));
-    let mixed = upgraded(false) && upgraded(true);
+    // Kafka's tool widens the columns and looks for static members only in a group that it prints.
+    let printed: &[GroupMember] = if report_state(group, all.len())? { all } else { &[] };
+    let is_static = printed.iter().any(|member| member.instance_id.as_ref().is_some_and(|id| !id.is_empty()));
+    let upgraded = |is_upgraded| printed.iter().any(|member| member.upgraded == Some(is_upgraded));
+    let has_both_protocols = upgraded(false) && upgraded(true);
     let target = |member: &GroupMember| assignment(member.target_assignment.as_deref().unwrap_or_default());
     let widths = [
-        widest(15, seen.iter().map(|_| group.group.as_str())),
-        widest(15, seen.iter().map(|member| member.member_id.as_str())),
-        widest(17, seen.iter().map(|member| member.instance_id.as_deref().unwrap_or_default())),
-        widest(15, seen.iter().map(|member| member.client_host.as_str())),
-        widest(15, seen.iter().map(|member| member.client_id.as_str())),
+        widest(15, printed.iter().map(|_| group.group.as_str())),
+        widest(15, printed.iter().map(|member| member.member_id.as_str())),
+        widest(17, printed.iter().map(|member| member.instance_id.as_deref().unwrap_or_default())),
+        widest(15, printed.iter().map(|member| member.client_host.as_str())),
+        widest(15, printed.iter().map(|member| member.client_id.as_str())),
         15,
         15,
-        seen.iter().map(|member| assignment(&member.assignment).len()).max().unwrap_or(0).max(20),
+        printed.iter().map(|member| assignment(&member.assignment).len()).max().unwrap_or(0).max(20),
         15,
-        seen.iter().map(|member| target(member).len()).max().unwrap_or(0).max(20),
+        printed.iter().map(|member| target(member).len()).max().unwrap_or(0).max(20),
     ];
+
     let line = |cells: [String; 11]| {
         let mut line = String::new();
         for (column, (cell, width)) in cells.iter().zip(widths).enumerate() {
@@ -198,16 +204,16 @@ fn members(group: &GroupDescription, verbose: bool) -> Result<(), JavaException>
                 _ => true,
             };
             if shown {
-                let gap = if column == 9 && !mixed { "" } else { " " };
+                let gap = if column == 9 && !has_both_protocols { "" } else { " " };
                 line.push_str(&format!("{}{gap}", pad(cell, width)));
             }
         }
-        if verbose && mixed {
+        if verbose && has_both_protocols {
             line.push_str(&cells[10]);
         }
-        say(line);
+        print_line(line);
     };
-    say("");
+    print_line("");
     line(
         [
             "GROUP",
@@ -224,6 +230,7 @@ fn members(group: &GroupDescription, verbose: bool) -> Result<(), JavaException>
         ]
         .map(str::to_owned),
     );
+
     for member in all {
         line([
             group.group.clone(),
@@ -243,7 +250,7 @@ fn members(group: &GroupDescription, verbose: bool) -> Result<(), JavaException>
 }
 
 fn state(group: &GroupDescription, verbose: bool) -> Result<(), JavaException> {
-    if !show(group, 1)? {
+    if !report_state(group, 1)? {
         return Ok(());
     }
     let address = &group.coordinator.address;
@@ -257,6 +264,7 @@ fn state(group: &GroupDescription, verbose: bool) -> Result<(), JavaException> {
         15,
         25,
     ];
+
     let line = |cells: [&str; 7]| {
         let kept = cells.iter().zip(widths).enumerate().filter(|(column, _)| verbose || *column < 4);
         let line: String = kept.map(|(_, (cell, width))| format!("{} ", pad(cell, width))).collect();
@@ -271,10 +279,11 @@ fn state(group: &GroupDescription, verbose: bool) -> Result<(), JavaException> {
         "TARGET-ASSIGNMENT-EPOCH",
         "#MEMBERS",
     ]);
+
     let (epoch, target) = (or_missing(group.epoch), or_missing(group.target_assignment_epoch));
     let count = group.members.len().to_string();
     line([&group.group, &coordinator, assignor, &group.state, &epoch, &target, &count]);
-    say("");
+    print_line("");
     Ok(())
 }
 

@@ -1,5 +1,5 @@
-//! The CSV file of `--from-file` (`CsvUtils`), with Jackson's rules and complaints: cells that are missing or blank are zero,
-//! one comma too many at the end of a line is let pass.
+//! The CSV file of `--from-file` (`CsvUtils`), with Jackson's rules and error messages: a missing or blank number is
+//! zero, and one trailing comma is allowed.
 
 use andiron_client::TopicPartition;
 
@@ -8,37 +8,39 @@ use crate::failure::{JavaException, ToolExit};
 const RUNTIME: &str = "java.lang.RuntimeException";
 const RECORDS: &str = "org.apache.kafka.tools.consumer.group.CsvUtils$CsvRecord";
 
-/// (group, partition, new offset); of several lines about one partition the last counts.
+/// The group, the partition and the new offset. For a repeated partition the last line counts.
 pub(super) type PlannedOffsets = Vec<(String, TopicPartition, i64)>;
 
-/// Reads the file. With a group the lines may leave the group out, which the first line decides.
+/// Parses the file. With `only_group`, the first line decides whether the lines have a group column.
 pub(super) fn read(text: &str, only_group: Option<&str>) -> Result<PlannedOffsets, ToolExit> {
     let mut lines: Vec<&str> = text.split('\n').collect();
-    // Java's split leaves out what is empty at the end, but something of nothing.
+    // Java's `split` drops trailing empty strings, unless the text is empty.
     while !text.is_empty() && lines.last().is_some_and(|line| line.is_empty()) {
         lines.pop();
     }
-    let refused = lines.first().and_then(|line| Line::without_group(line).err());
-    if let Some(refused) = &refused {
-        refused.print_trace();
+    let error_without_group = lines.first().and_then(|line| Line::without_group(line).err());
+    if let Some(error_without_group) = &error_without_group {
+        error_without_group.print_trace();
     }
-    let only_group = only_group.filter(|_| refused.is_none());
+
+    let only_group = only_group.filter(|_| error_without_group.is_none());
     let mut planned = PlannedOffsets::new();
     for line in lines {
         let line = match only_group {
             Some(group) => Line::without_group(line).map(|found| Line { group: group.to_owned(), ..found }),
             None => Line::with_group(line),
         };
-        let line = line.map_err(|thrown| thrown.within(RUNTIME))?;
+        let line = line.map_err(|exception| exception.wrapped_in(RUNTIME))?;
         if line.offset < 0 {
-            return Err(JavaException::illegal("Invalid negative offset").into());
+            return Err(JavaException::illegal_argument("Invalid negative offset").into());
         }
         planned.retain(|(group, partition, _)| *group != line.group || *partition != line.partition);
         planned.push((line.group, line.partition, line.offset));
     }
-    // Kafka's tool reads the file a second time, once it knows that it can.
-    if let Some(refused) = &refused {
-        refused.print_trace();
+
+    // Kafka's tool parses the file twice, and so prints this error again.
+    if let Some(error_without_group) = &error_without_group {
+        error_without_group.print_trace();
     }
     Ok(planned)
 }
@@ -69,7 +71,7 @@ impl Line {
     }
 }
 
-/// A line's cells, with the columns in which they begin, counted from 1.
+/// The cells of a line, each with its start column, counted from 1.
 struct Cells {
     cells: Vec<(usize, String)>,
     length: usize,
@@ -85,6 +87,7 @@ impl Cells {
                 "No content to map due to end-of-input\n at [Source: (StringReader); line: UNKNOWN, column: UNKNOWN]",
             ));
         }
+
         let (mut cells, mut quoted, mut chars) = (vec![(1, String::new())], false, line.chars().zip(1..).peekable());
         while let Some((c, column)) = chars.next() {
             let cell = cells.last_mut().map(|(_, cell)| cell);
@@ -98,8 +101,9 @@ impl Cells {
                 c => cell.map(|cell| cell.push(c)).unwrap_or_default(),
             }
         }
+
         if quoted {
-            let message = format!("Missing closing quote for value{}", at(length + 1));
+            let message = format!("Missing closing quote for value{}", location(length + 1));
             return Err(JavaException::new("com.fasterxml.jackson.core.JsonParseException", message));
         }
         Ok(Cells { cells, length })
@@ -112,7 +116,7 @@ impl Cells {
     fn number(
         &self,
         index: usize,
-        (kind, least, most): (&str, i64, i64),
+        (kind, min, max): (&str, i64, i64),
         record: &str,
         field: &str,
     ) -> Result<i64, JavaException> {
@@ -126,40 +130,42 @@ impl Cells {
         if digits.is_empty() || !digits.bytes().all(|digit| digit.is_ascii_digit()) {
             let message = format!(
                 "Cannot deserialize value of type `{kind}` from String \"{cell}\": not a valid `{kind}` value{}{chain}",
-                at(*column)
+                location(*column)
             );
             return Err(JavaException::new("com.fasterxml.jackson.databind.exc.InvalidFormatException", message));
         }
+
         let number = text.parse::<i64>().ok();
-        if let Some(number) = number.filter(|number| (least..=most).contains(number)) {
+        if let Some(number) = number.filter(|number| (min..=max).contains(number)) {
             return Ok(number);
         }
-        let range = if number.is_none() { format!(" ({least} - {most})") } else { String::new() };
-        // The place is where the parser stands: behind the comma, or twice as far once it has met the end.
-        let last = index + 1 == self.cells.len();
-        let place = if last { self.length * 2 + 1 } else { column + cell.chars().count() + 1 };
-        let message = format!("Numeric value ({text}) out of range of {kind}{range}{}", at(place));
+        let range = if number.is_none() { format!(" ({min} - {max})") } else { String::new() };
+
+        // Jackson reports the parser's position: after the comma, or twice the line's length after the last cell.
+        let is_last = index + 1 == self.cells.len();
+        let position = if is_last { self.length * 2 + 1 } else { column + cell.chars().count() + 1 };
+        let message = format!("Numeric value ({text}) out of range of {kind}{range}{}", location(position));
         let cause = JavaException::new("com.fasterxml.jackson.core.JsonParseException", message.as_str());
         let outer =
             JavaException::new("com.fasterxml.jackson.databind.JsonMappingException", format!("{message}{chain}"));
         Err(JavaException { cause: Some(Box::new(cause)), ..outer })
     }
 
-    fn no_more_than(&self, most: usize) -> Result<(), JavaException> {
-        let Some((column, cell)) = self.cells.get(most) else { return Ok(()) };
-        if cell.is_empty() && self.cells.len() == most + 1 {
+    fn no_more_than(&self, max: usize) -> Result<(), JavaException> {
+        let Some((column, cell)) = self.cells.get(max) else { return Ok(()) };
+        if cell.is_empty() && self.cells.len() == max + 1 {
             return Ok(());
         }
         let length = cell.encode_utf16().count();
         let message = format!(
-            "Too many entries: expected at most {most} (value #{most} ({length} chars) \"{cell}\"){}",
-            at(*column)
+            "Too many entries: expected at most {max} (value #{max} ({length} chars) \"{cell}\"){}",
+            location(*column)
         );
         Err(JavaException::new("com.fasterxml.jackson.dataformat.csv.CsvReadException", message))
     }
 }
 
-fn at(column: usize) -> String {
+fn location(column: usize) -> String {
     format!("\n at [Source: (StringReader); line: 1, column: {column}]")
 }
 
@@ -167,18 +173,18 @@ fn at(column: usize) -> String {
 mod tests {
     use super::*;
 
-    fn told(text: &str, only_group: Option<&str>) -> String {
+    fn parse_to_text(text: &str, only_group: Option<&str>) -> String {
         match read(text, only_group) {
             Ok(planned) => {
                 planned.iter().map(|(group, partition, offset)| format!("{group} {partition} {offset};")).collect()
             }
-            Err(ToolExit::Exception(thrown)) => thrown.text().lines().next().unwrap_or_default().to_owned(),
+            Err(ToolExit::Exception(exception)) => exception.text().lines().next().unwrap_or_default().to_owned(),
             Err(other) => format!("{other:?}"),
         }
     }
 
     #[test]
-    fn lines_name_the_group_or_leave_it_out() {
+    fn group_column_is_optional() {
         for (text, only_group, plan) in [
             ("orders,0,7\norders,2,1\n", Some("g"), "g orders-0 7;g orders-2 1;"),
             ("g,orders,0,7\nh,orders,0,8", Some("g"), "g orders-0 7;h orders-0 8;"),
@@ -189,14 +195,14 @@ mod tests {
             ("\n\n", Some("g"), ""),
             ("g,orders,0,7\n", None, "g orders-0 7;"),
         ] {
-            assert_eq!(told(text, only_group), plan, "{text:?}");
+            assert_eq!(parse_to_text(text, only_group), plan, "{text:?}");
         }
     }
 
     #[test]
-    fn what_is_no_line_is_refused_in_jacksons_words() {
+    fn invalid_lines_have_the_errors_of_jackson() {
         let outer = "com.fasterxml.jackson.";
-        for (text, why) in [
+        for (text, expected) in [
             ("orders,0,1\norders,0,1,2", "dataformat.csv.CsvReadException: Too many entries"),
             (
                 "g,orders,0,x\n",
@@ -209,9 +215,9 @@ mod tests {
             ("orders,\"0\n", "core.JsonParseException: Missing closing quote for value"),
             ("", "databind.exc.MismatchedInputException: No content to map due to end-of-input"),
         ] {
-            let told = told(text, Some("g"));
-            assert!(told.starts_with(&format!("{outer}{why}")), "{text:?}: {told}");
+            let parse_to_text = parse_to_text(text, Some("g"));
+            assert!(parse_to_text.starts_with(&format!("{outer}{expected}")), "{text:?}: {parse_to_text}");
         }
-        assert_eq!(told("orders,0,-5", Some("g")), "Invalid negative offset");
+        assert_eq!(parse_to_text("orders,0,-5", Some("g")), "Invalid negative offset");
     }
 }

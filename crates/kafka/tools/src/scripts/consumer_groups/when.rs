@@ -1,4 +1,4 @@
-//! The times of `--to-datetime` and `--by-duration`, as Java's `SimpleDateFormat` and `Duration` read them.
+//! Parses the values of `--to-datetime` and `--by-duration`, as Java's `SimpleDateFormat` and `Duration` do.
 
 use andiron_java::date::epoch_day;
 
@@ -6,16 +6,19 @@ use crate::failure::JavaException;
 
 /// `Utils.getDateTime`: `YYYY-MM-DDThh:mm:ss.sss` with or without `Z`, `+hh`, `+hhmm` or `+hh:mm`; milliseconds since 1970.
 pub(super) fn datetime(text: &str) -> Result<i64, JavaException> {
-    let wrong =
-        |message: String| JavaException::new("java.text.ParseException", message).within("java.lang.RuntimeException");
+    let invalid = |message: String| {
+        JavaException::new("java.text.ParseException", message).wrapped_in("java.lang.RuntimeException")
+    };
     let Some((_, time)) = text.split_once('T').filter(|(_, time)| !time.is_empty()) else {
-        return Err(wrong("Error parsing timestamp. It does not contain a 'T' according to ISO8601 format".to_owned()));
+        return Err(invalid(
+            "Error parsing timestamp. It does not contain a 'T' according to ISO8601 format".to_owned(),
+        ));
     };
     let text = if time.contains(['+', '-', 'Z']) { text.to_owned() } else { format!("{text}Z") };
-    read(&text).ok_or_else(|| wrong(format!("Unparseable date: \"{text}\"")))
+    parse_datetime(&text).ok_or_else(|| invalid(format!("Unparseable date: \"{text}\"")))
 }
 
-fn read(text: &str) -> Option<i64> {
+fn parse_datetime(text: &str) -> Option<i64> {
     let (date, time) = text.split_once('T')?;
     let mut date = date.splitn(3, '-').map(|number| number.parse::<i64>().ok());
     let (year, month, day) = (date.next()??, date.next()??, date.next()??);
@@ -25,14 +28,14 @@ fn read(text: &str) -> Option<i64> {
     let mut clock = clock.splitn(3, ':').map(|number| number.parse::<i64>().ok());
     let (hour, minute, second) = (clock.next()??, clock.next()??, clock.next()??);
     let ms: i64 = ms.parse().ok()?;
-    let sane = (1..=12).contains(&month)
+    let is_valid = (1..=12).contains(&month)
         && (0..24).contains(&hour)
         && (0..60).contains(&minute)
         && (0..60).contains(&second)
         && (0..1000).contains(&ms)
         && day >= 1
         && epoch_day(year, month, day) < epoch_day(year, month + 1, 1);
-    sane.then_some(())?;
+    is_valid.then_some(())?;
     let at = epoch_day(year, month, day) * 86_400_000 + hour * 3_600_000 + minute * 60_000 + second * 1_000 + ms;
     Some(at - zone_ms(zone)?)
 }
@@ -50,8 +53,9 @@ fn zone_ms(zone: &str) -> Option<i64> {
 
 /// `Duration.parse`: `PnDTnHnMn.nS`; milliseconds.
 pub(super) fn duration(text: &str) -> Result<i64, JavaException> {
-    let wrong = || JavaException::new("java.time.format.DateTimeParseException", "Text cannot be parsed to a Duration");
-    parse_duration(&text.to_ascii_uppercase()).ok_or_else(wrong)
+    let invalid =
+        || JavaException::new("java.time.format.DateTimeParseException", "Text cannot be parsed to a Duration");
+    parse_duration(&text.to_ascii_uppercase()).ok_or_else(invalid)
 }
 
 fn parse_duration(text: &str) -> Option<i64> {
@@ -64,6 +68,7 @@ fn parse_duration(text: &str) -> Option<i64> {
     if date.is_empty() && time.is_none() || time == Some("") {
         return None;
     }
+
     let mut total = 0i64;
     if !date.is_empty() {
         total += date.strip_suffix('D')?.parse::<i64>().ok()?.checked_mul(86_400_000)?;
@@ -75,6 +80,7 @@ fn parse_duration(text: &str) -> Option<i64> {
             rest = after;
         }
     }
+
     if !rest.is_empty() {
         let seconds: f64 = rest.strip_suffix('S')?.parse().ok()?;
         total = total.checked_add((seconds * 1_000.0) as i64)?;

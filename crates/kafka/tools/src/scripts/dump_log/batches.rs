@@ -1,4 +1,5 @@
-//! Walks the batches of a file as the original does: what is cut off at the end is left out, what no batch can be ends it.
+//! Iterates over the batches of a file as Kafka's tool does: a truncated last batch is skipped, and an invalid length
+//! is an error.
 
 use std::fs::File;
 use std::io;
@@ -7,18 +8,18 @@ use std::path::{Path, PathBuf};
 
 use andiron_protocol::batch::{Batch, BatchError};
 
-use super::{JavaException, unreadable};
+use super::{JavaException, io_exception};
 
-/// Bytes from a batch's begin to its magic.
-const TO_MAGIC: u64 = 17;
-/// Base offset and length.
+/// The size of a batch's header up to and including the magic byte.
+const HEADER_SIZE_UP_TO_MAGIC: u64 = 17;
+/// The size of the base offset and the length.
 const LOG_OVERHEAD: u64 = 12;
-/// The least that a batch's length may say: the overhead of a record of magic 0.
+/// The minimum batch length: the overhead of a record of magic 0.
 const LENGTH_MIN: i32 = 14;
-/// Bytes read at once.
+/// The size of the read buffer.
 const WINDOW: usize = 1 << 20;
 
-/// A `.log` or `.checkpoint` file, or a stretch of it.
+/// A range of a `.log` or `.checkpoint` file.
 #[derive(Debug)]
 pub(crate) struct Batches {
     file: File,
@@ -29,7 +30,6 @@ pub(crate) struct Batches {
     window_at: u64,
 }
 
-/// A batch and where it begins in its file.
 #[derive(Debug)]
 pub(crate) struct PositionedBatch<'a> {
     pub(crate) position: u64,
@@ -37,21 +37,21 @@ pub(crate) struct PositionedBatch<'a> {
 }
 
 impl Batches {
-    /// The first `limit` bytes of a file.
+    /// Opens the first `limit` bytes of a file.
     pub(crate) fn open(path: &Path, limit: u64) -> Result<Batches, JavaException> {
-        let opened = File::open(path).and_then(|file| file.metadata().map(|about| (file, about.len())));
-        let (file, size) = opened.map_err(|error| unreadable(path, &error))?;
+        let opened = File::open(path).and_then(|file| file.metadata().map(|metadata| (file, metadata.len())));
+        let (file, size) = opened.map_err(|error| io_exception(path, &error))?;
         let end = size.min(limit);
         Ok(Batches { file, path: path.to_path_buf(), position: 0, end, window: Vec::new(), window_at: 0 })
     }
 
-    /// Goes to a place in the file, and ends `limit` bytes behind it.
+    /// Restricts the range to `limit` bytes from `position`.
     pub(crate) fn seek(&mut self, position: u64, limit: u64) -> Result<(), JavaException> {
-        let size = self.file.metadata().map_err(|error| unreadable(&self.path, &error))?.len();
+        let size = self.file.metadata().map_err(|error| io_exception(&self.path, &error))?.len();
         if position > size {
-            let (file, whole) = (self.path.display(), i32::MAX);
-            return Err(JavaException::illegal(format!(
-                "Slice from position {position} exceeds end position of FileRecords(size={size}, file={file}, start=0, end={whole})"
+            let (file, end) = (self.path.display(), i32::MAX);
+            return Err(JavaException::illegal_argument(format!(
+                "Slice from position {position} exceeds end position of FileRecords(size={size}, file={file}, start=0, end={end})"
             )));
         }
         self.position = position;
@@ -59,18 +59,17 @@ impl Batches {
         Ok(())
     }
 
-    /// Bytes up to the end.
+    /// The end position of the range.
     pub(crate) fn size(&self) -> u64 {
         self.end
     }
 
-    /// The next batch, whole.
     pub(crate) fn next(&mut self) -> Result<Option<PositionedBatch<'_>>, JavaException> {
         let position = self.position;
-        if position + TO_MAGIC >= self.end {
+        if position + HEADER_SIZE_UP_TO_MAGIC >= self.end {
             return Ok(None);
         }
-        let head = self.bytes(position, TO_MAGIC as usize)?;
+        let head = self.bytes(position, HEADER_SIZE_UP_TO_MAGIC as usize)?;
         let length = match head.get(8..12) {
             Some(&[a, b, c, d]) => i32::from_be_bytes([a, b, c, d]),
             _ => 0,
@@ -84,6 +83,7 @@ impl Batches {
                 ),
             ));
         }
+
         let size = LOG_OVERHEAD + u64::from(length.unsigned_abs());
         if position + size > self.end {
             return Ok(None);
@@ -92,26 +92,26 @@ impl Batches {
         let bytes = self.bytes(position, size as usize)?;
         match Batch::first(bytes) {
             Ok(batch) => Ok(Some(PositionedBatch { position, batch })),
-            Err(error) => Err(refused(&error)),
+            Err(error) => Err(invalid_record(&error)),
         }
     }
 
-    /// Bytes that are known to be in the file.
+    /// Reads bytes that are known to lie within the file.
     fn bytes(&mut self, at: u64, len: usize) -> Result<&[u8], JavaException> {
-        let inside = at >= self.window_at && at + len as u64 <= self.window_at + self.window.len() as u64;
-        if !inside {
+        let is_buffered = at >= self.window_at && at + len as u64 <= self.window_at + self.window.len() as u64;
+        if !is_buffered {
             let left = usize::try_from(self.end - at).unwrap_or(usize::MAX);
             self.window.resize(len.max(WINDOW).min(left), 0);
             self.window_at = at;
             let read = self.file.read_exact_at(&mut self.window, at);
-            read.map_err(|error: io::Error| unreadable(&self.path, &error))?;
+            read.map_err(|error: io::Error| io_exception(&self.path, &error))?;
         }
         let start = usize::try_from(at - self.window_at).unwrap_or(usize::MAX);
         Ok(self.window.get(start..start + len).unwrap_or_default())
     }
 }
 
-/// What cannot be read of a batch. Batches of magic 0 and 1 are of brokers before 0.11.
-pub(crate) fn refused(error: &BatchError) -> JavaException {
+/// The exception for an unreadable batch, including those of magic 0 and 1, which brokers before 0.11 wrote.
+pub(crate) fn invalid_record(error: &BatchError) -> JavaException {
     JavaException::new("org.apache.kafka.common.InvalidRecordException", error.to_string())
 }

@@ -1,4 +1,4 @@
-//! What `--value-decoder-class`, `--offsets-decoder` and their like make of keys and values.
+//! The decoders of keys and values: `--value-decoder-class`, `--offsets-decoder` and the others.
 
 use andiron_client::schema_registry::RegistryError;
 use andiron_coordinator::record::json::{PrintError, PrintedRecord};
@@ -11,7 +11,7 @@ use andiron_protocol::schema::{Json, Message};
 use super::JavaException;
 use crate::clients::schema_records::{Part, RecordDecoder, serialization_error};
 
-/// How plain bytes are shown, by the class that does it in Apache Kafka.
+/// Kafka's built-in decoder classes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Plain {
     /// UTF-8.
@@ -23,7 +23,7 @@ pub(crate) enum Plain {
 }
 
 impl Plain {
-    /// The class of this name, which must be one of Apache Kafka's own: there is no Java here to load others.
+    /// Only Kafka's own classes are supported, because there is no JVM to load others.
     pub(crate) fn of_class(name: &str) -> Result<Plain, JavaException> {
         match name {
             "org.apache.kafka.tools.api.StringDecoder" => Ok(Plain::Text),
@@ -37,7 +37,7 @@ impl Plain {
         }
     }
 
-    /// A key or value. One that does not fit the schema that it names is reported in its place.
+    /// Decodes a key or value. If it does not match its registered schema, the error is returned as its text.
     fn show_part(
         self,
         record: &Record<'_>,
@@ -58,25 +58,20 @@ impl Plain {
     }
 
     fn show(self, bytes: &[u8]) -> Result<String, JavaException> {
-        let short = || JavaException::bare("java.nio.BufferUnderflowException");
+        let underflow = || JavaException::without_message("java.nio.BufferUnderflowException");
         Ok(match self {
             Plain::Text => String::from_utf8_lossy(bytes).into_owned(),
-            Plain::Integer => i32::from_be_bytes(*bytes.first_chunk().ok_or_else(short)?).to_string(),
-            Plain::Long => i64::from_be_bytes(*bytes.first_chunk().ok_or_else(short)?).to_string(),
+            Plain::Integer => i32::from_be_bytes(*bytes.first_chunk().ok_or_else(underflow)?).to_string(),
+            Plain::Long => i64::from_be_bytes(*bytes.first_chunk().ok_or_else(underflow)?).to_string(),
         })
     }
 }
 
-/// How the records of a data log are shown.
+/// How the records of a log are decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Decoder {
-    /// Each as its class says.
-    Plain {
-        /// Keys.
-        key: Plain,
-        /// Values.
-        value: Plain,
-    },
+    /// Keys and values each have a decoder class.
+    Plain { key: Plain, value: Plain },
     /// `__consumer_offsets`
     Offsets,
     /// `__transaction_state`
@@ -87,11 +82,10 @@ pub(crate) enum Decoder {
     ShareGroupState,
 }
 
-/// What is shown of a record: its key and its value.
+/// The key and the value as text.
 pub(crate) type DecodedRecord = (Option<String>, Option<String>);
 
 impl Decoder {
-    /// Key and value as they are shown.
     pub(crate) fn show(
         self,
         record: &Record<'_>,
@@ -112,21 +106,21 @@ impl Decoder {
 fn metadata(record: &Record<'_>) -> String {
     let version_and_record = MetadataRecord::decode_with_version(record.value.unwrap_or_default());
     match version_and_record {
-        Ok((version, read)) => Json::Object(vec![
-            ("type".to_owned(), Json::Text(read.type_name())),
+        Ok((version, decoded)) => Json::Object(vec![
+            ("type".to_owned(), Json::Text(decoded.type_name())),
             ("version".to_owned(), Json::Whole(i64::from(version))),
-            ("data".to_owned(), read.to_json(version)),
+            ("data".to_owned(), decoded.to_json(version)),
         ])
         .to_string(),
         Err(error) => {
-            let why = match error {
+            let reason = match error {
                 RecordError::Frame(version) => format!(
                     "Could not deserialize metadata record due to unknown frame version {version}(only frame version 1 is supported)"
                 ),
                 RecordError::Unknown(key) => {
                     format!("org.apache.kafka.common.errors.UnsupportedVersionException: Unknown metadata id {key}")
                 }
-                // No type was read: the frame around the record is cut off.
+                // The record is truncated before its type.
                 RecordError::Schema { key: u32::MAX, .. } if record.value.is_none_or(<[u8]>::is_empty) => {
                     "Error while reading frame version".to_owned()
                 }
@@ -134,12 +128,12 @@ fn metadata(record: &Record<'_>) -> String {
                 RecordError::Schema { key, .. } => format!("Failed to deserialize record with type {key}"),
                 RecordError::Rest { key, left } => format!("Found {left} byte(s) of garbage after {key}"),
             };
-            format!("Error at {}, skipping. {why}", record.offset)
+            format!("Error at {}, skipping. {reason}", record.offset)
         }
     }
 }
 
-/// The records of `__consumer_offsets`; what the members of a classic consumer group said of themselves is read too.
+/// Decodes a record of `__consumer_offsets`, including the subscriptions and assignments of a classic consumer group.
 fn offsets(key: &[u8], value: Option<&[u8]>) -> Result<PrintedRecord, PrintError> {
     let mut printed = record::to_json(key, value)?;
     let group_metadata = 2;
@@ -149,27 +143,27 @@ fn offsets(key: &[u8], value: Option<&[u8]>) -> Result<PrintedRecord, PrintError
         && let Some(Json::List(members)) = value.get_mut("members")
     {
         for member in members {
-            unfold::<Subscription>(member.get_mut("subscription"));
-            unfold::<Assignment>(member.get_mut("assignment"));
+            decode_field::<Subscription>(member.get_mut("subscription"));
+            decode_field::<Assignment>(member.get_mut("assignment"));
         }
     }
     Ok(printed)
 }
 
-/// Replaces bytes by what they say; bytes that say nothing stay.
-fn unfold<M: Message>(field: Option<&mut Json>) {
+/// Replaces a field of bytes with the message that it encodes. Invalid bytes are kept.
+fn decode_field<M: Message>(field: Option<&mut Json>) {
     if let Some(field) = field
         && let Json::Bytes(bytes) = &*field
-        && let Ok((version, read)) = M::from_slice_with_version(bytes)
+        && let Ok((version, decoded)) = M::from_slice_with_version(bytes)
     {
-        *field = read.to_json(version);
+        *field = decoded.to_json(version);
     }
 }
 
-/// Reads a coordinator's record: its key and its value.
-type Read = fn(&[u8], Option<&[u8]>) -> Result<PrintedRecord, PrintError>;
+/// Decodes the key and value of a coordinator's record.
+type Decode = fn(&[u8], Option<&[u8]>) -> Result<PrintedRecord, PrintError>;
 
-fn coordinator(record: &Record<'_>, read: Read) -> Result<DecodedRecord, JavaException> {
+fn coordinator(record: &Record<'_>, decode: Decode) -> Result<DecodedRecord, JavaException> {
     let offset = record.offset;
     let Some(key) = record.key else {
         return Err(JavaException::new(
@@ -179,10 +173,11 @@ fn coordinator(record: &Record<'_>, read: Read) -> Result<DecodedRecord, JavaExc
             ),
         ));
     };
+
     let tagged = |name: &str, number: i16, data: Json| {
         Json::Object(vec![(name.to_owned(), Json::Text(number.to_string())), ("data".to_owned(), data)]).to_string()
     };
-    Ok(match read(key, record.value) {
+    Ok(match decode(key, record.value) {
         Ok(printed) => {
             let value = match printed.value {
                 Some((version, data)) => tagged("version", version, data),

@@ -1,4 +1,4 @@
-//! What does not agree between a log and its indexes, gathered over all files and told at the end.
+//! Collects the mismatches between logs and their indexes, which are printed after all files.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -8,7 +8,7 @@ use andiron_java::hash;
 
 use super::absolute;
 
-/// Findings by file, each file once, in the order of their first finding.
+/// Findings by file, in the order of each file's first finding.
 #[derive(Debug)]
 struct ByFile<T>(Vec<(String, T)>);
 
@@ -19,7 +19,7 @@ impl<T> Default for ByFile<T> {
 }
 
 impl<T: Default> ByFile<T> {
-    fn of(&mut self, path: &Path) -> &mut T {
+    fn for_file(&mut self, path: &Path) -> &mut T {
         let name = absolute(path).display().to_string();
         let at = self.0.iter().position(|(file, _)| *file == name).unwrap_or_else(|| {
             self.0.push((name, T::default()));
@@ -28,13 +28,12 @@ impl<T: Default> ByFile<T> {
         &mut self.0[at].1
     }
 
-    /// The files in the order in which a Java `HashMap` goes through them.
+    /// The files in the iteration order of a Java `HashMap`.
     fn files(&self) -> Vec<&(String, T)> {
         hash::hash_order(self.0.iter().collect(), |(name, _)| hash::string_hash(name))
     }
 }
 
-/// All of them.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     index_mismatches: ByFile<BTreeMap<i64, i64>>,
@@ -46,27 +45,26 @@ pub(crate) struct Findings {
 
 impl Findings {
     pub(super) fn index_mismatch(&mut self, path: &Path, indexed: i64, in_log: i64) {
-        self.index_mismatches.of(path).insert(indexed, in_log);
+        self.index_mismatches.for_file(path).insert(indexed, in_log);
     }
 
     pub(super) fn timestamp_mismatch(&mut self, path: &Path, indexed: i64, in_log: i64) {
-        self.timestamp_mismatches.of(path).push((indexed, in_log));
+        self.timestamp_mismatches.for_file(path).push((indexed, in_log));
     }
 
     pub(super) fn out_of_order(&mut self, path: &Path, indexed: i64, before: i64) {
-        self.out_of_order.of(path).push((indexed, before));
+        self.out_of_order.for_file(path).push((indexed, before));
     }
 
     pub(super) fn offset_not_found(&mut self, path: &Path, indexed: i64, in_log: i64) {
-        self.not_found.of(path).push((indexed, in_log));
+        self.not_found.for_file(path).push((indexed, in_log));
     }
 
     pub(super) fn non_consecutive(&mut self, path: &Path, before: i64, offset: i64) {
-        self.non_consecutive.of(path).insert(before, offset);
+        self.non_consecutive.for_file(path).insert(before, offset);
     }
 
-    /// Tells all of them.
-    pub(super) fn tell(&self, err: &mut dyn Write) -> io::Result<()> {
+    pub(super) fn print(&self, err: &mut dyn Write) -> io::Result<()> {
         for (file, found) in self.index_mismatches.files() {
             writeln!(err, "Mismatches in :{file}")?;
             for (indexed, in_log) in found.iter().rev() {
@@ -79,6 +77,7 @@ impl Findings {
                 writeln!(err, "  Index timestamp: {indexed}, log timestamp: {in_log}")?;
             }
         }
+
         for (file, found) in self.out_of_order.files() {
             writeln!(err, "Found out of order timestamp in :{file}")?;
             for (indexed, before) in found {
@@ -91,6 +90,7 @@ impl Findings {
                 writeln!(err, "Indexed offset: {indexed}, found log offset: {in_log}")?;
             }
         }
+
         for (file, found) in self.non_consecutive.files() {
             writeln!(err, "Non-consecutive offsets in {file}")?;
             for (before, offset) in found {

@@ -1,4 +1,4 @@
-//! The indexes beside a `.log`: shown, and held against what the log says.
+//! Prints the offset and time indexes of a segment, and verifies them against its log.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use andiron_protocol::batch::NO_TIMESTAMP;
 use andiron_storage::inspect::{IndexedOffset, OFFSET_ENTRY_BYTES, TIME_ENTRY_BYTES, offset_entries, time_entries};
 
-use super::batches::{Batches, refused};
-use super::{Findings, JavaException, Options, absolute, base_offset, read, written};
+use super::batches::{Batches, invalid_record};
+use super::{Findings, JavaException, Options, absolute, base_offset, checked_write, read};
 
-/// So many entries at the end of an index are searched first: two pages of memory.
+/// The warm section at the end of an index, which is searched first: two pages of memory.
 const WARM_ENTRIES: usize = 8_192 / OFFSET_ENTRY_BYTES;
 
 const CORRUPT: &str = "org.apache.kafka.storage.internals.log.CorruptIndexException";
@@ -18,16 +18,16 @@ fn beside(path: &Path, base: &str, suffix: &str) -> PathBuf {
     path.parent().unwrap_or(Path::new("")).join(format!("{base}{suffix}"))
 }
 
-/// The files with another suffix that belong to the same segment; their paths are absolute, as the original has them.
+/// The segment's file with another suffix. The path is absolute, as in Kafka's tool.
 fn segment_file(path: &Path, suffix: &str) -> PathBuf {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     beside(&absolute(path), name.split('.').next().unwrap_or_default(), suffix)
 }
 
-/// `.index`
+/// Dumps an `.index` file.
 pub(super) fn dump_offsets(
     path: &Path,
-    shown: &str,
+    display_path: &str,
     options: &Options<'_>,
     out: &mut dyn Write,
     findings: &mut Findings,
@@ -37,25 +37,26 @@ pub(super) fn dump_offsets(
     let bytes = read(path)?;
     let entries = offset_entries(&bytes, base);
     let Some(last) = entries.last() else {
-        return written(writeln!(out, "{shown} is empty."));
+        return checked_write(writeln!(out, "{display_path} is empty."));
     };
     if options.has("index-sanity-check") {
         check_offsets(path, base, last.offset, bytes.len())?;
-        return written(writeln!(out, "{shown} passed sanity check."));
+        return checked_write(writeln!(out, "{display_path} passed sanity check."));
     }
+
     for (at, entry) in entries.iter().enumerate() {
-        // Room at the end of an active segment's index is full of zeros.
+        // The preallocated end of an active segment's index is filled with zeros.
         if entry.offset == base && at > 0 {
             return Ok(());
         }
         log.seek(u64::from(entry.position), u64::from(options.max_message_size()?.unsigned_abs()))?;
-        let first = log.next()?.ok_or_else(|| JavaException::bare("java.util.NoSuchElementException"))?;
+        let first = log.next()?.ok_or_else(|| JavaException::without_message("java.util.NoSuchElementException"))?;
         let last_offset = first.batch.header.last_offset();
         if last_offset != entry.offset {
             findings.index_mismatch(path, entry.offset, last_offset);
         }
         if !options.has("verify-index-only") {
-            written(writeln!(out, "offset: {} position: {}", entry.offset, entry.position))?;
+            checked_write(writeln!(out, "offset: {} position: {}", entry.offset, entry.position))?;
         }
     }
     Ok(())
@@ -79,10 +80,10 @@ fn check_offsets(path: &Path, base: i64, last: i64, size: usize) -> Result<(), J
     Ok(())
 }
 
-/// `.timeindex`
+/// Dumps a `.timeindex` file.
 pub(super) fn dump_times(
     path: &Path,
-    shown: &str,
+    display_path: &str,
     options: &Options<'_>,
     out: &mut dyn Write,
     findings: &mut Findings,
@@ -94,8 +95,9 @@ pub(super) fn dump_times(
     let entries = time_entries(&bytes, base);
     if options.has("index-sanity-check") {
         check_times(path, base, &entries, bytes.len())?;
-        return written(writeln!(out, "{shown} passed sanity check."));
+        return checked_write(writeln!(out, "{display_path} passed sanity check."));
     }
+
     let mut previous = NO_TIMESTAMP;
     for (at, entry) in entries.iter().enumerate() {
         if entry.offset == base && at > 0 {
@@ -115,21 +117,22 @@ pub(super) fn dump_times(
                 }
             }
         }
+
         if !options.has("verify-index-only") {
-            written(writeln!(out, "timestamp: {} offset: {}", entry.timestamp, entry.offset))?;
+            checked_write(writeln!(out, "timestamp: {} offset: {}", entry.timestamp, entry.offset))?;
         }
         previous = entry.timestamp;
     }
     Ok(())
 }
 
-/// What the log holds where an entry of the time index points.
+/// What the log has at the offset of a time index entry.
 enum IndexTarget {
-    /// No batch reaches so far.
+    /// The log ends before the offset.
     Nothing,
     /// A batch that ends at another offset.
     Other(i64),
-    /// The batch; its records' greatest timestamp.
+    /// A batch that ends at the offset, with the maximum timestamp of its records.
     Timestamp(i64),
 }
 
@@ -145,8 +148,8 @@ fn max_timestamp(log: &mut Batches, offset: i64) -> Result<IndexTarget, JavaExce
         }
         let mut greatest = NO_TIMESTAMP;
         if at.batch.header.record_count != 0 {
-            for record in at.batch.records(&mut scratch).map_err(|e| refused(&e))? {
-                greatest = greatest.max(record.map_err(|e| refused(&e))?.timestamp);
+            for record in at.batch.records(&mut scratch).map_err(|e| invalid_record(&e))? {
+                greatest = greatest.max(record.map_err(|e| invalid_record(&e))?.timestamp);
             }
         }
         return Ok(IndexTarget::Timestamp(greatest));
@@ -163,20 +166,21 @@ fn check_times(
     let file = absolute(path);
     let file = file.display();
     if let (Some(first), Some(last)) = (entries.first(), entries.last()) {
-        let wrong = |what: String| {
+        let corrupt = |detail: String| {
             Err(JavaException::new(
                 CORRUPT,
-                format!("Corrupt time index found, time index file ({file}) has non-zero size but the last {what}"),
+                format!("Corrupt time index found, time index file ({file}) has non-zero size but the last {detail}"),
             ))
         };
         if last.timestamp < first.timestamp {
             let (last, first) = (last.timestamp, first.timestamp);
-            return wrong(format!("timestamp is {last} which is less than the first timestamp {first}"));
+            return corrupt(format!("timestamp is {last} which is less than the first timestamp {first}"));
         }
         if last.offset < base {
-            return wrong(format!("offset is {} which is less than the first offset {base}", last.offset));
+            return corrupt(format!("offset is {} which is less than the first offset {base}", last.offset));
         }
     }
+
     if !size.is_multiple_of(TIME_ENTRY_BYTES) {
         let text = format!(
             "Time index file {file} is corrupt, found {size} bytes which is neither positive nor a multiple of {TIME_ENTRY_BYTES}"
@@ -186,8 +190,8 @@ fn check_times(
     Ok(())
 }
 
-/// Where the batch of an offset is to be looked for. The steps are the original's: over an index with room at its end,
-/// which is not sorted, others would find another place.
+/// Finds the position at which to search for an offset. The steps are exactly Kafka's: an index with a preallocated end
+/// is not sorted, so another search could give another position.
 fn lookup(entries: &[IndexedOffset], offset: i64) -> u32 {
     let at = |i: usize| entries.get(i).copied().unwrap_or(IndexedOffset { offset: i64::MAX, position: 0 });
     let Some(last) = entries.len().checked_sub(1) else { return 0 };

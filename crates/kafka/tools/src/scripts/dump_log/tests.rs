@@ -1,10 +1,10 @@
-//! Files made by hand and what is printed of them. The compatibility tests compare the output with Apache Kafka's.
+//! The output for files that the tests build. The compatibility tests compare the output with Apache Kafka's.
 
 use andiron_protocol::batch::{BatchBuilder, BatchOptions};
 
 use super::*;
 
-/// A folder of one's own, gone when the test is over.
+/// A temporary folder.
 struct Folder(tempfile::TempDir);
 
 impl Folder {
@@ -28,26 +28,26 @@ fn batch(base_offset: i64, records: &[Pair<'_>]) -> Vec<u8> {
     builder.build().unwrap().to_vec()
 }
 
-/// What is printed on both outputs, and what is thrown.
+/// Returns the lines of standard output and standard error, and the exception.
 fn shown(words: &[&str]) -> (Vec<String>, Vec<String>, Option<String>) {
     let words: Vec<String> = words.iter().map(|word| word.to_string()).collect();
-    let given = SPEC.parse(&words).unwrap();
+    let opts = SPEC.parse(&words).unwrap();
     let (mut out, mut err) = (Vec::new(), Vec::new());
-    let thrown = dump(&Options { given: &given }, &mut out, &mut err).err().map(|thrown| thrown.to_string());
+    let exception = dump(&Options { opts: &opts }, &mut out, &mut err).err().map(|exception| exception.to_string());
     let lines = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap().lines().map(str::to_owned).collect();
-    (lines(out), lines(err), thrown)
+    (lines(out), lines(err), exception)
 }
 
 #[test]
-fn records_are_shown_with_their_batch_and_what_is_cut_off_is_counted() {
+fn records_follow_their_batch_and_truncated_bytes_are_counted() {
     let folder = Folder::new();
     let whole = batch(0, &[(Some(b"k"), Some(b"hello")), (None, None)]);
     let mut bytes = whole.clone();
     bytes.extend_from_slice(&batch(7, &[(None, Some(b"x"))]));
     bytes.extend_from_slice(&whole[..20]);
     let log = folder.write("00000000000000000000.log", &bytes);
-    let (out, err, thrown) = shown(&["--files", &log, "--print-data-log"]);
-    assert_eq!(thrown, None);
+    let (out, err, exception) = shown(&["--files", &log, "--print-data-log"]);
+    assert_eq!(exception, None);
     assert_eq!(out[0], format!("Dumping {log}"));
     assert_eq!(out[1], "Log starting offset: 0");
     assert!(
@@ -67,18 +67,18 @@ fn records_are_shown_with_their_batch_and_what_is_cut_off_is_counted() {
 }
 
 #[test]
-fn zeros_where_a_batch_should_begin_end_it_as_in_java() {
+fn zeros_instead_of_a_batch_are_corrupt_as_in_java() {
     let folder = Folder::new();
     let log = folder.write("00000000000000000005.log", &[0; 100]);
-    let (out, _, thrown) = shown(&["--files", &log]);
+    let (out, _, exception) = shown(&["--files", &log]);
     assert_eq!(out[1], "Log starting offset: 5");
-    let sentence = "Found record size 0 smaller than minimum record overhead (14) in file";
+    let message = "Found record size 0 smaller than minimum record overhead (14) in file";
     let class = "org.apache.kafka.common.errors.CorruptRecordException";
-    assert_eq!(thrown, Some(format!("{class}: {sentence} {log}.")));
+    assert_eq!(exception, Some(format!("{class}: {message} {log}.")));
 }
 
 #[test]
-fn an_index_is_held_against_its_log() {
+fn index_is_verified_against_its_log() {
     let folder = Folder::new();
     let first = batch(0, &[(None, Some(b"a")), (None, Some(b"b"))]);
     let mut bytes = first.clone();
@@ -88,14 +88,17 @@ fn an_index_is_held_against_its_log() {
     let entry = |offset: u32, position: u32| [offset.to_be_bytes(), position.to_be_bytes()].concat();
     let good = [entry(1, 0), entry(2, position), entry(0, 0)].concat();
     let index = folder.write("00000000000000000000.index", &good);
-    let (out, err, thrown) = shown(&["--files", &index]);
-    assert_eq!((err, thrown), (Vec::new(), None));
+
+    let (out, err, exception) = shown(&["--files", &index]);
+    assert_eq!((err, exception), (Vec::new(), None));
     assert_eq!(out[1..], ["offset: 1 position: 0".to_owned(), format!("offset: 2 position: {position}")]);
+
     let index = folder.write("00000000000000000000.index", &[entry(0, 0), entry(3, position)].concat());
     let (out, err, _) = shown(&["--files", &index, "--verify-index-only"]);
     assert_eq!(out.len(), 1);
-    let told = ["  Index offset: 3, log offset: 2", "  Index offset: 0, log offset: 1"].map(str::to_owned);
-    assert_eq!(err, [vec![format!("Mismatches in :{index}")], told.to_vec()].concat());
+    let expected = ["  Index offset: 3, log offset: 2", "  Index offset: 0, log offset: 1"].map(str::to_owned);
+    assert_eq!(err, [vec![format!("Mismatches in :{index}")], expected.to_vec()].concat());
+
     let time = |timestamp: i64, offset: u32| [&timestamp.to_be_bytes()[..], &offset.to_be_bytes()].concat();
     folder.write("00000000000000000000.index", &good[..16]);
     let times = folder.write("00000000000000000000.timeindex", &[time(1_000, 1), time(900, 2)].concat());
@@ -115,15 +118,15 @@ fn an_index_is_held_against_its_log() {
 }
 
 #[test]
-fn other_files_are_shown_or_named() {
+fn other_files_are_dumped_or_ignored() {
     let folder = Folder::new();
     let mut aborted = vec![0; 2];
     [1i64, 2, 3, 4].iter().for_each(|number| aborted.extend_from_slice(&number.to_be_bytes()));
     let index = folder.write("00000000000000000000.txnindex", &aborted);
     let torn = folder.write("00000000000000000009.snapshot", &[0, 9, 0, 0, 0, 0, 0, 0, 0, 0]);
     let files = format!("{index},{torn},/tmp//x.y/");
-    let (out, err, thrown) = shown(&["--files", &files]);
-    assert_eq!(thrown, None);
+    let (out, err, exception) = shown(&["--files", &files]);
+    assert_eq!(exception, None);
     assert_eq!(out[1], "version: 0 producerId: 1 firstOffset: 2 lastOffset: 3 lastStableOffset: 4");
     assert_eq!(out[3], "Dumping /tmp/x.y");
     assert_eq!(
@@ -136,7 +139,7 @@ fn other_files_are_shown_or_named() {
 }
 
 #[test]
-fn what_a_coordinator_wrote_is_json_and_what_it_did_not_is_said() {
+fn coordinator_records_are_json_and_invalid_ones_are_reported() {
     let folder = Folder::new();
     let commit: &[u8] = b"\0\x01\0\x01g\0\x01t\0\0\0\x02";
     let records = [(Some(commit), None), (Some(&b"\0\x63"[..]), None), (Some(&b"\0"[..]), None)];
@@ -147,6 +150,6 @@ fn what_a_coordinator_wrote_is_json_and_what_it_did_not_is_said() {
     assert_eq!(out[4], "| key: Unknown record type 99 at offset 1, skipping.");
     assert_eq!(out[5], "| key: Error at offset 2, skipping. Could not read version from key's buffer.");
     let keyless = folder.write("00000000000000000001.log", &batch(1, &[(None, Some(b"v"))]));
-    let (_, _, thrown) = shown(&["--files", &keyless, "--offsets-decoder"]);
-    assert!(thrown.is_some_and(|text| text.ends_with("using the specified decoder (message had a missing key)")));
+    let (_, _, exception) = shown(&["--files", &keyless, "--offsets-decoder"]);
+    assert!(exception.is_some_and(|text| text.ends_with("using the specified decoder (message had a missing key)")));
 }

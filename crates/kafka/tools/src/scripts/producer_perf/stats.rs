@@ -1,12 +1,20 @@
-//! What the perf test counts, and how it tells it.
+//! The statistics and reports of the producer performance test.
 
 use andiron_java::number::fixed;
 
 use crate::clock::now_ms;
-use crate::print::say;
+use crate::print::print_line;
 
-/// Latencies kept at most.
+/// The maximum number of sampled latencies.
 const SAMPLES_MAX: i64 = 500_000;
+
+/// The records that a [`Stats`] counts.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Period {
+    WholeTest,
+    /// The records after the warm-up.
+    SteadyState,
+}
 
 #[derive(Debug)]
 pub(super) struct Stats {
@@ -18,7 +26,7 @@ pub(super) struct Stats {
     total: Window,
     window: Window,
     window_start: i64,
-    steady: bool,
+    period: Period,
     suppressed: bool,
 }
 
@@ -38,7 +46,7 @@ impl Window {
         self.max_latency = self.max_latency.max(latency);
     }
 
-    /// Records and megabytes a second.
+    /// Records per second and megabytes per second.
     fn rates(&self, elapsed_ms: i64) -> (f64, f64) {
         let per_second = |amount: f64| 1_000.0 * amount / elapsed_ms as f64;
         (per_second(self.count as f64), per_second(self.bytes as f64) / (1_024.0 * 1_024.0))
@@ -50,7 +58,7 @@ impl Window {
 }
 
 impl Stats {
-    pub(super) fn new(records: i64, interval_ms: i64, steady: bool) -> Stats {
+    pub(super) fn new(records: i64, interval_ms: i64, period: Period) -> Stats {
         let now = now_ms();
         Stats {
             start: now,
@@ -61,17 +69,17 @@ impl Stats {
             total: Window::default(),
             window: Window::default(),
             window_start: now,
-            steady,
+            period,
             suppressed: false,
         }
     }
 
-    /// No reports any more but the last.
+    /// Suppresses the periodic reports, but not the total.
     pub(super) fn suppress(&mut self) {
         self.suppressed = true;
     }
 
-    /// A record that arrived.
+    /// Counts an acknowledged record.
     pub(super) fn record(&mut self, latency: i32, bytes: usize, now: i64) {
         self.total.add(latency, bytes);
         self.window.add(latency, bytes);
@@ -79,8 +87,8 @@ impl Stats {
             self.latencies.push(latency);
         }
         if now - self.window_start >= self.interval_ms {
-            if self.steady && self.total.count == self.window.count {
-                say("In steady state.");
+            if self.period == Period::SteadyState && self.total.count == self.window.count {
+                print_line("In steady state.");
             }
             if !self.suppressed {
                 self.print_window();
@@ -93,7 +101,7 @@ impl Stats {
 
     fn print_window(&self) {
         let (records, megabytes) = self.window.rates(now_ms() - self.window_start);
-        say(format_args!(
+        print_line(format_args!(
             "{} records sent, {} records/sec ({} MB/sec), {} ms avg latency, {} ms max latency.",
             self.window.count,
             fixed(records, 1),
@@ -103,7 +111,6 @@ impl Stats {
         ));
     }
 
-    /// The last report.
     pub(super) fn print_total(&mut self) {
         let (records, megabytes) = self.total.rates(now_ms() - self.start);
         self.latencies.sort_unstable();
@@ -111,10 +118,10 @@ impl Stats {
             let at = (share * self.latencies.len() as f64) as usize;
             self.latencies.get(at).copied().unwrap_or(0)
         };
-        say(format_args!(
+        print_line(format_args!(
             "{}{} records sent, {} records/sec ({} MB/sec), {} ms avg latency, {} ms max latency, {} ms 50th, {} ms 95th, {} ms 99th, {} ms 99.9th.",
             self.total.count,
-            if self.steady { " steady state" } else { "" },
+            if self.period == Period::SteadyState { " steady state" } else { "" },
             fixed(records, 6),
             fixed(megabytes, 2),
             fixed(self.total.average(), 2),

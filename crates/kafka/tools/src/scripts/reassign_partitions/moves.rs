@@ -1,4 +1,4 @@
-//! Replicas on their way from one directory of a broker to another.
+//! Moves of replicas between the log directories of a broker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -8,21 +8,21 @@ use andiron_java::hash::hash_order;
 use andiron_protocol::error::ErrorCode;
 
 use super::plan::Replica;
-use super::{failed, in_call, joined, plural, terse};
+use super::{failed, joined, plural};
 use crate::failure::JavaException;
-use crate::print::say;
+use crate::print::print_line;
 
-/// How long to wait before a broker that does not know a replica yet is asked again.
-const AGAIN: Duration = Duration::from_millis(100);
+/// The pause before retrying a broker that does not have a replica yet.
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
-/// Where a replica is, and where it is going.
+/// A replica's current log directory, and the one that it is moving to.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub(super) struct Dirs {
     pub(super) current: Option<String>,
     future: Option<String>,
 }
 
-/// The directories of replicas, asked of their brokers.
+/// Asks the brokers for the log directories of replicas.
 pub(super) async fn dirs(
     admin: &Admin,
     replicas: impl Iterator<Item = &Replica>,
@@ -32,15 +32,15 @@ pub(super) async fn dirs(
     for broker in brokers {
         let described = admin.describe_log_dirs(broker).await.map_err(|error| match error {
             AdminError::TimedOut { last, determinacy, .. } => {
-                in_call(AdminError::TimedOut { call: "describeReplicaLogDirs", last, determinacy })
+                JavaException::execution(AdminError::TimedOut { call: "describeReplicaLogDirs", last, determinacy })
             }
-            error => in_call(error),
+            error => JavaException::execution(error),
         })?;
         for dir in described {
             for replica in dir.replicas {
                 if let Some(dirs) = found.get_mut(&Replica::new(&replica.partition, broker)) {
-                    let place = if replica.is_future { &mut dirs.future } else { &mut dirs.current };
-                    *place = Some(dir.path.clone());
+                    let slot = if replica.is_future { &mut dirs.future } else { &mut dirs.current };
+                    *slot = Some(dir.path.clone());
                 }
             }
         }
@@ -48,7 +48,7 @@ pub(super) async fn dirs(
     Ok(found)
 }
 
-/// How far replicas are that are to be in directories: with the directory that each is to be in.
+/// Each replica with its target directory and its actual directories.
 pub(super) type States = Vec<(Replica, String, Dirs)>;
 
 pub(super) async fn states(admin: &Admin, targets: &BTreeMap<Replica, String>) -> Result<States, JavaException> {
@@ -59,18 +59,18 @@ pub(super) async fn states(admin: &Admin, targets: &BTreeMap<Replica, String>) -
     Ok(targets.iter().map(state).collect())
 }
 
-/// Whether one of them is not where it is to stay: those count too of which nothing is known.
-pub(super) fn any_under_way(states: &States) -> bool {
+/// Whether a replica is still moving. One whose directory is unknown counts as moving.
+pub(super) fn any_in_progress(states: &States) -> bool {
     states.iter().any(|(_, _, dirs)| dirs.current.is_none() || dirs.future.is_some())
 }
 
-/// A sentence for each, of one partition or of all.
-pub(super) fn told(states: &States, partition: Option<&TopicPartition>) -> Vec<String> {
+/// The status line of each replica, optionally of one partition only.
+pub(super) fn status_lines(states: &States, partition: Option<&TopicPartition>) -> Vec<String> {
     let wanted = |state: &&(Replica, String, Dirs)| partition.is_none_or(|wanted| state.0.partition == *wanted);
-    states.iter().filter(wanted).map(|(replica, target, dirs)| sentence(replica, target, dirs)).collect()
+    states.iter().filter(wanted).map(|(replica, target, dirs)| status_line(replica, target, dirs)).collect()
 }
 
-fn sentence(replica: &Replica, target: &str, dirs: &Dirs) -> String {
+fn status_line(replica: &Replica, target: &str, dirs: &Dirs) -> String {
     let on = format!("Partition {} on broker {}", replica.partition, replica.broker);
     match (&dirs.current, &dirs.future) {
         (None, _) => format!(
@@ -88,15 +88,15 @@ fn sentence(replica: &Replica, target: &str, dirs: &Dirs) -> String {
     }
 }
 
-/// Where the replicas under way must go to be where they were.
-pub(super) fn back(states: &States) -> BTreeMap<Replica, String> {
-    let back = |(replica, _, dirs): &(Replica, String, Dirs)| {
+/// The moves that cancel those in progress: each moving replica with its current directory.
+pub(super) fn rollback(states: &States) -> BTreeMap<Replica, String> {
+    let rollback = |(replica, _, dirs): &(Replica, String, Dirs)| {
         Some((replica.clone(), dirs.current.clone().filter(|_| dirs.future.is_some())?))
     };
-    states.iter().filter_map(back).collect()
+    states.iter().filter_map(rollback).collect()
 }
 
-/// Begins moves; what a broker does not know yet is asked again until the time is over.
+/// Starts the moves, and retries until the timeout for replicas that a broker does not have yet.
 pub(super) async fn execute(
     admin: &Admin,
     mut pending: BTreeMap<Replica, String>,
@@ -105,9 +105,9 @@ pub(super) async fn execute(
     let start = Instant::now();
     let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
     loop {
-        for replica in begin(admin, &pending).await? {
+        for replica in start_moves(admin, &pending).await? {
             let dir = pending.remove(&replica).unwrap_or_default();
-            say(format_args!(
+            print_line(format_args!(
                 "Successfully started moving log directory to {dir} for replica {} with broker {} ",
                 replica.partition, replica.broker
             ));
@@ -117,42 +117,45 @@ pub(super) async fn execute(
         }
         if start.elapsed() >= timeout {
             let (s, names) = (plural(pending.len()), joined(pending.keys(), ","));
-            return Err(terse(format!("Timed out before log directory move{s} could be started for: {names}")));
+            return Err(JavaException::terse(format!(
+                "Timed out before log directory move{s} could be started for: {names}"
+            )));
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RETRY_BACKOFF).await;
     }
 }
 
-/// Those that could be begun.
-async fn begin(admin: &Admin, pending: &BTreeMap<Replica, String>) -> Result<BTreeSet<Replica>, JavaException> {
+/// Requests the moves once, and returns the replicas whose move has started.
+async fn start_moves(admin: &Admin, pending: &BTreeMap<Replica, String>) -> Result<BTreeSet<Replica>, JavaException> {
     let brokers: BTreeSet<i32> = pending.keys().map(|replica| replica.broker).collect();
     let mut outcomes: Vec<(Replica, Option<JavaException>)> = Vec::new();
     for broker in brokers {
-        let own = pending.iter().filter(|(replica, _)| replica.broker == broker);
-        let own: Vec<(TopicPartition, String)> =
-            own.map(|(replica, dir)| (replica.partition.clone(), dir.clone())).collect();
-        match admin.alter_replica_log_dirs(broker, &own).await {
-            Ok(answers) => outcomes.extend(answers.into_iter().filter_map(|(partition, code)| {
-                let wrong = (!code.is_none()).then(|| JavaException::of(code, ""));
-                (code != ErrorCode::ReplicaNotAvailable).then(|| (Replica::new(&partition, broker), wrong))
+        let on_broker = pending.iter().filter(|(replica, _)| replica.broker == broker);
+        let on_broker: Vec<(TopicPartition, String)> =
+            on_broker.map(|(replica, dir)| (replica.partition.clone(), dir.clone())).collect();
+        match admin.alter_replica_log_dirs(broker, &on_broker).await {
+            Ok(results) => outcomes.extend(results.into_iter().filter_map(|(partition, code)| {
+                let failure = (!code.is_none()).then(|| JavaException::from_code(code, ""));
+                (code != ErrorCode::ReplicaNotAvailable).then(|| (Replica::new(&partition, broker), failure))
             })),
             Err(error) => {
-                let thrown = JavaException::from(error);
-                outcomes.extend(own.iter().map(|(p, _)| (Replica::new(p, broker), Some(thrown.clone()))));
+                let exception = JavaException::from(error);
+                outcomes.extend(on_broker.iter().map(|(p, _)| (Replica::new(p, broker), Some(exception.clone()))));
             }
         }
     }
-    let mut begun = BTreeSet::new();
-    for (replica, wrong) in hash_order(outcomes, |(replica, _)| replica.hash()) {
-        match wrong {
-            None => begun.insert(replica),
-            Some(wrong) => {
-                let cause = Some(Box::new(wrong.in_execution()));
+
+    let mut started = BTreeSet::new();
+    for (replica, failure) in hash_order(outcomes, |(replica, _)| replica.hash()) {
+        match failure {
+            None => started.insert(replica),
+            Some(failure) => {
+                let cause = Some(Box::new(failure.in_execution_exception()));
                 return Err(JavaException { cause, ..failed(format!("Failed to alter dir for {replica}")) });
             }
         };
     }
-    Ok(begun)
+    Ok(started)
 }
 
 #[cfg(test)]
@@ -160,23 +163,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_state_has_its_sentence() {
+    fn each_state_has_its_status_line() {
         let replica = Replica::new(&TopicPartition::new("t", 0), 1);
-        let told = |current: Option<&str>, future: Option<&str>| {
+        let status = |current: Option<&str>, future: Option<&str>| {
             let dirs = Dirs { current: current.map(str::to_owned), future: future.map(str::to_owned) };
             let states = vec![(replica.clone(), "/b".to_owned(), dirs)];
-            (sentence(&replica, "/b", &states[0].2), any_under_way(&states), back(&states).len())
+            (status_line(&replica, "/b", &states[0].2), any_in_progress(&states), rollback(&states).len())
         };
         let completed = "Reassignment of replica t-0-1 completed successfully.".to_owned();
-        assert_eq!(told(Some("/b"), None), (completed, false, 0));
-        let going = "Reassignment of replica t-0-1 is still in progress.".to_owned();
-        assert_eq!(told(Some("/a"), Some("/b")), (going, true, 1));
+        assert_eq!(status(Some("/b"), None), (completed, false, 0));
+        let in_progress = "Reassignment of replica t-0-1 is still in progress.".to_owned();
+        assert_eq!(status(Some("/a"), Some("/b")), (in_progress, true, 1));
         let elsewhere = "Partition t-0 on broker 1 is being moved to log dir /c instead of /b.".to_owned();
-        assert_eq!(told(Some("/a"), Some("/c")), (elsewhere, true, 1));
-        let not = "Partition t-0 on broker 1 is not being moved from log dir /a to /b.".to_owned();
-        assert_eq!(told(Some("/a"), None), (not, false, 0));
+        assert_eq!(status(Some("/a"), Some("/c")), (elsewhere, true, 1));
+        let not_moving = "Partition t-0 on broker 1 is not being moved from log dir /a to /b.".to_owned();
+        assert_eq!(status(Some("/a"), None), (not_moving, false, 0));
         assert!(
-            told(None, None).0.starts_with("Partition t-0 is not found in any live log dir on broker 1. There is ")
+            status(None, None).0.starts_with("Partition t-0 is not found in any live log dir on broker 1. There is ")
         );
     }
 }

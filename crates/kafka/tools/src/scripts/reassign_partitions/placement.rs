@@ -1,4 +1,4 @@
-//! Where replicas are put among brokers: racks in turn, in each rack its brokers in turn, both from a random start
+//! Places replicas round-robin over racks, and over the brokers of each rack, both from a random start
 //! (`StripedReplicaPlacer`, which Kafka's controller and this tool share).
 
 use std::collections::BTreeMap;
@@ -7,14 +7,13 @@ use andiron_java::random::Random;
 
 use crate::failure::JavaException;
 
-/// A broker that may get replicas.
 #[derive(Debug, Clone)]
 pub(super) struct UsableBroker {
     pub(super) id: i32,
     pub(super) rack: Option<String>,
 }
 
-/// The brokers of one rack; each round of the placement begins one broker further on.
+/// The brokers of one rack. Each round starts at the next broker.
 #[derive(Debug, Default)]
 struct Brokers {
     ids: Vec<i32>,
@@ -52,15 +51,15 @@ fn below(random: &mut Random, bound: usize) -> usize {
 }
 
 /// `Collections.shuffle`
-fn shuffle<T>(random: &mut Random, things: &mut [T]) {
-    for at in (1..things.len()).rev() {
-        things.swap(at, below(random, at + 1));
+fn shuffle<T>(random: &mut Random, items: &mut [T]) {
+    for at in (1..items.len()).rev() {
+        items.swap(at, below(random, at + 1));
     }
 }
 
 impl Racks {
     fn new(brokers: &[UsableBroker], random: &mut Random) -> Racks {
-        // Sorted by name, those of no rack first.
+        // Racks are sorted by name, and brokers without a rack come first.
         let mut by_name: BTreeMap<Option<&str>, Vec<i32>> = BTreeMap::new();
         for broker in brokers {
             by_name.entry(broker.rack.as_deref()).or_default().push(broker.id);
@@ -76,7 +75,7 @@ impl Racks {
     }
 
     fn place(&mut self, replicas: usize, random: &mut Random) -> Vec<i32> {
-        // After as many partitions as there are brokers the same assignments would come again.
+        // Shuffle after one partition per broker, because the assignments would repeat.
         if self.round == self.brokers && self.brokers > 1 {
             shuffle(random, &mut self.racks);
             self.racks.iter_mut().for_each(|rack| shuffle(random, &mut rack.ids));
@@ -85,9 +84,10 @@ impl Racks {
         if self.offset == self.racks.len() {
             self.offset = 0;
         }
+
         let mut placed = Vec::with_capacity(replicas);
         let count = self.racks.len();
-        // The rack of the first replica; its turn is over when the others are dealt out for the first time.
+        // The rack of the first replica, which is skipped once when the other replicas are placed.
         let mut first = None;
         for rack in (self.offset..count).chain(0..self.offset) {
             if let Some(id) = self.racks[rack].next(self.round) {
@@ -96,6 +96,7 @@ impl Racks {
                 break;
             }
         }
+
         let mut rack = self.offset;
         while placed.len() < replicas {
             if first == Some(rack) {
@@ -111,24 +112,24 @@ impl Racks {
     }
 }
 
-/// The replicas of so many partitions; an error if there are fewer brokers than replicas.
+/// Assigns replicas to `partitions` partitions. Fails if there are fewer brokers than replicas.
 pub(super) fn place(
     partitions: usize,
     replicas: usize,
     brokers: &[UsableBroker],
     random: &mut Random,
 ) -> Result<Vec<Vec<i32>>, JavaException> {
-    let wrong = |message: String| {
+    let invalid = |message: String| {
         Err(JavaException::new("org.apache.kafka.common.errors.InvalidReplicationFactorException", message))
     };
     if replicas == 0 {
-        return wrong("Invalid replication factor 0: the replication factor must be positive.".to_owned());
+        return invalid("Invalid replication factor 0: the replication factor must be positive.".to_owned());
     }
     if brokers.is_empty() {
-        return wrong("All brokers are currently fenced, or have all their log directories cordoned.".to_owned());
+        return invalid("All brokers are currently fenced, or have all their log directories cordoned.".to_owned());
     }
     if brokers.len() < replicas {
-        return wrong(format!(
+        return invalid(format!(
             "The target replication factor of {replicas} cannot be reached because only {} broker(s) are registered or \
              some brokers have all their log directories cordoned.",
             brokers.len()
@@ -157,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn leaders_go_round_and_replicas_differ() {
+    fn leaders_rotate_and_replicas_differ() {
         for seed in 0..50 {
             let placed = place(4, 3, &usable(&[None; 4]), &mut Random::new(seed)).unwrap();
             let leaders: BTreeSet<i32> = placed.iter().map(|replicas| replicas[0]).collect();

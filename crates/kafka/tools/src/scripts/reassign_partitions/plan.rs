@@ -1,4 +1,4 @@
-//! The JSON files of `kafka-reassign-partitions`: what is read from them, what is wrong with them, and how they are written.
+//! Reads, validates and writes the JSON files of `kafka-reassign-partitions`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,17 +11,16 @@ use super::{ADMIN_OPERATION, failed, joined};
 use crate::failure::JavaException;
 use crate::input::json::{array, as_int, expected, field, int, maybe, text};
 
-/// The directory of which the broker decides itself.
+/// Lets the broker choose the directory.
 const ANY_DIR: &str = "any";
 const PARSE: &str = "com.fasterxml.jackson.core.JsonParseException";
 const END_OF_INPUT: &str = "com.fasterxml.jackson.core.io.JsonEOFException";
-/// What Jackson prints in place of the text that it was reading.
+/// What Jackson prints instead of the source text.
 const SOURCE: &str = "[Source: REDACTED (`StreamReadFeature.INCLUDE_SOURCE_IN_LOCATION` disabled)";
 
-/// A partition on one of its brokers.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Replica {
-    // In this order they are sorted where the tool prints them.
+    // The order of the fields is the order of the tool's output.
     pub(super) broker: i32,
     pub(super) partition: TopicPartition,
 }
@@ -44,17 +43,17 @@ impl fmt::Display for Replica {
     }
 }
 
-/// What a file of reassignments asks for.
+/// The content of a reassignment file.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Plan {
-    /// The replicas that each partition is to have, in the order of the file.
+    /// The target replicas of each partition, in the order of the file.
     pub(super) partitions: Vec<(TopicPartition, Vec<i32>)>,
-    /// The directories in which replicas are to be, of those for which one is named.
+    /// The target directories of the replicas that have one.
     pub(super) dirs: BTreeMap<Replica, String>,
 }
 
 impl Plan {
-    /// Reads a file for `--verify` and `--cancel`, which take what `--execute` does not.
+    /// Parses a file for `--verify` and `--cancel`, which validate less than `--execute`.
     pub(super) fn read(file: &str) -> Result<Plan, JavaException> {
         let root = first_value(file)?;
         version(&root)?;
@@ -76,6 +75,7 @@ impl Plan {
                     dirs.join(", ")
                 )));
             }
+
             for (broker, dir) in replicas.iter().zip(dirs) {
                 if dir != ANY_DIR {
                     plan.dirs.insert(Replica::new(&partition, *broker), dir.to_owned());
@@ -86,7 +86,7 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Reads a file for `--execute`.
+    /// Parses and validates a file for `--execute`.
     pub(super) fn read_to_execute(file: &str) -> Result<Plan, JavaException> {
         let plan = Plan::read(file)?;
         if plan.partitions.is_empty() {
@@ -95,61 +95,61 @@ impl Plan {
         if plan.partitions.iter().any(|(_, replicas)| replicas.is_empty()) {
             return Err(failed("Partition replica list cannot be empty"));
         }
+
         let named: Vec<&TopicPartition> = plan.partitions.iter().map(|(partition, _)| partition).collect();
-        let twice = hash_order(duplicates(named), |p| partition_hash(&p.topic, p.partition));
-        if !twice.is_empty() {
-            let twice = joined(twice, ",");
-            return Err(failed(format!("Partition reassignment contains duplicate topic partitions: {twice}")));
+        let repeated = hash_order(duplicates(named), |p| partition_hash(&p.topic, p.partition));
+        if !repeated.is_empty() {
+            let repeated = joined(repeated, ",");
+            return Err(failed(format!("Partition reassignment contains duplicate topic partitions: {repeated}")));
         }
-        let mut wrong = Vec::new();
+
+        let mut errors = Vec::new();
         for (partition, replicas) in &plan.partitions {
-            let twice = duplicates(replicas.clone());
-            if !twice.is_empty() {
-                let twice = joined(hash_order(twice, |id| *id), ",");
-                wrong.push(format!("{partition} contains multiple entries for {twice}"));
+            let repeated = duplicates(replicas.clone());
+            if !repeated.is_empty() {
+                let repeated = joined(hash_order(repeated, |id| *id), ",");
+                errors.push(format!("{partition} contains multiple entries for {repeated}"));
             }
         }
-        if !wrong.is_empty() {
-            let wrong = wrong.join(". ");
-            return Err(failed(format!("Partition replica lists may not contain duplicate entries: {wrong}")));
+
+        if !errors.is_empty() {
+            let errors = errors.join(". ");
+            return Err(failed(format!("Partition replica lists may not contain duplicate entries: {errors}")));
         }
         Ok(plan)
     }
 }
 
-/// What is to be generated: the brokers of `--broker-list` and the topics of `--topics-to-move-json-file`.
-pub(super) fn generation(brokers: &str, file: &str) -> Result<(Vec<i32>, Vec<String>), JavaException> {
-    let number = |text: &str| {
-        let wrong = || JavaException::new("java.lang.NumberFormatException", format!("For input string: \"{text}\""));
-        text.parse::<i32>().map_err(|_| wrong())
-    };
-    // Java's split leaves empty words out at the end, unless there is nothing else.
-    let words = brokers.trim_end_matches(',');
-    let words = if words.is_empty() && !brokers.is_empty() { Vec::new() } else { words.split(',').collect() };
-    let brokers = words.into_iter().map(number).collect::<Result<Vec<i32>, JavaException>>()?;
-    let twice = duplicates(brokers.clone());
-    if !twice.is_empty() {
-        let twice = joined(hash_order(twice, |id| *id), ", ");
-        return Err(failed(format!("Broker list contains duplicate entries: [{twice}]")));
+/// Parses the input of `--generate`: the brokers of `--broker-list` and the topics of `--topics-to-move-json-file`.
+pub(super) fn parse_generate_input(brokers: &str, file: &str) -> Result<(Vec<i32>, Vec<String>), JavaException> {
+    let number = |text: &str| text.parse::<i32>().map_err(|_| JavaException::number_format(text));
+    // Java's `split` drops trailing empty strings, unless the text is empty.
+    let ids = brokers.trim_end_matches(',');
+    let ids = if ids.is_empty() && !brokers.is_empty() { Vec::new() } else { ids.split(',').collect() };
+    let brokers = ids.into_iter().map(number).collect::<Result<Vec<i32>, JavaException>>()?;
+    let repeated = duplicates(brokers.clone());
+    if !repeated.is_empty() {
+        let repeated = joined(hash_order(repeated, |id| *id), ", ");
+        return Err(failed(format!("Broker list contains duplicate entries: [{repeated}]")));
     }
     let topics = topics(file)?;
-    let twice = duplicates(topics.clone());
-    if !twice.is_empty() {
-        let twice = in_hash_order(twice).join(", ");
-        return Err(failed(format!("List of topics to reassign contains duplicate entries: [{twice}]")));
+    let repeated = duplicates(topics.clone());
+    if !repeated.is_empty() {
+        let repeated = in_hash_order(repeated).join(", ");
+        return Err(failed(format!("List of topics to reassign contains duplicate entries: [{repeated}]")));
     }
     Ok((brokers, topics))
 }
 
 fn topics(file: &str) -> Result<Vec<String>, JavaException> {
-    let wrong = || JavaException::new(ADMIN_OPERATION, "The input string is not a valid JSON");
-    let root = first_value(file).map_err(|_| wrong())?;
+    let invalid = || JavaException::new(ADMIN_OPERATION, "The input string is not a valid JSON");
+    let root = first_value(file).map_err(|_| invalid())?;
     version(&root)?;
     let Some(topics) = maybe(&root, "topics")? else { return Ok(Vec::new()) };
     array(topics)?.iter().map(|entry| text(entry, "topic").map(str::to_owned)).collect()
 }
 
-/// The file that asks for these replicas, in these directories where they are known.
+/// Formats a reassignment file, with the log directories that are known.
 pub(super) fn write(partitions: &[(TopicPartition, Vec<i32>)], dirs: &BTreeMap<Replica, String>) -> String {
     let mut sorted: Vec<&(TopicPartition, Vec<i32>)> = partitions.iter().collect();
     sorted.sort_by(|a, b| a.0.cmp(&b.0));
@@ -173,30 +173,30 @@ fn version(root: &Value) -> Result<(), JavaException> {
     }
 }
 
-/// Those that stand there more than once, each once.
-fn duplicates<T: PartialEq>(things: Vec<T>) -> Vec<T> {
-    let (mut once, mut twice): (Vec<T>, Vec<T>) = (Vec::new(), Vec::new());
-    for thing in things {
-        if !once.contains(&thing) {
-            once.push(thing);
-        } else if !twice.contains(&thing) {
-            twice.push(thing);
+/// The items that occur more than once, each listed once.
+fn duplicates<T: PartialEq>(items: Vec<T>) -> Vec<T> {
+    let (mut seen, mut repeated): (Vec<T>, Vec<T>) = (Vec::new(), Vec::new());
+    for item in items {
+        if !seen.contains(&item) {
+            seen.push(item);
+        } else if !repeated.contains(&item) {
+            repeated.push(item);
         }
     }
-    twice
+    repeated
 }
 
-/// The JSON value at the beginning of a text; what stands behind it is not looked at. Jackson's words for the commonest of
-/// what can be wrong.
+/// Parses the JSON value at the start of a text, and ignores the rest. The most common errors have Jackson's messages.
 fn first_value(file: &str) -> Result<Value, JavaException> {
-    let wrong = |class: &str, message: String| {
+    let invalid = |class: &str, message: String| {
         let cause = Some(Box::new(JavaException::new(class, message.clone())));
         JavaException { cause, ..JavaException::new(ADMIN_OPERATION, message) }
     };
     if file.is_empty() {
         let message = "The input string shouldn't be empty\n at [Source: UNKNOWN; byte offset: #UNKNOWN]";
-        return Err(wrong(PARSE, message.to_owned()));
+        return Err(invalid(PARSE, message.to_owned()));
     }
+
     match serde_json::Deserializer::from_str(file).into_iter::<Value>().next() {
         Some(Ok(value)) => Ok(value),
         None => Ok(Value::String(String::new())),
@@ -205,10 +205,10 @@ fn first_value(file: &str) -> Result<Value, JavaException> {
             let kind = if file[open..].starts_with('[') { "Array" } else { "Object" };
             let message = format!(
                 "Unexpected end-of-input: expected close marker for {kind} (start marker at {})\n at {}",
-                place(file, open),
-                place(file, file.len())
+                location(file, open),
+                location(file, file.len())
             );
-            Err(wrong(END_OF_INPUT, message))
+            Err(invalid(END_OF_INPUT, message))
         }
         Some(Err(_)) => {
             let start = file.len() - file.trim_start().len();
@@ -218,14 +218,14 @@ fn first_value(file: &str) -> Result<Value, JavaException> {
                 "Unrecognized token '{}': was expecting (JSON String, Number, Array, Object or token 'null', 'true' or \
                  'false')\n at {}",
                 &rest[..end],
-                place(file, start)
+                location(file, start)
             );
-            Err(wrong(PARSE, message))
+            Err(invalid(PARSE, message))
         }
     }
 }
 
-/// Where the last bracket stands that is not closed.
+/// The position of the last unclosed bracket.
 fn innermost_open(file: &str) -> usize {
     let (mut open, mut quoted, mut escaped) = (Vec::new(), false, false);
     for (at, c) in file.char_indices() {
@@ -241,7 +241,7 @@ fn innermost_open(file: &str) -> usize {
     open.last().copied().unwrap_or(0)
 }
 
-fn place(file: &str, at: usize) -> String {
+fn location(file: &str, at: usize) -> String {
     let before = &file[..at];
     let line = before.matches('\n').count() + 1;
     let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_is_read_as_it_is_written() {
+    fn plan_is_written_as_it_was_read() {
         let text = r#"{"version":1,"partitions":[{"topic":"a","partition":0,"replicas":[1,2],"log_dirs":["any","/d"]},{"topic":"b","partition":3,"replicas":[2],"log_dirs":["any"]}]}"#;
         let plan = Plan::read_to_execute(text).unwrap();
         assert_eq!(plan.partitions, [one("a", 0, &[1, 2]), one("b", 3, &[2])]);
@@ -274,22 +274,25 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named() {
+    fn invalid_plans_have_the_errors_of_kafka() {
         let message = |file: &str| Plan::read_to_execute(file).map(|_| ()).unwrap_err().text().to_owned();
-        let of = |entries: &str| message(&format!("{{\"partitions\":[{entries}]}}"));
+        let error_of = |entries: &str| message(&format!("{{\"partitions\":[{entries}]}}"));
         let entry = r#"{"topic":"a","partition":0,"replicas":[1]}"#;
-        assert_eq!(of(""), "Partition reassignment list cannot be empty");
-        assert_eq!(of(&format!("{entry},{entry}")), "Partition reassignment contains duplicate topic partitions: a-0");
-        assert_eq!(of(r#"{"topic":"a","partition":0,"replicas":[]}"#), "Partition replica list cannot be empty");
+        assert_eq!(error_of(""), "Partition reassignment list cannot be empty");
         assert_eq!(
-            of(r#"{"topic":"a","partition":0,"replicas":[2,1,1,2]}"#),
+            error_of(&format!("{entry},{entry}")),
+            "Partition reassignment contains duplicate topic partitions: a-0"
+        );
+        assert_eq!(error_of(r#"{"topic":"a","partition":0,"replicas":[]}"#), "Partition replica list cannot be empty");
+        assert_eq!(
+            error_of(r#"{"topic":"a","partition":0,"replicas":[2,1,1,2]}"#),
             "Partition replica lists may not contain duplicate entries: a-0 contains multiple entries for 1,2"
         );
         assert_eq!(
-            of(r#"{"topic":"a","partition":0,"replicas":[1,2],"log_dirs":["any"]}"#),
+            error_of(r#"{"topic":"a","partition":0,"replicas":[1,2],"log_dirs":["any"]}"#),
             "Size of replicas list [1, 2] is different from size of log dirs list [any] for partition a-0"
         );
-        assert_eq!(of(r#"{"topic":"a","partition":0}"#), "No such field exists: `replicas`");
+        assert_eq!(error_of(r#"{"topic":"a","partition":0}"#), "No such field exists: `replicas`");
         assert_eq!(message(r#"{"version":2}"#), "Not supported version field value 2");
         assert!(message("{").starts_with("Unexpected end-of-input: expected close marker for Object (start marker at"));
         assert!(message("{").ends_with("line: 1, column: 2]"));
@@ -297,10 +300,11 @@ mod tests {
     }
 
     #[test]
-    fn what_is_to_be_generated_is_read_or_refused() {
+    fn input_of_generate_is_parsed_and_validated() {
         let topics = r#"{"topics":[{"topic":"a"},{"topic":"b"}],"version":1}"#;
-        assert_eq!(generation("1,2", topics).unwrap(), (vec![1, 2], vec!["a".to_owned(), "b".to_owned()]));
-        let message = |brokers: &str, topics: &str| generation(brokers, topics).unwrap_err().text().to_owned();
+        assert_eq!(parse_generate_input("1,2", topics).unwrap(), (vec![1, 2], vec!["a".to_owned(), "b".to_owned()]));
+        let message =
+            |brokers: &str, topics: &str| parse_generate_input(brokers, topics).unwrap_err().text().to_owned();
         assert_eq!(message("1,x", topics), "For input string: \"x\"");
         assert_eq!(message("2,1,1,2", topics), "Broker list contains duplicate entries: [1, 2]");
         assert_eq!(

@@ -1,4 +1,4 @@
-//! `meta.properties` of the log directories, as `kafka-storage` reads, checks and shows them.
+//! Reads, verifies and prints the `meta.properties` of log directories.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -8,9 +8,9 @@ use andiron_protocol::{KafkaUuid as _, Uuid};
 
 use crate::failure::JavaException;
 use crate::input::properties;
-use crate::print::{log_error, say};
+use crate::print::{log_error, print_line};
 
-/// What one of them says. Version 0 is of ZooKeeper's days.
+/// The content of a `meta.properties`. Version 0 is from ZooKeeper mode.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Meta {
     pub(super) version: i32,
@@ -21,56 +21,57 @@ pub(super) struct Meta {
 
 const RUNTIME: &str = "java.lang.RuntimeException";
 
-/// The file in a directory.
+/// The path of a directory's `meta.properties`.
 pub(super) fn file(dir: &str) -> String {
     format!("{}/meta.properties", dir.trim_end_matches('/'))
 }
 
 impl Meta {
-    /// Reads the text of a file.
     pub(super) fn parse(bytes: &[u8]) -> Result<Meta, JavaException> {
-        let given: BTreeMap<String, String> = properties::parse(bytes)?.into_iter().collect();
-        let wrong = |text: &str| JavaException::new(RUNTIME, text);
-        let version = match given.get("version").map_or("0", String::as_str).trim() {
+        let values: BTreeMap<String, String> = properties::parse(bytes)?.into_iter().collect();
+        let invalid = |text: &str| JavaException::new(RUNTIME, text);
+        let version = match values.get("version").map_or("0", String::as_str).trim() {
             "0" => 0,
             "1" => 1,
             other => match other.parse::<i32>() {
-                Ok(number) => return Err(wrong(&format!("Unknown meta.properties version number {number}"))),
-                Err(_) => return Err(wrong(&format!("Invalid meta.properties version string '{other}'"))),
+                Ok(number) => return Err(invalid(&format!("Unknown meta.properties version number {number}"))),
+                Err(_) => return Err(invalid(&format!("Invalid meta.properties version string '{other}'"))),
             },
         };
-        let id = |name: &str| match given.get(name) {
-            None => Err(wrong(&format!("Failed to find {name}"))),
+
+        let id = |name: &str| match values.get(name) {
+            None => Err(invalid(&format!("Failed to find {name}"))),
             Some(text) => {
-                text.parse().map(Some).map_err(|_| wrong(&format!("Unable to read {name} as a base-10 number.")))
+                text.parse().map(Some).map_err(|_| invalid(&format!("Unable to read {name} as a base-10 number.")))
             }
         };
         let node_id = match version {
-            0 if !given.contains_key("broker.id") => None,
+            0 if !values.contains_key("broker.id") => None,
             0 => id("broker.id")?,
             _ => id("node.id")?,
         };
-        let directory_id = match given.get("directory.id") {
+        let directory_id = match values.get("directory.id") {
             None => None,
             Some(text) => {
-                let unreadable = || {
+                let invalid_id = || {
                     let text = format!(
                         "Unable to read directory.id as a Uuid: Input string `{text}` decoded as {} bytes, which is not equal to the expected 16 bytes of a base64-encoded UUID",
                         text.len() * 3 / 4
                     );
                     JavaException::new(RUNTIME, text)
                 };
-                Some(Uuid::from_kafka(text).ok_or_else(unreadable)?)
+                Some(Uuid::from_kafka(text).ok_or_else(invalid_id)?)
             }
         };
-        let cluster_id = given.get("cluster.id").cloned();
+
+        let cluster_id = values.get("cluster.id").cloned();
         if version > 0 && cluster_id.is_none() {
-            return Err(wrong("cluster.id was not found."));
+            return Err(invalid("cluster.id was not found."));
         }
         Ok(Meta { version, cluster_id, node_id, directory_id })
     }
 
-    /// Names and values in the order of their names.
+    /// Formats the properties, sorted by name.
     fn shown(&self) -> String {
         let mut pairs = Vec::new();
         let node_name = if self.version == 0 { "broker.id" } else { "node.id" };
@@ -84,7 +85,7 @@ impl Meta {
     }
 }
 
-/// Which directories are formatted, and how.
+/// The log directories by state (`MetaPropertiesEnsemble`).
 #[derive(Debug, Default)]
 pub(super) struct Ensemble {
     pub(super) empty: Vec<String>,
@@ -93,7 +94,6 @@ pub(super) struct Ensemble {
 }
 
 impl Ensemble {
-    /// Reads those of all directories.
     pub(super) fn load(dirs: &[String]) -> Ensemble {
         let mut found = Ensemble::default();
         for dir in dirs {
@@ -104,7 +104,7 @@ impl Ensemble {
                     found.empty.push(dir.clone());
                     continue;
                 }
-                Err(error) => Err(JavaException::new("java.io.IOException", error.to_string())),
+                Err(error) => Err(JavaException::io(error)),
             };
             match read {
                 Ok(meta) => drop(found.formatted.insert(dir.clone(), meta)),
@@ -118,27 +118,28 @@ impl Ensemble {
         found
     }
 
-    /// Whether they all belong to this node of this cluster.
+    /// Checks that all formatted directories belong to this node and cluster.
     pub(super) fn verify(&self, cluster_id: &str, node_id: i32) -> Result<(), JavaException> {
-        let wrong = |text: String| Err(JavaException::new(RUNTIME, text));
+        let invalid = |text: String| Err(JavaException::new(RUNTIME, text));
         let mut seen: Vec<(Uuid, &String)> = Vec::new();
         for (dir, meta) in &self.formatted {
             let path = file(dir);
             if let Some(found) = meta.cluster_id.as_ref().filter(|found| *found != cluster_id) {
-                return wrong(format!("Invalid cluster.id in: {path}. Expected {cluster_id}, but read {found}"));
+                return invalid(format!("Invalid cluster.id in: {path}. Expected {cluster_id}, but read {found}"));
             }
             if let Some(found) = meta.node_id.filter(|found| *found != node_id) {
-                return wrong(format!(
+                return invalid(format!(
                     "Stored node id {found} doesn't match previous node id {node_id} in {path}. If you moved your data, make sure your configured node id matches. If you intend to create a new node, you should remove all data in your data directories."
                 ));
             }
+
             let Some(id) = meta.directory_id else { continue };
-            // Kafka keeps the first hundred numbers for itself.
+            // Kafka reserves the first 100 directory ids.
             if id.as_u128() < 100 {
-                return wrong(format!("Invalid reserved directory ID {} found in {dir}", id.to_kafka()));
+                return invalid(format!("Invalid reserved directory ID {} found in {dir}", id.to_kafka()));
             }
             if let Some((_, other)) = seen.iter().find(|(known, _)| *known == id) {
-                return wrong(format!(
+                return invalid(format!(
                     "Duplicate directory ID Optional[{}] found. It was the ID of {other}, but also of {dir}",
                     id.to_kafka()
                 ));
@@ -148,7 +149,8 @@ impl Ensemble {
         Ok(())
     }
 
-    /// The formatted directory that the original names first: it copies them into a `HashMap` that is just large enough.
+    /// The formatted directory that Kafka's tool names first. It copies them into a `HashMap` that is just large
+    /// enough.
     pub(super) fn first_formatted(&self) -> Option<&String> {
         let buckets = (self.formatted.len() * 4 / 3 + 1).next_power_of_two() as u32;
         self.formatted.keys().min_by_key(|dir| {
@@ -158,7 +160,7 @@ impl Ensemble {
     }
 }
 
-/// An id for a directory.
+/// Returns a random directory id that is not in `taken`.
 pub(super) fn new_id(taken: &[Uuid]) -> Uuid {
     loop {
         let id = Uuid::random();
@@ -175,10 +177,11 @@ pub(super) fn info(dirs: &[String]) -> u8 {
     for dir in dirs {
         let path = Path::new(dir);
         if !path.is_dir() {
-            let what = if path.exists() { "is not a directory" } else { "does not exist" };
-            problems.push(format!("{dir} {what}"));
+            let problem = if path.exists() { "is not a directory" } else { "does not exist" };
+            problems.push(format!("{dir} {problem}"));
             continue;
         }
+
         found.push(dir);
         let meta_path = file(dir);
         let Ok(bytes) = std::fs::read(&meta_path) else {
@@ -187,7 +190,7 @@ pub(super) fn info(dirs: &[String]) -> u8 {
         };
         match (Meta::parse(&bytes), &first) {
             (Err(error), _) => {
-                say(&error);
+                print_line(&error);
                 problems.push(format!("Error loading {meta_path}: {}", error.text()));
             }
             (Ok(meta), None) => first = Some(meta),
@@ -200,22 +203,24 @@ pub(super) fn info(dirs: &[String]) -> u8 {
             _ => {}
         }
     }
+
     if first.as_ref().is_some_and(|meta| meta.version == 0) {
         let text = "The kafka configuration file appears to be for a cluster in KRaft mode, but the directories are formatted for legacy mode.";
         problems.push(text.to_owned());
     }
     let list = |one: &str, many: &str, lines: &[String]| {
         if !lines.is_empty() {
-            say(if lines.len() == 1 { one } else { many });
-            lines.iter().for_each(|line| say(format_args!("  {line}")));
-            say("");
+            print_line(if lines.len() == 1 { one } else { many });
+            lines.iter().for_each(|line| print_line(format_args!("  {line}")));
+            print_line("");
         }
     };
     let found: Vec<String> = found.into_iter().cloned().collect();
     list("Found log directory:", "Found log directories:", &found);
+
     if let Some(meta) = first {
-        say(format_args!("Found metadata: {}", meta.shown()));
-        say("");
+        print_line(format_args!("Found metadata: {}", meta.shown()));
+        print_line("");
     }
     list("Found problem:", "Found problems:", &problems);
     u8::from(!problems.is_empty())

@@ -1,5 +1,5 @@
-//! `kafka-storage format`: what a directory holds before the first start of a broker, byte for byte what Apache Kafka writes
-//! but for ids and times.
+//! `kafka-storage format`: writes the files that a node needs for its first start. Apart from ids and times they are
+//! byte for byte Apache Kafka's.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,9 +21,9 @@ use super::scram;
 use super::voters::{self, DynamicVoter};
 use crate::clock::now_ms;
 use crate::failure::JavaException;
-use crate::print::say;
+use crate::print::print_line;
 
-/// What is asked for.
+/// The options of `format`.
 #[derive(Debug, Default)]
 pub(super) struct Format {
     pub(super) cluster_id: String,
@@ -36,22 +36,21 @@ pub(super) struct Format {
     pub(super) add_scram: Vec<String>,
     /// SCRAM credentials beside those of `add_scram`.
     pub(super) credentials: Vec<Record>,
-    /// Omits the progress, which shows the keys of SCRAM credentials.
+    /// Omits the progress messages, which include the keys of SCRAM credentials.
     pub(super) quiet: bool,
 }
 
-/// Why it is not done.
 #[derive(Debug)]
 pub(super) enum FormatError {
-    /// One sentence (`TerseFailure`, `FormatterException`).
+    /// A message without a trace (`TerseFailure`, `FormatterException`).
     Terse(String),
-    /// An exception that nothing catches.
+    /// An uncaught exception.
     Exception(JavaException),
 }
 
 impl From<JavaException> for FormatError {
-    fn from(thrown: JavaException) -> FormatError {
-        FormatError::Exception(thrown)
+    fn from(exception: JavaException) -> FormatError {
+        FormatError::Exception(exception)
     }
 }
 
@@ -59,21 +58,22 @@ pub(super) fn terse<T>(text: impl Into<String>) -> Result<T, FormatError> {
     Err(FormatError::Terse(text.into()))
 }
 
-/// From this version on there are records of SCRAM credentials.
+/// The first version with records of SCRAM credentials.
 const SCRAM_SUPPORTED: MetadataVersion =
     MetadataVersion { level: andiron_metadata::features::SCRAM_SINCE, name: "3.5-IV2" };
-const QUORUM: &str = "controller.quorum.voters";
+const QUORUM_VOTERS: &str = "controller.quorum.voters";
 
 impl Format {
     /// Formats the directories that are not formatted yet.
     pub(super) fn run(&self, config: &BrokerConfig, dirs: &[String]) -> Result<(), FormatError> {
-        let unstable = config.bool("unstable.feature.versions.enable");
-        let release = self.release(unstable)?;
-        let asked = asked_levels(&self.features)?;
-        let is_static = !config.list(QUORUM).is_empty();
+        let allows_unstable = config.bool("unstable.feature.versions.enable");
+        let release = self.release(allows_unstable)?;
+        let requested = requested_levels(&self.features)?;
+        let is_static = !config.list(QUORUM_VOTERS).is_empty();
         let voters = self.voters(config, is_static)?;
-        let release = effective_release(release, &asked, unstable)?;
-        let levels = effective_levels(asked, release, is_static)?;
+        let release = effective_release(release, &requested, allows_unstable)?;
+        let levels = effective_levels(requested, release, is_static)?;
+
         let mut records: Vec<Record> = bootstrap_records(release, &levels).into_iter().map(Record::from).collect();
         if !self.add_scram.is_empty() && release.level < SCRAM_SUPPORTED.level {
             let since = SCRAM_SUPPORTED.name;
@@ -82,6 +82,7 @@ impl Format {
         for text in &self.add_scram {
             records.push(scram::credential(text)?.into());
         }
+
         records.extend(self.credentials.iter().cloned());
         let plan = Plan {
             release,
@@ -95,11 +96,11 @@ impl Format {
         self.write(&plan, dirs)
     }
 
-    fn release(&self, unstable: bool) -> Result<Option<MetadataVersion>, FormatError> {
+    fn release(&self, allows_unstable: bool) -> Result<Option<MetadataVersion>, FormatError> {
         let Some(text) = &self.release_version else { return Ok(None) };
         match MetadataVersion::of_release(text) {
-            Some(version) if unstable || version.is_production() => Ok(Some(version)),
-            _ => terse(unknown_release(text, unstable)),
+            Some(version) if allows_unstable || version.is_production() => Ok(Some(version)),
+            _ => terse(unknown_release(text, allows_unstable)),
         }
     }
 
@@ -110,7 +111,7 @@ impl Format {
     ) -> Result<Option<BTreeMap<i32, DynamicVoter>>, FormatError> {
         if is_static && (self.initial_controllers.is_some() || self.standalone) {
             return terse(format!(
-                "You cannot specify {QUORUM} and format the node with --initial-controllers or --standalone. If you want to use dynamic quorum, please remove {QUORUM} and specify controller.quorum.bootstrap.servers instead."
+                "You cannot specify {QUORUM_VOTERS} and format the node with --initial-controllers or --standalone. If you want to use dynamic quorum, please remove {QUORUM_VOTERS} and specify controller.quorum.bootstrap.servers instead."
             ));
         }
         let is_controller = config.list("process.roles").iter().any(|role| role == "controller");
@@ -121,7 +122,7 @@ impl Format {
         };
         if !self.no_initial_controllers && is_controller && !is_static && voters.is_none() {
             return terse(format!(
-                "Because {QUORUM} is not set on this controller, you must specify one of the following: --standalone, --initial-controllers, or --no-initial-controllers."
+                "Because {QUORUM_VOTERS} is not set on this controller, you must specify one of the following: --standalone, --initial-controllers, or --no-initial-controllers."
             ));
         }
         Ok(voters)
@@ -136,17 +137,18 @@ impl Format {
             ));
         }
         for dir in hash::in_hash_order(found.broken.clone()) {
-            say(format_args!("I/O error trying to read log directory {dir}. Ignoring..."));
+            print_line(format_args!("I/O error trying to read log directory {dir}. Ignoring..."));
         }
         if !found.broken.is_empty() && found.empty.is_empty() && found.formatted.is_empty() {
             return terse("No available log directories to format.");
         }
         if found.empty.is_empty() {
-            say("All of the log directories are already formatted.");
+            print_line("All of the log directories are already formatted.");
             return Ok(());
         }
+
         if !self.quiet {
-            say(format_args!("Bootstrap metadata: {}", plan.shown()));
+            print_line(format_args!("Bootstrap metadata: {}", plan.shown()));
         }
         let mut taken: Vec<Uuid> = found.formatted.values().filter_map(|meta| meta.directory_id).collect();
         for dir in hash::in_hash_order(found.empty) {
@@ -158,23 +160,23 @@ impl Format {
     }
 }
 
-/// `Unknown metadata.version …`
-pub(super) fn unknown_release(text: &str, unstable: bool) -> String {
-    let known = METADATA_VERSIONS.iter().filter(|version| unstable || version.is_production());
+/// The message for an unknown release, with the supported ones.
+pub(super) fn unknown_release(text: &str, allows_unstable: bool) -> String {
+    let known = METADATA_VERSIONS.iter().filter(|version| allows_unstable || version.is_production());
     let known: Vec<&str> = known.map(|version| version.name).collect();
     format!("Unknown metadata.version '{text}'. Supported metadata.version are: {}", known.join(", "))
 }
 
-/// `--feature name=level`, each.
-fn asked_levels(features: &[String]) -> Result<BTreeMap<String, i16>, JavaException> {
-    let wrong = |text: &str, why: String| {
-        JavaException::new("java.lang.RuntimeException", format!("Can't parse feature=level string {text}: {why}"))
+/// Parses the values of `--feature name=level`.
+fn requested_levels(features: &[String]) -> Result<BTreeMap<String, i16>, JavaException> {
+    let invalid = |text: &str, reason: String| {
+        JavaException::new("java.lang.RuntimeException", format!("Can't parse feature=level string {text}: {reason}"))
     };
     let mut levels = BTreeMap::new();
     for text in features {
-        let (name, level) = text.split_once('=').ok_or_else(|| wrong(text, "equals sign not found.".to_owned()))?;
+        let (name, level) = text.split_once('=').ok_or_else(|| invalid(text, "equals sign not found.".to_owned()))?;
         let level = level.trim();
-        let unable = || wrong(text, format!("unable to parse {level} as a short."));
+        let unable = || invalid(text, format!("unable to parse {level} as a short."));
         levels.insert(name.trim().to_owned(), level.parse().map_err(|_| unable())?);
     }
     Ok(levels)
@@ -201,10 +203,10 @@ fn standalone(config: &BrokerConfig, is_controller: bool) -> Result<BTreeMap<i32
 
 fn effective_release(
     release: Option<MetadataVersion>,
-    asked: &BTreeMap<String, i16>,
-    unstable: bool,
+    requested: &BTreeMap<String, i16>,
+    allows_unstable: bool,
 ) -> Result<MetadataVersion, FormatError> {
-    let version = match asked.get(METADATA_VERSION) {
+    let version = match requested.get(METADATA_VERSION) {
         Some(_) if release.is_some() => {
             return terse(format!(
                 "Use --release-version instead of --feature {METADATA_VERSION}=X to avoid ambiguity."
@@ -213,51 +215,53 @@ fn effective_release(
         Some(level) => MetadataVersion::of_level(*level).ok_or_else(|| {
             let (first, last) = (METADATA_VERSIONS.first(), METADATA_VERSIONS.last());
             let level_of = |version: Option<&MetadataVersion>| version.map_or(0, |version| version.level);
-            JavaException::illegal(format!(
+            JavaException::illegal_argument(format!(
                 "No MetadataVersion with feature level {level}. Valid feature levels are from {} to {}.",
                 level_of(first),
                 level_of(last)
             ))
         })?,
         None => release.unwrap_or(match METADATA_VERSIONS.last() {
-            Some(newest) if unstable => *newest,
+            Some(newest) if allows_unstable => *newest,
             _ => LATEST_PRODUCTION,
         }),
     };
-    if !unstable && !version.is_production() {
+    if !allows_unstable && !version.is_production() {
         return terse(format!("{METADATA_VERSION} {} is not yet stable.", version.name));
     }
     Ok(version)
 }
 
 fn effective_levels(
-    asked: BTreeMap<String, i16>,
+    requested: BTreeMap<String, i16>,
     release: MetadataVersion,
     is_static: bool,
 ) -> Result<BTreeMap<String, i16>, FormatError> {
-    let mut levels = asked;
+    let mut levels = requested;
     let mut names: Vec<&str> = FEATURES.iter().map(|feature| feature.name).collect();
     names.sort_unstable();
     if let Some(unknown) = levels.keys().find(|name| *name != METADATA_VERSION && !names.contains(&name.as_str())) {
         return terse(format!("Unsupported feature: {unknown}. Supported features are: {}", names.join(", ")));
     }
+
     levels.insert(METADATA_VERSION.to_owned(), release.level);
     for feature in FEATURES {
         let level = match levels.get(feature.name) {
-            asked if feature.name == KRAFT_VERSION => kraft_level(asked.copied(), is_static)?,
+            requested if feature.name == KRAFT_VERSION => kraft_level(requested.copied(), is_static)?,
             Some(level) => *level,
             None => feature.default_at(release),
         };
         levels.insert(feature.name.to_owned(), level);
     }
+
     for (name, level) in levels.iter().filter(|(name, _)| *name != METADATA_VERSION) {
         check_level(name, *level, &levels)?;
     }
     Ok(levels)
 }
 
-fn kraft_level(asked: Option<i16>, is_static: bool) -> Result<i16, FormatError> {
-    match asked {
+fn kraft_level(requested: Option<i16>, is_static: bool) -> Result<i16, FormatError> {
+    match requested {
         Some(0) if !is_static => terse(
             "Cannot set kraft.version to 0 if controller.quorum.voters is empty and one of the flags --standalone, --initial-controllers, or --no-initial-controllers is used. For dynamic controllers support, try removing the --feature flag for kraft.version.",
         ),
@@ -270,20 +274,20 @@ fn kraft_level(asked: Option<i16>, is_static: bool) -> Result<i16, FormatError> 
 }
 
 fn check_level(name: &str, level: i16, levels: &BTreeMap<String, i16>) -> Result<(), JavaException> {
-    let none = || JavaException::illegal(format!("No feature:{name} with feature level {level}"));
+    let none = || JavaException::illegal_argument(format!("No feature:{name} with feature level {level}"));
     let found = Levels::of(name).and_then(|feature| feature.get(level)).ok_or_else(none)?;
-    for (needed, least) in found.needs {
-        if levels.get(*needed).is_none_or(|level| level < least) {
-            return Err(JavaException::illegal(format!(
-                "{name} could not be set to {level} because it depends on {needed} level {least}"
+    for (needed, min) in found.needs {
+        if levels.get(*needed).is_none_or(|level| level < min) {
+            return Err(JavaException::illegal_argument(format!(
+                "{name} could not be set to {level} because it depends on {needed} level {min}"
             )));
         }
     }
     Ok(())
 }
 
-/// The records with which the metadata log begins. A level of 0 is that of a feature without a record, and kraft.version has
-/// a control record.
+/// The first records of the metadata log. A feature at level 0 needs no record, and `kraft.version` has a control
+/// record.
 fn bootstrap_records(release: MetadataVersion, levels: &BTreeMap<String, i16>) -> Vec<FeatureLevelRecord> {
     let record = |name: &str, level: i16| FeatureLevelRecord { name: name.to_owned(), feature_level: level };
     let others =
@@ -293,7 +297,7 @@ fn bootstrap_records(release: MetadataVersion, levels: &BTreeMap<String, i16>) -
     records
 }
 
-/// A record as Java shows it.
+/// Formats a record as its Java `toString` does.
 fn shown(record: &Record) -> String {
     match record {
         Record::FeatureLevel(level) => {
@@ -318,7 +322,7 @@ fn shown(record: &Record) -> String {
     }
 }
 
-/// What goes into the directories.
+/// The content of the new directories.
 struct Plan {
     release: MetadataVersion,
     records: Vec<Record>,
@@ -340,7 +344,7 @@ impl Plan {
         )
     }
 
-    /// This node's entry among the voters, when the directory is that of the metadata log.
+    /// This node's voter entry, if `dir` is the metadata log's directory.
     fn voter_at(&self, dir: &str) -> Option<&DynamicVoter> {
         self.voters.as_ref().filter(|_| dir == self.metadata_dir)?.get(&self.node_id)
     }
@@ -354,14 +358,14 @@ impl Plan {
             Some(_) => "dynamic metadata directory",
         };
         if !quiet {
-            say(format_args!("Formatting {kind} {dir} with {METADATA_VERSION} {}.", self.release.name));
+            print_line(format_args!("Formatting {kind} {dir} with {METADATA_VERSION} {}.", self.release.name));
         }
-        self.fill(dir, dynamic, id).map_err(|error| {
+        self.write_files(dir, dynamic, id).map_err(|error| {
             FormatError::Terse(format!("Error while writing meta.properties file {dir}: java.io.IOException: {error}"))
         })
     }
 
-    fn fill(&self, dir: &str, voters: Option<&BTreeMap<i32, DynamicVoter>>, id: Uuid) -> std::io::Result<()> {
+    fn write_files(&self, dir: &str, voters: Option<&BTreeMap<i32, DynamicVoter>>, id: Uuid) -> std::io::Result<()> {
         let other = |error: snapshot::WriteError| std::io::Error::other(error.to_string());
         let (disk, now) = (RealDisk::new(), now_ms());
         std::fs::create_dir_all(dir)?;
@@ -381,7 +385,8 @@ impl Plan {
             let name = SnapshotId { end_offset: 0, epoch: 0 }.file_name();
             replace_small(&disk, &log_dir.join(name), &bytes)?;
         }
-        // Last: from then on the directory counts as formatted.
+
+        // Written last, because this file marks the directory as formatted.
         let text = format!(
             "#\n#{}\nnode.id={}\ndirectory.id={}\nversion=1\ncluster.id={}\n",
             date(now),

@@ -10,8 +10,8 @@ use andiron_protocol::scram::{ITERATIONS_DEFAULT, ITERATIONS_MAX, ITERATIONS_MIN
 use super::format::{FormatError, terse};
 use crate::failure::JavaException;
 
-/// Reads `SCRAM-SHA-256=[name=alice,password=secret]`, where `iterations`, `salt` and, in place of the password,
-/// `saltedpassword` may stand too, the last two in Base64.
+/// Parses `SCRAM-SHA-256=[name=alice,password=secret]`. `iterations` and `salt` are optional, and `saltedpassword` may
+/// replace the password. The last two are in Base64.
 pub(super) fn credential(text: &str) -> Result<UserScramCredentialRecord, FormatError> {
     let text = text.trim();
     let Some((name, config)) = text.split_once('=') else {
@@ -26,6 +26,7 @@ pub(super) fn credential(text: &str) -> Result<UserScramCredentialRecord, Format
     let Some(config) = config.strip_suffix(']') else {
         return terse("Expected configuration string to end with ]");
     };
+
     let mut parts = components(config)?;
     let Some(user) = parts.remove("name") else { return terse("You must supply 'name' to add-scram") };
     let salt = match parts.remove("salt") {
@@ -38,7 +39,7 @@ pub(super) fn credential(text: &str) -> Result<UserScramCredentialRecord, Format
         Some(Err(text)) => return terse(format!("Failed to parse iterations count: {text}")),
     };
     let secret = match (parts.remove("password"), parts.remove("saltedpassword")) {
-        (Some(password), _) if password.is_empty() => return Err(JavaException::illegal("Empty key").into()),
+        (Some(password), _) if password.is_empty() => return Err(JavaException::illegal_argument("Empty key").into()),
         (Some(password), _) => Secret::Password(password),
         (None, None) => return terse("You must supply one of 'password' or 'saltedpassword' to add-scram"),
         (None, Some(_)) if salt.is_none() => {
@@ -46,29 +47,35 @@ pub(super) fn credential(text: &str) -> Result<UserScramCredentialRecord, Format
         }
         (None, Some(text)) => Secret::Salted(decoded(&text, "saltedPassword")?),
     };
+
     if !parts.is_empty() {
         let unknown: Vec<&str> = parts.keys().map(String::as_str).collect();
         return terse(format!("Unknown SCRAM configurations: {}", unknown.join(", ")));
     }
-    let using = mechanism.name().replace('-', "_");
+    let mechanism_name = mechanism.name().replace('-', "_");
     if iterations < ITERATIONS_MIN {
-        return terse(format!("The 'iterations' value must be >= {ITERATIONS_MIN} for add-scram using {using}"));
+        return terse(format!(
+            "The 'iterations' value must be >= {ITERATIONS_MIN} for add-scram using {mechanism_name}"
+        ));
     }
     if iterations > ITERATIONS_MAX {
-        return terse(format!("The 'iterations' value must be <= {ITERATIONS_MAX} for add-scram using {using}"));
+        return terse(format!(
+            "The 'iterations' value must be <= {ITERATIONS_MAX} for add-scram using {mechanism_name}"
+        ));
     }
+
     let salt = salt.unwrap_or_else(random_salt);
     let salted = match secret {
         Secret::Salted(salted) => salted,
         Secret::Password(password) => mechanism.salted_password(password.as_bytes(), &salt, iterations),
     };
     if salted.is_empty() {
-        return Err(JavaException::illegal("Empty key").into());
+        return Err(JavaException::illegal_argument("Empty key").into());
     }
     Ok(record(user, mechanism, salt, &salted, iterations))
 }
 
-/// A user with which storage is formatted.
+/// A user to create when storage is formatted.
 pub struct ScramUser {
     pub mechanism: Mechanism,
     pub name: String,
@@ -112,7 +119,7 @@ enum Secret {
 
 fn components(config: &str) -> Result<BTreeMap<String, String>, FormatError> {
     let mut parts: Vec<&str> = config.split(',').collect();
-    // Java's split leaves out what is empty at the end, but something of nothing.
+    // Java's `split` drops trailing empty strings, unless the text is empty.
     while !config.is_empty() && parts.last().is_some_and(|part| part.is_empty()) {
         parts.pop();
     }
@@ -127,19 +134,19 @@ fn components(config: &str) -> Result<BTreeMap<String, String>, FormatError> {
     Ok(components)
 }
 
-fn decoded(text: &str, what: &str) -> Result<Vec<u8>, FormatError> {
-    decode(text, Alphabet::Basic).or_else(|_| terse(format!("Failed to decode given {what}: {text}")))
+fn decoded(text: &str, name: &str) -> Result<Vec<u8>, FormatError> {
+    decode(text, Alphabet::Basic).or_else(|_| terse(format!("Failed to decode given {name}: {text}")))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn refused(text: &str) -> String {
+    fn parse_to_text(text: &str) -> String {
         match credential(text) {
             Ok(record) => format!("{record:?}"),
-            Err(FormatError::Terse(sentence)) => sentence,
-            Err(FormatError::Exception(thrown)) => thrown.to_string(),
+            Err(FormatError::Terse(message)) => message,
+            Err(FormatError::Exception(exception)) => exception.to_string(),
         }
     }
 
@@ -147,16 +154,16 @@ mod tests {
     #[test]
     fn a_password_and_its_salted_form_give_the_same_credential() {
         let salt = "salt=W22ZaJ0SNY7soEsUEjb6gQ==";
-        let by_password = refused(&format!("SCRAM-SHA-256=[name=user,{salt},password=\"pencil\"]"));
+        let by_password = parse_to_text(&format!("SCRAM-SHA-256=[name=user,{salt},password=\"pencil\"]"));
         let salted = "saltedpassword=xKSVEDI6tPlSysH6mUQZOeeOp01r6B3fcJbodRPcYV0=";
-        let by_salted = refused(&format!(" SCRAM-SHA-256=[name=user,{salt},{salted},]"));
+        let by_salted = parse_to_text(&format!(" SCRAM-SHA-256=[name=user,{salt},{salted},]"));
         assert_eq!(by_password, by_salted);
         assert!(by_password.contains("iterations: 4096"), "{by_password}");
     }
 
     #[test]
-    fn what_is_no_credential_is_refused_in_kafkas_words() {
-        for (text, why) in [
+    fn invalid_credentials_have_the_errors_of_kafka() {
+        for (text, expected) in [
             ("SCRAM-SHA-256", "Failed to find equals sign in SCRAM argument 'SCRAM-SHA-256'"),
             ("SCRAM-SHA-1=[name=a,password=b]", "The add-scram mechanism SCRAM-SHA-1 is not supported."),
             ("SCRAM-SHA-256=name=a", "Expected configuration string to start with ["),
@@ -173,7 +180,7 @@ mod tests {
                 "The 'iterations' value must be <= 16384 for add-scram using SCRAM_SHA_512",
             ),
         ] {
-            assert_eq!(refused(text), why);
+            assert_eq!(parse_to_text(text), expected);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The voters of `--initial-controllers`: `id@host:port:directory`, with commas between them.
+//! The voters of `--initial-controllers`: a comma-separated list of `id@host:port:directory`.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,6 @@ use andiron_protocol::{KafkaUuid as _, Uuid};
 
 use crate::failure::JavaException;
 
-/// One of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct DynamicVoter {
     pub(super) host: String,
@@ -14,17 +13,17 @@ pub(super) struct DynamicVoter {
     pub(super) directory: Uuid,
 }
 
-/// All of them by their ids.
+/// Returns the voters by node id.
 pub(super) fn parse(text: &str) -> Result<BTreeMap<i32, DynamicVoter>, JavaException> {
     let mut voters = BTreeMap::new();
-    for one in text.trim().split(',').filter(|one| !one.is_empty()) {
-        let (id, voter) = parse_one(one.trim()).map_err(JavaException::illegal)?;
+    for entry in text.trim().split(',').filter(|entry| !entry.is_empty()) {
+        let (id, voter) = parse_one(entry.trim()).map_err(JavaException::illegal_argument)?;
         if voters.insert(id, voter).is_some() {
-            return Err(JavaException::illegal(format!("Node id {id} was specified more than once.")));
+            return Err(JavaException::illegal_argument(format!("Node id {id} was specified more than once.")));
         }
     }
     if voters.is_empty() {
-        return Err(JavaException::illegal("No voters given."));
+        return Err(JavaException::illegal_argument("No voters given."));
     }
     Ok(voters)
 }
@@ -41,6 +40,7 @@ fn parse_one(text: &str) -> Result<(i32, DynamicVoter), String> {
     if rest.is_empty() {
         return Err("No hostname found after node id.".to_owned());
     }
+
     let (host, rest) = match rest.strip_prefix('[') {
         Some(bracketed) => {
             bracketed.split_once(']').ok_or("Hostname began with left bracket, but no right bracket was found.")?
@@ -51,8 +51,8 @@ fn parse_one(text: &str) -> Result<(i32, DynamicVoter), String> {
     let (port, directory) = rest.split_once(':').ok_or("No colon following port could be found.")?;
     let port: i32 = port.parse().map_err(|_| "Failed to parse port in dynamic voter string.")?;
     let port = u16::try_from(port).map_err(|_| format!("Invalid port {port} in dynamic voter string."))?;
-    let unreadable = "Failed to parse directory ID in dynamic voter string.";
-    let directory = Uuid::from_kafka(directory).ok_or(unreadable)?;
+    let invalid_id = "Failed to parse directory ID in dynamic voter string.";
+    let directory = Uuid::from_kafka(directory).ok_or(invalid_id)?;
     Ok((id, DynamicVoter { host: host.to_owned(), port, directory }))
 }
 
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn voters_are_read_and_each_mistake_has_its_sentence() {
+    fn voters_are_parsed_and_each_error_has_its_message() {
         let id = "JEXY6aqzQY-32P5TStzaFg";
         let read = parse(&format!("1@[::1]:80:{id}, 0@a.b:8082:{id}")).unwrap_or_default();
         let shown: Vec<_> = read.iter().map(|(id, v)| (*id, v.host.as_str(), v.port, v.directory.to_kafka())).collect();
@@ -81,11 +81,11 @@ mod tests {
             ("1@x:70000:z", "Invalid port 70000 in dynamic voter string."),
             ("1@x:1:z", "Failed to parse directory ID in dynamic voter string."),
         ];
-        for (text, sentence) in table {
-            assert_eq!(parse(text).map_err(|thrown| thrown.text().to_owned()), Err(sentence.to_owned()), "{text}");
+        for (text, message) in table {
+            assert_eq!(parse(text).map_err(|exception| exception.text().to_owned()), Err(message.to_owned()), "{text}");
         }
         let twice = format!("1@x:1:{id},1@x:1:{id}");
-        let refused = parse(&twice).map_err(|thrown| thrown.text().to_owned());
+        let refused = parse(&twice).map_err(|exception| exception.text().to_owned());
         assert_eq!(refused, Err("Node id 1 was specified more than once.".to_owned()));
     }
 }

@@ -1,4 +1,4 @@
-//! `org.apache.kafka.tools.VerifiableConsumer`: which partitions come and go, what was read, what was committed.
+//! `org.apache.kafka.tools.VerifiableConsumer`: reports assignments, consumed records and commits.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,18 +8,18 @@ use andiron_java::hash;
 use andiron_protocol::schema::Json;
 
 use super::{event, object, text};
-use crate::args::arguments::{Arguments, Kind, ParseExit, Parser, arg, switch};
+use crate::args::arguments::{Arguments, Kind, Parser, arg, switch};
 use crate::clients::consuming::{close, consumer};
-use crate::clients::session::{block_on, load_properties, with};
+use crate::clients::session::{block_on, load_optional, with};
 use crate::failure::JavaException;
-use crate::print::{complain, log_error, say};
+use crate::print::{log_error, print_error, print_line};
 use crate::signals::stopped;
 
 const LOGGER: &str = "org.apache.kafka.tools.VerifiableConsumer";
-/// One poll: it ends with a record or not at all.
+/// The poll timeout: a poll returns only with records.
 const FOREVER: Duration = Duration::from_secs(10 * 365 * 86_400);
 
-pub(in crate::tools) const PARSER: Parser = Parser {
+pub(crate) const PARSER: Parser = Parser {
     tool: "kafka-verifiable-consumer",
     prog: "verifiable-consumer",
     about: "Consume a topic in a group and print each consumer event as JSON.",
@@ -46,33 +46,29 @@ pub(in crate::tools) const PARSER: Parser = Parser {
 
 struct Settings {
     topic: String,
-    most: Option<usize>,
+    max_messages: Option<usize>,
     verbose: bool,
     auto_commit: bool,
     properties: Vec<(String, String)>,
 }
 
-/// Runs the tool: the exit code.
-pub(in crate::tools) fn run(args: &[String]) -> u8 {
+pub(crate) fn run(args: &[String]) -> u8 {
     if args.is_empty() {
-        let _ = PARSER.parse(&["--help".to_owned()]);
+        PARSER.help(None);
         return 0;
     }
-    let settings = match PARSER.parse(args) {
-        Ok(arguments) => settings(&arguments),
-        Err(ParseExit::Help) => return 0,
-        Err(ParseExit::Wrong(complaint)) => Err(complaint),
-    };
-    let settings = match settings {
-        Ok(settings) => settings,
-        Err(complaint) => {
-            PARSER.complain(&complaint);
+    let settings = match PARSER.parse_or_exit(args, 0).map(|arguments| settings(&arguments)) {
+        Ok(Ok(settings)) => settings,
+        Err(code) => return code,
+        Ok(Err(message)) => {
+            PARSER.print_error(&message);
             return 1;
         }
     };
+
     match block_on(consume(&settings)).and_then(|done| done) {
         Ok(code) => code,
-        Err(thrown) => thrown.uncaught(),
+        Err(exception) => exception.report_uncaught(),
     }
 }
 
@@ -82,12 +78,13 @@ fn settings(arguments: &Arguments) -> Result<Settings, String> {
         return Err("Options --consumer.config and --command-config are mutually exclusive.".to_owned());
     }
     if old.is_some() {
-        say(
+        print_line(
             "Option --consumer.config has been deprecated and will be removed in a future version. Use --command-config instead.",
         );
     }
-    let file = old.or(new).map_or_else(|| Ok(Vec::new()), load_properties);
-    let mut properties = file.map_err(|thrown| thrown.text().to_owned())?;
+
+    let file = load_optional(old.or(new));
+    let mut properties = file.map_err(|exception| exception.text().to_owned())?;
     let auto_commit = arguments.has("--enable-autocommit");
     let protocol = arguments.text("--group-protocol").unwrap_or("classic").to_uppercase();
     let range = "org.apache.kafka.clients.consumer.RangeAssignor";
@@ -101,6 +98,7 @@ fn settings(arguments: &Arguments) -> Result<Settings, String> {
         ("session.timeout.ms", arguments.text("--session-timeout")),
         ("group.instance.id", arguments.text("--group-instance-id")),
     ];
+
     let always = [
         ("group.protocol", protocol.as_str()),
         ("group.id", arguments.text("--group-id").unwrap_or_default()),
@@ -112,34 +110,37 @@ fn settings(arguments: &Arguments) -> Result<Settings, String> {
     for (name, value) in optional.chain(always) {
         properties = with(properties, name, value);
     }
+
     Ok(Settings {
         topic: arguments.text("--topic").unwrap_or_default().to_owned(),
-        most: arguments.number::<i32>("--max-messages").and_then(|most| usize::try_from(most).ok()),
+        max_messages: arguments
+            .number::<i32>("--max-messages")
+            .and_then(|max_messages| usize::try_from(max_messages).ok()),
         verbose: arguments.has("--verbose"),
         auto_commit,
         properties,
     })
 }
 
-/// Tells of partitions that come and go.
+/// Reports assigned and revoked partitions.
 struct Listener;
 
 #[async_trait::async_trait]
 impl RebalanceListener for Listener {
     async fn partitions_revoked(&mut self, _consumer: &mut Consumer, partitions: &[TopicPartition]) {
-        event("partitions_revoked", vec![("partitions", listed(partitions))]);
+        event("partitions_revoked", vec![("partitions", partition_list(partitions))]);
     }
 
     async fn partitions_assigned(&mut self, _consumer: &mut Consumer, partitions: &[TopicPartition]) {
-        event("partitions_assigned", vec![("partitions", listed(partitions))]);
+        event("partitions_assigned", vec![("partitions", partition_list(partitions))]);
     }
 }
 
-fn listed(partitions: &[TopicPartition]) -> Json {
-    Json::List(partitions.iter().map(|partition| object(place(partition))).collect())
+fn partition_list(partitions: &[TopicPartition]) -> Json {
+    Json::List(partitions.iter().map(|partition| object(partition_fields(partition))).collect())
 }
 
-fn place(partition: &TopicPartition) -> Vec<(&'static str, Json)> {
+fn partition_fields(partition: &TopicPartition) -> Vec<(&'static str, Json)> {
     vec![("topic", Json::text(&*partition.topic)), ("partition", Json::Whole(i64::from(partition.partition)))]
 }
 
@@ -149,9 +150,9 @@ async fn consume(settings: &Settings) -> Result<u8, JavaException> {
     consumer.set_rebalance_listener(Some(Box::new(Listener)));
     let code = tokio::select! {
         done = read_all(settings, &mut consumer) => {
-            if let Err(thrown) = done {
+            if let Err(exception) = done {
                 log_error(LOGGER, "Error during processing, terminating consumer process: ");
-                complain(thrown.trace());
+                print_error(exception.trace());
             }
             0
         }
@@ -160,10 +161,11 @@ async fn consume(settings: &Settings) -> Result<u8, JavaException> {
     if code != 0 {
         event("shutdown_requested", Vec::new());
     }
+
     close(consumer).await;
     event("shutdown_complete", Vec::new());
     if code == 0 {
-        // The original asks itself to shut down when it has done so.
+        // Kafka's tool requests its own shutdown after it has completed it.
         event("shutdown_requested", Vec::new());
     }
     Ok(code)
@@ -171,72 +173,75 @@ async fn consume(settings: &Settings) -> Result<u8, JavaException> {
 
 async fn read_all(settings: &Settings, consumer: &mut Consumer) -> Result<(), JavaException> {
     consumer.subscribe([settings.topic.as_str()]).await?;
-    let mut read = 0;
-    while settings.most.is_none_or(|most| read < most) {
+    let mut consumed = 0;
+    while settings.max_messages.is_none_or(|max_messages| consumed < max_messages) {
         let records = consumer.poll(FOREVER).await?;
-        let offsets = received(settings, records, &mut read);
+        let offsets = report_consumed(settings, records, &mut consumed);
         if !settings.auto_commit {
             let committed = consumer.commit_sync_offsets(offsets.clone()).await;
-            told_committed(&offsets, committed.err().map(JavaException::from));
+            report_commit(&offsets, committed.err().map(JavaException::from));
         }
     }
     Ok(())
 }
 
-/// Tells of what was read: up to where, by partition.
-fn received(
+/// Reports the consumed records, and returns the offsets to commit.
+fn report_consumed(
     settings: &Settings,
     records: ConsumerRecords,
-    read: &mut usize,
+    consumed: &mut usize,
 ) -> BTreeMap<TopicPartition, OffsetAndMetadata> {
     let count = records.len();
     let mut by_partition: Vec<(TopicPartition, Vec<ConsumerRecord>)> = Vec::new();
     for record in records {
         match by_partition.last_mut() {
-            Some((partition, of_it)) if *partition == record.partition => of_it.push(record),
+            Some((partition, partition_records)) if *partition == record.partition => partition_records.push(record),
             _ => by_partition.push((record.partition.clone(), vec![record])),
         }
     }
+
     let (mut offsets, mut summaries) = (BTreeMap::new(), Vec::new());
-    for (partition, mut of_it) in by_partition {
-        of_it.truncate(settings.most.map_or(usize::MAX, |most| most.saturating_sub(*read)));
-        let (Some(first), Some(last)) = (of_it.first(), of_it.last()) else { continue };
+    for (partition, mut partition_records) in by_partition {
+        partition_records
+            .truncate(settings.max_messages.map_or(usize::MAX, |max_messages| max_messages.saturating_sub(*consumed)));
+        let (Some(first), Some(last)) = (partition_records.first(), partition_records.last()) else { continue };
         offsets.insert(partition.clone(), OffsetAndMetadata::from(last.offset + 1));
-        let mut summary = place(&partition);
-        summary.push(("count", Json::Whole(of_it.len() as i64)));
+        let mut summary = partition_fields(&partition);
+        summary.push(("count", Json::Whole(partition_records.len() as i64)));
         summary.push(("minOffset", Json::Whole(first.offset)));
         summary.push(("maxOffset", Json::Whole(last.offset)));
         summaries.push(object(summary));
         if settings.verbose {
-            of_it.iter().for_each(tell);
+            partition_records.iter().for_each(report_record);
         }
-        *read += of_it.len();
+        *consumed += partition_records.len();
     }
     event("records_consumed", vec![("count", Json::Whole(count as i64)), ("partitions", Json::List(summaries))]);
     offsets
 }
 
-fn tell(record: &ConsumerRecord) {
+fn report_record(record: &ConsumerRecord) {
     let lossy = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map(|bytes| String::from_utf8_lossy(bytes).into_owned());
-    let mut more = vec![("key", text(lossy(&record.key).as_deref())), ("value", text(lossy(&record.value).as_deref()))];
-    more.extend(place(&record.partition));
-    more.push(("offset", Json::Whole(record.offset)));
-    event("record_data", more);
+    let mut fields =
+        vec![("key", text(lossy(&record.key).as_deref())), ("value", text(lossy(&record.value).as_deref()))];
+    fields.extend(partition_fields(&record.partition));
+    fields.push(("offset", Json::Whole(record.offset)));
+    event("record_data", fields);
 }
 
-fn told_committed(offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>, failed: Option<JavaException>) {
+fn report_commit(offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>, error: Option<JavaException>) {
     let hash = |(partition, _): &(&TopicPartition, &OffsetAndMetadata)| {
         hash::partition_hash(&partition.topic, partition.partition)
     };
     let committed = hash::hash_order(offsets.iter().collect(), hash).into_iter().map(|(partition, offset)| {
-        let mut one = place(partition);
-        one.push(("offset", Json::Whole(offset.offset)));
-        object(one)
+        let mut fields = partition_fields(partition);
+        fields.push(("offset", Json::Whole(offset.offset)));
+        object(fields)
     });
-    let mut more = vec![("offsets", Json::List(committed.collect()))];
-    if let Some(message) = failed.as_ref().and_then(|thrown| thrown.message.as_deref()) {
-        more.push(("error", Json::text(message)));
+    let mut fields = vec![("offsets", Json::List(committed.collect()))];
+    if let Some(message) = error.as_ref().and_then(|exception| exception.message.as_deref()) {
+        fields.push(("error", Json::text(message)));
     }
-    more.push(("success", Json::Bool(failed.is_none())));
-    event("offsets_committed", more);
+    fields.push(("success", Json::Bool(error.is_none())));
+    event("offsets_committed", fields);
 }

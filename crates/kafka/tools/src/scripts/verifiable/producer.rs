@@ -1,19 +1,19 @@
-//! `org.apache.kafka.tools.VerifiableProducer`: numbers that count up, and for each whether it was written.
+//! `org.apache.kafka.tools.VerifiableProducer`: sends increasing integers, and reports the result of each send.
 
 use andiron_client::{ProduceError, ProducerRecord, RecordMetadata};
 use andiron_protocol::schema::Json;
 
 use super::{event, text};
-use crate::args::arguments::{Arguments, Kind, ParseExit, Parser, arg};
+use crate::args::arguments::{Arguments, Kind, Parser, arg};
 use crate::clients::sending::{InFlight, block_on_threads, producer};
 use crate::clients::session::{load_properties, with};
 use crate::clients::throttle::Throttle;
 use crate::clock::now_ms;
 use crate::failure::JavaException;
-use crate::print::say;
+use crate::print::print_line;
 use crate::signals::stopped;
 
-pub(in crate::tools) const PARSER: Parser = Parser {
+pub(crate) const PARSER: Parser = Parser {
     tool: "kafka-verifiable-producer",
     prog: "verifiable-producer",
     about: "Produce increasing integers and print the result of each send as JSON.",
@@ -36,7 +36,7 @@ pub(in crate::tools) const PARSER: Parser = Parser {
 
 struct Settings {
     topic: String,
-    most: i64,
+    max_messages: i64,
     throughput: i32,
     create_time: Option<i64>,
     prefix: Option<i32>,
@@ -44,27 +44,23 @@ struct Settings {
     properties: Vec<(String, String)>,
 }
 
-/// Runs the tool: the exit code.
-pub(in crate::tools) fn run(args: &[String]) -> u8 {
+pub(crate) fn run(args: &[String]) -> u8 {
     if args.is_empty() {
-        let _ = PARSER.parse(&["--help".to_owned()]);
+        PARSER.help(None);
         return 0;
     }
-    let settings = match PARSER.parse(args) {
-        Ok(arguments) => settings(&arguments),
-        Err(ParseExit::Help) => return 0,
-        Err(ParseExit::Wrong(complaint)) => Err(complaint),
-    };
-    let settings = match settings {
-        Ok(settings) => settings,
-        Err(complaint) => {
-            PARSER.complain(&complaint);
+    let settings = match PARSER.parse_or_exit(args, 0).map(|arguments| settings(&arguments)) {
+        Ok(Ok(settings)) => settings,
+        Err(code) => return code,
+        Ok(Err(message)) => {
+            PARSER.print_error(&message);
             return 1;
         }
     };
+
     match block_on_threads(produce(&settings)).and_then(|done| done) {
         Ok(code) => code,
-        Err(thrown) => thrown.uncaught(),
+        Err(exception) => exception.report_uncaught(),
     }
 }
 
@@ -78,24 +74,26 @@ fn settings(arguments: &Arguments) -> Result<Settings, String> {
     ] {
         properties = with(properties, name, value);
     }
+
     let (old, new) = (arguments.text("--producer.config"), arguments.text("--command-config"));
     if old.is_some() && new.is_some() {
         return Err("Options --producer.config and --command-config are mutually exclusive.".to_owned());
     }
     if old.is_some() {
-        say(
+        print_line(
             "Option --producer.config has been deprecated and will be removed in a future version. Use --command-config instead.",
         );
     }
     if let Some(file) = old.or(new) {
-        for (name, value) in load_properties(file).map_err(|thrown| thrown.text().to_owned())? {
+        for (name, value) in load_properties(file).map_err(|exception| exception.text().to_owned())? {
             properties = with(properties, &name, &value);
         }
     }
-    let most = int("--max-messages").unwrap_or(-1);
+
+    let max_messages = int("--max-messages").unwrap_or(-1);
     Ok(Settings {
         topic: arguments.text("--topic").unwrap_or_default().to_owned(),
-        most: if most < 0 { i64::MAX } else { i64::from(most) },
+        max_messages: if max_messages < 0 { i64::MAX } else { i64::from(max_messages) },
         throughput: int("--throughput").unwrap_or(-1),
         create_time: arguments.number("--message-create-time").filter(|time| *time != -1),
         prefix: int("--value-prefix"),
@@ -106,7 +104,7 @@ fn settings(arguments: &Arguments) -> Result<Settings, String> {
 
 type SentRecord = (Option<String>, String);
 
-/// What was sent, and of how much it is known that it arrived.
+/// Counts the sent and the acknowledged records.
 struct ProducerRun<'a> {
     settings: &'a Settings,
     sent: i64,
@@ -117,21 +115,21 @@ struct ProducerRun<'a> {
 async fn produce(settings: &Settings) -> Result<u8, JavaException> {
     let producer = producer(settings.properties.clone())?;
     let started = now_ms();
-    let mut producing = ProducerRun { settings, sent: 0, acked: 0, in_flight: InFlight::default() };
+    let mut run = ProducerRun { settings, sent: 0, acked: 0, in_flight: InFlight::default() };
     event("startup_complete", Vec::new());
     let code = tokio::select! {
-        () = producing.send_all(&producer, started) => 0,
+        () = run.send_all(&producer, started) => 0,
         code = stopped() => code,
     };
     let _ = producer.flush().await;
-    let (topic, mut acked) = (&settings.topic, producing.acked);
-    producing.in_flight.all(|outcome, sent| tell(topic, outcome, &sent, &mut acked)).await;
+    let (topic, mut acked) = (&settings.topic, run.acked);
+    run.in_flight.complete_all(|outcome, sent| on_completion(topic, outcome, &sent, &mut acked)).await;
     event("shutdown_complete", Vec::new());
     let average = 1_000.0 * (acked as f64 / (now_ms() - started) as f64);
     event(
         "tool_data",
         vec![
-            ("sent", Json::Whole(producing.sent)),
+            ("sent", Json::Whole(run.sent)),
             ("acked", Json::Whole(acked)),
             ("target_throughput", Json::Whole(i64::from(settings.throughput))),
             ("avg_throughput", Json::Real(average)),
@@ -145,11 +143,11 @@ impl ProducerRun<'_> {
         let settings = self.settings;
         let mut throttle = Throttle::new(f64::from(settings.throughput));
         let (mut key, mut timestamp) = (0, settings.create_time);
-        for number in 0..settings.most {
+        for number in 0..settings.max_messages {
             let value = settings.prefix.map_or_else(|| number.to_string(), |prefix| format!("{prefix}.{number}"));
-            let repeated = settings.repeating_keys.map(|most| {
+            let repeated = settings.repeating_keys.map(|key_count| {
                 let text = key.to_string();
-                key = if key + 1 == most { 0 } else { key + 1 };
+                key = if key + 1 == key_count { 0 } else { key + 1 };
                 text
             });
             let record = ProducerRecord {
@@ -159,49 +157,50 @@ impl ProducerRun<'_> {
                 timestamp,
                 ..ProducerRecord::default()
             };
+
             self.sent += 1;
             match producer.send(&record).await {
                 Ok(delivery) => self.in_flight.add(delivery, (repeated, value)),
-                Err(error) => failed(&settings.topic, &(repeated, value), &error.into()),
+                Err(error) => report_failure(&settings.topic, &(repeated, value), &error.into()),
             }
             if let Some(time) = &mut timestamp {
                 *time += now_ms() - started;
             }
             let acked = &mut self.acked;
-            self.in_flight.arrived(|outcome, sent| tell(&settings.topic, outcome, &sent, acked));
+            self.in_flight.complete_ready(|outcome, sent| on_completion(&settings.topic, outcome, &sent, acked));
             throttle.pace(number).await;
         }
     }
 }
 
-fn tell(topic: &str, outcome: Result<RecordMetadata, ProduceError>, sent: &SentRecord, acked: &mut i64) {
+fn on_completion(topic: &str, outcome: Result<RecordMetadata, ProduceError>, sent: &SentRecord, acked: &mut i64) {
     match outcome {
-        Ok(written) => {
+        Ok(metadata) => {
             *acked += 1;
             event(
                 "producer_send_success",
                 vec![
                     ("key", text(sent.0.as_deref())),
                     ("value", text(Some(&sent.1))),
-                    ("offset", Json::Whole(written.offset)),
+                    ("offset", Json::Whole(metadata.offset)),
                     ("topic", Json::text(topic)),
-                    ("partition", Json::Whole(i64::from(written.partition))),
+                    ("partition", Json::Whole(i64::from(metadata.partition))),
                 ],
             );
         }
-        Err(error) => failed(topic, sent, &error.into()),
+        Err(error) => report_failure(topic, sent, &error.into()),
     }
 }
 
-fn failed(topic: &str, sent: &SentRecord, thrown: &JavaException) {
+fn report_failure(topic: &str, sent: &SentRecord, exception: &JavaException) {
     event(
         "producer_send_error",
         vec![
             ("key", text(sent.0.as_deref())),
             ("value", text(Some(&sent.1))),
             ("topic", Json::text(topic)),
-            ("exception", Json::text(format!("class {}", thrown.class))),
-            ("message", text(thrown.message.as_deref())),
+            ("exception", Json::text(format!("class {}", exception.class))),
+            ("message", text(exception.message.as_deref())),
         ],
     );
 }

@@ -1,4 +1,4 @@
-//! Lines and what they mean, by the reader's properties.
+//! How lines are parsed under the reader's properties.
 
 use super::*;
 
@@ -7,7 +7,7 @@ fn reader(properties: &[(&str, &str)]) -> Result<LineReader, JavaException> {
 }
 
 fn read(properties: &[(&str, &str)], line: &str) -> Result<Line, String> {
-    reader(properties).and_then(|mut reader| reader.read(line)).map_err(|thrown| thrown.text().to_owned())
+    reader(properties).and_then(|mut reader| reader.read(line)).map_err(|exception| exception.text().to_owned())
 }
 
 fn line(key: Option<&str>, value: Option<&str>, headers: &[(&str, Option<&str>)]) -> Result<Line, String> {
@@ -20,7 +20,7 @@ const KEY: (&str, &str) = ("parse.key", " True ");
 const HEADERS: (&str, &str) = ("parse.headers", "true");
 
 #[test]
-fn keys_headers_and_nulls_are_cut_out_of_a_line() {
+fn keys_headers_and_nulls_are_parsed() {
     assert_eq!(read(&[], "k\tv"), line(None, Some("k\tv"), &[]));
     assert_eq!(read(&[KEY], "k\tv\tw"), line(Some("k"), Some("v\tw"), &[]));
     assert_eq!(read(&[KEY, ("key.separator", "--")], "k--v"), line(Some("k"), Some("v"), &[]));
@@ -37,7 +37,7 @@ fn keys_headers_and_nulls_are_cut_out_of_a_line() {
 }
 
 #[test]
-fn what_is_missing_is_told_or_with_ignore_error_left_out() {
+fn missing_separator_is_an_error_unless_ignored() {
     let ignore = ("ignore.error", "true");
     let refused = |text: &str| Err(text.to_owned());
     assert_eq!(read(&[KEY], "v"), refused("No key separator found on line number 1: 'v'"));
@@ -49,6 +49,6 @@ fn what_is_missing_is_told_or_with_ignore_error_left_out() {
     );
     assert_eq!(read(&[KEY, ignore], "v"), line(None, Some("v"), &[]));
     assert_eq!(read(&[HEADERS, ignore], "a\tv"), line(None, Some("v"), &[("a", None)]));
-    let clash = reader(&[("headers.delimiter", ",")]).err().map(|thrown| thrown.text().to_owned());
+    let clash = reader(&[("headers.delimiter", ",")]).err().map(|exception| exception.text().to_owned());
     assert_eq!(clash.as_deref(), Some("headers.delimiter and headers.separator may not be equal"));
 }
