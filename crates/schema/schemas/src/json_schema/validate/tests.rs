@@ -1,4 +1,4 @@
-//! Formats and unevaluated children. The tests of `codec` cover the other keywords.
+//! Formats, patterns and unevaluated children. The tests of `codec` cover the other keywords.
 
 use super::DataSchema;
 use crate::json::Json;
@@ -14,6 +14,23 @@ fn has_format(draft: &str, format: &str, text: &str) -> bool {
 
 fn modern(keywords: &str, value: &str) -> Result<(), String> {
     validate("draft/2020-12", keywords, value)
+}
+
+#[test]
+fn patterns_have_unicode_classes_and_may_use_other_dialects() {
+    let check = |pattern: &str, text: &str| {
+        modern(&format!(r#""pattern":{}"#, Json::string(pattern)), &Json::string(text).to_string())
+    };
+    for (pattern, valid, invalid) in [
+        (r"^\w+$", "José", "José\n"),
+        (r"^\Q1+1\E$", "1+1", "11"),
+        (r"^(?P<name>[[:alpha:]]+)-\p{Greek}$", "ab-α", "a1-α"),
+        (r"^{[a-z]+}$", "{id}", "id"),
+    ] {
+        assert_eq!(check(pattern, valid), Ok(()), "{pattern}");
+        assert!(check(pattern, invalid).unwrap_err().contains("a match of"), "{pattern}");
+    }
+    assert!(check(r"^(a+)+\1b", &"a".repeat(60)).unwrap_err().contains("cannot be evaluated"));
 }
 
 #[test]
