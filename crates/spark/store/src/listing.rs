@@ -6,10 +6,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use andiron_values::SparkError;
 use futures::TryStreamExt;
-use object_store::ObjectMeta;
+use object_store::{ObjectMeta, ObjectStoreExt};
 
 use crate::durable::io_error;
-use crate::{Location, Remote, Store, aliases, blocking, local, remote_error};
+use crate::{Location, Remote, Store, aliases, blocking, found, local, remote_error};
 
 /// Which of the files below a store's root are listed.
 #[derive(Debug, Clone, Copy)]
@@ -63,6 +63,16 @@ impl Store {
         Ok(files)
     }
 
+    /// One file; none if it does not exist. A local one is looked up on the caller's thread.
+    pub async fn file(&self, key: &str) -> Result<Option<StoredFile>, SparkError> {
+        Ok(match &self.root {
+            Location::Local(root) => local_file(root, key.to_owned()),
+            Location::Remote(root) => {
+                found(root.client().head(root.join(key).key()).await)?.map(|object| stored(key.to_owned(), object))
+            }
+        })
+    }
+
     /// The names of the files and directories in a directory, in no order; empty if it does not exist.
     pub async fn list(&self, directory: &str) -> Result<Vec<String>, SparkError> {
         match self.root.join(directory) {
@@ -91,19 +101,27 @@ async fn objects(root: &Remote, listing: Listing<'_>) -> Result<Vec<StoredFile>,
         after => client.list_with_offset(prefix, root.join(after).key()),
     };
 
-    let file = |ObjectMeta { location, size, last_modified, e_tag, .. }| {
-        let parts: Vec<_> = location.prefix_match(root.key())?.map(|part| part.as_ref().to_owned()).collect();
+    let file = |object: ObjectMeta| {
+        let parts: Vec<_> = object.location.prefix_match(root.key())?.map(|part| part.as_ref().to_owned()).collect();
         let key = parts.join("/");
-        listing.includes(&key).then(|| StoredFile { key, size, modified: last_modified.into(), e_tag })
+        listing.includes(&key).then(|| stored(key, object))
     };
     objects.try_filter_map(|object| std::future::ready(Ok(file(object)))).try_collect().await.map_err(remote_error)
 }
 
+fn stored(key: String, object: ObjectMeta) -> StoredFile {
+    StoredFile { key, size: object.size, modified: object.last_modified.into(), e_tag: object.e_tag }
+}
+
+fn local_file(root: &Path, key: String) -> Option<StoredFile> {
+    let metadata = local::metadata(&root.join(&key)).ok().filter(std::fs::Metadata::is_file)?;
+    Some(StoredFile { key, size: metadata.len(), modified: metadata.modified().ok()?, e_tag: None })
+}
+
 fn local_files(root: &Path, listing: Listing<'_>) -> Result<Vec<StoredFile>, SparkError> {
     let keys: io::Result<Vec<PathBuf>> = match listing.is_recursive {
-        true => local::all_files(root).map(|paths| {
-            paths.iter().filter_map(|path| Some(path.strip_prefix(root).ok()?.to_owned())).collect()
-        }),
+        true => local::all_files(root)
+            .map(|paths| paths.iter().filter_map(|path| Some(path.strip_prefix(root).ok()?.to_owned())).collect()),
         false => local::names(root).and_then(|names| names.map(|name| name.map(PathBuf::from)).collect()),
     };
     let keys = match keys {
@@ -114,12 +132,8 @@ fn local_files(root: &Path, listing: Listing<'_>) -> Result<Vec<StoredFile>, Spa
         Err(error) => return Err(io_error("list", root, &error)),
     };
 
-    let file = |key: PathBuf| {
-        let key = key.into_os_string().into_string().ok().filter(|key| listing.includes(key))?;
-        let metadata = local::metadata(&root.join(&key)).ok().filter(std::fs::Metadata::is_file)?;
-        Some(StoredFile { key, size: metadata.len(), modified: metadata.modified().ok()?, e_tag: None })
-    };
-    Ok(keys.into_iter().filter_map(file).collect())
+    let keys = keys.into_iter().filter_map(|key| key.into_os_string().into_string().ok());
+    Ok(keys.filter(|key| listing.includes(key)).filter_map(|key| local_file(root, key)).collect())
 }
 
 #[cfg(test)]

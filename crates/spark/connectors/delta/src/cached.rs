@@ -6,15 +6,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use andiron_values::SparkError;
-use deltalake::kernel::LogicalFileView;
 use parking_lot::Mutex;
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::active_files::{all_files, raw_paths};
+use super::Txn;
 use super::commit::{self, TableState};
+use super::data_file::DataFile;
 use super::log::{CommitDigest, Log, Table};
 use super::transaction::Committed;
-use super::{Txn, failed};
 
 const WRITERS_MAX: usize = 256;
 /// The files of a larger table are not kept. An append does not need them.
@@ -25,8 +24,8 @@ const NEW_COMMITS_MAX: usize = 100;
 /// The most recently used first.
 static SNAPSHOTS: Mutex<VecDeque<Arc<CachedSnapshot>>> = Mutex::new(VecDeque::new());
 
-/// The `add` actions by their paths as the log spells them.
-type Files = BTreeMap<Arc<str>, Arc<str>>;
+/// By path, and without statistics.
+type Files = BTreeMap<Arc<str>, Arc<DataFile>>;
 
 /// A version of a table, for the writers with one application id or without any.
 #[derive(Clone)]
@@ -68,15 +67,15 @@ impl CachedSnapshot {
 
     /// A loaded version, on which the writer has committed `txn`.
     pub(super) fn of(log: &Log, table: &Table, txn: Option<Txn>) -> Result<Self, SparkError> {
-        let loaded = table.snapshot().map_err(failed)?;
-        let file_count = loaded.log_data().num_files();
+        let (files, version) = (table.files()?, table.version().unwrap_or(0));
+        let kept = || files.iter().map(|file| entry(DataFile::clone(file))).collect();
         Ok(Self {
             root: log.root().to_string(),
             txn,
-            commit: CommitDigest::new(loaded.version(), None),
-            state: Arc::new(TableState::of(table)?),
-            file_count,
-            files: if file_count <= FILES_MAX { files_of(table)? } else { None },
+            commit: CommitDigest::new(version, None),
+            state: Arc::new(table.state()?.clone()),
+            file_count: files.len(),
+            files: (files.len() <= FILES_MAX).then(kept).flatten(),
         })
     }
 
@@ -95,11 +94,14 @@ impl CachedSnapshot {
         Some(kept)
     }
 
-    /// The table with all its files but without their statistics; none if the files are not kept.
-    pub(super) async fn with_files(&self, log: &Log) -> Result<Option<Table>, SparkError> {
-        let Some(files) = &self.files else { return Ok(None) };
-        let actions = self.state.with_files(files.values().map(AsRef::as_ref));
-        log.assemble(self.commit.version, actions).await.map(Some)
+    pub(super) fn has_files(&self) -> bool {
+        self.files.is_some()
+    }
+
+    /// The table, with its files if they are kept.
+    pub(super) fn table(&self, log: &Log) -> Result<Table, SparkError> {
+        let files = self.files.as_ref().map(|files| files.values().cloned().collect());
+        log.cached_table(self.commit.version, Arc::clone(&self.state), files)
     }
 
     fn is_for(&self, root: &str, txn: Option<&Txn>) -> bool {
@@ -123,8 +125,8 @@ impl CachedSnapshot {
                 files.remove(file["path"].as_str()?)?;
             }
             for file in all("add") {
-                let path = file["path"].as_str().filter(|_| file["deletionVector"].is_null())?;
-                files.insert(path.into(), commit::add_line(file).into());
+                let (path, file) = entry(DataFile::of_action(file).ok()?)?;
+                files.insert(path, file);
             }
             Some(files)
         });
@@ -132,16 +134,49 @@ impl CachedSnapshot {
     }
 }
 
-fn files_of(table: &Table) -> Result<Option<Files>, SparkError> {
-    let raw = raw_paths(table)?;
-    let entry = |file: &LogicalFileView| {
-        let path = file.path();
-        let path = raw.get(&*path).map_or(&*path, String::as_str);
-        let add = json!({
-            "path": path, "partitionValues": file.partition_values_map(), "size": file.size(),
-            "modificationTime": file.modification_time(), "dataChange": true,
-        });
-        file.deletion_vector_descriptor().is_none().then(|| (path.into(), commit::add_line(&add).into()))
-    };
-    Ok(all_files(table)?.iter().map(entry).collect())
+/// None for a file with a deletion vector, which its path alone does not identify.
+fn entry(file: DataFile) -> Option<(Arc<str>, Arc<DataFile>)> {
+    file.deletion_vector.is_none().then(|| (file.path.as_str().into(), Arc::new(DataFile { stats: None, ..file })))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::log::tests::{add, remove};
+
+    /// Commits version 1 as a writer that keeps it.
+    async fn written(name: &str) -> Log {
+        let (log, actions) = (Log::in_memory(name, json!({})).await, vec![add("a"), add("b%20c")]);
+        let read = CachedSnapshot::of(&log, &log.open().await.unwrap().unwrap(), None).unwrap();
+        let commit = CommitDigest::new(1, Some(&log.write(1, &actions).await));
+        read.keep(&log, &Committed { commit, actions }).await.unwrap();
+        log
+    }
+
+    #[tokio::test]
+    async fn a_kept_version_follows_the_commits_of_others_without_the_earlier_log() {
+        let log = written("followed").await;
+        log.write(2, &[remove("b%20c", 1), add("d")]).await;
+        log.write(3, &[add("e")]).await;
+        let loaded = log.open().await.unwrap().unwrap();
+        assert!(log.files().discard(&crate::log::commit_name(0)).await);
+
+        let table = CachedSnapshot::newest(&log, None).await.unwrap().unwrap().table(&log).unwrap();
+        assert_eq!((table.version(), table.sorted_paths()), (Some(3), vec!["a", "d", "e"]));
+        assert_eq!((table.state(), table.sorted_paths()), (loaded.state(), loaded.sorted_paths()));
+    }
+
+    #[tokio::test]
+    async fn a_kept_version_drops_its_files_at_a_deletion_vector_and_ends_at_a_new_protocol() {
+        let (log, mut file) = (written("ended").await, add("a"));
+        file["add"]["deletionVector"] =
+            json!({"storageType": "i", "pathOrInlineDv": "x", "sizeInBytes": 1, "cardinality": 1});
+        log.write(2, &[remove("a", 1), file]).await;
+        assert!(!CachedSnapshot::newest(&log, None).await.unwrap().unwrap().has_files());
+
+        log.write(3, &[json!({"protocol": {"minReaderVersion": 1, "minWriterVersion": 3}})]).await;
+        assert!(CachedSnapshot::newest(&log, None).await.unwrap().is_none());
+    }
 }

@@ -2,17 +2,13 @@
 
 use std::sync::Arc;
 
-use andiron_store::blocking;
 use andiron_values::SparkError;
 use andiron_values::datetime::now_ms;
 use andiron_values::limits::DELTA_CHECKPOINT_INTERVAL_DEFAULT;
 use delta_kernel::table_configuration::TableConfiguration;
-use delta_kernel::{Engine, Snapshot};
-use deltalake::kernel::MetadataExt;
-use deltalake::{DeltaResult, checkpoints};
+use delta_kernel::{DeltaResult, Engine, Snapshot};
 
 use super::commit::TableState;
-use super::failed;
 use super::log::Table;
 use super::properties::{DELETED_FILE_RETENTION, Properties, TRANSACTION_RETENTION};
 
@@ -31,7 +27,7 @@ pub(super) async fn after_commit(table: &Table, state: &TableState, version: u64
         return;
     }
     // Replaying commits is too costly on an object store, and for writers and streams that load the table each time.
-    let may_postpone = interval.is_none() && table.is_cached() && table.log.remote().is_none() && !state.has_feed();
+    let may_postpone = interval.is_none() && table.is_cached() && table.log.local().is_some() && !state.has_feed();
     if may_postpone && is_postponed(table, version).await == Ok(true) {
         return;
     }
@@ -60,45 +56,28 @@ async fn is_postponed(table: &Table, version: u64) -> Result<bool, SparkError> {
 }
 
 async fn write(table: &Table, properties: &Properties, version: u64) -> Result<(), SparkError> {
-    with_snapshot(table, properties, version, |snapshot, engine| Ok(snapshot.checkpoint(engine, None).map(drop)?)).await
+    with_snapshot(table, properties, version, |snapshot, engine| snapshot.checkpoint(engine, None).map(drop)).await
 }
 
 async fn remove_expired(table: &Table, properties: &Properties, version: u64) -> Result<(), SparkError> {
     let Some(retention_ms) = properties.log_retention_ms()? else { return Ok(()) };
     // Delta's `MetadataCleanup` rounds down to midnight in UTC.
     let cutoff_ms = now_ms().saturating_sub(retention_ms).max(0) / DAY_MS * DAY_MS;
-    // deltalake reads the time of every file of the log.
-    if !table.log.has_expired_files(cutoff_ms).await? {
-        return Ok(());
-    }
-
-    let store = table.log_store();
-    checkpoints::cleanup_expired_logs_for(version, store.as_ref(), cutoff_ms, None).await.map(drop).map_err(failed)
+    table.log.remove_expired(version, cutoff_ms).await
 }
 
 /// The last version that an application has committed, unless it has expired.
 pub(super) async fn transaction_version(table: &Table, app_id: &str) -> Result<Option<i64>, SparkError> {
     let Some(version) = table.version() else { return Ok(None) };
-    let properties = Properties::of(&TableState::of(table)?);
-    if properties.get(TRANSACTION_RETENTION).is_none() {
-        let state = table.snapshot().map_err(failed)?;
-        return state.transaction_version(table.log_store().as_ref(), app_id).await.map_err(failed);
-    }
-
-    let app_id = app_id.to_owned();
-    with_snapshot(
-        table,
-        &properties,
-        version,
-        move |snapshot, engine| Ok(snapshot.get_app_id_version(&app_id, engine)?),
-    )
-    .await
+    let (properties, app_id) = (Properties::of(table.state()?), app_id.to_owned());
+    with_snapshot(table, &properties, version, move |snapshot, engine| snapshot.get_app_id_version(&app_id, engine))
+        .await
 }
 
 /// Runs blocking work on the kernel's snapshot of a version. The kernel parses only intervals of the form `interval N
 /// unit` and uses its default for others, so the retention periods are rewritten in that form. A checkpoint still
 /// stores the properties as they are in the log.
-pub(super) async fn with_snapshot<T: Send + 'static>(
+async fn with_snapshot<T: Send + 'static>(
     table: &Table,
     properties: &Properties,
     version: u64,
@@ -108,17 +87,20 @@ pub(super) async fn with_snapshot<T: Send + 'static>(
     // Nothing expires under an invalid period.
     let period = |key: &'static str| Some((key, properties.interval_ms(key).unwrap_or(Some(now_ms))?.min(now_ms)));
     let periods: Vec<_> = [DELETED_FILE_RETENTION, TRANSACTION_RETENTION].into_iter().filter_map(period).collect();
-    let (url, engine) = (table.table_url().clone(), table.log_store().engine(None));
+    table.with_snapshot(version, move |stored, engine| work(&with_periods(stored, &periods)?, engine)).await
+}
 
-    let run = move || {
-        let stored = Snapshot::builder_for(url.clone()).at_version(version).build(engine.as_ref())?;
-        let mut metadata = stored.table_configuration().metadata().clone();
-        for (key, period_ms) in periods {
-            metadata = metadata.add_config_key(key.to_owned(), format!("interval {period_ms} milliseconds"))?;
-        }
-        let protocol = stored.table_configuration().protocol().clone();
-        let configuration = TableConfiguration::try_new(metadata, protocol, url, version)?;
-        work(&Arc::new(Snapshot::new(stored.log_segment().clone(), configuration)), engine.as_ref())
-    };
-    blocking(move || run().map_err(failed)).await
+fn with_periods(stored: Arc<Snapshot>, periods: &[(&str, i64)]) -> DeltaResult<Arc<Snapshot>> {
+    if periods.is_empty() {
+        return Ok(stored);
+    }
+    let definition = stored.table_configuration();
+    let mut metadata = serde_json::to_value(definition.metadata())?;
+    for (key, period_ms) in periods {
+        metadata["configuration"][*key] = format!("interval {period_ms} milliseconds").into();
+    }
+
+    let (metadata, protocol) = (serde_json::from_value(metadata)?, definition.protocol().clone());
+    let definition = TableConfiguration::try_new(metadata, protocol, stored.table_root().clone(), stored.version())?;
+    Ok(Arc::new(Snapshot::new(stored.log_segment().clone(), definition)))
 }

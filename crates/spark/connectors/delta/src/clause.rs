@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use andiron_connectors::connector::{ConnectorSession, RowCounts};
-use andiron_execution::Resolved;
-use andiron_execution::codec::{Blob, Decoder, Encoder};
 use andiron_functions::scalar::conversion::Conversion;
+use andiron_operators::codec::{Blob, Decoder, Encoder};
 use andiron_plan::spec::{DataType as SparkType, Expr, Literal, Relation, RelationNode, StructType};
+use andiron_planner::Resolved;
 use andiron_values::nulls::field_of;
 use andiron_values::{Exception, SparkError};
 use arrow::array::{ArrayRef, AsArray, RecordBatch, StructArray, UInt32Array, new_null_array};

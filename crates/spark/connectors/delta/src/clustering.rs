@@ -7,9 +7,8 @@ use serde_json::{Value, json};
 use super::commit::TableState;
 use super::log::Table;
 use super::mapping::physical_name;
-use super::properties::Properties;
 use super::schema::same_name;
-use super::{checkpoint, features, stats};
+use super::{features, stats};
 
 const COLUMNS_MAX: usize = 4;
 const DOMAIN: &str = "delta.clustering";
@@ -21,15 +20,8 @@ pub(super) fn is_supported(state: &TableState) -> bool {
 /// The physical names of a table's clustering columns.
 pub(super) async fn stored(table: &Table, state: &TableState) -> Result<Vec<NameParts>, SparkError> {
     let Some(version) = table.version().filter(|_| is_supported(state)) else { return Ok(Vec::new()) };
-    checkpoint::with_snapshot(table, &Properties::of(state), version, |snapshot, engine| {
-        Ok(snapshot
-            .get_physical_clustering_columns(engine)?
-            .iter()
-            .flatten()
-            .map(|name| name.path().to_vec())
-            .collect())
-    })
-    .await
+    let columns = table.with_snapshot(version, |snapshot, engine| snapshot.get_physical_clustering_columns(engine));
+    Ok(columns.await?.iter().flatten().map(|name| name.path().to_vec()).collect())
 }
 
 /// The same under the names that the user sees.

@@ -1,14 +1,10 @@
 //! The JSON actions of a commit.
 
-use std::collections::HashMap;
-
 use andiron_plan::spec::StructType;
 use andiron_values::SparkError;
-use deltalake::kernel::{Add, Remove};
 use serde_json::{Map, Value, json};
 
-use super::failed;
-use super::log::Table;
+use super::data_file::DataFile;
 
 /// Identifies the writer in `commitInfo`.
 const ENGINE_INFO: &str = concat!("Andiron/", env!("CARGO_PKG_VERSION"));
@@ -23,26 +19,10 @@ pub(super) struct TableState {
 }
 
 impl TableState {
-    pub(super) fn of(table: &Table) -> Result<Self, SparkError> {
-        let state = table.snapshot().map_err(failed)?;
-        let invalid = |error: serde_json::Error| SparkError::internal(format!("a table's metadata: {error}"));
-        Ok(Self {
-            metadata: serde_json::to_value(state.metadata()).map_err(invalid)?,
-            protocol: without_nulls(serde_json::to_value(state.protocol()).map_err(invalid)?),
-        })
-    }
-
     /// The metadata that a commit sets, without a protocol.
     pub(super) fn set_by(actions: &[Value]) -> Option<Self> {
         let metadata = actions.iter().map(|action| &action["metaData"]).find(|metadata| metadata.is_object())?;
         Some(Self { metadata: metadata.clone(), protocol: Value::Null })
-    }
-
-    /// The text of a commit that creates a table of this definition with these lines of [`add_line`].
-    pub(super) fn with_files<'a>(&self, files: impl Iterator<Item = &'a str>) -> String {
-        let mut text = format!("{}\n{}\n", json!({"protocol": self.protocol}), json!({"metaData": self.metadata}));
-        text.extend(files);
-        text
     }
 
     /// What tells the table from one that is later created at its path.
@@ -73,13 +53,6 @@ impl TableState {
 /// Whether a commit leaves the protocol, the metadata and the clustering columns as they are.
 pub(super) fn keeps_definition(actions: &[Value]) -> bool {
     actions.iter().all(|action| ["protocol", "metaData", "domainMetadata"].iter().all(|kind| action[kind].is_null()))
-}
-
-/// The line of the log for the fields of an `add`. It has statistics only where a deletion vector requires them.
-pub(super) fn add_line(add: &Value) -> String {
-    let is_needed = |(key, _): &(&String, &Value)| *key != "stats" || add["deletionVector"].is_object();
-    let fields: HashMap<_, _> = add.as_object().into_iter().flatten().filter(is_needed).collect();
-    format!("{}\n", json!({"add": fields}))
 }
 
 pub(super) fn without_nulls(mut value: Value) -> Value {
@@ -150,30 +123,54 @@ impl Operation {
     }
 }
 
-pub(super) fn add(add: &Add) -> Result<Value, SparkError> {
-    action("add", add)
+pub(super) fn add(file: &DataFile, is_data_change: bool) -> Value {
+    let fields = json!({
+        "path": file.path, "partitionValues": file.partition_values, "size": file.size,
+        "modificationTime": file.modification_time, "dataChange": is_data_change, "stats": file.stats,
+        "tags": file.tags, "deletionVector": file.deletion_vector, "baseRowId": file.base_row_id,
+        "defaultRowCommitVersion": file.default_row_commit_version, "clusteringProvider": file.clustering_provider,
+    });
+    action("add", fields)
 }
 
 /// The action `cdc` for a change data file.
-pub(super) fn change(change: &Add) -> Result<Value, SparkError> {
-    let mut line = action("cdc", change)?;
-    if let Some(cdc) = line["cdc"].as_object_mut() {
-        cdc.retain(|key, _| matches!(key.as_str(), "path" | "partitionValues" | "size"));
-        cdc.insert("dataChange".to_owned(), false.into());
-    }
-    Ok(line)
+pub(super) fn change(file: &DataFile) -> Value {
+    let fields =
+        json!({"path": file.path, "partitionValues": file.partition_values, "size": file.size, "dataChange": false});
+    action("cdc", fields)
 }
 
-/// The action `remove`. `raw` maps decoded paths to their spelling in the log, where that differs from ours.
-pub(super) fn remove(remove: &Remove, raw: &HashMap<String, String>) -> Result<Value, SparkError> {
-    let mut line = action("remove", remove)?;
-    if let Some(path) = raw.get(&remove.path) {
-        line["remove"]["path"] = path.as_str().into();
-    }
-    Ok(line)
+pub(super) fn remove(file: &DataFile, is_data_change: bool, time_ms: i64) -> Value {
+    let fields = json!({
+        "path": file.path, "dataChange": is_data_change, "deletionTimestamp": time_ms, "extendedFileMetadata": true,
+        "partitionValues": file.partition_values, "size": file.size, "deletionVector": file.deletion_vector,
+    });
+    action("remove", fields)
 }
 
-fn action(name: &str, fields: &impl serde::Serialize) -> Result<Value, SparkError> {
-    let value = serde_json::to_value(fields).map_err(|e| SparkError::internal(format!("an action of the log: {e}")))?;
-    Ok(json!({ name: without_nulls(value) }))
+fn action(name: &str, fields: Value) -> Value {
+    Map::from_iter([(name.to_owned(), without_nulls(fields))]).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_actions_of_a_file_have_their_fields_in_a_fixed_order() {
+        let (path, values) = (r#""path":"p=a%20b/c""#, r#""partitionValues":{"p":null},"size":3"#);
+        let vector = r#""deletionVector":{"storageType":"i","pathOrInlineDv":"x","sizeInBytes":4,"cardinality":5}"#;
+        let line = format!(
+            r#"{{"add":{{{path},{values},"modificationTime":7,"dataChange":true,"stats":"{{}}","tags":{{"t":"u"}},{vector},"baseRowId":8}}}}"#
+        );
+        let file = DataFile::of_action(&serde_json::from_str::<Value>(&line).unwrap()["add"]).unwrap();
+
+        assert_eq!(add(&file, true).to_string(), line);
+        assert_eq!(change(&file).to_string(), format!(r#"{{"cdc":{{{path},{values},"dataChange":false}}}}"#));
+        let removal = r#""dataChange":false,"deletionTimestamp":9,"extendedFileMetadata":true"#;
+        assert_eq!(
+            remove(&file, false, 9).to_string(),
+            format!(r#"{{"remove":{{{path},{removal},{values},{vector}}}}}"#)
+        );
+    }
 }

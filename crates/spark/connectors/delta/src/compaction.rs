@@ -5,17 +5,17 @@ mod auto;
 use std::sync::Arc;
 
 use andiron_connectors::connector::{ConnectorSession, WriteInput};
-use andiron_execution::Resolved;
 use andiron_plan::spec::{Expr, NameParts, RelationNode, SortOrder};
 use andiron_plan::sql;
+use andiron_planner::Resolved;
 use andiron_values::{Options, SparkError};
-use deltalake::kernel::{Add, LogicalFileView};
 use futures::{StreamExt, TryStreamExt};
 use serde_json::json;
 
 pub(super) use self::auto::AutoCompaction;
 use crate::clause::{extended, projected};
 use crate::commit::Operation;
+use crate::data_file::DataFile;
 use crate::files::{Written, in_one_task, write_files};
 use crate::log::Table;
 use crate::plan::WritePlan;
@@ -26,7 +26,7 @@ use crate::target::Target;
 use crate::transaction::{FileChanges, Transaction};
 
 /// The share of deleted rows from which a file is rewritten; Delta's `optimize.maxDeletedRowsRatio`.
-const DELETED_ROWS_PERCENT_MAX: i64 = 5;
+const DELETED_ROWS_PERCENT_MAX: u64 = 5;
 /// A Z-value has at most so many bits of each column.
 const COLUMN_BITS_MAX: usize = 16;
 
@@ -39,23 +39,24 @@ pub(super) struct FileSizes {
 }
 
 impl FileSizes {
+    fn is_small(&self, file: &DataFile) -> bool {
+        file.size.cast_signed() < self.small
+    }
+
     /// Groups the small files of a partition so that each group makes one file.
-    pub(super) fn bins(&self, mut files: Vec<LogicalFileView>) -> Vec<Vec<LogicalFileView>> {
-        let has_many_deleted = |file: &LogicalFileView| {
-            let rows = file.num_records().and_then(|rows| i64::try_from(rows).ok()).unwrap_or(0);
-            file.deletion_vector_descriptor()
-                .is_some_and(|vector| vector.cardinality * 100 > rows * DELETED_ROWS_PERCENT_MAX)
-        };
-        files.retain(|file| file.size() < self.small || has_many_deleted(file));
-        files.sort_by_key(|file| (file.size(), file.modification_time()));
+    pub(super) fn bins(&self, mut files: Vec<Arc<DataFile>>) -> Vec<Vec<Arc<DataFile>>> {
+        let has_many_deleted =
+            |file: &DataFile| file.deleted_records() * 100 > file.num_records().unwrap_or(0) * DELETED_ROWS_PERCENT_MAX;
+        files.retain(|file| self.is_small(file) || has_many_deleted(file));
+        files.sort_by_key(|file| (file.size, file.modification_time));
 
         let (mut bins, mut bytes) = (Vec::<Vec<_>>::new(), 0);
         for file in files {
-            bytes += file.size();
+            bytes += file.size.cast_signed();
             match bins.last_mut().filter(|_| bytes <= self.merged) {
                 Some(bin) => bin.push(file),
                 None => {
-                    bytes = file.size();
+                    bytes = file.size.cast_signed();
                     bins.push(vec![file]);
                 }
             }
@@ -67,7 +68,7 @@ impl FileSizes {
 
 /// One commit of the operation OPTIMIZE.
 pub(super) struct Compaction<'a> {
-    pub(super) bins: &'a [Vec<LogicalFileView>],
+    pub(super) bins: &'a [Vec<Arc<DataFile>>],
     /// For the table's history.
     pub(super) predicates: Vec<String>,
     pub(super) z_order: &'a [NameParts],
@@ -83,7 +84,7 @@ impl Compaction<'_> {
         table: &Table,
         plan: &WritePlan,
         mut transaction: Transaction<'_>,
-    ) -> Result<Vec<Add>, SparkError> {
+    ) -> Result<Vec<DataFile>, SparkError> {
         let removed = self.bins.concat();
         if removed.is_empty() {
             return Ok(Vec::new());
@@ -108,11 +109,10 @@ impl Compaction<'_> {
         let metrics = [
             ("numRemovedFiles", removed.len() as u64),
             ("numAddedFiles", added.len() as u64),
-            ("numRemovedBytes", removed.iter().map(|file| file.size().unsigned_abs()).sum()),
-            ("numAddedBytes", added.iter().map(|file| file.size.unsigned_abs()).sum()),
+            ("numRemovedBytes", removed.iter().map(|file| file.size).sum()),
+            ("numAddedBytes", added.iter().map(|file| file.size).sum()),
         ];
-        let removed = removed.iter().map(|file| file.remove_action(false)).collect();
-        let changes = FileChanges { removed, added, change_data: Vec::new() }.with_same_rows();
+        let changes = FileChanges { removed, added, change_data: Vec::new(), keeps_rows: true };
         transaction.commit(plan, &Operation::new("OPTIMIZE", parameters, metrics), &changes).await?;
         Ok(changes.added)
     }
@@ -122,7 +122,7 @@ impl Compaction<'_> {
 async fn rewrite(
     session: &dyn ConnectorSession,
     table: &Table,
-    files: &[LogicalFileView],
+    files: &[Arc<DataFile>],
     z_order: &[NameParts],
     target: Arc<Target>,
 ) -> Result<Written, SparkError> {

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use andiron_connectors::connector::ConnectorSession;
-use andiron_connectors::formats::files::partitions::unescaped;
+use andiron_connectors::folders::unescaped;
 use andiron_values::{Exception, SparkError};
 use serde_json::Value;
 

@@ -5,49 +5,90 @@ mod vector;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use andiron_connectors::formats::files::partitions::unescaped;
+use andiron_connectors::folders::unescaped;
 use andiron_store::{Location, remote_error};
 use andiron_values::{Exception, SparkError};
-use deltalake::kernel::LogicalFileView;
 use object_store::ObjectStore;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path as Key;
-use serde::Deserialize;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
+use url::Url;
 
 pub(super) use self::vector::DeletionVector;
 
-/// The fields that the actions `add`, `remove` and `cdc` have in common.
-#[derive(Debug, Clone, Deserialize)]
+/// The ASCII characters that are escaped in a path of the log.
+#[rustfmt::skip]
+const ESCAPED: &AsciiSet = &CONTROLS
+    .add(b' ').add(b'"').add(b'#').add(b'%').add(b'*').add(b'<').add(b'>').add(b'?')
+    .add(b'[').add(b'\\').add(b']').add(b'^').add(b'`').add(b'{').add(b'|').add(b'}');
+
+/// The fields of the action `add`, but for `dataChange`. The actions `remove` and `cdc` have some of them.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct DataFile {
-    /// A URL, which may be relative to the table.
+    /// A URL, which may be relative to the table. A `remove` must spell it as its `add` did.
     pub(super) path: String,
-    /// Old writers leave it and the partition values out of `remove`.
-    pub(super) size: Option<u64>,
-    pub(super) partition_values: Option<HashMap<String, Option<String>>>,
+    /// By physical name. Old writers leave them out of `remove`.
+    #[serde(default, deserialize_with = "or_default")]
+    pub(super) partition_values: HashMap<String, Option<String>>,
+    /// 0 in the `remove` of an old writer.
+    #[serde(default, deserialize_with = "or_default")]
+    pub(super) size: u64,
+    #[serde(default, deserialize_with = "or_default")]
+    pub(super) modification_time: i64,
+    /// JSON.
+    pub(super) stats: Option<String>,
+    pub(super) tags: Option<HashMap<String, Option<String>>>,
     pub(super) deletion_vector: Option<DeletionVector>,
-    /// The number of rows by the statistics, including deleted ones.
-    #[serde(skip)]
-    pub(super) rows: Option<usize>,
+    pub(super) base_row_id: Option<i64>,
+    pub(super) default_row_commit_version: Option<i64>,
+    pub(super) clustering_provider: Option<String>,
+}
+
+fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(field: D) -> Result<T, D::Error> {
+    Option::deserialize(field).map(Option::unwrap_or_default)
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct RecordCount {
+    num_records: u64,
 }
 
 impl DataFile {
+    /// A file with this key below the table's directory.
+    pub(super) fn new(key: &str, partition_values: HashMap<String, Option<String>>, size: u64, time_ms: i64) -> Self {
+        let path = utf8_percent_encode(key, ESCAPED).to_string();
+        Self { path, partition_values, size, modification_time: time_ms, ..Self::default() }
+    }
+
     pub(super) fn of_action(action: &Value) -> Result<Self, SparkError> {
         Self::deserialize(action).map_err(malformed)
     }
 
-    /// A file of a loaded version. `raw` has the spellings of paths in the log.
-    pub(super) fn of_view(file: &LogicalFileView, raw: &HashMap<String, String>) -> Result<Self, SparkError> {
-        let vector = file.deletion_vector_descriptor().map(|it| serde_json::from_value(serde_json::to_value(it)?));
-        let path = file.path();
-        Ok(Self {
-            path: raw.get(&*path).cloned().unwrap_or_else(|| path.into_owned()),
-            size: Some(file.size().unsigned_abs()),
-            partition_values: Some(file.partition_values_map()),
-            deletion_vector: vector.transpose().map_err(malformed)?,
-            rows: file.num_records(),
-        })
+    pub(super) fn unescaped_path(&self) -> String {
+        unescaped(&self.path)
+    }
+
+    /// The number of rows by the statistics, including deleted ones.
+    pub(super) fn num_records(&self) -> Option<u64> {
+        let stats = self.stats.as_deref()?;
+        // Most writers put it first, which saves parsing the rest.
+        let first = || stats.strip_prefix(r#"{"numRecords":"#)?.split([',', '}']).next()?.parse().ok();
+        first().or_else(|| Some(serde_json::from_str::<RecordCount>(stats).ok()?.num_records))
+    }
+
+    /// The number of rows that the deletion vector deletes.
+    pub(super) fn deleted_records(&self) -> u64 {
+        self.deletion_vector.as_ref().map_or(0, |vector| vector.cardinality)
+    }
+
+    /// Its unescaped path, and the URL of its deletion vector's file if there is one.
+    pub(super) fn needed_paths(&self, table: &Url) -> Result<Vec<String>, SparkError> {
+        let vector = self.deletion_vector.as_ref().map_or(Ok(None), |vector| vector.url(table))?;
+        Ok([self.unescaped_path()].into_iter().chain(vector).collect())
     }
 
     pub(super) fn location(&self, root: &Location) -> Result<Location, SparkError> {
@@ -96,7 +137,27 @@ mod tests {
     use andiron_store::{Location, Remote};
     use object_store::memory::InMemory;
 
-    use super::locate;
+    use super::{DataFile, locate};
+
+    #[test]
+    fn a_key_is_escaped_in_the_log() {
+        let key = "p=a%3Ab c/\u{e9}~+#?\n.parquet";
+        let file = DataFile::new(key, Default::default(), 1, 0);
+        assert_eq!(file.path, "p=a%253Ab%20c/%C3%A9~+%23%3F%0A.parquet");
+        assert_eq!(file.unescaped_path(), key);
+    }
+
+    #[test]
+    fn the_number_of_records_is_found_anywhere_in_the_statistics() {
+        for (stats, expected) in [
+            (r#"{"numRecords":12,"minValues":{}}"#, Some(12)),
+            (r#"{"minValues":{"numRecords":1}, "numRecords": 12}"#, Some(12)),
+            (r#"{"numRecords":null}"#, None),
+            (r#"{"minValues":{"numRecords":1}}"#, None),
+        ] {
+            assert_eq!(DataFile { stats: Some(stats.to_owned()), ..DataFile::default() }.num_records(), expected);
+        }
+    }
 
     #[test]
     fn a_path_of_the_log_stays_in_the_store_of_its_table() {

@@ -3,16 +3,15 @@
 use std::sync::Arc;
 
 use andiron_connectors::connector::{ConnectorSession, RowCounts, TargetTable, WriteInput};
-use andiron_execution::Resolved;
 use andiron_plan::spec::{Expr, Literal};
+use andiron_planner::Resolved;
 use andiron_values::{Options, SparkError};
-use deltalake::kernel::{Add, LogicalFileView};
 use serde_json::json;
 
-use super::active_files::all_files;
 use super::clause::extended;
-use super::commit::{Operation, TableState};
+use super::commit::Operation;
 use super::compaction::AutoCompaction;
+use super::data_file::DataFile;
 use super::files::{Written, in_one_task, write_files};
 use super::log::{self, Table};
 use super::plan::WritePlan;
@@ -34,7 +33,7 @@ pub(super) struct DmlTransaction<'a> {
 /// The files that a statement removes and writes.
 #[derive(Default)]
 pub(super) struct Rewritten {
-    pub(super) removed: Vec<LogicalFileView>,
+    pub(super) removed: Vec<Arc<DataFile>>,
     pub(super) written: Written,
 }
 
@@ -45,14 +44,14 @@ pub(super) async fn open(
 ) -> Result<(Table, WritePlan), SparkError> {
     super::test_hook::pause().await;
     let table = log::open(&target.path, session.conf()).await?.ok_or_else(|| not_a_table(&target.path))?;
-    let plan = WritePlan::unchanged(TableState::of(&table)?)?;
+    let plan = WritePlan::unchanged(table.state()?.clone())?;
     features::check_writable(&target.path, &plan.after.protocol, &plan.schema)?;
     Ok((table, plan))
 }
 
 /// The size of these files.
-pub(super) fn bytes(files: &[LogicalFileView]) -> u64 {
-    files.iter().map(|file| file.size().unsigned_abs()).sum()
+pub(super) fn bytes(files: &[Arc<DataFile>]) -> u64 {
+    files.iter().map(|file| file.size).sum()
 }
 
 /// Writes the rows as deleted ones to change data files.
@@ -60,7 +59,7 @@ pub(super) async fn write_deletions(
     session: &dyn ConnectorSession,
     rows: Resolved,
     data: &Target,
-) -> Result<Vec<Add>, SparkError> {
+) -> Result<Vec<DataFile>, SparkError> {
     let change = Expr::Literal(Literal::String("delete".to_owned())).alias(change_feed::CHANGE_TYPE);
     let rows = session.resolved_over(rows, |rows| extended(rows, [change])).await?;
     Ok(write_files(WriteInput::new(session, &rows).await?, Arc::new(change_feed::target(data)?)).await?.adds)
@@ -128,15 +127,9 @@ impl<'a> DmlTransaction<'a> {
 
         let predicate = json!(Vec::from_iter(condition.map(|condition| self.session.expression_text(condition))));
         let operation = Operation::new(name, [("predicate", predicate.to_string())], metrics);
-        let mut changes = FileChanges {
-            removed: removed.iter().map(|file| file.remove_action(true)).collect(),
-            added: written.adds,
-            change_data: written.change_data,
-        };
         // Without change data, readers of the feed would report every copied row as deleted and inserted.
-        if self.plan.after.has_feed() && updated + deleted + inserted == 0 {
-            changes = changes.with_same_rows();
-        }
+        let keeps_rows = self.plan.after.has_feed() && updated + deleted + inserted == 0;
+        let changes = FileChanges { removed, added: written.adds, change_data: written.change_data, keeps_rows };
 
         let compaction = AutoCompaction::new(self.session, &self.plan.after)?;
         self.transaction.commit(&self.plan, &Operation { is_always_committed: false, ..operation }, &changes).await?;
@@ -167,7 +160,7 @@ pub(super) async fn delete(
 
     let (table, target) = (&dml.table, Some(target));
     let removed = match condition {
-        None => all_files(table)?,
+        None => table.files()?.to_vec(),
         Some(condition) => replace::files_with(session, table, target, condition).await?,
     };
     // Unlike UPDATE and MERGE, Delta's DELETE records no `txnVersion` if it changes nothing.

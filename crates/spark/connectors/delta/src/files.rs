@@ -5,17 +5,16 @@ use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 use andiron_connectors::connector::{DataWriter, Pending, RepeatableWriter, RowCounts, WriteInput};
-use andiron_connectors::formats::files::parquet::write::{parquet_compression, parquet_properties};
-use andiron_connectors::formats::files::partitions::{NULL_PARTITION, escaped};
-use andiron_execution::codec::{Decoder, Encoder};
-use andiron_execution::resolved::BatchStream;
+use andiron_connectors::folders::{NULL_PARTITION, escaped};
+use andiron_files::parquet::write::{parquet_compression, parquet_properties};
+use andiron_operators::codec::{Decoder, Encoder};
+use andiron_planner::resolved::BatchStream;
 use andiron_values::limits::{DELTA_FILE_BYTES_TARGET, DELTA_PARTITIONS_OPEN_MAX};
 use andiron_values::{Exception, SparkError};
 use arrow::array::{RecordBatch, StringViewArray, UInt32Array};
 use arrow::datatypes::SchemaRef;
 use datafusion::common::Result as DataFusionResult;
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
-use deltalake::kernel::Add;
 use futures::{StreamExt, TryStreamExt};
 use parquet::arrow::ArrowWriter;
 use parquet::arrow::arrow_writer::ArrowWriterOptions;
@@ -24,6 +23,7 @@ use serde::{Deserialize, Serialize};
 use super::assign::cast_to_schema;
 use super::change_feed;
 use super::clause::{Clauses, ClausesSpec};
+use super::data_file::DataFile;
 use super::partition_values::{PartitionText, partition_texts};
 use super::stats::{self, FloatStats};
 use super::target::{Target, TargetSpec};
@@ -31,21 +31,21 @@ use super::target::{Target, TargetSpec};
 /// The files of a partition or of a whole write.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Written {
-    pub(super) adds: Vec<Add>,
+    pub(super) adds: Vec<DataFile>,
     pub(super) rows: u64,
     /// Files of the change data feed.
-    pub(super) change_data: Vec<Add>,
+    pub(super) change_data: Vec<DataFile>,
     /// The rows that an UPDATE or MERGE has changed.
     pub(super) counts: RowCounts,
 }
 
 impl Written {
     fn names(&self) -> Vec<String> {
-        self.adds.iter().chain(&self.change_data).map(|add| add.path.clone()).collect()
+        self.adds.iter().chain(&self.change_data).map(DataFile::unescaped_path).collect()
     }
 
     pub(super) fn bytes(&self) -> u64 {
-        self.adds.iter().map(|add| add.size.unsigned_abs()).sum()
+        self.adds.iter().map(|add| add.size).sum()
     }
 }
 
@@ -186,7 +186,7 @@ struct FileWriter<'a> {
     data_columns: Vec<usize>,
     file_schema: SchemaRef,
     open: HashMap<PartitionText, OpenFile>,
-    finished: Vec<Add>,
+    finished: Vec<DataFile>,
 }
 
 impl<'a> FileWriter<'a> {
@@ -226,7 +226,7 @@ impl<'a> FileWriter<'a> {
         Ok(())
     }
 
-    async fn finish(mut self) -> Result<Vec<Add>, SparkError> {
+    async fn finish(mut self) -> Result<Vec<DataFile>, SparkError> {
         self.finished.extend(finish_all(self.open, &self.file_schema, self.target).await?);
         Ok(self.finished)
     }
@@ -276,31 +276,23 @@ async fn finish_all(
     files: HashMap<PartitionText, OpenFile>,
     schema: &SchemaRef,
     target: &Target,
-) -> Result<Vec<Add>, SparkError> {
+) -> Result<Vec<DataFile>, SparkError> {
     let finished: Vec<_> = files.into_values().map(|file| finish(file, schema, target)).collect();
     futures::stream::iter(finished).buffered(target.files.concurrency()).try_collect().await
 }
 
-async fn finish(mut file: OpenFile, schema: &SchemaRef, target: &Target) -> Result<Add, SparkError> {
+async fn finish(mut file: OpenFile, schema: &SchemaRef, target: &Target) -> Result<DataFile, SparkError> {
     let metadata = file.writer.finish().map_err(encoding_error)?;
     let stats = stats::of(&metadata, schema, &file.floats)?;
     let bytes = std::mem::take(file.writer.inner_mut());
-    let size = i64::try_from(bytes.len()).unwrap_or(i64::MAX);
+    let size = bytes.len() as u64;
 
     let kind = if target.folder.is_empty() { "part" } else { "cdc" };
     let (id, extension) = (target.files.next_id(), parquet_compression(target.compression.as_deref())?.1);
     let name = format!("{}{kind}-00000-{id}-c000{extension}.parquet", file.folder);
     target.files.write(name.clone(), bytes).await?;
 
-    Ok(Add {
-        path: name,
-        partition_values: file.values,
-        size,
-        modification_time: andiron_values::datetime::now_ms(),
-        data_change: true,
-        stats: Some(stats),
-        ..Add::default()
-    })
+    Ok(DataFile { stats: Some(stats), ..DataFile::new(&name, file.values, size, andiron_values::datetime::now_ms()) })
 }
 
 fn encoding_error(error: parquet::errors::ParquetError) -> SparkError {

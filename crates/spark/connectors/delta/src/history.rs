@@ -122,7 +122,7 @@ pub(super) async fn definition_at(log: &Log, version: u64) -> Result<Option<Tabl
             return Ok(log.read_commit(version).await?.and_then(|actions| TableState::set_by(&actions)));
         }
     }
-    TableState::of(&log.open_at(loadable).await?).map(Some)
+    Ok(Some(log.open_at(loadable).await?.state()?.clone()))
 }
 
 /// A version and the time of its commit.
@@ -148,8 +148,8 @@ impl History {
         table: &Table,
         with_timestamps: bool,
     ) -> Result<Self, SparkError> {
-        let state = with_timestamps.then(|| TableState::of(table)).transpose()?;
-        Self::of_log(session, &table.log, table.version().unwrap_or(0), state.as_ref()).await
+        let state = with_timestamps.then(|| table.state()).transpose()?;
+        Self::of_log(session, &table.log, table.version().unwrap_or(0), state).await
     }
 
     /// The history up to a version. In-commit timestamps are read if its definition is given.

@@ -1,11 +1,11 @@
 //! Casts the rows of an INSERT to the types of a Delta table.
 
 use andiron_connectors::connector::ConnectorSession;
-use andiron_execution::Resolved;
 use andiron_functions::scalar::cast::CastRules;
 use andiron_functions::scalar::conversion::Conversion;
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
 use andiron_plan::spec::{DataType as SparkType, StructType};
+use andiron_planner::Resolved;
 use andiron_values::datetime::Zone;
 use andiron_values::{SparkError, types};
 use datafusion::common::Column;
@@ -36,7 +36,7 @@ pub(super) fn inserted_rows(
     }
 
     let rules = CastRules { ansi: true, zone: Zone::of_session(&session.conf().time_zone_name())? };
-    let ids = andiron_execution::column_ids::ColumnIds::default();
+    let ids = andiron_planner::column_ids::ColumnIds::default();
     let mut rows = ids.import(rows)?;
     let mut expressions = Vec::with_capacity(rows.columns.len());
     for (index, (column, field)) in rows.columns.iter_mut().zip(rows.plan.schema().fields()).enumerate() {

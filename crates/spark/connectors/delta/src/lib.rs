@@ -1,10 +1,9 @@
 //! The connector `delta`: reads and writes in batches and streams, DELETE, UPDATE, MERGE and Delta's own statements.
 //!
 //! This crate writes the data files, directly from the plan's partitions, and the log entries, after checking the
-//! protocol's requirements for writers. It reads the files of streams and of the change feed itself; loading a version
-//! and scanning it in the driver are left to deltalake.
+//! protocol's requirements for writers. It also reads the data files. Delta's kernel replays the log and writes
+//! checkpoints.
 
-mod active_files;
 mod assign;
 mod cached;
 mod change_feed;
@@ -53,13 +52,12 @@ use andiron_connectors::connector::{
     Capability, Connector, ConnectorSession, FileProperty, MicroBatchSink, MicroBatchSource, Pending, Replaced,
     SinkWrite, SourceRead, StreamWrite, StreamingSource, TableFormat, TableWrite, WriteCodec, WriteInput, path_missing,
 };
-use andiron_execution::Resolved;
-use andiron_execution::codec::Codec;
+use andiron_operators::codec::Codec;
 use andiron_plan::spec::{SaveMode, StructType};
-use andiron_values::{Exception, Options, SparkError};
+use andiron_planner::Resolved;
+use andiron_values::{Options, SparkError};
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::TableProvider;
-use deltalake::DeltaTableError;
 
 pub use self::assign::Assignment;
 use self::history::TimeTravel;
@@ -138,14 +136,6 @@ pub async fn write(
     match write::prepare(session, schema, write).await? {
         Some(prepared) => prepared.run(rows).await,
         None => Ok(DeltaOutcome::Skipped),
-    }
-}
-
-/// Converts an error of deltalake.
-fn failed(error: DeltaTableError) -> SparkError {
-    match error {
-        DeltaTableError::NotATable(path) => not_a_table(&path),
-        other => SparkError::plain(Exception::Spark, other.to_string()),
     }
 }
 

@@ -5,8 +5,8 @@ mod queries;
 mod source;
 
 use andiron_connectors::connector::{ConnectorSession, RowCounts, TargetTable, WriteInput};
-use andiron_execution::Resolved;
 use andiron_plan::spec::{Expr, Literal, MergeIntoTable};
+use andiron_planner::Resolved;
 use andiron_values::{Options, SparkError};
 
 use self::analysis::{Analyzer, When, WhenClause, check_clauses};
@@ -39,7 +39,7 @@ pub(super) async fn merge_rows(
 ) -> Result<Option<RowCounts>, SparkError> {
     let now_ms = andiron_values::datetime::now_ms();
     let source = source.at_time(now_ms)?;
-    andiron_execution::resolved::refuse_streaming(&source)?;
+    andiron_planner::resolved::refuse_streaming(&source)?;
     let (table, mut plan) = super::dml::open(session, target_table).await?;
 
     let evolves = options::merge_schema(session, &Options::default())? || merge.with_schema_evolution;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use andiron_connectors::connector::ConnectorSession;
-use andiron_connectors::formats::files::parquet::write::parquet_compression;
+use andiron_files::parquet::write::parquet_compression;
 use andiron_plan::spec::{self, DataType as SparkType, NameParts, SaveMode, StructField, StructType};
 use andiron_values::{Options, SparkError, types};
 use arrow::datatypes::SchemaRef;

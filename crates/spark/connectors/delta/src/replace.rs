@@ -1,21 +1,19 @@
 //! Finds the files that have rows to remove, and reads the rows of these files that must be rewritten.
 
 use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
 
 use andiron_connectors::connector::{ConnectorSession, TargetTable, WriteInput, count_rows};
-use andiron_connectors::formats::files::partitions::unescaped;
-use andiron_execution::Resolved;
+use andiron_connectors::folders::unescaped;
 use andiron_plan::spec::{Expr, Literal, Relation, RelationNode};
+use andiron_planner::Resolved;
 use andiron_values::SparkError;
 use andiron_values::datetime::Zone;
 use arrow::array::AsArray;
 use arrow::datatypes::DataType;
-use delta_kernel::actions::deletion_vector::DeletionVectorDescriptor;
-use deltalake::kernel::LogicalFileView;
 use futures::TryStreamExt;
 
-use super::active_files::all_files;
-use super::failed;
+use super::data_file::DataFile;
 use super::log::Table;
 use super::partition_values::{PartitionText, partition_key};
 use super::plan::WritePlan;
@@ -65,7 +63,7 @@ pub(super) async fn files_with(
     table: &Table,
     target: Option<&TargetTable>,
     condition: &Expr,
-) -> Result<Vec<LogicalFileView>, SparkError> {
+) -> Result<Vec<Arc<DataFile>>, SparkError> {
     let all = rows(session, table, target, Scan { only: None, with_file: true }).await?;
     let found = session.resolved_over(all, |all| {
         let input = Box::new(filtered(all, condition.clone()));
@@ -88,12 +86,11 @@ pub(super) async fn files_with(
 }
 
 /// The files with these unescaped values of the file column.
-pub(super) fn files_at(table: &Table, urls: &HashSet<String>) -> Result<Vec<LogicalFileView>, SparkError> {
+pub(super) fn files_at(table: &Table, urls: &HashSet<String>) -> Result<Vec<Arc<DataFile>>, SparkError> {
     let root = unescaped(table.table_url().as_str());
     let root = root.trim_end_matches('/');
-    let state = table.snapshot().map_err(failed)?;
-    let found: Vec<_> =
-        state.log_data().iter().filter(|file| urls.contains(&format!("{root}/{}", file.path()))).collect();
+    let mut found = table.files()?.to_vec();
+    found.retain(|file| urls.contains(&format!("{root}/{}", file.unescaped_path())));
     if found.len() != urls.len() {
         return Err(SparkError::unsupported("changing rows of a table with files outside its folder"));
     }
@@ -105,7 +102,7 @@ pub(super) async fn remaining_rows(
     session: &dyn ConnectorSession,
     table: &Table,
     target: Option<&TargetTable>,
-    files: &[LogicalFileView],
+    files: &[Arc<DataFile>],
     condition: &Expr,
 ) -> Result<WriteInput, SparkError> {
     transform_rows(session, table, target, files, |all| filtered(all, fails(condition))).await
@@ -116,7 +113,7 @@ pub(super) async fn matching_rows(
     session: &dyn ConnectorSession,
     table: &Table,
     target: Option<&TargetTable>,
-    files: &[LogicalFileView],
+    files: &[Arc<DataFile>],
     condition: &Expr,
 ) -> Result<Resolved, SparkError> {
     let all = rows(session, table, target, Scan::of(files)).await?;
@@ -128,7 +125,7 @@ pub(super) async fn transform_rows(
     session: &dyn ConnectorSession,
     table: &Table,
     target: Option<&TargetTable>,
-    files: &[LogicalFileView],
+    files: &[Arc<DataFile>],
     transform: impl FnOnce(Relation) -> Relation,
 ) -> Result<WriteInput, SparkError> {
     let all = rows(session, table, target, Scan::of(files)).await?;
@@ -140,25 +137,13 @@ pub(super) async fn transform_rows(
 pub(super) async fn count(
     session: &dyn ConnectorSession,
     table: &Table,
-    files: &[LogicalFileView],
+    files: &[Arc<DataFile>],
 ) -> Result<u64, SparkError> {
-    let of_file = |file: &LogicalFileView| {
-        let deleted = file.deletion_vector_descriptor().map_or(0, |vector| vector.cardinality);
-        Some(i64::try_from(file.num_records()?).ok()? - deleted)
-    };
-    let count = match files.iter().map(of_file).sum() {
-        Some(count) => count,
-        None => count_rows(session, &rows(session, table, None, Scan::of(files)).await?).await?,
-    };
-    Ok(u64::try_from(count).unwrap_or(0))
-}
-
-/// The unescaped URL of a file's deletion vector, unless it has none or one in the log.
-pub(super) fn vector_url(table: &Table, file: &LogicalFileView) -> Result<Option<String>, SparkError> {
-    let Some(vector) = file.deletion_vector_descriptor() else { return Ok(None) };
-    let vector = DeletionVectorDescriptor::try_from(vector).map_err(|error| failed(error.into()))?;
-    let url = vector.absolute_path(table.table_url()).map_err(|error| failed(error.into()))?;
-    Ok(url.map(|url| unescaped(url.as_str())))
+    if let Some(count) = files.iter().map(|file| Some(file.num_records()?.saturating_sub(file.deleted_records()))).sum()
+    {
+        return Ok(count);
+    }
+    Ok(u64::try_from(count_rows(session, &rows(session, table, None, Scan::of(files)).await?).await?).unwrap_or(0))
 }
 
 /// The files of a version by their partition.
@@ -166,12 +151,12 @@ pub(super) fn partitions(
     session: &dyn ConnectorSession,
     table: &Table,
     plan: &WritePlan,
-) -> Result<BTreeMap<PartitionText, Vec<LogicalFileView>>, SparkError> {
+) -> Result<BTreeMap<PartitionText, Vec<Arc<DataFile>>>, SparkError> {
     let zone = Zone::of_session(&session.conf().time_zone_name())?;
     let mut partitions = BTreeMap::<_, Vec<_>>::new();
-    for file in all_files(table)? {
-        let key = partition_key(&file.path(), &file.partition_values_map(), &plan.schema, &plan.partition_by, zone);
-        partitions.entry(key).or_default().push(file);
+    for file in table.files()? {
+        let key = partition_key(&file.path, &file.partition_values, &plan.schema, &plan.partition_by, zone);
+        partitions.entry(key).or_default().push(Arc::clone(file));
     }
     Ok(partitions)
 }

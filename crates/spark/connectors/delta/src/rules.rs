@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use andiron_connectors::connector::ConnectorSession;
-use andiron_connectors::formats::files::parquet::write::{truncated_to_millis, writes_millis};
-use andiron_execution::codec::{Blob, Decoder, Encoder};
+use andiron_files::parquet::write::{truncated_to_millis, writes_millis};
 use andiron_functions::scalar::cast::CastRules;
+use andiron_operators::codec::{Blob, Decoder, Encoder};
 use andiron_plan::spec::{DataType as SparkType, Expr, Relation, RelationNode, StructField, StructType};
 use andiron_plan::types::{schema_from_json, to_json};
 use andiron_values::datetime::Zone;

@@ -76,7 +76,7 @@ impl DeltaSink {
     }
 
     async fn state(&self) -> Result<Option<TableState>, SparkError> {
-        self.log.open().await?.map(|table| TableState::of(&table)).transpose()
+        self.log.open().await?.map(|table| table.state().cloned()).transpose()
     }
 
     async fn append(

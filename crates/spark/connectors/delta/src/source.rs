@@ -14,7 +14,7 @@ use andiron_connectors::checkpoint::CheckpointStore;
 use andiron_connectors::connector::{
     BoundedRows, ConnectorSession, FileProperty, MicroBatchSource, Pending, SourceRead, StreamingSource, path_missing,
 };
-use andiron_connectors::formats::files::IgnoredFiles;
+use andiron_files::IgnoredFiles;
 use andiron_values::datetime::Zone;
 use andiron_values::limits::DELTA_STREAM_RELOAD_MS;
 use andiron_values::{Exception, Options, SparkError, types};
@@ -42,8 +42,7 @@ pub(super) async fn schema(session: &dyn ConnectorSession, read: &SourceRead) ->
         let message = "Delta does not support specifying the schema at read time.";
         return Err(SparkError::analysis("DELTA_UNSUPPORTED_SCHEMA_DURING_READ", "0AKDC", message));
     }
-    let state = TableState::of(&open(session, read).await?)?;
-    let mut schema = types::nullable_schema(&state.schema()?);
+    let mut schema = types::nullable_schema(&open(session, read).await?.state()?.schema()?);
     if options.change_feed {
         schema.fields.extend(change_feed::fields());
     }
@@ -156,7 +155,7 @@ impl DeltaSource {
             Some(table) => table.at_version(version).await?,
             None => self.log.open_at(version).await?,
         };
-        self.expected.check(&TableState::of(&table)?, version)?;
+        self.expected.check(table.state()?, version)?;
         Ok(table)
     }
 
@@ -175,7 +174,7 @@ impl DeltaSource {
             for files in files.chunks(if is_whole { usize::MAX } else { 1 }) {
                 let had_room = limit.has_room();
                 limit.files -= files.len() as i64;
-                limit.bytes -= files.iter().filter_map(|(_, file)| file.size).sum::<u64>() as i64;
+                limit.bytes -= files.iter().map(|(_, file)| file.size).sum::<u64>() as i64;
                 if !is_empty && (!had_room || (is_whole && (limit.files < 0 || limit.bytes < 0))) {
                     return Ok(end);
                 }
@@ -205,7 +204,7 @@ impl DeltaSource {
 
         let newest = self.log.open().await?.ok_or_else(|| not_a_table(&self.log.root().plain()))?;
         (self.loaded_commit, self.known_version) = (newest_commit(&newest).await?, newest.version().unwrap_or(0));
-        check_table(self.expected.id(), TableState::of(&newest)?.id())
+        check_table(self.expected.id(), newest.state()?.id())
     }
 
     /// The rows between two offsets.
@@ -261,7 +260,7 @@ impl DeltaSource {
     /// Loads the definition of a version, and fails unless the stream can read its files.
     async fn checked_definition(&self, version: u64) -> Result<TableState, SparkError> {
         let found = match self.initial.as_ref().filter(|table| table.version() == Some(version)) {
-            Some(table) => Some(TableState::of(table)?),
+            Some(table) => Some(table.state()?.clone()),
             None => definition_at(&self.log, version).await?,
         };
         match found {

@@ -6,18 +6,17 @@ use andiron_connectors::connector::{
     Connector, ConnectorSession, Pending, RowCounts, SinkWrite, SourceRead, TableDetails, TableFormat, TargetTable,
     path_missing,
 };
-use andiron_execution::Resolved;
 use andiron_plan::spec::{
     CreateTable, DataType, Expr, LocalRelation, MergeIntoTable, Relation, RelationNode, SaveMode, StructField,
     StructType, TableOperation,
 };
 use andiron_plan::types::{simple_string, tree_string};
+use andiron_planner::Resolved;
 use andiron_store::{Location, local};
 use andiron_values::conf::Conf;
 use andiron_values::{SparkError, units};
 use datafusion::catalog::TableProvider;
 
-use super::commit::TableState;
 use super::log::{DIRECTORY, open};
 use super::transaction::rerun_after_conflict;
 use super::{Delta, clustering, dml, insert, merge, not_a_table, operations, properties, scan, schema, update};
@@ -39,10 +38,11 @@ impl TableFormat for Delta {
         &'a self,
         session: &'a dyn ConnectorSession,
         create: &'a CreateTable,
+        rows: Option<Resolved>,
         request: SinkWrite,
         is_named: bool,
     ) -> Pending<'a, ()> {
-        Box::pin(create_table(session, create, request, is_named))
+        Box::pin(create_table(session, create, rows, request, is_named))
     }
 
     fn inserted_rows(
@@ -128,6 +128,7 @@ fn is_commit(file_name: &str) -> bool {
 async fn create_table(
     session: &dyn ConnectorSession,
     create: &CreateTable,
+    rows: Option<Resolved>,
     mut request: SinkWrite,
     is_named: bool,
 ) -> Result<(), SparkError> {
@@ -136,10 +137,10 @@ async fn create_table(
     if replaces {
         request.options.set("overwriteSchema", "true");
     }
-    if let Some(query) = &create.query {
+    if let Some(rows) = rows {
         request.table.operation =
             Some(name(["CREATE TABLE AS SELECT", "CREATE OR REPLACE TABLE AS SELECT", "REPLACE TABLE AS SELECT"]));
-        return Delta.write(session, &session.resolve(query).await?, &request).await;
+        return Delta.write(session, &rows, &request).await;
     }
 
     // An existing table is only registered, so the statement must describe it correctly.
@@ -189,7 +190,7 @@ fn same_columns(a: &StructType, b: &StructType) -> bool {
 
 pub(super) async fn schema_at(path: &str, conf: &Conf) -> Result<Option<StructType>, SparkError> {
     let Some(table) = open(path, conf).await? else { return Ok(None) };
-    let schema = TableState::of(&table)?.schema()?;
+    let schema = table.state()?.schema()?;
     let declared = |field: &StructField| StructField {
         data_type: schema::declared(field).unwrap_or_else(|| field.data_type.clone()),
         ..field.clone()
@@ -199,7 +200,7 @@ pub(super) async fn schema_at(path: &str, conf: &Conf) -> Result<Option<StructTy
 
 /// Fails if CREATE TABLE over an existing table specifies other partition columns or properties than it has.
 async fn check_definition(session: &dyn ConnectorSession, path: &str, create: &CreateTable) -> Result<(), SparkError> {
-    let state = TableState::of(&open(path, session.conf()).await?.ok_or_else(|| not_a_table(path))?)?;
+    let state = open(path, session.conf()).await?.ok_or_else(|| not_a_table(path))?.state()?.clone();
     let (specified, existing) = (create.partitioning.join(", "), state.partition_by().join(", "));
     if !specified.is_empty() && !schema::same_name(&specified, &existing) {
         let message = format!(
@@ -213,7 +214,7 @@ async fn check_definition(session: &dyn ConnectorSession, path: &str, create: &C
 
 async fn details_at(path: &str, conf: &Conf) -> Result<TableDetails, SparkError> {
     let table = open(path, conf).await?.ok_or_else(|| not_a_table(path))?;
-    let state = TableState::of(&table)?;
+    let state = table.state()?.clone();
 
     let text = |value: &serde_json::Value| value.as_str().map(str::to_owned);
     let mut properties: Vec<_> =

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Once};
 
 use andiron_connectors::connector::spec::shared;
-use andiron_connectors::formats::files::upload;
-use andiron_execution::codec::{Blob, Decoder, Encoder};
+use andiron_files::upload;
+use andiron_operators::codec::{Blob, Decoder, Encoder};
 use andiron_store::durable::{self, io_error};
 use andiron_store::{Location, Store, blocking, local};
 use andiron_values::SparkError;

@@ -9,18 +9,18 @@ use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use andiron_backoff::{Backoff, random_u32};
 use andiron_connectors::connector::ConnectorSession;
 use andiron_store::durable::{self, StagedFile};
 use andiron_values::datetime::now_ms;
 use andiron_values::limits::DELTA_COMMIT_BACKOFF_MS_MAX;
 use andiron_values::{Exception, Options, SparkError};
-use deltalake::kernel::{Add, Remove};
 use serde_json::{Value, json};
 use tokio::sync::broadcast;
 
-use super::active_files::raw_paths;
 use super::commit::{self, Operation};
 use super::conflicts::{ConflictChecker, WinningCommit, concurrent_write, is_transient};
+use super::data_file::DataFile;
 use super::limits::RERUNS_MAX;
 use super::log::{self, CommitDigest, Log, LogIdentity, Table};
 use super::plan::WritePlan;
@@ -37,19 +37,12 @@ pub(super) static COMMITS: LazyLock<broadcast::Sender<Arc<str>>> = LazyLock::new
 /// The files that a commit adds and removes.
 #[derive(Debug, Default)]
 pub(super) struct FileChanges {
-    pub(super) removed: Vec<Remove>,
-    pub(super) added: Vec<Add>,
+    pub(super) removed: Vec<Arc<DataFile>>,
+    pub(super) added: Vec<DataFile>,
     /// Files of the change data feed.
-    pub(super) change_data: Vec<Add>,
-}
-
-impl FileChanges {
-    /// Marks the files as holding the same rows before and after, so that streams and the change feed skip them.
-    pub(super) fn with_same_rows(mut self) -> Self {
-        self.removed.iter_mut().for_each(|file| file.data_change = false);
-        self.added.iter_mut().for_each(|file| file.data_change = false);
-        self
-    }
+    pub(super) change_data: Vec<DataFile>,
+    /// The added files hold the same rows as the removed ones, so streams and the change feed skip them.
+    pub(super) keeps_rows: bool,
 }
 
 /// A log entry that is ready to be committed.
@@ -191,7 +184,7 @@ impl<'a> Transaction<'a> {
         changes: &FileChanges,
     ) -> Result<Option<Committed>, SparkError> {
         super::test_hook::pause().await;
-        if let Some(before) = plan.before.as_ref().filter(|_| changes.removed.iter().any(|file| file.data_change)) {
+        if let Some(before) = plan.before.as_ref().filter(|_| !changes.removed.is_empty() && !changes.keeps_rows) {
             Properties::of(before).check_removable()?;
         }
 
@@ -205,7 +198,7 @@ impl<'a> Transaction<'a> {
             clustering::check(&columns, &plan.schema, &plan.partition_by)?;
         }
 
-        let mut actions = self.actions(changes)?;
+        let mut actions = self.actions(changes);
         let may_skip = !operation.is_always_committed && options::skips_empty_commits(self.session);
         if may_skip && actions.is_empty() && plan.actions().is_empty() {
             return Ok(None);
@@ -222,7 +215,7 @@ impl<'a> Transaction<'a> {
             plan: plan.clone(),
             isolation,
             reads: self.reads.iter().cloned().chain(reads::scans_of(&self.table)).collect(),
-            removed: changes.removed.iter().map(|file| file.path.clone()).collect(),
+            removed: changes.removed.iter().map(|file| file.unescaped_path()).collect(),
             app_id: self.txn.as_ref().map(|txn| txn.app_id.as_str()),
             must_create: operation.must_create,
         };
@@ -238,16 +231,14 @@ impl<'a> Transaction<'a> {
     }
 
     /// The actions other than `commitInfo`, `protocol` and `metaData`.
-    fn actions(&self, changes: &FileChanges) -> Result<Vec<Value>, SparkError> {
-        let txn = |txn: &Txn| json!({"txn": {"appId": txn.app_id, "version": txn.version, "lastUpdated": now_ms()}});
-        let mut actions: Vec<_> = self.txn.iter().map(txn).map(Ok).collect();
-        if !changes.removed.is_empty() {
-            let raw = raw_paths(&self.table)?;
-            actions.extend(changes.removed.iter().map(|file| commit::remove(file, &raw)));
-        }
-        actions.extend(changes.added.iter().map(commit::add));
+    fn actions(&self, changes: &FileChanges) -> Vec<Value> {
+        let (now_ms, is_data_change) = (now_ms(), !changes.keeps_rows);
+        let txn = |txn: &Txn| json!({"txn": {"appId": txn.app_id, "version": txn.version, "lastUpdated": now_ms}});
+        let mut actions: Vec<_> = self.txn.iter().map(txn).collect();
+        actions.extend(changes.removed.iter().map(|file| commit::remove(file, is_data_change, now_ms)));
+        actions.extend(changes.added.iter().map(|file| commit::add(file, is_data_change)));
         actions.extend(changes.change_data.iter().map(commit::change));
-        actions.into_iter().collect()
+        actions
     }
 
     /// Checks the commits between the resolution of the statement's queries and the start of the transaction.
@@ -269,7 +260,7 @@ impl<'a> Transaction<'a> {
     ) -> Result<CommitDigest, SparkError> {
         let (first, start_ms) = (self.table.version().map_or(0, |version| version + 1), now_ms());
         let retries_max = options::commit_retries_max(self.session);
-        if let Log::Local(root) = &self.table.log {
+        if let Some(root) = self.table.log.local() {
             self.check_table_exists().await?;
             if first == 0 {
                 durable::open_directory(&root.join(log::DIRECTORY)).await?;
@@ -377,7 +368,7 @@ impl<'a> Transaction<'a> {
         let head: Vec<Value> = [json!({ "commitInfo": info })].into_iter().chain(plan.actions()).collect();
         let text: String = head.iter().chain(actions).map(|action| action.to_string() + "\n").collect();
         let content = text.into_bytes();
-        let Log::Local(root) = &self.table.log else { return Ok(Entry { content, staged: None }) };
+        let Some(root) = self.table.log.local() else { return Ok(Entry { content, staged: None }) };
 
         let directory = root.join(log::DIRECTORY);
         let staged = StagedFile::new(&directory.join(log::commit_name(version)), content.clone(), referred).await?;
@@ -402,8 +393,8 @@ fn has_in_commit_timestamps(plan: &WritePlan) -> bool {
 
 /// A random pause whose limit doubles with each attempt; none after the first.
 fn backoff(attempt: u32) -> Duration {
-    let limit_ms = 2u64.saturating_pow(attempt).min(DELTA_COMMIT_BACKOFF_MS_MAX);
-    Duration::from_millis(uuid::Uuid::new_v4().as_u64_pair().1 % limit_ms)
+    let limit_ms = Backoff::new(1, DELTA_COMMIT_BACKOFF_MS_MAX.cast_signed()).after_ms(attempt.saturating_add(1));
+    Duration::from_millis(u64::from(random_u32()) % limit_ms.unsigned_abs())
 }
 
 fn retries_exceeded(attempts: u32, [first, last]: [u64; 2], actions: usize, spent_ms: i64) -> SparkError {

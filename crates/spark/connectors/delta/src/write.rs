@@ -4,19 +4,18 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use andiron_connectors::connector::{ConnectorSession, WriteInput};
-use andiron_execution::Resolved;
 use andiron_plan::spec::{Expr, SaveMode, StructType};
+use andiron_planner::Resolved;
 use andiron_values::SparkError;
 use andiron_values::datetime::Zone;
 use datafusion::logical_expr::{LogicalPlanBuilder, col};
-use deltalake::kernel::LogicalFileView;
 use serde_json::json;
 
-use super::active_files::all_files;
 use super::cached::CachedSnapshot;
 use super::commit::{Operation, TableState};
 use super::compaction::AutoCompaction;
 use super::conflicts::PROTOCOL_CHANGED;
+use super::data_file::DataFile;
 use super::dml::write_deletions;
 use super::files::{Written, in_one_task, write_changed, write_files};
 use super::log::{Log, Table};
@@ -68,7 +67,7 @@ pub(super) async fn prepare_at<'a>(
     } else if let Some(table) = log.open().await? {
         let transaction = Transaction::begin(session, &table, txn).await?;
         let Some(transaction) = transaction.filter(|_| write.mode != SaveMode::Ignore) else { return Ok(None) };
-        (transaction, plan_existing(session, &TableState::of(&table)?, incoming, write)?, table, None)
+        (transaction, plan_existing(session, table.state()?, incoming, write)?, table, None)
     } else {
         // A new table is checked before its directory is created.
         let (plan, table) = (WritePlan::new(session, None, incoming, write)?, log.unloaded()?);
@@ -99,11 +98,11 @@ async fn cached_table(log: &Log, write: &DeltaWrite) -> Result<Option<(CachedSna
         return Ok(None);
     }
     let Some(cached) = CachedSnapshot::newest(log, write.txn.as_ref()).await? else { return Ok(None) };
-    let table = match write.mode {
-        SaveMode::Append => Some(log.unloaded_at(cached.commit.version)?),
-        _ => cached.with_files(log).await?,
-    };
-    Ok(table.map(|table| (cached, table)))
+    if write.mode != SaveMode::Append && !cached.has_files() {
+        return Ok(None);
+    }
+    let table = cached.table(log)?;
+    Ok(Some((cached, table)))
 }
 
 fn plan_existing(
@@ -125,8 +124,8 @@ fn path_exists(path: &str) -> SparkError {
     SparkError::analysis("DELTA_PATH_EXISTS", "42K04", message)
 }
 
-fn removals(files: &[LogicalFileView]) -> FileChanges {
-    FileChanges { removed: files.iter().map(|file| file.remove_action(true)).collect(), ..FileChanges::default() }
+fn removals(files: &[Arc<DataFile>]) -> FileChanges {
+    FileChanges { removed: files.to_vec(), ..FileChanges::default() }
 }
 
 impl Prepared<'_> {
@@ -205,13 +204,11 @@ impl Prepared<'_> {
             None if write.dynamic_partitions && !self.plan.partition_by.is_empty() => {
                 self.remove_written_partitions(written)
             }
-            None => Ok(removals(&self.all_files()?)),
+            None => {
+                self.transaction.record_read(Predicate::All, ReadFiles::Removed);
+                Ok(removals(self.table.files()?))
+            }
         }
-    }
-
-    fn all_files(&mut self) -> Result<Vec<LogicalFileView>, SparkError> {
-        self.transaction.record_read(Predicate::All, ReadFiles::Removed);
-        all_files(&self.table)
     }
 
     /// Whether the change data feed needs its own files, because only some rows of a file may be replaced.
@@ -243,11 +240,11 @@ impl Prepared<'_> {
     /// Removes the table's files in partitions that were written.
     fn remove_written_partitions(&mut self, written: &Written) -> Result<FileChanges, SparkError> {
         let zone = Zone::of_session(&self.session.conf().time_zone_name())?;
-        let key =
-            |path: &str, values: &_| partition_key(path, values, &self.plan.schema, &self.plan.partition_by, zone);
-        let partitions: HashSet<_> = written.adds.iter().map(|add| key(&add.path, &add.partition_values)).collect();
-        let mut files = all_files(&self.table)?;
-        files.retain(|file| partitions.contains(&key(&file.path(), &file.partition_values_map())));
+        let (schema, columns) = (&self.plan.schema, &self.plan.partition_by);
+        let key = |file: &DataFile| partition_key(&file.path, &file.partition_values, schema, columns, zone);
+        let partitions: HashSet<_> = written.adds.iter().map(key).collect();
+        let mut files = self.table.files()?.to_vec();
+        files.retain(|file| partitions.contains(&key(file)));
         self.transaction.record_read(Predicate::Partitions(partitions), ReadFiles::None);
         Ok(removals(&files))
     }

@@ -9,12 +9,12 @@ use andiron_connectors::connector::{ConnectorSession, Pending};
 use andiron_plan::types::simple_string;
 use andiron_values::datetime::Zone;
 use andiron_values::{SparkError, settings};
-use deltalake::kernel::Add;
 use parking_lot::Mutex;
 
 use super::{Compaction, FileSizes};
 use crate::cached::CachedSnapshot;
 use crate::commit::TableState;
+use crate::data_file::DataFile;
 use crate::log::Log;
 use crate::mapping::physical_name;
 use crate::partition_values::{PartitionText, partition_key};
@@ -63,7 +63,7 @@ impl AutoCompaction {
         session: &dyn ConnectorSession,
         log: &Log,
         plan: &WritePlan,
-        added: &[Add],
+        added: &[DataFile],
         cached: Option<&CachedSnapshot>,
     ) {
         let candidates = self.count(plan, added);
@@ -78,13 +78,13 @@ impl AutoCompaction {
     }
 
     /// Counts the new files. A candidate's count begins again, so that neither another writer nor a failure repeats it.
-    fn count(&self, plan: &WritePlan, added: &[Add]) -> BTreeMap<PartitionText, Candidate> {
+    fn count(&self, plan: &WritePlan, added: &[DataFile]) -> BTreeMap<PartitionText, Candidate> {
         let (mut counts, mut candidates) = (SMALL_FILES.lock(), BTreeMap::new());
         if counts.len() > COUNTED_PARTITIONS_MAX {
             counts.clear();
         }
 
-        for file in added.iter().filter(|file| file.size < self.sizes.small) {
+        for file in added.iter().filter(|file| self.sizes.is_small(file)) {
             let key = partition_key(&file.path, &file.partition_values, &plan.schema, &plan.partition_by, self.zone);
             if candidates.contains_key(&key) {
                 continue;
@@ -109,21 +109,20 @@ impl AutoCompaction {
         cached: Option<&CachedSnapshot>,
     ) -> Result<(), SparkError> {
         let path = log.root().plain();
-        let (transaction, table) = if let Some(cached) = cached
-            && let Some(table) = cached.with_files(log).await?
-        {
+        let (transaction, table) = if let Some(cached) = cached.filter(|cached| cached.has_files()) {
+            let table = cached.table(log)?;
             (Transaction::begin_cached(session, &table, cached.commit, None), table)
         } else {
             let table = log.open().await?.ok_or_else(|| not_a_table(&path))?;
             (Transaction::begin_plain(session, &table).await?, table)
         };
-        let plan = WritePlan::unchanged(TableState::of(&table)?)?;
+        let plan = WritePlan::unchanged(table.state()?.clone())?;
         features::check_writable(&path, &plan.after.protocol, &plan.schema)?;
 
         let (mut bins, mut predicates, mut remaining) = (Vec::new(), Vec::new(), Vec::new());
         for (key, files) in replace::partitions(session, &table, &plan)? {
             let Some(candidate) = candidates.remove(&key) else { continue };
-            let mut small = files.iter().filter(|file| file.size() < self.sizes.small).count() as i64;
+            let mut small = files.iter().filter(|file| self.sizes.is_small(file)).count() as i64;
             if small >= candidate.files_min {
                 let own = self.sizes.bins(files);
                 small -= own.iter().map(|bin| bin.len() as i64 - 1).sum::<i64>();
@@ -145,7 +144,7 @@ impl AutoCompaction {
 }
 
 /// The condition for a file's partition, as Delta's history shows it.
-fn predicate(plan: &WritePlan, file: &Add) -> Option<String> {
+fn predicate(plan: &WritePlan, file: &DataFile) -> Option<String> {
     let terms = plan.partition_by.iter().filter_map(|name| {
         let field = schema::field(&plan.schema, name)?;
         let value = file.partition_values.get(physical_name(field))?.as_deref().unwrap_or("null");

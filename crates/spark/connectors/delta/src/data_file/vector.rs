@@ -1,10 +1,14 @@
 //! Deletion vectors: the indexes of a file's rows that are deleted, as a roaring bitmap in the log or in a file.
 
+use std::fmt::Display;
+
+use andiron_connectors::folders::unescaped;
 use andiron_store::{Location, remote_error};
 use andiron_values::{Exception, SparkError};
 use object_store::ObjectStoreExt;
 use roaring::RoaringTreemap;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
+use url::Url;
 use uuid::Uuid;
 
 /// Precedes a bitmap in the portable format.
@@ -14,16 +18,20 @@ const MAGIC: [u8; 4] = 1_681_511_377u32.to_le_bytes();
 const UUID_CHARS: usize = 20;
 
 /// Where a deletion vector is stored.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct DeletionVector {
     storage_type: Storage,
     path_or_inline_dv: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
     offset: Option<usize>,
     size_in_bytes: usize,
+    /// The number of rows.
+    #[serde(default)]
+    pub(crate) cardinality: u64,
 }
 
-#[derive(Debug, Clone, Copy, Deserialize)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 enum Storage {
     #[serde(rename = "i")]
     Inline,
@@ -35,21 +43,42 @@ enum Storage {
 }
 
 impl DeletionVector {
+    /// What tells it from other vectors of the same data file.
+    pub(crate) fn id(&self) -> (&str, Option<usize>) {
+        (&self.path_or_inline_dv, self.offset)
+    }
+
+    /// The unescaped URL of its file; none if it is in the log.
+    pub(crate) fn url(&self, table: &Url) -> Result<Option<String>, SparkError> {
+        Ok(match self.storage_type {
+            Storage::Inline => None,
+            Storage::Uuid => Some(unescaped(table.as_str()) + &self.key(table)?),
+            Storage::Url => Some(unescaped(&self.path_or_inline_dv)),
+        })
+    }
+
     /// Reads the indexes. `root` is the table's directory.
     pub(crate) async fn read(&self, root: &Location) -> Result<RoaringTreemap, SparkError> {
-        let text = &self.path_or_inline_dv;
-        let unreadable = |why: &str| {
-            SparkError::plain(Exception::Spark, format!("The deletion vector {text} of the table {root} {why}."))
-        };
+        let (text, damaged) = (&self.path_or_inline_dv, || self.unreadable(root, "is damaged"));
         let file = match self.storage_type {
-            Storage::Inline => return z85::decode(text).ok().and_then(bitmap).ok_or_else(|| unreadable("is damaged")),
-            Storage::Uuid => file_of(root, text).ok_or_else(|| unreadable("has an invalid name"))?,
+            Storage::Inline => return z85::decode(text).ok().and_then(bitmap).ok_or_else(damaged),
+            Storage::Uuid => root.join(self.key(root)?),
             Storage::Url => super::locate(root, text)?,
         };
 
         let (store, key) = super::object(&file)?;
         let content = async { store.get(&key).await?.bytes().await }.await.map_err(remote_error)?;
-        self.checked(&content).and_then(bitmap).ok_or_else(|| unreadable("is damaged"))
+        self.checked(&content).and_then(bitmap).ok_or_else(damaged)
+    }
+
+    /// The path below the table of a file that is named by a UUID.
+    fn key(&self, table: &dyn Display) -> Result<String, SparkError> {
+        key_of(&self.path_or_inline_dv).ok_or_else(|| self.unreadable(table, "has an invalid name"))
+    }
+
+    fn unreadable(&self, table: &dyn Display, why: &str) -> SparkError {
+        let text = &self.path_or_inline_dv;
+        SparkError::plain(Exception::Spark, format!("The deletion vector {text} of the table {table} {why}."))
     }
 
     /// In a file, each vector is between its size and its checksum.
@@ -62,10 +91,11 @@ impl DeletionVector {
     }
 }
 
-fn file_of(root: &Location, text: &str) -> Option<Location> {
+fn key_of(text: &str) -> Option<String> {
     let (directory, uuid) = text.split_at_checked(text.len().checked_sub(UUID_CHARS)?)?;
     let uuid = Uuid::from_slice(&z85::decode(uuid).ok()?).ok()?;
-    Some(root.join(directory).join(format!("deletion_vector_{uuid}.bin")))
+    let separator = if directory.is_empty() { "" } else { "/" };
+    Some(format!("{directory}{separator}deletion_vector_{uuid}.bin"))
 }
 
 fn bitmap(data: impl AsRef<[u8]>) -> Option<RoaringTreemap> {

@@ -1,7 +1,6 @@
 //! The names of the files in `_delta_log`.
 
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use andiron_store::StoredFile;
 
 pub(crate) const DIRECTORY: &str = "_delta_log";
 pub(crate) const LAST_CHECKPOINT: &str = "_last_checkpoint";
@@ -22,12 +21,8 @@ impl LogFile {
         Some(Self { name, version, size, modified_ms })
     }
 
-    /// The file in a local log. Blocks.
-    pub(crate) fn read(log: &Path, name: String) -> Option<Self> {
-        let file = Self::new(name, 0, 0)?;
-        let metadata = andiron_store::local::metadata(&log.join(&file.name)).ok()?;
-        let modified_ms = metadata.mtime().saturating_mul(1000).saturating_add(metadata.mtime_nsec() / 1_000_000);
-        Some(Self { size: metadata.len(), modified_ms, ..file })
+    pub(crate) fn of(file: &StoredFile) -> Option<Self> {
+        Self::new(file.key.clone(), file.size, file.modified_ms())
     }
 
     fn suffix(&self) -> &str {
@@ -36,6 +31,10 @@ impl LogFile {
 
     pub(crate) fn is_commit(&self) -> bool {
         self.suffix() == ".json"
+    }
+
+    pub(crate) fn is_checksum(&self) -> bool {
+        self.suffix() == ".crc"
     }
 
     pub(crate) fn is_checkpoint(&self) -> bool {

@@ -1,4 +1,4 @@
-//! The object stores for deltalake and the Delta kernel: the local file system with durable writes, or the client of a
+//! The object store that Delta's kernel is given: the local file system with durable writes, or the cached client of a
 //! bucket. Both accept any directory name.
 
 use std::collections::BTreeSet;
@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use andiron_store::{Remote, blocking, durable, local};
+use andiron_store::{Remote, blocking, durable, local, remote_error};
 use andiron_values::SparkError;
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -16,21 +16,21 @@ use futures::{FutureExt, StreamExt, TryStreamExt};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{
-    Attributes, CopyOptions, Error, GetOptions, GetResult, GetResultPayload, ListResult, MultipartUpload, ObjectMeta,
-    ObjectStore, ObjectStoreExt, PutMode, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, UploadPart,
+    CopyOptions, Error, GetOptions, GetResult, GetResultPayload, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
+    ObjectStoreExt, PutMode, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, UploadPart,
 };
+use parking_lot::Mutex;
 
 use super::Log;
-use super::file::{DIRECTORY, LAST_CHECKPOINT, LogFile, commit_name};
+use super::cache::{file_result, generic};
+use super::file::{DIRECTORY, LAST_CHECKPOINT, LogFile};
 
 /// The log as the kernel sees it.
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 pub(super) enum LogView {
     All,
     /// Without `_last_checkpoint` and the checkpoints from this version on.
     CheckpointsBelow(u64),
-    /// Nothing but a version 0 with this content.
-    OneCommit(Bytes),
 }
 
 #[derive(Debug)]
@@ -38,12 +38,18 @@ pub(super) struct LogFileStore {
     log: Log,
     files: Arc<dyn ObjectStore>,
     view: LogView,
+    /// The last request that failed. The kernel reports such a failure like a damaged log.
+    failure: Arc<Mutex<Option<SparkError>>>,
 }
 
 impl LogFileStore {
     pub(super) fn new(log: Log, view: LogView) -> Self {
-        let files = log.remote().map_or_else(|| Arc::new(LocalFileSystem::new()) as _, Remote::client);
-        Self { log, files, view }
+        let files = log.root.remote().map_or_else(|| Arc::new(LocalFileSystem::new()) as _, Remote::client);
+        Self { log, files, view, failure: Arc::default() }
+    }
+
+    pub(super) fn take_failure(&self) -> Option<SparkError> {
+        self.failure.lock().take()
     }
 }
 
@@ -77,10 +83,10 @@ fn listed(log: &Path, file: &LogFile) -> Result<ObjectMeta> {
     Ok(ObjectMeta { location, last_modified, size: file.size, e_tag: None, version: None })
 }
 
-fn whole_file(location: &Path, size: u64, payload: GetResultPayload) -> GetResult {
-    let meta =
-        ObjectMeta { location: location.clone(), last_modified: Default::default(), size, e_tag: None, version: None };
-    GetResult { payload, meta, range: 0..size, attributes: Attributes::new() }
+/// In the path of `_last_checkpoint`, the kernel encodes the table's key twice.
+fn encoded_once(root: &Remote, key: &Path) -> Path {
+    let encoded_root = Path::from(root.url().path());
+    key.prefix_match(&encoded_root).map_or_else(|| key.clone(), |rest| root.key().parts().chain(rest).collect())
 }
 
 /// Opens a local commit on this thread, where the kernel reads it too. While a request is pending the kernel starts up
@@ -88,14 +94,15 @@ fn whole_file(location: &Path, size: u64, payload: GetResultPayload) -> GetResul
 fn open_commit(location: &Path) -> Option<GetResult> {
     let path = local_path(location).ok()?;
     let file = local::open(&path).ok()?;
-    Some(whole_file(location, file.metadata().ok()?.len(), GetResultPayload::File(file, path)))
+    let size = file.metadata().ok()?.len();
+    Some(file_result(location, size, 0..size, GetResultPayload::File(file, path)))
 }
 
 #[async_trait]
 impl ObjectStore for LogFileStore {
     async fn put_opts(&self, location: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
-        if let Log::Remote(log) = &self.log {
-            log.invalidate(location);
+        if let Some(cache) = &self.log.cache {
+            cache.invalidate(location);
             return self.files.put_opts(location, payload, options).await;
         }
         put(local_path(location)?, Bytes::from(payload).into(), options.mode).await
@@ -106,8 +113,8 @@ impl ObjectStore for LogFileStore {
         location: &Path,
         options: PutMultipartOptions,
     ) -> Result<Box<dyn MultipartUpload>> {
-        if let Log::Remote(log) = &self.log {
-            log.invalidate(location);
+        if let Some(cache) = &self.log.cache {
+            cache.invalidate(location);
             return self.files.put_multipart_opts(location, options).await;
         }
         Ok(Box::new(Upload { path: local_path(location)?, content: Vec::new() }))
@@ -117,26 +124,22 @@ impl ObjectStore for LogFileStore {
         if !matches!(self.view, LogView::All) && location.filename() == Some(LAST_CHECKPOINT) {
             return Err(Error::NotFound { path: location.to_string(), source: "the file is ignored".into() });
         }
-        if let LogView::OneCommit(content) = &self.view {
-            let payload = GetResultPayload::Stream(futures::stream::iter([Ok(content.clone())]).boxed());
-            return Ok(whole_file(location, content.len() as u64, payload));
-        }
-        let is_commit = location.extension() == Some("json") && !options.head && options.range.is_none();
-        if is_commit
-            && self.log.remote().is_none()
-            && let Some(opened) = open_commit(location)
-        {
-            return Ok(opened);
+        if let Some((root, cache)) = self.log.root.remote().zip(self.log.cache.as_ref()) {
+            return cache.get(&encoded_once(root, location), options).await.map_err(|error| match error {
+                Error::NotFound { .. } => error,
+                error => generic(self.failure.lock().insert(remote_error(error)).clone()),
+            });
         }
 
-        match &self.log {
-            Log::Remote(log) => log.get(location, options).await,
-            Log::Local(_) => self.files.get_opts(location, options).await,
+        let is_commit = location.extension() == Some("json") && !options.head && options.range.is_none();
+        match is_commit.then(|| open_commit(location)).flatten() {
+            Some(opened) => Ok(opened),
+            None => self.files.get_opts(location, options).await,
         }
     }
 
     async fn get_ranges(&self, location: &Path, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
-        if self.log.remote().is_some() && location.parts().any(|part| part.as_ref() == DIRECTORY) {
+        if self.log.cache.is_some() && location.parts().any(|part| part.as_ref() == DIRECTORY) {
             let get = |range| self.get_range(location, range);
             return object_store::coalesce_ranges(ranges, get, object_store::OBJECT_STORE_COALESCE_DEFAULT).await;
         }
@@ -155,18 +158,14 @@ impl ObjectStore for LogFileStore {
         let Some(prefix) = prefix.filter(|prefix| prefix.filename() == Some(DIRECTORY)).cloned() else {
             return self.files.list_with_offset(prefix, offset);
         };
-        let log = self.log.clone();
+        let (log, failure) = (self.log.clone(), Arc::clone(&self.failure));
         let after = offset.filename().filter(|_| *offset != prefix).unwrap_or_default().to_owned();
-        let below = match &self.view {
+        let below = match self.view {
             LogView::All => u64::MAX,
-            LogView::CheckpointsBelow(version) => *version,
-            LogView::OneCommit(content) => {
-                let file = LogFile::new(commit_name(0), content.len() as u64, 0);
-                return futures::stream::iter(file.map(|file| listed(&prefix, &file))).boxed();
-            }
+            LogView::CheckpointsBelow(version) => version,
         };
         let files = async move {
-            let mut files = log.list(&after).await.map_err(store_error)?;
+            let mut files = log.list(&after).await.map_err(|error| generic(failure.lock().insert(error).clone()))?;
             files.retain(|file| !file.is_checkpoint() || file.version < below);
             Ok::<_, Error>(futures::stream::iter(files).map(move |file| listed(&prefix, &file)))
         };

@@ -1,11 +1,12 @@
 //! Resolves the clauses of a MERGE, expands their stars, and finds the columns that schema evolution adds.
 
 use andiron_connectors::connector::ConnectorSession;
-use andiron_execution::Resolved;
 use andiron_plan::spec::{
     DataType as SparkType, Expr, JoinCriteria, JoinKind, MergeAction, MergeActionKind, MergeIntoTable, StructField,
     StructType,
 };
+use andiron_planner::Resolved;
+use andiron_traversal::TraversePlan as _;
 use andiron_values::error::quote_name;
 use andiron_values::{Exception, SparkError};
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -186,7 +187,7 @@ impl Analyzer<'_> {
             })?;
 
         let mut is_volatile = false;
-        filtered.plan.apply_with_subqueries(|node| {
+        filtered.plan.apply_into_subqueries(|node| {
             is_volatile |= node.expressions().iter().any(datafusion::logical_expr::Expr::is_volatile);
             Ok(TreeNodeRecursion::Continue)
         })?;

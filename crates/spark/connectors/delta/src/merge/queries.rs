@@ -1,22 +1,22 @@
 //! The joins of a MERGE: one finds the files with matched rows, one counts those rows, one computes the rows to write.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use andiron_connectors::connector::{ConnectorSession, TargetTable, count_rows};
-use andiron_connectors::formats::files::partitions::unescaped;
-use andiron_execution::Resolved;
+use andiron_connectors::folders::unescaped;
 use andiron_plan::spec::{Aggregate, Expr, GroupKind, Join, JoinCriteria, JoinKind, Literal, Relation, RelationNode};
+use andiron_planner::Resolved;
 use andiron_values::{Exception, SparkError};
 use arrow::array::AsArray;
 use arrow::datatypes::{DataType, Int64Type};
-use deltalake::kernel::LogicalFileView;
 use futures::TryStreamExt;
 
 use super::super::clause::{Action, COPY, SKIP, extended, number, only_if, projected};
 use super::super::replace;
-use super::super::scan::{FILE_COLUMN, Scan, selected};
+use super::super::scan::{FILE_COLUMN, Scan};
 use super::analysis::{When, WhenClause};
-use crate::active_files::all_files;
+use crate::data_file::DataFile;
 use crate::log::Table;
 
 /// Internal qualifiers of the two sides, independent of the user's aliases.
@@ -53,7 +53,7 @@ fn first_clause<'a>(clauses: impl Iterator<Item = (i32, &'a WhenClause)>) -> Exp
 /// The files that a MERGE rewrites.
 #[derive(Default)]
 pub(super) struct Touched {
-    pub(super) files: Vec<LogicalFileView>,
+    pub(super) files: Vec<Arc<DataFile>>,
     /// Pairs of matching rows beyond one for each row of the table.
     pub(super) repeated_matches: u64,
 }
@@ -70,8 +70,8 @@ pub(super) struct Queries<'a> {
 }
 
 impl Queries<'_> {
-    async fn target(&self, files: Option<&[LogicalFileView]>, with_file: bool) -> Result<Resolved, SparkError> {
-        let only = files.map(|files| files.iter().map(selected).collect());
+    async fn target(&self, files: Option<&[Arc<DataFile>]>, with_file: bool) -> Result<Resolved, SparkError> {
+        let only = files.map(<[_]>::to_vec);
         let rows = replace::rows(self.session, self.table, Some(self.target), Scan { only, with_file }).await?;
         Ok(qualified(rows, TARGET))
     }
@@ -111,18 +111,18 @@ impl Queries<'_> {
             return Err(multiple_matches());
         }
 
-        let files = if has(When::NotMatchedBySource) { all_files(self.table)? } else { changed };
+        let files = if has(When::NotMatchedBySource) { self.table.files()?.to_vec() } else { changed };
         Ok(Touched { files, repeated_matches })
     }
 
     /// The rows of these files that have a match, each once.
-    pub(super) async fn matched(&self, files: &[LogicalFileView]) -> Result<Resolved, SparkError> {
+    pub(super) async fn matched(&self, files: &[Arc<DataFile>]) -> Result<Resolved, SparkError> {
         let sides = [self.target(Some(files), false).await?, self.source()];
         self.session.resolved_over_all(sides, |sides| self.join(sides, JoinKind::LeftSemi)).await?.at_time(self.now_ms)
     }
 
     /// The files with a matched row, those in which `changes` is not null for one, and the number of matching pairs.
-    async fn matches(&self, changes: Expr) -> Result<(Vec<LogicalFileView>, Vec<LogicalFileView>, i64), SparkError> {
+    async fn matches(&self, changes: Expr) -> Result<(Vec<Arc<DataFile>>, Vec<Arc<DataFile>>, i64), SparkError> {
         let sides = [self.target(None, true).await?, self.source()];
         let by_file = self.session.resolved_over_all(sides, |sides| {
             Relation::new(RelationNode::Aggregate(Box::new(Aggregate {
@@ -164,11 +164,7 @@ impl Queries<'_> {
     }
 
     /// Like [`Self::inserted`], for all clauses and the rows of the given files.
-    pub(super) async fn merged(
-        &self,
-        clauses: &[WhenClause],
-        files: &[LogicalFileView],
-    ) -> Result<Resolved, SparkError> {
+    pub(super) async fn merged(&self, clauses: &[WhenClause], files: &[Arc<DataFile>]) -> Result<Resolved, SparkError> {
         let inserts = clauses.iter().any(|clause| clause.when == When::NotMatched);
         let kind = if inserts { JoinKind::FullOuter } else { JoinKind::LeftOuter };
         let sides = [self.target(Some(files), false).await?, self.source()];

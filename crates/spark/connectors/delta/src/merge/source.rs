@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use andiron_connectors::connector::ConnectorSession;
-use andiron_execution::Resolved;
-use andiron_execution::resolved::BatchStream;
+use andiron_planner::Resolved;
+use andiron_planner::resolved::BatchStream;
 use andiron_values::limits::MERGE_SOURCE_KEPT_BYTES_MAX;
 use andiron_values::{SparkError, types};
 use arrow::datatypes::{Field, Schema, SchemaRef};
@@ -94,7 +94,7 @@ fn with_columns_of(
     let mut rows = session.table(table, &[])?;
     for (column, original) in rows.columns.iter_mut().zip(&source.columns) {
         let internal = std::mem::take(&mut column.internal);
-        *column = andiron_execution::resolved::OutputColumn { internal, ..original.clone() };
+        *column = andiron_planner::resolved::OutputColumn { internal, ..original.clone() };
     }
     Ok(rows)
 }

@@ -3,18 +3,18 @@
 use std::collections::HashMap;
 
 use andiron_connectors::connector::{ConnectorSession, SinkWrite, TableWrite, TargetTable};
-use andiron_connectors::formats::files::partitions::{NULL_PARTITION, unescaped};
+use andiron_connectors::folders::{NULL_PARTITION, unescaped};
 use andiron_functions::scalar::cast::{CastRules, cast_array};
 use andiron_plan::spec::{DataType, ReadSource, RelationNode, SaveMode, StructType};
 use andiron_plan::types::simple_string;
-use andiron_store::{Store, StoredFile, unaliased};
+use andiron_store::{Listing, Store, StoredFile, unaliased};
 use andiron_values::datetime::Zone;
 use andiron_values::{Exception, Options, SparkError, types};
 use arrow::array::{ArrayRef, RecordBatch, StringViewArray};
-use deltalake::kernel::Add;
 use serde_json::json;
 
 use crate::commit::Operation;
+use crate::data_file::DataFile;
 use crate::log::Log;
 use crate::partition_values::partition_texts;
 use crate::plan::WritePlan;
@@ -46,7 +46,7 @@ pub(super) async fn convert(
     }
 
     let is_visible = |name: &str| !name.starts_with(['_', '.']) || name.contains('=');
-    let mut files = store.all_files().await?;
+    let mut files = store.files(Listing::ALL).await?;
     files.retain(|file| file.size > 0 && file.key.split('/').all(is_visible));
     if files.is_empty() {
         let message = format!("No file found in the directory: {}.", target.path);
@@ -56,7 +56,7 @@ pub(super) async fn convert(
         let key = unaliased(&file.key);
         return Err(SparkError::unsupported(format!("CONVERT TO DELTA of {key:?}, a key with a control character")));
     }
-    let added: Vec<Add> = files.into_iter().map(|file| add(file, partition_columns)).collect::<Result<_, _>>()?;
+    let added: Vec<DataFile> = files.into_iter().map(|file| add(file, partition_columns)).collect::<Result<_, _>>()?;
 
     let read = ReadSource {
         format: Some("parquet".to_owned()),
@@ -89,7 +89,7 @@ pub(super) async fn convert(
 }
 
 /// The action for a file, with the partition values of its directories.
-fn add(file: StoredFile, columns: &StructType) -> Result<Add, SparkError> {
+fn add(file: StoredFile, columns: &StructType) -> Result<DataFile, SparkError> {
     let mut directories: Vec<&str> = file.key.split('/').collect();
     directories.pop();
     let found: Vec<(&str, &str)> = directories.iter().filter_map(|name| name.split_once('=')).collect();
@@ -120,13 +120,5 @@ fn add(file: StoredFile, columns: &StructType) -> Result<Add, SparkError> {
         partition_values.insert(column.name.clone(), texts.into_iter().flatten().next().flatten());
     }
 
-    let size = i64::try_from(file.size).unwrap_or(i64::MAX);
-    Ok(Add {
-        path: file.key,
-        partition_values,
-        size,
-        modification_time: file.modified_ms,
-        data_change: true,
-        ..Add::default()
-    })
+    Ok(DataFile::new(&file.key, partition_values, file.size, file.modified_ms()))
 }

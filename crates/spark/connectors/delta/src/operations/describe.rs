@@ -4,7 +4,6 @@ use andiron_connectors::connector::{ConnectorSession, TargetTable};
 use andiron_values::SparkError;
 use serde_json::{Value, json};
 
-use crate::active_files::all_files;
 use crate::commit::TableState;
 use crate::conflicts::WinningCommit;
 use crate::history::History;
@@ -60,10 +59,10 @@ pub(super) async fn detail(
     target: &TargetTable,
 ) -> Result<(String, Vec<Value>), SparkError> {
     let table = open(session, target).await?;
-    let (state, files) = (TableState::of(&table)?, all_files(&table)?);
-    let TableState { metadata, protocol } = &state;
+    let (state, files) = (table.state()?, table.files()?);
+    let TableState { metadata, protocol } = state;
     let commit = table.log.commit_file(table.version().unwrap_or(0)).await?;
-    let cluster_by = clustering::columns(&table, &state).await?;
+    let cluster_by = clustering::columns(&table, state).await?;
     let mut features = features::supported(protocol);
     features.sort_unstable();
 
@@ -78,7 +77,7 @@ pub(super) async fn detail(
         "partitionColumns": state.partition_by(),
         "clusteringColumns": Vec::from_iter(cluster_by.iter().map(|name| name.join("."))),
         "numFiles": files.len(),
-        "sizeInBytes": dml::bytes(&files),
+        "sizeInBytes": dml::bytes(files),
         "properties": state.configuration(),
         "minReaderVersion": protocol["minReaderVersion"],
         "minWriterVersion": protocol["minWriterVersion"],

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use andiron_connectors::connector::{ConnectorSession, TargetTable};
-use andiron_connectors::formats::files::partitions::{NULL_PARTITION, escaped};
-use andiron_store::{Store, catalog};
+use andiron_connectors::folders::{NULL_PARTITION, escaped};
+use andiron_store::{Listing, Store, catalog};
 use andiron_values::{Exception, SparkError};
 
-use crate::active_files::all_files;
 use crate::{dml, mapping};
 
 const MODE: &str = "symlink_format_manifest";
@@ -22,17 +21,15 @@ pub(super) async fn generate(
         return Err(SparkError::new(Exception::IllegalArgument, "DELTA_MODE_NOT_SUPPORTED", "0AKDC", message));
     }
     let (table, plan) = dml::open(session, target).await?;
-    let (root, files) = (table.log.root(), all_files(&table)?);
-    if mapping::is_mapped(&plan.after.configuration())?
-        || files.iter().any(|file| file.deletion_vector_descriptor().is_some())
-    {
+    let (root, files) = (table.log.root(), table.files()?);
+    if mapping::is_mapped(&plan.after.configuration())? || files.iter().any(|file| file.deletion_vector.is_some()) {
         return Err(SparkError::unsupported("GENERATE for a table with column mapping or deletion vectors"));
     }
 
     let mut manifests =
         BTreeMap::from_iter(plan.partition_by.is_empty().then(|| ("manifest".to_owned(), String::new())));
     for file in files {
-        let values = file.partition_values_map();
+        let (path, values) = (file.unescaped_path(), &file.partition_values);
         let folder = |name: &String| {
             format!(
                 "{}={}/",
@@ -41,8 +38,7 @@ pub(super) async fn generate(
             )
         };
         let key = plan.partition_by.iter().map(folder).collect::<String>() + "manifest";
-        let path =
-            if file.path().contains(":/") { file.path().into_owned() } else { root.join(&*file.path()).to_string() };
+        let path = if path.contains(":/") { path } else { root.join(path).to_string() };
         *manifests.entry(key).or_default() += &format!("{path}\n");
     }
 
@@ -51,7 +47,7 @@ pub(super) async fn generate(
         catalog::replace(&store.root().join(key), content.clone().into_bytes()).await?;
     }
     if !plan.partition_by.is_empty() && store.try_exists("").await? {
-        let keys = store.all_files().await?.into_iter().map(|file| file.key);
+        let keys = store.files(Listing::ALL).await?.into_iter().map(|file| file.key);
         store.delete(keys.filter(|key| !manifests.contains_key(key)).map(Into::into).collect()).await?;
     }
     Ok(())

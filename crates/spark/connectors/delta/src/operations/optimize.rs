@@ -1,16 +1,18 @@
 //! OPTIMIZE: rewrites the small files of each partition as larger ones, or all its files in Z-order.
 
+use std::sync::Arc;
+
 use andiron_connectors::connector::{ConnectorSession, TargetTable};
 use andiron_plan::spec::walk::map_children;
 use andiron_plan::spec::{Expr, NameParts};
 use andiron_plan::sql;
 use andiron_values::datetime::now_ms;
 use andiron_values::{Exception, SparkError, settings};
-use deltalake::kernel::LogicalFileView;
 use serde_json::{Value, json};
 
 use crate::compaction::{Compaction, FileSizes};
 use crate::conflicts::WinningCommit;
+use crate::data_file::DataFile;
 use crate::log::Table;
 use crate::plan::WritePlan;
 use crate::reads::PartitionMatcher;
@@ -48,8 +50,8 @@ pub(super) async fn optimize(
     let added = compaction.run(session, &table, &plan, Transaction::begin_plain(session, &table).await?).await?;
 
     let removed = bins.concat();
-    let removed_sizes: Vec<i64> = removed.iter().map(LogicalFileView::size).collect();
-    let added_sizes: Vec<i64> = added.iter().map(|file| file.size).collect();
+    let removed_sizes: Vec<i64> = removed.iter().map(|file| file.size.cast_signed()).collect();
+    let added_sizes: Vec<i64> = added.iter().map(|file| file.size.cast_signed()).collect();
     let merged = json!({"num": removed_sizes.len(), "size": dml::bytes(&removed)});
     let z_order_stats = json!({
         "strategyName": "all", "inputCubeFiles": {"num": 0, "size": 0}, "inputOtherFiles": merged, "inputNumCubes": 0,
@@ -109,7 +111,7 @@ async fn selected_partitions(
     table: &Table,
     plan: &WritePlan,
     filters: &[Expr],
-) -> Result<Vec<Vec<LogicalFileView>>, SparkError> {
+) -> Result<Vec<Vec<Arc<DataFile>>>, SparkError> {
     let (mut partitions, matcher) =
         (replace::partitions(session, table, plan)?, PartitionMatcher::new(session, plan, now_ms())?);
     for filter in filters {

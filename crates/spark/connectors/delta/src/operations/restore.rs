@@ -1,22 +1,22 @@
 //! RESTORE: a new version with the files and the metadata of an earlier one.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use andiron_connectors::connector::{ConnectorSession, TargetTable};
 use andiron_plan::spec::RestorePoint;
 use andiron_store::{Location, catalog};
 use andiron_values::{SparkError, settings};
-use deltalake::kernel::LogicalFileView;
 use serde_json::{Map, Value};
 
-use crate::active_files::all_files;
-use crate::commit::{Operation, TableState};
+use crate::commit::Operation;
+use crate::data_file::{DataFile, DeletionVector};
 use crate::history::{History, parse_timestamp_ms};
 use crate::log::Table;
 use crate::properties::{IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_TIMESTAMP, IN_COMMIT_TIMESTAMPS_VERSION};
 use crate::reads::{Predicate, ReadFiles};
 use crate::transaction::{FileChanges, Transaction};
-use crate::{clustering, dml, mapping, replace};
+use crate::{clustering, dml, mapping};
 
 const IGNORE_MISSING: &str = settings::IGNORE_MISSING_FILES.key;
 
@@ -46,7 +46,7 @@ pub(super) async fn restore(
     let earlier = table.at_version(version).await?;
 
     // These describe the log, whose later commits stay.
-    let (mut state, current) = (TableState::of(&earlier)?, plan.after.configuration());
+    let (mut state, current) = (earlier.state()?.clone(), plan.after.configuration());
     let mut configuration = state.configuration();
     for key in [IN_COMMIT_TIMESTAMPS, IN_COMMIT_TIMESTAMPS_VERSION, IN_COMMIT_TIMESTAMPS_TIMESTAMP, mapping::MAX_ID] {
         configuration.remove(key);
@@ -60,20 +60,18 @@ pub(super) async fn restore(
     state.metadata["configuration"] = configuration.into();
     (plan.partition_by, plan.after.metadata, plan.schema) = (state.partition_by(), state.metadata, schema);
 
-    let (files, current_files) = (all_files(&earlier)?, all_files(&table)?);
-    let (restored, removed) = (without(&files, &current_files), without(&current_files, &files));
+    let (files, current_files) = (earlier.files()?, table.files()?);
+    let (restored, removed) = (without(files, current_files), without(current_files, files));
     if !session.conf().value(settings::IGNORE_MISSING_FILES) {
         check_present(session, &table, &restored, version).await?;
     }
 
-    let [kept, gone, back] = [&files, &removed, &restored].map(|files| (files.len() as u64, dml::bytes(files)));
+    let [kept, gone, back] = [files, &removed, &restored].map(|files| (files.len() as u64, dml::bytes(files)));
     let metrics = METRICS.into_iter().zip([kept.1, kept.0, gone.0, back.0, gone.1, back.1]);
     let logged = metrics.clone().map(|((_, name), value)| (name, value));
-    #[allow(deprecated, reason = "deltalake has no other way to the whole action")]
-    let added = restored.iter().map(LogicalFileView::add_action).collect();
-    let removed = removed.iter().map(|file| file.remove_action(true)).collect();
+    let added = restored.into_iter().map(Arc::unwrap_or_clone).collect();
     let operation = Operation::new("RESTORE", [parameter], logged);
-    transaction.commit(&plan, &operation, &FileChanges { removed, added, change_data: Vec::new() }).await?;
+    transaction.commit(&plan, &operation, &FileChanges { removed, added, ..FileChanges::default() }).await?;
 
     let row: Map<_, _> = metrics.map(|((name, _), value)| (name.to_owned(), value.into())).collect();
     Ok(Some((METRICS.map(|(name, _)| format!("{name} long")).join(", "), vec![row.into()])))
@@ -110,25 +108,22 @@ async fn version_of(
 }
 
 /// The files that are not among the others. A file with another deletion vector is another file.
-fn without(files: &[LogicalFileView], others: &[LogicalFileView]) -> Vec<LogicalFileView> {
-    let key = |file: &LogicalFileView| {
-        (
-            file.path().into_owned(),
-            file.deletion_vector_descriptor().map(|vector| (vector.path_or_inline_dv, vector.offset)),
-        )
-    };
-    let others: HashSet<_> = others.iter().map(key).collect();
+fn without(files: &[Arc<DataFile>], others: &[Arc<DataFile>]) -> Vec<Arc<DataFile>> {
+    fn key(file: &DataFile) -> (String, Option<(&str, Option<usize>)>) {
+        (file.unescaped_path(), file.deletion_vector.as_ref().map(DeletionVector::id))
+    }
+    let others: HashSet<_> = others.iter().map(|file| key(file)).collect();
     files.iter().filter(|file| !others.contains(&key(file))).cloned().collect()
 }
 
 async fn check_present(
     session: &dyn ConnectorSession,
     table: &Table,
-    files: &[LogicalFileView],
+    files: &[Arc<DataFile>],
     version: u64,
 ) -> Result<(), SparkError> {
     for file in files {
-        for path in [Some(file.path().into_owned()), replace::vector_url(table, file)?].into_iter().flatten() {
+        for path in file.needed_paths(table.table_url())? {
             let location = if path.contains(":/") {
                 Location::parse(&path, session.conf())?
             } else {

@@ -4,21 +4,19 @@ use std::collections::HashSet;
 use std::path::Path;
 
 use andiron_connectors::connector::{ConnectorSession, TargetTable};
-use andiron_connectors::formats::files::partitions::escaped;
-use andiron_store::{Store, StoredFile, local, unaliased};
+use andiron_connectors::folders::escaped;
+use andiron_store::{Listing, Store, StoredFile, local, unaliased};
 use andiron_values::datetime::now_ms;
 use andiron_values::{SparkError, settings};
-use futures::TryStreamExt;
 use serde_json::{Value, json};
 
-use crate::active_files::all_files;
 use crate::commit::Operation;
 use crate::log::Table;
 use crate::mapping::physical_name;
 use crate::plan::WritePlan;
 use crate::properties::Properties;
 use crate::transaction::{FileChanges, Transaction};
-use crate::{dml, failed, replace, schema, target};
+use crate::{dml, schema, target};
 
 const RETENTION_CHECK: &str = settings::DELTA_RETENTION_CHECK.key;
 const HOUR_MS: i64 = 3_600_000;
@@ -39,7 +37,7 @@ pub(super) async fn vacuum(
 
     // In this order, a listed file of a writer in this process is either uncommitted or in the version that is read.
     let store = Store::new(table.log.root());
-    let mut files = store.all_files().await?;
+    let mut files = store.files(Listing::ALL).await?;
     let tags = target::uncommitted();
     let is_uncommitted = |key: &str| tags.iter().any(|tag| key.contains(tag));
     let (table, plan) = dml::open(session, target).await?;
@@ -48,7 +46,7 @@ pub(super) async fn vacuum(
     files.retain(|file| !is_hidden(&file.key, &plan));
     let directories =
         files.iter().flat_map(|file| Path::new(&file.key).ancestors().skip(1)).collect::<HashSet<_>>().len();
-    files.retain(|file| file.modified_ms < cutoff_ms && !is_uncommitted(&file.key) && !needed.contains(&file.key));
+    files.retain(|file| file.modified_ms() < cutoff_ms && !is_uncommitted(&file.key) && !needed.contains(&file.key));
     let paths = |paths: Vec<_>| ("path string".to_owned(), paths.iter().map(|path| json!({ "path": path })).collect());
     if is_dry_run {
         return Ok(paths(files.iter().map(|file| store.root().join(&file.key).to_string()).collect()));
@@ -104,8 +102,6 @@ struct Needed {
     keys: HashSet<String>,
     /// The last parts of absolute paths, which may spell the table's directory in any way.
     names: HashSet<String>,
-    /// deltalake does not tell the deletion vectors of removed files, so all are kept while one such file is.
-    has_removed: bool,
 }
 
 fn file_name(path: &str) -> &str {
@@ -114,19 +110,9 @@ fn file_name(path: &str) -> &str {
 
 impl Needed {
     async fn read(table: &Table, cutoff_ms: i64) -> Result<Self, SparkError> {
-        let mut needed = Self::default();
-        for file in all_files(table)? {
-            needed.insert(&file.path());
-            replace::vector_url(table, &file)?.iter().for_each(|url| needed.insert(url));
-        }
-
-        let log = table.log_store();
-        let mut removed = table.snapshot().map_err(failed)?.all_tombstones(log.as_ref());
-        while let Some(file) = removed.try_next().await.map_err(failed)? {
-            if file.deletion_timestamp().unwrap_or(0) >= cutoff_ms {
-                needed.insert(&file.path());
-                needed.has_removed = true;
-            }
+        let (mut needed, removed) = (Self::default(), table.removed_files(cutoff_ms).await?);
+        for file in table.files()?.iter().map(AsRef::as_ref).chain(&removed) {
+            file.needed_paths(table.table_url())?.iter().for_each(|path| needed.insert(path));
         }
         Ok(needed)
     }
@@ -141,10 +127,7 @@ impl Needed {
 
     fn contains(&self, key: &str) -> bool {
         let key = unaliased(key);
-        let name = file_name(&key);
-        self.keys.contains(&key.to_lowercase())
-            || self.names.contains(name)
-            || (self.has_removed && name.starts_with("deletion_vector_"))
+        self.keys.contains(&key.to_lowercase()) || self.names.contains(file_name(&key))
     }
 }
 

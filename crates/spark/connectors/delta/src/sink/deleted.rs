@@ -2,9 +2,9 @@
 //! partition delivers in a later batch, would bring the key back.
 
 use andiron_connectors::connector::{ConnectorSession, WriteInput};
-use andiron_execution::Resolved;
 use andiron_plan::spec::{Aggregate, Expr, GroupKind, Join, JoinCriteria, JoinKind, RelationNode};
 use andiron_plan::sql::expression;
+use andiron_planner::Resolved;
 use andiron_values::{Options, SparkError};
 use arrow::array::AsArray as _;
 use arrow::compute::min;

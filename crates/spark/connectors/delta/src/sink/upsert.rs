@@ -2,12 +2,12 @@
 
 use andiron_connectors::connector::{Batch, ConnectorSession, TargetTable};
 use andiron_connectors::latest_per_key;
-use andiron_execution::Resolved;
 use andiron_plan::spec::{
     ChangedTable, DataType, Expr, Literal, MergeAction, MergeActionKind, MergeIntoTable, Relation, RelationNode,
     SaveMode, StructField, StructType,
 };
 use andiron_plan::sql::expression;
+use andiron_planner::Resolved;
 use andiron_values::{SparkError, types};
 
 use super::deleted::DeletedKeys;

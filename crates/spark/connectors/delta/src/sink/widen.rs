@@ -3,15 +3,14 @@
 
 use andiron_connectors::connector::{ConnectorSession, WriteInput};
 use andiron_connectors::widening::{Growth, grown_fields};
-use andiron_execution::Resolved;
 use andiron_plan::spec::{Expr, StructField, StructType};
+use andiron_planner::Resolved;
 use andiron_values::{Options, SparkError, types};
 use arrow::compute::cast;
 use futures::TryStreamExt as _;
 
-use crate::active_files::all_files;
 use crate::clause::{extended, projected};
-use crate::commit::{Operation, TableState};
+use crate::commit::Operation;
 use crate::files::write_files;
 use crate::log::Log;
 use crate::plan::WritePlan;
@@ -28,7 +27,7 @@ pub(super) async fn widen(
     incoming: &StructType,
 ) -> Result<(), SparkError> {
     let Some(table) = log.open().await? else { return Ok(()) };
-    let mut plan = WritePlan::unchanged(TableState::of(&table)?)?;
+    let mut plan = WritePlan::unchanged(table.state()?.clone())?;
     let mut wide = grown_fields(&plan.schema, incoming, Growth::Numbers);
     if wide == plan.schema {
         return Ok(());
@@ -37,8 +36,8 @@ pub(super) async fn widen(
     let mut transaction = Transaction::begin_plain(session, &table).await?;
     transaction.record_read(Predicate::All, ReadFiles::Removed);
 
-    let files = all_files(&table)?;
-    let rows = replace::rows(session, &table, None, Scan::of(&files)).await?;
+    let files = table.files()?;
+    let rows = replace::rows(session, &table, None, Scan::of(files)).await?;
     let mut copies = Vec::new();
     for (old, new) in plan.schema.fields.iter().zip(wide.fields.clone()).filter(|(old, new)| *old != new) {
         if is_rounded(session, &rows, old, &new).await? {
@@ -57,8 +56,7 @@ pub(super) async fn widen(
     plan.set_schema(wide)?;
     let target = plan.unchecked_target(transaction.files(), &Options::default())?;
     let added = write_files(WriteInput::new(session, &rows).await?, target).await?.adds;
-    let removed = files.iter().map(|file| file.remove_action(false)).collect();
-    let changes = FileChanges { removed, added, change_data: Vec::new() }.with_same_rows();
+    let changes = FileChanges { removed: files.to_vec(), added, change_data: Vec::new(), keeps_rows: true };
     transaction.commit(&plan, &Operation::new("CHANGE COLUMN", [], []), &changes).await.map(drop)
 }
 

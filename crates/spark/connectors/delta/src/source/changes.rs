@@ -1,11 +1,11 @@
 //! The files that one version gives a stream.
 
-use andiron_connectors::formats::files::partitions::unescaped;
+use std::sync::Arc;
+
 use andiron_values::{Exception, SparkError};
 use serde_json::Value;
 
 use super::options::StreamOptions;
-use crate::active_files::{all_files, raw_paths};
 use crate::commit::TableState;
 use crate::data_file::DataFile;
 use crate::feed_reader::{Kind, changed_files, feed_files};
@@ -14,7 +14,7 @@ use crate::log::Table;
 #[derive(Default)]
 pub(super) struct Changes {
     /// In the order of their indexes in offsets.
-    pub(super) files: Vec<(Kind, DataFile)>,
+    pub(super) files: Vec<(Kind, Arc<DataFile>)>,
     /// In a change feed: the files are those of change data, or have deletion vectors, and so must be in one batch.
     pub(super) is_whole: bool,
     /// The table's definition, unless the version is a commit that leaves it as it is.
@@ -24,11 +24,9 @@ pub(super) struct Changes {
 impl Changes {
     /// All files of a table, oldest first.
     pub(super) fn of_snapshot(table: &Table) -> Result<Self, SparkError> {
-        let (mut files, raw) = (all_files(table)?, raw_paths(table)?);
-        files.sort_by_cached_key(|file| (file.modification_time(), file.path().into_owned()));
-        let files = files.iter().map(|file| Ok((Kind::Add, DataFile::of_view(file, &raw)?)));
-        let files = files.collect::<Result<_, SparkError>>()?;
-        Ok(Self { files, is_whole: false, definition: Some(TableState::of(table)?) })
+        let mut files: Vec<_> = table.files()?.iter().map(|file| (Kind::Add, Arc::clone(file))).collect();
+        files.sort_by_cached_key(|(_, file)| (file.modification_time, file.unescaped_path()));
+        Ok(Self { files, is_whole: false, definition: Some(table.state()?.clone()) })
     }
 
     /// The files of a commit. Fails if it removes rows and the options do not allow that.
@@ -47,7 +45,7 @@ impl Changes {
 
         let (mut files, removed): (Vec<_>, Vec<_>) =
             changed_files(actions)?.into_iter().partition(|(kind, _)| *kind == Kind::Add);
-        if let Some(path) = removed.first().map(|(_, file)| unescaped(&file.path)) {
+        if let Some(path) = removed.first().map(|(_, file)| file.unescaped_path()) {
             let refused = |class: &str, what: &str, option: &str| {
                 let message = format!(
                     "Detected {what} (for example {path}) in the source table {table} at version {version}. To skip such \

@@ -34,7 +34,7 @@ impl Expected {
         schema: StructType,
         options: &Options,
     ) -> Result<Self, SparkError> {
-        let (state, version) = (TableState::of(table)?, table.version().unwrap_or(0));
+        let (state, version) = (table.state()?.clone(), table.version().unwrap_or(0));
         let is_mapped = mapping::is_mapped(&state.configuration())?;
         let checks_mapping = !session.conf().value(DELTA_STREAM_UNSAFE_MAPPING_CHANGES);
         let has_start = options.get("startingVersion").or(options.get("startingTimestamp")).is_some();

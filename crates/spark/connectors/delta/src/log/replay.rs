@@ -1,0 +1,119 @@
+//! The active and the removed data files of a version, from the Arrow batches of the kernel's log replay.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use arrow::array::{Array, ArrayRef, AsArray, StructArray};
+use arrow::datatypes::{Int32Type, Int64Type};
+use delta_kernel::actions::get_commit_schema;
+use delta_kernel::engine::arrow_data::EngineDataArrowExt;
+use delta_kernel::scan::{ScanBuilder, StatsOptions};
+use delta_kernel::{DeltaResult, Engine, Error, Snapshot};
+use serde_json::json;
+
+use crate::data_file::{DataFile, DeletionVector};
+
+/// Those of the newest commit come first, those of the checkpoint last.
+pub(super) fn active_files(snapshot: &Arc<Snapshot>, engine: &dyn Engine) -> DeltaResult<Vec<Arc<DataFile>>> {
+    let files = replay(snapshot, engine, StatsOptions::json_only())?;
+    // A checkpoint may have statistics only as a struct. The kernel reads that only if it also parses those of all files.
+    if snapshot.log_segment().checkpoint_version.is_some() && files.iter().any(|file| file.stats.is_none()) {
+        return replay(snapshot, engine, StatsOptions::all());
+    }
+    Ok(files)
+}
+
+fn replay(snapshot: &Arc<Snapshot>, engine: &dyn Engine, stats: StatsOptions) -> DeltaResult<Vec<Arc<DataFile>>> {
+    let scan = ScanBuilder::new(Arc::clone(snapshot)).with_stats(stats).without_row_transforms().build()?;
+    let mut files = Vec::new();
+    for batch in scan.scan_metadata(engine)? {
+        let (batch, selected) = batch?.scan_files.into_parts();
+        let rows = StructArray::from(batch.try_into_record_batch()?);
+        // The rows beyond the end of the selection are selected.
+        for index in (0..rows.len()).filter(|&index| selected.get(index) != Some(&false)) {
+            files.push(Arc::new(Row { rows: &rows, index }.file()?));
+        }
+    }
+    Ok(files)
+}
+
+/// The files that were removed at or after a time, as far as the last checkpoint has kept their tombstones.
+pub(super) fn removed_files(snapshot: &Snapshot, engine: &dyn Engine, since_ms: i64) -> DeltaResult<Vec<DataFile>> {
+    let mut files = Vec::new();
+    for batch in snapshot.log_segment().read_actions(engine, get_commit_schema().project(&["remove"])?)? {
+        let rows = StructArray::from(batch?.actions.try_into_record_batch()?);
+        for remove in (0..rows.len()).filter_map(|index| Row { rows: &rows, index }.nested("remove")) {
+            if remove.integer("deletionTimestamp").unwrap_or(0) >= since_ms && remove.text("path").is_some() {
+                files.push(remove.file()?);
+            }
+        }
+    }
+    Ok(files)
+}
+
+/// A row whose fields are read by name. Each method returns none for a field that is null or missing.
+#[derive(Clone, Copy)]
+struct Row<'a> {
+    rows: &'a StructArray,
+    index: usize,
+}
+
+impl<'a> Row<'a> {
+    fn file(self) -> DeltaResult<DataFile> {
+        let constants = self.nested("fileConstantValues").unwrap_or(self);
+        Ok(DataFile {
+            path: self.text("path").ok_or_else(|| Error::missing_data("the path of a file"))?,
+            partition_values: constants.map("partitionValues").unwrap_or_default(),
+            size: self.integer("size").unwrap_or(0).unsigned_abs(),
+            modification_time: self.integer("modificationTime").unwrap_or(0),
+            stats: self.text("stats").filter(|stats| !stats.is_empty()),
+            tags: constants.map("tags"),
+            deletion_vector: self.nested("deletionVector").and_then(Self::vector).transpose()?,
+            base_row_id: constants.integer("baseRowId"),
+            default_row_commit_version: constants.integer("defaultRowCommitVersion"),
+            clustering_provider: constants.text("clusteringProvider"),
+        })
+    }
+
+    fn vector(self) -> Option<DeltaResult<DeletionVector>> {
+        let vector = json!({
+            "storageType": self.text("storageType")?, "pathOrInlineDv": self.text("pathOrInlineDv"),
+            "offset": self.integer("offset"), "sizeInBytes": self.integer("sizeInBytes"),
+            "cardinality": self.integer("cardinality"),
+        });
+        Some(serde_json::from_value(vector).map_err(Error::MalformedJson))
+    }
+
+    fn column(self, name: &str) -> Option<&'a ArrayRef> {
+        self.rows.column_by_name(name).filter(|column| column.is_valid(self.index))
+    }
+
+    fn nested(self, name: &str) -> Option<Self> {
+        Some(Self { rows: self.column(name)?.as_struct_opt()?, ..self })
+    }
+
+    fn text(self, name: &str) -> Option<String> {
+        text(self.rows.column_by_name(name)?, self.index)
+    }
+
+    fn integer(self, name: &str) -> Option<i64> {
+        let column = self.column(name)?;
+        match column.as_primitive_opt::<Int32Type>() {
+            Some(narrow) => Some(narrow.value(self.index).into()),
+            None => Some(column.as_primitive_opt::<Int64Type>()?.value(self.index)),
+        }
+    }
+
+    fn map(self, name: &str) -> Option<HashMap<String, Option<String>>> {
+        let map = self.column(name)?.as_map_opt()?;
+        let [start, end] = [self.index, self.index + 1].map(|at| map.value_offsets()[at] as usize);
+        (start..end).map(|entry| Some((text(map.keys(), entry)?, text(map.values(), entry)))).collect()
+    }
+}
+
+fn text(column: &ArrayRef, index: usize) -> Option<String> {
+    let plain = || Some(column.as_string_opt::<i32>()?.value(index));
+    let large = || Some(column.as_string_opt::<i64>()?.value(index));
+    let view = || Some(column.as_string_view_opt()?.value(index));
+    plain().or_else(large).or_else(view).filter(|_| column.is_valid(index)).map(str::to_owned)
+}
