@@ -92,13 +92,13 @@ fn look_at(batch: &Batch<'_>) -> usize {
     let _ = within(allowed, || batch.check_crc());
     let Ok(facts) = within(allowed, || walk_records(batch)) else { return 0 };
     assert_eq!(facts.count, header.record_count);
-    assert!(facts.unfolded_bytes <= DECOMPRESSED_BATCH_BYTES_MAX);
-    if facts.unfolded_bytes > UNFOLDED_BYTES_MAX {
-        return facts.unfolded_bytes;
+    assert!(facts.decompressed_bytes <= DECOMPRESSED_BATCH_BYTES_MAX);
+    if facts.decompressed_bytes > UNFOLDED_BYTES_MAX {
+        return facts.decompressed_bytes;
     }
     let mut scratch = Vec::new();
     // Grows as output appears, at most doubling.
-    let kept = 2 * facts.unfolded_bytes + (1 << 20).min(3 * batch.bytes.len());
+    let kept = 2 * facts.decompressed_bytes + (1 << 20).min(3 * batch.bytes.len());
     let more = Allowance { single: allowed.single + kept, total: allowed.total + 2 * kept };
     let Ok(records) = within(more, || batch.records(&mut scratch)) else {
         panic!("the walk unfolds what the reader cannot");
@@ -106,7 +106,7 @@ fn look_at(batch: &Batch<'_>) -> usize {
     let records: Result<Vec<_>, BatchError> = records.collect();
     let Ok(records) = records else { panic!("the walk takes what a reader cannot read: {records:?}") };
     assert_eq!(records.len(), facts.count as usize);
-    assert_eq!(records.iter().map(|r| r.size).sum::<usize>(), facts.unfolded_bytes);
+    assert_eq!(records.iter().map(|r| r.size).sum::<usize>(), facts.decompressed_bytes);
     assert_eq!(records.iter().position(|r| r.key.is_none()).map(|at| at as i32), facts.first_without_key);
     for (at, record) in records.iter().enumerate() {
         assert_eq!(record.offset, header.base_offset.wrapping_add(at as i64));
@@ -118,7 +118,7 @@ fn look_at(batch: &Batch<'_>) -> usize {
         let min = times().filter(|t| *t != NO_TIMESTAMP).min().unwrap_or(NO_TIMESTAMP);
         assert!(min == facts.min_timestamp || min == i64::MAX);
     }
-    facts.unfolded_bytes
+    facts.decompressed_bytes
 }
 
 /// The records of whole batches, if every one can be read.

@@ -362,7 +362,7 @@ fn look_around(log: &Log, strict: bool) {
         };
         for batch in Batches::new(&bytes).flatten() {
             assert!(!strict || batch.check_crc().is_ok());
-            let bytes = walk_records(&batch).map_or(usize::MAX, |facts| facts.unfolded_bytes);
+            let bytes = walk_records(&batch).map_or(usize::MAX, |facts| facts.decompressed_bytes);
             unfolded = unfolded.saturating_add(bytes);
         }
         at = next;

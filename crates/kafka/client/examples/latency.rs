@@ -3,9 +3,9 @@
 //!
 //! `cargo run --release -p andiron-client --example latency -- localhost:9092 TOPIC RATE SECONDS [bytes] [name=value ...]`
 //!
-//! The load is open: a record counts from the moment when it was due, not from when it was sent, so a pause of the broker
-//! counts for every record that waited for it (no coordinated omission). The topic must exist and be empty. The first fifth
-//! of the time is not counted.
+//! The load is open-loop: a record's latency starts when it was due, not when it was sent, so a pause of the broker
+//! counts for every record that waited for it (no coordinated omission). The topic must exist and be empty. The first
+//! fifth of the time is not counted.
 
 use std::error::Error;
 use std::time::{Duration, Instant};

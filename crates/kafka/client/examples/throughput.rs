@@ -47,7 +47,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let new = NewTopic { name: topic.clone(), partitions: Some(PARTITIONS), ..NewTopic::default() };
     client.admin().create_topics(&[new], false).await?;
 
-    // Half of the bytes random, so that codecs have some work and some success.
+    // Half of the bytes are random, so that the records compress somewhat.
     let mut random = 0x9e37_79b9_7f4a_7c15_u64;
     let value: Vec<u8> = (0..size + 4096)
         .map(|at| {
@@ -104,7 +104,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     properties.push(("group.id".to_owned(), topic.clone()));
     let mut consumer = Client::new(ClientConfig::from_properties(properties)?).consumer()?;
     consumer.subscribe([topic.as_str()]).await?;
-    // Until the first records are here the group is being made.
+    // Until the first records arrive, the consumer is joining its group.
     let (mut consumed, mut bytes) = (0, 0);
     let mut began = None;
     while consumed < records {

@@ -31,16 +31,16 @@ pub use scram::{ScramChange, ScramCredentials};
 pub use topics::{NewPartitions, NewTopic, PartitionDescription, TopicDescription, TopicListing};
 pub use transactions::{ActiveProducer, TransactionDescription, TransactionFilter, TransactionListing};
 
-/// What became of one resource of a call.
+/// The result of a call for one resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outcome<T> {
     /// The resource: a topic's name, a group's id, a partition.
     pub resource: T,
-    /// Kafka's code with the broker's own words, if it went wrong.
+    /// The error code and the broker's message, if it failed.
     pub result: Result<(), (ErrorCode, String)>,
 }
 
-/// Kafka's code for a resource with the broker's own words.
+/// The error code and the broker's message for one resource.
 pub type Refusal = (ErrorCode, String);
 
 /// Administrative calls over a client's connections.
@@ -50,7 +50,7 @@ pub struct Admin {
 }
 
 impl Admin {
-    /// The client that it asks through.
+    /// Its client.
     pub fn client(&self) -> &Client {
         &self.client
     }

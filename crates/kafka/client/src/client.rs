@@ -14,7 +14,7 @@ use crate::pool::Pool;
 use crate::transport::{Address, TcpTransport, Transport, TransportError};
 use crate::wire::CallError;
 
-/// A client of one cluster. Cheap to clone. Connects when first asked something.
+/// A client of one cluster. Cheap to clone. Connects at the first request.
 #[derive(Clone)]
 pub struct Client {
     inner: Arc<Inner>,
@@ -47,7 +47,7 @@ impl Client {
         Client { inner: Arc::new(Inner { config, pool, metadata, numbers: AtomicU64::new(0) }) }
     }
 
-    /// What it was made with.
+    /// Its configuration.
     pub fn config(&self) -> &ClientConfig {
         &self.inner.config
     }
@@ -60,7 +60,7 @@ impl Client {
         &self.inner.metadata
     }
 
-    /// Tells producers and consumers of one client apart.
+    /// A number that identifies one producer or consumer of this client.
     pub(crate) fn next_number(&self) -> u64 {
         self.inner.numbers.fetch_add(1, Ordering::Relaxed)
     }
@@ -70,11 +70,11 @@ impl Client {
         Instant::now() + Duration::from_millis(u64::from(self.inner.config.default_api_timeout_ms.unsigned_abs()))
     }
 
-    /// The topics meant, with their partitions, sorted by name. Always asks the cluster: a source must see new partitions.
-    /// Never creates a topic.
-    pub async fn topics(&self, which: &Topics) -> Result<Vec<Arc<TopicInfo>>, MetadataError> {
+    /// The selected topics with their partitions, sorted by name. Bypasses the cache, because a source must see new
+    /// partitions. Never creates a topic.
+    pub async fn topics(&self, selection: &Topics) -> Result<Vec<Arc<TopicInfo>>, MetadataError> {
         let deadline = self.deadline();
-        let mut topics = match which {
+        let mut topics = match selection {
             Topics::Names(names) if names.is_empty() => Vec::new(),
             Topics::Names(names) => self.metadata().topics(self.pool(), names, false, deadline).await?,
             Topics::Pattern(pattern) => {
@@ -145,10 +145,10 @@ impl Client {
         topics.pop().ok_or_else(|| MetadataError::UnknownTopic { topic: name.to_owned() })
     }
 
-    /// The brokers of the cluster, asked afresh, sorted by node id.
+    /// Fetches the brokers of the cluster, sorted by node id.
     pub async fn brokers(&self) -> Result<Vec<BrokerInfo>, MetadataError> {
-        let asked = self.metadata().ask(self.pool(), Some(&[]), false).await;
-        let view = asked.map_err(|error| {
+        let fetched = self.metadata().ask(self.pool(), Some(&[]), false).await;
+        let view = fetched.map_err(|error| {
             if error.is_final() { error.into() } else { MetadataError::TimedOut { last: error.to_string() } }
         })?;
         let mut brokers: Vec<BrokerInfo> = view.brokers.into_values().collect();
@@ -166,7 +166,7 @@ impl Client {
         self.metadata().leader(partition).map(|leader| leader.node)
     }
 
-    /// The leader of a partition, asked for if it is not known. `None` while the partition has none.
+    /// The leader of a partition, fetched if it is not cached. `None` while the partition has none.
     pub(crate) async fn leader(&self, partition: &TopicPartition) -> Result<Option<Leader>, MetadataError> {
         if let Some(leader) = self.metadata().leader(partition) {
             return Ok(Some(leader));

@@ -31,10 +31,10 @@ impl fmt::Display for TopicPartition {
     }
 }
 
-/// Which topics are meant: Spark's `subscribe` and `subscribePattern`.
+/// A selection of topics, as by Spark's `subscribe` and `subscribePattern`.
 #[derive(Debug, Clone)]
 pub enum Topics {
-    /// These; a name that the cluster does not know is an error.
+    /// Topics by name; an unknown one is an error.
     Names(Vec<String>),
     /// All whose whole name matches this regular expression; internal topics only if they match by name and
     /// `exclude.internal.topics` is false.
@@ -51,9 +51,9 @@ pub type TopicIds = BTreeMap<Arc<str>, Uuid>;
 pub struct TopicInfo {
     /// The name.
     pub name: Arc<str>,
-    /// Kafka's id of it; nil from a broker too old to have ids.
+    /// The topic id; nil from a broker too old to have ids.
     pub id: Uuid,
-    /// Whether Kafka calls it internal.
+    /// Whether it is an internal topic.
     pub internal: bool,
     /// Its partitions by number, 0 to n-1.
     pub partitions: Vec<PartitionInfo>,
@@ -64,15 +64,15 @@ pub struct TopicInfo {
 pub struct PartitionInfo {
     /// The number, from 0.
     pub partition: i32,
-    /// The node that leads, or -1 while there is none.
+    /// The leader's node id, or -1 while there is none.
     pub leader: i32,
-    /// How often the leader has changed, -1 if the broker did not say.
+    /// The leader epoch, -1 if unknown.
     pub leader_epoch: i32,
     /// All replicas, the preferred one first.
     pub replicas: Vec<i32>,
     /// The replicas in sync.
     pub in_sync: Vec<i32>,
-    /// Replicas on dead nodes.
+    /// The offline replicas.
     pub offline: Vec<i32>,
 }
 
@@ -87,7 +87,7 @@ pub struct BrokerInfo {
     pub rack: Option<String>,
 }
 
-/// What one Metadata answer said.
+/// The content of one Metadata response.
 #[derive(Debug, Clone, Default)]
 pub struct ClusterView {
     /// The cluster's id.
@@ -96,6 +96,6 @@ pub struct ClusterView {
     pub controller: i32,
     /// Brokers by node id.
     pub brokers: HashMap<i32, BrokerInfo>,
-    /// The topics asked for, by name: what is known of them or the error of each.
+    /// The requested topics by name, or the error of each.
     pub topics: HashMap<Arc<str>, Result<Arc<TopicInfo>, ErrorCode>>,
 }

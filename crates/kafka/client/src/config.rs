@@ -1,7 +1,7 @@
-//! The client's properties: the names, defaults and complaints of Kafka's Java clients, as one typed value.
+//! The client's properties as one typed value, with the names, defaults and error messages of Kafka's Java clients.
 //!
-//! One struct serves producer, consumer and admin, for Spark hands its `kafka.*` options to all three. Properties of
-//! the Java clients that this client does not use are kept silently; unknown ones are kept with a warning.
+//! One struct serves producer, consumer and admin, because Spark hands its `kafka.*` options to all three. Properties
+//! of the Java clients that this client does not use are kept silently; unknown ones are kept with a warning.
 
 mod consumer;
 mod parse;
@@ -21,7 +21,7 @@ use crate::transport::{Address, TcpOptions};
 pub use consumer::{Assignor, ConsumerConfig, GroupProtocol, OffsetReset};
 use parse::Properties;
 
-/// Why properties do not make a client; the text is that of Java's `ConfigException`.
+/// Why properties are invalid; the text is that of Java's `ConfigException`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// A value that the property's type or range does not allow.
@@ -34,10 +34,10 @@ pub enum ConfigError {
         /// What is wrong with it.
         reason: String,
     },
-    /// A property without which there is no client.
+    /// A required property is missing.
     #[error("Missing required configuration \"{0}\" which has no default value.")]
     Missing(&'static str),
-    /// An address in `bootstrap.servers` that is none.
+    /// An invalid address in `bootstrap.servers`.
     #[error("Invalid {what} in bootstrap.servers: {entry}")]
     Bootstrap {
         /// `url` or `port`.
@@ -45,19 +45,19 @@ pub enum ConfigError {
         /// The entry as given.
         entry: String,
     },
-    /// Properties that are right one by one and wrong together, or with the files that they name.
+    /// Properties that contradict each other or the files that they name.
     #[error("{0}")]
     Conflict(String),
 }
 
-/// How many replicas must have a record before the leader answers.
+/// How many replicas must have a record before the leader responds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Acks {
-    /// None: the request is not even answered.
+    /// None: the request has no response.
     None,
-    /// The leader's.
+    /// The leader only.
     Leader,
-    /// All in sync.
+    /// All in-sync replicas.
     All,
 }
 
@@ -101,14 +101,16 @@ pub struct Compression {
     pub level: Option<i32>,
 }
 
-/// `partitioner.class` and its companions: how a record without a partition finds one.
+/// `partitioner.class` and related properties: how the partition of a record without one is chosen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Partitioner {
-    /// Java's default since KIP-794: murmur2 of the key; without a key a partition until `batch.size` bytes went there.
+    /// Java's default since KIP-794: murmur2 of the key. Records without a key stick to one partition for `batch.size`
+    /// bytes.
     BuiltIn {
         /// `partitioner.adaptive.partitioning.enable`: prefer partitions whose queues are short.
         adaptive: bool,
-        /// `partitioner.availability.timeout.ms`: avoid partitions that took nothing for so long; 0 never does.
+        /// `partitioner.availability.timeout.ms`: avoid partitions that have accepted nothing for this long; 0 disables
+        /// that.
         availability_timeout_ms: i64,
         /// `partitioner.ignore.keys`.
         ignore_keys: bool,
@@ -127,7 +129,7 @@ pub struct ClientConfig {
     pub client_id: String,
     /// `client.rack`.
     pub client_rack: String,
-    /// `request.timeout.ms`: how long one answer is waited for.
+    /// `request.timeout.ms`: how long the client waits for one response.
     pub request_timeout_ms: i32,
     /// `default.api.timeout.ms`: how long one call may take with all its retries.
     pub default_api_timeout_ms: i32,
@@ -183,7 +185,7 @@ pub struct ClientConfig {
     pub max_request_size: i32,
     /// `max.in.flight.requests.per.connection`.
     pub max_in_flight: i32,
-    /// `enable.idempotence`, false when other settings rule it out and it was not asked for.
+    /// `enable.idempotence`; false if it is not set and other settings rule it out.
     pub idempotence: bool,
     /// `compression.type` and its level.
     pub compression: Compression,
@@ -195,54 +197,54 @@ pub struct ClientConfig {
     pub transaction_timeout_ms: i32,
     /// `security.protocol` with `ssl.*` and `sasl.*`.
     pub security: Security,
-    /// What only a consumer has.
+    /// The properties that only a consumer has.
     pub consumer: ConsumerConfig,
-    /// Everything that was given, as it was given, unknown names included; secrets are hidden.
+    /// All properties as they were given, unknown ones included; secrets are hidden.
     pub originals: BTreeMap<String, String>,
     /// The names that no Kafka client knows.
     pub unknown: Vec<String>,
 }
 
 impl ClientConfig {
-    /// Parses properties; the first that is wrong is the error. Unknown names are logged once, here.
+    /// Parses properties, and fails at the first invalid one. Unknown names are logged once, here.
     pub fn from_properties<K: Into<String>, V: Into<String>>(
         properties: impl IntoIterator<Item = (K, V)>,
     ) -> Result<ClientConfig, ConfigError> {
         let originals: BTreeMap<String, String> = properties.into_iter().map(|(k, v)| (k.into(), v.into())).collect();
-        let mut given = Properties::new(&originals);
-        let security = given.security()?;
-        let codec = given.codec("compression.type", Codec::None)?;
+        let mut properties = Properties::new(&originals);
+        let security = properties.security()?;
+        let codec = properties.codec("compression.type", Codec::None)?;
         let levels = [
-            (Codec::Gzip, given.gzip_level()?),
-            (Codec::Lz4, given.level("compression.lz4.level", 1, 17)?),
-            (Codec::Zstd, given.level("compression.zstd.level", -131_072, 22)?),
+            (Codec::Gzip, properties.gzip_level()?),
+            (Codec::Lz4, properties.level("compression.lz4.level", 1, 17)?),
+            (Codec::Zstd, properties.level("compression.zstd.level", -131_072, 22)?),
         ];
         let compression =
             Compression { codec, level: levels.iter().find(|(of, _)| *of == codec).and_then(|(_, level)| *level) };
         let mut config = ClientConfig {
-            bootstrap: given.bootstrap()?,
-            client_id: given.text("client.id").filter(|id| !id.is_empty()).unwrap_or("andiron").to_owned(),
-            client_rack: given.text("client.rack").unwrap_or("").to_owned(),
-            request_timeout_ms: given.int("request.timeout.ms", 30_000, 0)?,
-            default_api_timeout_ms: given.int("default.api.timeout.ms", 60_000, 0)?,
-            metadata_max_age_ms: given.long("metadata.max.age.ms", 300_000, 0)?,
-            retries: given.int("retries", i32::MAX, 0)?,
-            retry_backoff_ms: given.long("retry.backoff.ms", 100, 0)?,
-            retry_backoff_max_ms: given.long("retry.backoff.max.ms", 1_000, 0)?,
-            reconnect_backoff_ms: given.long("reconnect.backoff.ms", 50, 0)?,
-            reconnect_backoff_max_ms: given.long("reconnect.backoff.max.ms", 1_000, 0)?,
-            connection_setup_timeout_ms: given.long("socket.connection.setup.timeout.ms", 10_000, i64::MIN)?,
-            connections_max_idle_ms: given.long("connections.max.idle.ms", 540_000, i64::MIN)?,
-            send_buffer_bytes: given.int("send.buffer.bytes", 131_072, -1)?,
-            receive_buffer_bytes: given.int("receive.buffer.bytes", 65_536, -1)?,
-            allow_auto_create_topics: given.boolean("allow.auto.create.topics", true)?,
-            exclude_internal_topics: given.boolean("exclude.internal.topics", true)?,
-            fetch_min_bytes: given.int("fetch.min.bytes", 1, 0)?,
-            fetch_max_bytes: given.int("fetch.max.bytes", 52_428_800, 0)?,
-            fetch_max_wait_ms: given.int("fetch.max.wait.ms", 500, 0)?,
-            max_partition_fetch_bytes: given.int("max.partition.fetch.bytes", 1_048_576, 0)?,
-            check_crcs: given.boolean("check.crcs", true)?,
-            isolation: match given.one_of(
+            bootstrap: properties.bootstrap()?,
+            client_id: properties.text("client.id").filter(|id| !id.is_empty()).unwrap_or("andiron").to_owned(),
+            client_rack: properties.text("client.rack").unwrap_or("").to_owned(),
+            request_timeout_ms: properties.int("request.timeout.ms", 30_000, 0)?,
+            default_api_timeout_ms: properties.int("default.api.timeout.ms", 60_000, 0)?,
+            metadata_max_age_ms: properties.long("metadata.max.age.ms", 300_000, 0)?,
+            retries: properties.int("retries", i32::MAX, 0)?,
+            retry_backoff_ms: properties.long("retry.backoff.ms", 100, 0)?,
+            retry_backoff_max_ms: properties.long("retry.backoff.max.ms", 1_000, 0)?,
+            reconnect_backoff_ms: properties.long("reconnect.backoff.ms", 50, 0)?,
+            reconnect_backoff_max_ms: properties.long("reconnect.backoff.max.ms", 1_000, 0)?,
+            connection_setup_timeout_ms: properties.long("socket.connection.setup.timeout.ms", 10_000, i64::MIN)?,
+            connections_max_idle_ms: properties.long("connections.max.idle.ms", 540_000, i64::MIN)?,
+            send_buffer_bytes: properties.int("send.buffer.bytes", 131_072, -1)?,
+            receive_buffer_bytes: properties.int("receive.buffer.bytes", 65_536, -1)?,
+            allow_auto_create_topics: properties.boolean("allow.auto.create.topics", true)?,
+            exclude_internal_topics: properties.boolean("exclude.internal.topics", true)?,
+            fetch_min_bytes: properties.int("fetch.min.bytes", 1, 0)?,
+            fetch_max_bytes: properties.int("fetch.max.bytes", 52_428_800, 0)?,
+            fetch_max_wait_ms: properties.int("fetch.max.wait.ms", 500, 0)?,
+            max_partition_fetch_bytes: properties.int("max.partition.fetch.bytes", 1_048_576, 0)?,
+            check_crcs: properties.boolean("check.crcs", true)?,
+            isolation: match properties.one_of(
                 "isolation.level",
                 &["read_committed", "read_uncommitted"],
                 "read_uncommitted",
@@ -250,34 +252,34 @@ impl ClientConfig {
                 "read_committed" => Isolation::ReadCommitted,
                 _ => Isolation::ReadUncommitted,
             },
-            acks: match given.one_of("acks", &["all", "-1", "0", "1"], "all")? {
+            acks: match properties.one_of("acks", &["all", "-1", "0", "1"], "all")? {
                 "0" => Acks::None,
                 "1" => Acks::Leader,
                 _ => Acks::All,
             },
-            linger_ms: given.long("linger.ms", 5, 0)?,
-            batch_size: given.int("batch.size", 16_384, 0)?,
-            buffer_memory: given.long("buffer.memory", 33_554_432, 0)?,
-            max_block_ms: given.long("max.block.ms", 60_000, 0)?,
-            delivery_timeout_ms: given.int("delivery.timeout.ms", 120_000, 0)?,
-            max_request_size: given.int("max.request.size", 1_048_576, 0)?,
-            max_in_flight: given.int("max.in.flight.requests.per.connection", 5, 1)?,
-            idempotence: given.boolean("enable.idempotence", true)?,
+            linger_ms: properties.long("linger.ms", 5, 0)?,
+            batch_size: properties.int("batch.size", 16_384, 0)?,
+            buffer_memory: properties.long("buffer.memory", 33_554_432, 0)?,
+            max_block_ms: properties.long("max.block.ms", 60_000, 0)?,
+            delivery_timeout_ms: properties.int("delivery.timeout.ms", 120_000, 0)?,
+            max_request_size: properties.int("max.request.size", 1_048_576, 0)?,
+            max_in_flight: properties.int("max.in.flight.requests.per.connection", 5, 1)?,
+            idempotence: properties.boolean("enable.idempotence", true)?,
             compression,
-            partitioner: given.partitioner()?,
-            transactional_id: match given.text("transactional.id") {
+            partitioner: properties.partitioner()?,
+            transactional_id: match properties.text("transactional.id") {
                 Some("") => return Err(parse::invalid("transactional.id", "", "String must be non-empty")),
                 id => id.map(str::to_owned),
             },
-            transaction_timeout_ms: given.int("transaction.timeout.ms", 60_000, i32::MIN)?,
+            transaction_timeout_ms: properties.int("transaction.timeout.ms", 60_000, i32::MIN)?,
             security,
-            consumer: ConsumerConfig::parse(&mut given)?,
+            consumer: ConsumerConfig::parse(&mut properties)?,
             unknown: Vec::new(),
             originals: BTreeMap::new(),
         };
-        config.settle_idempotence(&given)?;
-        config.settle_delivery_timeout(&given)?;
-        config.unknown = given.unknown();
+        config.validate_idempotence(&properties)?;
+        config.validate_delivery_timeout(&properties)?;
+        config.unknown = properties.unknown();
         for name in &config.unknown {
             tracing::warn!("The configuration '{name}' was supplied but isn't a known config.");
         }
@@ -291,13 +293,13 @@ impl ClientConfig {
         ClientConfig::from_properties([("bootstrap.servers", servers)])
     }
 
-    /// Idempotence is on by default and yields silently to settings that rule it out, unless it was asked for by name.
-    fn settle_idempotence(&mut self, given: &Properties<'_>) -> Result<(), ConfigError> {
+    /// Idempotence is on by default. Conflicting settings turn it off, or are an error if it was enabled explicitly.
+    fn validate_idempotence(&mut self, properties: &Properties<'_>) -> Result<(), ConfigError> {
         if !self.idempotence {
             return Ok(());
         }
         let in_flight = self.max_in_flight;
-        let hindrance = if self.retries == 0 {
+        let conflict = if self.retries == 0 {
             "Must set retries to non-zero when using the idempotent producer.".to_owned()
         } else if self.acks != Acks::All {
             "Must set acks to all in order to use the idempotent producer. Otherwise we cannot guarantee idempotence."
@@ -309,24 +311,24 @@ impl ClientConfig {
         } else {
             return Ok(());
         };
-        // Too many in flight is refused even when idempotence is on by default only: so does Java's since 4.0.
-        if given.has("enable.idempotence") || in_flight > IDEMPOTENT_IN_FLIGHT_MAX as i32 {
-            return Err(ConfigError::Conflict(hindrance));
+        // As in Java since 4.0, too many in-flight requests are an error even if idempotence is only on by default.
+        if properties.has("enable.idempotence") || in_flight > IDEMPOTENT_IN_FLIGHT_MAX as i32 {
+            return Err(ConfigError::Conflict(conflict));
         }
-        tracing::info!("Idempotence will be disabled. {hindrance}");
+        tracing::info!("Idempotence will be disabled. {conflict}");
         self.idempotence = false;
         Ok(())
     }
 
-    fn settle_delivery_timeout(&mut self, given: &Properties<'_>) -> Result<(), ConfigError> {
-        let least = self.linger_ms.saturating_add(i64::from(self.request_timeout_ms)).min(i64::from(i32::MAX)) as i32;
-        if self.delivery_timeout_ms < least {
-            if given.has("delivery.timeout.ms") {
+    fn validate_delivery_timeout(&mut self, properties: &Properties<'_>) -> Result<(), ConfigError> {
+        let min = self.linger_ms.saturating_add(i64::from(self.request_timeout_ms)).min(i64::from(i32::MAX)) as i32;
+        if self.delivery_timeout_ms < min {
+            if properties.has("delivery.timeout.ms") {
                 return Err(ConfigError::Conflict(
                     "delivery.timeout.ms should be equal to or larger than linger.ms + request.timeout.ms".to_owned(),
                 ));
             }
-            self.delivery_timeout_ms = least;
+            self.delivery_timeout_ms = min;
         }
         Ok(())
     }
@@ -341,7 +343,7 @@ impl ClientConfig {
         Backoff::new(self.reconnect_backoff_ms, self.reconnect_backoff_max_ms.max(self.reconnect_backoff_ms))
     }
 
-    /// What the TCP transport needs of this.
+    /// The socket options.
     pub fn tcp_options(&self) -> TcpOptions {
         TcpOptions {
             connect_timeout: Duration::from_millis(self.connection_setup_timeout_ms.max(1).unsigned_abs()),

@@ -1,7 +1,7 @@
 //! Reading: offsets, raw batches, and readers that run through a range of offsets.
 //!
-//! Batches come out as slices of the socket's buffer. A reader yields whole batches: its first one may begin below the
-//! range and its last one may end above it, because only who decodes can cut between two records.
+//! Batches are slices of the socket's buffer. A reader yields whole batches: the first may begin below the range and
+//! the last may end above it, because only a decoder can cut between two records.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, watch};
 use crate::cluster::TopicPartition;
 use crate::error::FetchError;
 
-/// Which offset of a partition is asked for.
+/// Which offset of a partition to look up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum OffsetSpec {
     /// The log start offset.
@@ -25,39 +25,39 @@ pub enum OffsetSpec {
     MaxTimestamp,
 }
 
-/// An answer to an [`OffsetSpec`].
+/// The result of looking up an [`OffsetSpec`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ListedOffset {
-    /// The offset, or `None` if no record is as young as the timestamp asked for.
+    /// The offset, or `None` if no record is at or after the requested timestamp.
     pub offset: Option<i64>,
-    /// The timestamp of that record, -1 where none was asked for.
+    /// The timestamp of that record; -1 unless the lookup was by timestamp.
     pub timestamp: i64,
     /// The epoch of the leader that wrote it, -1 if unknown.
     pub leader_epoch: i32,
 }
 
-/// A transaction that was aborted: its records, from `first_offset` to the producer's next abort marker, are not to be seen.
+/// An aborted transaction. Its records, from `first_offset` to the producer's next abort marker, are hidden.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AbortedTransaction {
-    /// Who wrote it.
+    /// Its producer.
     pub producer_id: i64,
     /// Its first record in this partition.
     pub first_offset: i64,
 }
 
-/// One partition's part of a Fetch answer, as the broker gave it: nothing filtered, nothing decoded.
+/// One partition of a Fetch response, neither filtered nor decoded.
 #[derive(Debug, Clone)]
 pub struct Fetched {
-    /// Record batches, the last one possibly cut; a slice of the response, unless the log holds messages from before Kafka 0.11,
-    /// which come as batches too. Feed it to `protocol::batch::Batches`.
+    /// Record batches, the last one possibly truncated, for `protocol::batch::Batches`. They are a slice of the
+    /// response, unless the log holds messages from before Kafka 0.11, which are converted to batches.
     pub records: Bytes,
     /// The offset after the last record that consumers may see.
     pub high_watermark: i64,
     /// The offset below which no transaction is open.
     pub last_stable_offset: i64,
-    /// The first offset there is.
+    /// The first offset of the log.
     pub log_start_offset: i64,
-    /// Under `read_committed`, the aborted transactions that reach into `records`; else empty.
+    /// Under `read_committed`, the aborted transactions that overlap `records`; otherwise empty.
     pub aborted: Vec<AbortedTransaction>,
 }
 
@@ -68,27 +68,28 @@ pub use crate::visible::{VisibleRun, visible_runs};
 pub struct ReadRange {
     /// The partition to read.
     pub partition: TopicPartition,
-    /// The first offset wanted.
+    /// The first offset to read.
     pub start: i64,
-    /// The offset to stop before; `i64::MAX` to follow the partition for ever.
+    /// The offset to stop before; `i64::MAX` to follow the partition without end.
     pub end: i64,
 }
 
-/// Whole batches that follow one another, all visible under the reader's isolation.
+/// Consecutive whole batches, all visible under the reader's isolation level.
 #[derive(Debug, Clone)]
 pub struct BatchRun {
-    /// One or more whole batches of data, or nothing when only offsets went by (markers, aborted or compacted records).
-    /// Checksums have been compared if `check.crcs` is true. Records below `from` or at and above `until` are not wanted.
+    /// Whole data batches; empty if the offsets had only markers, or aborted or compacted records. Checksums are
+    /// verified if `check.crcs` is true. Skip the records outside `from..until`.
     pub records: Bytes,
-    /// The first offset wanted of this run.
+    /// The first offset of this run that is in the range.
     pub from: i64,
-    /// The offset where the reader goes on; every wanted record below it has been yielded.
+    /// The reader's next offset; every record of the range below it has been yielded.
     pub until: i64,
-    /// The high watermark when this was fetched: `until` against it is the lag.
+    /// The high watermark at the time of the fetch. Its distance from `until` is the lag.
     pub high_watermark: i64,
 }
 
-/// Yields one partition's range, fetched ahead within a bound. Many share one fetch loop per broker; dropping it stops its part.
+/// Yields one partition's range, with bounded read-ahead. The readers of one call share a fetch loop; dropping a reader
+/// stops the fetches of its partition.
 #[derive(Debug)]
 pub struct PartitionReader {
     pub(crate) range: ReadRange,
@@ -97,22 +98,22 @@ pub struct PartitionReader {
     pub(crate) ahead: Arc<ReadAhead>,
 }
 
-/// What a reader holds and its fetch loop must not add to beyond the limit.
+/// What a reader has buffered, which its fetch loop keeps within the limit.
 #[derive(Debug)]
 pub(crate) struct ReadAhead {
     /// Bytes fetched and not yet taken.
     pub(crate) bytes: AtomicUsize,
-    /// Wakes the fetch loops: something was taken. Shared by all readers of one `read`.
+    /// Wakes the fetch loop when a run is taken. Shared by all readers of one `read`.
     pub(crate) taken: Arc<watch::Sender<u64>>,
 }
 
 impl PartitionReader {
-    /// What it was asked to read.
+    /// Its range.
     pub fn range(&self) -> &ReadRange {
         &self.range
     }
 
-    /// The offset it has come to.
+    /// The next offset that it yields.
     pub fn position(&self) -> i64 {
         self.position
     }

@@ -1,7 +1,7 @@
 //! The consumer, with the names, semantics and defaults of Java's `KafkaConsumer`.
 //!
-//! A task behind it keeps the membership and reads ahead; nothing reaches the application but through `poll`, and a
-//! rebalance takes no partition away from it before `poll` has let it say good-bye. See `worker` for the task.
+//! A background task (`worker`) keeps the group membership and fetches ahead. Everything reaches the application
+//! through `poll`, and a rebalance revokes no partition before `poll` has called the listener.
 
 mod assignor;
 mod calls;
@@ -36,16 +36,16 @@ pub use error::{CommitError, ConsumerError};
 use membership::Change;
 use positions::Stage;
 pub use record::{ConsumerRecord, ConsumerRecords};
-use shared::{Shared, Subscription};
+use shared::{Shared, State, Subscription};
 
-/// An offset to be committed, or that was: the next record to be read.
+/// An offset of a commit: that of the next record to be read.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct OffsetAndMetadata {
     /// The offset of the next record.
     pub offset: i64,
     /// The epoch of the last record read, if known.
     pub leader_epoch: Option<i32>,
-    /// The application's own words.
+    /// Metadata of the application's choice.
     pub metadata: String,
 }
 
@@ -55,15 +55,16 @@ impl From<i64> for OffsetAndMetadata {
     }
 }
 
-/// Is told, from within `poll`, `close` and `unsubscribe`, which partitions come and go. Java's `ConsumerRebalanceListener`.
+/// Java's `ConsumerRebalanceListener`. It is called from within `poll`, `close` and `unsubscribe`.
 #[async_trait::async_trait]
 pub trait RebalanceListener: Send {
-    /// These go to others now; their offsets can still be committed.
+    /// Called before partitions are revoked; their offsets can still be committed.
     async fn partitions_revoked(&mut self, consumer: &mut Consumer, partitions: &[TopicPartition]) {
         let _ = (consumer, partitions);
     }
 
-    /// These have come; possibly none, after a rebalance that changed nothing. Seeking is allowed.
+    /// Called with the newly assigned partitions, possibly none after a rebalance that changed nothing. Seeking is
+    /// allowed.
     async fn partitions_assigned(&mut self, consumer: &mut Consumer, partitions: &[TopicPartition]) {
         let _ = (consumer, partitions);
     }
@@ -131,8 +132,8 @@ impl Consumer {
         if self.closed { Err(ConsumerError::Closed) } else { Ok(()) }
     }
 
-    /// Reads these topics, with the partitions that the group gives to this member. Another subscription takes its place at
-    /// the next `poll`; no topics are the same as [`Consumer::unsubscribe`].
+    /// Subscribes to topics, whose partitions the group assigns. Replaces an earlier subscription at the next `poll`.
+    /// No topics are the same as [`Consumer::unsubscribe`].
     pub async fn subscribe<T: Into<Arc<str>>>(
         &mut self,
         topics: impl IntoIterator<Item = T>,
@@ -142,28 +143,29 @@ impl Consumer {
             return self.unsubscribe().await;
         }
         if names.iter().any(|name| name.trim().is_empty()) {
-            let what = "Topic collection to subscribe to cannot contain null or empty topic";
-            return Err(ConsumerError::InvalidArgument(what.to_owned()));
+            let message = "Topic collection to subscribe to cannot contain null or empty topic";
+            return Err(ConsumerError::InvalidArgument(message.to_owned()));
         }
         self.subscribe_to(Subscription::Names(names))
     }
 
-    /// Reads every topic whose whole name matches the regular expression, those that are made later too. With
-    /// `group.protocol=consumer` as well it is matched here.
+    /// Subscribes to every topic whose whole name matches the regular expression, including those created later. The
+    /// client matches it, also with `group.protocol=consumer`.
     pub fn subscribe_pattern(&mut self, pattern: &str) -> Result<(), ConsumerError> {
         drop(crate::client::whole_match(pattern)?);
         self.subscribe_to(Subscription::Pattern(pattern.to_owned()))
     }
 
-    /// Reads every topic whose name the coordinator finds to match the RE2 pattern; only with `group.protocol=consumer`.
+    /// Subscribes to the topics that match an RE2 pattern, which the coordinator evaluates. Needs
+    /// `group.protocol=consumer`.
     pub fn subscribe_coordinator_pattern(&mut self, pattern: &str) -> Result<(), ConsumerError> {
         if self.client.config().consumer.group_protocol == GroupProtocol::Classic {
-            let what = "Subscribe to RE2/J pattern is not supported when using the CLASSIC protocol defined in config group.protocol";
-            return Err(ConsumerError::IllegalState(what.to_owned()));
+            let message = "Subscribe to RE2/J pattern is not supported when using the CLASSIC protocol defined in config group.protocol";
+            return Err(ConsumerError::IllegalState(message.to_owned()));
         }
         if pattern.is_empty() {
-            let what = "Topic pattern to subscribe to cannot be empty";
-            return Err(ConsumerError::InvalidArgument(what.to_owned()));
+            let message = "Topic pattern to subscribe to cannot be empty";
+            return Err(ConsumerError::InvalidArgument(message.to_owned()));
         }
         self.subscribe_to(Subscription::CoordinatorPattern(pattern.to_owned()))
     }
@@ -174,11 +176,11 @@ impl Consumer {
             return Err(ConsumerError::NoGroup);
         }
         let mut state = self.shared.state.lock();
-        let other_kind = state.subscription != Subscription::None
+        let is_other_kind = state.subscription != Subscription::None
             && std::mem::discriminant(&state.subscription) != std::mem::discriminant(&subscription);
-        if other_kind {
-            let what = "Subscription to topics, partitions and pattern are mutually exclusive";
-            return Err(ConsumerError::IllegalState(what.to_owned()));
+        if is_other_kind {
+            let message = "Subscription to topics, partitions and pattern are mutually exclusive";
+            return Err(ConsumerError::IllegalState(message.to_owned()));
         }
         state.subscription = subscription;
         state.subscription_changed = true;
@@ -187,20 +189,20 @@ impl Consumer {
         Ok(())
     }
 
-    /// Sets the rebalance listener; `None` removes it. Holds from the next rebalance on.
+    /// Sets the listener of the next rebalances; `None` removes it.
     pub fn set_rebalance_listener(&mut self, listener: Option<Box<dyn RebalanceListener>>) {
         self.listener = listener;
     }
 
-    /// Reads these partitions, without a group's leave. No partitions are the same as [`Consumer::unsubscribe`].
+    /// Assigns partitions manually, without group management. No partitions are the same as [`Consumer::unsubscribe`].
     pub async fn assign(&mut self, partitions: &[TopicPartition]) -> Result<(), ConsumerError> {
         self.check_open()?;
         if partitions.is_empty() {
             return self.unsubscribe().await;
         }
         if self.shared.state.lock().subscription.is_by_group() {
-            let what = "Subscription to topics, partitions and pattern are mutually exclusive";
-            return Err(ConsumerError::IllegalState(what.to_owned()));
+            let message = "Subscription to topics, partitions and pattern are mutually exclusive";
+            return Err(ConsumerError::IllegalState(message.to_owned()));
         }
         self.auto_commit();
         let mut state = self.shared.state.lock();
@@ -212,7 +214,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Reads nothing any more and leaves the group.
+    /// Drops the subscription or manual assignment, and leaves the group.
     pub async fn unsubscribe(&mut self) -> Result<(), ConsumerError> {
         self.check_open()?;
         self.leave("the consumer unsubscribed from all topics").await;
@@ -222,12 +224,12 @@ impl Consumer {
     async fn leave(&mut self, reason: &'static str) {
         let by_group = self.shared.state.lock().subscription.is_by_group();
         if by_group {
-            let (held, lost) = {
+            let (owned, lost) = {
                 let state = self.shared.state.lock();
                 (state.positions.all(), state.identity.generation < 0)
             };
-            if !held.is_empty() {
-                self.tell_gone(&held, lost).await;
+            if !owned.is_empty() {
+                self.revoke(&owned, lost).await;
             }
         }
         let (left, waiting) = tokio::sync::oneshot::channel();
@@ -241,12 +243,12 @@ impl Consumer {
             state.leave = Some(shared::Leave { reason, left });
         }
         self.shared.worker.notify_one();
-        // The worker answers always; if it is gone there is nothing to leave.
+        // The worker always confirms; if it has ended, there is no group to leave.
         let _ = waiting.await;
     }
 
-    /// Records, as many as there are up to `max.poll.records`, waiting for the first up to `timeout`. Takes part in
-    /// rebalances and, with `enable.auto.commit`, commits what earlier calls returned. Dropping the call loses nothing.
+    /// Returns up to `max.poll.records` records, and waits up to `timeout` for the first. Takes part in rebalances and,
+    /// with `enable.auto.commit`, commits what earlier calls returned. Cancelling the call loses nothing.
     pub async fn poll(&mut self, timeout: Duration) -> Result<ConsumerRecords, ConsumerError> {
         self.check_open()?;
         let deadline = Instant::now() + timeout;
@@ -261,36 +263,36 @@ impl Consumer {
             }
         }
         loop {
-            while self.take_change().await {}
+            while self.apply_change().await {}
             if self.auto_commit_at.is_some_and(|at| at <= Instant::now()) {
                 self.auto_commit();
             }
-            let records = self.collect()?;
+            let records = self.collect_records()?;
             if !records.is_empty() {
                 return Ok(records);
             }
-            if tokio::time::timeout_at(deadline, self.shared.front.notified()).await.is_err() {
+            if tokio::time::timeout_at(deadline, self.shared.application.notified()).await.is_err() {
                 return Ok(ConsumerRecords::default());
             }
         }
     }
 
-    /// Takes notice of one change of partitions; false if there is none. The change stays queued until the listener
+    /// Applies one change of the assignment; false if there is none. The change stays queued until the listener
     /// returns, so that the next `poll` repeats it if this one is cancelled.
-    async fn take_change(&mut self) -> bool {
+    async fn apply_change(&mut self) -> bool {
         let Some(change) = self.shared.state.lock().changes.front().cloned() else { return false };
-        let Change { lost, revoked, assigned, added } = change;
+        let Change { lost, revoked, assigned: assignment, added } = change;
         if !revoked.is_empty() {
             tracing::info!("{} partitions {:?}", if lost { "Lost" } else { "Revoke" }, names(&revoked));
-            self.tell_gone(&revoked, lost).await;
+            self.revoke(&revoked, lost).await;
             let mut state = self.shared.state.lock();
             state.positions.remove(&revoked);
             let State { buffer, positions, .. } = &mut *state;
             buffer.retain(|completed| positions.get(&completed.partition).is_some());
         }
-        if let Some(assigned) = &assigned {
+        if let Some(assignment) = &assignment {
             tracing::info!("Adding newly assigned partitions: {:?}", names(&added));
-            self.shared.state.lock().positions.assign(assigned, false);
+            self.shared.state.lock().positions.assign(assignment, false);
             if let Some(mut listener) = self.listener.take() {
                 listener.partitions_assigned(self, &added).await;
                 self.listener.get_or_insert(listener);
@@ -307,8 +309,8 @@ impl Consumer {
         true
     }
 
-    /// What is to happen before partitions go.
-    async fn tell_gone(&mut self, partitions: &[TopicPartition], lost: bool) {
+    /// Auto-commits and calls the listener, before partitions are revoked or after they are lost.
+    async fn revoke(&mut self, partitions: &[TopicPartition], lost: bool) {
         if !lost && self.auto_commit_at.is_some() {
             let timeout = Duration::from_millis(u64::from(self.client.config().default_api_timeout_ms.unsigned_abs()));
             let offsets = self.consumed();
@@ -319,74 +321,74 @@ impl Consumer {
             }
         }
         let Some(mut listener) = self.listener.take() else { return };
-        // Nothing more of them is handed out, but they are still held.
+        // The partitions stay assigned during the callback, but no more of their records are returned.
         if lost {
             listener.partitions_lost(self, partitions).await;
         } else {
             listener.partitions_revoked(self, partitions).await;
         }
-        // The listener may have put another in its place.
+        // The listener may have set another listener.
         self.listener.get_or_insert(listener);
     }
 
-    /// What was fetched and may be handed out.
-    fn collect(&mut self) -> Result<ConsumerRecords, ConsumerError> {
-        let most = self.client.config().consumer.max_poll_records.max(1) as usize;
+    /// Takes the records for one `poll` from the buffer.
+    fn collect_records(&mut self) -> Result<ConsumerRecords, ConsumerError> {
+        let records_max = self.client.config().consumer.max_poll_records.max(1) as usize;
         let mut records = Vec::new();
         let mut state = self.shared.state.lock();
         while let Some(error) = state.errors.pop_front() {
-            // One about a position that has been left by a seek since is of no use any more.
+            // An error about a position is obsolete after a seek.
             let (ConsumerError::OffsetOutOfRange { partition, offset }
             | ConsumerError::LogTruncation { partition, offset, .. }) = &error
             else {
                 return Err(error);
             };
-            let position = state.positions.get(partition).and_then(|held| held.position);
+            let position = state.positions.get(partition).and_then(|assigned| assigned.position);
             if position.is_some_and(|position| position.offset == *offset) {
                 return Err(error);
             }
         }
-        let undefined = |(partition, held): (&TopicPartition, &positions::PartitionState)| {
-            (held.stage == Stage::Reset(OffsetReset::None)).then(|| partition.clone())
+        let undefined = |(partition, assigned): (&TopicPartition, &positions::PartitionState)| {
+            (assigned.stage == Stage::Reset(OffsetReset::None)).then(|| partition.clone())
         };
         let partitions: Vec<TopicPartition> = state.positions.iter().filter_map(undefined).collect();
         if !partitions.is_empty() {
             return Err(ConsumerError::NoOffset { partitions });
         }
-        let mut kept = Vec::new();
-        let mut room_made = false;
+        let mut paused_fetches = Vec::new();
+        let mut has_freed_buffer = false;
         let mut failed = None;
         let State { positions, buffer, .. } = &mut *state;
-        while records.len() < most && failed.is_none() {
+        while records.len() < records_max && failed.is_none() {
             let Some(mut completed) = buffer.pop_front() else { break };
-            let Some(held) = positions.numbered(&completed.partition, completed.number) else { continue };
-            if held.paused {
-                kept.push(completed);
+            let Some(assigned) = positions.numbered(&completed.partition, completed.number) else { continue };
+            if assigned.paused {
+                paused_fetches.push(completed);
                 continue;
             }
-            match completed.take(most - records.len(), &mut records) {
-                Ok(position) => held.position = Some(position),
+            match completed.take(records_max - records.len(), &mut records) {
+                Ok(position) => assigned.position = Some(position),
                 Err(error) => {
-                    let (partition, offset) = (completed.partition.clone(), held.position.map_or(-1, |p| p.offset));
+                    let (partition, offset) = (completed.partition.clone(), assigned.position.map_or(-1, |p| p.offset));
                     failed = Some(FetchError::Corrupt { partition, offset, reason: error.to_string() });
-                    held.ahead = held.ahead.saturating_sub(completed.size);
-                    held.fetch_from = held.position.unwrap_or(held.fetch_from);
+                    assigned.buffered_bytes = assigned.buffered_bytes.saturating_sub(completed.size);
+                    assigned.fetch_from = assigned.position.unwrap_or(assigned.fetch_from);
                     continue;
                 }
             }
-            if completed.is_over() {
-                held.ahead = held.ahead.saturating_sub(completed.size);
-                room_made = true;
+            if completed.is_consumed() {
+                assigned.buffered_bytes = assigned.buffered_bytes.saturating_sub(completed.size);
+                has_freed_buffer = true;
             } else {
                 buffer.push_front(completed);
             }
         }
-        // What is paused stays where it was: before what came later.
-        for completed in kept.into_iter().rev() {
+        // Put the fetches of paused partitions back in their order.
+        for completed in paused_fetches.into_iter().rev() {
             buffer.push_front(completed);
         }
         drop(state);
-        if room_made {
+        if has_freed_buffer {
             self.shared.worker.notify_one();
         }
         match failed {
@@ -395,7 +397,7 @@ impl Consumer {
         }
     }
 
-    /// Everything that was handed out, to be committed.
+    /// The offsets after the records that `poll` has returned.
     fn consumed(&self) -> BTreeMap<TopicPartition, OffsetAndMetadata> {
         let consumed = self.shared.state.lock().positions.consumed();
         let offset = |(partition, position): (TopicPartition, positions::Position)| {
@@ -405,7 +407,7 @@ impl Consumer {
         consumed.into_iter().map(offset).collect()
     }
 
-    /// Commits what was handed out, without waiting.
+    /// Commits the consumed offsets without waiting.
     fn auto_commit(&mut self) {
         let Some(at) = &mut self.auto_commit_at else { return };
         *at = Instant::now() + auto_commit_interval(&self.client);
@@ -415,8 +417,8 @@ impl Consumer {
         }
     }
 
-    /// Commits, if `enable.auto.commit`, tells the listener, and leaves the group unless it is a static member's. Waits up to
-    /// `timeout` for commits; the error is that of one that was asked for and did not arrive in time.
+    /// Commits if `enable.auto.commit` is set, calls the listener, and leaves the group unless the member is static.
+    /// Waits up to `timeout` for commits; the error is that of an explicit commit that did not complete in time.
     pub async fn close(mut self, timeout: Duration) -> Result<(), ConsumerError> {
         let deadline = Instant::now() + timeout;
         let commit = if self.auto_commit_at.take().is_some() {
@@ -429,7 +431,7 @@ impl Consumer {
             }
             Ok(())
         } else {
-            // What was sent without waiting is to arrive.
+            // Wait for the asynchronous commits.
             self.commit_within(BTreeMap::new(), timeout).await
         };
         if tokio::time::timeout_at(
@@ -450,10 +452,8 @@ impl Consumer {
     }
 }
 
-/// Beyond the time granted, for the LeaveGroup of a consumer that closes.
+/// The least time for the LeaveGroup of a closing consumer, even after its timeout.
 const CLOSE_GRACE: Duration = Duration::from_millis(500);
-
-use shared::State;
 
 fn names(partitions: &[TopicPartition]) -> Vec<String> {
     partitions.iter().map(TopicPartition::to_string).collect()

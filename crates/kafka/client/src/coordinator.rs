@@ -1,4 +1,4 @@
-//! Where a group's or a transactional id's coordinator is, and the calls about offsets that go there.
+//! Finds the coordinator of a group or transactional id, and commits and fetches offsets there.
 
 use std::collections::BTreeMap;
 
@@ -27,9 +27,9 @@ use crate::wire::{CallError, error_code};
 const FIND_KEYS_VERSION: i16 = 4;
 /// From this version on OffsetFetch takes many groups.
 const FETCH_GROUPS_VERSION: i16 = 8;
-/// From this version on OffsetFetch can be told to wait for open transactions.
+/// From this version on OffsetFetch has `require_stable`.
 const FETCH_STABLE_VERSION: i16 = 7;
-/// From this version on OffsetFetch says who asks.
+/// From this version on OffsetFetch has the member's id and epoch.
 const FETCH_MEMBER_VERSION: i16 = 9;
 /// From this version on OffsetCommit knows static members.
 const COMMIT_INSTANCE_VERSION: i16 = 7;
@@ -59,20 +59,20 @@ pub(crate) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-/// One coordinator, looked up when it is needed and forgotten when it says that it is none.
+/// One coordinator, found when it is needed and forgotten when it has moved.
 pub(crate) struct Coordinator {
     client: Client,
-    of: CoordinatorType,
+    kind: CoordinatorType,
     key: String,
-    known: Mutex<Option<Address>>,
+    address_cache: Mutex<Option<Address>>,
 }
 
 impl Coordinator {
-    pub(crate) fn new(client: &Client, of: CoordinatorType, key: &str) -> Self {
-        Coordinator { client: client.clone(), of, key: key.to_owned(), known: Mutex::new(None) }
+    pub(crate) fn new(client: &Client, kind: CoordinatorType, key: &str) -> Self {
+        Coordinator { client: client.clone(), kind, key: key.to_owned(), address_cache: Mutex::new(None) }
     }
 
-    /// The group's or transaction's name.
+    /// The group id or transactional id.
     pub(crate) fn key(&self) -> &str {
         &self.key
     }
@@ -81,17 +81,17 @@ impl Coordinator {
         &self.client
     }
 
-    /// What is known is wrong.
+    /// Makes the next request find the coordinator again.
     pub(crate) fn forget(&self) {
-        *self.known.lock() = None;
+        *self.address_cache.lock() = None;
     }
 
     /// The coordinator; one attempt. If no broker is reachable, returns a retriable network error.
     pub(crate) async fn address(&self) -> Result<Address, ErrorCode> {
-        if let Some(known) = self.known.lock().clone() {
-            return Ok(known);
+        if let Some(address) = self.address_cache.lock().clone() {
+            return Ok(address);
         }
-        let key_type = match self.of {
+        let key_type = match self.kind {
             CoordinatorType::Group => 0,
             CoordinatorType::Transaction => 1,
         };
@@ -104,15 +104,15 @@ impl Coordinator {
                     request.with_key(text(&self.key))
                 }
             };
-            let answer = match metadata::broker(self.client.pool(), &address).await {
+            let response = match metadata::broker(self.client.pool(), &address).await {
                 Ok(connection) => connection.call_with::<FindCoordinatorRequest>(request).await,
                 Err(error) => Err(error),
             };
-            match answer {
-                Ok(answer) => {
-                    let found = match answer.coordinators.into_iter().next() {
+            match response {
+                Ok(response) => {
+                    let found = match response.coordinators.into_iter().next() {
                         Some(one) => (one.error_code, one.host, one.port),
-                        None => (answer.error_code, answer.host, answer.port),
+                        None => (response.error_code, response.host, response.port),
                     };
                     let (code, host, port) = (error_code(found.0), found.1, found.2);
                     if !code.is_none() {
@@ -120,7 +120,7 @@ impl Coordinator {
                     }
                     let port = u16::try_from(port).map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
                     let address = Address { host: host.to_string(), port };
-                    *self.known.lock() = Some(address.clone());
+                    *self.address_cache.lock() = Some(address.clone());
                     return Ok(address);
                 }
                 Err(CallError::Unsupported(_)) => return Err(ErrorCode::UnsupportedVersion),
@@ -140,18 +140,18 @@ impl Coordinator {
         }
     }
 
-    /// Asks the coordinator; one attempt. `extra_timeout` is added to `request.timeout.ms`.
+    /// Sends a request to the coordinator; one attempt. `extra_timeout` is added to `request.timeout.ms`.
     pub(crate) async fn ask<R: Call>(
         &self,
         purpose: Purpose,
         extra_timeout: std::time::Duration,
         request: impl FnOnce(i16) -> R,
     ) -> Result<R::Response, ErrorCode> {
-        self.ask_up_to(i16::MAX, purpose, extra_timeout, request).await
+        self.call_up_to(i16::MAX, purpose, extra_timeout, request).await
     }
 
     /// As [`Coordinator::ask`], in no version newer than `newest`.
-    pub(crate) async fn ask_up_to<R: Call>(
+    pub(crate) async fn call_up_to<R: Call>(
         &self,
         newest: i16,
         purpose: Purpose,
@@ -159,13 +159,13 @@ impl Coordinator {
         request: impl FnOnce(i16) -> R,
     ) -> Result<R::Response, ErrorCode> {
         let address = self.address().await?;
-        let asked = async {
+        let sent = async {
             let connection = self.client.pool().shared(&address, purpose).await?;
             let version = connection.version::<R>()?.min(newest);
             connection.call_with_extra_timeout(version, &request(version), extra_timeout).await
         };
-        match asked.await {
-            Ok(answer) => Ok(answer),
+        match sent.await {
+            Ok(response) => Ok(response),
             Err(CallError::Unsupported(_)) => Err(ErrorCode::UnsupportedVersion),
             Err(CallError::Authentication(_)) => Err(ErrorCode::SaslAuthenticationFailed),
             Err(error) => {
@@ -176,8 +176,8 @@ impl Coordinator {
         }
     }
 
-    /// What an answer's code says about the coordinator itself.
-    pub(crate) fn heed(&self, code: ErrorCode) -> ErrorCode {
+    /// Forgets the coordinator if `code` says that it has moved. Returns `code`.
+    pub(crate) fn check_moved(&self, code: ErrorCode) -> ErrorCode {
         if matches!(code, ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable) {
             self.forget();
         }
@@ -215,11 +215,11 @@ impl Coordinator {
                 .with_group_instance_id(instance.map(text))
                 .with_topics(topics)
         };
-        let asked = self.ask::<OffsetCommitRequest>(Purpose::Control, std::time::Duration::ZERO, request).await;
-        let answer: OffsetCommitResponse = asked.map_err(|code| (code, None))?;
-        for topic in &answer.topics {
+        let sent = self.ask::<OffsetCommitRequest>(Purpose::Control, std::time::Duration::ZERO, request).await;
+        let response: OffsetCommitResponse = sent.map_err(|code| (code, None))?;
+        for topic in &response.topics {
             for part in &topic.partitions {
-                let code = self.heed(error_code(part.error_code));
+                let code = self.check_moved(error_code(part.error_code));
                 if !code.is_none() {
                     return Err((code, Some(TopicPartition::new(topic.name.as_str(), part.partition_index))));
                 }
@@ -228,7 +228,7 @@ impl Coordinator {
         Ok(())
     }
 
-    /// The committed offsets of these partitions; one attempt. What is still within a transaction is waited for.
+    /// Fetches committed offsets; one attempt. Offsets that an open transaction has written give a retriable error.
     pub(crate) async fn committed(
         &self,
         identity: &Identity,
@@ -259,10 +259,10 @@ impl Coordinator {
             }
             request.with_groups(vec![group])
         };
-        let answer: OffsetFetchResponse =
+        let response: OffsetFetchResponse =
             self.ask::<OffsetFetchRequest>(Purpose::Control, std::time::Duration::ZERO, request).await?;
         let mut found = BTreeMap::new();
-        let mut take = |topic: &str, partition: i32, offset: i64, epoch: i32, metadata: Option<StrBytes>, code: i16| {
+        let mut add = |topic: &str, partition: i32, offset: i64, epoch: i32, metadata: Option<StrBytes>, code: i16| {
             match error_code(code) {
                 ErrorCode::None if offset >= 0 => {
                     let metadata = metadata.map(|metadata| metadata.to_string()).unwrap_or_default();
@@ -277,14 +277,14 @@ impl Coordinator {
                 code => Err(code),
             }
         };
-        let code = answer.groups.first().map_or(answer.error_code, |group| group.error_code);
-        match self.heed(error_code(code)) {
+        let code = response.groups.first().map_or(response.error_code, |group| group.error_code);
+        match self.check_moved(error_code(code)) {
             ErrorCode::None => {}
             code => return Err(code),
         }
-        for topic in answer.topics {
+        for topic in response.topics {
             for p in topic.partitions {
-                take(
+                add(
                     &topic.name,
                     p.partition_index,
                     p.committed_offset,
@@ -294,9 +294,9 @@ impl Coordinator {
                 )?;
             }
         }
-        for topic in answer.groups.into_iter().flat_map(|group| group.topics) {
+        for topic in response.groups.into_iter().flat_map(|group| group.topics) {
             for p in topic.partitions {
-                take(
+                add(
                     &topic.name,
                     p.partition_index,
                     p.committed_offset,

@@ -5,25 +5,25 @@ use andiron_protocol::error::ErrorCode;
 use crate::cluster::TopicPartition;
 use crate::transport::TransportError;
 
-/// Whether a failed write left a trace. Only what surely did not happen may be repeated blindly.
+/// Whether a failed write may have taken effect. Only one that did not can be retried without a check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Determinacy {
     /// Nothing was written.
     DidNotHappen,
-    /// The broker may have written it; a repeat can make a duplicate.
+    /// The broker may have written it; a retry can create a duplicate.
     MayHaveHappened,
 }
 
-/// Why a broker and this client do not trust one another. The same settings will fail again.
+/// Why TLS or SASL authentication failed. The same settings will fail again.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AuthenticationError {
-    /// No connection by TLS comes about (`SslAuthenticationException`); the text is the cause.
+    /// The TLS handshake failed (`SslAuthenticationException`); the text is the cause.
     #[error("SSL handshake failed: {0}")]
     Ssl(String),
-    /// The broker does not take the client for whom it says it is (`SaslAuthenticationException`), in the broker's words.
+    /// The credentials were rejected (`SaslAuthenticationException`); the text is the broker's.
     #[error("{0}")]
     Sasl(String),
-    /// The broker knows other mechanisms only (`UnsupportedSaslMechanismException`).
+    /// The mechanism is not enabled on the broker (`UnsupportedSaslMechanismException`).
     #[error("{0}")]
     UnsupportedMechanism(String),
     /// The listener has no SASL (`IllegalSaslStateException`).
@@ -32,7 +32,7 @@ pub enum AuthenticationError {
 }
 
 impl AuthenticationError {
-    /// The class of Java's client for it.
+    /// The class of the exception in Java's client.
     pub fn class(&self) -> &'static str {
         match self {
             AuthenticationError::Ssl(_) => "org.apache.kafka.common.errors.SslAuthenticationException",
@@ -45,19 +45,19 @@ impl AuthenticationError {
     }
 }
 
-/// Why topics or partitions could not be learned.
+/// Why metadata could not be fetched.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum MetadataError {
-    /// The broker knows no such topic.
+    /// The topic does not exist.
     #[error("This server does not host this topic-partition: {topic}")]
     UnknownTopic {
-        /// The name that was asked for.
+        /// The requested topic.
         topic: String,
     },
-    /// The name breaks Kafka's rules.
+    /// The topic's name is invalid.
     #[error("Invalid topics: [{topic}]")]
     InvalidTopic {
-        /// The name that was asked for.
+        /// The requested topic.
         topic: String,
     },
     /// The pattern is not a regular expression.
@@ -65,10 +65,10 @@ pub enum MetadataError {
     InvalidPattern {
         /// The text as given.
         pattern: String,
-        /// What the parser said.
+        /// The parser's message.
         reason: String,
     },
-    /// The broker answered with an error that no retry mends.
+    /// The broker returned an error that is not retriable.
     #[error("{code} for topic {topic}")]
     Refused {
         /// The topic, empty if the whole request was refused.
@@ -76,16 +76,16 @@ pub enum MetadataError {
         /// Kafka's error.
         code: ErrorCode,
     },
-    /// The time ran out; `last` is what the last attempt met.
+    /// The call timed out.
     #[error("Timeout expired while fetching topic metadata ({last})")]
     TimedOut {
-        /// The last attempt's trouble.
+        /// The error of the last attempt.
         last: String,
     },
-    /// Bytes that are not an answer to what was asked.
+    /// A response is invalid, or the broker does not support the request.
     #[error("{0}")]
     Protocol(String),
-    /// The brokers do not talk to this client.
+    /// Authentication failed.
     #[error(transparent)]
     Authentication(#[from] AuthenticationError),
 }
@@ -96,23 +96,23 @@ pub enum ListOffsetsError {
     /// The leader could not be found.
     #[error(transparent)]
     Metadata(#[from] MetadataError),
-    /// The broker answered with an error that no retry mends.
+    /// The broker returned an error that is not retriable.
     #[error("Failed to list offsets of {partition}: {code}")]
     Refused {
-        /// The partition asked for.
+        /// The requested partition.
         partition: TopicPartition,
         /// Kafka's error.
         code: ErrorCode,
     },
-    /// The time ran out; `last` is what the last attempt met.
+    /// The call timed out.
     #[error("Failed to get offsets by times in {timeout_ms}ms ({last})")]
     TimedOut {
         /// `default.api.timeout.ms`.
         timeout_ms: u64,
-        /// The last attempt's trouble.
+        /// The error of the last attempt.
         last: String,
     },
-    /// Bytes that are not an answer to what was asked.
+    /// A response is invalid, or the broker does not support the request.
     #[error("{0}")]
     Protocol(String),
 }
@@ -120,14 +120,14 @@ pub enum ListOffsetsError {
 /// Why a partition could not be read.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum FetchError {
-    /// The offset is below the log start or above the end; what is there is in the error when the broker said it.
+    /// The offset is below the log start offset or above the log's end.
     #[error("Fetch position {offset} is out of range for partition {partition}")]
     OffsetOutOfRange {
         /// The partition read.
         partition: TopicPartition,
-        /// The offset asked for.
+        /// The requested offset.
         offset: i64,
-        /// The first offset there is, -1 if unknown.
+        /// The log start offset, -1 if unknown.
         log_start_offset: i64,
         /// The offset after the last readable record, -1 if unknown.
         high_watermark: i64,
@@ -135,7 +135,7 @@ pub enum FetchError {
     /// The leader could not be found, or the topic is gone.
     #[error(transparent)]
     Metadata(#[from] MetadataError),
-    /// The broker answered with an error that no retry mends.
+    /// The broker returned an error that is not retriable.
     #[error("Failed to fetch {partition}: {code}")]
     Refused {
         /// The partition read.
@@ -143,7 +143,7 @@ pub enum FetchError {
         /// Kafka's error.
         code: ErrorCode,
     },
-    /// A batch whose frame is broken: wrong length, wrong version, wrong checksum.
+    /// A batch has an invalid length, magic byte or checksum.
     #[error("Record batch for partition {partition} at offset {offset} is invalid, cause: {reason}")]
     Corrupt {
         /// The partition read.
@@ -158,20 +158,20 @@ pub enum FetchError {
     TimedOut {
         /// The partition read.
         partition: TopicPartition,
-        /// The next offset wanted.
+        /// The next offset to read.
         offset: i64,
-        /// The last attempt's trouble.
+        /// The error of the last attempt.
         last: String,
     },
-    /// Bytes that are not an answer to what was asked.
+    /// A response is invalid, or the broker does not support the request.
     #[error("{0}")]
     Protocol(String),
 }
 
-/// Why a record was not even taken into a batch: it surely did not happen.
+/// Why a record was not appended to a batch. It was certainly not written.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum SendError {
-    /// Larger than a request may be.
+    /// The record is larger than `max.request.size`.
     #[error(
         "The message is {size} bytes when serialized which is larger than {limit}, which is the value of the max.request.size configuration."
     )]
@@ -181,7 +181,7 @@ pub enum SendError {
         /// `max.request.size`.
         limit: usize,
     },
-    /// Larger than all the memory there is.
+    /// The record is larger than `buffer.memory`.
     #[error(
         "The message is {size} bytes when serialized which is larger than the total memory buffer you have configured with the buffer.memory configuration."
     )]
@@ -194,13 +194,13 @@ pub enum SendError {
         "Failed to allocate {size} bytes within the configured max blocking time {max_block_ms} ms. Total memory: {total} bytes. Available memory: {available} bytes. Poolable size: {poolable} bytes"
     )]
     MemoryExhausted {
-        /// What the batch would have taken.
+        /// The bytes that the batch needs.
         size: usize,
         /// `max.block.ms`.
         max_block_ms: u64,
         /// `buffer.memory`.
         total: usize,
-        /// What was left.
+        /// The bytes that were free.
         available: usize,
         /// `batch.size`.
         poolable: usize,
@@ -213,7 +213,7 @@ pub enum SendError {
         /// `max.block.ms`.
         max_block_ms: u64,
     },
-    /// The topic has fewer partitions than the record's number wants.
+    /// The record's partition does not exist.
     #[error(
         "Partition {partition} of topic {topic} with partition count {count} is not present in metadata after {max_block_ms} ms."
     )]
@@ -222,7 +222,7 @@ pub enum SendError {
         topic: String,
         /// The record's partition.
         partition: i32,
-        /// How many there are.
+        /// The topic's number of partitions.
         count: i32,
         /// `max.block.ms`.
         max_block_ms: u64,
@@ -233,16 +233,16 @@ pub enum SendError {
     /// A negative timestamp.
     #[error("Invalid timestamp: {0}. Timestamp should always be non-negative or null.")]
     InvalidTimestamp(i64),
-    /// The name breaks Kafka's rules, or the cluster refuses it.
+    /// The topic's name is invalid, or the cluster refuses the topic.
     #[error(transparent)]
     Metadata(#[from] MetadataError),
     /// `close` was called.
     #[error("Cannot perform operation after producer has been closed")]
     Closed,
-    /// The transaction does not take it.
+    /// The state of the transaction allows no send.
     #[error(transparent)]
     Transaction(#[from] TransactionError),
-    /// An error that no later record can get past, such as a fenced producer.
+    /// The producer is in a fatal state, for example because it was fenced.
     #[error("Cannot execute transactional method because we are in an error state: {0}")]
     Fatal(String),
 }
@@ -255,13 +255,13 @@ pub enum TransactionError {
         "Cannot use transactional methods without enabling transactions by setting the transactional.id configuration property"
     )]
     NotTransactional,
-    /// A call out of order.
+    /// The call is not allowed in the current state.
     #[error("{0}")]
     IllegalState(String),
-    /// Another producer of the same `transactional.id` has taken its place.
+    /// A newer producer with the same `transactional.id` has fenced this one.
     #[error("There is a newer producer with the same transactionalId which fences the current producer.")]
     Fenced,
-    /// The transaction can only be aborted; then the producer goes on.
+    /// The transaction must be aborted; the producer can then be used again.
     #[error("{0}")]
     Abortable(String),
     /// The producer can only be closed.
@@ -277,17 +277,17 @@ pub enum TransactionError {
     },
 }
 
-/// Why a batch that was taken did not become a written one.
+/// Why a batch was not acknowledged.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ProduceError {
-    /// The leader said no.
+    /// The leader returned an error.
     #[error("{code} for {partition}{detail}")]
     Refused {
-        /// Where the batch should have gone.
+        /// The batch's partition.
         partition: TopicPartition,
         /// Kafka's error.
         code: ErrorCode,
-        /// The broker's own words, with a leading space, or nothing.
+        /// The broker's error message after a space, or empty.
         detail: String,
         /// Whether an earlier attempt may have been written.
         determinacy: Determinacy,
@@ -295,19 +295,19 @@ pub enum ProduceError {
     /// `delivery.timeout.ms` passed.
     #[error("Expiring {records} record(s) for {partition}:{elapsed_ms} ms has passed since batch creation")]
     Expired {
-        /// Where the batch should have gone.
+        /// The batch's partition.
         partition: TopicPartition,
         /// How many records shared the batch.
         records: u32,
         /// The batch's age.
         elapsed_ms: i64,
-        /// Whether it was on its way at least once.
+        /// Whether an attempt may have been written.
         determinacy: Determinacy,
     },
     /// The connection failed and no retry was left.
     #[error("{partition}: {cause}")]
     Transport {
-        /// Where the batch should have gone.
+        /// The batch's partition.
         partition: TopicPartition,
         /// What happened to the connection.
         cause: TransportError,
@@ -320,16 +320,16 @@ pub enum ProduceError {
         /// Whether an attempt may have been written.
         determinacy: Determinacy,
     },
-    /// The transaction it was part of was aborted before it was sent.
+    /// Its transaction was aborted before it was sent.
     #[error("Failing batch since transaction was aborted")]
     Aborted {
         /// Whether an attempt may have been written.
         determinacy: Determinacy,
     },
-    /// The producer as a whole can go no further.
+    /// The producer is in a fatal state.
     #[error("{reason}")]
     Fatal {
-        /// Kafka's words.
+        /// The error message.
         reason: String,
         /// Whether an attempt may have been written.
         determinacy: Determinacy,
@@ -350,37 +350,37 @@ impl ProduceError {
     }
 }
 
-/// Why an administrative call failed as a whole; errors of single resources are in its answer.
+/// Why an admin call failed as a whole; errors of single resources are in its result.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum AdminError {
-    /// The broker answered with an error for the whole call.
+    /// The broker returned a top-level error.
     #[error("{code}{detail}")]
     Refused {
         /// Kafka's error.
         code: ErrorCode,
-        /// The broker's own words, with a leading `: `, or nothing.
+        /// The broker's error message after `: `, or empty.
         detail: String,
     },
     /// Leaders could not be found.
     #[error(transparent)]
     Metadata(#[from] MetadataError),
-    /// No broker, or not the right one, answered in time.
+    /// No suitable broker responded in time.
     #[error("Timed out waiting for a node assignment or an answer. Call: {call} ({last})")]
     TimedOut {
         /// The call's name.
         call: &'static str,
-        /// The last attempt's trouble.
+        /// The error of the last attempt.
         last: String,
         /// Whether the change may have been made.
         determinacy: Determinacy,
     },
-    /// The broker offers no version of the API that we speak.
+    /// The broker and the client have no version of the API in common.
     #[error("The node does not support {call}")]
     Unsupported {
         /// The call's name.
         call: &'static str,
     },
-    /// Bytes that are not an answer to what was asked.
+    /// A response is invalid, or the broker does not support the request.
     #[error("{0}")]
     Protocol(String),
 }

@@ -1,4 +1,4 @@
-//! One Fetch request, for one partition or for many of one leader, and its answer as slices of the response.
+//! Sends one Fetch request to a broker, and splits the response by partition without copying records.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -20,10 +20,10 @@ use crate::metadata::Leader;
 use crate::session::SessionRequest;
 use crate::wire::{BrokerConnection, CallError, error_code};
 
-/// From this version on topics go by id.
+/// From this version on topics are identified by id.
 const TOPIC_ID_VERSION: i16 = 13;
 
-/// From this version on a request says where its sender is.
+/// From this version on the request has the client's rack.
 const RACK_VERSION: i16 = 11;
 
 /// One partition of a request.
@@ -36,48 +36,48 @@ pub(crate) struct PartitionFetch {
     pub(crate) leader: Leader,
 }
 
-/// One partition of an answer.
+/// One partition of a response.
 pub(crate) enum PartitionResult {
     Data(Fetched),
     Error(ErrorCode),
-    /// The leader sends us to a replica that is nearer (KIP-392).
-    Elsewhere(i32),
+    /// The leader names a preferred read replica (KIP-392).
+    PreferredReplica(i32),
 }
 
-/// Asks one leader outside of any session. The answer holds an entry per wanted partition, in its order; `None` if the
-/// broker left it out. Reads of a bounded range are too short to benefit from a fetch session.
-pub(crate) async fn ask(
+/// Fetches from one leader without a fetch session, from which reads of a bounded range are too short to benefit. The
+/// result has an entry for each of `wanted`, in its order; `None` if the broker left it out.
+pub(crate) async fn fetch_without_session(
     connection: &BrokerConnection,
     config: &ClientConfig,
     wanted: &[PartitionFetch],
     isolation: Isolation,
 ) -> Result<Vec<Option<PartitionResult>>, CallError> {
-    let turn = SessionRequest::without_session(wanted.len());
-    let answer = ask_in_session(connection, config, wanted, isolation, &turn, "").await?;
-    match answer.code {
-        ErrorCode::None => Ok(answer.parts),
+    let session = SessionRequest::without_session(wanted.len());
+    let response = fetch_in_session(connection, config, wanted, isolation, &session, "").await?;
+    match response.code {
+        ErrorCode::None => Ok(response.parts),
         code => Ok(wanted.iter().map(|_| Some(PartitionResult::Error(code))).collect()),
     }
 }
 
-/// An answer within a session.
+/// A Fetch response with the state of its session.
 pub(crate) struct SessionResponse {
-    /// Of the session as a whole.
+    /// The top-level error.
     pub(crate) code: ErrorCode,
     pub(crate) session_id: i32,
-    /// Per wanted partition; `None` where the broker has nothing to say.
+    /// One for each requested partition; `None` if the broker left it out.
     pub(crate) parts: Vec<Option<PartitionResult>>,
-    /// How long the broker takes no other request over this connection (KIP-219).
+    /// The throttle time of the connection (KIP-219).
     pub(crate) throttled: Duration,
 }
 
-/// Asks one broker for what the session's turn says; with a rack it may send us to a replica.
-pub(crate) async fn ask_in_session(
+/// Sends the next request of a fetch session. With a `rack` the broker may name a preferred read replica.
+pub(crate) async fn fetch_in_session(
     connection: &BrokerConnection,
     config: &ClientConfig,
     wanted: &[PartitionFetch],
     isolation: Isolation,
-    turn: &SessionRequest,
+    session: &SessionRequest,
     rack: &str,
 ) -> Result<SessionResponse, CallError> {
     let newest = connection.version::<FetchRequest>()?;
@@ -85,27 +85,27 @@ pub(crate) async fn ask_in_session(
     let version = if by_id { newest } else { newest.min(TOPIC_ID_VERSION - 1) };
     let name = |partition: &TopicPartition| TopicName(StrBytes::from_string(partition.topic.to_string()));
     let mut topics: Vec<FetchTopic> = Vec::new();
-    for want in turn.named.iter().filter_map(|at| wanted.get(*at)) {
+    for partition_fetch in session.named.iter().filter_map(|at| wanted.get(*at)) {
         let part = FetchPartition::default()
-            .with_partition(want.partition.partition)
-            .with_current_leader_epoch(want.leader_epoch)
-            .with_fetch_offset(want.offset)
+            .with_partition(partition_fetch.partition.partition)
+            .with_current_leader_epoch(partition_fetch.leader_epoch)
+            .with_fetch_offset(partition_fetch.offset)
             .with_last_fetched_epoch(-1)
             .with_log_start_offset(-1)
             .with_partition_max_bytes(config.max_partition_fetch_bytes);
-        // Brokers fill their response in this order, so a topic is named again rather than a partition moved up to it.
-        match topics.last_mut().filter(|topic| topic.topic.as_str() == &*want.partition.topic) {
+        // Brokers fill their response in this order, so repeat a topic rather than reorder its partitions.
+        match topics.last_mut().filter(|topic| topic.topic.as_str() == &*partition_fetch.partition.topic) {
             Some(topic) => topic.partitions.push(part),
             None => topics.push(
                 FetchTopic::default()
-                    .with_topic(name(&want.partition))
-                    .with_topic_id(want.leader.topic_id)
+                    .with_topic(name(&partition_fetch.partition))
+                    .with_topic_id(partition_fetch.leader.topic_id)
                     .with_partitions(vec![part]),
             ),
         }
     }
     let mut forgotten: Vec<ForgottenTopic> = Vec::new();
-    for (partition, id) in &turn.forgotten {
+    for (partition, id) in &session.forgotten {
         match forgotten.iter_mut().find(|topic| topic.topic.as_str() == &*partition.topic) {
             Some(topic) => topic.partitions.push(partition.partition),
             None => forgotten.push(
@@ -122,18 +122,23 @@ pub(crate) async fn ask_in_session(
         .with_min_bytes(config.fetch_min_bytes)
         .with_max_bytes(config.fetch_max_bytes)
         .with_isolation_level(isolation.wire())
-        .with_session_id(turn.id)
-        .with_session_epoch(turn.epoch)
+        .with_session_id(session.id)
+        .with_session_epoch(session.epoch)
         .with_topics(topics)
         .with_forgotten_topics_data(forgotten);
     if version >= RACK_VERSION {
         request.rack_id = StrBytes::from_string(rack.to_owned());
     }
     let extra_timeout = Duration::from_millis(u64::from(config.fetch_max_wait_ms.unsigned_abs()));
-    let answer = connection.call_with_extra_timeout(version, &request, extra_timeout).await?;
-    let (code, session_id) = (error_code(answer.error_code), answer.session_id);
-    let throttled = Duration::from_millis(u64::try_from(answer.throttle_time_ms).unwrap_or(0));
-    Ok(SessionResponse { code, session_id, parts: sort(answer, by_id, wanted, config.check_crcs), throttled })
+    let response = connection.call_with_extra_timeout(version, &request, extra_timeout).await?;
+    let (code, session_id) = (error_code(response.error_code), response.session_id);
+    let throttled = Duration::from_millis(u64::try_from(response.throttle_time_ms).unwrap_or(0));
+    Ok(SessionResponse {
+        code,
+        session_id,
+        parts: split_by_partition(response, by_id, wanted, config.check_crcs),
+        throttled,
+    })
 }
 
 /// Records as batches of magic 2. Unreadable data is left unchanged, so that the decoder reports the error with its
@@ -151,29 +156,30 @@ fn upgraded(records: Bytes, check_crcs: bool) -> Bytes {
     }
 }
 
-fn sort(
-    answer: FetchResponse,
+fn split_by_partition(
+    response: FetchResponse,
     by_id: bool,
     wanted: &[PartitionFetch],
     check_crcs: bool,
 ) -> Vec<Option<PartitionResult>> {
-    let mut sorted: Vec<Option<PartitionResult>> = wanted.iter().map(|_| None).collect();
-    // A session's answer names a few of many partitions.
-    let key = |want: &PartitionFetch| {
-        let topic = if by_id { Err(want.leader.topic_id) } else { Ok(want.partition.topic.to_string()) };
-        (topic, want.partition.partition)
+    let mut results: Vec<Option<PartitionResult>> = wanted.iter().map(|_| None).collect();
+    // The response of a session has only a few of many partitions.
+    let key = |partition_fetch: &PartitionFetch| {
+        let topic =
+            if by_id { Err(partition_fetch.leader.topic_id) } else { Ok(partition_fetch.partition.topic.to_string()) };
+        (topic, partition_fetch.partition.partition)
     };
-    let places: HashMap<(Result<String, uuid::Uuid>, i32), usize> =
-        wanted.iter().enumerate().map(|(at, want)| (key(want), at)).collect();
-    for topic in answer.responses {
-        let of = if by_id { Err(topic.topic_id) } else { Ok(topic.topic.to_string()) };
+    let indices: HashMap<(Result<String, uuid::Uuid>, i32), usize> =
+        wanted.iter().enumerate().map(|(at, partition_fetch)| (key(partition_fetch), at)).collect();
+    for topic in response.responses {
+        let topic_key = if by_id { Err(topic.topic_id) } else { Ok(topic.topic.to_string()) };
         for part in topic.partitions {
-            let Some(place) = places.get(&(of.clone(), part.partition_index)) else { continue };
+            let Some(index) = indices.get(&(topic_key.clone(), part.partition_index)) else { continue };
             let code = error_code(part.error_code);
-            sorted[*place] = Some(if !code.is_none() {
+            results[*index] = Some(if !code.is_none() {
                 PartitionResult::Error(code)
             } else if part.preferred_read_replica.0 >= 0 {
-                PartitionResult::Elsewhere(part.preferred_read_replica.0)
+                PartitionResult::PreferredReplica(part.preferred_read_replica.0)
             } else {
                 let aborted = part.aborted_transactions.unwrap_or_default();
                 PartitionResult::Data(Fetched {
@@ -189,12 +195,12 @@ fn sort(
             });
         }
     }
-    sorted
+    results
 }
 
-/// Whether an error of a partition goes away by asking its (perhaps new) leader again. Of corrupt records the same ones would
-/// come again.
-pub(crate) fn is_passing(code: ErrorCode) -> bool {
+/// Whether a fetch from the partition's leader, which may have changed, can succeed after this error. Corrupt records
+/// would be returned again.
+pub(crate) fn is_retriable(code: ErrorCode) -> bool {
     code.is_retriable() && code != ErrorCode::CorruptMessage
         || matches!(
             code,
@@ -207,11 +213,11 @@ pub(crate) fn is_passing(code: ErrorCode) -> bool {
         )
 }
 
-/// The typed error for an offset that is not there, with what is there, if it can be learned.
+/// The error for an offset that is out of range, with the valid range if that can be listed.
 pub(crate) async fn out_of_range(client: &Client, partition: &TopicPartition, offset: i64) -> FetchError {
-    let asked = [(partition.clone(), OffsetSpec::Earliest), (partition.clone(), OffsetSpec::Latest)];
+    let queries = [(partition.clone(), OffsetSpec::Earliest), (partition.clone(), OffsetSpec::Latest)];
     let listed: Result<Vec<ListedOffset>, ListOffsetsError> =
-        client.list_offsets(&asked, Isolation::ReadUncommitted).await;
+        client.list_offsets(&queries, Isolation::ReadUncommitted).await;
     let at = |n: usize| listed.as_ref().ok().and_then(|l| l.get(n)).and_then(|l| l.offset).unwrap_or(-1);
     FetchError::OffsetOutOfRange {
         partition: partition.clone(),
@@ -221,8 +227,8 @@ pub(crate) async fn out_of_range(client: &Client, partition: &TopicPartition, of
     }
 }
 
-/// One fetch of one partition, retried while its errors pass.
-pub(crate) async fn once(
+/// Fetches one partition once, with retries after retriable errors.
+pub(crate) async fn fetch_with_retries(
     client: &Client,
     partition: &TopicPartition,
     offset: i64,
@@ -237,9 +243,9 @@ pub(crate) async fn once(
                 Ok(PartitionResult::Error(ErrorCode::OffsetOutOfRange)) => {
                     return Err(out_of_range(client, partition, offset).await);
                 }
-                Ok(PartitionResult::Error(code)) if is_passing(code) => code.to_string(),
-                // Only who says where he is is sent elsewhere.
-                Ok(PartitionResult::Elsewhere(node)) => format!("sent to node {node}"),
+                Ok(PartitionResult::Error(code)) if is_retriable(code) => code.to_string(),
+                // A broker names a replica only if the request has a rack.
+                Ok(PartitionResult::PreferredReplica(node)) => format!("sent to node {node}"),
                 Ok(PartitionResult::Error(code)) => {
                     return Err(FetchError::Refused { partition: partition.clone(), code });
                 }
@@ -271,9 +277,9 @@ async fn attempt(
     let address = leader.address.clone();
     let connection = client.pool().lease(&address).await?;
     let wanted = [PartitionFetch { partition: partition.clone(), offset, leader_epoch: -1, leader }];
-    let answer = ask(&connection, client.config(), &wanted, isolation).await?;
-    client.pool().give_back(&address, connection);
-    answer
+    let response = fetch_without_session(&connection, client.config(), &wanted, isolation).await?;
+    client.pool().release(&address, connection);
+    response
         .into_iter()
         .next()
         .flatten()
@@ -281,14 +287,14 @@ async fn attempt(
 }
 
 impl Client {
-    /// One fetch of one partition: at most `max.partition.fetch.bytes`, waiting up to `fetch.max.wait.ms` for something to
-    /// come. Under `read_committed` nothing is filtered: use [`crate::consume::visible_runs`], or a reader.
+    /// Fetches at most `max.partition.fetch.bytes` of one partition, and waits up to `fetch.max.wait.ms` for records.
+    /// Nothing is filtered, even under `read_committed`: use [`crate::consume::visible_runs`], or a reader.
     pub async fn fetch(
         &self,
         partition: &TopicPartition,
         offset: i64,
         isolation: Isolation,
     ) -> Result<Fetched, FetchError> {
-        once(self, partition, offset, isolation).await
+        fetch_with_retries(self, partition, offset, isolation).await
     }
 }

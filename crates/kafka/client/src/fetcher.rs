@@ -22,28 +22,28 @@ use crate::session::{FetchSession, SessionRequest};
 use crate::transport::Address;
 use crate::wire::{BrokerConnection, CallError};
 
-/// What the fetcher remembers of one partition between two requests.
+/// The fetcher's state of one partition between two requests.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Route {
-    /// The replica that the leader named, and until when it is read from (KIP-392).
+    /// The preferred read replica, and until when it is used (KIP-392).
     replica: Option<(i32, Instant)>,
-    /// When records came last, by the fetcher's count. A broker fills its response in the order of the request, so the
-    /// partition that waited longest is named first.
+    /// The fetcher's counter when this partition last returned records. A broker fills its response in the order of the
+    /// request, so the partition that has waited longest comes first.
     served: u64,
 }
 
-/// What a partition's part of a response means.
+/// What the owner is to do after one partition of a response.
 #[derive(Debug)]
 pub(crate) enum Outcome {
-    /// Records, or the news that there are none.
+    /// Records, possibly none.
     Data(Fetched),
     /// The next request goes to another broker.
     Moved,
-    /// Another request may succeed after a pause; the text is the reason.
-    Later(String),
+    /// A retry may succeed after a backoff; the text is the reason.
+    Retry(String),
     /// The log does not have the offset.
     OutOfRange,
-    /// An error that no repetition mends.
+    /// An error that is not retriable.
     Refused(ErrorCode),
 }
 
@@ -55,7 +55,7 @@ pub(crate) struct Entry {
     served: u64,
 }
 
-/// The requests that are being put together.
+/// The requests that are being built.
 #[derive(Default)]
 pub(crate) struct Plan {
     requests: HashMap<i32, (Address, Vec<Entry>)>,
@@ -63,22 +63,22 @@ pub(crate) struct Plan {
     pub(crate) leaderless: BTreeSet<Arc<str>>,
 }
 
-/// A partition's part of a response: nothing where the broker left it out, as it does with what is unchanged in a session and
-/// with everything while it throttles the client.
+/// One partition of a response; `None` if the broker left it out, as it does with the unchanged partitions of a session
+/// and with all while it throttles the client.
 pub(crate) type Part = Result<Option<PartitionResult>, String>;
 
-/// A response on its way back.
+/// A response with its request's partitions and its connection.
 pub(crate) struct Response {
     node: i32,
     entries: Vec<Entry>,
     connection: Option<(Address, Arc<BrokerConnection>)>,
-    answer: Result<SessionResponse, CallError>,
+    result: Result<SessionResponse, CallError>,
 }
 
-/// A response sorted by partition.
+/// A response split by partition.
 pub(crate) struct PartitionResults {
     pub(crate) parts: Vec<(Entry, Part)>,
-    /// How long the broker will not take another request.
+    /// The throttle time.
     pub(crate) throttled: Duration,
 }
 
@@ -89,23 +89,23 @@ struct Node {
     connection: Option<(Address, Arc<BrokerConnection>)>,
 }
 
-/// The connections, sessions and turns of one owner.
+/// The connections and fetch sessions of one consumer or read loop.
 pub(crate) struct Fetcher {
     client: Client,
     isolation: Isolation,
     /// Whether to use fetch sessions (KIP-227), which benefit long-running reads.
-    sessions: bool,
+    uses_sessions: bool,
     nodes: HashMap<i32, Node>,
     served: u64,
 }
 
 impl Fetcher {
-    pub(crate) fn new(client: &Client, isolation: Isolation, sessions: bool) -> Self {
-        Fetcher { client: client.clone(), isolation, sessions, nodes: HashMap::new(), served: 0 }
+    pub(crate) fn new(client: &Client, isolation: Isolation, uses_sessions: bool) -> Self {
+        Fetcher { client: client.clone(), isolation, uses_sessions, nodes: HashMap::new(), served: 0 }
     }
 
-    /// Adds a partition to the next request of its broker, unless that one is still answering the last.
-    pub(crate) fn want(
+    /// Adds a partition to the next request of its broker, unless that broker has a request in flight.
+    pub(crate) fn add_partition(
         &self,
         plan: &mut Plan,
         partition: &TopicPartition,
@@ -131,17 +131,20 @@ impl Fetcher {
         entries.push(Entry { want, number, served: route.served });
     }
 
-    /// The planned requests, to be awaited side by side; each response goes to [`Fetcher::settle`].
+    /// Returns the planned requests, to be awaited concurrently. Each response goes to [`Fetcher::handle_response`].
     pub(crate) fn send(&mut self, plan: Plan) -> Vec<BoxFuture<'static, Response>> {
         let mut requests: Vec<BoxFuture<'static, Response>> = Vec::with_capacity(plan.requests.len());
         for (node, (address, mut entries)) in plan.requests {
             entries.sort_by_key(|entry| entry.served);
             let wanted: Vec<PartitionFetch> = entries.iter().map(|entry| entry.want.clone()).collect();
-            let at = self.nodes.entry(node).or_default();
-            at.in_flight = true;
-            let turn =
-                if self.sessions { at.session.next(&wanted) } else { SessionRequest::without_session(wanted.len()) };
-            let kept = at.connection.take().filter(|(of, _)| *of == address);
+            let state = self.nodes.entry(node).or_default();
+            state.in_flight = true;
+            let request = if self.uses_sessions {
+                state.session.next(&wanted)
+            } else {
+                SessionRequest::without_session(wanted.len())
+            };
+            let kept = state.connection.take().filter(|(of, _)| *of == address);
             let (client, isolation) = (self.client.clone(), self.isolation);
             requests.push(Box::pin(async move {
                 let (pool, config) = (client.pool(), client.config());
@@ -149,61 +152,62 @@ impl Fetcher {
                     Some((_, connection)) if pool.usable(&connection) => Ok(connection),
                     _ => pool.lease(&address).await,
                 };
-                let asked = match &connected {
+                let fetched = match &connected {
                     Ok(connection) => {
-                        fetch::ask_in_session(connection, config, &wanted, isolation, &turn, &config.client_rack).await
+                        fetch::fetch_in_session(connection, config, &wanted, isolation, &request, &config.client_rack)
+                            .await
                     }
                     Err(error) => Err(error.clone()),
                 };
-                let connection = connected.ok().filter(|_| asked.is_ok()).map(|connection| (address, connection));
-                Response { node, entries, connection, answer: asked }
+                let connection = connected.ok().filter(|_| fetched.is_ok()).map(|connection| (address, connection));
+                Response { node, entries, connection, result: fetched }
             }));
         }
         requests
     }
 
-    /// Takes a response apart. What a partition's part means is told by [`Fetcher::handle_partition`].
-    pub(crate) fn settle(&mut self, response: Response) -> PartitionResults {
-        let Response { node, entries, connection, answer } = response;
-        let at = self.nodes.entry(node).or_default();
-        at.in_flight = false;
-        at.connection = connection;
+    /// Updates the session and splits the response. Each partition then goes to [`Fetcher::handle_partition`].
+    pub(crate) fn handle_response(&mut self, response: Response) -> PartitionResults {
+        let Response { node, entries, connection, result } = response;
+        let state = self.nodes.entry(node).or_default();
+        state.in_flight = false;
+        state.connection = connection;
         let all = |entries: Vec<Entry>, part: fn(&str) -> Part, text: &str| PartitionResults {
             parts: entries.into_iter().map(|entry| (entry, part(text))).collect(),
             throttled: Duration::ZERO,
         };
-        match answer {
+        match result {
             Ok(SessionResponse { code: ErrorCode::None, session_id, parts, throttled }) => {
-                at.session.accepted(session_id);
+                state.session.accepted(session_id);
                 PartitionResults { parts: entries.into_iter().zip(parts.into_iter().map(Ok)).collect(), throttled }
             }
             Ok(SessionResponse { code, .. }) => {
                 tracing::debug!("node {node} refuses a fetch: {code}");
                 match code {
-                    ErrorCode::FetchSessionIdNotFound => at.session.unknown(),
-                    _ => at.session.broken(),
+                    ErrorCode::FetchSessionIdNotFound => state.session.reset(),
+                    _ => state.session.restart(),
                 }
-                let of_session = matches!(
+                let is_session_error = matches!(
                     code,
                     ErrorCode::FetchSessionIdNotFound
                         | ErrorCode::InvalidFetchSessionEpoch
                         | ErrorCode::FetchSessionTopicIdError
                 );
-                // An error of the session says nothing of the partitions: the next request begins another.
-                if of_session && self.sessions {
+                // A session error does not concern the partitions. The next request opens a new session.
+                if is_session_error && self.uses_sessions {
                     return all(entries, |_| Ok(None), "");
                 }
                 all(entries, |text| Err(text.to_owned()), &code.to_string())
             }
             Err(error) => {
                 tracing::debug!("a fetch from node {node} failed: {error}");
-                at.session.broken();
+                state.session.restart();
                 all(entries, |text| Err(text.to_owned()), &error.to_string())
             }
         }
     }
 
-    /// What came of a partition that was asked for.
+    /// Interprets one partition of a response, and updates its route.
     pub(crate) fn handle_partition(
         &mut self,
         want: &PartitionFetch,
@@ -221,30 +225,30 @@ impl Fetcher {
                 }
                 Outcome::Data(fetched)
             }
-            Ok(PartitionResult::Elsewhere(replica)) => {
-                // The leader goes on being read until the metadata know the replica's broker.
+            Ok(PartitionResult::PreferredReplica(replica)) => {
+                // The leader is read until the metadata has the replica's broker.
                 if metadata.broker(replica).is_none() {
                     metadata.invalidate(topic);
                 }
                 route.replica = Some((replica, now + metadata::max_age(self.client.config())));
                 Outcome::Moved
             }
-            // A follower may be behind or ahead of the leader, which has the last word.
+            // A follower may be behind or ahead of the leader, so ask the leader before resetting.
             Ok(PartitionResult::Error(ErrorCode::OffsetOutOfRange)) if route.replica.take().is_some() => Outcome::Moved,
             Ok(PartitionResult::Error(ErrorCode::OffsetOutOfRange)) => Outcome::OutOfRange,
-            Ok(PartitionResult::Error(code)) if fetch::is_passing(code) => {
+            Ok(PartitionResult::Error(code)) if fetch::is_retriable(code) => {
                 if code == ErrorCode::UnknownServerError {
                     tracing::warn!("Unknown server error while fetching offset {} for {}", want.offset, want.partition);
                 }
                 metadata.invalidate(topic);
                 route.replica = None;
-                Outcome::Later(code.to_string())
+                Outcome::Retry(code.to_string())
             }
             Ok(PartitionResult::Error(code)) => Outcome::Refused(code),
             Err(reason) => {
                 metadata.invalidate(topic);
                 route.replica = None;
-                Outcome::Later(reason)
+                Outcome::Retry(reason)
             }
         }
     }
@@ -253,12 +257,12 @@ impl Fetcher {
 impl Drop for Fetcher {
     fn drop(&mut self) {
         for (address, connection) in self.nodes.drain().filter_map(|(_, node)| node.connection) {
-            self.client.pool().give_back(&address, connection);
+            self.client.pool().release(&address, connection);
         }
     }
 }
 
-/// The error for a code that no repetition mends.
+/// The error for a code that is not retriable.
 pub(crate) fn refused(partition: &TopicPartition, offset: i64, code: ErrorCode) -> FetchError {
     let partition = partition.clone();
     match code {
@@ -267,16 +271,16 @@ pub(crate) fn refused(partition: &TopicPartition, offset: i64, code: ErrorCode) 
     }
 }
 
-/// Asks who leads topics whose leaders are not known, not too often.
+/// Refreshes the metadata of topics without a known leader, with a backoff.
 pub(crate) struct Refresh {
     client: Client,
     backoff: Backoff,
-    under_way: bool,
+    in_flight: bool,
     failures: u32,
     not_before: Option<Instant>,
 }
 
-/// What the cluster said of topics without a known leader.
+/// The metadata of topics that had no known leader.
 pub(crate) struct RefreshResult {
     pub(crate) view: Result<ClusterView, CallError>,
 }
@@ -284,24 +288,25 @@ pub(crate) struct RefreshResult {
 impl Refresh {
     pub(crate) fn new(client: &Client) -> Self {
         let backoff = client.metadata().backoff();
-        Refresh { client: client.clone(), backoff, under_way: false, failures: 0, not_before: None }
+        Refresh { client: client.clone(), backoff, in_flight: false, failures: 0, not_before: None }
     }
 
-    /// The request to be awaited; `None` while another is under way or it is too early, which `wake_at` then tells.
+    /// Returns the request to await; `None` while another is in flight, or during the backoff, whose end then limits
+    /// `wake_at`.
     pub(crate) fn start(
         &mut self,
         topics: Vec<String>,
         now: Instant,
         wake_at: &mut Instant,
     ) -> Option<BoxFuture<'static, RefreshResult>> {
-        if self.under_way || topics.is_empty() {
+        if self.in_flight || topics.is_empty() {
             return None;
         }
         if let Some(not_before) = self.not_before.filter(|at| *at > now) {
             *wake_at = not_before.min(*wake_at);
             return None;
         }
-        self.under_way = true;
+        self.in_flight = true;
         let client = self.client.clone();
         Some(Box::pin(async move {
             let view = client.metadata().ask(client.pool(), Some(&topics), false).await;
@@ -313,12 +318,12 @@ impl Refresh {
     }
 
     pub(crate) fn done(&mut self, refreshed: &RefreshResult, now: Instant) {
-        let learned = refreshed.view.as_ref().is_ok_and(|view| {
+        let has_leaders = refreshed.view.as_ref().is_ok_and(|view| {
             let mut topics = view.topics.values();
             topics.all(|topic| topic.as_ref().is_ok_and(|topic| topic.partitions.iter().all(|p| p.leader >= 0)))
         });
-        self.under_way = false;
-        self.failures = if learned { 0 } else { self.failures.saturating_add(1) };
+        self.in_flight = false;
+        self.failures = if has_leaders { 0 } else { self.failures.saturating_add(1) };
         self.not_before = Some(now + self.backoff.jittered(self.failures.max(1)));
     }
 }

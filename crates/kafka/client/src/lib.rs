@@ -3,7 +3,7 @@
 //! The engine's Kafka source and sink and the shell tools share it. Record batches reach Arrow as the bytes read from
 //! the socket; only the group consumer decodes them into records.
 //!
-//! What it does not know: Arrow, Spark, the broker's insides. All I/O goes through [`transport::Transport`]: TCP in
+//! It knows nothing of Arrow, Spark or the broker's code. All I/O goes through [`transport::Transport`]: TCP in
 //! production, scripted brokers in tests.
 #![warn(missing_docs)]
 

@@ -1,5 +1,4 @@
-//! A connection's login by SASL, and the next one over the same connection before the broker takes the first for expired
-//! (KIP-368).
+//! SASL authentication of a connection, and re-authentication before its session expires (KIP-368).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,44 +19,45 @@ use crate::sasl::Sasl;
 use crate::transport::{Connection, PendingResponse, RequestFrame};
 use crate::wire::{BrokerConnection, CallError, error_code};
 
-/// The part of a session after which the client logs in again: between these two, so that many clients do not at once.
-const RENEWED_AFTER: (f64, f64) = (0.85, 0.95);
+/// The range of the share of a session's lifetime after which the client re-authenticates. It is random, so that
+/// clients do not all do so at once.
+const REAUTHENTICATION_WINDOW: (f64, f64) = (0.85, 0.95);
 
-/// Who the broker takes this client for.
+/// The SASL session of a connection.
 pub(crate) struct Login {
     sasl: Arc<Sasl>,
-    renewed_at: Mutex<Option<Instant>>,
-    /// Requests are sent side by side, but none between the messages of a login.
-    turn: RwLock<()>,
+    reauthenticate_at: Mutex<Option<Instant>>,
+    /// Shared by requests, and exclusive during a re-authentication.
+    sending: RwLock<()>,
 }
 
 impl Login {
     /// Logs in over a fresh connection.
     pub(crate) async fn new(broker: &BrokerConnection, sasl: Arc<Sasl>) -> Result<Login, CallError> {
         let session = authenticate(broker, &sasl).await?;
-        Ok(Login { sasl, renewed_at: Mutex::new(renewal(session)), turn: RwLock::new(()) })
+        Ok(Login { sasl, reauthenticate_at: Mutex::new(reauthentication_time(session)), sending: RwLock::new(()) })
     }
 
-    /// Sends a request, after another login if it is time.
+    /// Sends a request, after re-authenticating if that is due.
     pub(crate) async fn send(
         &self,
         broker: &BrokerConnection,
         frame: RequestFrame,
     ) -> Result<PendingResponse, CallError> {
         if self.is_due() {
-            let _alone = self.turn.write().await;
-            // Another request may have been first.
+            let _exclusive = self.sending.write().await;
+            // Another request may have re-authenticated meanwhile.
             if self.is_due() {
                 let session = authenticate(broker, &self.sasl).await.inspect_err(|_| broker.close())?;
-                *self.renewed_at.lock() = renewal(session);
+                *self.reauthenticate_at.lock() = reauthentication_time(session);
             }
         }
-        let _beside_others = self.turn.read().await;
-        broker.hand_over(frame).await
+        let _shared = self.sending.read().await;
+        broker.send_now(frame).await
     }
 
     fn is_due(&self) -> bool {
-        self.renewed_at.lock().is_some_and(|at| at <= Instant::now())
+        self.reauthenticate_at.lock().is_some_and(|at| at <= Instant::now())
     }
 }
 
@@ -75,22 +75,22 @@ impl NodeLogin {
         Sasl::new(mechanism, Ok(module), &mut property).map(NodeLogin)
     }
 
-    /// Logs in over a fresh connection. If the session expires, returns the time until which it can be used.
+    /// Logs in over a new connection. If the session expires, returns the time until which it can be used.
     pub async fn log_in(&self, connection: Arc<dyn Connection>, timeout: Duration) -> Result<Option<Instant>, String> {
         let session = async {
             authenticate(&BrokerConnection::negotiate(connection, "node", timeout, None).await?, &self.0).await
         };
-        session.await.map(renewal).map_err(|error| error.to_string())
+        session.await.map(reauthentication_time).map_err(|error| error.to_string())
     }
 }
 
-fn renewal(session: Option<Duration>) -> Option<Instant> {
-    let (least, most) = RENEWED_AFTER;
-    let part = least + (most - least) * f64::from(random_u32()) / f64::from(u32::MAX);
-    session.map(|session| Instant::now() + session.mul_f64(part))
+fn reauthentication_time(session: Option<Duration>) -> Option<Instant> {
+    let (min, max) = REAUTHENTICATION_WINDOW;
+    let share = min + (max - min) * f64::from(random_u32()) / f64::from(u32::MAX);
+    session.map(|session| Instant::now() + session.mul_f64(share))
 }
 
-/// One exchange of messages; how long the broker then believes this client, if not for good.
+/// Runs a SASL exchange. Returns the session's lifetime, if it is limited.
 async fn authenticate(broker: &BrokerConnection, sasl: &Sasl) -> Result<Option<Duration>, CallError> {
     let (mut message, mut exchange) = sasl.begin().await.map_err(|failure| match failure {
         TokenError::Fatal(reason) => CallError::Authentication(AuthenticationError::Sasl(reason)),
@@ -118,20 +118,20 @@ async fn authenticate(broker: &BrokerConnection, sasl: &Sasl) -> Result<Option<D
     }
     loop {
         let request = SaslAuthenticateRequest::default().with_auth_bytes(Bytes::from(message));
-        let answer = broker.call_before_login(&request).await?;
-        match error_code(answer.error_code) {
+        let response = broker.call_before_login(&request).await?;
+        match error_code(response.error_code) {
             ErrorCode::None => {}
             code if code.is_retriable() => return Err(CallError::Protocol(format!("SaslAuthenticate: {code}"))),
             code => {
-                sasl.refused().await;
-                let reason = answer.error_message.map_or_else(|| code.to_string(), |message| message.to_string());
+                sasl.forget_token().await;
+                let reason = response.error_message.map_or_else(|| code.to_string(), |message| message.to_string());
                 return Err(AuthenticationError::Sasl(reason).into());
             }
         }
-        match exchange.answer(&answer.auth_bytes).map_err(AuthenticationError::Sasl)? {
+        match exchange.respond(&response.auth_bytes).map_err(AuthenticationError::Sasl)? {
             Some(next) => message = next,
             None => {
-                let session = u64::try_from(answer.session_lifetime_ms).ok().filter(|ms| *ms > 0);
+                let session = u64::try_from(response.session_lifetime_ms).ok().filter(|ms| *ms > 0);
                 return Ok(session.map(Duration::from_millis));
             }
         }

@@ -27,7 +27,7 @@ pub(crate) struct Leader {
     pub(crate) node: i32,
     pub(crate) address: Address,
     pub(crate) topic_id: uuid::Uuid,
-    /// Which leader it is, -1 if the broker did not say.
+    /// The leader epoch, -1 if unknown.
     pub(crate) epoch: i32,
 }
 
@@ -40,12 +40,12 @@ struct Cache {
     topics: HashMap<Arc<str>, (Arc<TopicInfo>, Instant)>,
 }
 
-/// How long what is known is believed.
+/// How long cached metadata is used.
 pub(crate) fn max_age(config: &ClientConfig) -> Duration {
     Duration::from_millis(config.metadata_max_age_ms.max(METADATA_AGE_MS_MIN).unsigned_abs())
 }
 
-/// The cache and how it is filled.
+/// The cache, and the requests that fill it.
 pub(crate) struct Metadata {
     bootstrap: Vec<Address>,
     max_age: Duration,
@@ -63,7 +63,7 @@ impl Metadata {
         }
     }
 
-    /// The wait before attempt number `failures`, for all that retries.
+    /// The backoff of all retried requests.
     pub(crate) fn backoff(&self) -> Backoff {
         self.backoff
     }
@@ -72,8 +72,8 @@ impl Metadata {
     pub(crate) fn addresses(&self) -> Vec<Address> {
         let mut addresses: Vec<Address> = self.cache.lock().brokers.values().map(|b| b.address.clone()).collect();
         if addresses.len() > 1 {
-            let turn = random_u32() as usize % addresses.len();
-            addresses.rotate_left(turn);
+            let first = random_u32() as usize % addresses.len();
+            addresses.rotate_left(first);
         }
         for address in &self.bootstrap {
             if !addresses.contains(address) {
@@ -85,21 +85,21 @@ impl Metadata {
 
     /// Fetches the metadata of `topics`. The response to the request that creates a topic still reports it as unknown, so
     /// that request is repeated once without a backoff.
-    pub(crate) async fn ask(
+    pub(crate) async fn fetch(
         &self,
         pool: &Pool,
         topics: Option<&[String]>,
         auto_create: bool,
     ) -> Result<ClusterView, CallError> {
-        let view = self.ask_once(pool, topics, auto_create).await?;
+        let view = self.fetch_once(pool, topics, auto_create).await?;
         if auto_create && view.topics.values().any(|topic| matches!(topic, Err(ErrorCode::UnknownTopicOrPartition))) {
-            return self.ask_once(pool, topics, auto_create).await;
+            return self.fetch_once(pool, topics, auto_create).await;
         }
         Ok(view)
     }
 
-    /// One round of asking for `topics` (`None` for all of them): the first broker that answers is believed.
-    async fn ask_once(
+    /// Requests the metadata of `topics` (`None` for all) from one broker after the other, until one responds.
+    async fn fetch_once(
         &self,
         pool: &Pool,
         topics: Option<&[String]>,
@@ -112,7 +112,7 @@ impl Metadata {
             names.iter().map(topic).collect()
         });
         let request = MetadataRequest::default().with_topics(named).with_allow_auto_topic_creation(auto_create);
-        let mut last = CallError::Protocol("no address to ask".to_owned());
+        let mut last_error = CallError::Protocol("no address to ask".to_owned());
         let mut addresses = self.addresses();
         // A query would take a partition that appears and disappears again for lost data.
         let most_recent = self.cache.lock().most_recent.clone().filter(|(_, at)| at.elapsed() < METADATA_LAG_MAX);
@@ -120,10 +120,10 @@ impl Metadata {
             addresses.sort_by_key(|address| *address != first);
         }
         for address in addresses {
-            let answer = match broker(pool, &address).await {
+            let response = match broker(pool, &address).await {
                 Ok(connection) => {
-                    let answer = connection.call(&request).await;
-                    answer.inspect_err(|error| {
+                    let response = connection.call(&request).await;
+                    response.inspect_err(|error| {
                         if matches!(error, CallError::Transport { .. }) {
                             pool.warn_disconnected(&address, error);
                         }
@@ -131,50 +131,50 @@ impl Metadata {
                 }
                 Err(error) => Err(error),
             };
-            match answer {
+            match response {
                 // A broker that has just started knows neither brokers nor topics.
-                Ok(answer) if answer.brokers.is_empty() => {
-                    last = CallError::Protocol(format!("{address} does not know the cluster yet"));
+                Ok(response) if response.brokers.is_empty() => {
+                    last_error = CallError::Protocol(format!("{address} does not know the cluster yet"));
                 }
-                Ok(answer) => {
-                    let view = self.learn(&address, answer);
+                Ok(response) => {
+                    let view = self.update(&address, response);
                     pool.learn(view.brokers.values());
                     return Ok(view);
                 }
-                // The others have the same users.
+                // The other brokers have the same credentials.
                 Err(error @ CallError::Authentication(_)) => return Err(error),
-                // The one error that names its remedy is not lost behind others.
-                Err(error) if !matches!(last, CallError::Controller(_)) => last = error,
+                // Keep the error about a controller listener, because it names the remedy.
+                Err(error) if !matches!(last_error, CallError::Controller(_)) => last_error = error,
                 Err(_) => {}
             }
         }
-        Err(last)
+        Err(last_error)
     }
 
-    /// Warns of topics that cannot be had now: who waits for one that is misspelled waits for ever.
+    /// Warns of topics with errors: a client would otherwise wait silently for a misspelled topic.
     pub(crate) fn warn_of_missing(pool: &Pool, view: &ClusterView) {
-        let wrong =
+        let error =
             |(name, topic): (&Arc<str>, &Result<_, ErrorCode>)| Some(format!("{name}={}", topic.as_ref().err()?));
-        let mut wrong: Vec<String> = view.topics.iter().filter_map(wrong).collect();
-        if !wrong.is_empty() {
-            wrong.sort();
-            let wrong = wrong.join(", ");
+        let mut errors: Vec<String> = view.topics.iter().filter_map(error).collect();
+        if !errors.is_empty() {
+            errors.sort();
+            let errors = errors.join(", ");
             pool.warn(format_args!("The metadata response from the cluster reported a recoverable issue: {{{wrong}}}"));
         }
     }
 
     /// Returns the controller's address; `None` if there is no controller or no broker is reachable.
     pub(crate) async fn controller(&self, pool: &Pool) -> Option<Address> {
-        let mut view = self.ask(pool, Some(&[]), false).await.ok()?;
+        let mut view = self.fetch(pool, Some(&[]), false).await.ok()?;
         view.brokers.remove(&view.controller).map(|broker| broker.address)
     }
 
-    fn learn(&self, from: &Address, answer: MetadataResponse) -> ClusterView {
+    fn update(&self, from: &Address, response: MetadataResponse) -> ClusterView {
         let view = ClusterView {
-            cluster_id: answer.cluster_id.map(|id| id.to_string()),
-            controller: answer.controller_id.0,
-            brokers: answer.brokers.into_iter().map(broker_info).map(|broker| (broker.id, broker)).collect(),
-            topics: answer.topics.into_iter().filter_map(topic_info).collect(),
+            cluster_id: response.cluster_id.map(|id| id.to_string()),
+            controller: response.controller_id.0,
+            brokers: response.brokers.into_iter().map(broker_info).map(|broker| (broker.id, broker)).collect(),
+            topics: response.topics.into_iter().filter_map(topic_info).collect(),
         };
         let mut cache = self.cache.lock();
         let now = Instant::now();
@@ -205,25 +205,25 @@ impl Metadata {
         Some((cache.cluster_id.clone()?, cache.brokers.values().cloned().collect()))
     }
 
-    /// A topic if it is known and young enough.
+    /// A cached topic, unless it has expired.
     pub(crate) fn cached(&self, name: &str) -> Option<Arc<TopicInfo>> {
         let cache = self.cache.lock();
         cache.topics.get(name).filter(|(_, at)| at.elapsed() < self.max_age).map(|(topic, _)| topic.clone())
     }
 
-    /// Where a broker is, by its node id.
+    /// A cached broker, by its node id.
     pub(crate) fn broker(&self, node: i32) -> Option<BrokerInfo> {
         self.cache.lock().brokers.get(&node).cloned()
     }
 
-    /// An answer has shown that what is known of the topic is wrong.
+    /// Drops a topic after a response has shown that its metadata is stale.
     pub(crate) fn invalidate(&self, topic: &str) {
         let mut cache = self.cache.lock();
         cache.topics.remove(topic);
         cache.most_recent = None;
     }
 
-    /// Asks for topics until each is known, surely absent, or the deadline has passed.
+    /// Fetches topics until each is known or certainly absent, or the deadline has passed.
     pub(crate) async fn topics(
         &self,
         pool: &Pool,
@@ -234,17 +234,17 @@ impl Metadata {
         let mut attempts = 0;
         loop {
             attempts += 1;
-            let trouble = match self.ask(pool, Some(names), auto_create).await {
-                Ok(view) => match settle(&view, names, attempts >= UNKNOWN_TOPIC_ATTEMPTS_MAX && !auto_create)? {
+            let reason = match self.fetch(pool, Some(names), auto_create).await {
+                Ok(view) => match find_topics(&view, names, attempts >= UNKNOWN_TOPIC_ATTEMPTS_MAX && !auto_create)? {
                     Ok(topics) => return Ok(topics),
-                    Err(trouble) => trouble,
+                    Err(reason) => reason,
                 },
                 Err(error) if error.is_final() => return Err(error.into()),
                 Err(error) => error.to_string(),
             };
             let wait = self.backoff.jittered(attempts);
             if Instant::now() + wait >= deadline {
-                return Err(MetadataError::TimedOut { last: trouble });
+                return Err(MetadataError::TimedOut { last: reason });
             }
             tokio::time::sleep(wait).await;
         }
@@ -260,7 +260,7 @@ impl Metadata {
     }
 }
 
-/// A connection to a broker: one to a controller is an error that says so.
+/// Connects to a broker. A controller listener is an error.
 pub(crate) async fn broker(pool: &Pool, address: &Address) -> Result<Arc<BrokerConnection>, CallError> {
     let connection = pool.shared(address, Purpose::Control).await?;
     match connection.version::<MetadataRequest>() {
@@ -269,17 +269,17 @@ pub(crate) async fn broker(pool: &Pool, address: &Address) -> Result<Arc<BrokerC
     }
 }
 
-/// All topics found, or what to wait for, or what makes waiting useless.
-fn settle(
+/// Returns all named topics, or in the inner error the reason to retry. The outer error is not retriable.
+fn find_topics(
     view: &ClusterView,
     names: &[String],
-    believe_unknown: bool,
+    is_unknown_final: bool,
 ) -> Result<Result<Vec<Arc<TopicInfo>>, String>, MetadataError> {
     let mut topics = Vec::with_capacity(names.len());
     for name in names {
         match view.topics.get(name.as_str()) {
             Some(Ok(topic)) => topics.push(topic.clone()),
-            Some(Err(ErrorCode::UnknownTopicOrPartition)) | None if believe_unknown => {
+            Some(Err(ErrorCode::UnknownTopicOrPartition)) | None if is_unknown_final => {
                 return Err(MetadataError::UnknownTopic { topic: name.clone() });
             }
             Some(Err(ErrorCode::InvalidTopicException)) => {
@@ -325,7 +325,7 @@ fn topic_info(topic: MetadataResponseTopic) -> Option<TopicResult> {
         })
         .collect();
     partitions.sort_by_key(|p| p.partition);
-    // Partitions are found by their number as index; an answer with a hole in them is not one.
+    // Partitions are indexed by their number, so a response with a gap cannot be used.
     if partitions.iter().enumerate().any(|(at, p)| usize::try_from(p.partition) != Ok(at)) {
         return Some((name, Err(ErrorCode::LeaderNotAvailable)));
     }

@@ -35,18 +35,18 @@ type OffsetQuery = (TopicPartition, OffsetSpec);
 
 pub(crate) async fn list(
     client: &Client,
-    asked: &[OffsetQuery],
+    queries: &[OffsetQuery],
     isolation: Isolation,
 ) -> Result<Vec<ListedOffset>, ListOffsetsError> {
     let deadline = client.deadline();
-    let mut found: Vec<Option<ListedOffset>> = vec![None; asked.len()];
+    let mut found: Vec<Option<ListedOffset>> = vec![None; queries.len()];
     let mut failures = 0;
     loop {
         let mut last = String::new();
         let mut by_leader: HashMap<i32, (Leader, Vec<usize>)> = HashMap::new();
-        // Kafka refuses a request that names a partition twice, so earliest and latest of one go in two rounds.
+        // Kafka refuses a request that names a partition twice, so two queries of one partition need two rounds.
         let mut named: HashSet<&TopicPartition> = HashSet::new();
-        for (at, (partition, _)) in asked.iter().enumerate().filter(|(at, _)| found[*at].is_none()) {
+        for (at, (partition, _)) in queries.iter().enumerate().filter(|(at, _)| found[*at].is_none()) {
             if !named.insert(partition) {
                 continue;
             }
@@ -58,17 +58,18 @@ pub(crate) async fn list(
                 }
             }
         }
-        let requests = by_leader.values().map(|(leader, wanted)| ask(client, leader, asked, wanted, isolation));
-        for (answer, (_, wanted)) in join_all(requests).await.into_iter().zip(by_leader.values()) {
-            match answer {
-                Ok(answer) => take(client, answer, asked, wanted, &mut found, &mut last)?,
+        let requests =
+            by_leader.values().map(|(leader, indices)| request_offsets(client, leader, queries, indices, isolation));
+        for (response, (_, indices)) in join_all(requests).await.into_iter().zip(by_leader.values()) {
+            match response {
+                Ok(response) => apply_response(client, response, queries, indices, &mut found, &mut last)?,
                 Err(CallError::Unsupported(key)) => {
                     return Err(ListOffsetsError::Protocol(CallError::Unsupported(key).to_string()));
                 }
                 Err(CallError::Authentication(error)) => return Err(MetadataError::from(error).into()),
                 Err(error) => {
                     last = error.to_string();
-                    wanted.iter().for_each(|at| client.metadata().invalidate(&asked[*at].0.topic));
+                    indices.iter().for_each(|at| client.metadata().invalidate(&queries[*at].0.topic));
                 }
             }
         }
@@ -88,22 +89,22 @@ pub(crate) async fn list(
     }
 }
 
-async fn ask(
+async fn request_offsets(
     client: &Client,
     leader: &Leader,
-    asked: &[OffsetQuery],
-    wanted: &[usize],
+    queries: &[OffsetQuery],
+    indices: &[usize],
     isolation: Isolation,
 ) -> Result<ListOffsetsResponse, CallError> {
     let mut topics: Vec<ListOffsetsTopic> = Vec::new();
-    let mut places: HashMap<&str, usize> = HashMap::new();
-    for (partition, spec) in wanted.iter().map(|at| &asked[*at]) {
+    let mut topic_indices: HashMap<&str, usize> = HashMap::new();
+    for (partition, spec) in indices.iter().map(|at| &queries[*at]) {
         let of_partition = ListOffsetsPartition::default()
             .with_partition_index(partition.partition)
             .with_current_leader_epoch(-1)
             .with_timestamp(wire_timestamp(*spec));
-        let place = *places.entry(&partition.topic).or_insert(topics.len());
-        match topics.get_mut(place) {
+        let topic_index = *topic_indices.entry(&partition.topic).or_insert(topics.len());
+        match topics.get_mut(topic_index) {
             Some(topic) => topic.partitions.push(of_partition),
             None => topics.push(
                 ListOffsetsTopic::default()
@@ -114,8 +115,8 @@ async fn ask(
     }
     let connection = client.pool().shared(&leader.address, Purpose::Control).await?;
     let version = connection.version::<ListOffsetsRequest>()?;
-    let newest_wanted = wanted.iter().any(|at| asked[*at].1 == OffsetSpec::MaxTimestamp);
-    if newest_wanted && version < MAX_TIMESTAMP_VERSION {
+    let needs_max_timestamp = indices.iter().any(|at| queries[*at].1 == OffsetSpec::MaxTimestamp);
+    if needs_max_timestamp && version < MAX_TIMESTAMP_VERSION {
         return Err(CallError::Unsupported(andiron_protocol::messages::ApiKey::ListOffsets));
     }
     let request = ListOffsetsRequest::default()
@@ -126,20 +127,20 @@ async fn ask(
     connection.call_in(version, &request).await
 }
 
-fn take(
+fn apply_response(
     client: &Client,
-    answer: ListOffsetsResponse,
-    asked: &[OffsetQuery],
-    wanted: &[usize],
+    response: ListOffsetsResponse,
+    queries: &[OffsetQuery],
+    indices: &[usize],
     found: &mut [Option<ListedOffset>],
     last: &mut String,
 ) -> Result<(), ListOffsetsError> {
-    let mut open: HashMap<(&str, i32), usize> =
-        wanted.iter().map(|at| ((&*asked[*at].0.topic, asked[*at].0.partition), *at)).collect();
-    for topic in &answer.topics {
+    let mut missing: HashMap<(&str, i32), usize> =
+        indices.iter().map(|at| ((&*queries[*at].0.topic, queries[*at].0.partition), *at)).collect();
+    for topic in &response.topics {
         for part in &topic.partitions {
-            let Some(at) = open.remove(&(topic.name.as_str(), part.partition_index)) else { continue };
-            let partition = &asked[at].0;
+            let Some(at) = missing.remove(&(topic.name.as_str(), part.partition_index)) else { continue };
+            let partition = &queries[at].0;
             match error_code(part.error_code) {
                 ErrorCode::None => {
                     found[at] = Some(ListedOffset {
@@ -156,35 +157,36 @@ fn take(
             }
         }
     }
-    if let Some(at) = open.values().min() {
-        *last = format!("{}: not in the answer", asked[*at].0);
+    if let Some(at) = missing.values().min() {
+        *last = format!("{}: not in the answer", queries[*at].0);
     }
     Ok(())
 }
 
 impl Client {
-    /// Offsets of many partitions at once, in the order asked; one request per leader.
+    /// Lists the offsets of many partitions, in the given order, with one request per leader.
     pub async fn list_offsets(
         &self,
-        asked: &[(TopicPartition, OffsetSpec)],
+        queries: &[(TopicPartition, OffsetSpec)],
         isolation: Isolation,
     ) -> Result<Vec<ListedOffset>, ListOffsetsError> {
-        list(self, asked, isolation).await
+        list(self, queries, isolation).await
     }
 
-    /// The offset of each partition for one `spec`, or else its end. The flag is set where no record is as young as the timestamp.
+    /// The offset of each partition for `spec`, or else its end. The flag is set if no record is at or after the
+    /// timestamp.
     pub async fn offsets_or_ends(
         &self,
         partitions: &[TopicPartition],
         spec: OffsetSpec,
         isolation: Isolation,
     ) -> Result<Vec<(i64, bool)>, ListOffsetsError> {
-        let asked: Vec<_> = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
-        let found = list(self, &asked, isolation).await?;
-        let later = partitions.iter().zip(&found).filter(|(_, found)| found.offset.is_none());
-        let later: Vec<_> = later.map(|(partition, _)| (partition.clone(), OffsetSpec::Latest)).collect();
+        let queries: Vec<_> = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
+        let found = list(self, &queries, isolation).await?;
+        let past_end = partitions.iter().zip(&found).filter(|(_, found)| found.offset.is_none());
+        let past_end: Vec<_> = past_end.map(|(partition, _)| (partition.clone(), OffsetSpec::Latest)).collect();
 
-        let mut ends = list(self, &later, isolation).await?.into_iter();
+        let mut ends = list(self, &past_end, isolation).await?.into_iter();
         let offsets =
             found.iter().map(|found| Some((found.offset.or_else(|| ends.next()?.offset)?, found.offset.is_none())));
         offsets

@@ -120,7 +120,7 @@ impl Pool {
     }
 
     /// Returns a leased connection to the pool. It must have no in-flight requests.
-    pub(crate) fn give_back(&self, address: &Address, connection: Arc<BrokerConnection>) {
+    pub(crate) fn release(&self, address: &Address, connection: Arc<BrokerConnection>) {
         let mut peers = self.peers.lock();
         let peer = peers.entry(address.clone()).or_default();
         if !connection.is_closed() && peer.idle.len() < IDLE_FETCH_CONNECTIONS_PER_ADDRESS_MAX {
@@ -131,7 +131,7 @@ impl Pool {
     /// Whether the connection is open and within `connections.max.idle.ms`. This avoids using one that the broker is about to
     /// close (by default after ten idle minutes).
     pub(crate) fn usable(&self, connection: &BrokerConnection) -> bool {
-        !connection.is_closed() && self.idle_max.is_none_or(|most| connection.idle() < most)
+        !connection.is_closed() && self.idle_max.is_none_or(|max| connection.idle() < max)
     }
 
     pub(crate) fn is_unresolved(&self, address: &Address) -> bool {
@@ -155,7 +155,7 @@ impl Pool {
             let resolved = self.transport.resolve(address).await;
             is_unresolved = resolved.is_none()
                 && matches!(error, CallError::Transport { error: TransportError::Connect { .. }, .. });
-            self.warn_unreached(address, resolved, error);
+            self.log_failed_connection(address, resolved, error);
         }
 
         let mut peers = self.peers.lock();
@@ -177,7 +177,7 @@ impl Pool {
 
     /// Logs a connection failure immediately, with the Java client's message, because the call itself keeps retrying for a
     /// minute.
-    fn warn_unreached(&self, address: &Address, resolved: Option<SocketAddr>, error: &CallError) {
+    fn log_failed_connection(&self, address: &Address, resolved: Option<SocketAddr>, error: &CallError) {
         let place = describe(address, resolved);
         let node = self.nodes.lock().get(address).copied().unwrap_or(-1);
         match error {

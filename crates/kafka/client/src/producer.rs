@@ -1,4 +1,4 @@
-//! The producer: records are appended straight into their partition's batch, batches travel many to a request.
+//! The producer. Records are appended straight to their partition's batch, and a request carries many batches.
 //!
 //! `send` copies key, value and headers once, into the batch's buffer, and returns a [`Delivery`] that shares the
 //! batch's outcome: nothing is allocated for a record. One task per producer sends; see `sender`.
@@ -41,9 +41,10 @@ pub struct Header<'a> {
 pub struct ProducerRecord<'a> {
     /// The topic's name.
     pub topic: &'a str,
-    /// The partition; without one the key decides (murmur2), without a key the sticky choice of KIP-794.
+    /// The partition. By default it is chosen by the key (murmur2), or without a key by the sticky partitioner
+    /// (KIP-794).
     pub partition: Option<i32>,
-    /// Ms since the epoch; without one the clock's.
+    /// Milliseconds since the epoch; by default the current time.
     pub timestamp: Option<i64>,
     /// The key, which may be null.
     pub key: Option<&'a [u8]>,
@@ -53,18 +54,18 @@ pub struct ProducerRecord<'a> {
     pub headers: &'a [Header<'a>],
 }
 
-/// Where a record came to lie.
+/// Where a record was written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordMetadata {
     /// The partition it was written to.
     pub partition: i32,
-    /// Its offset; -1 with acks=0, or when the broker recognised a repeat without knowing where the first one lies.
+    /// Its offset; -1 with acks=0, or if the broker detected a duplicate and no longer knows the original's offset.
     pub offset: i64,
     /// Its timestamp: the producer's, or the broker's if the topic says LogAppendTime.
     pub timestamp: i64,
 }
 
-/// A producer. Clone it to share it; when the last clone goes, what was sent is still delivered, and then it ends.
+/// A producer. Clone it to share it. After the last clone is dropped, it delivers what was sent and then ends.
 #[derive(Debug, Clone)]
 pub struct Producer {
     handle: Arc<Handle>,
@@ -78,7 +79,7 @@ struct Handle {
 
 impl Drop for Handle {
     fn drop(&mut self) {
-        self.shared.shut();
+        self.shared.close();
     }
 }
 
@@ -104,7 +105,7 @@ impl Producer {
     pub async fn send(&self, record: &ProducerRecord<'_>) -> Result<Delivery, SendError> {
         match self.handle.shared.append(record, now_ms(), None)? {
             Step::Done(delivery) => Ok(delivery),
-            step => self.send_slowly(record, step).await,
+            step => self.wait_and_send(record, step).await,
         }
     }
 
@@ -117,7 +118,7 @@ impl Producer {
         }
     }
 
-    async fn send_slowly(&self, record: &ProducerRecord<'_>, first: Step) -> Result<Delivery, SendError> {
+    async fn wait_and_send(&self, record: &ProducerRecord<'_>, first: Step) -> Result<Delivery, SendError> {
         let max_block_ms = self.handle.client.config().max_block_ms;
         let deadline = Instant::now() + Duration::from_millis(max_block_ms.max(0).unsigned_abs());
         let mut step = first;
@@ -125,7 +126,7 @@ impl Producer {
             let memory = match step {
                 Step::Done(delivery) => return Ok(delivery),
                 Step::Topic { partitions_known } => {
-                    self.learn_topic(record, partitions_known, deadline).await?;
+                    self.wait_for_metadata(record, partitions_known, deadline).await?;
                     None
                 }
                 Step::Memory(size) => Some(self.handle.shared.memory(size, deadline).await?),
@@ -135,7 +136,7 @@ impl Producer {
     }
 
     /// Waits until the topic, and the partition if one is named, is in the metadata.
-    async fn learn_topic(
+    async fn wait_for_metadata(
         &self,
         record: &ProducerRecord<'_>,
         partitions_known: usize,
@@ -148,7 +149,7 @@ impl Producer {
         let mut known = partitions_known;
         let mut failures = 0;
         loop {
-            // Java's producer asks for creation always; here `allow.auto.create.topics=false` may say no.
+            // Java's producer always requests auto-creation; here `allow.auto.create.topics=false` disables it.
             match client.metadata().topics(client.pool(), &names, auto_create, deadline).await {
                 Ok(topics) => {
                     for topic in &topics {
@@ -177,22 +178,22 @@ impl Producer {
         }
     }
 
-    /// Sends what is batched without lingering and waits for every record sent before the call.
-    /// The first failure since the last `flush` is the result, so that a sink needs to keep no deliveries.
+    /// Sends all batches without lingering, and waits for every record sent before the call. Returns the first failure
+    /// since the last `flush`, so that a sink need not keep its deliveries.
     pub async fn flush(&self) -> Result<(), ProduceError> {
         self.handle.shared.flush().await
     }
 
-    /// Flushes within `timeout`, then gives up what is left. Later sends fail. A transaction that is still open is aborted.
+    /// Flushes within `timeout`, then fails the remaining records. Later sends fail. An open transaction is aborted.
     pub async fn close(&self, timeout: Duration) -> Result<(), ProduceError> {
         let shared = &self.handle.shared;
-        let is_open = shared.transactions.as_ref().is_some_and(|of| of.machine.lock().is_open());
+        let is_open = shared.transactions.as_ref().is_some_and(|transactions| transactions.machine.lock().is_open());
         if is_open {
             tracing::info!("Aborting incomplete transaction due to shutdown");
-            // Whether it goes well or not, the coordinator ends the transaction when its time is over.
+            // If the abort fails, the coordinator aborts the transaction after its timeout.
             let _ = tokio::time::timeout(timeout, self.abort_transaction()).await;
         }
-        shared.shut();
+        shared.close();
         match tokio::time::timeout(timeout, shared.flush()).await {
             Ok(outcome) => outcome,
             Err(_) => {

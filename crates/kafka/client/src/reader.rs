@@ -1,7 +1,7 @@
 //! The task behind the [`PartitionReader`]s of one `read`: it fetches every partition whose reader has room.
 //!
-//! It asks again as soon as a response is handed out, so the network works while the readers' owners do. A partition whose
-//! reader is full is left out of the next request, and the time that it spends so does not count against it.
+//! It sends the next fetch as soon as a response is dispatched, so fetching overlaps with the work of the readers'
+//! owners. A partition whose reader is full is left out of the next request, and its timeout does not run meanwhile.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -24,24 +24,25 @@ use crate::error::{FetchError, MetadataError};
 use crate::fetch;
 use crate::fetcher::{Fetcher, Outcome, Plan, Refresh, RefreshResult, Response, Route, refused};
 use crate::limits::{
-    OTHER_TOPIC_ID_WHILE_READ_MAX, READ_AHEAD_BYTES_PER_PARTITION, READ_AHEAD_RUNS_PER_PARTITION,
+    OTHER_TOPIC_ID_WHILE_READ_MAX, READ_AHEAD_BYTES_PER_PartITION, READ_AHEAD_RUNS_PER_PartITION,
     UNKNOWN_TOPIC_WHILE_READ_MS_MAX,
 };
 use crate::visible::visible_runs;
 
 type Run = Result<BatchRun, FetchError>;
 
-/// One partition on its way through its range.
-struct Part {
+/// The state of one partition's range.
+struct RangeState {
     range: ReadRange,
     position: i64,
     runs: mpsc::Sender<Run>,
-    /// Fetched and not taken by the channel yet. The task never waits for one reader: its owner may be waiting for another.
+    /// Runs that the channel has no room for yet. The task never waits for one reader, whose owner may be waiting for
+    /// another.
     pending: VecDeque<Run>,
     failed: bool,
     ahead: Arc<ReadAhead>,
     route: Route,
-    /// Since when its leader could have sent records and has not.
+    /// Since when the partition has been fetched without progress.
     waiting_since: Option<Instant>,
     /// Since when the cluster has not known the topic.
     unknown_since: Option<Instant>,
@@ -49,15 +50,15 @@ struct Part {
     replaced_since: Option<Instant>,
     not_before: Option<Instant>,
     failures: u32,
-    last: String,
-    /// The error that ends it is being put together.
+    last_error: String,
+    /// Its offset is out of range, and the valid range is being listed for the error.
     is_ending: bool,
 }
 
 enum Event {
     Fetched(Response),
     Refreshed(RefreshResult),
-    /// What is in the log of a partition that was read outside of it.
+    /// The error, with the valid range, of a partition whose offset is out of range.
     OutOfRange(u64, FetchError),
 }
 
@@ -70,7 +71,7 @@ struct ReadLoop {
     backoff: Backoff,
     fetcher: Fetcher,
     refresh: Refresh,
-    parts: BTreeMap<u64, Part>,
+    parts: BTreeMap<u64, RangeState>,
     events: FuturesUnordered<BoxFuture<'static, Event>>,
 }
 
@@ -85,11 +86,11 @@ pub(crate) fn start(
     let mut readers = Vec::with_capacity(ranges.len());
     let mut parts = BTreeMap::new();
     for (number, range) in (0..).zip(ranges) {
-        let (sender, runs) = mpsc::channel(READ_AHEAD_RUNS_PER_PARTITION);
+        let (sender, runs) = mpsc::channel(READ_AHEAD_RUNS_PER_PartITION);
         let ahead = Arc::new(ReadAhead { bytes: 0.into(), taken: taken.clone() });
         let position = range.start;
         if position < range.end {
-            parts.insert(number, Part::new(range.clone(), sender, ahead.clone()));
+            parts.insert(number, RangeState::new(range.clone(), sender, ahead.clone()));
         }
         readers.push(PartitionReader { range, position, runs, ahead });
     }
@@ -111,9 +112,9 @@ pub(crate) fn start(
     readers
 }
 
-impl Part {
+impl RangeState {
     fn new(range: ReadRange, runs: mpsc::Sender<Run>, ahead: Arc<ReadAhead>) -> Self {
-        Part {
+        RangeState {
             position: range.start,
             range,
             runs,
@@ -126,20 +127,20 @@ impl Part {
             replaced_since: None,
             not_before: None,
             failures: 0,
-            last: String::new(),
+            last_error: String::new(),
             is_ending: false,
         }
     }
 
-    /// Ends the part with an error, behind what is pending.
+    /// Ends the range with an error, after the pending runs.
     fn fail(&mut self, error: FetchError) {
         self.failed = true;
         self.pending.push_back(Err(error));
-        self.hand_over();
+        self.flush_pending();
     }
 
-    /// Gives the reader's channel what it takes.
-    fn hand_over(&mut self) {
+    /// Moves pending runs into the reader's channel while it has room.
+    fn flush_pending(&mut self) {
         while let Some(run) = self.pending.pop_front() {
             if let Err(mpsc::error::TrySendError::Full(run)) = self.runs.try_send(run) {
                 self.pending.push_front(run);
@@ -153,55 +154,56 @@ impl Part {
     }
 
     fn has_room(&self) -> bool {
-        self.pending.is_empty() && self.ahead.bytes.load(Ordering::Acquire) < READ_AHEAD_BYTES_PER_PARTITION
+        self.pending.is_empty() && self.ahead.bytes.load(Ordering::Acquire) < READ_AHEAD_BYTES_PER_PartITION
     }
 
-    fn is_over(&self) -> bool {
+    fn is_finished(&self) -> bool {
         self.runs.is_closed() || self.is_read() && self.pending.is_empty()
     }
 
-    /// Whether it has waited too long. One that follows its partition for ever waits for records as long as there are none.
-    fn is_late(&self, now: Instant, stall_timeout: Duration) -> bool {
+    /// Whether it has timed out. A range without an end times out only while its fetches fail.
+    fn is_timed_out(&self, now: Instant, stall_timeout: Duration) -> bool {
         let waited = self.waiting_since.is_some_and(|since| now.saturating_duration_since(since) >= stall_timeout);
         waited && (self.range.end != i64::MAX || self.failures > 0)
     }
 
-    fn later(&mut self, reason: String, now: Instant, backoff: Backoff) {
-        self.failed_once_more(reason, now);
+    fn retry_later(&mut self, reason: String, now: Instant, backoff: Backoff) {
+        self.count_failure(reason, now);
         self.not_before = Some(now + backoff.jittered(self.failures));
     }
 
-    /// The metadata may be stale, so the part fails only if the other id stays.
+    /// The metadata may be stale, so the range fails only if the other id persists.
     fn found_other_topic(&mut self, now: Instant, backoff: Backoff) {
         let code = ErrorCode::InconsistentTopicId;
         if now.saturating_duration_since(*self.replaced_since.get_or_insert(now)) >= OTHER_TOPIC_ID_WHILE_READ_MAX {
             return self.fail(FetchError::Refused { partition: self.range.partition.clone(), code });
         }
         self.waiting_since = None;
-        self.later(code.to_string(), now, backoff);
+        self.retry_later(code.to_string(), now, backoff);
     }
 
-    /// Who follows a partition for ever may have waited for long without anything being wrong: that time does not count.
-    fn failed_once_more(&mut self, reason: String, now: Instant) {
+    /// Counts a failure. A range without an end may have been idle for long, so its timeout starts at the first
+    /// failure.
+    fn count_failure(&mut self, reason: String, now: Instant) {
         if self.failures == 0 && self.range.end == i64::MAX {
             self.waiting_since = Some(now);
         }
         self.failures = self.failures.saturating_add(1);
-        self.last = reason;
+        self.last_error = reason;
     }
 }
 
 impl ReadLoop {
     async fn run(mut self, mut taken: watch::Receiver<u64>) {
         loop {
-            // Marked before looking: what is taken in between must not be missed.
+            // Mark first, so that a run taken during this iteration is not missed.
             taken.mark_unchanged();
-            self.parts.values_mut().for_each(Part::hand_over);
-            self.parts.retain(|_, part| !part.is_over());
+            self.parts.values_mut().for_each(RangeState::flush_pending);
+            self.parts.retain(|_, part| !part.is_finished());
             if self.parts.is_empty() {
                 return self.finish().await;
             }
-            let wake_at = self.ask(Instant::now());
+            let wake_at = self.send_requests(Instant::now());
             tokio::select! {
                 Some(event) = self.events.next(), if !self.events.is_empty() => self.handle(event),
                 _ = taken.changed() => {}
@@ -210,17 +212,17 @@ impl ReadLoop {
         }
     }
 
-    /// Lets the last responses come, so that their connections can be used again.
+    /// Awaits the in-flight fetches, so that their connections can be reused.
     async fn finish(mut self) {
         while let Some(event) = self.events.next().await {
             if let Event::Fetched(response) = event {
-                drop(self.fetcher.settle(response));
+                drop(self.fetcher.handle_response(response));
             }
         }
     }
 
-    /// Sends the requests that can be sent now; when there may be others.
-    fn ask(&mut self, now: Instant) -> Instant {
+    /// Sends the requests that can be sent now. Returns when to try again.
+    fn send_requests(&mut self, now: Instant) -> Instant {
         let mut wake_at = now + Duration::from_secs(3_600);
         let mut plan = Plan::default();
         for (number, part) in &mut self.parts {
@@ -229,9 +231,9 @@ impl ReadLoop {
                 continue;
             }
             let since = *part.waiting_since.get_or_insert(now);
-            if part.is_late(now, self.stall_timeout) {
+            if part.is_timed_out(now, self.stall_timeout) {
                 let (partition, offset) = (part.range.partition.clone(), part.position);
-                let last = if part.last.is_empty() { "no records".to_owned() } else { part.last.clone() };
+                let last = if part.last_error.is_empty() { "no records".to_owned() } else { part.last_error.clone() };
                 part.fail(FetchError::TimedOut { partition, offset, last });
                 wake_at = now;
                 continue;
@@ -242,11 +244,11 @@ impl ReadLoop {
                 continue;
             }
             let wanted = (*number, part.position);
-            self.fetcher.want(&mut plan, &part.range.partition, wanted, &mut part.route, now);
+            self.fetcher.add_partition(&mut plan, &part.range.partition, wanted, &mut part.route, now);
         }
         let leaderless = plan.leaderless.iter().map(|topic| topic.to_string()).collect();
-        if let Some(asked) = self.refresh.start(leaderless, now, &mut wake_at) {
-            self.events.push(asked.map(Event::Refreshed).boxed());
+        if let Some(request) = self.refresh.start(leaderless, now, &mut wake_at) {
+            self.events.push(request.map(Event::Refreshed).boxed());
         }
         for request in self.fetcher.send(plan) {
             self.events.push(request.map(Event::Fetched).boxed());
@@ -271,19 +273,19 @@ impl ReadLoop {
     }
 
     fn fetched(&mut self, response: Response, now: Instant) {
-        let settled = self.fetcher.settle(response);
+        let results = self.fetcher.handle_response(response);
         let has_records = |part: &crate::fetcher::Part| match part {
             Ok(Some(fetch::PartitionResult::Data(fetched))) => !fetched.records.is_empty(),
             _ => false,
         };
-        let is_busy = !settled.throttled.is_zero() || settled.parts.iter().any(|(_, part)| has_records(part));
-        for (entry, got) in settled.parts {
+        let is_busy = !results.throttled.is_zero() || results.parts.iter().any(|(_, part)| has_records(part));
+        for (entry, result) in results.parts {
             let Some(part) = self.parts.get_mut(&entry.number).filter(|part| part.position == entry.want.offset) else {
                 continue;
             };
             if is_busy {
                 // The broker served other partitions or throttled the client, so restart this partition's timeout.
-                part.waiting_since = Some(now + settled.throttled);
+                part.waiting_since = Some(now + results.throttled);
             }
             let (partition, found_id) = (&entry.want.partition, entry.want.leader.topic_id);
             if !found_id.is_nil() && self.topic_ids.get(&partition.topic).is_some_and(|id| *id != found_id) {
@@ -292,25 +294,25 @@ impl ReadLoop {
                 continue;
             }
             part.replaced_since = None;
-            let got = match got {
+            let result = match result {
                 Ok(None) => continue,
-                Ok(Some(got)) => Ok(got),
+                Ok(Some(result)) => Ok(result),
                 Err(reason) => Err(reason),
             };
-            match self.fetcher.handle_partition(&entry.want, got, &mut part.route, now) {
-                Outcome::Data(fetched) => match keep(&self.client, part, fetched, self.isolation) {
-                    Ok(moved) => {
+            match self.fetcher.handle_partition(&entry.want, result, &mut part.route, now) {
+                Outcome::Data(fetched) => match queue_runs(&self.client, part, fetched, self.isolation) {
+                    Ok(has_advanced) => {
                         part.failures = 0;
                         part.not_before = None;
-                        part.last.clear();
-                        if moved {
+                        part.last_error.clear();
+                        if has_advanced {
                             part.waiting_since = None;
                         }
                     }
                     Err(error) => part.fail(error),
                 },
                 Outcome::Moved => {}
-                Outcome::Later(reason) => part.later(reason, now, self.backoff),
+                Outcome::Retry(reason) => part.retry_later(reason, now, self.backoff),
                 Outcome::OutOfRange => {
                     part.is_ending = true;
                     let (client, number) = (self.client.clone(), entry.number);
@@ -324,9 +326,9 @@ impl ReadLoop {
         }
     }
 
-    /// Tells the partitions without a leader what the cluster said of their topics.
+    /// Applies refreshed metadata to the partitions without a leader.
     fn refreshed(&mut self, refreshed: &RefreshResult, now: Instant) {
-        let certain = Duration::from_millis(UNKNOWN_TOPIC_WHILE_READ_MS_MAX).min(self.stall_timeout);
+        let unknown_topic_timeout = Duration::from_millis(UNKNOWN_TOPIC_WHILE_READ_MS_MAX).min(self.stall_timeout);
         for part in self.parts.values_mut().filter(|part| !part.is_read()) {
             let partition = &part.range.partition;
             let view = match &refreshed.view {
@@ -337,7 +339,7 @@ impl ReadLoop {
                 }
                 Err(error) => {
                     if self.client.metadata().leader(partition).is_none() {
-                        part.failed_once_more(error.to_string(), now);
+                        part.count_failure(error.to_string(), now);
                     }
                     continue;
                 }
@@ -356,10 +358,10 @@ impl ReadLoop {
                 Some(Err(code)) => *code,
             };
             let topic = partition.topic.to_string();
-            part.failed_once_more(code.to_string(), now);
+            part.count_failure(code.to_string(), now);
             if code == ErrorCode::UnknownTopicOrPartition {
                 let since = *part.unknown_since.get_or_insert(now);
-                if now.saturating_duration_since(since) >= certain {
+                if now.saturating_duration_since(since) >= unknown_topic_timeout {
                     part.fail(MetadataError::UnknownTopic { topic }.into());
                 }
             } else if !code.is_retriable() {
@@ -369,9 +371,14 @@ impl ReadLoop {
     }
 }
 
-/// Queues what came for the reader; true if the position moved.
-fn keep(client: &Client, part: &mut Part, fetched: Fetched, isolation: Isolation) -> Result<bool, FetchError> {
-    let corrupt = |part: &Part, reason: String| FetchError::Corrupt {
+/// Queues fetched records for the reader. Returns whether the position advanced.
+fn queue_runs(
+    client: &Client,
+    part: &mut RangeState,
+    fetched: Fetched,
+    isolation: Isolation,
+) -> Result<bool, FetchError> {
+    let corrupt = |part: &RangeState, reason: String| FetchError::Corrupt {
         partition: part.range.partition.clone(),
         offset: part.position,
         reason,
@@ -384,7 +391,7 @@ fn keep(client: &Client, part: &mut Part, fetched: Fetched, isolation: Isolation
         if base < part.range.end {
             return Err(corrupt(part, "the batch is cut short".to_owned()));
         }
-        // Compaction has taken everything from here to the end.
+        // Compaction has removed all records from here to the end of the range.
         part.position = part.range.end;
         return Ok(true);
     }
@@ -396,19 +403,19 @@ fn keep(client: &Client, part: &mut Part, fetched: Fetched, isolation: Isolation
         let high_watermark = fetched.high_watermark;
         part.pending.push_back(Ok(BatchRun { records, from, until: run.until, high_watermark }));
     }
-    part.hand_over();
+    part.flush_pending();
     Ok(true)
 }
 
 impl Client {
-    /// One reader per range, in the order given, fed by one fetch loop per leader which asks for all its partitions at once
-    /// and reads ahead within `limits`. The readers may be awaited by different tasks. Must be called within a runtime.
+    /// Returns one reader per range, in the given order. They share one fetch per leader, and read ahead within
+    /// [`crate::limits`]. Different tasks may await them. Must be called within a runtime.
     pub fn read(&self, ranges: Vec<ReadRange>, isolation: Isolation) -> Vec<PartitionReader> {
         let stall_timeout = Duration::from_millis(u64::from(self.config().default_api_timeout_ms.unsigned_abs()));
         self.read_within(ranges, isolation, stall_timeout)
     }
 
-    /// As [`Client::read`], with the time after which a partition whose records do not come fails.
+    /// As [`Client::read`], with the time after which a partition without progress fails.
     pub fn read_within(
         &self,
         ranges: Vec<ReadRange>,

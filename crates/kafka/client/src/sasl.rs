@@ -10,7 +10,7 @@ use crate::secret::Secret;
 
 const MECHANISMS: &str = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER";
 
-/// A mechanism with what it needs.
+/// A mechanism with its credentials.
 #[derive(Debug)]
 pub(crate) enum Sasl {
     Plain { user: String, password: Secret },
@@ -20,7 +20,7 @@ pub(crate) enum Sasl {
 
 /// One exchange with one broker.
 pub(crate) enum Exchange {
-    /// The first message says it all.
+    /// The initial response is the only message.
     Plain,
     Scram(Box<scram::Exchange>),
     OauthBearer,
@@ -53,12 +53,12 @@ impl Sasl {
 
         let module = module?;
         let class = module.simple_name();
-        let fits = match mechanism {
+        let is_matching = match mechanism {
             "OAUTHBEARER" => class == "OAuthBearerLoginModule",
-            // Either of them takes a name and a password.
+            // Both modules take a user name and a password.
             _ => matches!(class, "PlainLoginModule" | "ScramLoginModule"),
         };
-        if !fits {
+        if !is_matching {
             return Err(format!("No LoginModule found for {} with {mechanism} (sasl.jaas.config)", module.class));
         }
         if mechanism == "OAUTHBEARER" {
@@ -81,7 +81,7 @@ impl Sasl {
         }
     }
 
-    /// Begins an exchange: its first message, and what answers the broker's.
+    /// Returns the client's first message, and the state that responds to the broker's challenges.
     pub(crate) async fn begin(&self) -> Result<(Vec<u8>, Exchange), TokenError> {
         match self {
             Sasl::Plain { user, password } => {
@@ -96,8 +96,8 @@ impl Sasl {
         }
     }
 
-    /// The broker has said no: what was remembered of this user may be out of date.
-    pub(crate) async fn refused(&self) {
+    /// Drops a cached token after a failed authentication.
+    pub(crate) async fn forget_token(&self) {
         if let Sasl::OauthBearer(tokens) = self {
             tokens.forget().await;
         }
@@ -105,12 +105,12 @@ impl Sasl {
 }
 
 impl Exchange {
-    /// The answer to the broker's message; `None` when there is no more to say.
-    pub(crate) fn answer(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, String> {
+    /// Responds to a challenge; `None` when the exchange is complete.
+    pub(crate) fn respond(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, String> {
         match self {
             Exchange::Plain => Ok(None),
-            Exchange::Scram(scram) => scram.answer(message),
-            // With a message the broker begins to say no, and ends when that was acknowledged.
+            Exchange::Scram(scram) => scram.response(message),
+            // A challenge reports an error. The broker fails the authentication once it is acknowledged (RFC 7628).
             Exchange::OauthBearer => Ok((!message.is_empty()).then(|| vec![1])),
         }
     }
@@ -130,20 +130,20 @@ mod tests {
         "org.apache.kafka.common.security.plain.PlainLoginModule required username=me password=hunter2;";
 
     #[tokio::test]
-    async fn plain_says_it_all_at_once() {
+    async fn plain_sends_one_message() {
         let shaded = format!("kafkashaded.{PLAIN}");
         for text in [PLAIN, &shaded] {
             let sasl = read(&[("sasl.mechanism", "PLAIN"), ("sasl.jaas.config", text)]).unwrap();
             let (message, mut exchange) = sasl.begin().await.unwrap();
             assert_eq!(message, b"\0me\0hunter2");
-            assert_eq!(exchange.answer(b""), Ok(None));
+            assert_eq!(exchange.respond(b""), Ok(None));
             assert!(!format!("{sasl:?}").contains("hunter2"));
         }
     }
 
     #[test]
     fn what_is_missing_or_unknown_is_named() {
-        for (properties, words) in [
+        for (properties, error_message) in [
             (vec![], "Invalid value GSSAPI for configuration sasl.mechanism: This client supports PLAIN"),
             (vec![("sasl.mechanism", "AWS_MSK_IAM")], "Invalid value AWS_MSK_IAM"),
             (vec![("sasl.mechanism", "PLAIN"), ("sasl.login.class", "a.Mine")], "sasl.login.class: Class a.Mine"),
@@ -165,7 +165,7 @@ mod tests {
             ),
         ] {
             let error = read(&properties).unwrap_err();
-            assert!(error.contains(words), "{error}");
+            assert!(error.contains(error_message), "{error}");
         }
     }
 }

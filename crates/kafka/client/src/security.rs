@@ -1,4 +1,4 @@
-//! How a client and its brokers come to trust one another: `security.protocol` with `ssl.*` and `sasl.*`.
+//! The client's TLS and SASL settings: `security.protocol` with `ssl.*` and `sasl.*`.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use andiron_security::tls::{Tls, TlsSettings};
 
 use crate::sasl::Sasl;
 
-/// What `security.protocol` asks for, with the stores read and the login module understood.
+/// The settings that `security.protocol` needs, with the key stores loaded and the JAAS configuration parsed.
 #[derive(Debug, Clone, Default)]
 pub struct Security {
     pub(crate) tls: Option<Tls>,

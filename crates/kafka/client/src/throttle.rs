@@ -1,4 +1,4 @@
-//! For how long a broker takes no other request over a connection: the `throttle_time_ms` of its responses (KIP-219).
+//! The requests that the client sends, and the `throttle_time_ms` of their responses (KIP-219).
 
 use andiron_protocol::kafka::protocol::Request;
 use andiron_protocol::messages::*;

@@ -1,8 +1,8 @@
-//! How requests reach a broker: the one seam between the client and the world.
+//! How requests reach a broker. All I/O of the Kafka client goes through these traits.
 //!
-//! A transport carries frames without their length prefix: a request header with its body, a response header with its
-//! body. It neither encodes nor decodes them, keeps the order of requests, and matches answers by correlation id.
-//! TCP is one implementation, a broker in the same process another, a scripted fake for tests the third.
+//! A transport carries frames without their length prefix: a request or response header with its body. It neither
+//! encodes nor decodes them, keeps the order of requests, and matches responses by correlation id. The implementations
+//! are TCP, a broker in the same process, and scripted brokers in tests.
 
 mod tcp;
 
@@ -45,21 +45,21 @@ pub struct RequestFrame {
     pub api_key: i16,
     /// The version that header and body are written in.
     pub api_version: i16,
-    /// Unique among the unanswered requests of a connection; the answer carries it.
+    /// Unique among the in-flight requests of a connection; the response repeats it.
     pub correlation_id: i32,
-    /// False only for Produce with acks=0, which the broker does not answer.
+    /// False only for Produce with acks=0, which has no response.
     pub expects_response: bool,
     /// Request header and body, without the four bytes of length.
     pub parts: Vec<Bytes>,
 }
 
 impl RequestFrame {
-    /// The number that the length prefix will hold.
+    /// The value of the length prefix.
     pub fn len(&self) -> usize {
         self.parts.iter().map(Bytes::len).sum()
     }
 
-    /// True for a frame with no byte in it, which no request is.
+    /// Whether the frame has no bytes, which is never true of a request.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -80,22 +80,23 @@ pub trait Transport: Send + Sync + 'static {
 /// An open connection. Requests are sent in the order in which `send` was awaited, and may be pipelined.
 #[async_trait::async_trait]
 pub trait Connection: Send + Sync + 'static {
-    /// Hands the request over; waits only while too many are unanswered. The answer is awaited apart.
+    /// Queues the request, and waits only while too many are in flight. The response is awaited separately.
     async fn send(&self, request: RequestFrame) -> Result<PendingResponse, TransportError>;
 
     /// True once nothing can be sent any more; the pool then reconnects.
     fn is_closed(&self) -> bool;
 
-    /// Ends it: what is unanswered fails as lost. Called after a timeout, when nothing on it can be trusted to be answered.
+    /// Closes the connection, which fails its in-flight requests. Called after a timeout, because later requests would
+    /// wait behind the one that timed out.
     fn close(&self);
 }
 
-/// The answer to come: the response header and body, or what became of the connection.
+/// The future of a response: its header and body, or the connection's error.
 #[derive(Debug)]
 pub struct PendingResponse(oneshot::Receiver<Result<Bytes, TransportError>>);
 
 impl PendingResponse {
-    /// The two ends, for implementations of [`Connection`].
+    /// Creates it with its sender, for implementations of [`Connection`].
     pub fn channel() -> (oneshot::Sender<Result<Bytes, TransportError>>, PendingResponse) {
         let (sender, receiver) = oneshot::channel();
         (sender, PendingResponse(receiver))
@@ -112,38 +113,38 @@ impl Future for PendingResponse {
     }
 }
 
-/// Why bytes did not arrive.
+/// Why a request has no response.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum TransportError {
-    /// No connection came about, so nothing was sent.
+    /// The connection could not be established, so nothing was sent.
     #[error("Connection to {address} could not be established: {reason}")]
     Connect {
-        /// Whom we tried to reach.
+        /// The broker's address.
         address: Address,
-        /// The system's words.
+        /// The operating system's message.
         reason: Arc<str>,
     },
-    /// The connection ended, or something else went wrong that may pass, before both sides knew one another.
+    /// The connection ended during authentication, or another transient error interrupted that.
     #[error("Connection to {address} terminated during authentication: {reason}")]
     Interrupted {
-        /// Whom we tried to reach.
+        /// The broker's address.
         address: Address,
-        /// What ended it.
+        /// The cause.
         reason: Arc<str>,
     },
-    /// One side refuses the other, as it will again.
+    /// Authentication failed, and will fail again.
     #[error(transparent)]
     Authentication(#[from] AuthenticationError),
-    /// The connection ended while the request was on its way or unanswered: it may have been carried out.
+    /// The connection ended while the request was in flight; it may have been carried out.
     #[error("Connection lost before the response was read: {reason}")]
     Lost {
-        /// What ended it.
+        /// The cause.
         reason: Arc<str>,
     },
-    /// No answer within `request.timeout.ms`; the request may have been carried out.
+    /// No response within `request.timeout.ms`; the request may have been carried out.
     #[error("Request timed out after {timeout_ms} ms")]
     TimedOut {
-        /// The time that was granted.
+        /// The timeout.
         timeout_ms: u64,
     },
 }
@@ -154,7 +155,7 @@ impl TransportError {
         TransportError::Lost { reason: reason.into() }
     }
 
-    /// False if the broker surely never saw the request.
+    /// False if the broker certainly never received the request.
     pub fn may_have_been_sent(&self) -> bool {
         !matches!(
             self,

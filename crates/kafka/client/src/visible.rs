@@ -1,8 +1,7 @@
-//! Which batches of an answer a consumer may see: no markers, and under `read_committed` nothing that was aborted.
+//! Which batches of a Fetch response a consumer sees: no control batches, and under `read_committed` no aborted ones.
 //!
-//! The broker names the aborted transactions that reach into the answer, each by producer and first offset. Walking the
-//! batches, a transaction begins to hide its producer's transactional batches at its first offset and ends at the
-//! producer's abort marker, which is in the log itself.
+//! The broker lists the aborted transactions that overlap the response, each by producer id and first offset. One hides
+//! its producer's transactional batches from that offset to the producer's abort marker in the log.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -12,18 +11,18 @@ use andiron_protocol::batch::{Batch, BatchError, Batches, ControlType};
 use crate::config::Isolation;
 use crate::consume::AbortedTransaction;
 
-/// Batches that follow one another in a buffer and are all visible.
+/// Consecutive batches of a buffer that are all visible.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VisibleRun {
-    /// Their place in the buffer; empty if only hidden batches went by.
+    /// Their range in the buffer; empty if there were only hidden batches.
     pub bytes: Range<usize>,
     /// The offset up to which everything visible is in this run or those before it.
     pub until: i64,
 }
 
-/// Cuts the whole batches of an answer into visible runs, from `position` up to `end`. Batches that end before
-/// `position` are passed over, and the walk stops at the first batch that begins at or after `end`.
-/// Of a batch that is broken, the walk yields what stood before it; only one that stands first is an error.
+/// Splits the whole batches of a response into visible runs, from `position` up to `end`. Skips batches that end before
+/// `position`, and stops at the first that begins at or after `end`. A corrupt batch is an error only if it comes
+/// first; otherwise the runs before it are returned.
 pub fn visible_runs(
     records: &[u8],
     position: i64,
@@ -32,7 +31,7 @@ pub fn visible_runs(
     aborted: &[AbortedTransaction],
     check_crcs: bool,
 ) -> Result<Vec<VisibleRun>, BatchError> {
-    let mut hidden = Hidden::new(if isolation == Isolation::ReadCommitted { aborted } else { &[] });
+    let mut transactions = AbortedTransactions::new(if isolation == Isolation::ReadCommitted { aborted } else { &[] });
     let mut runs: Vec<VisibleRun> = Vec::new();
     let mut batches = Batches::new(records);
     let mut extendable = false;
@@ -54,14 +53,14 @@ pub fn visible_runs(
         if header.base_offset >= end {
             return Ok(runs);
         }
-        let hide = hidden.hides(&batch);
+        let is_hidden = transactions.hides(&batch);
         if header.last_offset() < position {
             continue;
         }
         let until = header.next_offset().min(end);
         let stop = start + batch.bytes.len();
         // A compacted batch may have kept its offsets and lost all its records.
-        let visible = !hide && header.record_count > 0;
+        let visible = !is_hidden && header.record_count > 0;
         match runs.last_mut() {
             Some(run) if !visible => {
                 run.until = until;
@@ -79,34 +78,34 @@ pub fn visible_runs(
     }
 }
 
-struct Hidden<'a> {
-    /// Not begun yet, by first offset.
-    coming: Vec<&'a AbortedTransaction>,
+struct AbortedTransactions<'a> {
+    /// Transactions that have not begun yet, by descending first offset.
+    upcoming: Vec<&'a AbortedTransaction>,
     /// Producers within an aborted transaction.
-    within: HashSet<i64>,
+    aborting_producers: HashSet<i64>,
 }
 
-impl<'a> Hidden<'a> {
+impl<'a> AbortedTransactions<'a> {
     fn new(aborted: &'a [AbortedTransaction]) -> Self {
-        let mut coming: Vec<&AbortedTransaction> = aborted.iter().collect();
-        coming.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
-        Hidden { coming, within: HashSet::new() }
+        let mut upcoming: Vec<&AbortedTransaction> = aborted.iter().collect();
+        upcoming.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
+        AbortedTransactions { upcoming, aborting_producers: HashSet::new() }
     }
 
     fn hides(&mut self, batch: &Batch<'_>) -> bool {
         let header = &batch.header;
-        while self.coming.last().is_some_and(|next| next.first_offset <= header.last_offset()) {
-            if let Some(begun) = self.coming.pop() {
-                self.within.insert(begun.producer_id);
+        while self.upcoming.last().is_some_and(|next| next.first_offset <= header.last_offset()) {
+            if let Some(begun) = self.upcoming.pop() {
+                self.aborting_producers.insert(begun.producer_id);
             }
         }
         if header.attributes.is_control() {
             if is_abort(batch) {
-                self.within.remove(&header.producer_id);
+                self.aborting_producers.remove(&header.producer_id);
             }
             return true;
         }
-        header.attributes.is_transactional() && self.within.contains(&header.producer_id)
+        header.attributes.is_transactional() && self.aborting_producers.contains(&header.producer_id)
     }
 }
 

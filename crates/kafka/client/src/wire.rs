@@ -1,4 +1,4 @@
-//! One broker's connection in Kafka's terms: versions agreed on, requests encoded, responses decoded.
+//! A connection to one broker: negotiates API versions, encodes requests and decodes responses.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::sasl::Sasl;
 use crate::throttle::Call;
 use crate::transport::{Address, Connection, PendingResponse, RequestFrame, TransportError};
 
-/// Why a call on one connection brought no answer.
+/// Why a request on one connection failed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum CallError {
     #[error("{error}")]
@@ -27,10 +27,10 @@ pub(crate) enum CallError {
         /// Whether the connection ended as a SASL listener ends that of a client without SASL.
         may_need_sasl: bool,
     },
-    /// The broker and this client do not trust one another: asking again does not help.
+    /// Authentication failed; not retriable.
     #[error(transparent)]
     Authentication(#[from] AuthenticationError),
-    /// The broker offers no version of the API that we speak: asking again does not help.
+    /// The broker and the client have no version of the API in common; not retriable.
     #[error("The node does not support {0:?}")]
     Unsupported(ApiKey),
     /// A listener for controllers where a broker's is needed.
@@ -38,13 +38,13 @@ pub(crate) enum CallError {
         "The node at {0} is a controller and does not serve topics; connect to a listener for clients instead (default port 9092)"
     )]
     Controller(Address),
-    /// An answer that cannot be decoded, or a request that cannot be encoded.
+    /// A response cannot be decoded, or a request cannot be encoded.
     #[error("{0}")]
     Protocol(String),
 }
 
 impl CallError {
-    /// Whether asking again does not help.
+    /// Whether a retry cannot succeed.
     pub(crate) fn is_final(&self) -> bool {
         matches!(self, CallError::Unsupported(_) | CallError::Controller(_) | CallError::Authentication(_))
     }
@@ -59,7 +59,7 @@ impl From<TransportError> for CallError {
     }
 }
 
-/// For errors after which asking again does not help.
+/// For errors that are not retriable.
 impl From<CallError> for MetadataError {
     fn from(error: CallError) -> Self {
         match error {
@@ -74,7 +74,7 @@ pub(crate) fn error_code(code: i16) -> ErrorCode {
     ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
 }
 
-/// A connection whose broker has said what it understands.
+/// A connection whose API versions are known.
 pub(crate) struct BrokerConnection {
     connection: Arc<dyn Connection>,
     client_id: StrBytes,
@@ -84,13 +84,13 @@ pub(crate) struct BrokerConnection {
     features: HashMap<String, i16>,
     request_timeout: Duration,
     usage: Mutex<Usage>,
-    /// With SASL: who the broker takes this client for, and for how long.
+    /// The SASL session, if there is one.
     login: Option<Login>,
     /// Whether the broker has responded to a request that a SASL listener would require a login for.
-    is_welcome: AtomicBool,
+    is_accepted: AtomicBool,
 }
 
-/// When a connection was used last, and when it may be used again.
+/// When a connection last sent a request, and until when it is throttled.
 #[derive(Debug, Clone, Copy)]
 struct Usage {
     sent: Instant,
@@ -104,7 +104,7 @@ impl std::fmt::Debug for BrokerConnection {
 }
 
 impl BrokerConnection {
-    /// Asks for the broker's versions over a fresh connection, and says who this client is if it is to.
+    /// Sends ApiVersions over a new connection, and then authenticates if `sasl` is given.
     pub(crate) async fn negotiate(
         connection: Arc<dyn Connection>,
         client_id: &str,
@@ -121,21 +121,22 @@ impl BrokerConnection {
             request_timeout,
             usage: Mutex::new(Usage { sent: now, throttled_until: now }),
             login: None,
-            is_welcome: AtomicBool::new(false),
+            is_accepted: AtomicBool::new(false),
         };
         let newest = ApiVersionsRequest::VERSIONS.max.min(ApiVersionsResponse::VERSIONS.max);
-        let mut answer = broker.ask_versions(newest).await?;
-        if error_code(answer.error_code) == ErrorCode::UnsupportedVersion {
-            // An older broker lists its own range in the oldest layout; one that does not list it speaks version 0.
-            let theirs = answer.api_keys.iter().find(|api| api.api_key == ApiKey::ApiVersions as i16);
-            answer = broker.ask_versions(theirs.map_or(0, |api| api.max_version.clamp(0, newest))).await?;
+        let mut response = broker.request_versions(newest).await?;
+        if error_code(response.error_code) == ErrorCode::UnsupportedVersion {
+            // An older broker returns its own range in a response of version 0. Without that range, use version 0.
+            let broker_range = response.api_keys.iter().find(|api| api.api_key == ApiKey::ApiVersions as i16);
+            response = broker.request_versions(broker_range.map_or(0, |api| api.max_version.clamp(0, newest))).await?;
         }
-        match error_code(answer.error_code) {
+        match error_code(response.error_code) {
             ErrorCode::None => {}
             code => return Err(CallError::Protocol(format!("ApiVersions: {code}"))),
         }
-        broker.versions = answer.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))).collect();
-        let finalized = answer.finalized_features.iter();
+        broker.versions =
+            response.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))).collect();
+        let finalized = response.finalized_features.iter();
         broker.features = finalized.map(|feature| (feature.name.to_string(), feature.max_version_level)).collect();
         if let Some(sasl) = sasl {
             broker.login = Some(Login::new(&broker, sasl.clone()).await?);
@@ -143,23 +144,23 @@ impl BrokerConnection {
         Ok(broker)
     }
 
-    /// The level of a feature that the cluster has agreed on, 0 if it has not.
+    /// The finalized level of a feature, or 0.
     pub(crate) fn feature(&self, name: &str) -> i16 {
         self.features.get(name).copied().unwrap_or(0)
     }
 
-    async fn ask_versions(&self, version: i16) -> Result<ApiVersionsResponse, CallError> {
+    async fn request_versions(&self, version: i16) -> Result<ApiVersionsResponse, CallError> {
         let request = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str("andiron"))
             .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
         let frame = self.encode(version, &request)?;
         let pending = self.send(frame).await?;
         let mut body = self.wait(pending).await?.split_off(4);
-        // The error tells the layout: UNSUPPORTED_VERSION is always answered in version 0 (KIP-511).
-        let unsupported = body
+        // A response with UNSUPPORTED_VERSION always has version 0 (KIP-511).
+        let is_unsupported = body
             .first_chunk::<2>()
             .is_some_and(|code| error_code(i16::from_be_bytes(*code)) == ErrorCode::UnsupportedVersion);
-        decode_body(&mut body, if unsupported { 0 } else { version })
+        decode_body(&mut body, if is_unsupported { 0 } else { version })
     }
 
     pub(crate) fn is_closed(&self) -> bool {
@@ -173,21 +174,19 @@ impl BrokerConnection {
     /// The newest version of an API that both sides speak.
     pub(crate) fn version<R: Request>(&self) -> Result<i16, CallError> {
         let key = ApiKey::try_from(R::KEY).map_err(|()| CallError::Protocol(format!("no API {}", R::KEY)))?;
-        let (least, most) = self.versions.get(&R::KEY).copied().ok_or(CallError::Unsupported(key))?;
+        let (min, max) = self.versions.get(&R::KEY).copied().ok_or(CallError::Unsupported(key))?;
         let (request, response) = (R::VERSIONS, <R::Response as Message>::VERSIONS);
-        let version = most.min(request.max).min(response.max);
-        if version < least.max(request.min).max(response.min) {
+        let version = max.min(request.max).min(response.max);
+        if version < min.max(request.min).max(response.min) {
             return Err(CallError::Unsupported(key));
         }
         Ok(version)
     }
 
-    /// The next number by which an answer is matched.
     pub(crate) fn next_correlation_id(&self) -> i32 {
         self.correlation.fetch_add(1, Ordering::Relaxed) & i32::MAX
     }
 
-    /// What this client calls itself in request headers.
     pub(crate) fn client_id(&self) -> &str {
         &self.client_id
     }
@@ -199,10 +198,10 @@ impl BrokerConnection {
             .with_request_api_version(version)
             .with_correlation_id(correlation_id)
             .with_client_id(Some(self.client_id.clone()));
-        let broken = |e| CallError::Protocol(format!("a request of API {} cannot be written: {e}", R::KEY));
+        let unwritable = |e| CallError::Protocol(format!("a request of API {} cannot be written: {e}", R::KEY));
         let mut bytes = BytesMut::new();
-        header.encode(&mut bytes, R::header_version(version)).map_err(broken)?;
-        request.encode(&mut bytes, version).map_err(broken)?;
+        header.encode(&mut bytes, R::header_version(version)).map_err(unwritable)?;
+        request.encode(&mut bytes, version).map_err(unwritable)?;
         Ok(RequestFrame {
             api_key: R::KEY,
             api_version: version,
@@ -212,32 +211,32 @@ impl BrokerConnection {
         })
     }
 
-    /// Hands a frame over; the answer is for [`BrokerConnection::wait`]. A broker that throttles this client does not read the
-    /// connection: the frame waits here, where its time to be answered has not begun.
+    /// Sends a frame; [`BrokerConnection::wait`] awaits the response. A broker does not read a throttled connection, so
+    /// the frame waits here, before its timeout starts.
     pub(crate) async fn send(&self, frame: RequestFrame) -> Result<PendingResponse, CallError> {
         while let Some(until) = self.throttled_until() {
             tokio::time::sleep_until(until).await;
         }
         match &self.login {
             Some(login) => login.send(self, frame).await,
-            None => self.hand_over(frame).await,
+            None => self.send_now(frame).await,
         }
     }
 
     /// Sends a frame regardless of the authentication state.
-    pub(crate) async fn hand_over(&self, frame: RequestFrame) -> Result<PendingResponse, CallError> {
+    pub(crate) async fn send_now(&self, frame: RequestFrame) -> Result<PendingResponse, CallError> {
         self.usage.lock().sent = Instant::now();
         Ok(self.connection.send(frame).await?)
     }
 
-    /// Asks as part of an authentication.
+    /// Sends a request of the SASL exchange.
     pub(crate) async fn call_before_login<R: Call>(&self, request: &R) -> Result<R::Response, CallError> {
         let version = self.version::<R>()?;
-        let pending = self.hand_over(self.encode(version, request)?).await?;
+        let pending = self.send_now(self.encode(version, request)?).await?;
         self.read_response::<R>(self.wait(pending).await?, version)
     }
 
-    /// How long nothing has been sent.
+    /// The time since the last request was sent.
     pub(crate) fn idle(&self) -> Duration {
         self.usage.lock().sent.elapsed()
     }
@@ -249,8 +248,8 @@ impl BrokerConnection {
     }
 
     /// Decodes header and body of the response to a request that was sent over this connection.
-    pub(crate) fn read_response<R: Call>(&self, answer: Bytes, version: i16) -> Result<R::Response, CallError> {
-        let response = decode_response::<R>(answer, version)?;
+    pub(crate) fn read_response<R: Call>(&self, response: Bytes, version: i16) -> Result<R::Response, CallError> {
+        let response = decode_response::<R>(response, version)?;
         if let Ok(throttle_ms @ 1..) = u64::try_from(R::throttle_time_ms(&response)) {
             tracing::debug!("throttled for {throttle_ms} ms");
             let until = Instant::now() + Duration::from_millis(throttle_ms);
@@ -260,33 +259,34 @@ impl BrokerConnection {
         Ok(response)
     }
 
-    /// Waits for an answer within `request.timeout.ms`; a connection that does not answer is closed, as nothing behind it would be.
+    /// Waits up to `request.timeout.ms` for a response. After a timeout the connection is closed, because later
+    /// requests would wait behind this one.
     pub(crate) async fn wait(&self, pending: PendingResponse) -> Result<Bytes, CallError> {
         self.wait_for(pending, self.request_timeout).await
     }
 
     async fn wait_for(&self, pending: PendingResponse, timeout: Duration) -> Result<Bytes, CallError> {
-        let answer = match tokio::time::timeout(timeout, pending).await {
-            Ok(answer) => answer.map_err(|error| self.explain(error))?,
+        let response = match tokio::time::timeout(timeout, pending).await {
+            Ok(response) => response.map_err(|error| self.with_sasl_hint(error))?,
             Err(_) => {
                 self.close();
                 return Err(TransportError::TimedOut { timeout_ms: timeout.as_millis() as u64 }.into());
             }
         };
-        if answer.len() < 4 {
+        if response.len() < 4 {
             self.close();
             return Err(CallError::Protocol("a response without a header".to_owned()));
         }
-        self.is_welcome.store(!self.versions.is_empty(), Ordering::Relaxed);
-        Ok(answer)
+        self.is_accepted.store(!self.versions.is_empty(), Ordering::Relaxed);
+        Ok(response)
     }
 
     /// A SASL listener answers ApiVersions without a login and closes the connection at the next request.
-    fn explain(&self, error: TransportError) -> CallError {
-        let is_unwelcome =
-            !self.versions.is_empty() && !self.is_welcome.load(Ordering::Relaxed) && self.login.is_none();
+    fn with_sasl_hint(&self, error: TransportError) -> CallError {
+        let is_rejected =
+            !self.versions.is_empty() && !self.is_accepted.load(Ordering::Relaxed) && self.login.is_none();
         match error {
-            TransportError::Lost { reason } if is_unwelcome => {
+            TransportError::Lost { reason } if is_rejected => {
                 let hint =
                     "at the first request, as a listener with SASL does to a client without it (security.protocol)";
                 CallError::Transport { error: TransportError::lost(&format!("{reason} {hint}")), may_need_sasl: true }
@@ -295,18 +295,18 @@ impl BrokerConnection {
         }
     }
 
-    /// Asks in the newest common version.
+    /// Sends a request in the newest common version.
     pub(crate) async fn call<R: Call>(&self, request: &R) -> Result<R::Response, CallError> {
         self.call_in::<R>(self.version::<R>()?, request).await
     }
 
-    /// Asks in the given version.
+    /// Sends a request in the given version.
     pub(crate) async fn call_in<R: Call>(&self, version: i16, request: &R) -> Result<R::Response, CallError> {
         let pending = self.send(self.encode(version, request)?).await?;
         self.read_response::<R>(self.wait(pending).await?, version)
     }
 
-    /// Asks something whose layout depends on the version.
+    /// Sends a request whose content depends on the version.
     pub(crate) async fn call_with<R: Call>(&self, request: impl FnOnce(i16) -> R) -> Result<R::Response, CallError> {
         let version = self.version::<R>()?;
         self.call_in(version, &request(version)).await
@@ -324,10 +324,10 @@ impl BrokerConnection {
     }
 }
 
-fn decode_response<R: Request>(mut answer: Bytes, version: i16) -> Result<R::Response, CallError> {
-    ResponseHeader::decode(&mut answer, <R::Response as HeaderVersion>::header_version(version))
+fn decode_response<R: Request>(mut response: Bytes, version: i16) -> Result<R::Response, CallError> {
+    ResponseHeader::decode(&mut response, <R::Response as HeaderVersion>::header_version(version))
         .map_err(|e| CallError::Protocol(format!("a response header that cannot be read: {e}")))?;
-    decode_body(&mut answer, version)
+    decode_body(&mut response, version)
 }
 
 fn decode_body<T: Decodable>(body: &mut Bytes, version: i16) -> Result<T, CallError> {

@@ -1,5 +1,5 @@
-//! Which APIs this broker offers, and in which versions: those for which both the request and the response can be
-//! decoded and encoded here. `ApiKey::valid_versions` claims more than the messages do, so it is not asked.
+//! The APIs that this broker offers, in the versions whose request and response can both be decoded and encoded.
+//! `ApiKey::valid_versions` claims more versions than the messages have, so it is not used.
 
 use crate::kafka::protocol::{Message, Request};
 use crate::messages::{
@@ -42,13 +42,13 @@ impl SupportedApi {
         }
     }
 
-    /// The oldest version to name in an ApiVersions answer: librdkafka takes a broker for ancient unless Produce starts
-    /// at 0, so Kafka says 0 there and so does this broker, though neither decodes a Produce below 3.
+    /// The oldest version in an ApiVersions response. librdkafka takes a broker for very old unless Produce starts at
+    /// 0, so this broker advertises 0 as Kafka does, though neither decodes a Produce below 3.
     pub const fn advertised_min(&self) -> i16 {
         if matches!(self.key, ApiKey::Produce) { 0 } else { self.min }
     }
 
-    /// Whether a request of this version can be answered.
+    /// Whether this version is supported.
     pub const fn has(&self, version: i16) -> bool {
         self.min <= version && version <= self.max
     }

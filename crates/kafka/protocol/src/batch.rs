@@ -1,5 +1,5 @@
-//! Record batches of magic 2 as views over the bytes they came in: the broker patches a header and never touches a record,
-//! a reader walks records as slices, and only a producer builds one.
+//! Record batches of magic 2, as views of their bytes. The broker patches a header and never changes a record, a reader
+//! iterates over records as slices, and only a producer builds a batch.
 
 mod builder;
 mod control;
@@ -33,18 +33,18 @@ pub const NO_SEQUENCE: i32 = -1;
 /// No leader epoch.
 pub const NO_PARTITION_LEADER_EPOCH: i32 = -1;
 
-/// What can be wrong with bytes that should be a batch.
+/// Why bytes are not a valid batch.
 #[derive(Debug, thiserror::Error)]
 pub enum BatchError {
-    /// Fewer bytes than the header or the batch's own length say.
+    /// The bytes end before the header or the batch does.
     #[error("the batch is cut short: {have} bytes of {need}")]
     Short {
-        /// Bytes there.
+        /// Bytes available.
         have: usize,
         /// Bytes needed.
         need: usize,
     },
-    /// A length that no batch can have.
+    /// The length is below that of an empty batch.
     #[error("Record batch is corrupted (the size {0} is smaller than the minimum allowed overhead 49)")]
     Length(i32),
     /// Not magic 2.
@@ -53,15 +53,15 @@ pub enum BatchError {
     /// The checksum does not match.
     #[error("Record is corrupt (stored crc = {stored}, computed crc = {computed})")]
     Crc {
-        /// As the batch says.
+        /// The checksum in the header.
         stored: u32,
-        /// As its bytes say.
+        /// The checksum of the bytes.
         computed: u32,
     },
-    /// The records do not add up to what the header says.
+    /// The records are malformed or contradict the header.
     #[error("{0}")]
     Records(&'static str),
-    /// The compressed records cannot be unfolded.
+    /// The records cannot be decompressed.
     #[error(transparent)]
     Compression(#[from] CompressionError),
 }
@@ -69,14 +69,14 @@ pub enum BatchError {
 /// One whole batch: its header and all its bytes (header included).
 #[derive(Clone, Copy, Debug)]
 pub struct Batch<'a> {
-    /// The header, read.
+    /// The parsed header.
     pub header: BatchHeader,
     /// All bytes of the batch.
     pub bytes: &'a [u8],
 }
 
 impl<'a> Batch<'a> {
-    /// The first batch of `bytes`, whole; its checksum is not looked at.
+    /// The first batch of `bytes`, which must be complete. Its checksum is not verified.
     pub fn first(bytes: &'a [u8]) -> Result<Batch<'a>, BatchError> {
         let header = BatchHeader::read(bytes)?;
         let size = header.size();
@@ -86,19 +86,19 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// The bytes behind the header: the records, compressed as the attributes say.
+    /// The bytes after the header: the records, compressed as the attributes say.
     pub fn body(&self) -> &'a [u8] {
         &self.bytes[HEADER_BYTES..]
     }
 
-    /// Compares the checksum with the bytes.
+    /// Verifies the checksum.
     pub fn check_crc(&self) -> Result<(), BatchError> {
         let computed = header::compute_crc(self.bytes);
         if computed == self.header.crc { Ok(()) } else { Err(BatchError::Crc { stored: self.header.crc, computed }) }
     }
 
-    /// Walks the records. Compressed ones are unfolded into `scratch`, which is emptied first and can be used again for the
-    /// next batch; uncompressed ones are slices of the batch itself.
+    /// Iterates over the records. Compressed ones are decompressed into `scratch`, which is cleared first and can be
+    /// reused for the next batch; uncompressed ones are slices of the batch.
     pub fn records<'b>(&self, scratch: &'b mut Vec<u8>) -> Result<Records<'b>, BatchError>
     where
         'a: 'b,
@@ -113,8 +113,8 @@ impl<'a> Batch<'a> {
     }
 }
 
-/// Walks the batches of a buffer. A batch cut off at the end (as the last one of a Fetch answer may be) ends the walk without
-/// an error; `position` then says where it began. After an error the walk is over.
+/// Iterates over the batches of a buffer. A truncated last batch, as in a Fetch response, ends the iteration without an
+/// error; `position` is then its start. An error also ends the iteration.
 #[derive(Clone, Debug)]
 pub struct Batches<'a> {
     bytes: &'a [u8],
@@ -123,17 +123,17 @@ pub struct Batches<'a> {
 }
 
 impl<'a> Batches<'a> {
-    /// A walk over `bytes`, which begin with a batch.
+    /// `bytes` must begin with a batch.
     pub fn new(bytes: &'a [u8]) -> Self {
         Batches { bytes, at: 0, failed: false }
     }
 
-    /// Where the next batch begins: the count of bytes walked.
+    /// The start of the next batch in the buffer.
     pub fn position(&self) -> usize {
         self.at
     }
 
-    /// The bytes not walked yet.
+    /// The remaining bytes.
     pub fn rest(&self) -> &'a [u8] {
         &self.bytes[self.at..]
     }

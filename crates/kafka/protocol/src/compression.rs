@@ -1,5 +1,5 @@
-//! The five ways Kafka compresses the records of a batch, each as bytes in one go and as a bounded stream, so that a batch
-//! of a few kilobytes cannot ask for gigabytes of memory.
+//! The compression codecs of record batches. Decompression is bounded, so that a batch of a few kilobytes cannot demand
+//! gigabytes of memory.
 
 use std::io::{self, Read, Write};
 
@@ -8,17 +8,17 @@ mod snappy;
 mod tests;
 mod zstd_reader;
 
-/// No batch may unfold to more than this many bytes, whether it is kept (clients) or only counted (brokers).
+/// The limit of a decompressed batch, whether its bytes are kept (clients) or only counted (brokers).
 pub const DECOMPRESSED_BATCH_BYTES_MAX: usize = 512 << 20;
-/// The largest window a zstd stream may ask its reader to keep: what zstd itself allows without being asked.
+/// The largest window that a zstd stream may demand: zstd's own default limit.
 pub const ZSTD_WINDOW_LOG_MAX: u32 = 27;
-/// Bytes first reserved when unfolding; more is reserved only as output really appears.
+/// The most bytes reserved before decompressing; the buffer then grows with the output.
 const FIRST_RESERVE_MAX: usize = 1 << 20;
 
 /// The compression of a batch, as its attributes' three lowest bits say it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub enum Codec {
-    /// Records as they are.
+    /// No compression.
     #[default]
     None,
     /// RFC 1952.
@@ -31,24 +31,24 @@ pub enum Codec {
     Zstd,
 }
 
-/// Why bytes could not be compressed or unfolded.
+/// Why bytes could not be compressed or decompressed.
 #[derive(Debug, thiserror::Error)]
 pub enum CompressionError {
-    /// The attributes name no codec that exists.
+    /// The attributes have an unknown codec id.
     #[error("Unknown compression type id: {0}")]
     UnknownCodec(i16),
-    /// The compressed bytes are not what the codec writes.
+    /// The compressed bytes are invalid.
     #[error("the {codec} data is corrupt: {source}")]
     Corrupt {
         /// The codec as the batch names it.
         codec: &'static str,
-        /// What the codec's library says.
+        /// The error of the codec's library.
         source: io::Error,
     },
-    /// More bytes came out than allowed.
+    /// The decompressed bytes exceed the limit.
     #[error("the batch unfolds to more than {limit} bytes")]
     TooLarge {
-        /// The limit that was passed.
+        /// The limit.
         limit: usize,
     },
 }
@@ -107,7 +107,7 @@ impl Codec {
             Codec::Snappy => snappy::compress(input, out),
             Codec::Lz4 => {
                 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
-                // Java's reader refuses blocks that lean on each other.
+                // Java's reader refuses linked blocks.
                 let info = FrameInfo::new().block_size(BlockSize::Max64KB).block_mode(BlockMode::Independent);
                 let mut encoder = FrameEncoder::with_frame_info(info, out);
                 encoder.write_all(input).and_then(|()| encoder.finish().map(drop).map_err(io::Error::other))
@@ -122,7 +122,7 @@ impl Codec {
         done.map_err(|source| self.corrupt(source))
     }
 
-    /// A reader of the unfolded bytes of `input`; it holds a window of the codec's, never the whole.
+    /// A reader of the decompressed bytes of `input`. It holds only the codec's window in memory.
     pub fn reader<'a>(self, input: &'a [u8]) -> Result<Box<dyn Read + 'a>, CompressionError> {
         Ok(match self {
             Codec::None => Box::new(input),
@@ -133,7 +133,7 @@ impl Codec {
         })
     }
 
-    /// Appends the unfolded bytes of `input` to `out`, at most `limit` of them.
+    /// Appends the decompressed bytes of `input` to `out`. Fails if they exceed `limit`.
     pub fn decompress(self, input: &[u8], out: &mut Vec<u8>, limit: usize) -> Result<(), CompressionError> {
         let start = out.len();
         if self == Codec::None {

@@ -1,4 +1,5 @@
-//! The one checksum of Kafka's batches and producer snapshots: CRC-32C (Castagnoli), by the widest instructions the machine has.
+//! CRC-32C (Castagnoli), the checksum of Kafka's batches and producer snapshots, with the widest instructions that the
+//! CPU has.
 
 use crc_fast::{CrcAlgorithm, Digest};
 
@@ -7,22 +8,21 @@ pub fn crc32c(bytes: &[u8]) -> u32 {
     crc_fast::crc32_iscsi(bytes)
 }
 
-/// CRC-32C of bytes that stand in several places.
+/// An incremental CRC-32C.
 #[derive(Debug)]
 pub struct Crc32c(Digest);
 
 impl Crc32c {
-    /// Of nothing yet.
     pub fn new() -> Self {
         Crc32c(Digest::new(CrcAlgorithm::Crc32Iscsi))
     }
 
-    /// Goes on with `bytes`.
+    /// Adds `bytes`.
     pub fn update(&mut self, bytes: &[u8]) {
         self.0.update(bytes);
     }
 
-    /// The checksum of all there was.
+    /// The checksum of all bytes so far.
     pub fn finish(&self) -> u32 {
         self.0.finalize() as u32
     }

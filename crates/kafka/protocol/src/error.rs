@@ -1,5 +1,4 @@
-//! Kafka's error codes: number, name, and whether a client may simply ask again. One table, so that a code, its
-//! name in a log line and its retriability cannot drift apart.
+//! Kafka's error codes: the number, name and retriability of each, in one table.
 
 pub mod exceptions;
 
@@ -13,7 +12,7 @@ macro_rules! error_codes {
         }
 
         impl ErrorCode {
-            /// Every code there is, by number.
+            /// All codes, by number.
             pub const ALL: &'static [ErrorCode] = &[$(ErrorCode::$variant,)*];
 
             /// The number on the wire.
@@ -29,14 +28,14 @@ macro_rules! error_codes {
                 }
             }
 
-            /// Kafka's name of it, in capitals.
+            /// Kafka's name, in capitals.
             pub const fn name(self) -> &'static str {
                 match self {
                     $(ErrorCode::$variant => $name,)*
                 }
             }
 
-            /// Whether the same request may succeed later without anything being changed by its sender.
+            /// Whether the same request may succeed later.
             pub const fn is_retriable(self) -> bool {
                 match self {
                     $(ErrorCode::$variant => $retriable,)*

@@ -49,7 +49,7 @@ pub enum FrameError {
     },
     /// The response cannot be encoded in the requested version.
     #[error("an answer that its version cannot carry: {0}")]
-    Answer(String),
+    Response(String),
 }
 
 /// The header of a request.
@@ -154,17 +154,17 @@ pub fn decode<R: Request + Decodable>(version: i16, mut body: Bytes) -> Result<R
 pub fn encode<A: Encodable + HeaderVersion>(
     correlation_id: i32,
     version: i16,
-    answer: &A,
+    response: &A,
 ) -> Result<Bytes, FrameError> {
-    let size = answer.compute_size(version).map_err(|e| FrameError::Answer(e.to_string()))?;
+    let size = response.compute_size(version).map_err(|e| FrameError::Response(e.to_string()))?;
     let mut out = BytesMut::with_capacity(size + 9);
     out.put_i32(0);
     out.put_i32(correlation_id);
     if A::header_version(version) >= 1 {
         out.put_u8(0);
     }
-    answer.encode(&mut out, version).map_err(|e| FrameError::Answer(e.to_string()))?;
-    let length = i32::try_from(out.len() - 4).map_err(|_| FrameError::Answer("above 2 GiB".to_owned()))?;
+    response.encode(&mut out, version).map_err(|e| FrameError::Response(e.to_string()))?;
+    let length = i32::try_from(out.len() - 4).map_err(|_| FrameError::Response("above 2 GiB".to_owned()))?;
     out[..4].copy_from_slice(&length.to_be_bytes());
     Ok(out.freeze())
 }

@@ -1,11 +1,10 @@
 //! Bounds every length of a request, or of another node's response, before `kafka-protocol` decodes it.
 //!
-//! Its array decoders reserve room for as many elements as the wire claims, so a frame of ten bytes could ask for
-//! gigabytes and end the process. A buffer cannot tell an array's length from any other number, so the bound needs to
-//! know the layout: [`check`] walks the request by a table of its fields, allocates nothing, and refuses a length that
-//! the bytes at hand cannot hold or that passes a named limit. What it lets through holds as many elements as it says,
-//! so the memory of the decoded request is proportional to the frame, whose size is bounded by
-//! `socket.request.max.bytes`.
+//! Its array decoders reserve memory for as many elements as the message claims, so a frame of ten bytes could demand
+//! gigabytes and end the process. Only the layout tells an array's length from other numbers. So [`check`] walks the
+//! message by a table of its fields, allocates nothing, and refuses a length that exceeds the remaining bytes or a
+//! limit. A message that passes has as many elements as it claims, so its decoded size is proportional to the frame,
+//! which `socket.request.max.bytes` bounds.
 
 mod layouts;
 mod responses;
@@ -19,9 +18,9 @@ pub enum GuardError {
     /// A length points beyond the end of the frame.
     #[error("a length of {length} with {remaining} bytes left")]
     BeyondEnd {
-        /// What the wire claims.
+        /// The claimed length.
         length: u64,
-        /// What is there.
+        /// The remaining bytes.
         remaining: usize,
     },
     /// A length below -1.
@@ -66,16 +65,16 @@ struct Field {
 
 #[derive(Debug)]
 enum Kind {
-    /// So many bytes, always.
+    /// A field of a fixed size.
     Fixed(usize),
-    /// Text, perhaps null: two bytes of length, or a varint.
+    /// A nullable string: two bytes of length, or a varint.
     Text,
-    /// Bytes, perhaps null: four bytes of length, or a varint.
+    /// Nullable bytes: four bytes of length, or a varint.
     Bytes,
-    /// Elements, perhaps null: four bytes of count, or a varint.
+    /// A nullable array: four bytes of count, or a varint.
     Array(&'static Kind),
     Struct(&'static [Field]),
-    /// A struct behind a byte that says whether it is there.
+    /// A nullable struct, after a byte that says whether it is present.
     Optional(&'static [Field]),
 }
 
@@ -91,7 +90,7 @@ const fn tagged(from: i16, tag: u32, kind: Kind) -> Field {
     Field { from, to: i16::MAX, tag: Some(tag), kind }
 }
 
-/// Walks the body of a request and returns how many bytes of it the request takes, or what is wrong with its lengths.
+/// Validates the lengths in the body of a request, and returns the request's size.
 pub fn check(key: ApiKey, version: i16, body: &[u8]) -> Result<usize, GuardError> {
     let layout = layouts::layout(key).ok_or(GuardError::Unknown(key))?;
     layout.walk(version, body, REQUEST_TAGGED_FIELDS_MAX)
@@ -160,7 +159,7 @@ impl Walk<'_> {
         let Some(count) = self.length(4)? else {
             return Ok(());
         };
-        // Every element takes at least one byte, so a count beyond the rest is a lie whatever the element is.
+        // Every element takes at least one byte, so the count cannot exceed the remaining bytes.
         if count > self.rest.len() as u64 {
             return Err(GuardError::BeyondEnd { length: count, remaining: self.rest.len() });
         }
@@ -184,8 +183,8 @@ impl Walk<'_> {
             let tag = self.varint()?;
             let size = u64::from(self.varint()?);
             let before = self.rest.len();
-            // kafka-protocol reads a tagged field that it knows by its type and never looks at the size: the two must
-            // agree, or what is walked here is not what is decoded there.
+            // kafka-protocol decodes a known tagged field by its type and ignores its size. The two must agree, or it
+            // would decode other bytes than were validated.
             match fields.iter().find(|f| f.tag == Some(tag) && self.has(f)) {
                 Some(known) => {
                     self.kind(&known.kind)?;
@@ -199,12 +198,12 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// A length of `wide` bytes, or in flexible versions a varint of the length plus one; none is null.
-    fn length(&mut self, wide: usize) -> Result<Option<u64>, GuardError> {
+    /// Reads a length of `width` bytes, or in flexible versions a varint of the length plus one. `None` is null.
+    fn length(&mut self, width: usize) -> Result<Option<u64>, GuardError> {
         if self.flexible {
             return Ok(u64::from(self.varint()?).checked_sub(1));
         }
-        let bytes = self.take(wide)?;
+        let bytes = self.take(width)?;
         let length = match *bytes {
             [a, b] => i64::from(i16::from_be_bytes([a, b])),
             [a, b, c, d] => i64::from(i32::from_be_bytes([a, b, c, d])),

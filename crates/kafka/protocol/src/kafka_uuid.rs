@@ -8,9 +8,9 @@ use uuid::Uuid;
 pub trait KafkaUuid: Sized {
     /// The 22 characters.
     fn to_kafka(&self) -> String;
-    /// A new one. It never begins with a dash, which a shell would take for an option (Kafka's `Uuid.randomUuid`).
+    /// A random UUID. It never begins with a dash, which a tool would take for an option (Kafka's `Uuid.randomUuid`).
     fn random() -> Self;
-    /// Reads them; none if they are not a UUID.
+    /// Parses the text form; `None` if it is invalid.
     fn from_kafka(text: &str) -> Option<Self>;
 }
 

@@ -1,4 +1,4 @@
-//! Kafka's bytes: frames, versions, record-batch views, error codes. Pure: no socket, no clock, no file.
+//! Kafka's wire format: frames, API versions, record batches, error codes. Pure: no socket, no clock, no file.
 
 pub mod batch;
 pub mod compression;

@@ -58,10 +58,10 @@ pub enum SchemaError {
     /// A length or count is negative, or larger than the bytes that follow could hold.
     #[error("a length of {0} is out of bounds")]
     Length(i64),
-    /// A null where none may be.
+    /// A null in a field that is not nullable.
     #[error("null for a field that cannot be null")]
     Null,
-    /// A string that is no UTF-8.
+    /// A string that is not UTF-8.
     #[error("a string is not valid UTF-8")]
     NotUtf8,
     /// A variable-length number of too many bytes.
@@ -72,17 +72,17 @@ pub enum SchemaError {
     Version {
         /// The structure.
         name: &'static str,
-        /// The version asked for.
+        /// The requested version.
         version: i32,
     },
-    /// A string longer than its two length bytes can say.
+    /// A string too long for a length prefix of two bytes.
     #[error("a string of {0} bytes is too long")]
     TooLong(usize),
 }
 
 /// A structure with versions, as `message!` declares them.
 pub trait Message: Sized + ToJson {
-    /// Kafka's name of it.
+    /// Its name in Kafka.
     const NAME: &'static str;
     /// The versions it has.
     const VERSIONS: RangeInclusive<i16>;
@@ -90,17 +90,18 @@ pub trait Message: Sized + ToJson {
     /// Appends the structure at this version.
     fn encode(&self, version: i16, out: &mut Vec<u8>) -> Result<(), SchemaError>;
 
-    /// Reads it from the front of `from` and moves `from` behind it.
+    /// Decodes it from the front of `from`, and advances `from`.
     fn decode(version: i16, from: &mut &[u8]) -> Result<Self, SchemaError>;
 
-    /// The structure at this version, in bytes of its own.
+    /// Encodes the structure at this version.
     fn to_vec(&self, version: i16) -> Result<Vec<u8>, SchemaError> {
         let mut out = Vec::new();
         self.encode(version, &mut out)?;
         Ok(out)
     }
 
-    /// The structure behind its version as two bytes, as the values of coordinator records and of the quorum are stored.
+    /// Encodes the structure after its version as two bytes, as the values of coordinator and quorum records are
+    /// stored.
     fn to_vec_with_version(&self, version: i16) -> Result<Vec<u8>, SchemaError> {
         let mut out = version.to_be_bytes().to_vec();
         self.encode(version, &mut out)?;
@@ -190,11 +191,11 @@ macro_rules! message_struct {
         #[allow(unused_variables, unused_mut)]
         impl $crate::schema::ToJson for $name {
             fn to_json(&self, version: i16) -> $crate::schema::Json {
-                let plain = Self::default();
+                let defaults = Self::default();
                 let mut members = Vec::new();
                 $( if std::ops::RangeBounds::<i16>::contains(&($since), &version) {
                     let tag: &[u32] = &[$($tag)?];
-                    if tag.is_empty() || self.$field != plain.$field {
+                    if tag.is_empty() || self.$field != defaults.$field {
                         let name = $crate::schema::json::camel_case(stringify!($field));
                         members.push((name, $crate::schema::ToJson::to_json(&self.$field, version)));
                     }
@@ -206,12 +207,12 @@ macro_rules! message_struct {
         #[allow(unused_variables, unused_mut)]
         impl $crate::schema::Wire for $name {
             fn put(&self, at: $crate::schema::SchemaVersion, out: &mut Vec<u8>) -> Result<(), $crate::schema::SchemaError> {
-                let plain = Self::default();
+                let defaults = Self::default();
                 let mut tagged: Vec<(u32, Vec<u8>)> = Vec::new();
                 $( if std::ops::RangeBounds::<i16>::contains(&($since), &at.version) {
                     let tag: &[u32] = &[$($tag)?];
                     if let [tag] = tag {
-                        if self.$field != plain.$field {
+                        if self.$field != defaults.$field {
                             let mut bytes = Vec::new();
                             $crate::schema::Wire::put(&self.$field, at, &mut bytes)?;
                             tagged.push((*tag, bytes));

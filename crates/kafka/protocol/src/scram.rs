@@ -4,10 +4,10 @@ use std::num::NonZeroU32;
 
 use ring::{digest, hmac, pbkdf2};
 
-/// How often a password is hashed at least, whichever the mechanism.
+/// The least iteration count of either mechanism.
 pub const ITERATIONS_MIN: i32 = 4_096;
 
-/// How often it is hashed at most, as in Kafka.
+/// The greatest iteration count, as in Kafka.
 pub const ITERATIONS_MAX: i32 = 16_384;
 
 /// The default iteration count, as in Kafka's tools.
@@ -22,12 +22,12 @@ pub enum Mechanism {
     Sha512,
 }
 
-/// What is kept of a password: from neither key can the salted password be had back.
+/// What the broker stores of a password. The salted password cannot be recovered from either key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Keys {
-    /// `StoredKey`: tells whether a client knows the password.
+    /// `StoredKey`: verifies a client's proof.
     pub stored: Vec<u8>,
-    /// `ServerKey`: shows to a client that the broker knows it too.
+    /// `ServerKey`: proves to the client that the broker knows the credential.
     pub server: Vec<u8>,
 }
 
@@ -116,14 +116,14 @@ mod tests {
     fn the_proofs_of_rfc_7677_follow_from_the_keys() {
         let salt = STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap_or_default();
         let nonce = "rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
-        let said =
+        let auth_message =
             format!("n=user,r=rOprNGfwEbeRWgbNEkqO,r={nonce},s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096,c=biws,r={nonce}");
         let salted = Mechanism::Sha256.salted_password(b"pencil", &salt, 4096);
         let keys = Mechanism::Sha256.keys(&salted);
-        let signature = Mechanism::Sha256.sign(&keys.server, said.as_bytes());
+        let signature = Mechanism::Sha256.sign(&keys.server, auth_message.as_bytes());
         assert_eq!(STANDARD.encode(signature), "6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
         let proof = STANDARD.decode("dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=").unwrap_or_default();
-        let signature = Mechanism::Sha256.sign(&keys.stored, said.as_bytes());
+        let signature = Mechanism::Sha256.sign(&keys.stored, auth_message.as_bytes());
         let client_key: Vec<u8> = proof.iter().zip(signature).map(|(proof, byte)| proof ^ byte).collect();
         assert_eq!(client_key, Mechanism::Sha256.client_key(&salted));
     }

@@ -1,11 +1,11 @@
-//! Access control lists: described, created, deleted. Kinds, operations and permissions are Kafka's numbers.
+//! Describes, creates and deletes ACLs. Resource types, operations and permissions are Kafka's codes.
 
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::create_acls_request::AclCreation;
 use andiron_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use andiron_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
 
-use super::routing::{call_any_broker, refuse, text, words};
+use super::routing::{call_any_broker, error_message, refuse, text};
 use super::{Admin, Refusal};
 use crate::error::AdminError;
 use crate::wire::error_code;
@@ -15,13 +15,13 @@ use crate::wire::error_code;
 pub struct Acl {
     /// `ResourceType.code`.
     pub resource_type: i8,
-    /// The resource's name, or what its name begins with.
+    /// The resource's name or its prefix.
     pub resource_name: String,
     /// `PatternType.code`: 3 literal, 4 prefixed.
     pub pattern_type: i8,
     /// `User:name`.
     pub principal: String,
-    /// Where from; `*` for anywhere.
+    /// The client's host; `*` for any.
     pub host: String,
     /// `AclOperation.code`.
     pub operation: i8,
@@ -29,7 +29,7 @@ pub struct Acl {
     pub permission: i8,
 }
 
-/// Which entries are meant; numbers of 1 mean any.
+/// A filter of ACLs. A code of 1 matches any.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AclFilter {
     /// `ResourceType.code`.
@@ -48,27 +48,27 @@ pub struct AclFilter {
     pub permission: i8,
 }
 
-fn some_text(value: &Option<String>) -> Option<StrBytes> {
+fn optional_text(value: &Option<String>) -> Option<StrBytes> {
     value.as_deref().map(text)
 }
 
 impl Admin {
-    /// The entries that a filter means.
+    /// The ACLs that match a filter.
     pub async fn describe_acls(&self, filter: &AclFilter) -> Result<Vec<Acl>, AdminError> {
-        let answer = call_any_broker(&self.client, "describeAcls", false, |version| {
+        let response = call_any_broker(&self.client, "describeAcls", false, |version| {
             let request = DescribeAclsRequest::default()
                 .with_resource_type_filter(filter.resource_type)
-                .with_resource_name_filter(some_text(&filter.resource_name))
-                .with_principal_filter(some_text(&filter.principal))
-                .with_host_filter(some_text(&filter.host))
+                .with_resource_name_filter(optional_text(&filter.resource_name))
+                .with_principal_filter(optional_text(&filter.principal))
+                .with_host_filter(optional_text(&filter.host))
                 .with_operation(filter.operation)
                 .with_permission_type(filter.permission);
             if version >= 1 { request.with_pattern_type_filter(filter.pattern_type) } else { request }
         })
         .await?;
-        refuse(answer.error_code, answer.error_message)?;
+        refuse(response.error_code, response.error_message)?;
         let mut all = Vec::new();
-        for resource in answer.resources {
+        for resource in response.resources {
             for acl in resource.acls {
                 all.push(Acl {
                     resource_type: resource.resource_type,
@@ -84,9 +84,9 @@ impl Admin {
         Ok(all)
     }
 
-    /// Makes entries; the outcome of each.
+    /// Creates ACLs, and returns the result of each.
     pub async fn create_acls(&self, acls: &[Acl]) -> Result<Vec<Result<(), Refusal>>, AdminError> {
-        let answer = call_any_broker(&self.client, "createAcls", true, |version| {
+        let response = call_any_broker(&self.client, "createAcls", true, |version| {
             let creation = |acl: &Acl| {
                 let creation = AclCreation::default()
                     .with_resource_type(acl.resource_type)
@@ -102,31 +102,35 @@ impl Admin {
         .await?;
         let outcome = |result: andiron_protocol::messages::create_acls_response::AclCreationResult| {
             let code = error_code(result.error_code);
-            if code.is_none() { Ok(()) } else { Err((code, words(result.error_message))) }
+            if code.is_none() { Ok(()) } else { Err((code, error_message(result.error_message))) }
         };
-        Ok(answer.results.into_iter().map(outcome).collect())
+        Ok(response.results.into_iter().map(outcome).collect())
     }
 
-    /// Deletes what filters mean; how many entries each meant.
+    /// Deletes the ACLs that match the filters, and returns their number for each filter.
     pub async fn delete_acls(&self, filters: &[AclFilter]) -> Result<Vec<Result<usize, Refusal>>, AdminError> {
-        let answer = call_any_broker(&self.client, "deleteAcls", true, |version| {
-            let of = |filter: &AclFilter| {
+        let response = call_any_broker(&self.client, "deleteAcls", true, |version| {
+            let delete_filter = |filter: &AclFilter| {
                 let request = DeleteAclsFilter::default()
                     .with_resource_type_filter(filter.resource_type)
-                    .with_resource_name_filter(some_text(&filter.resource_name))
-                    .with_principal_filter(some_text(&filter.principal))
-                    .with_host_filter(some_text(&filter.host))
+                    .with_resource_name_filter(optional_text(&filter.resource_name))
+                    .with_principal_filter(optional_text(&filter.principal))
+                    .with_host_filter(optional_text(&filter.host))
                     .with_operation(filter.operation)
                     .with_permission_type(filter.permission);
                 if version >= 1 { request.with_pattern_type_filter(filter.pattern_type) } else { request }
             };
-            DeleteAclsRequest::default().with_filters(filters.iter().map(of).collect())
+            DeleteAclsRequest::default().with_filters(filters.iter().map(delete_filter).collect())
         })
         .await?;
         let outcome = |result: andiron_protocol::messages::delete_acls_response::DeleteAclsFilterResult| {
             let code = error_code(result.error_code);
-            if code.is_none() { Ok(result.matching_acls.len()) } else { Err((code, words(result.error_message))) }
+            if code.is_none() {
+                Ok(result.matching_acls.len())
+            } else {
+                Err((code, error_message(result.error_message)))
+            }
         };
-        Ok(answer.filter_results.into_iter().map(outcome).collect())
+        Ok(response.filter_results.into_iter().map(outcome).collect())
     }
 }

@@ -12,7 +12,7 @@ use crate::error::AdminError;
 use crate::metadata::broker_info;
 use crate::transport::Address;
 
-/// The cluster as DescribeCluster tells it.
+/// The result of DescribeCluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterDescription {
     /// Its id.
@@ -23,97 +23,101 @@ pub struct ClusterDescription {
     pub brokers: Vec<(BrokerInfo, bool)>,
 }
 
-/// A partition on its way from some brokers to others.
+/// A reassignment in progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reassignment {
     /// The partition.
     pub partition: TopicPartition,
     /// All replicas, old and new.
     pub replicas: Vec<i32>,
-    /// Those that are being added.
+    /// The replicas that are being added.
     pub adding: Vec<i32>,
-    /// Those that will go.
+    /// The replicas that are being removed.
     pub removing: Vec<i32>,
 }
 
-/// Asks for the brokers alone.
+/// A Metadata request for the brokers only.
 fn no_topics() -> MetadataRequest {
     MetadataRequest::default().with_topics(Some(Vec::new())).with_allow_auto_topic_creation(false)
 }
 
 impl Admin {
-    /// The cluster's id and nodes; with `fenced` those too that may not serve.
-    pub async fn describe_cluster(&self, fenced: bool) -> Result<ClusterDescription, AdminError> {
-        self.describe_nodes(false, fenced).await
+    /// The cluster's id and brokers, with or without the fenced ones.
+    pub async fn describe_cluster(&self, include_fenced: bool) -> Result<ClusterDescription, AdminError> {
+        self.describe_nodes(false, include_fenced).await
     }
 
     /// Describes the brokers or the controllers; the latter needs a controller listener.
-    pub async fn describe_nodes(&self, controllers: bool, fenced: bool) -> Result<ClusterDescription, AdminError> {
+    pub async fn describe_nodes(
+        &self,
+        controllers: bool,
+        include_fenced: bool,
+    ) -> Result<ClusterDescription, AdminError> {
         const ENDPOINTS_VERSION: i16 = 1;
         const FENCED_VERSION: i16 = 2;
         const CONTROLLERS: i8 = 2;
-        let answer = call_any_broker(&self.client, "listNodes", false, |version| {
+        let response = call_any_broker(&self.client, "listNodes", false, |version| {
             let mut request = DescribeClusterRequest::default();
             if version >= ENDPOINTS_VERSION && controllers {
                 request = request.with_endpoint_type(CONTROLLERS);
             }
-            if version >= FENCED_VERSION { request.with_include_fenced_brokers(fenced) } else { request }
+            if version >= FENCED_VERSION { request.with_include_fenced_brokers(include_fenced) } else { request }
         })
         .await;
-        let answer = match answer {
-            // Before Kafka 2.8 the metadata say the same of brokers.
+        let response = match response {
+            // Before Kafka 2.8 only Metadata describes the brokers.
             Err(AdminError::Unsupported { .. }) if !controllers => return self.describe_by_metadata().await,
-            answer => answer?,
+            response => response?,
         };
-        refuse(answer.error_code, answer.error_message)?;
+        refuse(response.error_code, response.error_message)?;
         let broker = |b: andiron_protocol::messages::describe_cluster_response::DescribeClusterBroker| {
             let address = Address { host: b.host.to_string(), port: u16::try_from(b.port).unwrap_or(0) };
             (BrokerInfo { id: b.broker_id.0, address, rack: b.rack.map(|rack| rack.to_string()) }, b.is_fenced)
         };
-        let mut brokers: Vec<(BrokerInfo, bool)> = answer.brokers.into_iter().map(broker).collect();
+        let mut brokers: Vec<(BrokerInfo, bool)> = response.brokers.into_iter().map(broker).collect();
         brokers.sort_by_key(|(broker, _)| broker.id);
         Ok(ClusterDescription {
-            cluster_id: answer.cluster_id.to_string(),
-            controller: answer.controller_id.0,
+            cluster_id: response.cluster_id.to_string(),
+            controller: response.controller_id.0,
             brokers,
         })
     }
 
     async fn describe_by_metadata(&self) -> Result<ClusterDescription, AdminError> {
-        let answer = call_any_broker(&self.client, "listNodes", false, |_| no_topics()).await?;
-        let brokers = answer.brokers.into_iter().map(|b| (broker_info(b), false));
+        let response = call_any_broker(&self.client, "listNodes", false, |_| no_topics()).await?;
+        let brokers = response.brokers.into_iter().map(|b| (broker_info(b), false));
         let mut brokers: Vec<(BrokerInfo, bool)> = brokers.collect();
         brokers.sort_by_key(|(broker, _)| broker.id);
-        let cluster_id = answer.cluster_id.map(|id| id.to_string()).unwrap_or_default();
-        Ok(ClusterDescription { cluster_id, controller: answer.controller_id.0, brokers })
+        let cluster_id = response.cluster_id.map(|id| id.to_string()).unwrap_or_default();
+        Ok(ClusterDescription { cluster_id, controller: response.controller_id.0, brokers })
     }
 
-    /// The brokers that may be asked, sorted by node id; `call` is what they are wanted for.
+    /// The unfenced brokers, sorted by node id. `call` names the operation in errors.
     pub(super) async fn brokers(&self, call: &'static str) -> Result<Vec<BrokerInfo>, AdminError> {
-        let answer = call_any_broker(&self.client, call, false, |_| no_topics()).await;
-        let answer = match answer {
-            // A controller does not tell about topics; it knows the controllers.
+        let response = call_any_broker(&self.client, call, false, |_| no_topics()).await;
+        let response = match response {
+            // A controller does not serve Metadata, but describes the controllers.
             Err(AdminError::Unsupported { .. }) => {
                 let controllers = self.describe_nodes(true, false).await?.brokers;
                 return Ok(controllers.into_iter().map(|(controller, _)| controller).collect());
             }
-            answer => answer?,
+            response => response?,
         };
-        let mut brokers: Vec<BrokerInfo> = answer.brokers.into_iter().map(broker_info).collect();
+        let mut brokers: Vec<BrokerInfo> = response.brokers.into_iter().map(broker_info).collect();
         brokers.sort_by_key(|broker| broker.id);
         Ok(brokers)
     }
 
-    /// Where a broker listens; `call` is what it is wanted for.
+    /// The address of a broker. `call` names the operation in errors.
     pub(super) async fn broker(&self, node: i32, call: &'static str) -> Result<Address, AdminError> {
         let brokers = self.brokers(call).await?;
         let found = brokers.into_iter().find(|broker| broker.id == node).map(|broker| broker.address);
-        let gone = || AdminError::TimedOut {
+        let missing = || AdminError::TimedOut {
             call,
             last: format!("no node {node}"),
             determinacy: crate::error::Determinacy::DidNotHappen,
         };
-        found.ok_or_else(gone)
+        found.ok_or_else(missing)
     }
 
     /// The reassignments in progress, of the given partitions or of all.
@@ -133,7 +137,7 @@ impl Admin {
                 ),
             }
         }
-        let answer = call_controller(
+        let response = call_controller(
             &self.client,
             "listPartitionReassignments",
             false,
@@ -142,13 +146,13 @@ impl Admin {
                     .with_topics(topics.clone())
                     .with_timeout_ms(self.client.config().request_timeout_ms)
             },
-            |answer| [answer.error_code],
+            |response| [response.error_code],
         )
         .await?;
-        refuse(answer.error_code, answer.error_message)?;
+        refuse(response.error_code, response.error_message)?;
         let ids = |nodes: &[andiron_protocol::messages::BrokerId]| nodes.iter().map(|node| node.0).collect();
         let mut found = Vec::new();
-        for topic in &answer.topics {
+        for topic in &response.topics {
             for partition in &topic.partitions {
                 found.push(Reassignment {
                     partition: TopicPartition::new(topic.name.as_str(), partition.partition_index),

@@ -1,16 +1,16 @@
-//! Configs of topics, brokers, groups and the rest: described and altered.
+//! Describes and alters the configs of topics, brokers, groups and other resources.
 
 use andiron_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use andiron_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
 use andiron_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use andiron_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest};
 
-use super::routing::{call_any_broker, call_node, refuse, require_version, text, words};
+use super::routing::{call_any_broker, call_node, error_message, refuse, require_version, text};
 use super::{Admin, Refusal};
 use crate::error::AdminError;
 use crate::wire::error_code;
 
-/// What configs belong to, by Kafka's numbers (`ConfigResource.Type`).
+/// The type of a config resource (`ConfigResource.Type`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[repr(i8)]
 pub enum ConfigKind {
@@ -29,37 +29,37 @@ pub enum ConfigKind {
 /// A resource that has configs.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct ConfigResource {
-    /// What it is.
+    /// Its type.
     pub kind: ConfigKind,
     /// Its name; empty for the default of all brokers.
     pub name: String,
 }
 
-/// Where a config could come from besides the place it does.
+/// One source that a config's value can come from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigSynonym {
-    /// The name there.
+    /// The config's name in that source.
     pub name: String,
-    /// The value there; `None` if sensitive or unset.
+    /// Its value in that source; `None` if sensitive or unset.
     pub value: Option<String>,
-    /// Kafka's number of the place.
+    /// The id of the source; see [`config_source`].
     pub source: i8,
 }
 
 /// One config of a described resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigEntry {
-    /// Kafka's name.
+    /// The config's name.
     pub name: String,
     /// The value in effect; `None` if sensitive or unset.
     pub value: Option<String>,
-    /// Kafka's number of where the value comes from (5 = default).
+    /// The id of the value's source; see [`config_source`].
     pub source: i8,
     /// Whether it cannot be altered.
     pub read_only: bool,
     /// Whether its value is hidden.
     pub sensitive: bool,
-    /// All places that it could come from, the one in effect first; empty unless they were asked for.
+    /// Its synonyms, the one in effect first; empty unless they were requested.
     pub synonyms: Vec<ConfigSynonym>,
 }
 
@@ -90,44 +90,47 @@ impl ConfigEntry {
 pub type DescribedConfigs = Result<Vec<ConfigEntry>, Refusal>;
 
 impl Admin {
-    /// The configs of many resources, in the order asked. Brokers and their loggers are asked themselves.
+    /// The configs of many resources, in the given order. Those of a broker and its loggers are requested from that
+    /// broker.
     pub async fn describe_configs(
         &self,
         resources: &[ConfigResource],
         synonyms: bool,
     ) -> Result<Vec<DescribedConfigs>, AdminError> {
         let mut described: Vec<Option<DescribedConfigs>> = vec![None; resources.len()];
-        let mut anywhere = Vec::new();
+        let mut at_any_broker = Vec::new();
         for (at, resource) in resources.iter().enumerate() {
-            let own = matches!(resource.kind, ConfigKind::Broker | ConfigKind::BrokerLogger);
+            let is_per_broker = matches!(resource.kind, ConfigKind::Broker | ConfigKind::BrokerLogger);
             match resource.name.parse::<i32>() {
-                Ok(node) if own => {
+                Ok(node) if is_per_broker => {
                     let broker = self.broker(node, "describeBrokerConfigs").await?;
-                    let request = |_| asking(&[resource], synonyms);
-                    let answer = call_node(&self.client, "describeBrokerConfigs", &broker, request).await?;
-                    described[at] = answer.results.into_iter().next().map(configs);
+                    let request = |_| describe_request(&[resource], synonyms);
+                    let response = call_node(&self.client, "describeBrokerConfigs", &broker, request).await?;
+                    described[at] = response.results.into_iter().next().map(configs);
                 }
-                _ => anywhere.push(at),
+                _ => at_any_broker.push(at),
             }
         }
-        if !anywhere.is_empty() {
-            let asked: Vec<&ConfigResource> = anywhere.iter().map(|at| &resources[*at]).collect();
-            let answer = call_any_broker(&self.client, "describeConfigs", false, |_| asking(&asked, synonyms)).await?;
-            for result in answer.results {
-                let is_it = |at: &&usize| {
+        if !at_any_broker.is_empty() {
+            let requested: Vec<&ConfigResource> = at_any_broker.iter().map(|at| &resources[*at]).collect();
+            let response =
+                call_any_broker(&self.client, "describeConfigs", false, |_| describe_request(&requested, synonyms))
+                    .await?;
+            for result in response.results {
+                let is_match = |at: &&usize| {
                     let resource = &resources[**at];
                     resource.kind as i8 == result.resource_type && resource.name == result.resource_name.as_str()
                 };
-                if let Some(at) = anywhere.iter().find(is_it).copied() {
+                if let Some(at) = at_any_broker.iter().find(is_match).copied() {
                     described[at] = Some(configs(result));
                 }
             }
         }
-        let whole: Option<Vec<DescribedConfigs>> = described.into_iter().collect();
-        whole.ok_or_else(|| AdminError::Protocol("a DescribeConfigs answer with a resource missing".to_owned()))
+        let complete: Option<Vec<DescribedConfigs>> = described.into_iter().collect();
+        complete.ok_or_else(|| AdminError::Protocol("a DescribeConfigs answer with a resource missing".to_owned()))
     }
 
-    /// Sets configs of a resource, and takes others (without a value) back to what they are by default.
+    /// Sets configs of a resource. Those without a value are reset to their defaults.
     pub async fn alter_configs(
         &self,
         resource: &ConfigResource,
@@ -146,19 +149,19 @@ impl Admin {
             .with_resource_name(text(&resource.name))
             .with_configs(changes.iter().map(change).collect());
         let request = |_| IncrementalAlterConfigsRequest::default().with_resources(vec![altered.clone()]);
-        let own = matches!(resource.kind, ConfigKind::Broker | ConfigKind::BrokerLogger);
+        let is_per_broker = matches!(resource.kind, ConfigKind::Broker | ConfigKind::BrokerLogger);
         let call = "incrementalAlterConfigs";
-        let answer = match resource.name.parse::<i32>() {
-            Ok(node) if own => {
+        let response = match resource.name.parse::<i32>() {
+            Ok(node) if is_per_broker => {
                 let broker = self.broker(node, call).await?;
                 call_node(&self.client, call, &broker, request).await?
             }
             _ => call_any_broker(&self.client, call, true, request).await?,
         };
         let missing = || AdminError::Protocol("an IncrementalAlterConfigs answer without the resource".to_owned());
-        let outcome = answer.responses.into_iter().next().ok_or_else(missing)?;
+        let outcome = response.responses.into_iter().next().ok_or_else(missing)?;
         let code = error_code(outcome.error_code);
-        Ok(if code.is_none() { Ok(()) } else { Err((code, words(outcome.error_message))) })
+        Ok(if code.is_none() { Ok(()) } else { Err((code, error_message(outcome.error_message))) })
     }
 
     /// The names of resources of a kind that have configs of their own.
@@ -167,13 +170,13 @@ impl Admin {
         if !matches!(kind, ConfigKind::ClientMetrics) {
             require_version::<ListConfigResourcesRequest>(self, "listConfigResources", KINDS_VERSION).await?;
         }
-        let answer = call_any_broker(&self.client, "listConfigResources", false, |version| {
+        let response = call_any_broker(&self.client, "listConfigResources", false, |version| {
             let request = ListConfigResourcesRequest::default();
             if version >= KINDS_VERSION { request.with_resource_types(vec![kind as i8]) } else { request }
         })
         .await?;
-        refuse(answer.error_code, None)?;
-        Ok(answer.config_resources.into_iter().map(|resource| resource.resource_name.to_string()).collect())
+        refuse(response.error_code, None)?;
+        Ok(response.config_resources.into_iter().map(|resource| resource.resource_name.to_string()).collect())
     }
 
     /// The configs of one topic.
@@ -190,13 +193,13 @@ impl Admin {
     pub async fn describe_broker_config(&self, node: i32, name: &str) -> Result<Option<String>, AdminError> {
         let call = "describeBrokerConfigs";
         let broker = self.broker(node, call).await?;
-        let asked = DescribeConfigsResource::default()
+        let requested = DescribeConfigsResource::default()
             .with_resource_type(ConfigKind::Broker as i8)
             .with_resource_name(text(&node.to_string()))
             .with_configuration_keys(Some(vec![text(name)]));
-        let request = |_| DescribeConfigsRequest::default().with_resources(vec![asked.clone()]);
-        let answer = call_node(&self.client, call, &broker, request).await?;
-        let entries = answer.results.into_iter().flat_map(|result| configs(result).unwrap_or_default());
+        let request = |_| DescribeConfigsRequest::default().with_resources(vec![requested.clone()]);
+        let response = call_node(&self.client, call, &broker, request).await?;
+        let entries = response.results.into_iter().flat_map(|result| configs(result).unwrap_or_default());
         Ok(entries.filter(|entry| entry.name == name).find_map(|entry| entry.value))
     }
 
@@ -205,11 +208,11 @@ impl Admin {
         let missing = || AdminError::Protocol(format!("a DescribeConfigs answer without {}", resource.name));
         described
             .ok_or_else(missing)?
-            .map_err(|(code, words)| AdminError::Refused { code, detail: format!(": {words}") })
+            .map_err(|(code, message)| AdminError::Refused { code, detail: format!(": {message}") })
     }
 }
 
-fn asking(resources: &[&ConfigResource], synonyms: bool) -> DescribeConfigsRequest {
+fn describe_request(resources: &[&ConfigResource], synonyms: bool) -> DescribeConfigsRequest {
     let resource = |resource: &&ConfigResource| {
         DescribeConfigsResource::default()
             .with_resource_type(resource.kind as i8)
@@ -224,7 +227,7 @@ fn asking(resources: &[&ConfigResource], synonyms: bool) -> DescribeConfigsReque
 fn configs(described: DescribeConfigsResult) -> DescribedConfigs {
     let code = error_code(described.error_code);
     if !code.is_none() {
-        return Err((code, words(described.error_message)));
+        return Err((code, error_message(described.error_message)));
     }
     let entry = |config: DescribeConfigsResourceResult| ConfigEntry {
         name: config.name.to_string(),

@@ -1,4 +1,4 @@
-//! Groups: listed, described, deleted, and their committed offsets read, written and deleted.
+//! Lists, describes and deletes groups, and reads, alters and deletes their committed offsets.
 
 use std::collections::HashMap;
 
@@ -14,7 +14,7 @@ use andiron_protocol::messages::{
     OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, TopicName,
 };
 
-use super::routing::{call_node, call_node_up_to, refuse, require_version, text, words};
+use super::routing::{call_node, call_node_up_to, error_message, refuse, require_version, text};
 use super::{Admin, Refusal};
 use crate::cluster::{BrokerInfo, TopicPartition};
 use crate::coordinator::CoordinatorType;
@@ -29,7 +29,7 @@ const OFFSETS_BY_NAME_VERSION_MAX: i16 = 9;
 const LIST_GROUPS_STATES_VERSION: i16 = 4;
 const LIST_GROUPS_TYPES_VERSION: i16 = 5;
 
-/// A group as ListGroups tells it.
+/// A group in a ListGroups response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupListing {
     /// The group's id.
@@ -45,21 +45,21 @@ pub struct GroupListing {
 /// A member of a described group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupMember {
-    /// The id that the coordinator gave it, or that it gave itself.
+    /// Its member id, chosen by the coordinator or by the member.
     pub member_id: String,
     /// `group.instance.id` of a static member.
     pub instance_id: Option<String>,
     /// `client.id`.
     pub client_id: String,
-    /// Where it connects from.
+    /// The client's host.
     pub client_host: String,
-    /// The partitions it has.
+    /// Its current assignment.
     pub assignment: Vec<TopicPartition>,
-    /// The partitions it is to have; `None` in a classic group.
+    /// Its target assignment; `None` in a classic group.
     pub target_assignment: Option<Vec<TopicPartition>>,
-    /// How far it has come; `None` in a classic group.
+    /// Its member epoch; `None` in a classic group.
     pub epoch: Option<i32>,
-    /// Whether it speaks the consumer protocol (KIP-848); `None` where the broker does not say.
+    /// Whether it uses the consumer protocol (KIP-848); `None` if the broker does not say.
     pub upgraded: Option<bool>,
 }
 
@@ -72,7 +72,7 @@ pub struct GroupDescription {
     pub state: String,
     /// `consumer` for consumer groups; empty for one that only commits offsets.
     pub protocol_type: String,
-    /// The assignor that was agreed on.
+    /// The selected assignor.
     pub assignor: String,
     /// Its coordinator.
     pub coordinator: BrokerInfo,
@@ -91,7 +91,7 @@ pub struct CommittedOffset {
     pub offset: i64,
     /// The leader epoch of the last record read, if the committer knew it.
     pub leader_epoch: Option<i32>,
-    /// The committer's own words.
+    /// The metadata of the commit.
     pub metadata: String,
 }
 
@@ -103,7 +103,7 @@ impl Admin {
         }
         let mut groups: Vec<GroupListing> = Vec::new();
         for broker in self.brokers("findAllBrokers").await? {
-            let asked = call_node(&self.client, "listGroups", &broker.address, |version| {
+            let sent = call_node(&self.client, "listGroups", &broker.address, |version| {
                 let texts = |all: &[String]| all.iter().map(|each| text(each)).collect();
                 let mut request = ListGroupsRequest::default();
                 if version >= LIST_GROUPS_STATES_VERSION {
@@ -114,27 +114,27 @@ impl Admin {
                 }
                 request
             });
-            let answer = asked.await?;
-            refuse(answer.error_code, None)?;
-            groups.extend(answer.groups.into_iter().map(|group| GroupListing {
+            let response = sent.await?;
+            refuse(response.error_code, None)?;
+            groups.extend(response.groups.into_iter().map(|group| GroupListing {
                 group: group.group_id.to_string(),
                 protocol: group.protocol_type.to_string(),
                 state: group.group_state.to_string(),
                 group_type: group.group_type.to_string(),
             }));
         }
-        let wanted = |filter: &[String], value: &str| {
+        let is_selected = |filter: &[String], value: &str| {
             filter.is_empty() || filter.iter().any(|each| each.eq_ignore_ascii_case(value))
         };
         groups.retain(|group| {
             // Brokers before Kafka 3.8 report no type: all their groups are classic.
             let group_type = if group.group_type.is_empty() { "classic" } else { &group.group_type };
-            wanted(states, &group.state) && wanted(types, group_type)
+            is_selected(states, &group.state) && is_selected(types, group_type)
         });
         Ok(groups)
     }
 
-    /// Groups with their members, each asked of its coordinator, whichever protocol they speak.
+    /// Describes groups of either protocol, each at its coordinator.
     pub async fn describe_groups(
         &self,
         groups: &[String],
@@ -155,28 +155,28 @@ impl Admin {
     ) -> Result<Result<GroupDescription, Refusal>, AdminError> {
         let missing = || AdminError::Protocol(format!("a DescribeGroups answer without {group}"));
         let call = "describeConsumerGroups";
-        let asked = call_node(&self.client, call, &node.address, |_| {
+        let sent = call_node(&self.client, call, &node.address, |_| {
             ConsumerGroupDescribeRequest::default().with_group_ids(vec![GroupId(text(group))])
         });
-        match asked.await {
-            Ok(answer) => {
-                let found = answer.groups.into_iter().next().ok_or_else(missing)?;
+        match sent.await {
+            Ok(response) => {
+                let found = response.groups.into_iter().next().ok_or_else(missing)?;
                 match error_code(found.error_code) {
                     ErrorCode::None => return Ok(Ok(of_consumer_group(found, node))),
-                    // It is a classic one, or none.
+                    // The group is classic or does not exist.
                     ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion => {}
-                    code => return Ok(Err((code, words(found.error_message)))),
+                    code => return Ok(Err((code, error_message(found.error_message)))),
                 }
             }
             Err(AdminError::Unsupported { .. }) => {}
             Err(error) => return Err(error),
         }
         let request = |_| DescribeGroupsRequest::default().with_groups(vec![GroupId(text(group))]);
-        let answer = call_node(&self.client, call, &node.address, request).await?;
-        let found = answer.groups.into_iter().next().ok_or_else(missing)?;
+        let response = call_node(&self.client, call, &node.address, request).await?;
+        let found = response.groups.into_iter().next().ok_or_else(missing)?;
         match error_code(found.error_code) {
             ErrorCode::None => Ok(Ok(of_classic_group(found, node))),
-            code => Ok(Err((code, words(found.error_message)))),
+            code => Ok(Err((code, error_message(found.error_message)))),
         }
     }
 
@@ -186,7 +186,7 @@ impl Admin {
         group: &str,
     ) -> Result<Result<HashMap<TopicPartition, CommittedOffset>, Refusal>, AdminError> {
         self.at_coordinator(CoordinatorType::Group, group, |node| async move {
-            let answer =
+            let response =
                 call_node_up_to(&self.client, "offsetFetch", OFFSETS_BY_NAME_VERSION_MAX, &node.address, |version| {
                     if version >= OFFSET_FETCH_GROUPS_VERSION {
                         let group =
@@ -196,28 +196,28 @@ impl Admin {
                         OffsetFetchRequest::default().with_group_id(GroupId(text(group))).with_topics(None)
                     }
                 });
-            let answer = answer.await?;
+            let response = response.await?;
             let mut offsets = HashMap::new();
-            let mut keep = |topic: &str, partition, offset: i64, epoch: i32, metadata: Option<StrBytes>| {
+            let mut add = |topic: &str, partition, offset: i64, epoch: i32, metadata: Option<StrBytes>| {
                 if offset >= 0 {
                     let leader_epoch = (epoch >= 0).then_some(epoch);
-                    let committed = CommittedOffset { offset, leader_epoch, metadata: words(metadata) };
+                    let committed = CommittedOffset { offset, leader_epoch, metadata: error_message(metadata) };
                     offsets.insert(TopicPartition::new(topic, partition), committed);
                 }
             };
-            let mut code = answer.error_code;
-            for group in answer.groups {
+            let mut code = response.error_code;
+            for group in response.groups {
                 code = group.error_code;
                 for topic in group.topics {
                     for p in topic.partitions {
                         let (offset, epoch) = (p.committed_offset, p.committed_leader_epoch);
-                        keep(&topic.name, p.partition_index, offset, epoch, p.metadata);
+                        add(&topic.name, p.partition_index, offset, epoch, p.metadata);
                     }
                 }
             }
-            for topic in answer.topics {
+            for topic in response.topics {
                 for p in topic.partitions {
-                    keep(&topic.name, p.partition_index, p.committed_offset, p.committed_leader_epoch, p.metadata);
+                    add(&topic.name, p.partition_index, p.committed_offset, p.committed_leader_epoch, p.metadata);
                 }
             }
             let code = error_code(code);
@@ -226,7 +226,7 @@ impl Admin {
         .await
     }
 
-    /// Commits offsets for a group without members; each partition's outcome.
+    /// Commits offsets for a group without members, and returns each partition's error code.
     pub async fn alter_group_offsets(
         &self,
         group: &str,
@@ -250,7 +250,7 @@ impl Admin {
         self.at_coordinator(CoordinatorType::Group, group, |node| {
             let topics = topics.clone();
             async move {
-                let answer =
+                let response =
                     call_node_up_to(&self.client, "offsetCommit", OFFSETS_BY_NAME_VERSION_MAX, &node.address, |_| {
                         OffsetCommitRequest::default()
                             .with_group_id(GroupId(text(group)))
@@ -258,13 +258,13 @@ impl Admin {
                             .with_topics(topics.clone())
                     });
                 let mut outcomes = Vec::new();
-                for topic in answer.await?.topics {
+                for topic in response.await?.topics {
                     for p in topic.partitions {
                         let partition = TopicPartition::new(topic.name.as_str(), p.partition_index);
                         outcomes.push((partition, error_code(p.error_code)));
                     }
                 }
-                // The coordinator's own troubles are told of every partition alike.
+                // An error of the coordinator is repeated for every partition.
                 match outcomes.first() {
                     Some((_, code)) if code.is_retriable() => Ok(Err((*code, String::new()))),
                     _ => Ok(Ok(outcomes)),
@@ -278,14 +278,14 @@ impl Admin {
     pub async fn delete_group(&self, group: &str) -> Result<Result<(), Refusal>, AdminError> {
         self.at_coordinator(CoordinatorType::Group, group, |node| async move {
             let request = |_| DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text(group))]);
-            let answer = call_node(&self.client, "deleteConsumerGroups", &node.address, request).await?;
-            let code = answer.results.first().map_or(ErrorCode::UnknownServerError, |r| error_code(r.error_code));
+            let response = call_node(&self.client, "deleteConsumerGroups", &node.address, request).await?;
+            let code = response.results.first().map_or(ErrorCode::UnknownServerError, |r| error_code(r.error_code));
             Ok(if code.is_none() { Ok(()) } else { Err((code, String::new())) })
         })
         .await
     }
 
-    /// Deletes a group's offsets of some partitions; each partition's outcome.
+    /// Deletes a group's offsets of some partitions, and returns each partition's error code.
     pub async fn delete_group_offsets(
         &self,
         group: &str,
@@ -304,13 +304,13 @@ impl Admin {
             async move {
                 let request =
                     |_| OffsetDeleteRequest::default().with_group_id(GroupId(text(group))).with_topics(topics.clone());
-                let answer = call_node(&self.client, "offsetDelete", &node.address, request).await?;
-                let code = error_code(answer.error_code);
+                let response = call_node(&self.client, "offsetDelete", &node.address, request).await?;
+                let code = error_code(response.error_code);
                 if !code.is_none() {
                     return Ok(Err((code, String::new())));
                 }
                 let mut outcomes = Vec::new();
-                for topic in answer.topics {
+                for topic in response.topics {
                     for p in topic.partitions {
                         let partition = TopicPartition::new(topic.name.as_str(), p.partition_index);
                         outcomes.push((partition, error_code(p.error_code)));
@@ -327,10 +327,10 @@ type ByTopic<T> = Vec<(String, Vec<(i32, T)>)>;
 
 fn by_topic<'a, T>(partitions: impl Iterator<Item = (&'a TopicPartition, T)>) -> ByTopic<T> {
     let mut topics: ByTopic<T> = Vec::new();
-    for (partition, with) in partitions {
+    for (partition, value) in partitions {
         match topics.iter_mut().find(|(topic, _)| **topic == *partition.topic) {
-            Some((_, partitions)) => partitions.push((partition.partition, with)),
-            None => topics.push((partition.topic.to_string(), vec![(partition.partition, with)])),
+            Some((_, partitions)) => partitions.push((partition.partition, value)),
+            None => topics.push((partition.topic.to_string(), vec![(partition.partition, value)])),
         }
     }
     topics
@@ -393,8 +393,8 @@ fn of_classic_group(group: ClassicGroup, coordinator: BrokerInfo) -> GroupDescri
     }
 }
 
-/// The partitions in an assignment of the classic consumer protocol; none in bytes that are no such assignment, which a
-/// member of another protocol may have.
+/// The partitions of an assignment in the classic consumer protocol. Empty if the bytes are invalid, as those of
+/// another protocol type may be.
 fn classic_assignment(bytes: &[u8]) -> Vec<TopicPartition> {
     crate::consumer::protocol::read_assignment(bytes).unwrap_or_default()
 }

@@ -7,23 +7,23 @@ use andiron_protocol::messages::{
     UpdateFeaturesRequest,
 };
 
-use super::routing::{call_any_broker, call_controller, call_node, refuse, text, words};
+use super::routing::{call_any_broker, call_controller, call_node, error_message, refuse, text};
 use super::{Admin, Outcome, Refusal};
 use crate::cluster::{BrokerInfo, TopicPartition};
 use crate::error::AdminError;
 use crate::wire::error_code;
 use andiron_protocol::error::ErrorCode;
 
-/// What a node understands.
+/// The API versions and features of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct NodeVersions {
     /// (API by Kafka's number, oldest version, newest version) of each.
     pub apis: Vec<(i16, i16, i16)>,
-    /// (feature, least level, greatest level) that the node supports.
+    /// (feature, minimum level, maximum level) that the node supports.
     pub supported: Vec<(String, i16, i16)>,
-    /// (feature, level) that the cluster has agreed on.
+    /// (feature, level) of the finalized features.
     pub finalized: Vec<(String, i16)>,
-    /// When it was agreed on, as an offset of the metadata log; -1 if never.
+    /// The epoch of the finalized features, an offset of the metadata log; -1 if there are none.
     pub finalized_epoch: i64,
 }
 
@@ -36,7 +36,7 @@ pub struct ReplicaInfo {
     pub size: i64,
     /// How far it is behind the high watermark, or behind the replica that it will replace.
     pub offset_lag: i64,
-    /// Whether it is on its way to become the replica.
+    /// Whether it is a future replica, which will replace the current one.
     pub is_future: bool,
 }
 
@@ -45,13 +45,13 @@ pub struct ReplicaInfo {
 pub struct LogDir {
     /// Its absolute path.
     pub path: String,
-    /// What is wrong with it.
+    /// Its error code.
     pub error: ErrorCode,
     /// The replicas in it.
     pub replicas: Vec<ReplicaInfo>,
 }
 
-/// The disk below a log directory.
+/// The volume of a log directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogDirSpace {
     /// The directory's absolute path.
@@ -67,56 +67,56 @@ pub struct LogDirSpace {
 pub struct FeatureUpdate {
     /// The feature.
     pub feature: String,
-    /// The level it is to have; 0 disables it.
+    /// The new level; 0 disables the feature.
     pub level: i16,
-    /// 1 up, 2 down if nothing is lost by it, 3 down whatever is lost (`FeatureUpdate.UpgradeType`).
+    /// `FeatureUpdate.UpgradeType`: 1 upgrade, 2 safe downgrade, 3 unsafe downgrade.
     pub upgrade_type: i8,
 }
 
-fn versions(answer: ApiVersionsResponse) -> Result<NodeVersions, AdminError> {
-    refuse(answer.error_code, None)?;
+fn versions(response: ApiVersionsResponse) -> Result<NodeVersions, AdminError> {
+    refuse(response.error_code, None)?;
     Ok(NodeVersions {
-        apis: answer.api_keys.iter().map(|api| (api.api_key, api.min_version, api.max_version)).collect(),
-        supported: answer
+        apis: response.api_keys.iter().map(|api| (api.api_key, api.min_version, api.max_version)).collect(),
+        supported: response
             .supported_features
             .iter()
             .map(|f| (f.name.to_string(), f.min_version, f.max_version))
             .collect(),
-        finalized: answer.finalized_features.iter().map(|f| (f.name.to_string(), f.max_version_level)).collect(),
-        finalized_epoch: answer.finalized_features_epoch,
+        finalized: response.finalized_features.iter().map(|f| (f.name.to_string(), f.max_version_level)).collect(),
+        finalized_epoch: response.finalized_features_epoch,
     })
 }
 
-fn asking_versions() -> ApiVersionsRequest {
+fn versions_request() -> ApiVersionsRequest {
     ApiVersionsRequest::default()
         .with_client_software_name(StrBytes::from_static_str("andiron"))
         .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")))
 }
 
 impl Admin {
-    /// What each broker understands, or why it does not say.
+    /// The versions of each broker, or its error.
     pub async fn broker_versions(&self) -> Result<Vec<(BrokerInfo, Result<NodeVersions, AdminError>)>, AdminError> {
         let mut all = Vec::new();
         for broker in self.brokers("metadata").await? {
-            let asked = call_node(&self.client, "apiVersions", &broker.address, |_| asking_versions()).await;
-            all.push((broker, asked.and_then(versions)));
+            let result = call_node(&self.client, "apiVersions", &broker.address, |_| versions_request()).await;
+            all.push((broker, result.and_then(versions)));
         }
         Ok(all)
     }
 
-    /// The features of one node, or of whichever answers.
+    /// The features of one node, or of any.
     pub async fn describe_features(&self, node: Option<i32>) -> Result<NodeVersions, AdminError> {
         let call = "describeFeatures";
         match node {
-            None => versions(call_any_broker(&self.client, call, false, |_| asking_versions()).await?),
+            None => versions(call_any_broker(&self.client, call, false, |_| versions_request()).await?),
             Some(node) => {
                 let address = self.broker(node, call).await?;
-                versions(call_node(&self.client, call, &address, |_| asking_versions()).await?)
+                versions(call_node(&self.client, call, &address, |_| versions_request()).await?)
             }
         }
     }
 
-    /// Changes levels of features; with `validate_only` only says whether they could be changed.
+    /// Updates feature levels; with `validate_only` only checks the updates.
     pub async fn update_features(
         &self,
         updates: &[FeatureUpdate],
@@ -128,7 +128,7 @@ impl Admin {
                 .with_max_version_level(update.level)
                 .with_upgrade_type(update.upgrade_type)
         };
-        let answer = call_controller(
+        let response = call_controller(
             &self.client,
             "updateFeatures",
             !validate_only,
@@ -138,17 +138,19 @@ impl Admin {
                     .with_timeout_ms(self.client.config().request_timeout_ms)
                     .with_validate_only(validate_only)
             },
-            |answer| [answer.error_code],
+            |response| [response.error_code],
         )
         .await?;
-        let whole = error_code(answer.error_code);
-        let whole_words = words(answer.error_message);
+        let top_level_code = error_code(response.error_code);
+        let top_level_message = error_message(response.error_message);
         let outcome = |update: &FeatureUpdate| {
-            let own = answer.results.iter().find(|result| result.feature.as_str() == update.feature);
-            // From version 2 on an error is told once for all.
-            let (code, message) = match own {
-                Some(own) if whole.is_none() => (error_code(own.error_code), words(own.error_message.clone())),
-                _ => (whole, whole_words.clone()),
+            let of_feature = response.results.iter().find(|result| result.feature.as_str() == update.feature);
+            // From version 2 on there is only a top-level error.
+            let (code, message) = match of_feature {
+                Some(of_feature) if top_level_code.is_none() => {
+                    (error_code(of_feature.error_code), error_message(of_feature.error_message.clone()))
+                }
+                _ => (top_level_code, top_level_message.clone()),
             };
             let result = if code.is_none() { Ok(()) } else { Err((code, message)) };
             Outcome { resource: update.feature.clone(), result }
@@ -161,8 +163,8 @@ impl Admin {
         let call = "describeLogDirs";
         let address = self.broker(broker, call).await?;
         let request = |_| DescribeLogDirsRequest::default().with_topics(None);
-        let answer = call_node(&self.client, call, &address, request).await?;
-        refuse(answer.error_code, None)?;
+        let response = call_node(&self.client, call, &address, request).await?;
+        refuse(response.error_code, None)?;
         let dir = |dir: andiron_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult| {
             let mut replicas = Vec::new();
             for topic in &dir.topics {
@@ -177,17 +179,17 @@ impl Admin {
             }
             LogDir { path: dir.log_dir.to_string(), error: error_code(dir.error_code), replicas }
         };
-        Ok(answer.results.into_iter().map(dir).collect())
+        Ok(response.results.into_iter().map(dir).collect())
     }
 
-    /// How large and how full the disks below a broker's log directories are; none for a broker that does not say.
+    /// The size and free space of the volumes of a broker's log directories; empty if the broker does not report them.
     pub async fn log_dir_space(&self, broker: i32) -> Result<Vec<LogDirSpace>, AdminError> {
         let call = "describeLogDirs";
         let address = self.broker(broker, call).await?;
         let request = |_| DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
-        let answer = call_node(&self.client, call, &address, request).await?;
-        refuse(answer.error_code, None)?;
-        let known = answer.results.into_iter().filter(|dir| dir.total_bytes >= 0 && dir.usable_bytes >= 0);
+        let response = call_node(&self.client, call, &address, request).await?;
+        refuse(response.error_code, None)?;
+        let known = response.results.into_iter().filter(|dir| dir.total_bytes >= 0 && dir.usable_bytes >= 0);
         let space = known.map(|dir| LogDirSpace {
             path: dir.log_dir.to_string(),
             total: dir.total_bytes,
@@ -196,11 +198,11 @@ impl Admin {
         Ok(space.collect())
     }
 
-    /// Forgets a broker that will not come back.
+    /// Removes the registration of a broker that will not come back.
     pub async fn unregister_broker(&self, broker: i32) -> Result<Result<(), Refusal>, AdminError> {
         let request = |_| UnregisterBrokerRequest::default().with_broker_id(BrokerId(broker));
-        let answer = call_any_broker(&self.client, "unregisterBroker", true, request).await?;
-        let code = error_code(answer.error_code);
-        Ok(if code.is_none() { Ok(()) } else { Err((code, words(answer.error_message))) })
+        let response = call_any_broker(&self.client, "unregisterBroker", true, request).await?;
+        let code = error_code(response.error_code);
+        Ok(if code.is_none() { Ok(()) } else { Err((code, error_message(response.error_message))) })
     }
 }

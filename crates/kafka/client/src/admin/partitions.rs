@@ -1,4 +1,4 @@
-//! Partitions among brokers: leaders elected, replicas reassigned and moved between directories.
+//! Elects leaders, reassigns replicas and moves them between log directories.
 
 use andiron_protocol::error::ErrorCode;
 use andiron_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
@@ -8,23 +8,23 @@ use andiron_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, BrokerId, ElectLeadersRequest, TopicName,
 };
 
-use super::routing::{call_controller, call_node, codes, refuse, require_version, text, words};
+use super::routing::{call_controller, call_node, codes, error_message, refuse, require_version, text};
 use super::{Admin, Outcome};
 use crate::cluster::TopicPartition;
 use crate::error::AdminError;
 use crate::wire::error_code;
 
-/// Which replica is to lead.
+/// The type of a leader election.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Election {
-    /// The first of them.
+    /// The preferred replica, the first in the assignment.
     Preferred,
-    /// Any that lives, whatever is lost by it.
+    /// Any live replica, even if records are lost.
     Unclean,
 }
 
 impl Admin {
-    /// Elects leaders of partitions, of all that need one if none are named; the outcome of each.
+    /// Elects the leaders of `partitions`, or of all that need it, and returns the result of each.
     pub async fn elect_leaders(
         &self,
         election: Election,
@@ -35,7 +35,7 @@ impl Admin {
                 .with_topic(TopicName(text(&partition.topic)))
                 .with_partitions(vec![partition.partition])
         };
-        let answer = call_controller(
+        let response = call_controller(
             &self.client,
             "electLeaders",
             true,
@@ -45,27 +45,27 @@ impl Admin {
                     .with_timeout_ms(self.client.config().request_timeout_ms);
                 if version >= 1 { request.with_election_type(i8::from(election == Election::Unclean)) } else { request }
             },
-            |answer| {
-                let partitions = answer.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
-                codes(partitions.map(|partition| partition.error_code).chain([answer.error_code]))
+            |response| {
+                let partitions = response.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
+                codes(partitions.map(|partition| partition.error_code).chain([response.error_code]))
             },
         )
         .await?;
-        refuse(answer.error_code, None)?;
+        refuse(response.error_code, None)?;
         let mut outcomes = Vec::new();
-        for topic in answer.replica_election_results {
+        for topic in response.replica_election_results {
             for result in topic.partition_result {
                 let code = error_code(result.error_code);
                 outcomes.push(Outcome {
                     resource: TopicPartition::new(topic.topic.as_str(), result.partition_id),
-                    result: if code.is_none() { Ok(()) } else { Err((code, words(result.error_message))) },
+                    result: if code.is_none() { Ok(()) } else { Err((code, error_message(result.error_message))) },
                 });
             }
         }
         Ok(outcomes)
     }
 
-    /// Gives partitions new replicas, or (without any) ends what is under way; the outcome of each.
+    /// Reassigns partitions, or cancels the reassignment of those without replicas. Returns the result of each.
     pub async fn alter_partition_reassignments(
         &self,
         reassignments: &[(TopicPartition, Option<Vec<i32>>)],
@@ -84,7 +84,7 @@ impl Admin {
                 .with_name(TopicName(text(&partition.topic)))
                 .with_partitions(vec![of_partition])
         };
-        let answer = call_controller(
+        let response = call_controller(
             &self.client,
             "alterPartitionReassignments",
             true,
@@ -98,24 +98,24 @@ impl Admin {
                     request
                 }
             },
-            |answer| [answer.error_code],
+            |response| [response.error_code],
         )
         .await?;
-        refuse(answer.error_code, answer.error_message)?;
+        refuse(response.error_code, response.error_message)?;
         let mut outcomes = Vec::new();
-        for topic in answer.responses {
+        for topic in response.responses {
             for result in topic.partitions {
                 let code = error_code(result.error_code);
                 outcomes.push(Outcome {
                     resource: TopicPartition::new(topic.name.as_str(), result.partition_index),
-                    result: if code.is_none() { Ok(()) } else { Err((code, words(result.error_message))) },
+                    result: if code.is_none() { Ok(()) } else { Err((code, error_message(result.error_message))) },
                 });
             }
         }
         Ok(outcomes)
     }
 
-    /// Moves replicas of one broker to other directories of it; the outcome of each.
+    /// Moves replicas of one broker between its log directories, and returns the error code of each.
     pub async fn alter_replica_log_dirs(
         &self,
         broker: i32,
@@ -130,9 +130,9 @@ impl Admin {
             AlterReplicaLogDir::default().with_path(text(path)).with_topics(vec![topic])
         };
         let request = |_| AlterReplicaLogDirsRequest::default().with_dirs(moves.iter().map(dir).collect());
-        let answer = call_node(&self.client, call, &address, request).await?;
+        let response = call_node(&self.client, call, &address, request).await?;
         let mut outcomes = Vec::new();
-        for topic in answer.results {
+        for topic in response.results {
             for result in topic.partitions {
                 let partition = TopicPartition::new(topic.topic_name.as_str(), result.partition_index);
                 outcomes.push((partition, error_code(result.error_code)));

@@ -5,7 +5,7 @@ use andiron_protocol::messages::describe_quorum_request::{PartitionData, TopicDa
 use andiron_protocol::messages::{AddRaftVoterRequest, DescribeQuorumRequest, RemoveRaftVoterRequest, TopicName};
 use uuid::Uuid;
 
-use super::routing::{call_any_broker, refuse, text, words};
+use super::routing::{call_any_broker, error_message, refuse, text};
 use super::{Admin, Refusal};
 use crate::error::AdminError;
 use crate::wire::error_code;
@@ -17,11 +17,11 @@ pub struct QuorumReplica {
     pub node: i32,
     /// The id of its metadata directory; nil if unknown.
     pub directory: Uuid,
-    /// Its end of the log.
+    /// Its log end offset.
     pub log_end_offset: i64,
     /// When it fetched last.
     pub last_fetch_ms: i64,
-    /// When it last had all there was.
+    /// When it was last caught up with the leader.
     pub last_caught_up_ms: i64,
 }
 
@@ -35,7 +35,7 @@ pub struct Quorum {
     pub leader: i32,
     /// The leader's epoch.
     pub leader_epoch: i32,
-    /// What is committed.
+    /// The high watermark.
     pub high_watermark: i64,
     /// The voters.
     pub voters: Vec<QuorumReplica>,
@@ -48,16 +48,16 @@ pub struct Quorum {
 impl Admin {
     /// The quorum as its leader sees it.
     pub async fn describe_quorum(&self) -> Result<Quorum, AdminError> {
-        let answer = call_any_broker(&self.client, "describeMetadataQuorum", false, |_| {
+        let response = call_any_broker(&self.client, "describeMetadataQuorum", false, |_| {
             let topic = TopicData::default()
                 .with_topic_name(TopicName(text("__cluster_metadata")))
                 .with_partitions(vec![PartitionData::default().with_partition_index(0)]);
             DescribeQuorumRequest::default().with_topics(vec![topic])
         })
         .await?;
-        refuse(answer.error_code, answer.error_message)?;
+        refuse(response.error_code, response.error_message)?;
         let missing = || AdminError::Protocol("a DescribeQuorum answer without the metadata log".to_owned());
-        let partition = answer.topics.into_iter().flat_map(|topic| topic.partitions).next().ok_or_else(missing)?;
+        let partition = response.topics.into_iter().flat_map(|topic| topic.partitions).next().ok_or_else(missing)?;
         refuse(partition.error_code, partition.error_message)?;
         let replica = |state: &andiron_protocol::messages::describe_quorum_response::ReplicaState| QuorumReplica {
             node: state.replica_id.0,
@@ -78,7 +78,7 @@ impl Admin {
             high_watermark: partition.high_watermark,
             voters: partition.current_voters.iter().map(replica).collect(),
             observers: partition.observers.iter().map(replica).collect(),
-            nodes: answer.nodes.iter().map(listeners).collect(),
+            nodes: response.nodes.iter().map(listeners).collect(),
         })
     }
 
@@ -92,7 +92,7 @@ impl Admin {
         let listener = |(name, host, port): &(String, String, u16)| {
             Listener::default().with_name(text(name)).with_host(text(host)).with_port(*port)
         };
-        let answer = call_any_broker(&self.client, "addRaftVoter", true, |_| {
+        let response = call_any_broker(&self.client, "addRaftVoter", true, |_| {
             AddRaftVoterRequest::default()
                 .with_cluster_id(None)
                 .with_timeout_ms(self.client.config().request_timeout_ms)
@@ -101,8 +101,8 @@ impl Admin {
                 .with_listeners(listeners.iter().map(listener).collect())
         })
         .await?;
-        let code = error_code(answer.error_code);
-        Ok(if code.is_none() { Ok(()) } else { Err((code, words(answer.error_message))) })
+        let code = error_code(response.error_code);
+        Ok(if code.is_none() { Ok(()) } else { Err((code, error_message(response.error_message))) })
     }
 
     /// Makes a voter an observer.
@@ -113,8 +113,8 @@ impl Admin {
                 .with_voter_id(node)
                 .with_voter_directory_id(directory)
         };
-        let answer = call_any_broker(&self.client, "removeRaftVoter", true, request).await?;
-        let code = error_code(answer.error_code);
-        Ok(if code.is_none() { Ok(()) } else { Err((code, words(answer.error_message))) })
+        let response = call_any_broker(&self.client, "removeRaftVoter", true, request).await?;
+        let code = error_code(response.error_code);
+        Ok(if code.is_none() { Ok(()) } else { Err((code, error_message(response.error_message))) })
     }
 }

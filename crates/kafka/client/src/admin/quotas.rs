@@ -5,15 +5,15 @@ use andiron_protocol::messages::alter_client_quotas_request::{EntityData, EntryD
 use andiron_protocol::messages::describe_client_quotas_request::ComponentData;
 use andiron_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 
-use super::routing::{call_any_broker, refuse, text, words};
+use super::routing::{call_any_broker, error_message, refuse, text};
 use super::{Admin, Refusal};
 use crate::error::AdminError;
 use crate::wire::error_code;
 
-/// Whom a quota is for: `user`, `client-id`, `ip`, each with a name or, without one, as the default of all.
+/// The entity of a quota: the types `user`, `client-id` or `ip`, each with a name, or without one for the default.
 pub type QuotaEntity = Vec<(String, Option<String>)>;
 
-/// Which names of an entity's type are asked for.
+/// How the name of an entity type is matched.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum QuotaMatch {
     /// This name.
@@ -38,16 +38,16 @@ impl Admin {
             };
             ComponentData::default().with_entity_type(text(of_type)).with_match_type(kind).with_match(name)
         };
-        let answer = call_any_broker(&self.client, "describeClientQuotas", false, |_| {
+        let response = call_any_broker(&self.client, "describeClientQuotas", false, |_| {
             DescribeClientQuotasRequest::default()
                 .with_components(components.iter().map(component).collect())
                 .with_strict(true)
         })
         .await?;
-        refuse(answer.error_code, answer.error_message)?;
+        refuse(response.error_code, response.error_message)?;
         let name = |name: Option<StrBytes>| name.map(|name| name.to_string());
         let mut found = Vec::new();
-        for entry in answer.entries.unwrap_or_default() {
+        for entry in response.entries.unwrap_or_default() {
             let entity = entry.entity.into_iter().map(|e| (e.entity_type.to_string(), name(e.entity_name))).collect();
             let values = entry.values.into_iter().map(|value| (value.key.to_string(), value.value)).collect();
             found.push((entity, values));
@@ -67,7 +67,7 @@ impl Admin {
         let change = |(key, value): &(String, Option<f64>)| {
             OpData::default().with_key(text(key)).with_value(value.unwrap_or_default()).with_remove(value.is_none())
         };
-        let answer = call_any_broker(&self.client, "alterClientQuotas", true, |_| {
+        let response = call_any_broker(&self.client, "alterClientQuotas", true, |_| {
             let entry = EntryData::default()
                 .with_entity(entity.iter().map(part).collect())
                 .with_ops(changes.iter().map(change).collect());
@@ -75,8 +75,8 @@ impl Admin {
         })
         .await?;
         let missing = || AdminError::Protocol("an AlterClientQuotas answer without the entity".to_owned());
-        let outcome = answer.entries.into_iter().next().ok_or_else(missing)?;
+        let outcome = response.entries.into_iter().next().ok_or_else(missing)?;
         let code = error_code(outcome.error_code);
-        Ok(if code.is_none() { Ok(()) } else { Err((code, words(outcome.error_message))) })
+        Ok(if code.is_none() { Ok(()) } else { Err((code, error_message(outcome.error_message))) })
     }
 }

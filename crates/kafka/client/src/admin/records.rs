@@ -1,4 +1,4 @@
-//! Records: deleted below an offset.
+//! Deletes the records below an offset.
 
 use andiron_protocol::error::ErrorCode;
 use andiron_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -13,8 +13,8 @@ use crate::error::{AdminError, Determinacy, MetadataError};
 use crate::wire::{CallError, error_code};
 
 impl Admin {
-    /// Deletes all records below the given offsets (-1: below the high watermark); the new log start offset or the error of
-    /// each, in the order asked.
+    /// Deletes all records below the given offsets (-1: below the high watermark). Returns the new log start offset or
+    /// the error of each partition, in the given order.
     pub async fn delete_records(
         &self,
         below: &[(TopicPartition, i64)],
@@ -34,7 +34,7 @@ impl Admin {
     }
 }
 
-/// Deleting what is deleted changes nothing, so this may be repeated whatever became of an attempt.
+/// DeleteRecords is idempotent, so it is retried even if an attempt may have succeeded.
 async fn delete_below(
     client: &Client,
     partition: &TopicPartition,
@@ -60,8 +60,8 @@ async fn delete_below(
                 Err(CallError::Unsupported(_)) => return Err(AdminError::Unsupported { call: "deleteRecords" }),
                 Err(CallError::Authentication(error)) => return Err(MetadataError::from(error).into()),
                 Err(error) => error.to_string(),
-                Ok(answer) => {
-                    let part = answer.topics.iter().flat_map(|topic| &topic.partitions).next();
+                Ok(response) => {
+                    let part = response.topics.iter().flat_map(|topic| &topic.partitions).next();
                     match part.map(|part| (error_code(part.error_code), part.low_watermark)) {
                         Some((ErrorCode::None, low_watermark)) => return Ok(Ok(low_watermark)),
                         Some((code, _)) if !code.is_retriable() => return Ok(Err(code)),

@@ -24,11 +24,11 @@ pub(super) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-pub(super) fn words(message: Option<StrBytes>) -> String {
+pub(super) fn error_message(message: Option<StrBytes>) -> String {
     message.map(|message| message.to_string()).unwrap_or_default()
 }
 
-/// Asks whichever broker answers. A call that `changes` something is repeated only while it surely was not carried out.
+/// Sends a request to the first broker that responds.
 pub(super) async fn call_any_broker<R: Call>(
     client: &Client,
     call: &'static str,
@@ -42,7 +42,7 @@ pub(super) async fn call_any_broker<R: Call>(
         let mut last = None;
         for address in client.metadata().addresses() {
             match ask::<R>(client, &address, extra_timeout, &request).await {
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(CallError::Unsupported(_)) => return Err(AdminError::Unsupported { call }),
                 Err(CallError::Authentication(error)) => return Err(MetadataError::from(error).into()),
                 Err(error @ (CallError::Protocol(_) | CallError::Controller(_))) => {
@@ -68,10 +68,14 @@ pub(super) async fn call_any_broker<R: Call>(
 }
 
 /// Fails if a broker lacks the version that an option of the call needs; an older request would silently drop the option.
-pub(super) async fn require_version<R: Call>(admin: &Admin, call: &'static str, least: i16) -> Result<(), AdminError> {
+pub(super) async fn require_version<R: Call>(
+    admin: &Admin,
+    call: &'static str,
+    version_min: i16,
+) -> Result<(), AdminError> {
     for broker in admin.brokers(call).await? {
         if let Ok(connection) = admin.client.pool().shared(&broker.address, Purpose::Control).await
-            && connection.version::<R>().is_ok_and(|version| version < least)
+            && connection.version::<R>().is_ok_and(|version| version < version_min)
         {
             return Err(AdminError::Unsupported { call });
         }
@@ -84,8 +88,9 @@ pub(super) fn codes(each: impl Iterator<Item = i16>) -> Vec<i16> {
     each.collect()
 }
 
-/// Asks for something that only the controller does in a cluster with ZooKeeper (up to Kafka 3.9); with KRaft any broker passes
-/// it on. `codes` gives the error codes of a response: NOT_CONTROLLER among them sends the request to the controller.
+/// Sends a request that only the controller handles in a cluster with ZooKeeper (up to Kafka 3.9); with KRaft any
+/// broker forwards it. `codes` gives the error codes of a response: after NOT_CONTROLLER the request goes to the
+/// controller.
 pub(super) async fn call_controller<R: Call, C: IntoIterator<Item = i16>>(
     client: &Client,
     call: &'static str,
@@ -95,9 +100,9 @@ pub(super) async fn call_controller<R: Call, C: IntoIterator<Item = i16>>(
 ) -> Result<R::Response, AdminError> {
     let deadline = client.deadline();
     let mut failures = 0;
-    let mut answer = call_any_broker(client, call, changes, &request).await?;
-    while codes(&answer).into_iter().any(|code| error_code(code) == ErrorCode::NotController) {
-        // The first look-up is free; after that the cluster is choosing another controller.
+    let mut response = call_any_broker(client, call, changes, &request).await?;
+    while codes(&response).into_iter().any(|code| error_code(code) == ErrorCode::NotController) {
+        // The first retry has no backoff. Later ones wait for the election of a controller.
         let wait = client.metadata().backoff().jittered(failures);
         failures += 1;
         if Instant::now() + wait >= deadline {
@@ -106,12 +111,12 @@ pub(super) async fn call_controller<R: Call, C: IntoIterator<Item = i16>>(
         tokio::time::sleep(wait).await;
         let Some(controller) = client.metadata().controller(client.pool()).await else { continue };
         match call_node(client, call, &controller, &request).await {
-            Ok(next) => answer = next,
+            Ok(next) => response = next,
             Err(AdminError::TimedOut { determinacy, .. }) if !changes || determinacy == Determinacy::DidNotHappen => {}
             Err(error) => return Err(error),
         }
     }
-    Ok(answer)
+    Ok(response)
 }
 
 pub(super) async fn ask<R: Call>(
@@ -122,20 +127,20 @@ pub(super) async fn ask<R: Call>(
 ) -> Result<R::Response, CallError> {
     let connection = client.pool().shared(address, Purpose::Control).await?;
     let version = connection.version::<R>()?;
-    let answer = connection.call_with_extra_timeout(version, &request(version), extra_timeout).await;
-    answer.inspect_err(|error| {
+    let response = connection.call_with_extra_timeout(version, &request(version), extra_timeout).await;
+    response.inspect_err(|error| {
         if matches!(error, CallError::Transport { .. }) {
             client.pool().warn_disconnected(address, error);
         }
     })
 }
 
-/// How long a broker may think about a change before the request's own time is counted.
+/// The timeout that a request gives the broker, which is added to the client's own.
 pub(super) fn extra_timeout(client: &Client) -> Duration {
     Duration::from_millis(u64::from(client.config().request_timeout_ms.unsigned_abs()))
 }
 
-/// Asks one broker and no other; nothing is repeated.
+/// Sends a request to one broker, without retries.
 pub(super) async fn call_node<R: Call>(
     client: &Client,
     call: &'static str,
@@ -145,23 +150,23 @@ pub(super) async fn call_node<R: Call>(
     ask::<R>(client, address, extra_timeout(client), &request).await.map_err(|error| failed(call, error))
 }
 
-/// Asks one broker in a version no newer than `most`.
+/// As [`call_node`], in a version no newer than `version_max`.
 pub(super) async fn call_node_up_to<R: Call>(
     client: &Client,
     call: &'static str,
-    most: i16,
+    version_max: i16,
     address: &Address,
     request: impl Fn(i16) -> R,
 ) -> Result<R::Response, AdminError> {
-    let asked = async {
+    let sent = async {
         let connection = client.pool().shared(address, Purpose::Control).await?;
-        let version = connection.version::<R>()?.min(most);
+        let version = connection.version::<R>()?.min(version_max);
         connection.call_with_extra_timeout(version, &request(version), extra_timeout(client)).await
     };
-    asked.await.map_err(|error| failed(call, error))
+    sent.await.map_err(|error| failed(call, error))
 }
 
-/// What a call that is not repeated reports of the attempt that failed.
+/// Converts the error of a request that is not retried.
 pub(super) fn failed(call: &'static str, error: CallError) -> AdminError {
     match error {
         CallError::Unsupported(_) => AdminError::Unsupported { call },
@@ -175,30 +180,30 @@ pub(super) fn failed(call: &'static str, error: CallError) -> AdminError {
     }
 }
 
-/// An answer's own error, for the whole call.
+/// Fails if a response has a top-level error.
 pub(super) fn refuse(code: i16, message: Option<StrBytes>) -> Result<(), AdminError> {
     match error_code(code) {
         ErrorCode::None => Ok(()),
         code => {
-            let words = words(message);
-            Err(AdminError::Refused { code, detail: if words.is_empty() { words } else { format!(": {words}") } })
+            let message = error_message(message);
+            Err(AdminError::Refused { code, detail: if message.is_empty() { message } else { format!(": {message}") } })
         }
     }
 }
 
-/// Who coordinates a group or a transactional id. Asked again while the coordinator's own topic is being made.
-async fn coordinator(
+/// Finds the coordinator of a group or transactional id. Retries while its internal topic is being created.
+async fn find_coordinator(
     client: &Client,
-    what: CoordinatorType,
+    kind: CoordinatorType,
     key: &str,
 ) -> Result<Result<BrokerInfo, Refusal>, AdminError> {
     let deadline = client.deadline();
     let mut failures = 0;
     loop {
-        let answer =
+        let response =
             call_any_broker(client, "findCoordinator", false, |version| {
                 let request = FindCoordinatorRequest::default()
-                    .with_key_type(if what == CoordinatorType::Transaction { 1 } else { 0 });
+                    .with_key_type(if kind == CoordinatorType::Transaction { 1 } else { 0 });
                 if version >= FIND_COORDINATOR_KEYS_VERSION {
                     request.with_coordinator_keys(vec![text(key)])
                 } else {
@@ -206,9 +211,9 @@ async fn coordinator(
                 }
             })
             .await?;
-        let (code, message, node, host, port) = match answer.coordinators.into_iter().next() {
+        let (code, message, node, host, port) = match response.coordinators.into_iter().next() {
             Some(found) => (found.error_code, found.error_message, found.node_id, found.host, found.port),
-            None => (answer.error_code, answer.error_message, answer.node_id, answer.host, answer.port),
+            None => (response.error_code, response.error_message, response.node_id, response.host, response.port),
         };
         match error_code(code) {
             ErrorCode::None => {
@@ -216,12 +221,12 @@ async fn coordinator(
                 let address = Address { host: host.to_string(), port };
                 return Ok(Ok(BrokerInfo { id: node.0, address, rack: None }));
             }
-            code if !code.is_retriable() => return Ok(Err((code, words(message)))),
+            code if !code.is_retriable() => return Ok(Err((code, error_message(message)))),
             code => {
                 failures += 1;
                 let wait = client.metadata().backoff().jittered(failures);
                 if Instant::now() + wait >= deadline {
-                    return Ok(Err((code, words(message))));
+                    return Ok(Err((code, error_message(message))));
                 }
                 tokio::time::sleep(wait).await;
             }
@@ -230,12 +235,13 @@ async fn coordinator(
 }
 
 impl Admin {
-    /// Does something at the coordinator of a group or a transactional id, again while it is being found or loads.
+    /// Runs `operation` at the coordinator of a group or transactional id. Retries while the coordinator moves or
+    /// loads.
     pub(super) async fn at_coordinator<T, F>(
         &self,
-        what: CoordinatorType,
+        kind: CoordinatorType,
         key: &str,
-        act: impl Fn(BrokerInfo) -> F,
+        operation: impl Fn(BrokerInfo) -> F,
     ) -> Result<Result<T, Refusal>, AdminError>
     where
         F: Future<Output = Result<Result<T, Refusal>, AdminError>>,
@@ -243,11 +249,11 @@ impl Admin {
         let deadline = self.client.deadline();
         let mut failures = 0;
         loop {
-            let node = match coordinator(&self.client, what, key).await? {
+            let node = match find_coordinator(&self.client, kind, key).await? {
                 Ok(node) => node,
                 Err(refusal) => return Ok(Err(refusal)),
             };
-            match act(node).await? {
+            match operation(node).await? {
                 Err((
                     ErrorCode::CoordinatorLoadInProgress
                     | ErrorCode::CoordinatorNotAvailable

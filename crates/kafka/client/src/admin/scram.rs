@@ -9,20 +9,20 @@ use andiron_protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserS
 use andiron_protocol::scram::Mechanism;
 use uuid::Uuid;
 
-use super::routing::{call_any_broker, call_controller, codes, refuse, text, words};
+use super::routing::{call_any_broker, call_controller, codes, error_message, refuse, text};
 use super::{Admin, Refusal};
 use crate::error::AdminError;
 use crate::wire::error_code;
 
-/// A user's SCRAM credentials: (mechanism by Kafka's number, iterations) of each, or why they are not told.
+/// A user's SCRAM credentials, each as (mechanism type, iterations), or the error.
 pub type ScramCredentials = (String, Result<Vec<(i8, i32)>, Refusal>);
 
-/// A change of one of a user's SCRAM credentials. How it is shown tells nothing of the password.
+/// A change of one SCRAM credential of a user. `Debug` omits the password.
 #[derive(Clone, PartialEq, Eq)]
 pub enum ScramChange {
-    /// The credential goes.
+    /// Deletes the credential.
     Delete(Mechanism),
-    /// The credential becomes that of this password, with a salt made up for it.
+    /// Sets the credential from a password and a random salt.
     Set {
         /// The mechanism.
         mechanism: Mechanism,
@@ -71,7 +71,7 @@ impl Admin {
                 }
             }
         }
-        let answer = call_controller(
+        let response = call_controller(
             &self.client,
             "alterUserScramCredentials",
             true,
@@ -80,28 +80,28 @@ impl Admin {
                     .with_deletions(deletions.clone())
                     .with_upsertions(upsertions.clone())
             },
-            |answer| codes(answer.results.iter().map(|result| result.error_code)),
+            |response| codes(response.results.iter().map(|result| result.error_code)),
         )
         .await?;
         let missing = || AdminError::Protocol("an AlterUserScramCredentials answer without the user".to_owned());
-        let outcome = answer.results.into_iter().find(|result| *result.user == *user).ok_or_else(missing)?;
+        let outcome = response.results.into_iter().find(|result| *result.user == *user).ok_or_else(missing)?;
         let code = error_code(outcome.error_code);
-        Ok(if code.is_none() { Ok(()) } else { Err((code, words(outcome.error_message))) })
+        Ok(if code.is_none() { Ok(()) } else { Err((code, error_message(outcome.error_message))) })
     }
 
     /// The SCRAM credentials of users, of all of them if none are named.
     pub async fn describe_scram_credentials(&self, users: &[String]) -> Result<Vec<ScramCredentials>, AdminError> {
         let user = |name: &String| UserName::default().with_name(text(name));
-        let answer = call_any_broker(&self.client, "describeUserScramCredentials", false, |_| {
+        let response = call_any_broker(&self.client, "describeUserScramCredentials", false, |_| {
             let users = (!users.is_empty()).then(|| users.iter().map(user).collect());
             DescribeUserScramCredentialsRequest::default().with_users(users)
         })
         .await?;
-        refuse(answer.error_code, answer.error_message)?;
-        let described = answer.results.into_iter().map(|user| {
+        refuse(response.error_code, response.error_message)?;
+        let described = response.results.into_iter().map(|user| {
             let code = error_code(user.error_code);
             let credentials = user.credential_infos.iter().map(|info| (info.mechanism, info.iterations)).collect();
-            let outcome = if code.is_none() { Ok(credentials) } else { Err((code, words(user.error_message))) };
+            let outcome = if code.is_none() { Ok(credentials) } else { Err((code, error_message(user.error_message))) };
             (user.user.to_string(), outcome)
         });
         Ok(described.collect())

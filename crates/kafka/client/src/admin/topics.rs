@@ -1,4 +1,4 @@
-//! Topics: made, grown, deleted, listed and described.
+//! Creates, deletes, lists and describes topics, and adds partitions.
 
 use std::collections::HashMap;
 
@@ -19,7 +19,7 @@ use andiron_protocol::messages::{
 };
 use uuid::Uuid;
 
-use super::routing::{call_any_broker, call_controller, codes, refuse, text, words};
+use super::routing::{call_any_broker, call_controller, codes, error_message, refuse, text};
 use super::{Admin, Outcome, Refusal};
 use crate::error::AdminError;
 use crate::wire::{CallError, error_code};
@@ -36,18 +36,18 @@ pub struct NewTopic {
     pub partitions: Option<i32>,
     /// How many replicas; `None` for the broker's `default.replication.factor`.
     pub replication_factor: Option<i16>,
-    /// The brokers of each partition by its number, the preferred leader first; empty if the cluster is to choose.
+    /// The replicas of each partition by its number, the preferred leader first; empty if the cluster is to choose.
     pub assignments: Vec<Vec<i32>>,
     /// Topic configs by Kafka's names.
     pub configs: Vec<(String, String)>,
 }
 
-/// How far a topic is to grow.
+/// A request for more partitions.
 #[derive(Debug, Clone)]
 pub struct NewPartitions {
     /// The topic.
     pub topic: String,
-    /// How many partitions it is to have.
+    /// The new total number of partitions.
     pub count: i32,
     /// The brokers of each new partition; `None` if the cluster is to choose.
     pub assignments: Option<Vec<Vec<i32>>>,
@@ -58,20 +58,20 @@ pub struct NewPartitions {
 pub struct TopicListing {
     /// The name.
     pub name: String,
-    /// Kafka's id of it; nil from a broker too old to have ids.
+    /// The topic id; nil from a broker too old to have ids.
     pub id: Uuid,
-    /// Whether Kafka calls it internal.
+    /// Whether it is an internal topic.
     pub internal: bool,
 }
 
-/// A topic with all that its cluster says of its partitions.
+/// A topic with the state of its partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicDescription {
     /// The name.
     pub name: String,
-    /// Kafka's id of it; nil from a broker too old to have ids.
+    /// The topic id; nil from a broker too old to have ids.
     pub id: Uuid,
-    /// Whether Kafka calls it internal.
+    /// Whether it is an internal topic.
     pub internal: bool,
     /// Its partitions, sorted by number.
     pub partitions: Vec<PartitionDescription>,
@@ -82,15 +82,15 @@ pub struct TopicDescription {
 pub struct PartitionDescription {
     /// The number, from 0.
     pub partition: i32,
-    /// The node that leads, if one does.
+    /// The leader's node id, if there is a leader.
     pub leader: Option<i32>,
     /// All replicas, the preferred one first.
     pub replicas: Vec<i32>,
     /// The replicas in sync.
     pub isr: Vec<i32>,
-    /// KIP-966: who may lead though not in sync; `None` from a broker that does not say.
+    /// The eligible leader replicas (KIP-966); `None` if the broker does not report them.
     pub elr: Option<Vec<i32>>,
-    /// KIP-966: who was known to be eligible last.
+    /// The last known eligible leader replicas (KIP-966).
     pub last_known_elr: Option<Vec<i32>>,
 }
 
@@ -104,7 +104,7 @@ fn brokers(nodes: &[i32]) -> Vec<BrokerId> {
 
 fn outcome(resource: String, code: i16, message: Option<StrBytes>) -> Outcome<String> {
     let code = error_code(code);
-    Outcome { resource, result: if code.is_none() { Ok(()) } else { Err((code, words(message))) } }
+    Outcome { resource, result: if code.is_none() { Ok(()) } else { Err((code, error_message(message))) } }
 }
 
 fn creatable(topic: &NewTopic) -> CreatableTopic {
@@ -129,7 +129,7 @@ impl Admin {
         topics: &[NewTopic],
         validate_only: bool,
     ) -> Result<Vec<Outcome<String>>, AdminError> {
-        let answer = call_controller(
+        let response = call_controller(
             &self.client,
             "createTopics",
             !validate_only,
@@ -139,16 +139,16 @@ impl Admin {
                     .with_timeout_ms(self.client.config().request_timeout_ms)
                     .with_validate_only(validate_only)
             },
-            |answer| codes(answer.topics.iter().map(|topic| topic.error_code)),
+            |response| codes(response.topics.iter().map(|topic| topic.error_code)),
         )
         .await?;
-        let each = answer.topics.into_iter();
+        let each = response.topics.into_iter();
         Ok(each.map(|topic| outcome(topic.name.to_string(), topic.error_code, topic.error_message)).collect())
     }
 
     /// Deletes topics by name.
     pub async fn delete_topics(&self, topics: &[String]) -> Result<Vec<Outcome<String>>, AdminError> {
-        let answer = call_controller(
+        let response = call_controller(
             &self.client,
             "deleteTopics",
             true,
@@ -161,12 +161,12 @@ impl Admin {
                     request.with_topic_names(names.collect())
                 }
             },
-            |answer| codes(answer.responses.iter().map(|topic| topic.error_code)),
+            |response| codes(response.responses.iter().map(|topic| topic.error_code)),
         )
         .await?;
         topics.iter().for_each(|topic| self.client.metadata().invalidate(topic));
         let name = |name: Option<TopicName>| name.map(|name| name.to_string()).unwrap_or_default();
-        let each = answer.responses.into_iter();
+        let each = response.responses.into_iter();
         Ok(each.map(|topic| outcome(name(topic.name), topic.error_code, topic.error_message)).collect())
     }
 
@@ -179,7 +179,7 @@ impl Admin {
                 .with_count(new.count)
                 .with_assignments(new.assignments.as_ref().map(|each| each.iter().map(assigned).collect()))
         };
-        let answer = call_controller(
+        let response = call_controller(
             &self.client,
             "createPartitions",
             true,
@@ -188,47 +188,47 @@ impl Admin {
                     .with_topics(topics.iter().map(topic).collect())
                     .with_timeout_ms(self.client.config().request_timeout_ms)
             },
-            |answer| codes(answer.results.iter().map(|topic| topic.error_code)),
+            |response| codes(response.results.iter().map(|topic| topic.error_code)),
         )
         .await?;
-        let each = answer.results.into_iter();
+        let each = response.results.into_iter();
         Ok(each.map(|topic| outcome(topic.name.to_string(), topic.error_code, topic.error_message)).collect())
     }
 
     /// Every topic that the cluster shows, sorted by name.
     pub async fn list_topics(&self) -> Result<Vec<TopicListing>, AdminError> {
-        let answer = self.metadata("listTopics", None).await?;
+        let response = self.metadata("listTopics", None).await?;
         let listing = |topic: MetadataResponseTopic| {
             let name = topic.name?.to_string();
             Some(TopicListing { name, id: topic.topic_id, internal: topic.is_internal })
         };
-        let mut topics: Vec<TopicListing> = answer.topics.into_iter().filter_map(listing).collect();
+        let mut topics: Vec<TopicListing> = response.topics.into_iter().filter_map(listing).collect();
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(topics)
     }
 
-    /// Topics by name, in the order asked, each with its partitions or the reason why not. Of KIP-966's replicas only a broker that
-    /// answers DescribeTopicPartitions says anything; it is asked for at most `partitions_per_answer` at once.
+    /// Describes topics, in the given order. Only a broker that supports DescribeTopicPartitions reports eligible
+    /// leader replicas (KIP-966); each of its responses has at most `partitions_per_response` partitions.
     pub async fn describe_topics(
         &self,
         names: &[String],
-        partitions_per_answer: i32,
+        partitions_per_response: i32,
     ) -> Result<Vec<(String, Result<TopicDescription, Refusal>)>, AdminError> {
         if names.is_empty() {
             return Ok(Vec::new());
         }
-        let mut found = match self.described_with_elr(names, partitions_per_answer).await {
-            Err(AdminError::Unsupported { .. }) => self.described_by_metadata(names).await?,
+        let mut found = match self.describe_with_elr(names, partitions_per_response).await {
+            Err(AdminError::Unsupported { .. }) => self.describe_topics_by_metadata(names).await?,
             found => found?,
         };
         let missing = || Err((ErrorCode::UnknownTopicOrPartition, String::new()));
         Ok(names.iter().map(|name| (name.clone(), found.remove(name).unwrap_or_else(missing))).collect())
     }
 
-    async fn described_with_elr(
+    async fn describe_with_elr(
         &self,
         names: &[String],
-        partitions_per_answer: i32,
+        partitions_per_response: i32,
     ) -> Result<HashMap<String, Result<TopicDescription, Refusal>>, AdminError> {
         let mut sorted: Vec<&String> = names.iter().collect();
         sorted.sort();
@@ -236,18 +236,18 @@ impl Admin {
         let mut next: Option<(TopicName, i32)> = None;
         loop {
             let from = next.as_ref().map(|(topic, _)| topic.0.to_string()).unwrap_or_default();
-            let answer = call_any_broker(&self.client, "describeTopicPartitions", false, |_| {
+            let response = call_any_broker(&self.client, "describeTopicPartitions", false, |_| {
                 let topic = |name: &&String| TopicRequest::default().with_name(TopicName(text(name)));
                 let cursor = |(topic, partition): &(TopicName, i32)| {
                     Cursor::default().with_topic_name(topic.clone()).with_partition_index(*partition)
                 };
                 DescribeTopicPartitionsRequest::default()
                     .with_topics(sorted.iter().filter(|name| name.as_str() >= from.as_str()).map(topic).collect())
-                    .with_response_partition_limit(partitions_per_answer)
+                    .with_response_partition_limit(partitions_per_response)
                     .with_cursor(next.as_ref().map(cursor))
             })
             .await?;
-            for topic in answer.topics {
+            for topic in response.topics {
                 let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
                 let code = error_code(topic.error_code);
                 if !code.is_none() {
@@ -264,8 +264,8 @@ impl Admin {
                     }
                 }
             }
-            let cursor = answer.next_cursor.map(|cursor| (cursor.topic_name, cursor.partition_index));
-            // A broker that points at the same place for ever would keep us for ever.
+            let cursor = response.next_cursor.map(|cursor| (cursor.topic_name, cursor.partition_index));
+            // Stop if the cursor does not advance.
             if cursor.is_none() || cursor == next {
                 break;
             }
@@ -275,15 +275,16 @@ impl Admin {
         Ok(found)
     }
 
-    /// Metadata of these topics, or of all. Only a controller has none; its error names a listener that has them.
+    /// The metadata of these topics, or of all. A controller does not serve Metadata; the error then names the listener
+    /// to use.
     async fn metadata(
         &self,
         call: &'static str,
         topics: Option<Vec<MetadataRequestTopic>>,
     ) -> Result<MetadataResponse, AdminError> {
         let request = MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false);
-        let answer = call_any_broker(&self.client, call, false, |_| request.clone()).await;
-        answer.map_err(|error| match (error, self.client.metadata().addresses().into_iter().next()) {
+        let response = call_any_broker(&self.client, call, false, |_| request.clone()).await;
+        response.map_err(|error| match (error, self.client.metadata().addresses().into_iter().next()) {
             (AdminError::Unsupported { .. }, Some(address)) => {
                 AdminError::Protocol(CallError::Controller(address).to_string())
             }
@@ -291,14 +292,14 @@ impl Admin {
         })
     }
 
-    async fn described_by_metadata(
+    async fn describe_topics_by_metadata(
         &self,
         names: &[String],
     ) -> Result<HashMap<String, Result<TopicDescription, Refusal>>, AdminError> {
         let topic = |name: &String| MetadataRequestTopic::default().with_name(Some(TopicName(text(name))));
-        let answer = self.metadata("describeTopics", Some(names.iter().map(topic).collect())).await?;
+        let response = self.metadata("describeTopics", Some(names.iter().map(topic).collect())).await?;
         let mut found = HashMap::new();
-        for topic in answer.topics {
+        for topic in response.topics {
             let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
             found.insert(name, by_metadata(topic));
         }
@@ -308,10 +309,10 @@ impl Admin {
     /// One topic by its id.
     pub async fn describe_topic_by_id(&self, id: Uuid) -> Result<Result<TopicDescription, Refusal>, AdminError> {
         let topic = MetadataRequestTopic::default().with_topic_id(id).with_name(None);
-        let answer = self.metadata("describeTopics", Some(vec![topic])).await?;
-        refuse(answer.error_code, None)?;
+        let response = self.metadata("describeTopics", Some(vec![topic])).await?;
+        refuse(response.error_code, None)?;
         let missing = || Err((ErrorCode::UnknownTopicId, String::new()));
-        Ok(answer.topics.into_iter().next().map_or_else(missing, by_metadata))
+        Ok(response.topics.into_iter().next().map_or_else(missing, by_metadata))
     }
 }
 

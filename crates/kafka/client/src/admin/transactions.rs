@@ -1,4 +1,4 @@
-//! Transactions and the producers that write them: listed, described, aborted.
+//! Lists, describes and aborts transactions, and describes and fences their producers.
 
 use andiron_protocol::messages::describe_producers_request::TopicRequest;
 use andiron_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
@@ -7,7 +7,7 @@ use andiron_protocol::messages::{
     TopicName, TransactionalId, WriteTxnMarkersRequest,
 };
 
-use super::routing::{call_node, refuse, require_version, text, words};
+use super::routing::{call_node, error_message, refuse, require_version, text};
 use super::{Admin, Refusal};
 use crate::cluster::TopicPartition;
 use crate::coordinator::CoordinatorType;
@@ -22,7 +22,7 @@ pub struct TransactionListing {
     pub transactional_id: String,
     /// The coordinator's node id.
     pub coordinator: i32,
-    /// The producer that has it.
+    /// Its producer id.
     pub producer_id: i64,
     /// The state's name.
     pub state: String,
@@ -46,11 +46,11 @@ pub struct TransactionDescription {
     pub coordinator: i32,
     /// The state's name.
     pub state: String,
-    /// The producer that has the id.
+    /// Its producer id.
     pub producer_id: i64,
     /// Its epoch.
     pub producer_epoch: i16,
-    /// How long a transaction of it may take.
+    /// Its transaction timeout.
     pub timeout_ms: i32,
     /// When the open transaction began, in milliseconds since 1970.
     pub started_ms: Option<i64>,
@@ -58,20 +58,20 @@ pub struct TransactionDescription {
     pub partitions: Vec<TopicPartition>,
 }
 
-/// A producer that a partition remembers.
+/// The state of a producer in a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ActiveProducer {
     /// Its id.
     pub producer_id: i64,
     /// Its epoch.
     pub producer_epoch: i32,
-    /// The number of its last record.
+    /// The sequence number of its last record.
     pub last_sequence: i32,
-    /// When it wrote last.
+    /// The timestamp of its last write.
     pub last_timestamp: i64,
     /// The epoch of the coordinator that wrote its last marker, -1 if none did.
     pub coordinator_epoch: i32,
-    /// Where its open transaction begins.
+    /// The first offset of its open transaction.
     pub open_since: Option<i64>,
 }
 
@@ -88,7 +88,7 @@ impl Admin {
         }
         let mut all = Vec::new();
         for broker in self.brokers("findAllBrokers").await? {
-            let answer = call_node(&self.client, call, &broker.address, |version| {
+            let response = call_node(&self.client, call, &broker.address, |version| {
                 let ids = filter.producer_ids.iter().map(|id| ProducerId(*id)).collect();
                 let mut request = ListTransactionsRequest::default().with_producer_id_filters(ids);
                 if version >= DURATION_VERSION {
@@ -100,8 +100,8 @@ impl Admin {
                 request
             })
             .await?;
-            refuse(answer.error_code, None)?;
-            all.extend(answer.transaction_states.into_iter().map(|state| TransactionListing {
+            refuse(response.error_code, None)?;
+            all.extend(response.transaction_states.into_iter().map(|state| TransactionListing {
                 transactional_id: state.transactional_id.to_string(),
                 coordinator: broker.id,
                 producer_id: state.producer_id.0,
@@ -119,9 +119,9 @@ impl Admin {
         self.at_coordinator(CoordinatorType::Transaction, transactional_id, |node| async move {
             let ids = vec![TransactionalId(text(transactional_id))];
             let request = |_| DescribeTransactionsRequest::default().with_transactional_ids(ids.clone());
-            let answer = call_node(&self.client, "describeTransactions", &node.address, request).await?;
+            let response = call_node(&self.client, "describeTransactions", &node.address, request).await?;
             let missing = || AdminError::Protocol("a DescribeTransactions answer without the id".to_owned());
-            let state = answer.transaction_states.into_iter().next().ok_or_else(missing)?;
+            let state = response.transaction_states.into_iter().next().ok_or_else(missing)?;
             let code = error_code(state.error_code);
             if !code.is_none() {
                 return Ok(Err((code, String::new())));
@@ -143,7 +143,7 @@ impl Admin {
         .await
     }
 
-    /// The producers that a partition's leader remembers, or another replica of it.
+    /// The active producers of a partition, according to its leader or to `broker`.
     pub async fn describe_producers(
         &self,
         partition: &TopicPartition,
@@ -168,12 +168,12 @@ impl Admin {
             .with_name(TopicName(text(&partition.topic)))
             .with_partition_indexes(vec![partition.partition]);
         let request = |_| DescribeProducersRequest::default().with_topics(vec![topic.clone()]);
-        let answer = call_node(&self.client, call, &address, request).await?;
+        let response = call_node(&self.client, call, &address, request).await?;
         let missing = || AdminError::Protocol("a DescribeProducers answer without the partition".to_owned());
-        let found = answer.topics.into_iter().flat_map(|topic| topic.partitions).next().ok_or_else(missing)?;
+        let found = response.topics.into_iter().flat_map(|topic| topic.partitions).next().ok_or_else(missing)?;
         let code = error_code(found.error_code);
         if !code.is_none() {
-            return Ok(Err((code, words(found.error_message))));
+            return Ok(Err((code, error_message(found.error_message))));
         }
         let producer =
             |state: &andiron_protocol::messages::describe_producers_response::ProducerState| ActiveProducer {
@@ -210,16 +210,16 @@ impl Admin {
             .with_transaction_result(false)
             .with_topics(vec![topic]);
         let request = |_| WriteTxnMarkersRequest::default().with_markers(vec![marker.clone()]);
-        let answer = call_node(&self.client, call, &leader.address, request).await?;
-        let partitions = answer.markers.iter().flat_map(|marker| &marker.topics).flat_map(|topic| &topic.partitions);
+        let response = call_node(&self.client, call, &leader.address, request).await?;
+        let partitions = response.markers.iter().flat_map(|marker| &marker.topics).flat_map(|topic| &topic.partitions);
         let code = partitions.map(|p| error_code(p.error_code)).next().unwrap_or(ErrorCode::UnknownServerError);
         Ok(if code.is_none() { Ok(()) } else { Err((code, String::new())) })
     }
 
-    /// Ends whatever transaction an id has open, by taking the id from its producer.
+    /// Fences the producer of a transactional id, which aborts its open transaction.
     pub async fn fence_producer(&self, transactional_id: &str) -> Result<Result<(), Refusal>, AdminError> {
         self.at_coordinator(CoordinatorType::Transaction, transactional_id, |node| async move {
-            let answer = call_node(&self.client, "fenceProducer", &node.address, |_| {
+            let response = call_node(&self.client, "fenceProducer", &node.address, |_| {
                 InitProducerIdRequest::default()
                     .with_transactional_id(Some(TransactionalId(text(transactional_id))))
                     .with_transaction_timeout_ms(self.client.config().request_timeout_ms)
@@ -227,7 +227,7 @@ impl Admin {
                     .with_producer_epoch(-1)
             })
             .await?;
-            let code = error_code(answer.error_code);
+            let code = error_code(response.error_code);
             Ok(if code.is_none() { Ok(()) } else { Err((code, String::new())) })
         })
         .await

@@ -1,4 +1,4 @@
-//! The properties of Java's consumer that are not those of every client: groups, commits, resets.
+//! The properties that only a consumer has: group, commits and offset reset.
 
 use std::time::Duration;
 
@@ -8,13 +8,13 @@ use super::{ClientConfig, ConfigError};
 /// An assignor of `partition.assignment.strategy`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Assignor {
-    /// Of each topic a range of partitions per member.
+    /// Each member gets a range of the partitions of each topic.
     Range,
-    /// All partitions dealt out in turn.
+    /// The partitions of all topics go to the members in turn.
     RoundRobin,
-    /// Balanced, and as little moved as can be; members give up everything while they rebalance.
+    /// Balanced, with as few moves as possible. Eager: members revoke all partitions in a rebalance.
     Sticky,
-    /// As `Sticky`, but members keep what is not moved while they rebalance.
+    /// As `Sticky`, but members revoke only the partitions that move.
     CooperativeSticky,
 }
 
@@ -32,7 +32,7 @@ impl Assignor {
         }
     }
 
-    /// The assignor of a Java class; its name in the group protocol, as librdkafka takes it, means the same.
+    /// The assignor of a Java class. Its name in the group protocol, which librdkafka uses, is accepted too.
     pub fn from_class(class: &str) -> Option<Assignor> {
         let simple = class.strip_prefix("org.apache.kafka.clients.consumer.").unwrap_or(class);
         match simple {
@@ -49,22 +49,22 @@ impl Assignor {
         Assignor::ALL.into_iter().find(|assignor| assignor.name() == name)
     }
 
-    /// Whether it can serve members that keep their partitions while they rebalance.
+    /// Whether it supports cooperative rebalancing.
     pub fn is_cooperative(self) -> bool {
         self == Assignor::CooperativeSticky
     }
 }
 
-/// `group.protocol`: who assigns partitions.
+/// `group.protocol`: where partitions are assigned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GroupProtocol {
-    /// A member that leads: JoinGroup, SyncGroup, Heartbeat.
+    /// In the group's leader: JoinGroup, SyncGroup, Heartbeat.
     Classic,
-    /// The coordinator (KIP-848): ConsumerGroupHeartbeat.
+    /// In the coordinator (KIP-848): ConsumerGroupHeartbeat.
     Consumer,
 }
 
-/// `auto.offset.reset`: where to begin without a committed offset, or with one that is gone.
+/// `auto.offset.reset`: where to start without a committed offset, or if that is out of range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OffsetReset {
     /// At the log's start.
@@ -108,14 +108,14 @@ pub struct ConsumerConfig {
 }
 
 impl ConsumerConfig {
-    pub(super) fn parse(given: &mut Properties<'_>) -> Result<ConsumerConfig, ConfigError> {
-        let group_id = given.text("group.id").map(str::to_owned);
+    pub(super) fn parse(properties: &mut Properties<'_>) -> Result<ConsumerConfig, ConfigError> {
+        let group_id = properties.text("group.id").map(str::to_owned);
         Ok(ConsumerConfig {
-            group_instance_id: match given.text("group.instance.id") {
+            group_instance_id: match properties.text("group.instance.id") {
                 Some("") => return Err(invalid("group.instance.id", "", "String must be non-empty")),
                 id => id.map(str::to_owned),
             },
-            group_protocol: match given.text("group.protocol") {
+            group_protocol: match properties.text("group.protocol") {
                 None => GroupProtocol::Classic,
                 Some(text) if text.eq_ignore_ascii_case("classic") => GroupProtocol::Classic,
                 Some(text) if text.eq_ignore_ascii_case("consumer") => GroupProtocol::Consumer,
@@ -124,22 +124,22 @@ impl ConsumerConfig {
                     return Err(invalid("group.protocol", text, reason));
                 }
             },
-            group_remote_assignor: given.text("group.remote.assignor").map(str::to_owned),
-            assignors: assignors(given)?,
-            session_timeout_ms: given.int("session.timeout.ms", 45_000, i32::MIN)?,
-            heartbeat_interval_ms: given.int("heartbeat.interval.ms", 3_000, i32::MIN)?,
-            max_poll_interval_ms: given.int("max.poll.interval.ms", 300_000, 1)?,
-            max_poll_records: given.int("max.poll.records", 500, 1)?,
-            enable_auto_commit: given.boolean("enable.auto.commit", group_id.is_some())?,
-            auto_commit_interval_ms: given.int("auto.commit.interval.ms", 5_000, 0)?,
-            auto_offset_reset: offset_reset(given)?,
+            group_remote_assignor: properties.text("group.remote.assignor").map(str::to_owned),
+            assignors: assignors(properties)?,
+            session_timeout_ms: properties.int("session.timeout.ms", 45_000, i32::MIN)?,
+            heartbeat_interval_ms: properties.int("heartbeat.interval.ms", 3_000, i32::MIN)?,
+            max_poll_interval_ms: properties.int("max.poll.interval.ms", 300_000, 1)?,
+            max_poll_records: properties.int("max.poll.records", 500, 1)?,
+            enable_auto_commit: properties.boolean("enable.auto.commit", group_id.is_some())?,
+            auto_commit_interval_ms: properties.int("auto.commit.interval.ms", 5_000, 0)?,
+            auto_offset_reset: offset_reset(properties)?,
             group_id,
         })
     }
 }
 
 impl ClientConfig {
-    /// What makes no consumer although each property is right: Java's complaints when one is made.
+    /// Checks the combinations of properties that Java's consumer refuses when it is created.
     pub(crate) fn check_consumer(&self) -> Result<(), ConfigError> {
         let consumer = &self.consumer;
         if consumer.group_id.is_none() && consumer.enable_auto_commit {
@@ -160,9 +160,9 @@ impl ClientConfig {
     }
 }
 
-fn assignors(given: &mut Properties<'_>) -> Result<Vec<Assignor>, ConfigError> {
+fn assignors(properties: &mut Properties<'_>) -> Result<Vec<Assignor>, ConfigError> {
     let name = "partition.assignment.strategy";
-    let Some(text) = given.text(name) else { return Ok(vec![Assignor::Range, Assignor::CooperativeSticky]) };
+    let Some(text) = properties.text(name) else { return Ok(vec![Assignor::Range, Assignor::CooperativeSticky]) };
     let assignors: Result<Vec<Assignor>, ConfigError> = text
         .split(',')
         .map(str::trim)
@@ -173,20 +173,20 @@ fn assignors(given: &mut Properties<'_>) -> Result<Vec<Assignor>, ConfigError> {
         })
         .collect();
     let assignors = assignors?;
-    // Two protocols of one name would be one protocol with two meanings.
-    let twice = assignors.iter().enumerate().find(|(at, one)| assignors[..*at].contains(one));
-    match twice {
-        Some((_, twice)) => Err(ConfigError::Conflict(format!(
+    // The group protocol identifies an assignor by its name.
+    let duplicate = assignors.iter().enumerate().find(|(at, one)| assignors[..*at].contains(one));
+    match duplicate {
+        Some((_, duplicate)) => Err(ConfigError::Conflict(format!(
             "The assignor name: '{}' is used in more than one assignor: {text}",
-            twice.name()
+            duplicate.name()
         ))),
         None => Ok(assignors),
     }
 }
 
-fn offset_reset(given: &mut Properties<'_>) -> Result<OffsetReset, ConfigError> {
+fn offset_reset(properties: &mut Properties<'_>) -> Result<OffsetReset, ConfigError> {
     let name = "auto.offset.reset";
-    let Some(text) = given.text(name) else { return Ok(OffsetReset::Latest) };
+    let Some(text) = properties.text(name) else { return Ok(OffsetReset::Latest) };
     let lower = text.to_ascii_lowercase();
     match lower.as_str() {
         "earliest" => return Ok(OffsetReset::Earliest),

@@ -8,7 +8,7 @@ use super::{ConfigError, Partitioner};
 use crate::security::Security;
 use crate::transport::Address;
 
-/// Names that Java's producer, consumer or admin know and that ask nothing of this client.
+/// Properties of Java's producer, consumer or admin that this client accepts and ignores.
 const KNOWN_AND_UNUSED: &[&str] = &[
     "auto.include.jmx.reporter",
     "bootstrap.controllers",
@@ -57,10 +57,10 @@ const SECURITY: &[&str] = &[
     "ssl.truststore.",
 ];
 
-/// The properties given, and which of them have been asked for.
+/// The given properties, and which of them have been read.
 pub(super) struct Properties<'a> {
     values: &'a BTreeMap<String, String>,
-    asked: BTreeSet<&'static str>,
+    read_names: BTreeSet<&'static str>,
 }
 
 pub(super) fn invalid(name: &'static str, value: &str, reason: impl Into<String>) -> ConfigError {
@@ -69,7 +69,7 @@ pub(super) fn invalid(name: &'static str, value: &str, reason: impl Into<String>
 
 impl<'a> Properties<'a> {
     pub(super) fn new(values: &'a BTreeMap<String, String>) -> Self {
-        Properties { values, asked: BTreeSet::new() }
+        Properties { values, read_names: BTreeSet::new() }
     }
 
     pub(super) fn has(&self, name: &str) -> bool {
@@ -77,7 +77,7 @@ impl<'a> Properties<'a> {
     }
 
     pub(super) fn text(&mut self, name: &'static str) -> Option<&'a str> {
-        self.asked.insert(name);
+        self.read_names.insert(name);
         self.values.get(name).map(String::as_str)
     }
 
@@ -85,24 +85,24 @@ impl<'a> Properties<'a> {
         &mut self,
         name: &'static str,
         default: T,
-        least: T,
+        min: T,
         kind: &str,
     ) -> Result<T, ConfigError> {
         let Some(text) = self.text(name) else { return Ok(default) };
-        // Java's parser takes a leading plus as well, and so does Rust's.
+        // Both Java's parser and Rust's accept a leading plus.
         let number: T = text.trim().parse().map_err(|_| invalid(name, text, format!("Not a number of type {kind}")))?;
-        if number < least {
-            return Err(invalid(name, &number.to_string(), format!("Value must be at least {least}")));
+        if number < min {
+            return Err(invalid(name, &number.to_string(), format!("Value must be at least {min}")));
         }
         Ok(number)
     }
 
-    pub(super) fn int(&mut self, name: &'static str, default: i32, least: i32) -> Result<i32, ConfigError> {
-        self.number(name, default, least, "INT")
+    pub(super) fn int(&mut self, name: &'static str, default: i32, min: i32) -> Result<i32, ConfigError> {
+        self.number(name, default, min, "INT")
     }
 
-    pub(super) fn long(&mut self, name: &'static str, default: i64, least: i64) -> Result<i64, ConfigError> {
-        self.number(name, default, least, "LONG")
+    pub(super) fn long(&mut self, name: &'static str, default: i64, min: i64) -> Result<i64, ConfigError> {
+        self.number(name, default, min, "LONG")
     }
 
     pub(super) fn boolean(&mut self, name: &'static str, default: bool) -> Result<bool, ConfigError> {
@@ -132,18 +132,18 @@ impl<'a> Properties<'a> {
         Ok(Codec::from_name(text).unwrap_or(default))
     }
 
-    pub(super) fn level(&mut self, name: &'static str, least: i32, most: i32) -> Result<Option<i32>, ConfigError> {
+    pub(super) fn level(&mut self, name: &'static str, min: i32, max: i32) -> Result<Option<i32>, ConfigError> {
         if self.text(name).is_none() {
             return Ok(None);
         }
-        let level = self.int(name, least, least)?;
-        if level > most {
-            return Err(invalid(name, &level.to_string(), format!("Value must be no more than {most}")));
+        let level = self.int(name, min, min)?;
+        if level > max {
+            return Err(invalid(name, &level.to_string(), format!("Value must be no more than {max}")));
         }
         Ok(Some(level))
     }
 
-    /// gzip alone has a value for "its default", -1.
+    /// Only gzip has a value for its default level: -1.
     pub(super) fn gzip_level(&mut self) -> Result<Option<i32>, ConfigError> {
         let name = "compression.gzip.level";
         let level = self.number(name, -1, i32::MIN, "INT")?;
@@ -203,7 +203,7 @@ impl<'a> Properties<'a> {
 
     pub(super) fn unknown(&self) -> Vec<String> {
         let known = |name: &str| {
-            self.asked.contains(name)
+            self.read_names.contains(name)
                 || KNOWN_AND_UNUSED.contains(&name)
                 || SECURITY.iter().any(|known| name.starts_with(known))
         };
@@ -211,16 +211,16 @@ impl<'a> Properties<'a> {
     }
 }
 
-/// `host:port`, `[v6]:port`, either with a `PROTOCOL://` before it, which says nothing here.
+/// Parses `host:port` or `[v6]:port`. A leading `PROTOCOL://` is ignored.
 fn address(entry: &str) -> Result<Address, ConfigError> {
-    let wrong = |what| ConfigError::Bootstrap { what, entry: entry.to_owned() };
+    let malformed = |what| ConfigError::Bootstrap { what, entry: entry.to_owned() };
     let rest = entry.split_once("://").map_or(entry, |(_, rest)| rest);
-    let (host, port) = rest.rsplit_once(':').ok_or_else(|| wrong("url"))?;
+    let (host, port) = rest.rsplit_once(':').ok_or_else(|| malformed("url"))?;
     let host = host.strip_prefix('[').and_then(|inner| inner.strip_suffix(']')).unwrap_or(host);
-    let sane = |c: char| c.is_ascii_alphanumeric() || "-%._:".contains(c);
-    if host.is_empty() || !host.chars().all(sane) || port.is_empty() || !port.bytes().all(|b| b.is_ascii_digit()) {
-        return Err(wrong("url"));
+    let is_valid = |c: char| c.is_ascii_alphanumeric() || "-%._:".contains(c);
+    if host.is_empty() || !host.chars().all(is_valid) || port.is_empty() || !port.bytes().all(|b| b.is_ascii_digit()) {
+        return Err(malformed("url"));
     }
-    let port = port.parse().map_err(|_| wrong("port"))?;
+    let port = port.parse().map_err(|_| malformed("port"))?;
     Ok(Address { host: host.to_owned(), port })
 }

@@ -1,4 +1,4 @@
-//! Properties as users write them, and what they become.
+//! Parsing and validation of properties.
 
 use super::*;
 
@@ -9,8 +9,8 @@ fn parse(properties: &[(&str, &str)]) -> Result<ClientConfig, String> {
 }
 
 #[test]
-fn wrong_values_are_refused_in_javas_words() {
-    for (properties, words) in [
+fn invalid_values_are_refused_with_javas_messages() {
+    for (properties, error_message) in [
         (vec![("linger.ms", "abc")], "Invalid value abc for configuration linger.ms: Not a number of type LONG"),
         (vec![("linger.ms", "-1")], "Invalid value -1 for configuration linger.ms: Value must be at least 0"),
         (vec![("linger.ms", "")], "Invalid value  for configuration linger.ms: Not a number of type LONG"),
@@ -76,7 +76,7 @@ fn wrong_values_are_refused_in_javas_words() {
             "Invalid value foo.Bar for configuration partitioner.class: Class foo.Bar could not be found.",
         ),
     ] {
-        assert_eq!(parse(&properties).expect_err(words), words);
+        assert_eq!(parse(&properties).expect_err(error_message), error_message);
     }
     let nothing: [(&str, &str); 0] = [];
     assert_eq!(
@@ -99,21 +99,21 @@ fn defaults_are_kafkas() {
 }
 
 #[test]
-fn idempotence_yields_to_other_settings_unless_asked_for_by_name() {
+fn conflicting_settings_disable_idempotence_unless_it_is_explicit() {
     assert!(!parse(&[("acks", "1")]).unwrap().idempotence);
     assert!(!parse(&[("retries", "0")]).unwrap().idempotence);
     assert!(parse(&[("acks", "-1")]).unwrap().idempotence);
 }
 
 #[test]
-fn unknown_names_are_kept_and_named_and_the_java_clients_own_are_not_unknown() {
+fn only_names_that_no_java_client_has_are_unknown() {
     let config = parse(&[("frobnicate", "1"), ("group.id", "g"), ("ssl.truststore.location", "x")]).unwrap();
     assert_eq!(config.unknown, ["frobnicate"]);
     assert_eq!(config.originals["frobnicate"], "1");
 }
 
 #[test]
-fn numbers_and_booleans_may_stand_in_blanks() {
+fn numbers_and_booleans_are_trimmed() {
     let config = parse(&[("linger.ms", " 5 "), ("enable.idempotence", " TRUE ")]).unwrap();
     assert!(config.idempotence && config.linger_ms == 5);
 }

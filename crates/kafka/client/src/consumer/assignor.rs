@@ -1,7 +1,7 @@
-//! The assignors of Java's consumer: which member of a classic group gets which partition. Only the group's leader runs
-//! one; the others need no more than its name. Pure: members and partition counts in, partitions out.
+//! The assignors of Java's consumer, which divide partitions among the members of a classic group. Only the group's
+//! leader runs one; the others need only its name. Pure.
 //!
-//! Racks (KIP-881) are passed on in the subscription and not looked at when this member leads.
+//! Racks (KIP-881) are sent in the subscription, and ignored when this member is the leader.
 
 mod sticky;
 #[cfg(test)]
@@ -22,38 +22,38 @@ pub(crate) struct Member {
     pub(crate) id: String,
     pub(crate) instance_id: Option<String>,
     pub(crate) topics: Vec<Arc<str>>,
-    /// What it says it holds (cooperative) or held (sticky).
+    /// The partitions that it owns (cooperative) or owned before (sticky).
     pub(crate) owned: Vec<TopicPartition>,
-    /// The generation by which it holds that.
+    /// The generation in which it got them.
     pub(crate) generation: i32,
 }
 
 /// How many partitions each topic has; topics that do not exist are not in it.
-pub(crate) type Layout = BTreeMap<Arc<str>, i32>;
+pub(crate) type PartitionCounts = BTreeMap<Arc<str>, i32>;
 /// Partitions by member id.
 pub(crate) type GroupAssignment = BTreeMap<String, Vec<TopicPartition>>;
 
 impl Assignor {
-    /// What a member says of itself under this assignor.
+    /// Encodes a member's subscription for this assignor.
     pub(crate) fn subscription(
         self,
         topics: &[Arc<str>],
-        held: &[TopicPartition],
-        last_held: &[TopicPartition],
+        owned: &[TopicPartition],
+        last_assignment: &[TopicPartition],
         generation: i32,
         rack: &str,
     ) -> Result<Bytes, SchemaError> {
         let user_data = match self {
             Assignor::Range | Assignor::RoundRobin => None,
-            // Java's writes nothing before it was given something for the first time.
-            Assignor::Sticky if last_held.is_empty() => None,
-            Assignor::Sticky => Some(protocol::write_sticky(last_held, generation)?),
+            // Java's assignor has no user data before its first assignment.
+            Assignor::Sticky if last_assignment.is_empty() => None,
+            Assignor::Sticky => Some(protocol::write_sticky(last_assignment, generation)?),
             Assignor::CooperativeSticky => Some(protocol::write_generation(generation)),
         };
         protocol::write(&Subscription {
             topics: topics.iter().map(|topic| topic.to_string()).collect(),
             user_data,
-            owned_partitions: protocol::by_topic(held),
+            owned_partitions: protocol::by_topic(owned),
             generation_id: generation,
             rack_id: (!rack.is_empty()).then(|| rack.to_owned()),
         })
@@ -82,19 +82,19 @@ impl Assignor {
         Ok(Member { id, instance_id, topics, owned, generation })
     }
 
-    /// Deals out the partitions of `layout`. Every member is in the answer.
-    pub(crate) fn assign(self, members: &[Member], layout: &Layout) -> GroupAssignment {
+    /// Assigns the partitions of `layout`. The result has every member.
+    pub(crate) fn assign(self, members: &[Member], counts: &PartitionCounts) -> GroupAssignment {
         let mut members: Vec<&Member> = members.iter().collect();
-        // Static members first, so that ids that change with every restart do not move anything.
+        // Sort static members by instance id and first, so that new member ids after a restart move no partition.
         members.sort_by_key(|m| (m.instance_id.is_none(), m.instance_id.clone(), m.id.clone()));
         let mut assigned: GroupAssignment = members.iter().map(|member| (member.id.clone(), Vec::new())).collect();
         match self {
-            Assignor::Range => range(&members, layout, &mut assigned),
-            Assignor::RoundRobin => round_robin(&members, layout, &mut assigned),
-            Assignor::Sticky => assigned = sticky::assign(&members, layout),
+            Assignor::Range => range(&members, counts, &mut assigned),
+            Assignor::RoundRobin => round_robin(&members, counts, &mut assigned),
+            Assignor::Sticky => assigned = sticky::assign(&members, counts),
             Assignor::CooperativeSticky => {
-                assigned = sticky::assign(&members, layout);
-                without_what_must_be_given_up(&members, &mut assigned);
+                assigned = sticky::assign(&members, counts);
+                remove_moving_partitions(&members, &mut assigned);
             }
         }
         assigned.values_mut().for_each(|partitions| partitions.sort());
@@ -108,23 +108,23 @@ fn give(assigned: &mut GroupAssignment, member: &Member, topic: &Arc<str>, parti
     }
 }
 
-fn range(members: &[&Member], layout: &Layout, assigned: &mut GroupAssignment) {
-    for (topic, count) in layout {
-        let wanting: Vec<&&Member> = members.iter().filter(|member| member.topics.contains(topic)).collect();
-        let (count, among) = (*count as usize, wanting.len().max(1));
-        let (each, more) = (count / among, count % among);
+fn range(members: &[&Member], counts: &PartitionCounts, assigned: &mut GroupAssignment) {
+    for (topic, count) in counts {
+        let subscribers: Vec<&&Member> = members.iter().filter(|member| member.topics.contains(topic)).collect();
+        let (count, subscriber_count) = (*count as usize, subscribers.len().max(1));
+        let (quota, extra) = (count / subscriber_count, count % subscriber_count);
         let mut next = 0;
-        for (at, member) in wanting.into_iter().enumerate() {
-            let end = next + each + usize::from(at < more);
+        for (at, member) in subscribers.into_iter().enumerate() {
+            let end = next + quota + usize::from(at < extra);
             (next..end).for_each(|partition| give(assigned, member, topic, partition as i32));
             next = end;
         }
     }
 }
 
-fn round_robin(members: &[&Member], layout: &Layout, assigned: &mut GroupAssignment) {
+fn round_robin(members: &[&Member], counts: &PartitionCounts, assigned: &mut GroupAssignment) {
     let mut turn = 0;
-    for (topic, count) in layout {
+    for (topic, count) in counts {
         if !members.iter().any(|member| member.topics.contains(topic)) {
             continue;
         }
@@ -141,18 +141,17 @@ fn round_robin(members: &[&Member], layout: &Layout, assigned: &mut GroupAssignm
     }
 }
 
-/// A cooperative member keeps what it holds until it has been told to give it up: who is to have it next gets it in the
-/// rebalance after this one.
-fn without_what_must_be_given_up(members: &[&Member], assigned: &mut GroupAssignment) {
-    let mut held: BTreeMap<TopicPartition, BTreeSet<&str>> = BTreeMap::new();
+/// Leaves out the partitions that another member must revoke first. Their new owner gets them in the next rebalance.
+fn remove_moving_partitions(members: &[&Member], assigned: &mut GroupAssignment) {
+    let mut owners: BTreeMap<TopicPartition, BTreeSet<&str>> = BTreeMap::new();
     for member in members {
         for partition in &member.owned {
-            held.entry(partition.clone()).or_default().insert(&member.id);
+            owners.entry(partition.clone()).or_default().insert(&member.id);
         }
     }
     for (id, partitions) in assigned.iter_mut() {
         let is_free = |partition: &TopicPartition| {
-            held.get(partition).is_none_or(|holders| holders.len() == 1 && holders.contains(id.as_str()))
+            owners.get(partition).is_none_or(|ids| ids.len() == 1 && ids.contains(id.as_str()))
         };
         partitions.retain(is_free);
     }

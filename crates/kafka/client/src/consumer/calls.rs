@@ -1,4 +1,4 @@
-//! A consumer's calls beside `poll`: commits, positions, offsets.
+//! The consumer's calls other than `poll`: commits, positions and offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -18,7 +18,7 @@ use crate::config::OffsetReset;
 use crate::consume::{ListedOffset, OffsetSpec};
 use crate::coordinator::Identity;
 
-/// A commit on its way; may be dropped.
+/// The future of an asynchronous commit. Dropping it does not cancel the commit.
 #[derive(Debug)]
 pub struct Committing(oneshot::Receiver<Result<(), CommitError>>);
 
@@ -30,12 +30,12 @@ impl Future for Committing {
     }
 }
 
-/// Who a consumer is to its group, for a producer that commits its offsets within a transaction.
+/// A consumer's identity in its group, for a producer that commits its offsets in a transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupMetadata {
     /// `group.id`.
     pub group_id: String,
-    /// The generation of a classic group or the member's epoch, -1 outside of both.
+    /// The generation of a classic group or the member epoch; -1 if it is no member.
     pub generation_id: i32,
     /// The member's id, empty outside of a group.
     pub member_id: String,
@@ -44,12 +44,12 @@ pub struct GroupMetadata {
 }
 
 impl Consumer {
-    /// The client it was made of.
+    /// Its client.
     pub fn client(&self) -> &Client {
         &self.client
     }
 
-    /// Hands offsets over to be committed, after all that were handed over before.
+    /// Queues a commit behind all earlier ones.
     pub(super) fn send_commit(
         &self,
         offsets: BTreeMap<TopicPartition, OffsetAndMetadata>,
@@ -60,12 +60,12 @@ impl Consumer {
         if let Some(commits) = &self.commits
             && let Err(refused) = commits.try_send(job)
         {
-            let full = matches!(refused, tokio::sync::mpsc::error::TrySendError::Full(_));
+            let is_full = matches!(refused, tokio::sync::mpsc::error::TrySendError::Full(_));
             let (tokio::sync::mpsc::error::TrySendError::Full(job)
             | tokio::sync::mpsc::error::TrySendError::Closed(job)) = refused;
-            let why = "too many commits are under way";
-            let error = if full { CommitError::Retriable(why.to_owned()) } else { CommitError::Closed };
-            // The other end is in our hand.
+            let reason = "too many commits are under way";
+            let error = if is_full { CommitError::Retriable(reason.to_owned()) } else { CommitError::Closed };
+            // The receiver is still in scope, so this cannot fail.
             let _ = job.done.send(Err(error));
         }
         Committing(outcome)
@@ -99,14 +99,14 @@ impl Consumer {
         Duration::from_millis(u64::from(self.client.config().default_api_timeout_ms.unsigned_abs()))
     }
 
-    /// Commits everything that `poll` has returned, repeating what can be repeated up to `default.api.timeout.ms`.
+    /// Commits the offsets of all that `poll` has returned, with retries up to `default.api.timeout.ms`.
     pub async fn commit_sync(&mut self) -> Result<(), ConsumerError> {
         self.check_group()?;
         let offsets = self.consumed();
         self.commit_within(offsets, self.api_timeout()).await
     }
 
-    /// Commits these offsets: of each partition the next record to be read.
+    /// Commits these offsets, each that of the partition's next record to be read.
     pub async fn commit_sync_offsets(
         &mut self,
         offsets: BTreeMap<TopicPartition, OffsetAndMetadata>,
@@ -116,13 +116,14 @@ impl Consumer {
         self.commit_within(offsets, self.api_timeout()).await
     }
 
-    /// Begins to commit everything that `poll` has returned, once; commits arrive in the order in which they were begun.
+    /// Commits the offsets of all that `poll` has returned, without waiting and without retries. Commits are sent in
+    /// the order of the calls.
     pub fn commit_async(&mut self) -> Result<Committing, ConsumerError> {
         self.check_group()?;
         Ok(self.send_commit(self.consumed(), None))
     }
 
-    /// Begins to commit these offsets.
+    /// As [`Consumer::commit_async`], for these offsets.
     pub fn commit_async_offsets(
         &mut self,
         offsets: BTreeMap<TopicPartition, OffsetAndMetadata>,
@@ -132,7 +133,7 @@ impl Consumer {
         Ok(self.send_commit(offsets, None))
     }
 
-    /// What the group has committed for these partitions; one without a committed offset is not in the answer.
+    /// The group's committed offsets of these partitions. A partition without one is left out.
     pub async fn committed(
         &self,
         partitions: &[TopicPartition],
@@ -144,7 +145,7 @@ impl Consumer {
         loop {
             // Send no member id, so that a fenced member can still read committed offsets.
             let code = match coordinator.committed(&Identity::default(), partitions).await {
-                Ok(found) => return Ok(found),
+                Ok(offsets) => return Ok(offsets),
                 Err(code) => code,
             };
             failures += 1;
@@ -161,32 +162,32 @@ impl Consumer {
         }
     }
 
-    /// The offset of the next record that `poll` will return; learned from committed offsets or a reset if need be.
+    /// The offset of the next record that `poll` will return. Waits for the committed offset or a reset if necessary.
     pub async fn position(&self, partition: &TopicPartition) -> Result<i64, ConsumerError> {
         self.check_open()?;
         let deadline = Instant::now() + self.api_timeout();
         loop {
             {
                 let state = self.shared.state.lock();
-                let Some(held) = state.positions.get(partition) else {
+                let Some(assigned) = state.positions.get(partition) else {
                     let what = "You can only check the position for partitions assigned to this consumer.";
                     return Err(ConsumerError::IllegalState(what.to_owned()));
                 };
-                if let Some(position) = held.position {
+                if let Some(position) = assigned.position {
                     return Ok(position.offset);
                 }
-                if held.stage == super::Stage::Reset(OffsetReset::None) {
+                if assigned.stage == super::Stage::Reset(OffsetReset::None) {
                     return Err(ConsumerError::NoOffset { partitions: vec![partition.clone()] });
                 }
             }
-            if tokio::time::timeout_at(deadline, self.shared.front.notified()).await.is_err() {
+            if tokio::time::timeout_at(deadline, self.shared.application.notified()).await.is_err() {
                 let what = format!("the position for partition {partition} could be determined");
                 return Err(ConsumerError::TimedOut { what, timeout_ms: self.api_timeout().as_millis() as u64 });
             }
         }
     }
 
-    /// The next record that `poll` returns of the partition is to be this one.
+    /// Sets the offset of the next record that `poll` returns of the partition.
     pub fn seek(
         &mut self,
         partition: &TopicPartition,
@@ -198,16 +199,16 @@ impl Consumer {
             return Err(ConsumerError::InvalidArgument("seek offset must not be a negative number".to_owned()));
         }
         let position = Position { offset: offset.offset, offset_epoch: offset.leader_epoch };
-        let found = self.shared.state.lock().positions.seek(partition, position);
-        self.sought(found, partition)
+        let is_assigned = self.shared.state.lock().positions.seek(partition, position);
+        self.partition_changed(is_assigned, partition)
     }
 
-    /// Goes to the first record of each partition when it is needed next.
+    /// Seeks to the first offset of each partition, which is looked up lazily.
     pub fn seek_to_beginning(&mut self, partitions: &[TopicPartition]) -> Result<(), ConsumerError> {
         self.seek_to(partitions, OffsetReset::Earliest)
     }
 
-    /// Goes to the end of each partition when it is needed next.
+    /// Seeks to the end of each partition, which is looked up lazily.
     pub fn seek_to_end(&mut self, partitions: &[TopicPartition]) -> Result<(), ConsumerError> {
         self.seek_to(partitions, OffsetReset::Latest)
     }
@@ -216,21 +217,21 @@ impl Consumer {
         self.check_open()?;
         let all = if partitions.is_empty() { self.shared.state.lock().positions.all() } else { partitions.to_vec() };
         for partition in &all {
-            let found = self.shared.state.lock().positions.reset(partition, to);
-            self.sought(found, partition)?;
+            let is_assigned = self.shared.state.lock().positions.reset(partition, to);
+            self.partition_changed(is_assigned, partition)?;
         }
         Ok(())
     }
 
-    fn sought(&self, found: bool, partition: &TopicPartition) -> Result<(), ConsumerError> {
-        if !found {
+    fn partition_changed(&self, is_assigned: bool, partition: &TopicPartition) -> Result<(), ConsumerError> {
+        if !is_assigned {
             return Err(ConsumerError::IllegalState(format!("No current assignment for partition {partition}")));
         }
         self.shared.worker.notify_one();
         Ok(())
     }
 
-    /// `poll` returns nothing of these partitions until they are resumed; the group is not told.
+    /// Makes `poll` return no records of these partitions until they are resumed. Causes no rebalance.
     pub fn pause(&mut self, partitions: &[TopicPartition]) -> Result<(), ConsumerError> {
         self.set_paused(partitions, true)
     }
@@ -244,10 +245,10 @@ impl Consumer {
         self.check_open()?;
         for partition in partitions {
             let mut state = self.shared.state.lock();
-            let held = state.positions.get_mut(partition);
-            let found = held.map(|held| held.paused = paused).is_some();
+            let assigned = state.positions.get_mut(partition);
+            let is_assigned = assigned.map(|assigned| assigned.paused = paused).is_some();
             drop(state);
-            self.sought(found, partition)?;
+            self.partition_changed(is_assigned, partition)?;
         }
         Ok(())
     }
@@ -255,10 +256,10 @@ impl Consumer {
     /// The partitions that are paused.
     pub fn paused(&self) -> Vec<TopicPartition> {
         let state = self.shared.state.lock();
-        state.positions.iter().filter(|(_, held)| held.paused).map(|(partition, _)| partition.clone()).collect()
+        state.positions.iter().filter(|(_, assigned)| assigned.paused).map(|(partition, _)| partition.clone()).collect()
     }
 
-    /// The partitions that are read, in order.
+    /// The assigned partitions, sorted.
     pub fn assignment(&self) -> Vec<TopicPartition> {
         self.shared.state.lock().positions.all()
     }
@@ -271,13 +272,12 @@ impl Consumer {
         }
     }
 
-    /// How many records the partition is ahead of `poll`, as far as the last fetch has said; `None` before one has.
+    /// The lag of the position behind the partition's end at the last fetch; `None` before the first.
     pub fn current_lag(&self, partition: &TopicPartition) -> Option<i64> {
-        let committed_only = self.isolation() == crate::config::Isolation::ReadCommitted;
-        self.shared.state.lock().positions.get(partition)?.lag(committed_only)
+        self.shared.state.lock().positions.get(partition)?.lag(self.isolation())
     }
 
-    /// Who this consumer is to its group at the moment.
+    /// The consumer's current identity in its group.
     pub fn group_metadata(&self) -> Result<GroupMetadata, ConsumerError> {
         self.check_group()?;
         let group_id = self.client.config().consumer.group_id.clone().ok_or(ConsumerError::NoGroup)?;
@@ -286,7 +286,8 @@ impl Consumer {
         Ok(GroupMetadata { group_id, generation_id: generation, member_id, group_instance_id })
     }
 
-    /// Asks for a rebalance at the next `poll`; nothing with `group.protocol=consumer`, where the coordinator decides.
+    /// Triggers a rebalance at the next `poll`. No effect with `group.protocol=consumer`, where the coordinator
+    /// decides.
     pub fn enforce_rebalance(&mut self, reason: &str) -> Result<(), ConsumerError> {
         self.check_group()?;
         let reason = if reason.is_empty() { "rebalance enforced by user" } else { reason };
@@ -295,7 +296,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Where partitions begin.
+    /// The log start offsets of partitions.
     pub async fn beginning_offsets(
         &self,
         partitions: &[TopicPartition],
@@ -303,7 +304,7 @@ impl Consumer {
         self.offsets(partitions, OffsetSpec::Earliest).await
     }
 
-    /// Where partitions end: the high watermark, or under `read_committed` the last stable offset.
+    /// The end offsets of partitions: the high watermark, or under `read_committed` the last stable offset.
     pub async fn end_offsets(
         &self,
         partitions: &[TopicPartition],
@@ -317,13 +318,14 @@ impl Consumer {
         spec: OffsetSpec,
     ) -> Result<BTreeMap<TopicPartition, i64>, ConsumerError> {
         self.check_open()?;
-        let asked: Vec<_> = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
-        let listed = self.client.list_offsets(&asked, self.isolation()).await?;
-        let found = partitions.iter().zip(listed).filter_map(|(partition, at)| Some((partition.clone(), at.offset?)));
-        Ok(found.collect())
+        let queries: Vec<_> = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
+        let listed = self.client.list_offsets(&queries, self.isolation()).await?;
+        let offsets = partitions.iter().zip(listed).filter_map(|(partition, at)| Some((partition.clone(), at.offset?)));
+        Ok(offsets.collect())
     }
 
-    /// Of each partition the first record that is not older than this many ms since the epoch; nothing where none is.
+    /// The first record of each partition at or after a time in ms since the epoch. A partition without one is left
+    /// out.
     pub async fn offsets_for_times(
         &self,
         times: &BTreeMap<TopicPartition, i64>,
@@ -334,9 +336,9 @@ impl Consumer {
                 "The target time for partition {partition} is {negative}. The target time cannot be negative."
             )));
         }
-        let asked: Vec<_> =
+        let queries: Vec<_> =
             times.iter().map(|(partition, at)| (partition.clone(), OffsetSpec::Timestamp(*at))).collect();
-        let listed = self.client.list_offsets(&asked, self.isolation()).await?;
+        let listed = self.client.list_offsets(&queries, self.isolation()).await?;
         Ok(times.keys().cloned().zip(listed).filter(|(_, listed)| listed.offset.is_some()).collect())
     }
 }

@@ -1,4 +1,4 @@
-//! Commits, one after the other in the order in which they were asked for, so that an older one never overwrites a younger.
+//! Sends commits one at a time in the order of the calls, so that an older one never overwrites a newer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::coordinator::{Coordinator, Identity};
 /// Offsets to be committed.
 pub(crate) struct Job {
     pub(crate) offsets: BTreeMap<TopicPartition, OffsetAndMetadata>,
-    /// Repeats what can be repeated until then; `None` tries once.
+    /// The deadline of retries; `None` for one attempt.
     pub(crate) until: Option<Instant>,
     pub(crate) done: oneshot::Sender<Result<(), CommitError>>,
 }
@@ -28,7 +28,7 @@ pub(crate) async fn run(coordinator: Arc<Coordinator>, shared: Arc<Shared>, mut 
         if let Err(error) = &outcome {
             tracing::debug!("offsets of group {} were not committed: {error}", coordinator.key());
         }
-        // Who does not wait for the outcome does not want to know it.
+        // The caller may have dropped the future.
         let _ = job.done.send(outcome);
     }
 }
@@ -42,7 +42,7 @@ async fn commit(coordinator: &Coordinator, shared: &Shared, job: &Job) -> Result
     loop {
         let (identity, rebalancing) = identity(shared);
         if identity.is_none() {
-            // The member was thrown out: what it read is no longer its own.
+            // The member was removed from the group, and no longer owns the partitions.
             return Err(if rebalancing { CommitError::Rebalancing } else { CommitError::NotAMember });
         }
         let identity = identity.unwrap_or_default();
@@ -51,30 +51,30 @@ async fn commit(coordinator: &Coordinator, shared: &Shared, job: &Job) -> Result
             Err(error) => error,
         };
         let error = commit_error(shared, &identity, code, partition.as_ref());
-        let again = match code {
-            // The coordinator has moved the member on, and the member knows: its new epoch may commit.
+        let may_retry = match code {
+            // Retry if the member has learned its new epoch meanwhile.
             ErrorCode::StaleMemberEpoch => identity_changed(shared, &identity),
             _ => matches!(error, CommitError::Retriable(_)),
         };
         failures += 1;
         let wait = coordinator.client().metadata().backoff().jittered(failures);
         match job.until {
-            Some(until) if again && Instant::now() + wait < until => tokio::time::sleep(wait).await,
+            Some(until) if may_retry && Instant::now() + wait < until => tokio::time::sleep(wait).await,
             _ => return Err(error),
         }
     }
 }
 
-/// By whom to commit; `None` if this consumer is to be a member and is none.
+/// The identity for a commit, `None` if the consumer is subscribed but no member; and whether it is rebalancing.
 fn identity(shared: &Shared) -> (Option<Identity>, bool) {
     let state = shared.state.lock();
-    let is_none = state.subscription.is_by_group() && state.identity.generation < 0;
-    ((!is_none).then(|| state.identity.clone()), state.rebalancing)
+    let is_outside_group = state.subscription.is_by_group() && state.identity.generation < 0;
+    ((!is_outside_group).then(|| state.identity.clone()), state.rebalancing)
 }
 
 fn identity_changed(shared: &Shared, identity: &Identity) -> bool {
-    let now = &shared.state.lock().identity;
-    now != identity && now.generation >= 0
+    let current = &shared.state.lock().identity;
+    current != identity && current.generation >= 0
 }
 
 fn commit_error(
@@ -86,7 +86,7 @@ fn commit_error(
     match code {
         ErrorCode::RebalanceInProgress => CommitError::Rebalancing,
         ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration | ErrorCode::StaleMemberEpoch => {
-            // The generation has changed under the request: once the rebalance is over it can be tried again.
+            // If the generation changed during the request, a retry can succeed after the rebalance.
             let state = shared.state.lock();
             if state.rebalancing && state.identity != *identity {
                 CommitError::Rebalancing

@@ -8,13 +8,13 @@ use crate::error::{FetchError, ListOffsetsError, MetadataError};
 /// Why a consumer's call failed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ConsumerError {
-    /// `poll` without anything to read.
+    /// `poll` without a subscription or assignment.
     #[error("Consumer is not subscribed to any topics or assigned any partitions")]
     NothingToRead,
-    /// A call that does not fit what was called before.
+    /// The call is not allowed in the consumer's state.
     #[error("{0}")]
     IllegalState(String),
-    /// An argument that the call cannot take.
+    /// An invalid argument.
     #[error("{0}")]
     InvalidArgument(String),
     /// A group call without `group.id`.
@@ -25,7 +25,7 @@ pub enum ConsumerError {
     /// No committed offset, and `auto.offset.reset=none`.
     #[error("Undefined offset with no reset policy for partitions: {}", list(partitions))]
     NoOffset {
-        /// Where nothing says where to begin.
+        /// The partitions without a position.
         partitions: Vec<TopicPartition>,
     },
     /// The position is not in the log, and `auto.offset.reset=none`.
@@ -33,20 +33,20 @@ pub enum ConsumerError {
     OffsetOutOfRange {
         /// The partition.
         partition: TopicPartition,
-        /// Where the consumer stood.
+        /// The consumer's position.
         offset: i64,
     },
-    /// The log was cut behind the position, and `auto.offset.reset=none`.
+    /// The log was truncated below the position, and `auto.offset.reset=none`.
     #[error("Detected truncated partitions: [{partition}]")]
     LogTruncation {
         /// The partition.
         partition: TopicPartition,
-        /// Where the consumer stood.
+        /// The consumer's position.
         offset: i64,
-        /// Up to where the log is what was read, if the leader knows.
+        /// The offset from which on the log differs from what was read, if the leader knows it.
         divergent_offset: Option<i64>,
     },
-    /// The coordinator does not take this consumer as a member.
+    /// The coordinator has rejected this member.
     #[error("{message}")]
     Group {
         /// Kafka's error.
@@ -57,7 +57,7 @@ pub enum ConsumerError {
     /// Offsets were not committed.
     #[error(transparent)]
     Commit(#[from] CommitError),
-    /// Topics could not be learned.
+    /// Metadata could not be fetched.
     #[error(transparent)]
     Metadata(#[from] MetadataError),
     /// Offsets could not be listed.
@@ -66,12 +66,12 @@ pub enum ConsumerError {
     /// Records could not be read.
     #[error(transparent)]
     Fetch(#[from] FetchError),
-    /// The time ran out.
+    /// The call timed out.
     #[error("Timeout of {timeout_ms}ms expired before {what}")]
     TimedOut {
         /// What was waited for.
         what: String,
-        /// How long.
+        /// The timeout.
         timeout_ms: u64,
     },
     /// `close` was called.
@@ -87,25 +87,25 @@ pub enum CommitError {
         "Offset commit cannot be completed since the consumer is not part of an active group for auto partition assignment; it is likely that the consumer was kicked out of the group."
     )]
     NotAMember,
-    /// A rebalance is under way; after the next `poll` it can be tried again (`RebalanceInProgressException`).
+    /// A rebalance is in progress; the commit can be retried after the next `poll` (`RebalanceInProgressException`).
     #[error(
         "Offset commit cannot be completed since the consumer is undergoing a rebalance for auto partition assignment. You can try completing the rebalance by calling poll() and then retry the operation."
     )]
     Rebalancing,
-    /// It may go well when tried again; `commit_sync` did so until its time was over (`RetriableCommitFailedException`).
+    /// A retry may succeed; `commit_sync` has retried until its timeout (`RetriableCommitFailedException`).
     #[error(
         "Offset commit failed with a retriable exception. You should retry committing the latest consumed offsets. ({0})"
     )]
     Retriable(String),
-    /// The coordinator said no.
+    /// The coordinator returned an error that is not retriable.
     #[error("Offset commit failed: {code}{partition}")]
     Refused {
         /// Kafka's error.
         code: ErrorCode,
-        /// The partition it is about with a leading ` for partition `, or nothing.
+        /// The partition after ` for partition `, or empty.
         partition: String,
     },
-    /// The consumer ended before it was done.
+    /// The consumer was closed before the commit completed.
     #[error("This consumer has already been closed.")]
     Closed,
 }

@@ -6,19 +6,19 @@ use std::time::Duration;
 use crate::cluster::TopicPartition;
 use crate::config::ClientConfig;
 
-/// A change of the application's partitions, to be taken notice of within `poll`: first what goes, then what comes.
+/// A change of the assignment, which `poll` applies: first the revocation, then the new partitions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Change {
     /// True if the revoked partitions are lost (already reassigned), so their offsets can no longer be committed.
     pub(crate) lost: bool,
     pub(crate) revoked: Vec<TopicPartition>,
-    /// All that is held from now on; `None` leaves it at what was not revoked.
+    /// The whole new assignment; `None` if partitions are only revoked.
     pub(crate) assigned: Option<Vec<TopicPartition>>,
-    /// Of those, the new ones.
+    /// The partitions of `assigned` that are new.
     pub(crate) added: Vec<TopicPartition>,
 }
 
-/// The times of a member.
+/// The intervals of a member.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Timeouts {
     pub(crate) heartbeat_interval: Duration,
@@ -35,8 +35,8 @@ impl Timeouts {
     }
 }
 
-/// What is in `before` and not in `after`, in its order.
-pub(crate) fn gone(before: &[TopicPartition], after: &[TopicPartition]) -> Vec<TopicPartition> {
+/// The partitions of `before` that are not in `after`, in their order.
+pub(crate) fn difference(before: &[TopicPartition], after: &[TopicPartition]) -> Vec<TopicPartition> {
     let after: BTreeSet<&TopicPartition> = after.iter().collect();
     before.iter().filter(|partition| !after.contains(partition)).cloned().collect()
 }

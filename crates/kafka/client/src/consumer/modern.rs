@@ -1,8 +1,9 @@
 //! The membership state machine for `group.protocol=consumer` (KIP-848): the coordinator assigns partitions through
 //! heartbeats, and each member reconciles independently.
 //!
-//! The coordinator gives a partition away only after its holder has said, in a heartbeat, that it no longer has it. So a
-//! change is one step here: what is not in the target goes, what is new comes, and the next heartbeat says what is held.
+//! The coordinator reassigns a partition only after its owner has reported in a heartbeat that it has revoked it. So a
+//! reconciliation is one step here: revoke what is not in the target assignment, add what is new, and report the owned
+//! partitions in the next heartbeat.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -13,17 +14,17 @@ use andiron_protocol::error::ErrorCode;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::membership::{Change, gone};
+use super::membership::{Change, difference};
 use crate::cluster::TopicPartition;
 
 /// The epoch of a heartbeat that joins.
 const JOINING: i32 = 0;
-/// The epoch by which a member leaves for good.
+/// The epoch of a heartbeat that leaves the group.
 const LEAVING: i32 = -1;
-/// The epoch by which a static member goes and will be back.
-const LEAVING_FOR_A_WHILE: i32 = -2;
+/// The epoch with which a static member leaves temporarily.
+const LEAVING_TEMPORARILY: i32 = -2;
 
-/// What never changes while the consumer lives.
+/// The member's fixed settings.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     pub(crate) is_static: bool,
@@ -31,7 +32,7 @@ pub(crate) struct Settings {
     pub(crate) backoff: Backoff,
 }
 
-/// What is wanted.
+/// A member's subscription.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum MemberSubscription {
     Topics(BTreeSet<Arc<str>>),
@@ -47,14 +48,14 @@ pub(crate) type ById = BTreeMap<Uuid, BTreeSet<i32>>;
 pub(crate) struct HeartbeatData {
     pub(crate) number: u64,
     pub(crate) epoch: i32,
-    /// Everything is said, also what has not changed.
+    /// Whether it carries all fields, also the unchanged ones.
     pub(crate) full: bool,
     /// `None` when it has not changed.
-    pub(crate) wanted: Option<MemberSubscription>,
-    pub(crate) held: Option<ById>,
+    pub(crate) subscription: Option<MemberSubscription>,
+    pub(crate) owned: Option<ById>,
 }
 
-/// What a heartbeat was answered.
+/// A successful heartbeat response.
 #[derive(Debug, Clone)]
 pub(crate) struct HeartbeatResult {
     pub(crate) epoch: i32,
@@ -62,22 +63,22 @@ pub(crate) struct HeartbeatResult {
     pub(crate) assignment: Option<ById>,
 }
 
-/// What is to be done now.
+/// The next action.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Next {
-    /// Nothing before this moment, unless something happens.
+    /// Nothing to do until this time or the next event.
     Wait(Instant),
-    /// The application's partitions change; then [`Modern::changed`].
+    /// Apply the change in `poll`; then [`Modern::changed`].
     Change(Change),
     /// Send; then [`Modern::on_heartbeat_response`].
     Heartbeat(HeartbeatData),
-    /// Learn the names of topics that are only known by their ids; then [`Modern::named`].
-    Name,
-    /// Send a heartbeat of this epoch; its answer means nothing.
+    /// Fetch the names of the assignment's topic ids; then [`Modern::on_topic_names`].
+    ResolveNames,
+    /// Send a heartbeat with this epoch, and ignore the response.
     Leave(i32),
 }
 
-/// What the application is being told.
+/// The change that the application is applying.
 #[derive(Debug, PartialEq, Eq)]
 enum PendingCallback {
     Nothing,
@@ -85,56 +86,55 @@ enum PendingCallback {
     Target(Vec<TopicPartition>, ById),
 }
 
-/// The member.
 #[derive(Debug)]
 pub(crate) struct Modern {
     settings: Settings,
     member_id: String,
     epoch: i32,
-    wanted: Option<MemberSubscription>,
-    wanted_said: bool,
+    subscription: Option<MemberSubscription>,
+    is_subscription_sent: bool,
     target: ById,
     names: HashMap<Uuid, Arc<str>>,
-    naming: bool,
-    held: Vec<TopicPartition>,
-    held_by_id: ById,
-    held_said: bool,
+    is_resolving_names: bool,
+    owned: Vec<TopicPartition>,
+    owned_by_id: ById,
+    is_owned_sent: bool,
     callback: PendingCallback,
-    /// The number of the heartbeat under way.
+    /// The number of the heartbeat in flight.
     heartbeat_in_flight: Option<u64>,
-    beats: u64,
+    heartbeats: u64,
     heartbeat_at: Instant,
     interval: Duration,
     /// The next heartbeat must carry all fields, because the last one may have been lost.
     full: bool,
-    poll_until: Instant,
-    asleep: bool,
+    poll_deadline: Instant,
+    is_poll_expired: bool,
     failures: u32,
     fatal: Option<ErrorCode>,
 }
 
 impl Modern {
-    /// A member with an id of its own making (KIP-1082).
+    /// A member with an id that the client has generated (KIP-1082).
     pub(crate) fn new(settings: Settings, member_id: String, now: Instant) -> Self {
         Modern {
             member_id,
             epoch: JOINING,
-            wanted: None,
-            wanted_said: false,
+            subscription: None,
+            is_subscription_sent: false,
             target: ById::new(),
             names: HashMap::new(),
-            naming: false,
-            held: Vec::new(),
-            held_by_id: ById::new(),
-            held_said: false,
+            is_resolving_names: false,
+            owned: Vec::new(),
+            owned_by_id: ById::new(),
+            is_owned_sent: false,
             callback: PendingCallback::Nothing,
             heartbeat_in_flight: None,
-            beats: 0,
+            heartbeats: 0,
             heartbeat_at: now,
             interval: Duration::ZERO,
             full: true,
-            poll_until: now + settings.max_poll_interval,
-            asleep: false,
+            poll_deadline: now + settings.max_poll_interval,
+            is_poll_expired: false,
             failures: 0,
             fatal: None,
             settings,
@@ -146,111 +146,111 @@ impl Modern {
         (&self.member_id, if self.epoch == JOINING { -1 } else { self.epoch })
     }
 
-    /// Whether partitions are on their way.
+    /// Whether the member is joining or reconciling.
     pub(crate) fn is_rebalancing(&self) -> bool {
-        self.wanted.is_some() && (self.epoch == JOINING || self.callback != PendingCallback::Nothing)
+        self.subscription.is_some() && (self.epoch == JOINING || self.callback != PendingCallback::Nothing)
     }
 
-    /// The error that ended the membership; the next attempt begins now.
+    /// Takes the error that ended the membership, and allows the next attempt to join.
     pub(crate) fn take_fatal(&mut self) -> Option<ErrorCode> {
         self.fatal.take()
     }
 
     /// The application has called `poll`.
     pub(crate) fn polled(&mut self, now: Instant) {
-        self.poll_until = now + self.settings.max_poll_interval;
-        self.asleep = false;
+        self.poll_deadline = now + self.settings.max_poll_interval;
+        self.is_poll_expired = false;
     }
 
-    /// What is wanted from now on.
-    pub(crate) fn subscribe(&mut self, wanted: MemberSubscription, now: Instant) {
-        if self.wanted.as_ref() != Some(&wanted) {
-            self.wanted = Some(wanted);
-            self.wanted_said = false;
+    /// Sets the subscription.
+    pub(crate) fn subscribe(&mut self, subscription: MemberSubscription, now: Instant) {
+        if self.subscription.as_ref() != Some(&subscription) {
+            self.subscription = Some(subscription);
+            self.is_subscription_sent = false;
             self.heartbeat_at = self.heartbeat_at.min(now);
         }
     }
 
-    /// Wants no group any more. The application has given up what it held. `Some` is the last heartbeat.
+    /// Ends the subscription, after the application has revoked its partitions. Returns the heartbeat that leaves, if
+    /// any.
     pub(crate) fn unsubscribe(&mut self) -> Option<Next> {
-        self.wanted = None;
-        self.held.clear();
-        self.held_by_id.clear();
+        self.subscription = None;
+        self.owned.clear();
+        self.owned_by_id.clear();
         self.callback = PendingCallback::Nothing;
-        self.leave(if self.settings.is_static { LEAVING_FOR_A_WHILE } else { LEAVING })
+        self.leave(if self.settings.is_static { LEAVING_TEMPORARILY } else { LEAVING })
     }
 
     fn leave(&mut self, epoch: i32) -> Option<Next> {
-        // Also while joining: the heartbeat may have made it a member.
+        // A heartbeat in flight may have made it a member already.
         let is_member = self.epoch != JOINING || self.heartbeat_in_flight.is_some();
-        self.out();
+        self.reset();
         is_member.then_some(Next::Leave(epoch))
     }
 
     /// Resets the membership, so that the next heartbeat rejoins.
-    fn out(&mut self) {
+    fn reset(&mut self) {
         self.epoch = JOINING;
         self.target.clear();
         self.full = true;
         self.heartbeat_in_flight = None;
     }
 
-    /// The next thing to do.
     pub(crate) fn next(&mut self, now: Instant) -> Next {
         let idle = now + Duration::from_secs(3_600);
-        if self.wanted.is_none() || self.fatal.is_some() {
+        if self.subscription.is_none() || self.fatal.is_some() {
             return Next::Wait(idle);
         }
-        if !self.asleep && now >= self.poll_until {
-            self.asleep = true;
-            if let Some(leave) = self.leave(if self.settings.is_static { LEAVING_FOR_A_WHILE } else { LEAVING }) {
+        if !self.is_poll_expired && now >= self.poll_deadline {
+            self.is_poll_expired = true;
+            if let Some(leave) = self.leave(if self.settings.is_static { LEAVING_TEMPORARILY } else { LEAVING }) {
                 return leave;
             }
         }
         if self.epoch == JOINING {
-            if self.callback != PendingCallback::Nothing || self.asleep && self.held.is_empty() {
+            if self.callback != PendingCallback::Nothing || self.is_poll_expired && self.owned.is_empty() {
                 return Next::Wait(idle);
             }
-            if !self.held.is_empty() && self.heartbeat_in_flight.is_none() {
+            if !self.owned.is_empty() && self.heartbeat_in_flight.is_none() {
                 self.callback = PendingCallback::Lost;
-                let revoked = std::mem::take(&mut self.held);
-                self.held_by_id.clear();
+                let revoked = std::mem::take(&mut self.owned);
+                self.owned_by_id.clear();
                 return Next::Change(Change { lost: true, revoked, ..Change::default() });
             }
         } else if self.callback == PendingCallback::Nothing {
-            if let Some(change) = self.towards_target() {
+            if let Some(change) = self.reconcile() {
                 return Next::Change(change);
             }
-            if !self.naming && self.target.keys().any(|id| !self.names.contains_key(id)) {
-                self.naming = true;
-                return Next::Name;
+            if !self.is_resolving_names && self.target.keys().any(|id| !self.names.contains_key(id)) {
+                self.is_resolving_names = true;
+                return Next::ResolveNames;
             }
         }
         if self.heartbeat_in_flight.is_some() {
-            return Next::Wait(self.poll_until.max(now + Duration::from_millis(1)));
+            return Next::Wait(self.poll_deadline.max(now + Duration::from_millis(1)));
         }
         if now < self.heartbeat_at {
             let until = self.heartbeat_at;
-            return Next::Wait(if self.asleep { until } else { until.min(self.poll_until) });
+            return Next::Wait(if self.is_poll_expired { until } else { until.min(self.poll_deadline) });
         }
-        self.beats += 1;
-        self.heartbeat_in_flight = Some(self.beats);
+        self.heartbeats += 1;
+        self.heartbeat_in_flight = Some(self.heartbeats);
         let full = self.full || self.epoch == JOINING;
-        let beat = HeartbeatData {
-            number: self.beats,
+        let heartbeat = HeartbeatData {
+            number: self.heartbeats,
             epoch: self.epoch,
             full,
-            wanted: self.wanted.clone().filter(|_| full || !self.wanted_said),
-            held: (full || !self.held_said).then(|| self.held_by_id.clone()),
+            subscription: self.subscription.clone().filter(|_| full || !self.is_subscription_sent),
+            owned: (full || !self.is_owned_sent).then(|| self.owned_by_id.clone()),
         };
-        self.wanted_said = true;
-        self.held_said = true;
+        self.is_subscription_sent = true;
+        self.is_owned_sent = true;
         self.full = false;
-        Next::Heartbeat(beat)
+        Next::Heartbeat(heartbeat)
     }
 
-    /// The step to as much of the target as has a name.
-    fn towards_target(&mut self) -> Option<Change> {
+    /// The change to the target assignment, as far as the names of its topics are known.
+    fn reconcile(&mut self) -> Option<Change> {
         let mut assigned = Vec::new();
         let mut by_id = ById::new();
         for (id, partitions) in &self.target {
@@ -259,37 +259,37 @@ impl Modern {
             by_id.insert(*id, partitions.clone());
         }
         assigned.sort();
-        if by_id == self.held_by_id {
+        if by_id == self.owned_by_id {
             return None;
         }
-        let revoked = gone(&self.held, &assigned);
-        let added = gone(&assigned, &self.held);
+        let revoked = difference(&self.owned, &assigned);
+        let added = difference(&assigned, &self.owned);
         self.callback = PendingCallback::Target(assigned.clone(), by_id);
         Some(Change { lost: false, revoked, assigned: Some(assigned), added })
     }
 
-    /// The application has taken notice of the last [`Change`].
+    /// Reports that the application has applied the last [`Change`].
     pub(crate) fn changed(&mut self, now: Instant) {
-        if let PendingCallback::Target(held, by_id) = std::mem::replace(&mut self.callback, PendingCallback::Nothing) {
-            self.held = held;
-            self.held_by_id = by_id;
-            self.held_said = false;
+        if let PendingCallback::Target(owned, by_id) = std::mem::replace(&mut self.callback, PendingCallback::Nothing) {
+            self.owned = owned;
+            self.owned_by_id = by_id;
+            self.is_owned_sent = false;
         }
         self.heartbeat_at = self.heartbeat_at.min(now);
     }
 
-    /// The names of topics.
-    pub(crate) fn named(&mut self, names: impl IntoIterator<Item = (Uuid, Arc<str>)>) {
-        self.naming = false;
+    /// Adds the names of topic ids.
+    pub(crate) fn on_topic_names(&mut self, names: impl IntoIterator<Item = (Uuid, Arc<str>)>) {
+        self.is_resolving_names = false;
         self.names.extend(names);
     }
 
-    /// The heartbeat was answered, or not (`Err` of a retriable code for a lost connection).
-    /// An older coordinator makes the member's id itself.
+    /// Applies a heartbeat response. A lost connection is a retriable error. `member_id` is set by an older
+    /// coordinator, which generates the id itself.
     pub(crate) fn on_heartbeat_response(
         &mut self,
         number: u64,
-        answer: Result<HeartbeatResult, ErrorCode>,
+        response: Result<HeartbeatResult, ErrorCode>,
         member_id: Option<String>,
         now: Instant,
     ) {
@@ -300,21 +300,22 @@ impl Modern {
         if let Some(member_id) = member_id {
             self.member_id = member_id;
         }
-        match answer {
-            Ok(on_heartbeat_response) => {
+        match response {
+            Ok(result) => {
                 self.failures = 0;
-                self.epoch = on_heartbeat_response.epoch.max(JOINING);
-                self.interval = on_heartbeat_response.interval;
-                // What was said meanwhile and is not said yet goes at once.
-                self.heartbeat_at = if self.held_said && self.wanted_said { now + self.interval } else { now };
-                if let Some(assignment) = on_heartbeat_response.assignment {
+                self.epoch = result.epoch.max(JOINING);
+                self.interval = result.interval;
+                // Send at once what has changed since the heartbeat was built.
+                self.heartbeat_at =
+                    if self.is_owned_sent && self.is_subscription_sent { now + self.interval } else { now };
+                if let Some(assignment) = result.assignment {
                     self.target = assignment;
                     self.target.retain(|_, partitions| !partitions.is_empty());
                 }
             }
             Err(code @ (ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch)) => {
                 tracing::info!("member {} of epoch {} must rejoin: {code}", self.member_id, self.epoch);
-                self.out();
+                self.reset();
                 self.heartbeat_at = now;
             }
             Err(code) if code.is_retriable() => {
@@ -323,7 +324,7 @@ impl Modern {
                 self.heartbeat_at = now + self.settings.backoff.jittered(self.failures);
             }
             Err(code) => {
-                self.out();
+                self.reset();
                 self.heartbeat_at = now;
                 self.fatal = Some(code);
             }

@@ -1,23 +1,23 @@
-//! Where a consumer stands in each of its partitions: what it has handed out, what it has fetched ahead, and what has
-//! to be learned before it can fetch at all. Pure: the caller queries the brokers and passes in the results.
+//! The consumer's position in each assigned partition, what it has fetched ahead, and what it must look up before it
+//! can fetch. Pure: the caller queries the brokers and passes in the results.
 //!
-//! Every seek and every new assignment gives a partition another number. What was asked for under an old number is not
-//! taken any more: neither offsets nor records.
+//! Every seek and every new assignment gives a partition a new number. Offsets and records that were requested under an
+//! older number are discarded.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
+use andiron_backoff::Backoff;
 use tokio::time::Instant;
 
 use crate::cluster::TopicPartition;
-use crate::config::OffsetReset;
+use crate::config::{Isolation, OffsetReset};
 use crate::fetcher::Route;
 
-/// An offset with what is known about it.
+/// An offset with its leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Position {
     pub(crate) offset: i64,
-    /// The epoch of the record before it, by which a truncation shows.
+    /// The leader epoch of the record before it, by which truncation is detected.
     pub(crate) offset_epoch: Option<i32>,
 }
 
@@ -26,9 +26,9 @@ pub(crate) struct Position {
 pub(crate) enum Stage {
     /// Its committed offset.
     Committed,
-    /// The offset of a reset; `None` when nothing says where to begin.
+    /// An offset reset; with `OffsetReset::None`, a seek.
     Reset(OffsetReset),
-    /// Word that its log still holds what was read (KIP-320).
+    /// The validation that the leader's log was not truncated below the position (KIP-320).
     Validation,
     /// Nothing: it is fetched.
     Fetching,
@@ -40,25 +40,25 @@ pub(crate) struct PartitionState {
     pub(crate) number: u64,
     pub(crate) stage: Stage,
     pub(crate) position: Option<Position>,
-    /// From where the next fetch asks.
+    /// The position of the next fetch.
     pub(crate) fetch_from: Position,
     /// The leader's epoch that the position was last checked against.
     pub(crate) leader_epoch: i32,
     pub(crate) paused: bool,
-    /// Bytes fetched and not handed out.
-    pub(crate) ahead: usize,
+    /// Bytes that are fetched and not yet returned by `poll`.
+    pub(crate) buffered_bytes: usize,
     pub(crate) high_watermark: Option<i64>,
     pub(crate) last_stable_offset: Option<i64>,
     pub(crate) log_start_offset: Option<i64>,
     pub(crate) route: Route,
-    /// An error passes; no fetch before this.
+    /// The end of the backoff after a retriable error.
     pub(crate) not_before: Option<Instant>,
     pub(crate) failures: u32,
-    /// The application is still being told of it.
+    /// False until the listener has been told of the assignment.
     pub(crate) announced: bool,
 }
 
-/// All that is assigned.
+/// The assigned partitions.
 #[derive(Debug, Default)]
 pub(crate) struct Positions {
     partitions: BTreeMap<TopicPartition, PartitionState>,
@@ -71,12 +71,12 @@ impl Positions {
         self.numbers
     }
 
-    /// Holds exactly these from now on; what was held stays as it is.
+    /// Replaces the assignment. Partitions that stay keep their state.
     pub(crate) fn assign(&mut self, partitions: &[TopicPartition], announced: bool) {
         let before = std::mem::take(&mut self.partitions);
         for partition in partitions {
-            let held = match before.get(partition) {
-                Some(held) => held.clone(),
+            let assigned = match before.get(partition) {
+                Some(assigned) => assigned.clone(),
                 None => PartitionState {
                     number: self.next_number(),
                     stage: Stage::Committed,
@@ -84,7 +84,7 @@ impl Positions {
                     fetch_from: Position { offset: 0, offset_epoch: None },
                     leader_epoch: -1,
                     paused: false,
-                    ahead: 0,
+                    buffered_bytes: 0,
                     high_watermark: None,
                     last_stable_offset: None,
                     log_start_offset: None,
@@ -94,20 +94,19 @@ impl Positions {
                     announced,
                 },
             };
-            self.partitions.insert(partition.clone(), held);
+            self.partitions.insert(partition.clone(), assigned);
         }
     }
 
-    /// Holds these no longer.
     pub(crate) fn remove(&mut self, partitions: &[TopicPartition]) {
         for partition in partitions {
             self.partitions.remove(partition);
         }
     }
 
-    /// The application knows of all it holds: they may be fetched.
+    /// Allows fetches, after the listener has been told of the assignment.
     pub(crate) fn announce(&mut self) {
-        self.partitions.values_mut().for_each(|held| held.announced = true);
+        self.partitions.values_mut().for_each(|assigned| assigned.announced = true);
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&TopicPartition, &PartitionState)> {
@@ -126,83 +125,81 @@ impl Positions {
         self.partitions.get_mut(partition)
     }
 
-    /// The partition if it is still the one that something was asked for.
+    /// The partition's state, unless a seek or reassignment has changed its number.
     pub(crate) fn numbered(&mut self, partition: &TopicPartition, number: u64) -> Option<&mut PartitionState> {
-        self.partitions.get_mut(partition).filter(|held| held.number == number)
+        self.partitions.get_mut(partition).filter(|assigned| assigned.number == number)
     }
 
-    /// The partitions in a stage that may be asked about now, with their numbers; the moment at which there may be more.
+    /// The selected partitions that are not backing off, with their numbers, and when the next backoff ends.
     pub(crate) fn waiting(
         &self,
         now: Instant,
-        is_it: impl Fn(&PartitionState) -> bool,
+        is_selected: impl Fn(&PartitionState) -> bool,
     ) -> (Vec<(TopicPartition, u64)>, Option<Instant>) {
         let mut ready = Vec::new();
-        let mut later: Option<Instant> = None;
-        for (partition, held) in self.partitions.iter().filter(|(_, held)| is_it(held)) {
-            match held.not_before.filter(|at| *at > now) {
-                Some(at) => later = Some(later.map_or(at, |later| later.min(at))),
-                None => ready.push((partition.clone(), held.number)),
+        let mut next_retry: Option<Instant> = None;
+        for (partition, assigned) in self.partitions.iter().filter(|(_, assigned)| is_selected(assigned)) {
+            match assigned.not_before.filter(|at| *at > now) {
+                Some(at) => next_retry = Some(next_retry.map_or(at, |next_retry| next_retry.min(at))),
+                None => ready.push((partition.clone(), assigned.number)),
             }
         }
-        (ready, later)
+        (ready, next_retry)
     }
 
-    /// Goes on from here; false if the partition is not assigned.
+    /// Sets the position; false if the partition is not assigned.
     pub(crate) fn seek(&mut self, partition: &TopicPartition, position: Position) -> bool {
         let number = self.next_number();
-        let Some(held) = self.partitions.get_mut(partition) else { return false };
-        held.number = number;
-        held.begin(position);
+        let Some(assigned) = self.partitions.get_mut(partition) else { return false };
+        assigned.number = number;
+        assigned.begin(position);
         true
     }
 
-    /// Goes on from where a reset says; false if the partition is not assigned.
+    /// Requests an offset reset; false if the partition is not assigned.
     pub(crate) fn reset(&mut self, partition: &TopicPartition, to: OffsetReset) -> bool {
         let number = self.next_number();
-        let Some(held) = self.partitions.get_mut(partition) else { return false };
-        held.number = number;
-        held.stage = Stage::Reset(to);
-        held.position = None;
-        held.ahead = 0;
-        held.route = Route::default();
+        let Some(assigned) = self.partitions.get_mut(partition) else { return false };
+        assigned.number = number;
+        assigned.reset_to(to);
         true
     }
 
     /// Every position that can be committed.
     pub(crate) fn consumed(&self) -> BTreeMap<TopicPartition, Position> {
-        let known = |(partition, held): (&TopicPartition, &PartitionState)| Some((partition.clone(), held.position?));
+        let known =
+            |(partition, assigned): (&TopicPartition, &PartitionState)| Some((partition.clone(), assigned.position?));
         self.partitions.iter().filter_map(known).collect()
     }
 
-    /// A leader of another epoch than before leads: what was read is to be compared with its log before anything more is
-    /// fetched. A position without an epoch cannot be compared.
-    pub(crate) fn leader_is(&mut self, partition: &TopicPartition, epoch: i32) {
+    /// Requires the validation of the position if the leader epoch has grown. A position without an epoch cannot be
+    /// validated.
+    pub(crate) fn update_leader_epoch(&mut self, partition: &TopicPartition, epoch: i32) {
         let number = self.numbers + 1;
-        let Some(held) = self.partitions.get_mut(partition) else { return };
-        if held.stage != Stage::Fetching || epoch <= held.leader_epoch {
+        let Some(assigned) = self.partitions.get_mut(partition) else { return };
+        if assigned.stage != Stage::Fetching || epoch <= assigned.leader_epoch {
             return;
         }
-        let known_before = held.leader_epoch >= 0;
-        held.leader_epoch = epoch;
-        if let Some(position) = held.position
-            && position.offset_epoch.is_some_and(|of| known_before || of >= 0 && of < epoch)
+        let had_leader_epoch = assigned.leader_epoch >= 0;
+        assigned.leader_epoch = epoch;
+        if let Some(position) = assigned.position
+            && position.offset_epoch.is_some_and(|last_epoch| had_leader_epoch || last_epoch >= 0 && last_epoch < epoch)
         {
-            held.number = number;
-            held.begin(position);
-            held.stage = Stage::Validation;
+            assigned.number = number;
+            assigned.begin(position);
+            assigned.stage = Stage::Validation;
             self.numbers = number;
         }
     }
 }
 
 impl PartitionState {
-    /// Stands at `position`, with nothing fetched.
+    /// Sets the position, and discards what was fetched.
     pub(crate) fn begin(&mut self, position: Position) {
         self.position = Some(position);
         self.fetch_from = position;
         self.stage = Stage::Fetching;
-        self.ahead = 0;
+        self.buffered_bytes = 0;
         self.failures = 0;
         self.not_before = None;
         self.route = Route::default();
@@ -212,19 +209,22 @@ impl PartitionState {
     pub(crate) fn reset_to(&mut self, to: OffsetReset) {
         self.stage = Stage::Reset(to);
         self.position = None;
-        self.ahead = 0;
+        self.buffered_bytes = 0;
         self.route = Route::default();
     }
 
-    /// An attempt failed for now.
-    pub(crate) fn later(&mut self, now: Instant, wait: impl FnOnce(u32) -> Duration) {
+    /// Backs off after a failed attempt.
+    pub(crate) fn back_off(&mut self, now: Instant, backoff: Backoff) {
         self.failures = self.failures.saturating_add(1);
-        self.not_before = Some(now + wait(self.failures));
+        self.not_before = Some(now + backoff.jittered(self.failures));
     }
 
-    /// How far the application is behind, under the isolation asked for.
-    pub(crate) fn lag(&self, committed_only: bool) -> Option<i64> {
-        let end = if committed_only { self.last_stable_offset } else { self.high_watermark };
+    /// The lag of the position under an isolation level.
+    pub(crate) fn lag(&self, isolation: Isolation) -> Option<i64> {
+        let end = match isolation {
+            Isolation::ReadCommitted => self.last_stable_offset,
+            Isolation::ReadUncommitted => self.high_watermark,
+        };
         Some((end? - self.position?.offset).max(0))
     }
 }

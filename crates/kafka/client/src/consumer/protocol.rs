@@ -10,11 +10,11 @@ use andiron_protocol::schema::{Bytes, Message, SchemaError};
 use crate::cluster::TopicPartition;
 
 message! {
-    /// `StickyAssignor`'s user data: what its member held, since an eager member holds nothing while it joins.
+    /// `StickyAssignor`'s user data: the previous assignment, because an eager member owns nothing while it joins.
     pub struct StickyUserData(versions 1..=1) {
         /// The partitions.
         previous_assignment: Vec<TopicPartitions> [0..],
-        /// The generation it held them by.
+        /// The generation of that assignment.
         generation: i32 [1..] = -1,
     }
 }
@@ -47,12 +47,12 @@ pub(crate) fn flatten(topics: &[TopicPartitions]) -> Vec<TopicPartition> {
     partitions
 }
 
-/// A structure in the newest version.
+/// Encodes a structure in the newest version.
 pub(crate) fn write(message: &impl Message) -> Result<Bytes, SchemaError> {
     consumer_protocol::write(message, NEWEST)
 }
 
-/// An assignment; an empty one, as a leader gives to members it knows nothing for, may be no bytes at all.
+/// Decodes an assignment. An empty one may have no bytes at all.
 pub(crate) fn read_assignment(bytes: &[u8]) -> Result<Vec<TopicPartition>, SchemaError> {
     if bytes.is_empty() {
         return Ok(Vec::new());
@@ -61,12 +61,12 @@ pub(crate) fn read_assignment(bytes: &[u8]) -> Result<Vec<TopicPartition>, Schem
 }
 
 /// The user data of `StickyAssignor`.
-pub(crate) fn write_sticky(held: &[TopicPartition], generation: i32) -> Result<Bytes, SchemaError> {
-    let data = StickyUserData { previous_assignment: by_topic(held), generation };
+pub(crate) fn write_sticky(owned: &[TopicPartition], generation: i32) -> Result<Bytes, SchemaError> {
+    let data = StickyUserData { previous_assignment: by_topic(owned), generation };
     data.to_vec(1).map(Bytes::from)
 }
 
-/// What a member of `StickyAssignor` held; nothing if the user data are not its own. Before version 1 no generation was written.
+/// Decodes the user data of `StickyAssignor`; empty if they are invalid or of version 0, which has no generation.
 pub(crate) fn read_sticky(user_data: &[u8]) -> (Vec<TopicPartition>, i32) {
     let mut from = user_data;
     if let Ok(data) = StickyUserData::decode(1, &mut from) {

@@ -1,4 +1,4 @@
-//! Records as the application gets them: slices of the answer they came in, or of its unfolded batch.
+//! The records that the application gets: slices of their Fetch response, or of their decompressed batch.
 
 use std::collections::VecDeque;
 
@@ -15,15 +15,15 @@ use crate::visible::VisibleRun;
 /// One record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumerRecord {
-    /// Where it lies.
+    /// Its partition.
     pub partition: TopicPartition,
     /// Its offset.
     pub offset: i64,
-    /// The epoch of the leader that took it, `None` from a broker that does not say.
+    /// The leader epoch of its batch; `None` if the broker does not report it.
     pub leader_epoch: Option<i32>,
     /// Ms since the epoch.
     pub timestamp: i64,
-    /// True if the broker's clock gave the timestamp, false if the producer did.
+    /// Whether the timestamp is the broker's log append time, and not the producer's create time.
     pub log_append_time: bool,
     /// The key.
     pub key: Option<Bytes>,
@@ -33,14 +33,14 @@ pub struct ConsumerRecord {
     pub headers: Vec<(Bytes, Option<Bytes>)>,
 }
 
-/// What one `poll` gives: the records of some partitions, those of one partition together and in order.
+/// The result of one `poll`. The records of one partition are together and in order.
 #[derive(Debug, Clone, Default)]
 pub struct ConsumerRecords {
     pub(crate) records: Vec<ConsumerRecord>,
 }
 
 impl ConsumerRecords {
-    /// How many.
+    /// The number of records.
     pub fn len(&self) -> usize {
         self.records.len()
     }
@@ -50,7 +50,7 @@ impl ConsumerRecords {
         self.records.is_empty()
     }
 
-    /// All of them.
+    /// Iterates over the records.
     pub fn iter(&self) -> std::slice::Iter<'_, ConsumerRecord> {
         self.records.iter()
     }
@@ -74,7 +74,7 @@ impl<'a> IntoIterator for &'a ConsumerRecords {
     }
 }
 
-/// One partition's part of an answer, on its way to the application: batches are unfolded one at a time.
+/// One partition of a Fetch response, until `poll` has returned it. Batches are decoded one at a time.
 #[derive(Debug)]
 pub(crate) struct CompletedFetch {
     pub(crate) partition: TopicPartition,
@@ -82,11 +82,11 @@ pub(crate) struct CompletedFetch {
     records: Bytes,
     runs: VecDeque<VisibleRun>,
     ready: VecDeque<ConsumerRecord>,
-    /// What was asked for: records below it came along in its batch.
+    /// The fetch offset. The first batch may have earlier records.
     from: i64,
-    /// Where the application stands once everything here is handed out.
+    /// The position after all its records.
     until: Position,
-    /// What it counts for in the partition's read-ahead.
+    /// Its bytes in the partition's read-ahead.
     pub(crate) size: usize,
 }
 
@@ -103,27 +103,27 @@ impl CompletedFetch {
         CompletedFetch { partition, number, records, runs: runs.into(), ready: VecDeque::new(), from, until, size }
     }
 
-    /// Hands out at most `most` records; where the application stands then.
-    pub(crate) fn take(&mut self, most: usize, to: &mut Vec<ConsumerRecord>) -> Result<Position, BatchError> {
-        let wanted = to.len() + most;
-        while to.len() < wanted {
-            if self.ready.is_empty() && !self.unfold()? {
+    /// Moves at most `records_max` records to `to`, and returns the position after them.
+    pub(crate) fn take(&mut self, records_max: usize, to: &mut Vec<ConsumerRecord>) -> Result<Position, BatchError> {
+        let end_len = to.len() + records_max;
+        while to.len() < end_len {
+            if self.ready.is_empty() && !self.decode_next_batch()? {
                 return Ok(self.until);
             }
-            let count = (wanted - to.len()).min(self.ready.len());
+            let count = (end_len - to.len()).min(self.ready.len());
             to.extend(self.ready.drain(..count));
         }
         let after = |record: &ConsumerRecord| Position { offset: record.offset + 1, offset_epoch: record.leader_epoch };
-        Ok(if self.is_over() { self.until } else { to.last().map_or(self.until, after) })
+        Ok(if self.is_consumed() { self.until } else { to.last().map_or(self.until, after) })
     }
 
-    /// Whether everything has been handed out.
-    pub(crate) fn is_over(&self) -> bool {
+    /// Whether all records have been taken.
+    pub(crate) fn is_consumed(&self) -> bool {
         self.ready.is_empty() && self.runs.is_empty()
     }
 
-    /// Unfolds the next batch; false if there is none.
-    fn unfold(&mut self) -> Result<bool, BatchError> {
+    /// Decodes the next batch; false if there is none.
+    fn decode_next_batch(&mut self) -> Result<bool, BatchError> {
         loop {
             let Some(run) = self.runs.front_mut() else { return Ok(false) };
             if run.bytes.is_empty() {
@@ -137,24 +137,24 @@ impl CompletedFetch {
             let body = match header.attributes.codec()? {
                 Codec::None => bytes.slice_ref(batch.body()),
                 codec => {
-                    let mut unfolded = Vec::new();
-                    codec.decompress(batch.body(), &mut unfolded, DECOMPRESSED_BATCH_BYTES_MAX)?;
-                    Bytes::from(unfolded)
+                    let mut decompressed = Vec::new();
+                    codec.decompress(batch.body(), &mut decompressed, DECOMPRESSED_BATCH_BYTES_MAX)?;
+                    Bytes::from(decompressed)
                 }
             };
             let log_append_time = header.attributes.timestamp_type() == TimestampType::LogAppendTime;
             let leader_epoch = (header.partition_leader_epoch >= 0).then_some(header.partition_leader_epoch);
-            let own = |part: &[u8]| body.slice_ref(part);
+            let slice = |part: &[u8]| body.slice_ref(part);
             for record in Records::new(&header, &body) {
                 let record = record?;
                 if record.offset < self.from {
                     continue;
                 }
-                // Their count is the wire's word: room grows with what is there.
+                // The count of headers is untrusted, so reserve nothing by it.
                 let mut headers = Vec::new();
-                for named in record.headers.clone() {
-                    let (key, value) = named?;
-                    headers.push((own(key), value.map(own)));
+                for record_header in record.headers.clone() {
+                    let (key, value) = record_header?;
+                    headers.push((slice(key), value.map(slice)));
                 }
                 self.ready.push_back(ConsumerRecord {
                     partition: self.partition.clone(),
@@ -162,8 +162,8 @@ impl CompletedFetch {
                     leader_epoch,
                     timestamp: record.timestamp,
                     log_append_time,
-                    key: record.key.map(own),
-                    value: record.value.map(own),
+                    key: record.key.map(slice),
+                    value: record.value.map(slice),
                     headers,
                 });
             }
@@ -175,7 +175,7 @@ impl CompletedFetch {
 }
 
 impl BatchRun {
-    /// The wanted records, decompressed one batch at a time. The caller stops at an error.
+    /// The records in `from..until`, decompressed one batch at a time. The caller stops at an error.
     pub fn decode(
         self,
         partition: &TopicPartition,
@@ -186,7 +186,7 @@ impl BatchRun {
         let mut fetch = CompletedFetch::new(partition.clone(), 0, records, vec![run], from, end);
         std::iter::from_fn(move || {
             if fetch.ready.is_empty()
-                && let Err(error) = fetch.unfold()
+                && let Err(error) = fetch.decode_next_batch()
             {
                 let (partition, reason) = (fetch.partition.clone(), error.to_string());
                 return Some(Err(FetchError::Corrupt { partition, offset: from, reason }));

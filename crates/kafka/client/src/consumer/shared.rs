@@ -14,23 +14,23 @@ use super::record::CompletedFetch;
 use crate::coordinator::Identity;
 use crate::limits::CONSUMER_ERRORS_KEPT_MAX;
 
-/// How a consumer came by its partitions.
+/// How a consumer gets its partitions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) enum Subscription {
     #[default]
     None,
-    /// Topics by name, shared with the group.
+    /// Topics by name, assigned by the group.
     Names(BTreeSet<Arc<str>>),
-    /// Topics whose whole name matches, shared with the group; matched here.
+    /// Topics whose whole name matches a pattern, which the client evaluates; assigned by the group.
     Pattern(String),
     /// Topics whose name matches a RE2 pattern, matched by the coordinator (KIP-848).
     CoordinatorPattern(String),
-    /// Partitions taken without a group's leave.
+    /// Partitions that are assigned manually.
     Assigned,
 }
 
 impl Subscription {
-    /// Whether the group decides what is read.
+    /// Whether the group assigns the partitions.
     pub(crate) fn is_by_group(&self) -> bool {
         !matches!(self, Subscription::None | Subscription::Assigned)
     }
@@ -39,22 +39,22 @@ impl Subscription {
 #[derive(Default)]
 pub(crate) struct State {
     pub(crate) subscription: Subscription,
-    /// The subscription is another than the worker knows.
+    /// The worker has not seen the current subscription yet.
     pub(crate) subscription_changed: bool,
     pub(crate) positions: Positions,
-    /// Fetched and not handed out, in the order in which it came.
+    /// Fetches that `poll` has not returned yet, in the order of their arrival.
     pub(crate) buffer: VecDeque<CompletedFetch>,
-    /// Changes that the application has not taken notice of; one stays here until it has.
+    /// Changes of the assignment; each stays here until the application has applied it.
     pub(crate) changes: VecDeque<Change>,
-    /// It has, of all there were.
+    /// The application has applied all changes, and the worker has not seen that yet.
     pub(crate) changed: bool,
     pub(crate) errors: VecDeque<ConsumerError>,
-    /// By whom offsets are committed now.
+    /// The current identity for offset commits.
     pub(crate) identity: Identity,
     pub(crate) rebalancing: bool,
-    /// The last call of `poll` that the worker does not know of.
+    /// The time of the last `poll`, until the worker has seen it.
     pub(crate) polled: Option<Instant>,
-    /// A rebalance was asked for, and why.
+    /// The reason of a rebalance that the application has requested.
     pub(crate) enforce: Option<String>,
     /// A pending request to leave the group.
     pub(crate) leave: Option<Leave>,
@@ -69,7 +69,7 @@ pub(crate) struct Leave {
 pub(crate) struct Shared {
     pub(crate) state: Mutex<State>,
     /// Wakes `poll` and calls that wait for a position.
-    pub(crate) front: Notify,
+    pub(crate) application: Notify,
     /// Wakes the worker.
     pub(crate) worker: Notify,
 }
@@ -81,7 +81,7 @@ impl std::fmt::Debug for Shared {
 }
 
 impl State {
-    /// For the next `poll`. What cannot be kept is only said again.
+    /// Keeps an error for the next `poll`. One beyond the limit is dropped; its cause will report it again.
     pub(crate) fn fail(&mut self, error: ConsumerError) {
         if self.errors.len() < CONSUMER_ERRORS_KEPT_MAX {
             self.errors.push_back(error);

@@ -1,7 +1,7 @@
 //! The consumer's background task: maintains group membership, looks up positions and prefetches. It communicates with
 //! the application through [`Shared`] and leaves decisions to the state machines.
 //!
-//! Everything that takes time is a future in one set, so that nothing waits for anything else.
+//! Everything that takes time is a future in one set, so that no request waits for another.
 
 mod fetching;
 mod groups;
@@ -45,12 +45,12 @@ pub(crate) struct Worker {
     events: Events,
     fetcher: Fetcher,
     refresh: Refresh,
-    asking: offsets::PendingLookups,
+    lookups: offsets::PendingLookups,
     backoff: Backoff,
 }
 
-fn earliest(so_far: &mut Instant, moment: Instant) {
-    *so_far = moment.min(*so_far);
+fn wake_by(wake_at: &mut Instant, moment: Instant) {
+    *wake_at = moment.min(*wake_at);
 }
 
 impl Worker {
@@ -64,7 +64,7 @@ impl Worker {
             events: FuturesUnordered::new(),
             fetcher: Fetcher::new(client, client.config().isolation, true),
             refresh: Refresh::new(client),
-            asking: offsets::PendingLookups::default(),
+            lookups: offsets::PendingLookups::default(),
             backoff: client.metadata().backoff(),
         }
     }
@@ -75,7 +75,7 @@ impl Worker {
             let now = Instant::now();
             let mut wake_at = now + Duration::from_secs(3_600);
             self.drive_group(now, &mut wake_at);
-            self.note_leaders();
+            self.check_leader_epochs();
             self.learn_positions(now, &mut wake_at);
             self.fetch(now, &mut wake_at);
             let shared = self.shared.clone();
@@ -104,29 +104,29 @@ impl Worker {
         }
     }
 
-    /// Tells the application, unless it has yet to hear of another error.
+    /// Reports an error to the application, unless another is pending.
     fn fail(&self, error: ConsumerError) {
         let mut state = self.shared.state.lock();
         if state.errors.is_empty() {
             state.fail(error);
-            self.shared.front.notify_one();
+            self.shared.application.notify_one();
         }
     }
 
-    /// Asks who leads these topics, not too often.
+    /// Refreshes the metadata of these topics, with a backoff.
     fn refresh(&mut self, topics: Vec<String>, now: Instant, wake_at: &mut Instant) {
-        if let Some(asked) = self.refresh.start(topics, now, wake_at) {
-            self.events.push(Box::pin(asked.map(Event::Refreshed)));
+        if let Some(request) = self.refresh.start(topics, now, wake_at) {
+            self.events.push(Box::pin(request.map(Event::Refreshed)));
         }
     }
 
-    /// Compares positions with the leaders known now. Comes before the questions about positions: a partition whose leader
-    /// changed is not fetched until one of them is answered, and nothing else might wake the task.
-    fn note_leaders(&self) {
+    /// Compares positions with the current leader epochs. Must run before the lookups of positions: a partition with a
+    /// new leader is not fetched until it is validated, and nothing else might wake the task.
+    fn check_leader_epochs(&self) {
         let mut state = self.shared.state.lock();
         for partition in state.positions.all() {
             if let Some(leader) = self.client.metadata().leader(&partition) {
-                state.positions.leader_is(&partition, leader.epoch);
+                state.positions.update_leader_epoch(&partition, leader.epoch);
             }
         }
     }

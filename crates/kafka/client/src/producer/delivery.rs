@@ -1,4 +1,4 @@
-//! The outcome of a batch, shared by all that wait for its records.
+//! The outcome of a batch, shared by the deliveries of its records.
 
 use std::sync::{Arc, OnceLock};
 
@@ -7,78 +7,78 @@ use tokio::sync::Notify;
 use crate::error::ProduceError;
 use crate::producer::RecordMetadata;
 
-/// Where a batch came to lie.
+/// Where a batch was written.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct BatchPosition {
     /// The first record's offset, -1 if unknown.
     pub(crate) base_offset: i64,
-    /// The broker's time of append, -1 if the records keep their own.
+    /// The log append time, -1 if the records keep their own timestamps.
     pub(crate) append_time: i64,
 }
 
-/// The end of a batch, whichever.
+/// How a batch ended.
 #[derive(Debug)]
 pub(crate) enum Outcome {
     Done(Result<BatchPosition, ProduceError>),
-    /// It was too large and went on as two: so many records in the first, the rest in the second.
+    /// It was too large and was split: the number of records in the first half, and both halves.
     Split(u32, [Arc<Completion>; 2]),
 }
 
-/// Set once, when the batch is acknowledged, split or given up.
+/// Set once, when the batch is acknowledged, split or failed.
 #[derive(Debug, Default)]
 pub(crate) struct Completion {
     partition: i32,
     outcome: OnceLock<Outcome>,
-    settled: Notify,
+    notified: Notify,
 }
 
 impl Completion {
     pub(crate) fn new(partition: i32) -> Self {
-        Completion { partition, outcome: OnceLock::new(), settled: Notify::new() }
+        Completion { partition, outcome: OnceLock::new(), notified: Notify::new() }
     }
 
-    pub(crate) fn settle(&self, outcome: Result<BatchPosition, ProduceError>) {
-        self.end(Outcome::Done(outcome));
+    pub(crate) fn complete(&self, outcome: Result<BatchPosition, ProduceError>) {
+        self.set_outcome(Outcome::Done(outcome));
     }
 
-    /// The batch goes on as two, of which the first holds `records`; their outcomes are its own.
+    /// Replaces this completion by those of two halves, of which the first holds `records`.
     pub(crate) fn split(&self, records: u32) -> [Arc<Completion>; 2] {
         let halves = [0, 1].map(|_| Arc::new(Completion::new(self.partition)));
-        self.end(Outcome::Split(records, halves.clone()));
+        self.set_outcome(Outcome::Split(records, halves.clone()));
         halves
     }
 
-    fn end(&self, outcome: Outcome) {
-        // The first word holds.
+    fn set_outcome(&self, outcome: Outcome) {
+        // Only the first outcome counts.
         let _ = self.outcome.set(outcome);
-        self.settled.notify_waiters();
+        self.notified.notify_waiters();
     }
 
-    async fn ended(&self) -> &Outcome {
+    async fn wait_for_outcome(&self) -> &Outcome {
         loop {
-            let settled = self.settled.notified();
-            tokio::pin!(settled);
-            // Registered before looking, for `notify_waiters` wakes only who is registered.
-            settled.as_mut().enable();
+            let notified = self.notified.notified();
+            tokio::pin!(notified);
+            // Register before checking, because `notify_waiters` wakes only registered waiters.
+            notified.as_mut().enable();
             if let Some(outcome) = self.outcome.get() {
                 return outcome;
             }
-            settled.await;
+            notified.await;
         }
     }
 
-    /// Waits until every record of the batch has its end.
+    /// Waits until every record of the batch has an outcome.
     pub(crate) async fn wait(self: Arc<Self>) {
         let mut waiting = vec![self];
         while let Some(completion) = waiting.pop() {
-            if let Outcome::Split(_, halves) = completion.ended().await {
+            if let Outcome::Split(_, halves) = completion.wait_for_outcome().await {
                 waiting.extend(halves.iter().cloned());
             }
         }
     }
 }
 
-/// What will become of a record: shares its batch's outcome, costs a reference count. May be dropped without a loss.
+/// The future outcome of a record. It costs one reference count, and dropping it does not cancel the record.
 #[derive(Debug, Clone)]
 pub struct Delivery {
     pub(crate) completion: Arc<Completion>,
@@ -87,11 +87,11 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// Waits until the batch is acknowledged or given up.
+    /// Waits until the batch is acknowledged or has failed.
     pub async fn wait(&self) -> Result<RecordMetadata, ProduceError> {
         let (mut completion, mut index) = (self.completion.clone(), self.index);
         loop {
-            let half = match completion.ended().await {
+            let half = match completion.wait_for_outcome().await {
                 Outcome::Done(outcome) => return self.record(outcome, index),
                 Outcome::Split(first, halves) => half(halves, *first, &mut index),
             };
@@ -116,12 +116,12 @@ impl Delivery {
         outcome: &Result<BatchPosition, ProduceError>,
         index: u32,
     ) -> Result<RecordMetadata, ProduceError> {
-        let placed = outcome.as_ref().map_err(Clone::clone)?;
-        let known = placed.base_offset >= 0;
+        let position = outcome.as_ref().map_err(Clone::clone)?;
+        let has_offset = position.base_offset >= 0;
         Ok(RecordMetadata {
             partition: self.completion.partition,
-            offset: if known { placed.base_offset + i64::from(index) } else { -1 },
-            timestamp: if placed.append_time >= 0 { placed.append_time } else { self.timestamp },
+            offset: if has_offset { position.base_offset + i64::from(index) } else { -1 },
+            timestamp: if position.append_time >= 0 { position.append_time } else { self.timestamp },
         })
     }
 }

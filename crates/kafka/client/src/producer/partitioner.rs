@@ -1,4 +1,4 @@
-//! Which partition a record goes to: murmur2 of the key as all Kafka clients have it, or the sticky choice of KIP-794.
+//! Chooses a record's partition: by murmur2 of the key, as Java's client does, or by the sticky partitioner of KIP-794.
 
 /// Java's `Utils.murmur2`: 32 bits, its own seed.
 pub fn murmur2(data: &[u8]) -> i32 {
@@ -6,15 +6,15 @@ pub fn murmur2(data: &[u8]) -> i32 {
     const M: u32 = 0x5bd1_e995;
     const R: u32 = 24;
     let mut hash = SEED ^ data.len() as u32;
-    let mut words = data.chunks_exact(4);
-    for word in words.by_ref() {
+    let mut error_message = data.chunks_exact(4);
+    for word in error_message.by_ref() {
         let mut k = u32::from_le_bytes([word[0], word[1], word[2], word[3]]);
         k = k.wrapping_mul(M);
         k ^= k >> R;
         k = k.wrapping_mul(M);
         hash = hash.wrapping_mul(M) ^ k;
     }
-    let rest = words.remainder();
+    let rest = error_message.remainder();
     if !rest.is_empty() {
         for (at, byte) in rest.iter().enumerate() {
             hash ^= u32::from(*byte) << (8 * at);
@@ -27,13 +27,13 @@ pub fn murmur2(data: &[u8]) -> i32 {
     hash as i32
 }
 
-/// The partition of a key among `count` of them: all of them count, whether or not they have a leader.
+/// The partition of a key among `count` partitions, whether or not they have a leader.
 pub fn partition_for_key(key: &[u8], count: usize) -> usize {
     let positive = (murmur2(key) & i32::MAX) as usize;
     positive % count.max(1)
 }
 
-/// Partitions that can be written to, with how much they are to be preferred.
+/// The available partitions with their weights.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Choice {
     partitions: Vec<usize>,
@@ -42,7 +42,7 @@ pub(crate) struct Choice {
 }
 
 impl Choice {
-    /// All alike.
+    /// Equal weights.
     pub(crate) fn even(partitions: Vec<usize>) -> Self {
         Choice { partitions, sums: None }
     }
@@ -81,7 +81,7 @@ pub(crate) struct Sticky {
 }
 
 impl Sticky {
-    /// What can be chosen from now on.
+    /// Sets the partitions that later choices are drawn from.
     pub(crate) fn prefer(&mut self, choice: Choice) {
         self.choice = choice;
     }
@@ -91,7 +91,7 @@ impl Sticky {
         if let Some(current) = self.current.filter(|current| *current < count) {
             return current;
         }
-        // With no partition to write to, any will do: it waits for its leader.
+        // If no partition is available, take any: its batch waits for a leader.
         let drawn = self.choice.draw(random()).filter(|drawn| *drawn < count);
         let partition = drawn.unwrap_or_else(|| random() as usize % count.max(1));
         self.current = Some(partition);
@@ -99,8 +99,8 @@ impl Sticky {
         partition
     }
 
-    /// The record took `bytes`. The next may go elsewhere once `stick_bytes` went here and a batch has just been filled, so
-    /// that no half-full batch is left behind; after twice as much in any case.
+    /// Counts a record of `bytes`. Switches the partition once it has got `stick_bytes` and a batch has just been
+    /// filled, so that no half-full batch is left behind, or else after twice as many bytes.
     pub(crate) fn appended(&mut self, partition: usize, bytes: usize, stick_bytes: usize, at_boundary: bool) {
         if self.current != Some(partition) {
             return;

@@ -1,11 +1,11 @@
 //! One partition's batches: the one being filled, those waiting to be sent, and the sequence numbers of an idempotent producer.
 //!
-//! Nothing here waits or sends; time comes in. The rules of idempotence:
-//! - A batch gets its sequence when it is first taken, and keeps it for every repeat.
-//! - Repeats go one at a time, oldest first; new batches wait behind them.
+//! Nothing here waits or sends, and the time is an argument. The rules of idempotence:
+//! - A batch gets its sequence when it is first taken, and keeps it for every retry.
+//! - Retries go one at a time, oldest first; new batches wait behind them.
 //! - A batch known not to be written leaves a sequence gap, so later batches are renumbered under a new epoch.
-//! - A batch that may have been written and was given up leaves a doubt: what follows it keeps its numbers until all of
-//!   it is answered, and only then, if a gap has shown, the next epoch begins.
+//! - A failed batch that may have been written leaves its sequence unresolved: later batches keep their sequences until
+//!   all have a response, and the epoch is bumped only if a gap has shown by then.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -31,8 +31,9 @@ pub(crate) struct ProducerId {
     pub(crate) epoch: i16,
 }
 
-/// Numbers kept free behind each batch's: it can be halved twenty times, and the halves stand where it stood.
-pub(crate) const ROOM_FOR_HALVES: u64 = 1 << 20;
+/// The distance between the numbers of batches. A batch can be split twenty times, and its halves keep its place in the
+/// order.
+pub(crate) const SPLIT_NUMBERS: u64 = 1 << 20;
 
 /// A sealed batch.
 #[derive(Debug)]
@@ -42,28 +43,28 @@ pub(crate) struct Batch {
     pub(crate) records: u32,
     pub(crate) created: Instant,
     pub(crate) completion: Arc<Completion>,
-    /// How often it has been taken.
+    /// How often it has been sent.
     pub(crate) attempts: u32,
-    /// An attempt may have been written without our knowing.
+    /// An attempt may have been written although it was not acknowledged.
     pub(crate) uncertain: bool,
     pub(crate) sequence: Option<i32>,
-    /// Why its bytes could not be made; such a batch is taken only to be failed.
+    /// Why it could not be encoded; such a batch is taken only to be failed.
     pub(crate) broken: Option<String>,
     not_before: Option<Instant>,
-    /// So many numbers from its own on are its own, for the batches it may be split into.
-    room: u64,
+    /// How many numbers, from its own on, are reserved for the batches that it may be split into.
+    reserved_numbers: u64,
     _memory: Arc<OwnedSemaphorePermit>,
 }
 
 #[derive(Debug)]
-struct Open {
+struct OpenBatch {
     number: u64,
     created: Instant,
     completion: Arc<Completion>,
     memory: OwnedSemaphorePermit,
 }
 
-/// What a partition's batches are made by.
+/// The settings by which batches are built.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct BatchSettings {
     pub(crate) batch_size: usize,
@@ -82,7 +83,7 @@ pub(crate) struct BatchAllocation {
 /// What an append did.
 pub(crate) struct AppendResult {
     pub(crate) delivery: Delivery,
-    /// The sender has something new to look at.
+    /// The sender must be woken.
     pub(crate) wake: bool,
     /// The batch is full now.
     pub(crate) full: bool,
@@ -98,50 +99,52 @@ pub(crate) enum Ready {
 
 #[derive(Debug)]
 pub(crate) struct Queue {
-    making: BatchSettings,
+    settings: BatchSettings,
     builder: BatchBuilder,
-    open: Option<Open>,
+    open: Option<OpenBatch>,
     sealed: VecDeque<Batch>,
-    /// Compressed over uncompressed size, as lately seen.
+    /// The estimated compression ratio: compressed over uncompressed size.
     ratio: f32,
-    /// Batches taken and not answered.
-    pub(crate) on_wire: usize,
+    /// Batches that were taken and have no response yet.
+    pub(crate) in_flight: usize,
     producer: Option<ProducerId>,
     next_sequence: i32,
     last_acked: Option<i32>,
-    /// Numbered batches without an outcome, in the order of their sequences.
+    /// The numbers of the batches that have a sequence and no outcome, in the order of their sequences.
     outstanding: VecDeque<u64>,
-    gap: bool,
-    doubt: bool,
+    /// A sequence is missing at the broker, so the epoch must be bumped.
+    has_sequence_gap: bool,
+    /// A failed batch may have been written.
+    has_unresolved_sequence: bool,
 }
 
 impl Queue {
-    pub(crate) fn new(making: BatchSettings) -> Self {
+    pub(crate) fn new(settings: BatchSettings) -> Self {
         let options = BatchOptions {
-            codec: making.compression.codec,
-            level: making.compression.level,
-            transactional: making.transactional,
+            codec: settings.compression.codec,
+            level: settings.compression.level,
+            transactional: settings.transactional,
             ..Default::default()
         };
         Queue {
-            making,
+            settings,
             builder: BatchBuilder::new(options),
             open: None,
             sealed: VecDeque::new(),
             ratio: 1.0,
-            on_wire: 0,
+            in_flight: 0,
             producer: None,
             next_sequence: 0,
             last_acked: None,
             outstanding: VecDeque::new(),
-            gap: false,
-            doubt: false,
+            has_sequence_gap: false,
+            has_unresolved_sequence: false,
         }
     }
 
     fn estimate(&self, more: usize) -> usize {
         let uncompressed = self.builder.uncompressed_size() - HEADER_BYTES + more;
-        let size = match self.making.compression.codec {
+        let size = match self.settings.compression.codec {
             Codec::None => uncompressed,
             _ => (uncompressed as f32 * self.ratio * 1.05) as usize,
         };
@@ -150,20 +153,20 @@ impl Queue {
 
     /// Whether a record of at most `size` bytes goes into the open batch.
     pub(crate) fn has_room(&mut self, size: usize) -> bool {
-        if self.open.is_none() || !self.builder.is_empty() && self.estimate(size) > self.making.batch_size {
+        if self.open.is_none() || !self.builder.is_empty() && self.estimate(size) > self.settings.batch_size {
             return false;
         }
         let uncompressed = self.builder.uncompressed_size() + size;
         let Some(open) = &mut self.open else { return false };
-        let paid = open.memory.num_permits();
-        if uncompressed <= paid || self.builder.is_empty() || self.making.compression.codec == Codec::None {
+        let reserved = open.memory.num_permits();
+        if uncompressed <= reserved || self.builder.is_empty() || self.settings.compression.codec == Codec::None {
             return true;
         }
         // A compressed batch buffers more than its final size, so its memory is accounted for as it grows.
-        if uncompressed > self.making.batch_size * UNCOMPRESSED_BATCH_SIZES_MAX {
+        if uncompressed > self.settings.batch_size * UNCOMPRESSED_BATCH_SIZES_MAX {
             return false;
         }
-        let more = (uncompressed - paid).max(self.making.batch_size).min(u32::MAX as usize);
+        let more = (uncompressed - reserved).max(self.settings.batch_size).min(u32::MAX as usize);
         match open.memory.semaphore().clone().try_acquire_many_owned(more as u32) {
             Ok(more) => {
                 open.memory.merge(more);
@@ -174,10 +177,10 @@ impl Queue {
     }
 
     /// Seals what is open, if anything, and opens a new batch.
-    pub(crate) fn open(&mut self, opening: BatchAllocation, now: Instant) {
+    pub(crate) fn open(&mut self, allocation: BatchAllocation, now: Instant) {
         self.seal();
-        let BatchAllocation { number, completion, memory } = opening;
-        self.open = Some(Open { number, created: now, completion, memory });
+        let BatchAllocation { number, completion, memory } = allocation;
+        self.open = Some(OpenBatch { number, created: now, completion, memory });
     }
 
     /// Appends to the open batch, which must have room; `None` if none is open.
@@ -187,7 +190,7 @@ impl Queue {
         let headers = record.headers.iter().map(|header| (header.key.as_bytes(), header.value));
         self.builder.append_with_headers(timestamp, record.key, record.value, headers);
         let delivery = Delivery { completion: open.completion.clone(), index: index.unsigned_abs(), timestamp };
-        let full = self.estimate(0) >= self.making.batch_size;
+        let full = self.estimate(0) >= self.settings.batch_size;
         if full {
             self.seal();
         }
@@ -204,10 +207,15 @@ impl Queue {
                 (Bytes::new(), Some(error.to_string()))
             }
         };
-        if self.making.compression.codec != Codec::None && broken.is_none() {
-            let seen = bytes.len() as f32 / uncompressed as f32;
-            // Worse ratios are believed at once, better ones slowly: too large a batch is refused, too small a one only costs.
-            self.ratio = if seen > self.ratio { (self.ratio + 0.05).max(seen) } else { (self.ratio - 0.005).max(seen) };
+        if self.settings.compression.codec != Codec::None && broken.is_none() {
+            let observed = bytes.len() as f32 / uncompressed as f32;
+            // Adopt a worse ratio at once and a better one slowly: a batch that is too large is refused, a small one is
+            // only less efficient.
+            self.ratio = if observed > self.ratio {
+                (self.ratio + 0.05).max(observed)
+            } else {
+                (self.ratio - 0.005).max(observed)
+            };
         }
         self.sealed.push_back(Batch {
             number: open.number,
@@ -220,7 +228,7 @@ impl Queue {
             sequence: None,
             broken,
             not_before: None,
-            room: ROOM_FOR_HALVES,
+            reserved_numbers: SPLIT_NUMBERS,
             _memory: Arc::new(open.memory),
         });
     }
@@ -231,7 +239,7 @@ impl Queue {
     }
 
     pub(crate) fn ready(&self, now: Instant, linger: Duration, force: bool) -> Ready {
-        if self.gap {
+        if self.has_sequence_gap {
             return Ready::Never;
         }
         let ready_at = match (self.sealed.front(), &self.open) {
@@ -240,33 +248,33 @@ impl Queue {
             (None, Some(open)) => open.created + linger,
             (None, None) => return Ready::Never,
         };
-        if self.waits_for_an_older(self.sealed.front()) {
+        if self.is_blocked(self.sealed.front()) {
             return Ready::Never;
         }
         if ready_at <= now { Ready::Now } else { Ready::At(ready_at) }
     }
 
-    /// A repeat waits until everything before it is answered, a new batch until a doubt is settled. The first batch of an
-    /// epoch goes alone: a broker that has never heard of the producer takes any sequence for its first, so that the second
-    /// batch would be accepted while the first is being repeated, and the first never again.
-    fn waits_for_an_older(&self, first: Option<&Batch>) -> bool {
+    /// A retry waits until all earlier batches have a response, and a new batch until no sequence is unresolved. The
+    /// first batch of an epoch is sent alone: a broker accepts any sequence from an unknown producer, so it could
+    /// accept the second batch while the first is being retried, and then never the first.
+    fn is_blocked(&self, first: Option<&Batch>) -> bool {
         match first {
             Some(first) if first.sequence.is_some() => self.outstanding.front() != Some(&first.number),
-            _ => self.doubt || self.last_acked.is_none() && !self.outstanding.is_empty(),
+            _ => self.has_unresolved_sequence || self.last_acked.is_none() && !self.outstanding.is_empty(),
         }
     }
 
     /// The size of the batch that [`Queue::take`] would give, or `None` if it would give none.
     pub(crate) fn next_size(&mut self, now: Instant) -> Option<usize> {
-        if self.sealed.is_empty() && !self.doubt && !self.gap {
+        if self.sealed.is_empty() && !self.has_unresolved_sequence && !self.has_sequence_gap {
             self.seal();
         }
-        let waits = self.gap || self.waits_for_an_older(self.sealed.front());
+        let waits = self.has_sequence_gap || self.is_blocked(self.sealed.front());
         let first = self.sealed.front().filter(|first| !waits && first.not_before.is_none_or(|at| at <= now));
         first.map(|first| first.bytes.len())
     }
 
-    /// Takes the first batch, numbered if `producer` is given.
+    /// Takes the first batch, and assigns its sequence if `producer` is given.
     pub(crate) fn take(&mut self, producer: Option<ProducerId>) -> Option<Batch> {
         let mut batch = self.sealed.pop_front()?;
         if let Some(current) = producer
@@ -274,65 +282,66 @@ impl Queue {
             && batch.broken.is_none()
         {
             if self.producer != Some(current) && self.outstanding.is_empty() {
-                self.begin(current);
+                self.start_epoch(current);
             }
-            let of = self.producer.unwrap_or(current);
-            number(&mut batch, of, self.next_sequence);
+            let producer = self.producer.unwrap_or(current);
+            set_sequence(&mut batch, producer, self.next_sequence);
             self.next_sequence = increment_sequence(self.next_sequence, batch.records as i32);
             self.outstanding.push_back(batch.number);
         }
         batch.attempts += 1;
-        self.on_wire += 1;
+        self.in_flight += 1;
         Some(batch)
     }
 
-    fn begin(&mut self, producer: ProducerId) {
+    fn start_epoch(&mut self, producer: ProducerId) {
         self.producer = Some(producer);
         self.next_sequence = 0;
         self.last_acked = None;
-        self.gap = false;
-        self.doubt = false;
+        self.has_sequence_gap = false;
+        self.has_unresolved_sequence = false;
     }
 
-    fn answered(&mut self, batch: &Batch) {
-        self.on_wire = self.on_wire.saturating_sub(1);
+    fn remove_in_flight(&mut self, batch: &Batch) {
+        self.in_flight = self.in_flight.saturating_sub(1);
         self.outstanding.retain(|number| *number != batch.number);
     }
 
-    /// The batch is written.
+    /// Records that the batch was written.
     pub(crate) fn acknowledged(&mut self, batch: &Batch) {
-        self.answered(batch);
+        self.remove_in_flight(batch);
         if let Some(sequence) = batch.sequence {
             let last = increment_sequence(sequence, batch.records as i32 - 1);
-            // Answers of an old leader may come after those of the new one. Across the wrap the difference is hugely negative.
-            let later = |before: i32| (last - before) > 0 || before - last > i32::MAX / 2;
-            if self.last_acked.is_none_or(later) {
+            // Responses of an old leader may arrive after those of the new one. When the sequence wraps, the difference
+            // is hugely negative.
+            let is_later = |before: i32| (last - before) > 0 || before - last > i32::MAX / 2;
+            if self.last_acked.is_none_or(is_later) {
                 self.last_acked = Some(last);
             }
         }
     }
 
-    /// The batch is to be sent again, in its old place.
+    /// Re-enqueues a batch for a retry, in its old place.
     pub(crate) fn put_back(&mut self, mut batch: Batch, not_before: Instant) {
-        self.on_wire = self.on_wire.saturating_sub(1);
+        self.in_flight = self.in_flight.saturating_sub(1);
         batch.not_before = Some(not_before);
         let place = self.sealed.partition_point(|other| other.number < batch.number);
         self.sealed.insert(place, batch);
     }
 
-    /// Halves a batch that the broker finds too large. The halves take its place and its sequences; of each its number and its
-    /// outcome. One that cannot be halved is given back.
+    /// Splits a batch that the broker finds too large. The halves take its place and its sequences. Returns their
+    /// numbers and completions, or the batch if it cannot be split.
     pub(crate) fn split(&mut self, batch: Batch) -> Result<[(u64, Arc<Completion>); 2], Box<Batch>> {
         let records = batch.records / 2;
-        let room = batch.room / 2;
-        if records == 0 || room == 0 {
+        let reserved_numbers = batch.reserved_numbers / 2;
+        if records == 0 || reserved_numbers == 0 {
             return Err(Box::new(batch));
         }
         let Ok(bytes) = halves(&batch.bytes, records, &self.builder.options) else { return Err(Box::new(batch)) };
-        // What was believed of its compression was too good.
+        // The estimated compression ratio was too good.
         self.ratio = 1.0;
-        self.on_wire = self.on_wire.saturating_sub(1);
-        let numbers = [batch.number, batch.number + room];
+        self.in_flight = self.in_flight.saturating_sub(1);
+        let numbers = [batch.number, batch.number + reserved_numbers];
         let counts = [records, batch.records - records];
         let completions = batch.completion.split(records);
         if batch.sequence.is_some()
@@ -355,11 +364,11 @@ impl Queue {
                 sequence: None,
                 broken: None,
                 not_before: None,
-                room,
+                reserved_numbers,
                 _memory: batch._memory.clone(),
             };
             if let (Some(first), Some(producer)) = (sequence, self.producer) {
-                self::number(&mut half, producer, first);
+                set_sequence(&mut half, producer, first);
                 sequence = Some(increment_sequence(first, count as i32));
             }
             self.sealed.insert(place + at, half);
@@ -368,49 +377,53 @@ impl Queue {
         Ok([(numbers[0], first), (numbers[1], second)])
     }
 
-    /// The batch is given up; `taken` if it was on the wire till now.
-    pub(crate) fn given_up(&mut self, batch: &Batch, taken: bool, may_be_written: bool) {
-        if taken {
-            self.on_wire = self.on_wire.saturating_sub(1);
-        }
+    /// Records that a batch has failed after it was taken.
+    pub(crate) fn failed_in_flight(&mut self, batch: &Batch) {
+        self.in_flight = self.in_flight.saturating_sub(1);
+        self.failed(batch);
+    }
+
+    /// Records that a batch has failed while it was not in flight.
+    pub(crate) fn failed(&mut self, batch: &Batch) {
         self.outstanding.retain(|number| *number != batch.number);
         if batch.sequence.is_some() {
-            self.doubt |= may_be_written;
-            self.gap |= !may_be_written && !self.doubt;
+            self.has_unresolved_sequence |= batch.uncertain;
+            self.has_sequence_gap |= !batch.uncertain && !self.has_unresolved_sequence;
         }
     }
 
     /// Whether a sequence error is transient: an older batch must be written first, or renumbering after a gap is
     /// pending.
     pub(crate) fn is_premature(&self, batch: &Batch) -> bool {
-        !self.doubt && (self.gap || self.outstanding.front() != Some(&batch.number))
+        !self.has_unresolved_sequence && (self.has_sequence_gap || self.outstanding.front() != Some(&batch.number))
     }
 
     /// Schedules renumbering because the broker no longer knows this producer id.
-    pub(crate) fn forgotten(&mut self) {
-        self.gap = true;
+    pub(crate) fn request_epoch_bump(&mut self) {
+        self.has_sequence_gap = true;
     }
 
-    /// Whether the partition waits for a new epoch and nothing of it is on the wire any more. Settles a doubt without a gap.
-    pub(crate) fn wants_new_epoch(&mut self) -> bool {
-        if self.doubt && self.outstanding.is_empty() && self.on_wire == 0 {
+    /// Whether the partition needs an epoch bump and has nothing in flight. First resolves an unresolved sequence, if
+    /// it can.
+    pub(crate) fn needs_epoch_bump(&mut self) -> bool {
+        if self.has_unresolved_sequence && self.outstanding.is_empty() && self.in_flight == 0 {
             let expected = self.last_acked.map_or(0, |last| increment_sequence(last, 1));
-            self.doubt = false;
-            self.gap = self.next_sequence != expected;
+            self.has_unresolved_sequence = false;
+            self.has_sequence_gap = self.next_sequence != expected;
         }
-        self.gap && self.on_wire == 0
+        self.has_sequence_gap && self.in_flight == 0
     }
 
     /// Starts a new epoch and reassigns sequence numbers from 0, in order.
     pub(crate) fn renumber(&mut self, producer: ProducerId) {
-        self.begin(producer);
+        self.start_epoch(producer);
         for batch in self.sealed.iter_mut().filter(|batch| batch.sequence.is_some()) {
-            number(batch, producer, self.next_sequence);
+            set_sequence(batch, producer, self.next_sequence);
             self.next_sequence = increment_sequence(self.next_sequence, batch.records as i32);
         }
     }
 
-    /// Takes out every waiting batch that is older than `timeout`; the next moment at which one will be.
+    /// Removes the waiting batches that are older than `timeout`. Also returns when the next one expires.
     pub(crate) fn expire(&mut self, now: Instant, timeout: Duration) -> (Vec<Batch>, Option<Instant>) {
         if self.open.as_ref().is_some_and(|open| open.created + timeout <= now) {
             self.seal();
@@ -423,14 +436,14 @@ impl Queue {
         (expired, oldest.map(|created| created + timeout))
     }
 
-    /// Takes out everything, for the end.
+    /// Removes all waiting batches.
     pub(crate) fn drain(&mut self) -> Vec<Batch> {
         self.seal();
         self.sealed.drain(..).collect()
     }
 }
 
-/// The first `records` of a batch and the others, as batches of their own.
+/// Splits a batch after its first `records` records.
 fn halves(bytes: &[u8], records: u32, options: &BatchOptions) -> Result<[Bytes; 2], BatchError> {
     let mut scratch = Vec::new();
     let mut builders = [BatchBuilder::new(options.clone()), BatchBuilder::new(options.clone())];
@@ -444,9 +457,9 @@ fn halves(bytes: &[u8], records: u32, options: &BatchOptions) -> Result<[Bytes; 
     Ok([first.build()?, second.build()?])
 }
 
-fn number(batch: &mut Batch, producer: ProducerId, sequence: i32) {
+fn set_sequence(batch: &mut Batch, producer: ProducerId, sequence: i32) {
     let bytes = std::mem::take(&mut batch.bytes);
-    // Only a repeat that is still being written elsewhere shares its bytes and has to be copied.
+    // Only a retry whose earlier attempt is still being written shares its bytes and must be copied.
     let mut bytes = bytes.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
     patch_producer(&mut bytes, producer.id, producer.epoch, sequence);
     patch_crc(&mut bytes);

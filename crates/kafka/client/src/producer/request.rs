@@ -1,4 +1,4 @@
-//! The Produce request, written around the batches instead of over copies of them.
+//! Encodes a Produce request without copying its batches.
 
 use andiron_protocol::messages::ApiKey;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -7,11 +7,11 @@ use crate::transport::RequestFrame;
 
 /// From this version on the request is flexible.
 const FLEXIBLE_VERSION: i16 = 9;
-/// From this version on topics go by id.
+/// From this version on topics are identified by id.
 pub(crate) const TOPIC_ID_VERSION: i16 = 13;
 
-/// Under transaction version 1 no version newer than this may be used: the broker would add partitions by itself.
-pub(crate) const FIRST_TRANSACTIONS_VERSION_MAX: i16 = 11;
+/// The newest version under transaction version 1. With a newer one the broker would add partitions implicitly.
+pub(crate) const TV1_VERSION_MAX: i16 = 11;
 
 /// One topic's batches: partition and bytes.
 pub(crate) struct TopicBatches<'a> {
@@ -31,30 +31,30 @@ pub(crate) fn produce(
     topics: &[TopicBatches<'_>],
 ) -> RequestFrame {
     let flexible = version >= FLEXIBLE_VERSION;
-    let mut out = Writer { parts: Vec::new(), text: BytesMut::with_capacity(256), flexible };
-    out.text.put_i16(ApiKey::Produce as i16);
-    out.text.put_i16(version);
-    out.text.put_i32(correlation_id);
-    out.text.put_i16(client_id.len() as i16);
-    out.text.put_slice(client_id.as_bytes());
+    let mut out = Writer { parts: Vec::new(), buffer: BytesMut::with_capacity(256), flexible };
+    out.buffer.put_i16(ApiKey::Produce as i16);
+    out.buffer.put_i16(version);
+    out.buffer.put_i32(correlation_id);
+    out.buffer.put_i16(client_id.len() as i16);
+    out.buffer.put_slice(client_id.as_bytes());
     out.end_of_struct();
     match transactional_id {
         Some(id) => out.name(id),
-        None if flexible => out.text.put_u8(0),
-        None => out.text.put_i16(-1),
+        None if flexible => out.buffer.put_u8(0),
+        None => out.buffer.put_i16(-1),
     }
-    out.text.put_i16(acks);
-    out.text.put_i32(timeout_ms);
+    out.buffer.put_i16(acks);
+    out.buffer.put_i32(timeout_ms);
     out.count(topics.len());
     for topic in topics {
         if version >= TOPIC_ID_VERSION {
-            out.text.put_slice(topic.id.as_bytes());
+            out.buffer.put_slice(topic.id.as_bytes());
         } else {
             out.name(topic.name);
         }
         out.count(topic.batches.len());
         for (partition, batch) in &topic.batches {
-            out.text.put_i32(*partition);
+            out.buffer.put_i32(*partition);
             out.count(batch.len());
             out.part(batch.clone());
             out.end_of_struct();
@@ -73,7 +73,7 @@ pub(crate) fn produce(
 
 struct Writer {
     parts: Vec<Bytes>,
-    text: BytesMut,
+    buffer: BytesMut,
     flexible: bool,
 }
 
@@ -83,7 +83,7 @@ impl Writer {
         if self.flexible {
             self.varint(count as u32 + 1);
         } else {
-            self.text.put_i32(count as i32);
+            self.buffer.put_i32(count as i32);
         }
     }
 
@@ -91,34 +91,34 @@ impl Writer {
         if self.flexible {
             self.varint(name.len() as u32 + 1);
         } else {
-            self.text.put_i16(name.len() as i16);
+            self.buffer.put_i16(name.len() as i16);
         }
-        self.text.put_slice(name.as_bytes());
+        self.buffer.put_slice(name.as_bytes());
     }
 
     fn varint(&mut self, mut value: u32) {
         while value >= 0x80 {
-            self.text.put_u8((value as u8 & 0x7f) | 0x80);
+            self.buffer.put_u8((value as u8 & 0x7f) | 0x80);
             value >>= 7;
         }
-        self.text.put_u8(value as u8);
+        self.buffer.put_u8(value as u8);
     }
 
     /// Tagged fields: none.
     fn end_of_struct(&mut self) {
         if self.flexible {
-            self.text.put_u8(0);
+            self.buffer.put_u8(0);
         }
     }
 
     fn part(&mut self, bytes: Bytes) {
-        self.parts.push(self.text.split().freeze());
+        self.parts.push(self.buffer.split().freeze());
         self.parts.push(bytes);
     }
 
     fn finish(mut self) -> Vec<Bytes> {
-        if !self.text.is_empty() {
-            self.parts.push(self.text.freeze());
+        if !self.buffer.is_empty() {
+            self.parts.push(self.buffer.freeze());
         }
         self.parts
     }

@@ -1,8 +1,8 @@
-//! The sending task of a producer: takes batches that are ready, sends them many to a request, and settles their outcomes.
+//! The sender task of a producer: takes the batches that are ready, sends them in Produce requests and completes them.
 //!
-//! Everything that takes time (connecting, metadata, a producer id, an answer) is a future in one set, so that no broker
-//! waits for another. Requests to one broker go out in the order in which they are made, up to
-//! `max.in.flight.requests.per.connection` unanswered.
+//! Everything that takes time (connecting, metadata, a producer id, a response) is a future in one set, so that no
+//! broker waits for another. Requests to one broker are sent in order, with up to
+//! `max.in.flight.requests.per.connection` in flight.
 
 mod outcome;
 
@@ -23,6 +23,7 @@ use super::delivery::BatchPosition;
 use super::queue::{Batch, ProducerId, Ready};
 use super::request::{self, TopicBatches};
 use super::shared::{PartitionQueue, Shared};
+use super::transaction::TransactionVersion;
 use super::transactional::Transactions;
 use crate::client::Client;
 use crate::cluster::TopicPartition;
@@ -32,7 +33,6 @@ use crate::metadata::{self, Leader};
 use crate::pool::Purpose;
 use crate::wire::{BrokerConnection, CallError, error_code};
 
-/// A batch on the wire.
 pub(super) struct InFlightBatch {
     at: Arc<PartitionQueue>,
     topic_id: uuid::Uuid,
@@ -47,32 +47,32 @@ enum Event {
         node: i32,
         connection: Result<Arc<BrokerConnection>, CallError>,
     },
-    Answered {
+    Responded {
         node: i32,
         connection: Arc<BrokerConnection>,
         sent: Vec<InFlightBatch>,
-        answer: Result<ProduceReply, CallError>,
+        response: Result<ProduceReply, CallError>,
     },
     Refreshed {
-        learned: bool,
+        has_leaders: bool,
     },
-    Identified(Result<ProducerId, ProducerIdError>),
-    /// Partitions were added to the transaction, or not.
-    Added {
+    ProducerId(Result<ProducerId, ProducerIdError>),
+    /// The result of AddPartitionsToTxn.
+    PartitionsAdded {
         partitions: Vec<TopicPartition>,
         outcome: Result<(), ErrorCode>,
     },
 }
 
 pub(super) enum ProduceReply {
-    /// acks=0: it went out.
+    /// The request was written, and has no response (acks=0).
     None,
     Response(ProduceResponse),
 }
 
 enum ProducerIdError {
-    Later,
-    Never(String),
+    Retriable,
+    Fatal(String),
 }
 
 type Events = FuturesUnordered<Pin<Box<dyn Future<Output = Event> + Send>>>;
@@ -84,8 +84,8 @@ struct Node {
     in_flight: usize,
 }
 
-/// What waits for one broker; once one queue is ready, the others go along.
-struct AtNode {
+/// The queues of one broker. Once one of them is ready, the others are drained too.
+struct NodeQueues {
     leader: Leader,
     ready: bool,
     queues: Vec<(Arc<PartitionQueue>, uuid::Uuid)>,
@@ -98,9 +98,9 @@ struct Sender {
     events: Events,
     nodes: HashMap<i32, Node>,
     producer: Option<ProducerId>,
-    identifying: bool,
-    identify_failures: u32,
-    identify_not_before: Option<Instant>,
+    is_requesting_id: bool,
+    id_failures: u32,
+    id_not_before: Option<Instant>,
     refreshing: bool,
     refresh_failures: u32,
     refresh_not_before: Option<Instant>,
@@ -108,10 +108,10 @@ struct Sender {
     add_failures: u32,
     add_not_before: Option<Instant>,
     backoff: Backoff,
-    turn: usize,
+    drain_index: usize,
 }
 
-/// Runs until the producer is shut and nothing is left to deliver, or it is aborted.
+/// Runs until the producer is closed and all batches are complete, or until it is closed forcefully.
 pub(super) async fn run(client: Client, shared: Arc<Shared>) {
     let config = client.config();
     let mut sender = Sender {
@@ -122,24 +122,24 @@ pub(super) async fn run(client: Client, shared: Arc<Shared>) {
         events: FuturesUnordered::new(),
         nodes: HashMap::new(),
         producer: None,
-        identifying: false,
-        identify_failures: 0,
-        identify_not_before: None,
+        is_requesting_id: false,
+        id_failures: 0,
+        id_not_before: None,
         refreshing: false,
         refresh_failures: 0,
         refresh_not_before: None,
         refreshed: Instant::now(),
         add_failures: 0,
         add_not_before: None,
-        turn: 0,
+        drain_index: 0,
     };
     loop {
-        let wake_at = sender.pass().await;
+        let wake_at = sender.run_once().await;
         if sender.shared.is_aborted() {
-            sender.give_up_all();
+            sender.fail_all();
             break;
         }
-        if sender.shared.is_shut() && !sender.shared.has_incomplete() {
+        if sender.shared.is_closed() && !sender.shared.has_incomplete() {
             break;
         }
         let shared = sender.shared.clone();
@@ -152,22 +152,22 @@ pub(super) async fn run(client: Client, shared: Arc<Shared>) {
     sender.client.pool().forget(sender.purpose);
 }
 
-fn earliest(so_far: &mut Instant, moment: Instant) {
-    *so_far = moment.min(*so_far);
+fn wake_by(wake_at: &mut Instant, moment: Instant) {
+    *wake_at = moment.min(*wake_at);
 }
 
 impl Sender {
-    /// Starts everything that can be started now; the next moment at which there may be more.
-    async fn pass(&mut self) -> Instant {
+    /// Starts everything that can be started now. Returns when to run again.
+    async fn run_once(&mut self) -> Instant {
         let now = Instant::now();
         let config = self.client.config();
         let idempotent = config.idempotence;
         let linger = Duration::from_millis(config.linger_ms.unsigned_abs());
         let max_age = metadata::max_age(config);
         let delivery_timeout = Duration::from_millis(u64::from(config.delivery_timeout_ms.unsigned_abs()));
-        let one_at_a_time = config.max_in_flight == 1;
+        let guarantees_order = config.max_in_flight == 1;
         let mut wake_at = now + max_age;
-        let force = self.shared.forced();
+        let force = self.shared.skips_linger();
         let queues = self.shared.queues();
 
         let transactions = self.shared.transactions.clone();
@@ -175,39 +175,39 @@ impl Sender {
             self.follow_transaction(transactions, &queues, now, &mut wake_at);
         }
 
-        let mut ready: HashMap<i32, AtNode> = HashMap::new();
+        let mut ready: HashMap<i32, NodeQueues> = HashMap::new();
         let mut leaderless = now >= self.refreshed + max_age && !queues.is_empty();
-        let mut wants_id = false;
+        let mut needs_producer_id = false;
         for at in &queues {
             let (expired, expires) = at.queue.lock().expire(now, delivery_timeout);
             expired.into_iter().for_each(|batch| self.expired(at, batch, now));
             if let Some(expires) = expires {
-                earliest(&mut wake_at, expires);
+                wake_by(&mut wake_at, expires);
             }
             if idempotent && transactions.is_none() {
-                self.begin_epoch_if_wanted(at);
+                self.bump_epoch_if_needed(at);
             }
-            let (state, waiting, on_wire) = {
+            let (state, waiting, in_flight) = {
                 let queue = at.queue.lock();
-                (queue.ready(now, linger, force), queue.waiting(), queue.on_wire)
+                (queue.ready(now, linger, force), queue.waiting(), queue.in_flight)
             };
-            if waiting == 0 || one_at_a_time && on_wire > 0 {
+            if waiting == 0 || guarantees_order && in_flight > 0 {
                 continue;
             }
-            if transactions.as_ref().is_some_and(|of| !of.machine.lock().may_send(&at.partition)) {
+            if transactions.as_ref().is_some_and(|transactions| !transactions.machine.lock().may_send(&at.partition)) {
                 continue;
             }
-            wants_id = true;
+            needs_producer_id = true;
             let Some(leader) = self.client.metadata().leader(&at.partition) else {
                 leaderless = true;
                 continue;
             };
             if let Ready::At(moment) = state {
-                earliest(&mut wake_at, moment);
+                wake_by(&mut wake_at, moment);
             }
             let id = leader.topic_id;
             let node = leader.node;
-            let entry = ready.entry(node).or_insert_with(|| AtNode { leader, ready: false, queues: Vec::new() });
+            let entry = ready.entry(node).or_insert_with(|| NodeQueues { leader, ready: false, queues: Vec::new() });
             entry.ready |= state == Ready::Now;
             entry.queues.push((at.clone(), id));
         }
@@ -215,31 +215,31 @@ impl Sender {
             self.refresh(now, &mut wake_at);
         }
         if idempotent && self.producer.is_none() {
-            if wants_id && transactions.is_none() {
-                self.identify(now, &mut wake_at);
+            if needs_producer_id && transactions.is_none() {
+                self.request_producer_id(now, &mut wake_at);
             }
             return wake_at;
         }
         // If a transaction has ended during this pass, the batches belong to the next one and need its epoch.
-        if transactions.is_some_and(|of| of.machine.lock().producer() != self.producer) {
+        if transactions.is_some_and(|transactions| transactions.machine.lock().producer() != self.producer) {
             return now;
         }
-        self.turn = self.turn.wrapping_add(1);
-        for mut at in ready.into_values().filter(|at| at.ready) {
-            let connection = self.nodes.get(&at.leader.node).and_then(|node| node.connection.as_ref());
+        self.drain_index = self.drain_index.wrapping_add(1);
+        for mut node in ready.into_values().filter(|node| node.ready) {
+            let connection = self.nodes.get(&node.leader.node).and_then(|node| node.connection.as_ref());
             if let Some(until) = connection.and_then(|connection| connection.throttled_until()) {
-                earliest(&mut wake_at, until);
+                wake_by(&mut wake_at, until);
                 continue;
             }
-            // Another partition first each time, so that a full request starves none.
-            let first = self.turn % at.queues.len();
-            at.queues.rotate_left(first);
-            self.send_to(&at.leader, &at.queues, now).await;
+            // Start at another partition each time, so that full requests starve none.
+            let first = self.drain_index % node.queues.len();
+            node.queues.rotate_left(first);
+            self.send_to(&node.leader, &node.queues, now).await;
         }
         wake_at
     }
 
-    /// Takes over the transaction's identity, and adds partitions to it.
+    /// Adopts the transaction's producer id and epoch, and adds pending partitions to it.
     fn follow_transaction(
         &mut self,
         transactions: &Arc<Transactions>,
@@ -247,20 +247,20 @@ impl Sender {
         now: Instant,
         wake_at: &mut Instant,
     ) {
-        if self.shared.gives_up() {
+        if self.shared.is_aborting() {
             self.shared.drop_unsent();
         }
         let mut machine = transactions.machine.lock();
         let producer = machine.producer();
         if producer != self.producer {
-            // Between two transactions: nothing is under way.
+            // The epoch changes only between transactions, when nothing is in flight.
             self.producer = producer;
             if let Some(producer) = producer {
                 queues.iter().for_each(|at| at.queue.lock().renumber(producer));
             }
         }
-        if let Some(not_before) = self.add_not_before.filter(|at| *at > now) {
-            earliest(wake_at, not_before);
+        if let Some(not_before) = self.add_not_before.filter(|time| *time > now) {
+            wake_by(wake_at, not_before);
             return;
         }
         let Some((producer, partitions)) = machine.begin_adding() else { return };
@@ -268,7 +268,7 @@ impl Sender {
         let transactions = transactions.clone();
         self.events.push(Box::pin(async move {
             let outcome = transactions.add_partitions(producer, &partitions).await;
-            Event::Added { partitions, outcome }
+            Event::PartitionsAdded { partitions, outcome }
         }));
     }
 
@@ -276,7 +276,7 @@ impl Sender {
         let Some(transactions) = self.shared.transactions.clone() else { return };
         self.add_failures = if outcome.is_ok() { 0 } else { self.add_failures.saturating_add(1) };
         self.add_not_before = outcome.as_ref().err().map(|code| match code {
-            // The last transaction's markers are being written: that is soon over.
+            // The markers of the previous transaction are being written, which does not take long.
             ErrorCode::ConcurrentTransactions => now + CONCURRENT_TRANSACTIONS_WAIT,
             _ => now + self.backoff.jittered(self.add_failures),
         });
@@ -293,13 +293,13 @@ impl Sender {
         }
     }
 
-    /// Sends to one broker while it may have more in flight and there is something to send.
+    /// Sends requests to one broker while there are batches and its in-flight limit allows.
     async fn send_to(&mut self, leader: &Leader, queues: &[(Arc<PartitionQueue>, uuid::Uuid)], now: Instant) {
         let max_in_flight = self.client.config().max_in_flight.max(1) as usize;
         let (client, node) = (self.client.clone(), self.nodes.entry(leader.node).or_default());
         let pool = client.pool();
         let connection = match &node.connection {
-            // A load balancer drops what is idle for minutes, and tells neither side.
+            // A load balancer silently drops a connection that is idle for minutes.
             Some(connection) if node.in_flight > 0 && !connection.is_closed() || pool.usable(connection) => {
                 connection.clone()
             }
@@ -324,25 +324,25 @@ impl Sender {
         }
     }
 
-    /// One batch of each partition, as far as a request holds them.
+    /// Takes one batch of each partition, up to `max.request.size`.
     fn take_batches(&mut self, queues: &[(Arc<PartitionQueue>, uuid::Uuid)], now: Instant) -> Vec<InFlightBatch> {
         let config = self.client.config();
-        let most = config.max_request_size.max(0) as usize;
-        let one_at_a_time = config.max_in_flight == 1;
+        let size_max = config.max_request_size.max(0) as usize;
+        let guarantees_order = config.max_in_flight == 1;
         let mut size = 0;
         let mut sent: Vec<InFlightBatch> = Vec::new();
         for (at, topic_id) in queues {
             let mut queue = at.queue.lock();
-            if one_at_a_time && queue.on_wire > 0 {
+            if guarantees_order && queue.in_flight > 0 {
                 continue;
             }
             let Some(next) = queue.next_size(now) else { continue };
-            if !sent.is_empty() && size + next > most {
+            if !sent.is_empty() && size + next > size_max {
                 break;
             }
             let Some(batch) = queue.take(self.producer) else { continue };
             if let Some(reason) = batch.broken.clone() {
-                queue.given_up(&batch, true, false);
+                queue.failed_in_flight(&batch);
                 let determinacy = Determinacy::DidNotHappen;
                 self.shared.complete(batch, Err(ProduceError::Fatal { reason, determinacy }));
                 continue;
@@ -359,10 +359,11 @@ impl Sender {
             let by_id = newest >= request::TOPIC_ID_VERSION && sent.iter().all(|sent| !sent.topic_id.is_nil());
             let mut version = if by_id { newest } else { newest.min(request::TOPIC_ID_VERSION - 1) };
             let transactions = self.shared.transactions.as_ref();
-            if transactions.is_some_and(|of| !of.machine.lock().is_second_version()) {
-                version = version.min(request::FIRST_TRANSACTIONS_VERSION_MAX);
+            if transactions.is_some_and(|transactions| transactions.machine.lock().version() == TransactionVersion::V1)
+            {
+                version = version.min(request::TV1_VERSION_MAX);
             }
-            let transactional_id = transactions.map(|of| of.id.as_str());
+            let transactional_id = transactions.map(|transactions| transactions.id.as_str());
             let mut topics: Vec<TopicBatches<'_>> = Vec::new();
             for sent in &sent {
                 let part = (sent.at.partition.partition, sent.batch.bytes.clone());
@@ -380,22 +381,24 @@ impl Sender {
             let client_id = connection.client_id();
             (request::produce(version, correlation_id, client_id, transactional_id, acks, timeout, &topics), version)
         });
-        let handed_over = match frame {
+        let sending = match frame {
             Ok((frame, version)) => connection.send(frame).await.map(|pending| (pending, version)),
             Err(error) => Err(error),
         };
         self.nodes.entry(node).or_default().in_flight += 1;
-        let (connection, answered) = (connection.clone(), config.acks != Acks::None);
+        let (connection, expects_response) = (connection.clone(), config.acks != Acks::None);
         self.events.push(Box::pin(async move {
-            let answer = match handed_over {
-                Ok((pending, _)) if !answered => pending.await.map(|_| ProduceReply::None).map_err(CallError::from),
+            let response = match sending {
+                Ok((pending, _)) if !expects_response => {
+                    pending.await.map(|_| ProduceReply::None).map_err(CallError::from)
+                }
                 Ok((pending, version)) => match connection.wait(pending).await {
                     Ok(bytes) => connection.read_response::<ProduceRequest>(bytes, version).map(ProduceReply::Response),
                     Err(error) => Err(error),
                 },
                 Err(error) => Err(error),
             };
-            Event::Answered { node, connection, sent, answer }
+            Event::Responded { node, connection, sent, response }
         }));
     }
 
@@ -407,45 +410,45 @@ impl Sender {
                 state.connecting = false;
                 match connection {
                     Ok(connection) => state.connection = Some(connection),
-                    // The pool waits before the next attempt; who leads may have changed meanwhile.
+                    // The pool backs off before the next attempt, and the leaders may change meanwhile.
                     Err(error) => {
                         tracing::debug!("no connection to node {node}: {error}");
                         self.invalidate_all();
                     }
                 }
             }
-            Event::Answered { node, connection, sent, answer } => {
+            Event::Responded { node, connection, sent, response } => {
                 if let Some(node) = self.nodes.get_mut(&node) {
                     node.in_flight = node.in_flight.saturating_sub(1);
                     if connection.is_closed() {
                         node.connection = None;
                     }
                 }
-                self.settle(sent, answer, &connection, now);
+                self.handle_response(sent, response, &connection, now);
             }
-            Event::Refreshed { learned } => {
+            Event::Refreshed { has_leaders } => {
                 self.refreshing = false;
-                self.refresh_failures = if learned { 0 } else { self.refresh_failures.saturating_add(1) };
+                self.refresh_failures = if has_leaders { 0 } else { self.refresh_failures.saturating_add(1) };
                 self.refresh_not_before = Some(now + self.backoff.jittered(self.refresh_failures.max(1)));
-                if learned {
+                if has_leaders {
                     self.refreshed = now;
                     let metadata = self.client.metadata();
                     self.shared.weigh(|partition| metadata.leader(partition).is_some());
                 }
             }
-            Event::Added { partitions, outcome } => self.added(partitions, outcome, now),
-            Event::Identified(outcome) => {
-                self.identifying = false;
+            Event::PartitionsAdded { partitions, outcome } => self.added(partitions, outcome, now),
+            Event::ProducerId(outcome) => {
+                self.is_requesting_id = false;
                 match outcome {
                     Ok(producer) => {
                         self.producer = Some(producer);
-                        self.identify_failures = 0;
+                        self.id_failures = 0;
                     }
-                    Err(ProducerIdError::Later) => {
-                        self.identify_failures = self.identify_failures.saturating_add(1);
-                        self.identify_not_before = Some(now + self.backoff.jittered(self.identify_failures));
+                    Err(ProducerIdError::Retriable) => {
+                        self.id_failures = self.id_failures.saturating_add(1);
+                        self.id_not_before = Some(now + self.backoff.jittered(self.id_failures));
                     }
-                    Err(ProducerIdError::Never(reason)) => self.shared.fail(reason),
+                    Err(ProducerIdError::Fatal(reason)) => self.shared.fail(reason),
                 }
             }
         }
@@ -455,15 +458,15 @@ impl Sender {
         if self.refreshing {
             return;
         }
-        if let Some(not_before) = self.refresh_not_before.filter(|at| *at > now) {
-            earliest(wake_at, not_before);
+        if let Some(not_before) = self.refresh_not_before.filter(|time| *time > now) {
+            wake_by(wake_at, not_before);
             return;
         }
         self.refreshing = true;
         let (client, shared) = (self.client.clone(), self.shared.clone());
         self.events.push(Box::pin(async move {
             let view = client.metadata().ask(client.pool(), Some(&shared.topic_names()), false).await;
-            let learned = match view {
+            let has_leaders = match view {
                 Ok(view) => {
                     view.topics.values().flatten().for_each(|topic| shared.learn(topic));
                     view.topics
@@ -475,28 +478,28 @@ impl Sender {
                     false
                 }
             };
-            Event::Refreshed { learned }
+            Event::Refreshed { has_leaders }
         }));
     }
 
-    fn identify(&mut self, now: Instant, wake_at: &mut Instant) {
-        if self.identifying {
+    fn request_producer_id(&mut self, now: Instant, wake_at: &mut Instant) {
+        if self.is_requesting_id {
             return;
         }
-        if let Some(not_before) = self.identify_not_before.filter(|at| *at > now) {
-            earliest(wake_at, not_before);
+        if let Some(not_before) = self.id_not_before.filter(|time| *time > now) {
+            wake_by(wake_at, not_before);
             return;
         }
-        self.identifying = true;
+        self.is_requesting_id = true;
         let client = self.client.clone();
-        self.events.push(Box::pin(async move { Event::Identified(identify(&client).await) }));
+        self.events.push(Box::pin(async move { Event::ProducerId(init_producer_id(&client).await) }));
     }
 
-    /// A partition with a gap behind it goes on under the next epoch; an epoch that cannot grow asks for another id.
-    fn begin_epoch_if_wanted(&mut self, at: &PartitionQueue) {
+    /// Bumps the epoch if the partition has a sequence gap. An exhausted epoch needs a new producer id.
+    fn bump_epoch_if_needed(&mut self, at: &PartitionQueue) {
         let Some(producer) = self.producer else { return };
         let mut queue = at.queue.lock();
-        if !queue.wants_new_epoch() {
+        if !queue.needs_epoch_bump() {
             return;
         }
         match producer.epoch.checked_add(1) {
@@ -510,7 +513,7 @@ impl Sender {
         }
     }
 
-    fn give_up_all(&mut self) {
+    fn fail_all(&mut self) {
         for at in self.shared.queues() {
             let batches = at.queue.lock().drain();
             for batch in batches {
@@ -518,11 +521,11 @@ impl Sender {
                 self.shared.complete(batch, Err(error));
             }
         }
-        // What is on the wire will not be waited for: dropping the futures would leave its outcomes unset.
+        // Dropping the in-flight requests leaves their batches without an outcome, so complete those too.
         for event in std::mem::take(&mut self.events) {
             drop(event);
         }
-        self.shared.settle_the_rest(|| self.abandoned_on_wire());
+        self.shared.fail_incomplete(|| self.abandoned_in_flight());
     }
 
     fn abandoned(&self, batch: &Batch) -> ProduceError {
@@ -533,7 +536,7 @@ impl Sender {
         }
     }
 
-    fn abandoned_on_wire(&self) -> ProduceError {
+    fn abandoned_in_flight(&self) -> ProduceError {
         let determinacy = Determinacy::MayHaveHappened;
         match self.shared.fatal_reason() {
             Some(reason) => ProduceError::Fatal { reason, determinacy },
@@ -546,34 +549,34 @@ impl Sender {
     }
 }
 
-async fn identify(client: &Client) -> Result<ProducerId, ProducerIdError> {
+async fn init_producer_id(client: &Client) -> Result<ProducerId, ProducerIdError> {
     let request = InitProducerIdRequest::default()
         .with_transactional_id(None)
         .with_transaction_timeout_ms(i32::MAX)
         .with_producer_id(WireId(-1))
         .with_producer_epoch(-1);
     for address in client.metadata().addresses() {
-        let answer = match metadata::broker(client.pool(), &address).await {
+        let response = match metadata::broker(client.pool(), &address).await {
             Ok(connection) => connection.call(&request).await,
             Err(error) => Err(error),
         };
-        match answer {
-            Ok(answer) => match error_code(answer.error_code) {
+        match response {
+            Ok(response) => match error_code(response.error_code) {
                 ErrorCode::None => {
-                    return Ok(ProducerId { id: answer.producer_id.0, epoch: answer.producer_epoch });
+                    return Ok(ProducerId { id: response.producer_id.0, epoch: response.producer_epoch });
                 }
                 code if code.is_retriable() => tracing::debug!("no producer id yet: {code}"),
-                code => return Err(ProducerIdError::Never(format!("InitProducerId: {code}"))),
+                code => return Err(ProducerIdError::Fatal(format!("InitProducerId: {code}"))),
             },
             Err(error @ (CallError::Controller(_) | CallError::Authentication(_))) => {
-                return Err(ProducerIdError::Never(error.to_string()));
+                return Err(ProducerIdError::Fatal(error.to_string()));
             }
             Err(CallError::Unsupported(key)) => {
                 let reason = "the idempotent producer needs enable.idempotence=false with this broker";
-                return Err(ProducerIdError::Never(format!("{}; {reason}", CallError::Unsupported(key))));
+                return Err(ProducerIdError::Fatal(format!("{}; {reason}", CallError::Unsupported(key))));
             }
             Err(error) => tracing::debug!("no producer id from {address}: {error}"),
         }
     }
-    Err(ProducerIdError::Later)
+    Err(ProducerIdError::Retriable)
 }

@@ -13,14 +13,15 @@ use tokio::time::Instant;
 
 use super::delivery::{BatchPosition, Completion, Delivery};
 use super::partitioner::{Choice, Sticky, partition_for_key};
-use super::queue::{Batch, BatchAllocation, BatchSettings, Queue, ROOM_FOR_HALVES};
+use super::queue::{Batch, BatchAllocation, BatchSettings, Queue, SPLIT_NUMBERS};
 use super::transactional::Transactions;
 use super::{Header, ProducerRecord};
 use crate::cluster::{TopicInfo, TopicPartition};
 use crate::config::{ClientConfig, Partitioner};
 use crate::error::{Determinacy, ProduceError, SendError};
 
-/// A record's own bytes at most, beside its key, value and headers: Java's constant, for its messages name the sum.
+/// The most bytes of a record besides its key, value and headers. It is Java's constant, because error messages show
+/// the sum.
 const RECORD_OVERHEAD_BYTES_MAX: usize = 21;
 
 /// One partition's queue, with the partition's name for errors and requests.
@@ -35,23 +36,23 @@ pub(crate) struct PartitionQueue {
 pub(crate) struct TopicQueues {
     pub(crate) queues: Vec<Arc<PartitionQueue>>,
     sticky: Arc<Mutex<Sticky>>,
-    next_in_turn: Arc<AtomicUsize>,
+    round_robin_index: Arc<AtomicUsize>,
 }
 
-/// What became of an append.
+/// The result of an append.
 pub(crate) enum Step {
     Done(Delivery),
-    /// The topic, or the partition asked for, is not known.
+    /// The topic or the record's partition is not known.
     Topic {
         partitions_known: usize,
     },
-    /// A new batch is needed and so much memory for it.
+    /// A new batch needs this much memory.
     Memory(usize),
 }
 
 #[derive(Debug)]
 pub(crate) struct Shared {
-    making: BatchSettings,
+    settings: BatchSettings,
     max_request_size: usize,
     buffer_memory: usize,
     max_block_ms: u64,
@@ -64,7 +65,7 @@ pub(crate) struct Shared {
     incomplete: Mutex<HashMap<u64, Arc<Completion>>>,
     failure: Mutex<Option<ProduceError>>,
     fatal: Mutex<Option<String>>,
-    shut: AtomicBool,
+    close: AtomicBool,
     aborted: AtomicBool,
     /// The transactions of a transactional producer.
     pub(crate) transactions: Option<Arc<Transactions>>,
@@ -77,7 +78,7 @@ impl Shared {
         let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
         let buffer_memory = usize::try_from(config.buffer_memory).unwrap_or(0).min(Semaphore::MAX_PERMITS);
         Shared {
-            making: BatchSettings {
+            settings: BatchSettings {
                 batch_size: size(config.batch_size),
                 compression: config.compression,
                 transactional: transactions.is_some(),
@@ -94,21 +95,21 @@ impl Shared {
             incomplete: Mutex::default(),
             failure: Mutex::default(),
             fatal: Mutex::default(),
-            shut: AtomicBool::new(false),
+            close: AtomicBool::new(false),
             aborted: AtomicBool::new(false),
             transactions,
             wake: Notify::new(),
         }
     }
 
-    /// Puts the record into its batch, or says what is missing for that.
+    /// Appends the record to its batch, or returns what must be awaited first.
     pub(crate) fn append(
         &self,
         record: &ProducerRecord<'_>,
         now_ms: i64,
         memory: Option<OwnedSemaphorePermit>,
     ) -> Result<Step, SendError> {
-        if self.shut.load(Ordering::Acquire) {
+        if self.close.load(Ordering::Acquire) {
             return Err(self.fatal.lock().clone().map_or(SendError::Closed, SendError::Fatal));
         }
         if let Some(negative) = record.timestamp.filter(|at| *at < 0) {
@@ -130,21 +131,21 @@ impl Shared {
         let topics = self.topics.read();
         let Some(topic) = topics.get(record.topic) else { return Ok(Step::Topic { partitions_known: 0 }) };
         let count = topic.queues.len();
-        let (partition, sticks) = self.partition(topic, record);
+        let (partition, is_sticky) = self.partition(topic, record);
         let Some(at) = topic.queues.get(partition) else { return Ok(Step::Topic { partitions_known: count }) };
         let mut queue = at.queue.lock();
         if !queue.has_room(size - HEADER_BYTES) {
-            let wanted = size.max(self.making.batch_size).min(self.buffer_memory).min(u32::MAX as usize);
+            let needed = size.max(self.settings.batch_size).min(self.buffer_memory).min(u32::MAX as usize);
             let memory = match memory {
                 Some(memory) => memory,
-                // Who waits for memory was first.
-                None if self.memory_waiters.load(Ordering::Acquire) > 0 => return Ok(Step::Memory(wanted)),
-                None => match self.memory.clone().try_acquire_many_owned(wanted as u32) {
+                // Earlier waiters get memory first.
+                None if self.memory_waiters.load(Ordering::Acquire) > 0 => return Ok(Step::Memory(needed)),
+                None => match self.memory.clone().try_acquire_many_owned(needed as u32) {
                     Ok(memory) => memory,
-                    Err(_) => return Ok(Step::Memory(wanted)),
+                    Err(_) => return Ok(Step::Memory(needed)),
                 },
             };
-            let number = self.numbers.fetch_add(ROOM_FOR_HALVES, Ordering::Relaxed);
+            let number = self.numbers.fetch_add(SPLIT_NUMBERS, Ordering::Relaxed);
             let completion = Arc::new(Completion::new(at.partition.partition));
             self.incomplete.lock().insert(number, completion.clone());
             queue.open(BatchAllocation { number, completion, memory }, Instant::now());
@@ -156,8 +157,8 @@ impl Shared {
         if let Some(transactions) = &self.transactions {
             transactions.machine.lock().writes_to(&at.partition);
         }
-        if sticks {
-            topic.sticky.lock().appended(partition, size - HEADER_BYTES, self.making.batch_size, appended.full);
+        if is_sticky {
+            topic.sticky.lock().appended(partition, size - HEADER_BYTES, self.settings.batch_size, appended.full);
         }
         if appended.wake {
             self.wake.notify_one();
@@ -165,13 +166,13 @@ impl Shared {
         Ok(Step::Done(appended.delivery))
     }
 
-    /// The record's partition, and whether the sticky choice made it.
+    /// The record's partition, and whether the sticky partitioner chose it.
     fn partition(&self, topic: &TopicQueues, record: &ProducerRecord<'_>) -> (usize, bool) {
         let count = topic.queues.len();
         match (record.partition, record.key, self.partitioner) {
             (Some(partition), _, _) => (partition as usize, false),
             (None, _, Partitioner::RoundRobin) => {
-                (topic.next_in_turn.fetch_add(1, Ordering::Relaxed) % count.max(1), false)
+                (topic.round_robin_index.fetch_add(1, Ordering::Relaxed) % count.max(1), false)
             }
             (None, Some(key), Partitioner::BuiltIn { ignore_keys: false, .. }) => {
                 (partition_for_key(key, count), false)
@@ -180,10 +181,10 @@ impl Shared {
         }
     }
 
-    /// Waits for memory of a new batch, behind all who wait already.
+    /// Waits for the memory of a new batch, behind earlier waiters.
     pub(crate) async fn memory(&self, size: usize, deadline: Instant) -> Result<OwnedSemaphorePermit, SendError> {
         let _waiting = CountGuard::new(&self.memory_waiters);
-        // A waiter makes every batch ready: nothing is gained by lingering while someone waits for room.
+        // While a sender waits for memory, all batches are ready without lingering.
         self.wake.notify_one();
         match tokio::time::timeout_at(deadline, self.memory.clone().acquire_many_owned(size as u32)).await {
             Ok(Ok(memory)) => Ok(memory),
@@ -193,29 +194,29 @@ impl Shared {
                 max_block_ms: self.max_block_ms,
                 total: self.buffer_memory,
                 available: self.memory.available_permits(),
-                poolable: self.making.batch_size,
+                poolable: self.settings.batch_size,
             }),
         }
     }
 
-    /// Makes queues for the topic's partitions; those it has stay.
+    /// Adds queues for the topic's new partitions.
     pub(crate) fn learn(&self, topic: &TopicInfo) {
         let mut topics = self.topics.write();
         let known = topics.entry(topic.name.clone()).or_insert_with(|| TopicQueues {
             queues: Vec::new(),
             sticky: Arc::default(),
-            next_in_turn: Arc::default(),
+            round_robin_index: Arc::default(),
         });
         for partition in known.queues.len()..topic.partitions.len() {
             let partition = TopicPartition::new(topic.name.clone(), partition as i32);
-            let queue = Mutex::new(Queue::new(self.making));
+            let queue = Mutex::new(Queue::new(self.settings));
             known.queues.push(Arc::new(PartitionQueue { partition, queue }));
         }
         let with_leader = topic.partitions.iter().filter(|p| p.leader >= 0).map(|p| p.partition as usize).collect();
         known.sticky.lock().prefer(Choice::even(with_leader));
     }
 
-    /// Prefers the partitions whose brokers keep up, if the configuration lets it.
+    /// Weights the partitions by their queue lengths, if adaptive partitioning is enabled.
     pub(crate) fn weigh(&self, has_leader: impl Fn(&TopicPartition) -> bool) {
         if !matches!(self.partitioner, Partitioner::BuiltIn { adaptive: true, .. }) {
             return;
@@ -236,11 +237,11 @@ impl Shared {
         self.topics.read().keys().map(|name| name.to_string()).collect()
     }
 
-    /// Whether batches are to go without lingering.
-    pub(crate) fn forced(&self) -> bool {
+    /// Whether batches are sent without lingering.
+    pub(crate) fn skips_linger(&self) -> bool {
         self.flushers.load(Ordering::Acquire) > 0
             || self.memory_waiters.load(Ordering::Acquire) > 0
-            || self.shut.load(Ordering::Acquire)
+            || self.close.load(Ordering::Acquire)
     }
 
     pub(crate) fn has_incomplete(&self) -> bool {
@@ -260,7 +261,7 @@ impl Shared {
         }
     }
 
-    /// The end of a batch, whichever.
+    /// Completes a batch with its success or failure.
     pub(crate) fn complete(&self, batch: Batch, outcome: Result<BatchPosition, ProduceError>) {
         if let Err(failure) = &outcome {
             tracing::debug!("a batch of {} records failed: {failure}", batch.records);
@@ -274,18 +275,18 @@ impl Shared {
             }
         }
         self.incomplete.lock().remove(&batch.number);
-        batch.completion.settle(outcome);
+        batch.completion.complete(outcome);
     }
 
-    /// Settles every batch that has no outcome yet: the sender is ending.
-    pub(crate) fn settle_the_rest(&self, error: impl Fn() -> ProduceError) {
+    /// Fails every incomplete batch when the sender ends.
+    pub(crate) fn fail_incomplete(&self, error: impl Fn() -> ProduceError) {
         for (_, completion) in self.incomplete.lock().drain() {
             self.failure.lock().get_or_insert_with(&error);
-            completion.settle(Err(error()));
+            completion.complete(Err(error()));
         }
     }
 
-    /// A batch that the broker finds too large goes on as two; one that cannot be split is given back.
+    /// Splits a batch that the broker finds too large. Returns the batch if it cannot be split.
     pub(crate) fn split(&self, at: &PartitionQueue, batch: Batch) -> Result<(), Box<Batch>> {
         let halves = at.queue.lock().split(batch)?;
         let mut incomplete = self.incomplete.lock();
@@ -295,44 +296,44 @@ impl Shared {
         Ok(())
     }
 
-    /// Gives up what waits to be sent: its transaction is being aborted.
+    /// Fails the unsent batches of a transaction that is being aborted.
     pub(crate) fn drop_unsent(&self) {
         for at in self.queues() {
             let batches = {
                 let mut queue = at.queue.lock();
                 let batches = queue.drain();
-                batches.iter().for_each(|batch| queue.given_up(batch, false, batch.uncertain));
+                batches.iter().for_each(|batch| queue.failed(batch));
                 batches
             };
             batches.into_iter().for_each(|batch| self.drop_aborted(batch));
         }
     }
 
-    /// A batch of a transaction that is being aborted.
+    /// Fails a batch of a transaction that is being aborted.
     pub(crate) fn drop_aborted(&self, batch: Batch) {
         let determinacy = if batch.uncertain { Determinacy::MayHaveHappened } else { Determinacy::DidNotHappen };
         self.complete(batch, Err(ProduceError::Aborted { determinacy }));
     }
 
-    /// Whether batches that come back are not to be sent again.
-    pub(crate) fn gives_up(&self) -> bool {
-        self.transactions.as_ref().is_some_and(|transactions| transactions.machine.lock().gives_up())
+    /// Whether failed batches are not retried, because their transaction cannot commit.
+    pub(crate) fn is_aborting(&self) -> bool {
+        self.transactions.as_ref().is_some_and(|transactions| transactions.machine.lock().is_aborting())
     }
 
-    /// No further sends.
-    pub(crate) fn shut(&self) {
-        self.shut.store(true, Ordering::Release);
+    /// Refuses further sends.
+    pub(crate) fn close(&self) {
+        self.close.store(true, Ordering::Release);
         self.wake.notify_one();
     }
 
-    pub(crate) fn is_shut(&self) -> bool {
-        self.shut.load(Ordering::Acquire)
+    pub(crate) fn is_closed(&self) -> bool {
+        self.close.load(Ordering::Acquire)
     }
 
-    /// Gives up what is not delivered.
+    /// Closes the producer and fails all undelivered batches.
     pub(crate) fn abort(&self) {
         self.aborted.store(true, Ordering::Release);
-        self.shut();
+        self.close();
     }
 
     pub(crate) fn is_aborted(&self) -> bool {
@@ -350,7 +351,7 @@ impl Shared {
     }
 }
 
-/// Counts who is within.
+/// Increments a counter while it lives.
 struct CountGuard<'a>(&'a AtomicUsize);
 
 impl<'a> CountGuard<'a> {
@@ -366,7 +367,7 @@ impl Drop for CountGuard<'_> {
     }
 }
 
-/// The size of a batch of this record alone, at most; Java's estimate, which its refusals name.
+/// The upper bound of a batch of only this record. It is Java's estimate, which error messages show.
 fn size_bound(record: &ProducerRecord<'_>) -> usize {
     let bytes = |bytes: Option<&[u8]>| bytes.map_or(1, |b| size_i32(b.len() as i32) + b.len());
     let header = |header: &Header<'_>| bytes(Some(header.key.as_bytes())) + bytes(header.value);

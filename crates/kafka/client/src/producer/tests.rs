@@ -1,4 +1,4 @@
-//! The sending task against a scripted broker: answers lost, refused, late and out of order, leaders that move.
+//! The sender against a scripted broker: lost, failed, late and reordered responses, and leader changes.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,15 +26,15 @@ use crate::transport::{Address, Connection, PendingResponse, RequestFrame, Trans
 /// What the broker does with the next Produce request.
 #[derive(Debug, Clone, Copy)]
 enum Action {
-    /// Writes it and says so.
+    /// Writes and acknowledges it.
     Write,
-    /// Writes it and the connection breaks before the answer.
+    /// Writes it, and the connection breaks before the response.
     WriteAndBreak,
     /// The connection breaks before it is read.
     Break,
     /// Refuses it.
     Refuse(ErrorCode),
-    /// Leadership goes to the other node, which it is refused for.
+    /// Refuses it, because the other node has become the leader.
     Move,
 }
 
@@ -48,7 +48,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Kafka's rule: the next sequence of the epoch, or 0 of a new epoch; what was written before is recognised.
+    /// Kafka's rule: accept the next sequence of the epoch, or 0 of a new epoch, and recognise a duplicate.
     fn append(&mut self, header: BatchHeader) -> (ErrorCode, i64) {
         let same =
             |h: &&BatchHeader| h.producer_epoch == header.producer_epoch && h.base_sequence == header.base_sequence;
@@ -119,7 +119,7 @@ impl Connection for FakeConnection {
         RequestHeader::decode(&mut bytes, key.request_header_version(frame.api_version)).unwrap();
         let (sender, pending) = PendingResponse::channel();
         let (id, version) = (frame.correlation_id, frame.api_version);
-        let answer = match key {
+        let response = match key {
             ApiKey::ApiVersions => Some(encode(id, version, &versions())),
             ApiKey::Metadata => Some(encode(id, version, &metadata(self.fake.0.lock().leader))),
             ApiKey::InitProducerId => {
@@ -131,11 +131,11 @@ impl Connection for FakeConnection {
             }
             other => panic!("{other:?} is not in the script"),
         };
-        let answer = answer.ok_or_else(|| {
+        let response = response.ok_or_else(|| {
             self.close();
             TransportError::lost("the fake broke it")
         });
-        let _ = sender.send(answer);
+        let _ = sender.send(response);
         Ok(pending)
     }
 
@@ -177,8 +177,9 @@ impl FakeConnection {
             .with_error_code(code.code())
             .with_base_offset(offset)
             .with_log_append_time_ms(-1);
-        let answer = TopicProduceResponse::default().with_name(topic.name.clone()).with_partition_responses(vec![part]);
-        Some(ProduceResponse::default().with_responses(vec![answer]))
+        let response =
+            TopicProduceResponse::default().with_name(topic.name.clone()).with_partition_responses(vec![part]);
+        Some(ProduceResponse::default().with_responses(vec![response]))
     }
 }
 
@@ -202,11 +203,11 @@ fn metadata(leader: i32) -> MetadataResponse {
     MetadataResponse::default().with_brokers(vec![broker(1), broker(2)]).with_topics(vec![topic])
 }
 
-fn encode<A: Encodable + HeaderVersion>(id: i32, version: i16, answer: &A) -> Bytes {
+fn encode<A: Encodable + HeaderVersion>(id: i32, version: i16, response: &A) -> Bytes {
     let mut out = BytesMut::new();
     let header = ResponseHeader::default().with_correlation_id(id);
     header.encode(&mut out, A::header_version(version)).unwrap();
-    answer.encode(&mut out, version).unwrap();
+    response.encode(&mut out, version).unwrap();
     out.freeze()
 }
 
@@ -262,7 +263,7 @@ async fn every_record_is_written_once_and_in_order_whatever_breaks() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_repeat_that_the_broker_knows_is_a_success_without_an_offset() {
+async fn a_duplicate_is_a_success_without_an_offset() {
     let fake = Fake::scripted(&[Action::Write, Action::Refuse(ErrorCode::DuplicateSequenceNumber)]);
     assert_eq!(offsets(&send(&fake.producer(&[]), 2).await), [0, -1]);
 }
@@ -281,7 +282,7 @@ async fn a_refused_batch_fails_alone_and_the_rest_goes_on_under_the_next_epoch()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_that_never_got_an_answer_expires_as_undecided() {
+async fn a_batch_without_a_response_expires_as_possibly_written() {
     let fake = Fake::scripted(&[Action::Break; 10_000]);
     let producer = fake.producer(&[("delivery.timeout.ms", "3000"), ("request.timeout.ms", "1000")]);
     let outcomes = send(&producer, 2).await;
@@ -313,7 +314,7 @@ async fn with_one_request_in_flight_order_holds_without_idempotence() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_buffer_blocks_and_then_says_what_was_full() {
+async fn a_full_buffer_blocks_and_then_fails_with_its_sizes() {
     let fake = Fake::scripted(&[Action::Break; 10_000]);
     let producer = fake.producer(&[("buffer.memory", "200"), ("max.block.ms", "500")]);
     let record = ProducerRecord { topic: "t", value: Some(b"v"), ..ProducerRecord::default() };

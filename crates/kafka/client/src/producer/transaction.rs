@@ -1,7 +1,7 @@
 //! The producer's transaction state machine: allowed calls, pending requests and error states. Pure.
 //!
-//! Under transaction version 1 a partition must be added to the transaction before anything is sent to it; under version 2
-//! (KIP-890) the broker adds it by itself, and every transaction's end gives the producer another epoch.
+//! Under transaction version 1 a partition must be added to the transaction before anything is sent to it. Under
+//! version 2 (KIP-890) the broker adds it implicitly, and the end of every transaction bumps the producer's epoch.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -9,6 +9,7 @@ use andiron_protocol::error::ErrorCode;
 
 use super::queue::ProducerId;
 use crate::cluster::TopicPartition;
+use crate::coordinator::CoordinatorType;
 use crate::error::TransactionError;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,25 +20,34 @@ enum State {
     InTransaction,
     Committing,
     Aborting,
-    /// Nothing but an abort gets past the error.
+    /// The transaction must be aborted.
     Abortable,
-    /// Nothing gets past it.
+    /// The producer must be closed.
     Fatal,
+}
+
+/// The level of the cluster's feature `transaction.version`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TransactionVersion {
+    V1,
+    /// KIP-890.
+    V2,
 }
 
 /// What an error means for the transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ErrorClass {
     /// The same call may succeed later.
-    Again,
+    Retriable,
     Abortable,
     Fatal,
 }
 
-/// What a coordinator's error means; `in_group` for the coordinator of the group whose offsets are sent.
-pub(crate) fn classify_error(code: ErrorCode, in_group: bool) -> ErrorClass {
+/// Classifies an error of the transaction coordinator, or of the coordinator of the group whose offsets are sent.
+pub(crate) fn classify_error(code: ErrorCode, from: CoordinatorType) -> ErrorClass {
+    let in_group = from == CoordinatorType::Group;
     match code {
-        ErrorCode::ConcurrentTransactions => ErrorClass::Again,
+        ErrorCode::ConcurrentTransactions => ErrorClass::Retriable,
         ErrorCode::InvalidProducerEpoch | ErrorCode::ProducerFenced => ErrorClass::Fatal,
         ErrorCode::TransactionAbortable
         | ErrorCode::UnknownProducerId
@@ -49,7 +59,7 @@ pub(crate) fn classify_error(code: ErrorCode, in_group: bool) -> ErrorClass {
             ErrorClass::Abortable
         }
         ErrorCode::StaleMemberEpoch | ErrorCode::FencedMemberEpoch if in_group => ErrorClass::Abortable,
-        code if code.is_retriable() => ErrorClass::Again,
+        code if code.is_retriable() => ErrorClass::Retriable,
         _ => ErrorClass::Fatal,
     }
 }
@@ -59,16 +69,15 @@ pub(crate) fn classify_error(code: ErrorCode, in_group: bool) -> ErrorClass {
 pub(crate) struct Transaction {
     state: State,
     producer: Option<ProducerId>,
-    /// Whether the cluster has transaction version 2.
-    second: bool,
+    version: TransactionVersion,
     added: HashSet<TopicPartition>,
     pending: BTreeSet<TopicPartition>,
-    /// Partitions are being added.
+    /// AddPartitionsToTxn is in flight.
     adding: bool,
     /// The coordinator knows of the transaction, or soon will.
     started: bool,
-    /// Sequences were left out: the epoch must grow before the next transaction.
-    bump: bool,
+    /// A failed batch has left a sequence gap, so the epoch must be bumped before the next transaction.
+    needs_epoch_bump: bool,
     error: Option<TransactionError>,
 }
 
@@ -77,40 +86,40 @@ impl Default for Transaction {
         Transaction {
             state: State::Uninitialized,
             producer: None,
-            second: false,
+            version: TransactionVersion::V1,
             added: HashSet::new(),
             pending: BTreeSet::new(),
             adding: false,
             started: false,
-            bump: false,
+            needs_epoch_bump: false,
             error: None,
         }
     }
 }
 
 impl Transaction {
-    /// As whom records are sent; `None` before there is an id.
+    /// The producer id and epoch; `None` before InitProducerId has succeeded.
     pub(crate) fn producer(&self) -> Option<ProducerId> {
         self.producer
     }
 
-    pub(crate) fn is_second_version(&self) -> bool {
-        self.second
+    pub(crate) fn version(&self) -> TransactionVersion {
+        self.version
     }
 
-    /// What is still to be sent is not to be sent any more.
-    pub(crate) fn gives_up(&self) -> bool {
+    /// Whether unsent batches are failed, because the transaction cannot commit.
+    pub(crate) fn is_aborting(&self) -> bool {
         matches!(self.state, State::Aborting | State::Abortable)
     }
 
     fn wrong_state(&self, what: &str) -> TransactionError {
         match (&self.error, self.state) {
             (Some(error), _) => error.clone(),
-            (None, state) => TransactionError::IllegalState(format!("{what} in state {}", name(state))),
+            (None, state) => TransactionError::IllegalState(format!("{what} in state {}", state_name(state))),
         }
     }
 
-    fn go(&mut self, from: &[State], to: State, what: &str) -> Result<(), TransactionError> {
+    fn transition(&mut self, from: &[State], to: State, what: &str) -> Result<(), TransactionError> {
         if !from.contains(&self.state) {
             return Err(self.wrong_state(what));
         }
@@ -119,22 +128,26 @@ impl Transaction {
     }
 
     pub(crate) fn begin_init(&mut self) -> Result<(), TransactionError> {
-        // Initializing again is to go on after a timeout.
-        self.go(&[State::Uninitialized, State::Initializing], State::Initializing, "Cannot initialize transactions")
+        // A second call continues after a timeout.
+        self.transition(
+            &[State::Uninitialized, State::Initializing],
+            State::Initializing,
+            "Cannot initialize transactions",
+        )
     }
 
-    /// The coordinator gave an id.
-    pub(crate) fn initialized(&mut self, producer: ProducerId, second: bool) {
+    /// Applies a successful InitProducerId.
+    pub(crate) fn initialized(&mut self, producer: ProducerId, version: TransactionVersion) {
         if self.state != State::Fatal {
             self.producer = Some(producer);
-            self.second = second;
-            self.bump = false;
+            self.version = version;
+            self.needs_epoch_bump = false;
             self.state = State::Ready;
         }
     }
 
     pub(crate) fn begin(&mut self) -> Result<(), TransactionError> {
-        self.go(&[State::Ready], State::InTransaction, "Cannot begin a transaction")
+        self.transition(&[State::Ready], State::InTransaction, "Cannot begin a transaction")
     }
 
     /// Whether records and offsets may be sent.
@@ -142,21 +155,21 @@ impl Transaction {
         if self.state == State::InTransaction { Ok(()) } else { Err(self.wrong_state("Cannot send")) }
     }
 
-    /// A record for the partition was taken.
+    /// Records that a record was appended for the partition.
     pub(crate) fn writes_to(&mut self, partition: &TopicPartition) {
-        if self.second {
+        if self.version == TransactionVersion::V2 {
             self.started = true;
         } else if !self.added.contains(partition) {
             self.pending.insert(partition.clone());
         }
     }
 
-    /// Whether batches of the partition may go out.
+    /// Whether batches of the partition may be sent.
     pub(crate) fn may_send(&self, partition: &TopicPartition) -> bool {
-        self.second || self.added.contains(partition)
+        self.version == TransactionVersion::V2 || self.added.contains(partition)
     }
 
-    /// Partitions to be added now, with the identity to do it by.
+    /// Starts AddPartitionsToTxn if it is needed, and returns its producer and partitions.
     pub(crate) fn begin_adding(&mut self) -> Option<(ProducerId, Vec<TopicPartition>)> {
         let producer = self.producer?;
         if self.adding || self.pending.is_empty() || !matches!(self.state, State::InTransaction | State::Committing) {
@@ -166,7 +179,7 @@ impl Transaction {
         Some((producer, self.pending.iter().cloned().collect()))
     }
 
-    /// Partitions were added, or not.
+    /// Applies the result of AddPartitionsToTxn.
     pub(crate) fn added(&mut self, partitions: Vec<TopicPartition>, outcome: Result<(), ErrorCode>) {
         self.adding = false;
         match outcome {
@@ -179,34 +192,34 @@ impl Transaction {
             }
             // The request may have started the transaction even though its response was lost.
             Err(code) => {
-                self.started |= classify_error(code, false) == ErrorClass::Again;
-                self.failed(code, false);
+                self.started |= classify_error(code, CoordinatorType::Transaction) == ErrorClass::Retriable;
+                self.failed(code, CoordinatorType::Transaction);
             }
         }
     }
 
-    /// Offsets are about to be part of the transaction.
+    /// Records that offsets are about to be added to the transaction.
     pub(crate) fn sends_offsets(&mut self) {
         self.started = true;
     }
 
-    /// Some call met this.
-    pub(crate) fn failed(&mut self, code: ErrorCode, in_group: bool) -> ErrorClass {
-        let verdict = classify_error(code, in_group);
-        match verdict {
-            ErrorClass::Again => {}
-            ErrorClass::Abortable => self.abortable(TransactionError::Abortable(said(code))),
+    /// Applies the error of a request to a coordinator.
+    pub(crate) fn failed(&mut self, code: ErrorCode, from: CoordinatorType) -> ErrorClass {
+        let class = classify_error(code, from);
+        match class {
+            ErrorClass::Retriable => {}
+            ErrorClass::Abortable => self.abortable(TransactionError::Abortable(abortable_message(code))),
             ErrorClass::Fatal => self.fatal(match code {
                 ErrorCode::InvalidProducerEpoch | ErrorCode::ProducerFenced => TransactionError::Fenced,
                 code => TransactionError::Fatal(code.to_string()),
             }),
         }
-        verdict
+        class
     }
 
     /// A batch was not written: the transaction cannot be committed.
     pub(crate) fn batch_failed(&mut self, code: Option<ErrorCode>, error: &dyn std::fmt::Display) {
-        self.bump = true;
+        self.needs_epoch_bump = true;
         match code {
             Some(ErrorCode::ProducerFenced) => self.fatal(TransactionError::Fenced),
             Some(ErrorCode::TransactionalIdAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed) => {
@@ -222,7 +235,7 @@ impl Transaction {
                 self.state = State::Abortable;
                 self.error = Some(error);
             }
-            // It is on its way already.
+            // Other states have no transaction, or one that has failed or is being aborted already.
             _ => {}
         }
     }
@@ -237,52 +250,52 @@ impl Transaction {
         matches!(self.state, State::InTransaction | State::Abortable)
     }
 
-    /// Why nothing gets on any more, if it does not.
+    /// The error that has put the producer into the fatal state.
     pub(crate) fn fatal_error(&self) -> Option<TransactionError> {
         if self.state == State::Fatal { self.error.clone() } else { None }
     }
 
     pub(crate) fn begin_commit(&mut self) -> Result<(), TransactionError> {
-        // Committing again is to go on after a timeout.
-        self.go(&[State::InTransaction, State::Committing], State::Committing, "Cannot commit a transaction")
+        // A second call continues after a timeout.
+        self.transition(&[State::InTransaction, State::Committing], State::Committing, "Cannot commit a transaction")
     }
 
-    /// Everything is written, or something is not.
+    /// Fails if a batch has failed since the commit began.
     pub(crate) fn check_committing(&self) -> Result<(), TransactionError> {
         if self.state == State::Committing { Ok(()) } else { Err(self.wrong_state("Cannot commit a transaction")) }
     }
 
     pub(crate) fn begin_abort(&mut self) -> Result<(), TransactionError> {
         let from = [State::InTransaction, State::Abortable, State::Aborting];
-        self.go(&from, State::Aborting, "Cannot abort a transaction")?;
+        self.transition(&from, State::Aborting, "Cannot abort a transaction")?;
         self.error = None;
         self.pending.clear();
         Ok(())
     }
 
-    /// Whether the coordinator has to be told of the end.
+    /// Whether EndTxn must be sent.
     pub(crate) fn is_started(&self) -> bool {
         self.started
     }
 
-    /// Whether another epoch must be asked for before the next transaction.
-    pub(crate) fn wants_epoch(&self) -> bool {
-        self.bump
+    /// Whether the epoch must be bumped before the next transaction.
+    pub(crate) fn needs_epoch_bump(&self) -> bool {
+        self.needs_epoch_bump
     }
 
-    /// The transaction is over; under version 2 with another identity.
+    /// Applies a successful EndTxn. Under transaction version 2 it returns the `next` producer id and epoch.
     pub(crate) fn ended(&mut self, next: Option<ProducerId>) {
         self.started = false;
         self.added.clear();
         self.pending.clear();
         self.adding = false;
         if next.is_some_and(|next| self.producer != Some(next)) {
-            self.bump = false;
+            self.needs_epoch_bump = false;
             self.producer = next;
         }
     }
 
-    /// Ready for the next one.
+    /// Allows the next transaction to begin.
     pub(crate) fn finish(&mut self) {
         if matches!(self.state, State::Committing | State::Aborting) {
             self.state = State::Ready;
@@ -290,7 +303,7 @@ impl Transaction {
     }
 }
 
-fn said(code: ErrorCode) -> String {
+fn abortable_message(code: ErrorCode) -> String {
     match code {
         ErrorCode::IllegalGeneration | ErrorCode::UnknownMemberId | ErrorCode::FencedInstanceId => {
             format!("Transaction offset Commit failed due to consumer group metadata mismatch: {code}")
@@ -302,7 +315,7 @@ fn said(code: ErrorCode) -> String {
     }
 }
 
-fn name(state: State) -> &'static str {
+fn state_name(state: State) -> &'static str {
     match state {
         State::Uninitialized => "UNINITIALIZED",
         State::Initializing => "INITIALIZING",

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::queue::ProducerId;
-use super::transaction::{ErrorClass, Transaction};
+use super::transaction::{ErrorClass, Transaction, TransactionVersion};
 use super::{Producer, Shared};
 use crate::client::Client;
 use crate::cluster::TopicPartition;
@@ -27,20 +27,20 @@ use crate::error::TransactionError;
 use crate::pool::Purpose;
 use crate::wire::error_code;
 
-/// The feature that says which transactions a cluster has, and its second version.
+/// The feature whose level selects the transaction protocol.
 const FEATURE: &str = "transaction.version";
-const SECOND: i16 = 2;
+
 /// The newest versions under transaction version 1.
-const END_FIRST_VERSION_MAX: i16 = 4;
-const OFFSETS_FIRST_VERSION_MAX: i16 = 4;
-/// Later versions are for brokers among themselves.
+const TV1_END_TXN_VERSION_MAX: i16 = 4;
+const TV1_OFFSET_COMMIT_VERSION_MAX: i16 = 4;
+/// Later versions are only for requests between brokers.
 const ADD_PARTITIONS_VERSION_MAX: i16 = 3;
-/// From this version on InitProducerId says who asks (KIP-360, Kafka 2.5).
+/// From this version on InitProducerId has the current producer id and epoch (KIP-360, Kafka 2.5).
 const INIT_IDENTITY_VERSION: i16 = 3;
-/// From this version on offsets say of which member they are.
+/// From this version on TxnOffsetCommit has the group's member and generation.
 const OFFSETS_MEMBER_VERSION: i16 = 3;
 
-/// A transactional producer's machine and its coordinator.
+/// A transactional producer's state machine and coordinator.
 pub(crate) struct Transactions {
     pub(crate) id: String,
     pub(crate) machine: Mutex<Transaction>,
@@ -53,7 +53,7 @@ impl std::fmt::Debug for Transactions {
     }
 }
 
-/// How long a call may still go on.
+/// The deadline and backoff of one call.
 struct RetryBudget {
     what: &'static str,
     timeout_ms: u64,
@@ -69,7 +69,7 @@ impl RetryBudget {
         RetryBudget { what, timeout_ms, deadline, backoff: client.metadata().backoff(), failures: 0 }
     }
 
-    async fn again(&mut self) -> Result<(), TransactionError> {
+    async fn back_off(&mut self) -> Result<(), TransactionError> {
         self.failures = self.failures.saturating_add(1);
         let wait = self.backoff.jittered(self.failures);
         if Instant::now() + wait >= self.deadline {
@@ -118,18 +118,19 @@ impl Transactions {
                 .with_v3_and_below_topics(topics)
         };
         let coordinator = &self.coordinator;
-        let asked = coordinator.ask_up_to::<AddPartitionsToTxnRequest>(
+        let sent = coordinator.call_up_to::<AddPartitionsToTxnRequest>(
             ADD_PARTITIONS_VERSION_MAX,
             Purpose::Control,
             Duration::ZERO,
             request,
         );
-        let answer = asked.await?;
-        let results = answer.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
+        let response = sent.await?;
+        let results = response.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
         let mut worst = ErrorCode::None;
         for result in results {
-            match coordinator.heed(error_code(result.partition_error_code)) {
-                // Said of those that would have been all right, had not another been wrong.
+            match coordinator.check_moved(error_code(result.partition_error_code)) {
+                // OPERATION_NOT_ATTEMPTED only means that another partition has failed, so prefer that partition's
+                // error.
                 ErrorCode::None => {}
                 ErrorCode::OperationNotAttempted if !worst.is_none() => {}
                 code if worst.is_none() || worst == ErrorCode::OperationNotAttempted => worst = code,
@@ -139,9 +140,13 @@ impl Transactions {
         if worst.is_none() { Ok(()) } else { Err(worst) }
     }
 
-    async fn init(&self, client: &Client, current: Option<ProducerId>) -> Result<(ProducerId, bool), ErrorCode> {
+    async fn init(
+        &self,
+        client: &Client,
+        current: Option<ProducerId>,
+    ) -> Result<(ProducerId, TransactionVersion), ErrorCode> {
         let request = |version| {
-            // A coordinator that takes no identity gives this transactional id the next epoch as well.
+            // Without the current id and epoch, an older coordinator also bumps the epoch of this transactional id.
             let current = current.filter(|_| version >= INIT_IDENTITY_VERSION);
             InitProducerIdRequest::default()
                 .with_transactional_id(Some(self.transactional_id()))
@@ -149,18 +154,24 @@ impl Transactions {
                 .with_producer_id(WireId(current.map_or(-1, |current| current.id)))
                 .with_producer_epoch(current.map_or(-1, |current| current.epoch))
         };
-        let asked = self.coordinator.ask::<InitProducerIdRequest>(Purpose::Control, Duration::ZERO, request);
-        let answer = asked.await?;
-        match self.coordinator.heed(error_code(answer.error_code)) {
+        let sent = self.coordinator.ask::<InitProducerIdRequest>(Purpose::Control, Duration::ZERO, request);
+        let response = sent.await?;
+        match self.coordinator.check_moved(error_code(response.error_code)) {
             ErrorCode::None => {
-                let second = self.coordinator.feature(FEATURE).await? >= SECOND;
-                Ok((ProducerId { id: answer.producer_id.0, epoch: answer.producer_epoch }, second))
+                let level = self.coordinator.feature(FEATURE).await?;
+                let transaction_version = if level >= 2 { TransactionVersion::V2 } else { TransactionVersion::V1 };
+                Ok((ProducerId { id: response.producer_id.0, epoch: response.producer_epoch }, transaction_version))
             }
             code => Err(code),
         }
     }
 
-    async fn end(&self, producer: ProducerId, second: bool, commit: bool) -> Result<Option<ProducerId>, ErrorCode> {
+    async fn end(
+        &self,
+        producer: ProducerId,
+        transaction_version: TransactionVersion,
+        commit: bool,
+    ) -> Result<Option<ProducerId>, ErrorCode> {
         let request = |_| {
             EndTxnRequest::default()
                 .with_transactional_id(self.transactional_id())
@@ -168,12 +179,12 @@ impl Transactions {
                 .with_producer_epoch(producer.epoch)
                 .with_committed(commit)
         };
-        let newest = if second { i16::MAX } else { END_FIRST_VERSION_MAX };
-        let asked = self.coordinator.ask_up_to::<EndTxnRequest>(newest, Purpose::Control, Duration::ZERO, request);
-        let answer = asked.await?;
-        match self.coordinator.heed(error_code(answer.error_code)) {
-            ErrorCode::None if second && answer.producer_id.0 >= 0 => {
-                Ok(Some(ProducerId { id: answer.producer_id.0, epoch: answer.producer_epoch }))
+        let newest = if transaction_version == TransactionVersion::V2 { i16::MAX } else { TV1_END_TXN_VERSION_MAX };
+        let sent = self.coordinator.call_up_to::<EndTxnRequest>(newest, Purpose::Control, Duration::ZERO, request);
+        let response = sent.await?;
+        match self.coordinator.check_moved(error_code(response.error_code)) {
+            ErrorCode::None if transaction_version == TransactionVersion::V2 && response.producer_id.0 >= 0 => {
+                Ok(Some(ProducerId { id: response.producer_id.0, epoch: response.producer_epoch }))
             }
             ErrorCode::None => Ok(None),
             code => Err(code),
@@ -188,8 +199,8 @@ impl Transactions {
                 .with_producer_epoch(producer.epoch)
                 .with_group_id(GroupId(text(group)))
         };
-        let asked = self.coordinator.ask::<AddOffsetsToTxnRequest>(Purpose::Control, Duration::ZERO, request);
-        match self.coordinator.heed(error_code(asked.await?.error_code)) {
+        let sent = self.coordinator.ask::<AddOffsetsToTxnRequest>(Purpose::Control, Duration::ZERO, request);
+        match self.coordinator.check_moved(error_code(sent.await?.error_code)) {
             ErrorCode::None => Ok(()),
             code => Err(code),
         }
@@ -198,11 +209,11 @@ impl Transactions {
     /// Commits offsets within the transaction, at the group's coordinator; one attempt.
     async fn commit_offsets(
         &self,
-        groups: &Coordinator,
+        group_coordinator: &Coordinator,
         producer: ProducerId,
         offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>,
         group: &GroupMetadata,
-        second: bool,
+        transaction_version: TransactionVersion,
     ) -> Result<(), ErrorCode> {
         let request = |version| {
             let mut topics: Vec<TxnOffsetCommitRequestTopic> = Vec::new();
@@ -234,13 +245,15 @@ impl Transactions {
             }
             request
         };
-        let newest = if second { i16::MAX } else { OFFSETS_FIRST_VERSION_MAX };
-        let asked = groups.ask_up_to::<TxnOffsetCommitRequest>(newest, Purpose::Control, Duration::ZERO, request);
-        let answer = asked.await?;
-        let codes = answer.topics.iter().flat_map(|topic| &topic.partitions).map(|part| error_code(part.error_code));
+        let newest =
+            if transaction_version == TransactionVersion::V2 { i16::MAX } else { TV1_OFFSET_COMMIT_VERSION_MAX };
+        let sent =
+            group_coordinator.call_up_to::<TxnOffsetCommitRequest>(newest, Purpose::Control, Duration::ZERO, request);
+        let response = sent.await?;
+        let codes = response.topics.iter().flat_map(|topic| &topic.partitions).map(|part| error_code(part.error_code));
         match codes.into_iter().find(|code| !code.is_none()) {
             None => Ok(()),
-            Some(code) => Err(groups.heed(code)),
+            Some(code) => Err(group_coordinator.check_moved(code)),
         }
     }
 }
@@ -254,13 +267,18 @@ impl Producer {
         }
     }
 
-    /// What an error of a call leaves: another attempt, or the error for the application.
-    async fn heed(&self, budget: &mut RetryBudget, code: ErrorCode, in_group: bool) -> Result<(), TransactionError> {
+    /// Applies an error. Waits for the next attempt if it is retriable, and otherwise returns it.
+    async fn handle_error(
+        &self,
+        budget: &mut RetryBudget,
+        code: ErrorCode,
+        from: CoordinatorType,
+    ) -> Result<(), TransactionError> {
         let (shared, transactions) = self.transactions()?;
-        let verdict = transactions.machine.lock().failed(code, in_group);
-        tracing::debug!("{}: {code}: {verdict:?}", budget.what);
-        match verdict {
-            ErrorClass::Again => budget.again().await,
+        let class = transactions.machine.lock().failed(code, from);
+        tracing::debug!("{}: {code}: {class:?}", budget.what);
+        match class {
+            ErrorClass::Retriable => budget.back_off().await,
             ErrorClass::Abortable => Err(TransactionError::Abortable(code.to_string())),
             ErrorClass::Fatal => {
                 let error = transactions.machine.lock().fatal_error();
@@ -271,19 +289,19 @@ impl Producer {
         }
     }
 
-    /// Makes this the only producer of its `transactional.id`: what others of that id have begun is aborted, and they are
-    /// fenced. To be called once, before all else; again after a timeout.
+    /// Fences other producers of this `transactional.id`, and aborts their open transaction. Call it once before all
+    /// else, and again after a timeout.
     pub async fn init_transactions(&self) -> Result<(), TransactionError> {
         let (_, transactions) = self.transactions()?;
         transactions.machine.lock().begin_init()?;
         let mut budget = RetryBudget::new(&self.handle.client, "InitProducerId");
         loop {
             match transactions.init(&self.handle.client, None).await {
-                Ok((producer, second)) => {
-                    transactions.machine.lock().initialized(producer, second);
+                Ok((producer, transaction_version)) => {
+                    transactions.machine.lock().initialized(producer, transaction_version);
                     return Ok(());
                 }
-                Err(code) => self.heed(&mut budget, code, false).await?,
+                Err(code) => self.handle_error(&mut budget, code, CoordinatorType::Transaction).await?,
             }
         }
     }
@@ -293,53 +311,55 @@ impl Producer {
         self.transactions()?.1.machine.lock().begin()
     }
 
-    /// Makes offsets of a consumer's group part of the transaction: they count as committed when it is.
+    /// Adds a consumer group's offsets to the transaction. They are committed together with it.
     pub async fn send_offsets_to_transaction(
         &self,
         offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>,
         group: &GroupMetadata,
     ) -> Result<(), TransactionError> {
         let (_, transactions) = self.transactions()?;
-        let (producer, second) = {
+        let (producer, transaction_version) = {
             let machine = transactions.machine.lock();
             machine.check_sending()?;
-            (machine.producer().ok_or(TransactionError::NotTransactional)?, machine.is_second_version())
+            (machine.producer().ok_or(TransactionError::NotTransactional)?, machine.version())
         };
         if offsets.is_empty() {
             return Ok(());
         }
-        if !second {
+        if transaction_version == TransactionVersion::V1 {
             let mut budget = RetryBudget::new(&self.handle.client, "AddOffsetsToTxn");
             while let Err(code) = transactions.add_offsets(producer, &group.group_id).await {
-                self.heed(&mut budget, code, false).await?;
+                self.handle_error(&mut budget, code, CoordinatorType::Transaction).await?;
             }
         }
         transactions.machine.lock().sends_offsets();
-        let groups = Coordinator::new(&self.handle.client, CoordinatorType::Group, &group.group_id);
+        let group_coordinator = Coordinator::new(&self.handle.client, CoordinatorType::Group, &group.group_id);
         let mut budget = RetryBudget::new(&self.handle.client, "TxnOffsetCommitHandler");
-        while let Err(code) = transactions.commit_offsets(&groups, producer, offsets, group, second).await {
-            self.heed(&mut budget, code, true).await?;
+        while let Err(code) =
+            transactions.commit_offsets(&group_coordinator, producer, offsets, group, transaction_version).await
+        {
+            self.handle_error(&mut budget, code, CoordinatorType::Group).await?;
         }
         Ok(())
     }
 
-    /// Waits for everything that was sent and commits the transaction. After a timeout it can be called again, for only the
-    /// coordinator knows what has become of it.
+    /// Flushes and commits the transaction. Call it again after a timeout, because only the coordinator knows the
+    /// outcome.
     pub async fn commit_transaction(&self) -> Result<(), TransactionError> {
         let (shared, transactions) = self.transactions()?;
         transactions.machine.lock().begin_commit()?;
-        // What failed is known to the machine.
+        // The state machine has recorded any failure.
         let _ = shared.flush().await;
         transactions.machine.lock().check_committing()?;
         self.end_transaction(true, "EndTxn(true)").await
     }
 
-    /// Gives up what is not sent yet and aborts the transaction.
+    /// Fails the unsent records and aborts the transaction.
     pub async fn abort_transaction(&self) -> Result<(), TransactionError> {
         let (shared, transactions) = self.transactions()?;
         transactions.machine.lock().begin_abort()?;
         shared.drop_unsent();
-        // What is on the wire is waited for, whatever becomes of it.
+        // Wait for the in-flight batches, whatever their outcome.
         let _ = shared.flush().await;
         self.end_transaction(false, "EndTxn(false)").await
     }
@@ -347,37 +367,37 @@ impl Producer {
     async fn end_transaction(&self, commit: bool, what: &'static str) -> Result<(), TransactionError> {
         let (shared, transactions) = self.transactions()?;
         let client = &self.handle.client;
-        let (producer, second, started) = {
+        let (producer, transaction_version, started) = {
             let machine = transactions.machine.lock();
             let producer = machine.producer().ok_or(TransactionError::NotTransactional)?;
-            (producer, machine.is_second_version(), machine.is_started())
+            (producer, machine.version(), machine.is_started())
         };
         let mut next = None;
         if started {
             let mut budget = RetryBudget::new(client, what);
             next = loop {
-                match transactions.end(producer, second, commit).await {
+                match transactions.end(producer, transaction_version, commit).await {
                     Ok(next) => break next,
-                    // To abort what the coordinator does not know of any more needs nothing.
+                    // A transaction that the coordinator no longer knows needs no abort.
                     Err(ErrorCode::InvalidProducerIdMapping | ErrorCode::UnknownProducerId) if !commit => break None,
-                    Err(code) => self.heed(&mut budget, code, false).await?,
+                    Err(code) => self.handle_error(&mut budget, code, CoordinatorType::Transaction).await?,
                 }
             };
         }
-        let wants_epoch = {
+        let needs_epoch_bump = {
             let mut machine = transactions.machine.lock();
             machine.ended(next);
-            machine.wants_epoch()
+            machine.needs_epoch_bump()
         };
-        if wants_epoch {
+        if needs_epoch_bump {
             let mut budget = RetryBudget::new(client, "InitProducerId");
             loop {
                 match transactions.init(client, Some(producer)).await {
-                    Ok((producer, second)) => {
-                        transactions.machine.lock().initialized(producer, second);
+                    Ok((producer, transaction_version)) => {
+                        transactions.machine.lock().initialized(producer, transaction_version);
                         break;
                     }
-                    Err(code) => self.heed(&mut budget, code, false).await?,
+                    Err(code) => self.handle_error(&mut budget, code, CoordinatorType::Transaction).await?,
                 }
             }
         }

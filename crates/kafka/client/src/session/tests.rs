@@ -1,4 +1,4 @@
-//! What a fetch names within a session.
+//! The partitions in the requests of a fetch session.
 
 use super::*;
 use crate::metadata::Leader;
@@ -26,7 +26,7 @@ fn only_what_changed_is_named_again() {
 }
 
 #[test]
-fn a_broker_without_room_is_asked_for_everything_each_time() {
+fn without_a_session_id_every_fetch_is_full() {
     let mut session = FetchSession::default();
     for _ in 0..3 {
         let turn = session.next(&[want(0, 0)]);
@@ -40,10 +40,10 @@ fn a_lost_session_restarts_with_a_full_fetch() {
     let mut session = FetchSession::default();
     session.next(&[want(0, 0)]);
     session.accepted(77);
-    session.unknown();
+    session.reset();
     assert_eq!((session.next(&[want(0, 0)]).id, session.epoch), (0, 0));
     session.accepted(78);
-    session.broken();
+    session.restart();
     let turn = session.next(&[want(0, 0)]);
     assert_eq!((turn.id, turn.epoch, turn.named), (78, 0, vec![0]), "the old one is ended");
 }

@@ -1,8 +1,8 @@
 //! Kafka's framing over TCP: a length of four bytes before every request and response.
 //!
-//! One task per connection writes frames in the order they were handed over and matches answers to the oldest
-//! unanswered request, for Kafka answers a connection in order. The parts of a frame go to the kernel by one vectored
-//! write, so a batch is copied from its builder to the socket and nowhere else.
+//! One task per connection writes frames in the order in which they were queued, and matches each response to the
+//! oldest in-flight request, because a broker responds in order. The parts of a frame go to the kernel in one vectored
+//! write, so a batch is copied only from its builder to the socket.
 
 use std::collections::VecDeque;
 use std::io::IoSlice;
@@ -25,22 +25,23 @@ use super::{Address, Connection, PendingResponse, RequestFrame, Transport, Trans
 use crate::error::AuthenticationError;
 use crate::limits::{REQUESTS_UNANSWERED_PER_CONNECTION_MAX, RESPONSE_BYTES_MAX, RESPONSE_BYTES_RESERVED_MAX};
 
-/// Bytes read ahead of a frame: enough for the small answers, while large ones are read straight into their own buffer.
+/// The read buffer. It holds small responses; large ones are read straight into their own buffer.
 const READ_BUFFER_BYTES: usize = 16 * 1024;
 
-/// The next address of a name is tried beside one that has not answered for so long (RFC 8305).
+/// How long an attempt to connect runs alone before the name's next address is tried too (RFC 8305).
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
-/// A probe goes over an idle connection after so long, and then this often. Load balancers forget connections that are idle for
-/// four minutes or more, without a word to either side.
+/// TCP keepalive: the idle time before the first probe, and the interval between probes. Load balancers silently drop
+/// connections that are idle for four minutes or more.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-const CLOSED_HERE: &str = "closed by this client";
-/// How a length of four bytes begins where a port that speaks TLS refuses a request without it: an alert of any TLS version.
+const CLOSED_BY_CLIENT: &str = "closed by this client";
+/// The first bytes of a TLS alert of any version. A TLS port sends one where a plaintext client expects a length
+/// prefix.
 const TLS_ALERT: [u8; 2] = [0x15, 0x03];
-/// When a request cannot be written, what the broker said before it closed the connection is waited for this long.
-const LAST_WORDS_TIMEOUT: Duration = Duration::from_secs(1);
+/// After a failed write, how long the client waits for what the broker sent before it closed the connection.
+const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What a socket is opened with.
+/// Socket options.
 #[derive(Debug, Clone)]
 pub struct TcpOptions {
     /// How long one attempt to connect may take, for each address of a name.
@@ -51,7 +52,7 @@ pub struct TcpOptions {
     pub receive_buffer_bytes: Option<u32>,
 }
 
-/// Connects by TCP, without delay (Nagle off), to the first address of a name that answers.
+/// Connects by TCP, with `TCP_NODELAY`, to the first address of a name that accepts.
 #[derive(Debug)]
 pub struct TcpTransport {
     options: TcpOptions,
@@ -59,7 +60,7 @@ pub struct TcpTransport {
 }
 
 impl TcpTransport {
-    /// A transport that opens sockets so.
+    /// Creates a transport without TLS.
     pub fn new(options: TcpOptions) -> Self {
         TcpTransport { options, tls: None }
     }
@@ -69,7 +70,12 @@ impl TcpTransport {
         TcpTransport { options, tls }
     }
 
-    async fn secure(&self, address: &Address, tls: &Tls, stream: TcpStream) -> Result<TcpConnection, TransportError> {
+    async fn handshake(
+        &self,
+        address: &Address,
+        tls: &Tls,
+        stream: TcpStream,
+    ) -> Result<TcpConnection, TransportError> {
         let interrupted =
             |reason: String| TransportError::Interrupted { address: address.clone(), reason: reason.into() };
         match tokio::time::timeout(self.options.connect_timeout, tls.connect(&address.host, stream)).await {
@@ -118,7 +124,7 @@ impl TcpTransport {
             .map_err(|last| last.unwrap_or_else(|| format!("no address is known for {address}")))
     }
 
-    /// The first of these addresses that answers, or the last one's error.
+    /// Connects to the first address that accepts, or returns the last error.
     async fn open_first(&self, mut untried: VecDeque<SocketAddr>) -> Result<TcpStream, Option<String>> {
         let mut attempts = FuturesUnordered::new();
         let mut last = None;
@@ -144,7 +150,7 @@ impl Transport for TcpTransport {
         let refused = |reason: String| TransportError::Connect { address: address.clone(), reason: reason.into() };
         let stream = self.open_any(address).await.map_err(refused)?;
         match &self.tls {
-            Some(tls) => Ok(Arc::new(self.secure(address, tls, stream).await?)),
+            Some(tls) => Ok(Arc::new(self.handshake(address, tls, stream).await?)),
             None => {
                 let (reader, writer) = stream.into_split();
                 Ok(Arc::new(TcpConnection::start(reader, writer, None)))
@@ -166,26 +172,26 @@ pub fn over_stream(stream: impl AsyncRead + AsyncWrite + Send + 'static) -> Arc<
 
 struct OutgoingRequest {
     frame: RequestFrame,
-    answer: oneshot::Sender<Result<Bytes, TransportError>>,
+    responder: oneshot::Sender<Result<Bytes, TransportError>>,
     permit: OwnedSemaphorePermit,
 }
 
 struct InFlightRequest {
     correlation_id: i32,
-    answer: oneshot::Sender<Result<Bytes, TransportError>>,
+    responder: oneshot::Sender<Result<Bytes, TransportError>>,
     _permit: OwnedSemaphorePermit,
 }
 
 #[derive(Default)]
 struct State {
-    unanswered: Mutex<VecDeque<InFlightRequest>>,
+    in_flight: Mutex<VecDeque<InFlightRequest>>,
     closed: AtomicBool,
     close: Notify,
 }
 
 struct TcpConnection {
     outgoing: mpsc::UnboundedSender<OutgoingRequest>,
-    unanswered_max: Arc<Semaphore>,
+    in_flight_permits: Arc<Semaphore>,
     state: Arc<State>,
 }
 
@@ -195,12 +201,12 @@ impl TcpConnection {
         R: AsyncRead + Unpin + Send + 'static,
         W: AsyncWrite + Unpin + Send + 'static,
     {
-        // Unbounded by type only: every entry holds a permit.
+        // The queue is bounded by the semaphore: every entry holds a permit.
         let (outgoing, incoming) = mpsc::unbounded_channel();
         let state = Arc::new(State::default());
         let connection = TcpConnection {
             outgoing,
-            unanswered_max: Arc::new(Semaphore::new(REQUESTS_UNANSWERED_PER_CONNECTION_MAX)),
+            in_flight_permits: Arc::new(Semaphore::new(REQUESTS_UNANSWERED_PER_CONNECTION_MAX)),
             state: state.clone(),
         };
         tokio::spawn(run(reader, writer, tls, incoming, state));
@@ -217,17 +223,17 @@ impl Drop for TcpConnection {
 #[async_trait::async_trait]
 impl Connection for TcpConnection {
     async fn send(&self, frame: RequestFrame) -> Result<PendingResponse, TransportError> {
-        let permit = self.unanswered_max.clone().acquire_owned().await;
+        let permit = self.in_flight_permits.clone().acquire_owned().await;
         let permit = permit.map_err(|_| TransportError::lost("the connection is closed"))?;
-        let (answer, pending) = PendingResponse::channel();
+        let (responder, pending) = PendingResponse::channel();
         self.outgoing
-            .send(OutgoingRequest { frame, answer, permit })
+            .send(OutgoingRequest { frame, responder, permit })
             .map_err(|_| TransportError::lost("the connection is closed"))?;
         Ok(pending)
     }
 
     fn is_closed(&self) -> bool {
-        // The second is for a runtime that ended and took the task with it.
+        // The channel is also closed when the runtime has shut down and dropped the task.
         self.state.closed.load(Ordering::Acquire) || self.outgoing.is_closed()
     }
 
@@ -249,48 +255,48 @@ async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
         tokio::pin!(reading);
         tokio::select! {
             ended = write_frames(writer, &mut incoming, &state) => match ended {
-                Ok(()) => TransportError::lost(CLOSED_HERE),
+                Ok(()) => TransportError::lost(CLOSED_BY_CLIENT),
                 Err(error) => {
-                    let said = tokio::time::timeout(LAST_WORDS_TIMEOUT, &mut reading).await;
-                    said.unwrap_or_else(|_| TransportError::lost(&error.to_string()))
+                    let read_error = tokio::time::timeout(FINAL_READ_TIMEOUT, &mut reading).await;
+                    read_error.unwrap_or_else(|_| TransportError::lost(&error.to_string()))
                 }
             },
             ended = &mut reading => ended,
-            () = state.close.notified() => TransportError::lost(CLOSED_HERE),
+            () = state.close.notified() => TransportError::lost(CLOSED_BY_CLIENT),
         }
     };
     state.closed.store(true, Ordering::Release);
     incoming.close();
-    for waiting in std::mem::take(&mut *state.unanswered.lock()) {
-        let _ = waiting.answer.send(Err(lost.clone()));
+    for request in std::mem::take(&mut *state.in_flight.lock()) {
+        let _ = request.responder.send(Err(lost.clone()));
     }
     while let Ok(unsent) = incoming.try_recv() {
-        let _ = unsent.answer.send(Err(lost.clone()));
+        let _ = unsent.responder.send(Err(lost.clone()));
     }
 }
 
-/// Writes what comes until this client closes the connection, or it breaks.
+/// Writes requests until this client closes the connection or a write fails.
 async fn write_frames<W: AsyncWrite + Unpin>(
     mut writer: W,
     incoming: &mut mpsc::UnboundedReceiver<OutgoingRequest>,
     state: &State,
 ) -> std::io::Result<()> {
-    while let Some(OutgoingRequest { frame, answer, permit }) = incoming.recv().await {
+    while let Some(OutgoingRequest { frame, responder, permit }) = incoming.recv().await {
         let length = frame.len() as u32;
         let mut parts: VecDeque<Bytes> = VecDeque::with_capacity(frame.parts.len() + 1);
         parts.push_back(Bytes::copy_from_slice(&length.to_be_bytes()));
         parts.extend(frame.parts);
-        let unanswered = if frame.expects_response {
-            let waiting = InFlightRequest { correlation_id: frame.correlation_id, answer, _permit: permit };
-            state.unanswered.lock().push_back(waiting);
+        let without_response = if frame.expects_response {
+            let request = InFlightRequest { correlation_id: frame.correlation_id, responder, _permit: permit };
+            state.in_flight.lock().push_back(request);
             None
         } else {
-            Some(answer)
+            Some(responder)
         };
         let written = write_parts(&mut writer, parts).await;
-        if let Some(answer) = unanswered {
+        if let Some(responder) = without_response {
             let outcome = written.as_ref().map(|()| Bytes::new());
-            let _ = answer.send(outcome.map_err(|error| TransportError::lost(&error.to_string())));
+            let _ = responder.send(outcome.map_err(|error| TransportError::lost(&error.to_string())));
         }
         written?;
     }
@@ -315,42 +321,42 @@ async fn write_parts<W: AsyncWrite + Unpin>(writer: &mut W, mut parts: VecDeque<
             parts.pop_front();
         }
     }
-    // TLS holds back what is not a whole record.
+    // TLS buffers what does not fill a record.
     writer.flush().await
 }
 
-/// Hands out responses until there is none to come; returns why.
+/// Dispatches responses until the connection ends, and returns the cause.
 async fn read_frames<R: AsyncRead + Unpin>(reader: R, tls: Option<&Tls>, state: &State) -> TransportError {
     let mut reader = BufReader::with_capacity(READ_BUFFER_BYTES, reader);
     let mut is_first = true;
     loop {
         let frame = match read_frame(&mut reader, is_first && tls.is_none()).await {
             Ok(frame) => frame,
-            Err(error) => return ended(&error, tls.filter(|_| is_first)),
+            Err(error) => return read_error(&error, tls.filter(|_| is_first)),
         };
         is_first = false;
         let Some(correlation_id) = frame.first_chunk::<4>().map(|id| i32::from_be_bytes(*id)) else {
             return TransportError::lost("a response without a header");
         };
-        let Some(waiting) = state.unanswered.lock().pop_front() else {
+        let Some(request) = state.in_flight.lock().pop_front() else {
             let reason = format!("a response with unexpected correlation id {correlation_id}");
             return TransportError::lost(&reason);
         };
-        if waiting.correlation_id != correlation_id {
-            let expected = waiting.correlation_id;
-            let _ = waiting.answer.send(Err(TransportError::lost("an answer to another request")));
+        if request.correlation_id != correlation_id {
+            let expected = request.correlation_id;
+            let _ = request.responder.send(Err(TransportError::lost("an answer to another request")));
             return TransportError::lost(&format!(
                 "Correlation id for response ({correlation_id}) does not match request ({expected})"
             ));
         }
-        // Who no longer waits has given up on it.
-        let _ = waiting.answer.send(Ok(frame));
+        // The caller may have stopped waiting.
+        let _ = request.responder.send(Ok(frame));
     }
 }
 
-/// What an error of reading means. Until the first response comes, `tls` may have been refused by the broker: with TLS 1.3 it
-/// looks at a client's certificate after the client is through.
-fn ended(error: &std::io::Error, tls: Option<&Tls>) -> TransportError {
+/// Converts a read error. Before the first response it may be the broker's rejection of `tls`: with TLS 1.3 a server
+/// checks the client's certificate after the client has finished its handshake.
+fn read_error(error: &std::io::Error, tls: Option<&Tls>) -> TransportError {
     if let Some(refusal) = error.get_ref().and_then(|inner| inner.downcast_ref::<AuthenticationError>()) {
         return refusal.clone().into();
     }

@@ -102,7 +102,7 @@ fn an_aborted_transaction_hides_its_own_batches_until_its_marker() {
 }
 
 #[test]
-fn a_transaction_that_began_before_the_answer_is_hidden_too() {
+fn a_transaction_that_began_before_the_response_is_hidden_too() {
     let log = Log { offset: 100, ..Log::default() }.transactional(7, 1).plain(1).marker(7, ControlType::Abort);
     let seen = log.runs(100, i64::MAX, Isolation::ReadCommitted, &[aborted(7, 40)]);
     assert_eq!(seen, [VisibleRun { bytes: 0..0, until: 101 }, log.run(1..2, 103)]);

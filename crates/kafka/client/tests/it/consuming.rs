@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::support::{bootstrap, client, topic, variable};
 
-/// Nothing here waits longer for what must come.
+/// The timeout of every wait in these tests.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 pub const TICK: Duration = Duration::from_millis(100);
 
@@ -49,7 +49,7 @@ pub async fn poll_some(consumer: &mut Consumer, most: usize) -> Vec<ConsumerReco
     records
 }
 
-/// Polls all of them until it is so.
+/// Polls all consumers until the condition holds.
 pub async fn poll_until(
     consumers: &mut [&mut Consumer],
     is_so: impl Fn(&[&mut Consumer]) -> bool,
@@ -66,7 +66,7 @@ pub async fn poll_until(
     records
 }
 
-/// Whether every partition has exactly one holder and the shares differ by no more than one.
+/// Whether every partition has exactly one owner, and the members' counts differ by at most one.
 pub fn is_shared(consumers: &[&mut Consumer], partitions: usize) -> bool {
     let held: Vec<Vec<TopicPartition>> = consumers.iter().map(|consumer| consumer.assignment()).collect();
     let all: BTreeSet<&TopicPartition> = held.iter().flatten().collect();
@@ -330,7 +330,7 @@ async fn a_static_member_that_comes_back_finds_its_partitions() {
     poll_until(&mut [&mut a, &mut b], |all| !all[1].assignment().is_empty()).await;
     assert_eq!(b.assignment(), held);
     assert_eq!(a.group_metadata().unwrap(), before, "the others have not noticed");
-    // A second one of the same name fences the first.
+    // A second member with the same instance id fences the first.
     let mut impostor = new("b");
     impostor.subscribe([topic.as_str()]).await.unwrap();
     let error = timeout(TIMEOUT, async {
@@ -351,7 +351,7 @@ async fn a_consumer_that_polls_too_late_loses_its_partitions() {
     a_slow_member_loses_its_partitions(&[]).await;
 }
 
-/// Another member has all; the slow one may not commit, and gets its share again.
+/// Another member gets all partitions; the slow one cannot commit, and gets its share after it rejoins.
 pub(crate) async fn a_slow_member_loses_its_partitions(properties: &[(&str, &str)]) {
     let bootstrap = bootstrap();
     let client = client(&bootstrap, &[]);
@@ -393,9 +393,9 @@ async fn a_consumer_without_a_group_begins_where_a_duration_says() {
     assert_eq!(poll_some(&mut consumer, 2).await.iter().map(number).collect::<Vec<_>>(), [2, 3]);
 }
 
-struct Foreign(Child);
+struct OtherMember(Child);
 
-impl Drop for Foreign {
+impl Drop for OtherMember {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -403,15 +403,15 @@ impl Drop for Foreign {
 }
 
 /// A member of another client, which prints a record's value a line until its input ends, and then closes.
-fn foreign(script: &str, arguments: &[&str]) -> Foreign {
+fn other_member(script: &str, arguments: &[&str]) -> OtherMember {
     let python = variable("ANDIRON_TEST_PYTHON");
     let mut command = Command::new(python);
     command.arg("-c").arg(script).args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped());
-    Foreign(command.spawn().unwrap())
+    OtherMember(command.spawn().unwrap())
 }
 
-impl Foreign {
-    /// Ends it in good order; what it has read.
+impl OtherMember {
+    /// Closes it, and returns what it has read.
     fn end(mut self) -> Vec<usize> {
         drop(self.0.stdin.take());
         let mut read = String::new();
@@ -448,8 +448,8 @@ const KAFKA_PYTHON: &str = "import sys, threading, kafka\n\
     \x20       for r in records: print(r.value.decode(), flush=True)\n\
     c.close()\n";
 
-/// Ours is there first and leads, the other joins, both hold a half; then the other leaves and ours has all again.
-/// Then the other is there first and leads. Together they read every record once.
+/// Our member joins first and leads, and both get half of the partitions; when the other leaves, ours gets all. Then
+/// the other joins first and leads. Together they read every record once.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a broker: run cargo xtask compat"]
 async fn other_clients_members_rebalance_with_ours() {
@@ -469,12 +469,12 @@ async fn other_clients_members_rebalance_with_ours() {
     join_all(scenarios.into_iter().flat_map(both)).await;
 }
 
-/// Ours and another client's member share a topic until the other goes: every record comes once, to one of them.
+/// Our member and another client's share a topic until the other leaves. Every record is read once.
 async fn rebalance_beside(bootstrap: &str, what: &str, script: &'static str, strategy: &str, ours_first: bool) {
     let client = client(bootstrap, &[]);
     let topic = topic(&client, "together", 4).await;
     let group = unique("together");
-    let start = || foreign(script, &[bootstrap, &group, &topic, strategy]);
+    let start = || other_member(script, &[bootstrap, &group, &topic, strategy]);
     let mut theirs = (!ours_first).then(start);
     if theirs.is_some() {
         wait_for_members(&client, &group, 1).await;
@@ -496,7 +496,7 @@ async fn rebalance_beside(bootstrap: &str, what: &str, script: &'static str, str
     for n in ending.await.unwrap().into_iter().chain(late.iter().map(number)) {
         *seen.entry(n).or_default() += 1;
     }
-    // What the other did not come to is ours now.
+    // Our member reads what the other has left.
     let deadline = Instant::now() + TIMEOUT;
     while seen.len() < 400 {
         assert!(Instant::now() < deadline, "{what} {strategy}: {} records came", seen.len());

@@ -1,5 +1,5 @@
-//! The client against a real broker: whichever answers at ANDIRON_TEST_BOOTSTRAP. `cargo xtask compat` runs these cases
-//! against Andiron and against Apache Kafka (tests/compat/kafka/test_our_client.py); without a broker there is nothing to run.
+//! The client against the real broker at ANDIRON_TEST_BOOTSTRAP. `cargo xtask compat` runs these cases against Andiron
+//! and against Apache Kafka (tests/compat/kafka/test_our_client.py); without a broker there is nothing to run.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod consuming;

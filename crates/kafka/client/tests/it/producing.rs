@@ -1,4 +1,4 @@
-//! What is sent comes back: every codec, headers and nulls, partitions as Java chooses them, order and offsets.
+//! Produced records are read back: every codec, headers and nulls, partitions as Java chooses them, order and offsets.
 
 use std::collections::HashMap;
 
@@ -18,7 +18,7 @@ fn value(n: usize) -> String {
 #[ignore = "needs a broker: run cargo xtask compat"]
 async fn a_hundred_thousand_records_of_each_codec_come_back_equal() {
     let bootstrap = bootstrap();
-    // Of today: retention takes what is older than a week while the case runs.
+    // Use current timestamps: retention would delete records older than a week during the test.
     let since = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
     for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
         let client = client(&bootstrap, &[("compression.type", codec), ("batch.size", "65536")]);
@@ -115,8 +115,9 @@ async fn what_cannot_be_sent_is_refused_in_javas_words() {
     );
     let record = ProducerRecord { topic: &topic, partition: Some(2), ..ProducerRecord::default() };
     let error = producer.send(&record).await.unwrap_err();
-    let words = format!("Partition 2 of topic {topic} with partition count 2 is not present in metadata after 300 ms.");
-    assert_eq!(error.to_string(), words);
+    let error_message =
+        format!("Partition 2 of topic {topic} with partition count 2 is not present in metadata after 300 ms.");
+    assert_eq!(error.to_string(), error_message);
     let record = ProducerRecord { topic: "nowhere", ..ProducerRecord::default() };
     assert!(matches!(
         producer.send(&record).await.unwrap_err(),

@@ -1,4 +1,4 @@
-//! Offsets, ranges and what is out of them.
+//! Offsets, ranges and out-of-range errors.
 
 use andiron_client::{FetchError, Isolation, ListOffsetsError, OffsetSpec, ReadRange, TopicPartition, Topics};
 

@@ -1,4 +1,4 @@
-//! The transactional producer: what is committed is seen, what is aborted is not, and who is fenced stays out.
+//! The transactional producer: commits, aborts and fencing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,13 +23,13 @@ async fn send(producer: &Producer, topic: &str, value: &str) -> Result<(), SendE
 }
 
 async fn committed(client: &Client, topic: &str) -> Vec<String> {
-    settled(client, topic).await;
+    wait_for_markers(client, topic).await;
     let read = read_all(client, topic, Isolation::ReadCommitted).await;
     read.into_iter().map(|record| String::from_utf8(record.value.unwrap()).unwrap()).collect()
 }
 
-/// A commit is answered when it is decided; its markers follow. Waits until no transaction is open in the topic.
-async fn settled(client: &Client, topic: &str) {
+/// Waits until no transaction is open in the topic. The markers are written after the response to a commit.
+async fn wait_for_markers(client: &Client, topic: &str) {
     let partitions = client.topics(&Topics::Names(vec![topic.to_owned()])).await.unwrap()[0].partitions.len();
     let ask: Vec<_> =
         (0..partitions).map(|p| (TopicPartition::new(topic, i32::try_from(p).unwrap()), OffsetSpec::Latest)).collect();
@@ -76,7 +76,7 @@ async fn what_a_transaction_commits_is_seen_and_what_it_aborts_is_not() {
             }
         }
     }
-    // Nothing in it, and all the same a transaction.
+    // An empty transaction.
     producer.begin_transaction().unwrap();
     producer.commit_transaction().await.unwrap();
     // A transaction that stays open.
@@ -151,7 +151,7 @@ async fn read_process_write_is_exactly_once() {
             rounds += 1;
             if rounds % 3 == 0 {
                 producer.abort_transaction().await.unwrap();
-                // Back to what is committed.
+                // Seek to the committed offsets.
                 let assigned = consumer.assignment();
                 let committed = consumer.committed(&assigned).await.unwrap();
                 for partition in &assigned {

@@ -10,7 +10,7 @@ use andiron_protocol::messages::*;
 
 use crate::broker::{Broker, Reply};
 
-/// A cluster whose controller is node 2; node 1 refuses what is the controller's.
+/// A cluster whose controller is node 2; node 1 returns NOT_CONTROLLER.
 fn with_zookeeper() -> Broker {
     let broker = Broker::new(1, |cluster, call| {
         let code = if call.node == cluster.controller { ErrorCode::None } else { ErrorCode::NotController }.code();
@@ -49,7 +49,7 @@ fn with_zookeeper() -> Broker {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_the_controllers_goes_to_the_controller() {
+async fn not_controller_redirects_to_the_controller() {
     let broker = with_zookeeper();
     let admin = broker.client(&[]).admin();
     let new = NewTopic { name: "new".to_owned(), partitions: Some(1), ..NewTopic::default() };

@@ -1,4 +1,4 @@
-//! A cluster in memory that answers by a script: what a test's script does not answer is answered as Kafka would.
+//! A scripted cluster in memory. Where a test's script has no reply, it responds as Kafka would.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,18 +24,18 @@ use bytes::{BufMut, Bytes, BytesMut};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// What becomes of a request.
+/// The script's reply to a request.
 pub enum Reply {
-    Answer(Box<ResponseKind>),
+    Response(Box<ResponseKind>),
     /// The connection is lost.
     Lost,
-    /// No answer, and the connection stays.
+    /// No response, and the connection stays open.
     Silence,
 }
 
 impl<T: Into<ResponseKind>> From<T> for Reply {
-    fn from(answer: T) -> Reply {
-        Reply::Answer(Box::new(answer.into()))
+    fn from(response: T) -> Reply {
+        Reply::Response(Box::new(response.into()))
     }
 }
 
@@ -50,7 +50,7 @@ pub struct Call {
 
 type Script = Box<dyn FnMut(&mut Cluster, &Call) -> Option<Reply> + Send>;
 
-/// One partition: where it is led, and its batches.
+/// One partition: its leader and its batches.
 #[derive(Clone, Debug)]
 pub struct Log {
     pub leader: i32,
@@ -120,31 +120,33 @@ impl Cluster {
 
     /// As Kafka fills a response: whole batches in the order of the request, the first one whatever its size.
     fn fetch(&mut self, node: i32, request: &FetchRequest) -> FetchResponse {
-        let mut room = request.max_bytes as usize;
-        let mut given = false;
+        let mut remaining_bytes = request.max_bytes as usize;
+        let mut has_records = false;
         let mut topics = Vec::new();
         for topic in &request.topics {
             let mut partitions = Vec::new();
-            for asked in &topic.partitions {
-                let data = PartitionData::default().with_partition_index(asked.partition);
-                let log = self.log(&topic.topic, asked.partition).unwrap();
+            for requested in &topic.partitions {
+                let data = PartitionData::default().with_partition_index(requested.partition);
+                let log = self.log(&topic.topic, requested.partition).unwrap();
                 if log.leader != node {
                     partitions.push(data.with_error_code(ErrorCode::NotLeaderOrFollower.code()));
                     continue;
                 }
-                if asked.fetch_offset > log.end {
+                if requested.fetch_offset > log.end {
                     partitions.push(data.with_error_code(ErrorCode::OffsetOutOfRange.code()));
                     continue;
                 }
                 let mut records = Vec::new();
-                let behind = |batch: &&Bytes| Batch::first(batch).unwrap().header.last_offset() >= asked.fetch_offset;
-                for batch in log.batches.iter().filter(behind) {
-                    let fits = batch.len() <= room && records.len() + batch.len() <= asked.partition_max_bytes as usize;
-                    if given && !fits {
+                let is_at_offset =
+                    |batch: &&Bytes| Batch::first(batch).unwrap().header.last_offset() >= requested.fetch_offset;
+                for batch in log.batches.iter().filter(is_at_offset) {
+                    let fits = batch.len() <= remaining_bytes
+                        && records.len() + batch.len() <= requested.partition_max_bytes as usize;
+                    if has_records && !fits {
                         break;
                     }
-                    given = true;
-                    room = room.saturating_sub(batch.len());
+                    has_records = true;
+                    remaining_bytes = remaining_bytes.saturating_sub(batch.len());
                     records.extend_from_slice(batch);
                 }
                 let end = log.end;
@@ -162,11 +164,11 @@ impl Cluster {
 
     fn list_offsets(&mut self, request: &ListOffsetsRequest) -> ListOffsetsResponse {
         let topics = request.topics.iter().map(|topic| {
-            let partitions = topic.partitions.iter().map(|asked| {
-                let log = self.log(&topic.name, asked.partition_index).unwrap();
-                let (offset, epoch) = if asked.timestamp == -2 { (0, 0) } else { (log.end, log.epoch) };
+            let partitions = topic.partitions.iter().map(|requested| {
+                let log = self.log(&topic.name, requested.partition_index).unwrap();
+                let (offset, epoch) = if requested.timestamp == -2 { (0, 0) } else { (log.end, log.epoch) };
                 ListOffsetsPartitionResponse::default()
-                    .with_partition_index(asked.partition_index)
+                    .with_partition_index(requested.partition_index)
                     .with_offset(offset)
                     .with_leader_epoch(epoch)
             });
@@ -192,11 +194,11 @@ impl Cluster {
 
     fn epoch_ends(&mut self, request: &OffsetForLeaderEpochRequest) -> OffsetForLeaderEpochResponse {
         let topics = request.topics.iter().map(|topic| {
-            let partitions = topic.partitions.iter().map(|asked| {
-                let log = self.log(&topic.topic, asked.partition).unwrap();
+            let partitions = topic.partitions.iter().map(|requested| {
+                let log = self.log(&topic.topic, requested.partition).unwrap();
                 EpochEndOffset::default()
-                    .with_partition(asked.partition)
-                    .with_leader_epoch(asked.leader_epoch)
+                    .with_partition(requested.partition)
+                    .with_leader_epoch(requested.leader_epoch)
                     .with_end_offset(log.end)
             });
             let partitions = partitions.collect();
@@ -213,7 +215,7 @@ impl Cluster {
         ApiVersionsResponse::default().with_api_keys(self.versions.iter().map(api).collect())
     }
 
-    fn answer(&mut self, call: &Call) -> Reply {
+    fn respond(&mut self, call: &Call) -> Reply {
         match &call.request {
             RequestKind::ApiVersions(_) => self.versions().into(),
             RequestKind::Metadata(request) => self.metadata(request).into(),
@@ -223,8 +225,9 @@ impl Cluster {
             RequestKind::Produce(request) => self.produce(request).into(),
             RequestKind::FindCoordinator(_) => {
                 let host = StrBytes::from_static_str("fake");
-                let answer = FindCoordinatorResponse::default().with_node_id(BrokerId(1)).with_host(host).with_port(1);
-                answer.into()
+                let response =
+                    FindCoordinatorResponse::default().with_node_id(BrokerId(1)).with_host(host).with_port(1);
+                response.into()
             }
             RequestKind::InitProducerId(_) => InitProducerIdResponse::default().with_producer_id(ProducerId(7)).into(),
             request => panic!("the script has no answer to {request:?}"),
@@ -257,7 +260,7 @@ impl Broker {
         broker
     }
 
-    /// One that does nothing unusual.
+    /// A cluster without a script.
     pub fn plain(partitions: usize) -> Broker {
         Broker::new(partitions, |_, _| None)
     }
@@ -271,7 +274,7 @@ impl Broker {
         Client::with_transport(ClientConfig::from_properties(all).unwrap(), Arc::new(self.clone()))
     }
 
-    /// How often an API was asked for.
+    /// The number of requests of an API.
     pub fn count(&self, key: ApiKey) -> usize {
         self.with(|cluster| cluster.calls.iter().filter(|(_, called, _)| *called == key).count())
     }
@@ -280,7 +283,7 @@ impl Broker {
         let mut cluster = self.cluster.lock();
         cluster.calls.push((call.node, key, call.version));
         let scripted = (self.script.lock())(&mut cluster, call);
-        scripted.unwrap_or_else(|| cluster.answer(call))
+        scripted.unwrap_or_else(|| cluster.respond(call))
     }
 }
 
@@ -309,10 +312,10 @@ struct Link {
 
 /// Whether a response to a fetch holds nothing, so that the broker would have waited for records.
 fn is_empty(reply: &Reply) -> bool {
-    let Reply::Answer(answer) = reply else { return false };
-    let ResponseKind::Fetch(answer) = &**answer else { return false };
-    let mut partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
-    answer.throttle_time_ms == 0
+    let Reply::Response(response) = reply else { return false };
+    let ResponseKind::Fetch(response) = &**response else { return false };
+    let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+    response.throttle_time_ms == 0
         && partitions.all(|data| data.error_code == 0 && data.records.as_ref().is_none_or(Bytes::is_empty))
 }
 
@@ -333,12 +336,12 @@ impl Connection for Link {
         let reply = self.broker.reply(&Call { node: self.node, version, request, idle }, key);
         let (sender, pending) = PendingResponse::channel();
         let wait = if is_empty(&reply) { Duration::from_millis(500) } else { Duration::from_millis(1) };
-        let answer = match reply {
-            Reply::Answer(answer) => {
+        let response = match reply {
+            Reply::Response(response) => {
                 let mut out = BytesMut::new();
                 let header = ResponseHeader::default().with_correlation_id(id);
                 header.encode(&mut out, key.response_header_version(version)).unwrap();
-                answer.encode(&mut out, version).unwrap();
+                response.encode(&mut out, version).unwrap();
                 Some(Ok(out.freeze()))
             }
             Reply::Lost => {
@@ -348,11 +351,11 @@ impl Connection for Link {
             Reply::Silence => None,
         };
         tokio::spawn(async move {
-            match answer {
-                Some(answer) => {
+            match response {
+                Some(response) => {
                     tokio::time::sleep(wait).await;
                     // The client may have given up.
-                    let _ = sender.send(answer);
+                    let _ = sender.send(response);
                 }
                 None => {
                     tokio::time::sleep(Duration::from_secs(100_000)).await;

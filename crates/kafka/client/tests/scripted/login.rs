@@ -1,4 +1,4 @@
-//! Logins by SASL: one that the broker refuses ends every call at once, and one that expires is renewed over its connection.
+//! SASL: a failed authentication ends every call at once, and an expiring session is renewed on its connection.
 
 use std::time::Duration;
 
@@ -20,8 +20,8 @@ const PLAIN: [(&str, &str); 3] = [
     ),
 ];
 
-/// A cluster that asks for a login and answers it so.
-fn asking(answer: impl Fn() -> SaslAuthenticateResponse + Send + 'static) -> Broker {
+/// A cluster that requires SASL, and responds to SaslAuthenticate with `response`.
+fn with_sasl(response: impl Fn() -> SaslAuthenticateResponse + Send + 'static) -> Broker {
     let mut logging_in = false;
     let broker = Broker::new(1, move |_, call| match &call.request {
         RequestKind::SaslHandshake(request) => {
@@ -32,7 +32,7 @@ fn asking(answer: impl Fn() -> SaslAuthenticateResponse + Send + 'static) -> Bro
         RequestKind::SaslAuthenticate(request) => {
             assert_eq!(&request.auth_bytes[..], b"\0me\0hunter2");
             assert!(std::mem::take(&mut logging_in));
-            Some(answer().into())
+            Some(response().into())
         }
         _ => {
             assert!(!logging_in, "a request between the messages of a login");
@@ -49,11 +49,11 @@ fn asking(answer: impl Fn() -> SaslAuthenticateResponse + Send + 'static) -> Bro
 
 #[tokio::test(start_paused = true)]
 async fn a_session_is_renewed_over_the_same_connection_before_it_ends() {
-    let broker = asking(|| SaslAuthenticateResponse::default().with_session_lifetime_ms(10_000));
+    let broker = with_sasl(|| SaslAuthenticateResponse::default().with_session_lifetime_ms(10_000));
     let client = broker.client(&PLAIN);
     let names = Topics::Names(vec!["t".to_owned()]);
     for round in 1..=3 {
-        // Many at once: one of them logs in, and none of the others comes between.
+        // Of many concurrent requests one re-authenticates, and no other is sent during the exchange.
         let asked = (0..20).map(|_| client.topics(&names));
         for topics in futures::future::join_all(asked).await {
             assert_eq!(topics.unwrap().len(), 1);
@@ -65,19 +65,19 @@ async fn a_session_is_renewed_over_the_same_connection_before_it_ends() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_wrong_password_ends_every_call_at_once_in_the_brokers_words() {
-    let words = "Authentication failed: Invalid username or password";
+async fn a_wrong_password_ends_every_call_at_once_with_the_brokers_message() {
+    let error_message = "Authentication failed: Invalid username or password";
     let refuse = move || {
         SaslAuthenticateResponse::default()
             .with_error_code(ErrorCode::SaslAuthenticationFailed.code())
-            .with_error_message(Some(StrBytes::from_static_str(words)))
+            .with_error_message(Some(StrBytes::from_static_str(error_message)))
     };
-    let broker = asking(refuse);
+    let broker = with_sasl(refuse);
     let client = broker.client(&PLAIN);
     let began = Instant::now();
     let error = client.topics(&Topics::All).await.unwrap_err();
     assert!(
-        matches!(&error, MetadataError::Authentication(AuthenticationError::Sasl(text)) if text == words),
+        matches!(&error, MetadataError::Authentication(AuthenticationError::Sasl(text)) if text == error_message),
         "{error:?}"
     );
     assert_eq!(broker.count(ApiKey::SaslAuthenticate), 1);
@@ -98,14 +98,14 @@ async fn a_wrong_password_ends_every_call_at_once_in_the_brokers_words() {
         errors.push(consumer.poll(Duration::from_secs(3_000)).await.unwrap_err().to_string());
     }
     for error in &errors {
-        assert!(error.contains(words) && !error.contains("hunter2"), "{error}");
+        assert!(error.contains(error_message) && !error.contains("hunter2"), "{error}");
     }
     assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_mechanisms_that_a_broker_has_are_named() {
-    for (code, mechanisms, words) in [
+    for (code, mechanisms, error_message) in [
         (
             ErrorCode::UnsupportedSaslMechanism,
             vec!["GSSAPI", "SCRAM-SHA-512"],
@@ -125,7 +125,7 @@ async fn the_mechanisms_that_a_broker_has_are_named() {
         broker.with(|cluster| {
             cluster.versions.extend([(ApiKey::SaslHandshake as i16, 1), (ApiKey::SaslAuthenticate as i16, 2)])
         });
-        assert_eq!(broker.client(&PLAIN).topics(&Topics::All).await.unwrap_err().to_string(), words);
+        assert_eq!(broker.client(&PLAIN).topics(&Topics::All).await.unwrap_err().to_string(), error_message);
     }
 }
 

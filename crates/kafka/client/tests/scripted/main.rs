@@ -1,5 +1,5 @@
-//! The client against clusters of other versions and other makers, as scripts play them. Time is tokio's paused one: a minute
-//! of waiting passes at once.
+//! The client against scripted clusters of other versions and implementations. Tokio's clock is paused, so a minute of
+//! waiting passes at once.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod admin;

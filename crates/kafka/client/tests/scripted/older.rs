@@ -1,5 +1,5 @@
-//! Every request can be written in a version that Kafka 2.4 understands. One that cannot is an error like a lost connection, and
-//! was repeated for a minute.
+//! Every request can be encoded in a version that Kafka 2.4 supports. One that cannot would be retried for a minute,
+//! like one on a lost connection.
 
 use andiron_client::admin::{ConfigKind, ConfigResource, Election, NewPartitions, NewTopic, TransactionFilter};
 use andiron_client::{AdminError, TopicPartition};
@@ -62,7 +62,7 @@ fn check<T>(call: &str, outcome: Result<T, AdminError>) {
 
 #[tokio::test(start_paused = true)]
 async fn requests_can_be_written_for_kafka_2_4() {
-    // What is asked for beyond the cluster and the coordinator is lost on its way, which each call gives up on.
+    // Every request but those for metadata and the coordinator loses its connection, which ends its call.
     let broker = Broker::new(1, |_, call| match &call.request {
         RequestKind::ApiVersions(_) | RequestKind::Metadata(_) | RequestKind::FindCoordinator(_) => None,
         _ => Some(Reply::Lost),

@@ -1,4 +1,4 @@
-//! What a read survives. The readers of offset ranges and the consumer share their fetches, so each fault meets both.
+//! Reads under faults. Range readers and the consumer share the fetcher, so each fault is tested with both.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,7 +25,7 @@ async fn finish(mut reader: PartitionReader) -> Result<(), FetchError> {
     Ok(())
 }
 
-/// The first records of partition 0 as the consumer gets them, which takes it without a group.
+/// Reads the first records of partition 0 with a consumer that assigns it manually.
 async fn consume(client: &Client, count: usize) -> Duration {
     let began = Instant::now();
     let mut consumer = client.consumer().unwrap();
@@ -41,7 +41,7 @@ async fn consume(client: &Client, count: usize) -> Duration {
     began.elapsed()
 }
 
-/// Answers the first fetches as `fault` says, and the rest as Kafka does.
+/// Responds to the first fetches with `fault`, and to the rest as Kafka does.
 fn faulty(times: usize, mut fault: impl FnMut(&mut Cluster, &Call) -> Reply + Send + 'static) -> Broker {
     let mut left = times;
     let broker = Broker::new(1, move |cluster, call| {
@@ -69,7 +69,7 @@ fn refused(call: &Call, code: ErrorCode) -> Reply {
 }
 
 #[tokio::test(start_paused = true)]
-async fn passing_faults_end_neither_a_reader_nor_a_consumer() {
+async fn transient_faults_end_neither_a_reader_nor_a_consumer() {
     let codes = [
         ErrorCode::UnknownServerError,
         ErrorCode::NotLeaderOrFollower,
@@ -194,7 +194,7 @@ async fn a_client_with_a_rack_reads_from_the_replica_that_the_leader_names() {
 
 #[tokio::test(start_paused = true)]
 async fn records_of_an_earlier_leader_are_read_at_once() {
-    // After a restart the leader's epoch has grown, and what is in the log is of the first one.
+    // After a restart the leader epoch has grown, and the log's records are of the first epoch.
     let broker = Broker::plain(1);
     broker.with(|cluster| {
         cluster.append("t", 0, 3, 10, 0);
@@ -202,7 +202,7 @@ async fn records_of_an_earlier_leader_are_read_at_once() {
     });
     assert!(consume(&broker.client(&[]), 3).await < Duration::from_secs(1));
 
-    // A position with an epoch, as a committed offset has one, is compared with the log and read on from.
+    // A position with an epoch, like a committed offset, is validated before it is fetched.
     let mut consumer = broker.client(&[]).consumer().unwrap();
     let partition = TopicPartition::new("t", 0);
     consumer.assign(std::slice::from_ref(&partition)).await.unwrap();
@@ -236,7 +236,7 @@ async fn messages_from_before_kafka_0_11_are_read() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_starting_broker_that_knows_nothing_is_not_believed() {
+async fn empty_metadata_of_a_starting_broker_is_ignored() {
     let began = Instant::now();
     let broker = Broker::new(1, move |_, call| {
         let starting = matches!(call.request, RequestKind::Metadata(_)) && began.elapsed() < Duration::from_secs(3);
@@ -247,10 +247,10 @@ async fn a_starting_broker_that_knows_nothing_is_not_believed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_controllers_address_is_told_from_a_brokers() {
+async fn a_controllers_address_is_reported_as_such() {
     let broker = Broker::plain(1);
     broker.with(|cluster| cluster.versions.retain(|key, _| *key == ApiKey::ApiVersions as i16));
-    let words = "The node at fake:1 is a controller and does not serve topics";
+    let error_message = "The node at fake:1 is a controller and does not serve topics";
     for group in [&[][..], &[("group.id", "g")]] {
         let mut consumer = broker.client(group).consumer().unwrap();
         match group {
@@ -258,10 +258,10 @@ async fn a_controllers_address_is_told_from_a_brokers() {
             _ => consumer.subscribe(["t"]).await.unwrap(),
         }
         let error = consumer.poll(Duration::from_secs(3_000)).await.unwrap_err().to_string();
-        assert!(error.starts_with(words), "{error}");
+        assert!(error.starts_with(error_message), "{error}");
     }
     let error = broker.client(&[]).topics(&Topics::All).await.unwrap_err().to_string();
-    assert!(error.starts_with(words), "{error}");
+    assert!(error.starts_with(error_message), "{error}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -16,7 +16,7 @@ use crate::broker::{Broker, Reply};
 async fn send(producer: &Producer) -> bool {
     let record = ProducerRecord { topic: "t", value: Some(b"v"), ..ProducerRecord::default() };
     let delivery = producer.send(&record).await.unwrap();
-    // What failed is told by its own delivery.
+    // The delivery reports a failure.
     let _ = producer.flush().await;
     delivery.wait().await.is_ok()
 }

@@ -10,18 +10,18 @@ use super::{
 };
 use crate::compression::Codec;
 
-/// Everything of a batch that is not its records.
+/// The header fields and the compression of a batch.
 #[derive(Clone, Debug)]
 pub struct BatchOptions {
-    /// How to compress.
+    /// The compression codec.
     pub codec: Codec,
     /// The codec's level, if not its own default.
     pub level: Option<i32>,
     /// Offset of the first record.
     pub base_offset: i64,
-    /// Leader's epoch.
+    /// The epoch of the leader that appends the batch.
     pub partition_leader_epoch: i32,
-    /// Whose clock.
+    /// Whether timestamps are create times or the log append time.
     pub timestamp_type: TimestampType,
     /// Idempotent producer's id, or -1.
     pub producer_id: i64,
@@ -31,7 +31,7 @@ pub struct BatchOptions {
     pub base_sequence: i32,
     /// Part of a transaction.
     pub transactional: bool,
-    /// For brokers only.
+    /// Whether it is a control batch.
     pub control: bool,
 }
 
@@ -55,7 +55,7 @@ impl Default for BatchOptions {
 /// A batch under construction.
 #[derive(Debug)]
 pub struct BatchBuilder {
-    /// What the header will say; may be changed until [`BatchBuilder::build`].
+    /// May be changed until [`BatchBuilder::build`].
     pub options: BatchOptions,
     /// Records, uncompressed.
     records: Vec<u8>,
@@ -94,7 +94,7 @@ impl BatchBuilder {
         self.append_at(self.last_offset_delta + 1, timestamp, key, value, headers);
     }
 
-    /// Appends a record `offset_delta` behind the base offset: what compaction leaves has gaps.
+    /// Appends a record at `offset_delta` from the base offset. A compacted batch has gaps.
     pub fn append_at<'h, H>(
         &mut self,
         offset_delta: i32,
@@ -117,12 +117,12 @@ impl BatchBuilder {
         out.push(0);
         write_i64(timestamp_delta, out);
         write_i32(offset_delta, out);
-        put(key, out);
-        put(value, out);
+        write_nullable(key, out);
+        write_nullable(value, out);
         write_i32(headers.len() as i32, out);
         for (key, value) in headers {
-            put(Some(key), out);
-            put(value, out);
+            write_nullable(Some(key), out);
+            write_nullable(value, out);
         }
         self.count += 1;
         self.last_offset_delta = offset_delta;
@@ -149,13 +149,13 @@ impl BatchBuilder {
         self.max_timestamp
     }
 
-    /// Makes the batch claim offsets up to `offset_delta` though its last record stands before: compaction keeps a batch's last offset.
+    /// Extends the batch's offsets beyond its last record, because compaction keeps a batch's last offset.
     pub fn set_last_offset_delta(&mut self, offset_delta: i32) {
         self.last_offset_delta = offset_delta;
     }
 
-    /// From when on tombstones and markers of the batch may be removed: stands where the base timestamp does (KIP-534), so it is
-    /// to be set before the first record.
+    /// Sets the time from which the batch's tombstones and markers may be removed (KIP-534). It replaces the base
+    /// timestamp, so set it before the first record.
     pub fn set_delete_horizon(&mut self, horizon: i64) {
         self.delete_horizon = Some(horizon);
     }
@@ -167,36 +167,36 @@ impl BatchBuilder {
         Ok(Bytes::from(out))
     }
 
-    /// Seals the batch behind what `out` holds and empties the builder.
+    /// Appends the sealed batch to `out`, and empties the builder.
     pub fn build_into(&mut self, out: &mut Vec<u8>) -> Result<(), BatchError> {
         let start = out.len();
-        let o = &self.options;
-        out.reserve(if o.codec == Codec::None {
+        let options = &self.options;
+        out.reserve(if options.codec == Codec::None {
             HEADER_BYTES + self.records.len()
         } else {
             HEADER_BYTES + self.records.len() / 2
         });
         out.resize(start + HEADER_BYTES, 0);
-        o.codec.compress(o.level, &self.records, out)?;
+        options.codec.compress(options.level, &self.records, out)?;
         let length = i32::try_from(out.len() - start - LOG_OVERHEAD_BYTES)
             .map_err(|_| BatchError::Records("the batch is larger than 2 GiB"))?;
         let header = BatchHeader {
-            base_offset: o.base_offset,
+            base_offset: options.base_offset,
             batch_length: length,
-            partition_leader_epoch: o.partition_leader_epoch,
+            partition_leader_epoch: options.partition_leader_epoch,
             crc: 0,
             attributes: Attributes::default()
-                .with_codec(o.codec)
-                .with_timestamp_type(o.timestamp_type)
-                .with_transactional(o.transactional)
-                .with_control(o.control)
+                .with_codec(options.codec)
+                .with_timestamp_type(options.timestamp_type)
+                .with_transactional(options.transactional)
+                .with_control(options.control)
                 .with_delete_horizon(self.delete_horizon.is_some()),
             last_offset_delta: self.last_offset_delta.max(0),
             base_timestamp: self.base_timestamp,
             max_timestamp: self.max_timestamp,
-            producer_id: o.producer_id,
-            producer_epoch: o.producer_epoch,
-            base_sequence: o.base_sequence,
+            producer_id: options.producer_id,
+            producer_epoch: options.producer_epoch,
+            base_sequence: options.base_sequence,
             record_count: self.count,
         };
         out[start..start + HEADER_BYTES].copy_from_slice(&header.to_bytes());
@@ -205,7 +205,7 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// Forgets the records; options stay.
+    /// Discards the records and keeps the options.
     pub fn clear(&mut self) {
         self.records.clear();
         self.count = 0;
@@ -235,7 +235,7 @@ fn nullable_size(bytes: Option<&[u8]>) -> usize {
     bytes.map_or(1, |b| size_i32(b.len() as i32) + b.len())
 }
 
-fn put(bytes: Option<&[u8]>, out: &mut Vec<u8>) {
+fn write_nullable(bytes: Option<&[u8]>, out: &mut Vec<u8>) {
     match bytes {
         Some(bytes) => {
             write_i32(bytes.len() as i32, out);

@@ -1,24 +1,24 @@
 //! Control records. The key holds the type; transaction markers are decoded here, the quorum's records in
 //! `replication`.
 
-/// The kind of a control record.
+/// The type of a control record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ControlType {
-    /// A transaction ended without effect.
+    /// A transaction was aborted.
     Abort,
-    /// A transaction took effect.
+    /// A transaction was committed.
     Commit,
     /// A quorum leader's first record in its epoch.
     LeaderChange,
-    /// Begin of a snapshot.
+    /// The start of a snapshot.
     SnapshotHeader,
-    /// End of a snapshot.
+    /// The end of a snapshot.
     SnapshotFooter,
     /// The quorum protocol's version.
     KRaftVersion,
     /// The quorum's voters.
     KRaftVoters,
-    /// A kind that is not known here; readers pass over it.
+    /// An unknown type, which readers skip.
     Unknown(i16),
 }
 
@@ -37,7 +37,7 @@ impl ControlType {
         }
     }
 
-    /// The kind a control record's key names; None when the key is no control key.
+    /// Parses the key of a control record; `None` if it is invalid.
     pub fn from_key(key: &[u8]) -> Option<ControlType> {
         let key = key.first_chunk::<4>()?;
         if i16::from_be_bytes([key[0], key[1]]) < 0 {
@@ -56,7 +56,7 @@ impl ControlType {
     }
 }
 
-/// The key of a control record: version 0 and the kind.
+/// The key of a control record: version 0 and the type.
 pub fn control_key(kind: ControlType) -> [u8; 4] {
     let id = kind.id().to_be_bytes();
     [0, 0, id[0], id[1]]
@@ -68,7 +68,7 @@ pub const END_TXN_MARKER_VERSION_MAX: i16 = 0;
 /// The value of a transaction marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndTxnMarker {
-    /// Epoch of the transaction coordinator that decided.
+    /// The epoch of the transaction coordinator that wrote it.
     pub coordinator_epoch: i32,
 }
 
@@ -79,7 +79,7 @@ impl EndTxnMarker {
         [0, 0, e[0], e[1], e[2], e[3]]
     }
 
-    /// Reads a value; newer versions only add behind the epoch.
+    /// Parses a value. Newer versions only add fields after the epoch.
     pub fn read(value: &[u8]) -> Option<EndTxnMarker> {
         let b = value.first_chunk::<6>()?;
         if i16::from_be_bytes([b[0], b[1]]) < 0 {

@@ -1,5 +1,5 @@
-//! The 61 bytes in front of a batch's records. Base offset, length and leader epoch stand outside the checksum, which is why a
-//! broker can assign an offset without reading the rest.
+//! The 61 bytes before a batch's records. The checksum does not cover base offset, length and leader epoch, so a broker
+//! can assign offsets without reading the rest.
 
 use super::BatchError;
 use crate::compression::{Codec, CompressionError};
@@ -14,13 +14,13 @@ const CRC_AT: usize = 17;
 const ATTRIBUTES_AT: usize = 21;
 const MAX_TIMESTAMP_AT: usize = 35;
 
-/// Whose clock a batch's timestamps are from.
+/// The meaning of a batch's timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum TimestampType {
-    /// The producer's.
+    /// Set by the producer.
     #[default]
     CreateTime,
-    /// The broker's at append: one for the whole batch, its max timestamp.
+    /// The broker's time of the append: one for the whole batch, in its max timestamp.
     LogAppendTime,
 }
 
@@ -39,7 +39,7 @@ impl Attributes {
         Codec::from_id(self.0 & 7)
     }
 
-    /// Whose clock the timestamps are from.
+    /// The type of the timestamps.
     pub fn timestamp_type(self) -> TimestampType {
         if self.0 & Self::TIMESTAMP_TYPE == 0 { TimestampType::CreateTime } else { TimestampType::LogAppendTime }
     }
@@ -49,7 +49,7 @@ impl Attributes {
         self.0 & Self::TRANSACTIONAL != 0
     }
 
-    /// Whether the records are for brokers only (transaction markers, quorum records).
+    /// Whether it is a control batch (transaction markers, quorum records).
     pub fn is_control(self) -> bool {
         self.0 & Self::CONTROL != 0
     }
@@ -92,9 +92,9 @@ impl Attributes {
 /// A batch's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHeader {
-    /// Offset of the first record (of the first there ever was, after compaction).
+    /// Offset of the first record, even if compaction has removed it.
     pub base_offset: i64,
-    /// Bytes behind this field.
+    /// Bytes after this field.
     pub batch_length: i32,
     /// Epoch of the leader that appended the batch.
     pub partition_leader_epoch: i32,
@@ -128,7 +128,8 @@ impl BatchHeader {
     /// Reads the header at the start of `bytes`. Only the length's lower bound and the magic are checked.
     pub fn read(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
         let have = bytes.len();
-        // Magic stands at the same place in every version: an old batch is named as such even when it is shorter than 61 bytes.
+        // The magic byte has the same position in every format, so an old message is recognised even if it is shorter
+        // than 61 bytes.
         if let Some(&magic) = bytes.get(MAGIC_AT)
             && magic != 2
         {
@@ -186,7 +187,7 @@ impl BatchHeader {
         self.base_offset.saturating_add(i64::from(self.last_offset_delta))
     }
 
-    /// Offset behind the last record.
+    /// Offset after the last record.
     pub fn next_offset(&self) -> i64 {
         self.last_offset().saturating_add(1)
     }
@@ -196,7 +197,8 @@ impl BatchHeader {
         self.producer_id > super::NO_PRODUCER_ID
     }
 
-    /// From when on compaction may remove the tombstones and markers in the batch, in milliseconds, if that was set (KIP-534).
+    /// The time in milliseconds from which compaction may remove the batch's tombstones and markers, if it is set
+    /// (KIP-534).
     pub fn delete_horizon(&self) -> Option<i64> {
         self.attributes.has_delete_horizon().then_some(self.base_timestamp)
     }
@@ -210,19 +212,19 @@ impl BatchHeader {
     }
 }
 
-/// A sequence number moved on by `by`, wrapping behind 2^31-1.
+/// Adds `by` to a sequence number, which wraps after 2^31-1.
 pub fn increment_sequence(sequence: i32, by: i32) -> i32 {
     let moved = i64::from(sequence) + i64::from(by);
     (moved % (1 << 31)) as i32
 }
 
-/// The checksum a whole batch ought to have.
+/// Computes the checksum of a complete batch.
 pub(super) fn compute_crc(batch: &[u8]) -> u32 {
     crc32c(batch.get(ATTRIBUTES_AT..).unwrap_or_default())
 }
 
-/// Writes base offset and leader epoch into a batch's bytes: all that a leader changes, outside the checksum. Bytes shorter
-/// than a header are left alone.
+/// Writes base offset and leader epoch into a batch, which leaves its checksum valid. Does nothing if the bytes are
+/// shorter than a header.
 pub fn patch_offset(batch: &mut [u8], base_offset: i64, leader_epoch: i32) {
     if batch.len() >= HEADER_BYTES {
         batch[0..8].copy_from_slice(&base_offset.to_be_bytes());
@@ -240,8 +242,8 @@ pub fn patch_max_timestamp(batch: &mut [u8], max_timestamp: i64, kind: Timestamp
     }
 }
 
-/// Writes an idempotent producer's id, epoch and first sequence into a batch's bytes, as it does when it sends the batch and
-/// not when it builds it. The checksum is stale until [`patch_crc`].
+/// Writes the producer id, epoch and base sequence into a batch; a producer assigns them when it sends the batch. The
+/// checksum is stale until [`patch_crc`].
 pub fn patch_producer(batch: &mut [u8], producer_id: i64, producer_epoch: i16, base_sequence: i32) {
     if batch.len() >= HEADER_BYTES {
         batch[43..51].copy_from_slice(&producer_id.to_be_bytes());

@@ -1,5 +1,5 @@
-//! Converts messages from before Kafka 0.11 (magic 0 and 1) to batches of magic 2. Brokers return records as they lie
-//! on their disks, so a topic that is old enough still gives them (KIP-724).
+//! Converts messages from before Kafka 0.11 (magic 0 and 1) to batches of magic 2. Brokers return records as they are
+//! stored, so an old topic still has such messages (KIP-724).
 
 use super::{BatchBuilder, BatchError, BatchOptions, LOG_OVERHEAD_BYTES, NO_HEADERS, NO_TIMESTAMP, TimestampType};
 use crate::compression::{Codec, DECOMPRESSED_BATCH_BYTES_MAX};
@@ -8,7 +8,7 @@ const MAGIC_AT: usize = 16;
 /// Checksum, magic, attributes and the lengths of key and value.
 const MESSAGE_BYTES_MIN: usize = 14;
 const LOG_APPEND_TIME: u8 = 0x08;
-/// A batch that has grown so large is closed: readers skip and check whole batches.
+/// A batch is closed at this size, because readers skip and verify whole batches.
 const BATCH_BYTES: usize = 64 * 1024;
 
 /// One message, or a wrapper whose value holds compressed ones.
@@ -37,8 +37,8 @@ pub fn is_legacy(records: &[u8]) -> bool {
     records.get(MAGIC_AT).is_some_and(|magic| *magic < 2)
 }
 
-/// The records as batches of magic 2, with their offsets and timestamps. What follows the old messages is copied, a message cut off
-/// at the end is left out.
+/// Converts the records to batches of magic 2, with their offsets and timestamps. Batches after the old messages are
+/// copied; a truncated last message is dropped.
 pub fn upgrade(records: &[u8], check_crcs: bool) -> Result<Vec<u8>, BatchError> {
     let mut upgrade = Upgrade { batch: BatchBuilder::new(BatchOptions::default()), out: Vec::new() };
     let mut rest = records;
@@ -50,7 +50,7 @@ pub fn upgrade(records: &[u8], check_crcs: bool) -> Result<Vec<u8>, BatchError> 
         rest = &rest[size..];
         match message.codec()? {
             Codec::None => upgrade.append(&message, message.offset, message.timestamp, message.timestamp_type())?,
-            codec => upgrade.append_all(&message, codec, check_crcs)?,
+            codec => upgrade.append_wrapped(&message, codec, check_crcs)?,
         }
     }
     upgrade.close()?;
@@ -71,7 +71,7 @@ impl Upgrade {
         timestamp: i64,
         timestamp_type: TimestampType,
     ) -> Result<(), BatchError> {
-        // A batch has one time of append for all its records.
+        // A batch has one log append time for all its records.
         let differs = self.batch.options.timestamp_type != timestamp_type
             || timestamp_type == TimestampType::LogAppendTime && self.batch.max_timestamp() != timestamp;
         let delta = i32::try_from(offset.wrapping_sub(self.batch.options.base_offset)).ok().filter(|delta| *delta >= 0);
@@ -88,23 +88,23 @@ impl Upgrade {
     }
 
     /// Appends the messages within a wrapper.
-    fn append_all(&mut self, wrapper: &Message<'_>, codec: Codec, check_crcs: bool) -> Result<(), BatchError> {
+    fn append_wrapped(&mut self, wrapper: &Message<'_>, codec: Codec, check_crcs: bool) -> Result<(), BatchError> {
         let value = wrapper.value.ok_or(BatchError::Records("a compressed message without a value"))?;
-        let mut unfolded = Vec::new();
+        let mut decompressed = Vec::new();
         if codec == Codec::Lz4 && wrapper.magic == 0 {
-            codec.decompress(&mend_lz4_header(value), &mut unfolded, DECOMPRESSED_BATCH_BYTES_MAX)?;
+            codec.decompress(&repair_lz4_header(value), &mut decompressed, DECOMPRESSED_BATCH_BYTES_MAX)?;
         } else {
-            codec.decompress(value, &mut unfolded, DECOMPRESSED_BATCH_BYTES_MAX)?;
+            codec.decompress(value, &mut decompressed, DECOMPRESSED_BATCH_BYTES_MAX)?;
         }
         let mut messages = Vec::new();
-        let mut rest = unfolded.as_slice();
+        let mut rest = decompressed.as_slice();
         while !rest.is_empty() {
-            let cut = BatchError::Records("a message within a compressed one is cut short");
-            let (message, size) = read(rest, check_crcs)?.ok_or(cut)?;
+            let truncated = BatchError::Records("a message within a compressed one is cut short");
+            let (message, size) = read(rest, check_crcs)?.ok_or(truncated)?;
             messages.push(message);
             rest = &rest[size..];
         }
-        // From magic 1 on the offsets within count from 0, and the wrapper has the last one's.
+        // With magic 1 the inner offsets are relative, and the wrapper has the offset of the last message.
         let last = messages.last().map_or(0, |last| last.offset);
         let base = if wrapper.magic == 0 { 0 } else { wrapper.offset.wrapping_sub(last) };
         for message in &messages {
@@ -122,7 +122,7 @@ impl Upgrade {
     }
 }
 
-/// The first message of `bytes` with its size; `None` if it is cut short.
+/// The first message of `bytes` with its size; `None` if it is truncated.
 fn read(bytes: &[u8], check_crc: bool) -> Result<Option<(Message<'_>, usize)>, BatchError> {
     let mut fields = Fields(bytes);
     let (Some(offset), Some(length)) = (fields.array().map(i64::from_be_bytes), fields.array().map(i32::from_be_bytes))
@@ -166,7 +166,7 @@ impl<'a> Fields<'a> {
         Some(*array)
     }
 
-    /// Bytes behind their length; `Some(None)` for null.
+    /// Reads length-prefixed bytes; `Some(None)` for null.
     fn bytes(&mut self) -> Option<Option<&'a [u8]>> {
         let length = i32::from_be_bytes(self.array()?);
         let Ok(length) = usize::try_from(length) else { return Some(None) };
@@ -176,8 +176,8 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// Producers of magic 0 put a wrong checksum into the LZ4 frame's header (KAFKA-3160): this is the frame with the right one.
-fn mend_lz4_header(frame: &[u8]) -> Vec<u8> {
+/// Repairs the checksum in an LZ4 frame's header, which producers of magic 0 computed wrongly (KAFKA-3160).
+fn repair_lz4_header(frame: &[u8]) -> Vec<u8> {
     const MAGIC_BYTES: usize = 4;
     const CONTENT_SIZE: u8 = 0x08;
     let mut frame = frame.to_vec();

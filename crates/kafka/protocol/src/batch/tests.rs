@@ -1,4 +1,4 @@
-//! Batches built here are read back, and lies in a batch are seen.
+//! Built batches are read back, and corrupt ones are refused.
 
 use proptest::prelude::*;
 
@@ -72,7 +72,7 @@ proptest! {
     }
 
     #[test]
-    fn a_flipped_bit_is_seen(at in 21usize..600, bit in 0u8..8) {
+    fn a_flipped_bit_is_detected(at in 21usize..600, bit in 0u8..8) {
         let mut bytes = build(Codec::None, &some_records(10));
         let at = at.min(bytes.len() - 1);
         bytes[at] ^= 1 << bit;
@@ -140,7 +140,7 @@ fn a_patched_offset_keeps_the_checksum() {
 }
 
 #[test]
-fn a_count_that_lies_is_seen() {
+fn a_wrong_record_count_is_detected() {
     for codec in Codec::ALL {
         for (count, last_delta) in [(9, 8), (11, 10), (10, 10), (0, -1), (i32::MAX, i32::MAX - 1), (-1, 9)] {
             let mut bytes = build(codec, &some_records(10));
@@ -166,8 +166,8 @@ fn large_records_stream_through_the_window() {
     }
 }
 
-/// A batch of one record with these bytes behind its length, compressed as a client would.
-fn of_one(codec: Codec, length: i32, record: &[u8]) -> Vec<u8> {
+/// A batch of one record with these bytes after its length, compressed as a client would.
+fn single_record_batch(codec: Codec, length: i32, record: &[u8]) -> Vec<u8> {
     let mut body = Vec::new();
     varint::write_i32(length, &mut body);
     body.extend_from_slice(record);
@@ -180,16 +180,16 @@ fn of_one(codec: Codec, length: i32, record: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// What stands in a record: numbers, and bytes as they are.
+/// A field of a record: a varint or raw bytes.
 enum Part {
     Number(i32),
     Bytes(usize),
 }
 
 #[test]
-fn what_a_record_holds_fills_its_length() {
+fn the_fields_of_a_record_must_fill_its_length() {
     use Part::{Bytes, Number};
-    // Attributes, timestamp delta and offset delta stand in front.
+    // Attributes, timestamp delta and offset delta come first.
     let cases: [(&str, &[Part], i32, bool); 17] = [
         ("nothing at all", &[Number(-1), Number(-1), Number(0)], 0, true),
         ("a key and a value", &[Number(3), Bytes(3), Number(4), Bytes(4), Number(0)], 0, true),
@@ -223,7 +223,7 @@ fn what_a_record_holds_fills_its_length() {
             }
         }
         for codec in Codec::ALL {
-            let bytes = of_one(codec, record.len() as i32 + lie, &record);
+            let bytes = single_record_batch(codec, record.len() as i32 + lie, &record);
             let batch = Batch::first(&bytes).unwrap();
             batch.check_crc().unwrap();
             let walked = walk_records(&batch);

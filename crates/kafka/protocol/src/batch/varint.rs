@@ -1,6 +1,6 @@
 //! Zigzag variable-length integers, as records write lengths and deltas.
 
-/// Reads a 32-bit one at `at`, which moves behind it. None when cut short or too long.
+/// Reads a varint at `at`, and advances `at`. `None` if it is truncated or too long.
 pub fn read_i32(bytes: &[u8], at: &mut usize) -> Option<i32> {
     let first = *bytes.get(*at)?;
     if first < 0x80 {
@@ -19,7 +19,7 @@ pub fn read_i32(bytes: &[u8], at: &mut usize) -> Option<i32> {
     None
 }
 
-/// Reads a 64-bit one at `at`, which moves behind it. None when cut short or too long.
+/// Reads a varlong at `at`, and advances `at`. `None` if it is truncated or too long.
 pub fn read_i64(bytes: &[u8], at: &mut usize) -> Option<i64> {
     let mut value = 0u64;
     for i in 0..10 {
@@ -33,12 +33,12 @@ pub fn read_i64(bytes: &[u8], at: &mut usize) -> Option<i64> {
     None
 }
 
-/// Appends a 32-bit one.
+/// Appends a varint.
 pub fn write_i32(value: i32, out: &mut Vec<u8>) {
     write(u64::from(((value << 1) ^ (value >> 31)) as u32), out);
 }
 
-/// Appends a 64-bit one.
+/// Appends a varlong.
 pub fn write_i64(value: i64, out: &mut Vec<u8>) {
     write(((value << 1) ^ (value >> 63)) as u64, out);
 }
@@ -51,12 +51,12 @@ fn write(mut value: u64, out: &mut Vec<u8>) {
     out.push(value as u8);
 }
 
-/// Bytes that `value` takes.
+/// The encoded size of `value`.
 pub fn size_i32(value: i32) -> usize {
     size(u64::from(((value << 1) ^ (value >> 31)) as u32))
 }
 
-/// Bytes that `value` takes.
+/// The encoded size of `value`.
 pub fn size_i64(value: i64) -> usize {
     size(((value << 1) ^ (value >> 63)) as u64)
 }

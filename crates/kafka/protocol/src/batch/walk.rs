@@ -9,12 +9,12 @@ use crate::compression::{Codec, CompressionError, DECOMPRESSED_BATCH_BYTES_MAX};
 
 /// Bytes of the window a compressed batch streams through; a record's fixed part always fits.
 const WINDOW_BYTES: usize = 16 << 10;
-/// Attributes, timestamp delta, offset delta and key length at their longest, with the length in front of them.
+/// The longest encoding of a record's length, attributes, timestamp delta, offset delta and key length.
 const RECORD_FIXED_BYTES_MAX: usize = 5 + 1 + 10 + 5 + 5;
-/// A length or a count at its longest.
+/// The longest encoding of a length or count.
 const VARINT_BYTES_MAX: usize = 5;
 
-/// How much of a key or value [`walk_records_with`] shows at least: enough for a schema's id or guid.
+/// The least prefix of a key or value that [`walk_records_with`] shows: enough for a schema's id or GUID.
 pub const FIELD_PREFIX_BYTES: usize = 17;
 
 /// A field of a record.
@@ -33,22 +33,22 @@ pub struct RecordFacts {
     pub count: i32,
     /// Greatest timestamp (-1 when none has one).
     pub max_timestamp: i64,
-    /// Least timestamp but -1 (-1 when none has one).
+    /// Least timestamp other than -1 (-1 when none has one).
     pub min_timestamp: i64,
     /// The first record without a key, counted from 0.
     pub first_without_key: Option<i32>,
-    /// Bytes of the records, unfolded.
-    pub unfolded_bytes: usize,
+    /// Bytes of the decompressed records.
+    pub decompressed_bytes: usize,
 }
 
-/// Walks the records of `batch` once and checks that their lengths fill the body exactly, that what each holds (key, value,
-/// headers) fills its length exactly, that their offsets count up by one from the base offset, and that they are as many as the
-/// header says; as Apache Kafka's DefaultRecord does on its way into a log.
+/// Validates the records of `batch` in one pass, as Apache Kafka does before an append: their lengths fill the body
+/// exactly; the key, value and headers of each fill its length exactly; their offsets count up by one from the base
+/// offset; and their number is the header's.
 pub fn walk_records(batch: &Batch<'_>) -> Result<RecordFacts, BatchError> {
     walk_records_with(batch, &mut |_, _| {})
 }
 
-/// As [`walk_records`], and calls `visit` with every key and value that is not null: whole, or cut to no less than
+/// As [`walk_records`], and calls `visit` with every key and value that is not null: all of it, or a prefix of at least
 /// [`FIELD_PREFIX_BYTES`].
 pub fn walk_records_with(
     batch: &Batch<'_>,
@@ -60,23 +60,23 @@ pub fn walk_records_with(
         max_timestamp: NO_TIMESTAMP,
         min_timestamp: i64::MAX,
         first_without_key: None,
-        unfolded_bytes: 0,
+        decompressed_bytes: 0,
     };
     let codec = header.attributes.codec()?;
     if codec == Codec::None {
         let body = batch.body();
         let mut at = 0;
         while at < body.len() {
-            let fixed = facts.one(header.base_timestamp, body, at)?;
-            let record = body.get(..fixed.end).ok_or(CUT)?;
-            if fields(record, fixed.at, fixed.key, visit).ok_or(CUT)? != fixed.end {
-                return Err(SIZE);
+            let prefix = facts.add_record(header.base_timestamp, body, at)?;
+            let record = body.get(..prefix.end).ok_or(MALFORMED)?;
+            if skip_fields(record, prefix.at, prefix.key, visit).ok_or(MALFORMED)? != prefix.end {
+                return Err(SIZE_MISMATCH);
             }
-            at = fixed.end;
+            at = prefix.end;
         }
-        facts.unfolded_bytes = body.len();
+        facts.decompressed_bytes = body.len();
     } else {
-        stream(batch, codec, &mut facts, visit)?;
+        walk_compressed(batch, codec, &mut facts, visit)?;
     }
     if facts.count != header.record_count {
         return Err(BatchError::Records("the batch holds another number of records than its header says"));
@@ -92,10 +92,11 @@ pub fn walk_records_with(
     Ok(facts)
 }
 
-const CUT: BatchError = BatchError::Records("Found invalid record structure");
-const SIZE: BatchError = BatchError::Records("Invalid record size: key, value and headers do not fill the record");
+const MALFORMED: BatchError = BatchError::Records("Found invalid record structure");
+const SIZE_MISMATCH: BatchError =
+    BatchError::Records("Invalid record size: key, value and headers do not fill the record");
 
-/// What stands in front of a record's key.
+/// The result of reading a record up to its key.
 struct RecordPrefix {
     /// Where the key begins.
     at: usize,
@@ -106,18 +107,18 @@ struct RecordPrefix {
 }
 
 impl RecordFacts {
-    /// Looks at the record that begins at `at`. Only its fixed part is read, which has to be there.
+    /// Reads the record at `at` up to its key, and adds it to the facts. The rest need not be in `bytes`.
     #[inline]
-    fn one(&mut self, base_timestamp: i64, bytes: &[u8], mut at: usize) -> Result<RecordPrefix, BatchError> {
-        let length = read_i32(bytes, &mut at).ok_or(CUT)?;
+    fn add_record(&mut self, base_timestamp: i64, bytes: &[u8], mut at: usize) -> Result<RecordPrefix, BatchError> {
+        let length = read_i32(bytes, &mut at).ok_or(MALFORMED)?;
         let body = at;
-        let length = usize::try_from(length).map_err(|_| CUT)?;
+        let length = usize::try_from(length).map_err(|_| MALFORMED)?;
         at += 1;
-        let timestamp_delta = read_i64(bytes, &mut at).ok_or(CUT)?;
-        let offset_delta = read_i32(bytes, &mut at).ok_or(CUT)?;
-        let key = read_i32(bytes, &mut at).ok_or(CUT)?;
+        let timestamp_delta = read_i64(bytes, &mut at).ok_or(MALFORMED)?;
+        let offset_delta = read_i32(bytes, &mut at).ok_or(MALFORMED)?;
+        let key = read_i32(bytes, &mut at).ok_or(MALFORMED)?;
         if at - body > length {
-            return Err(CUT);
+            return Err(MALFORMED);
         }
         if offset_delta != self.count {
             return Err(BatchError::Records("the offsets of the batch's records do not count up by one"));
@@ -130,27 +131,28 @@ impl RecordFacts {
         if timestamp != NO_TIMESTAMP {
             self.min_timestamp = self.min_timestamp.min(timestamp);
         }
-        self.count = self.count.checked_add(1).ok_or(CUT)?;
-        Ok(RecordPrefix { at, key, end: body.checked_add(length).ok_or(CUT)? })
+        self.count = self.count.checked_add(1).ok_or(MALFORMED)?;
+        Ok(RecordPrefix { at, key, end: body.checked_add(length).ok_or(MALFORMED)? })
     }
 }
 
-/// Where a field of this length ends; a negative length is that of no field.
+/// The end of a field of this length; a negative length is null.
 #[inline]
-fn behind(at: usize, length: i32) -> Option<usize> {
+fn field_end(at: usize, length: i32) -> Option<usize> {
     at.checked_add(usize::try_from(length).unwrap_or(0))
 }
 
-/// Where the headers of a whole record end whose key, of this length, begins at `at`.
+/// Skips the key, value and headers of a complete record, and returns their end. `key` is the length of the key at
+/// `key_at`.
 #[inline]
-fn fields(record: &[u8], key_at: usize, key: i32, visit: &mut impl FnMut(RecordField, &[u8])) -> Option<usize> {
-    let mut at = behind(key_at, key)?;
+fn skip_fields(record: &[u8], key_at: usize, key: i32, visit: &mut impl FnMut(RecordField, &[u8])) -> Option<usize> {
+    let mut at = field_end(key_at, key)?;
     if key >= 0 {
         visit(RecordField::Key, record.get(key_at..at)?);
     }
     let value = read_i32(record, &mut at)?;
     let value_at = at;
-    at = behind(value_at, value)?;
+    at = field_end(value_at, value)?;
     if value >= 0 {
         visit(RecordField::Value, record.get(value_at..at)?);
     }
@@ -159,75 +161,75 @@ fn fields(record: &[u8], key_at: usize, key: i32, visit: &mut impl FnMut(RecordF
         return None;
     }
     while headers > 0 {
-        // A header has a key, if only an empty one.
+        // A header's key cannot be null.
         let key = read_i32(record, &mut at)?;
-        at = behind(at, key).filter(|_| key >= 0)?;
+        at = field_end(at, key).filter(|_| key >= 0)?;
         let value = read_i32(record, &mut at)?;
-        at = behind(at, value)?;
+        at = field_end(at, value)?;
         headers -= 1;
     }
     Some(at)
 }
 
-fn stream(
+fn walk_compressed(
     batch: &Batch<'_>,
     codec: Codec,
     facts: &mut RecordFacts,
     visit: &mut impl FnMut(RecordField, &[u8]),
 ) -> Result<(), BatchError> {
     let reader = codec.reader(batch.body())?;
-    let mut unfolding =
+    let mut window =
         DecompressionWindow { reader, codec, window: [0; WINDOW_BYTES], start: 0, end: 0, total: 0, ended: false };
-    while unfolding.have(RECORD_FIXED_BYTES_MAX)? {
-        // A batch cannot hold more records than it says; one that goes on is not unfolded to its end.
+    while window.fill(RECORD_FIXED_BYTES_MAX)? {
+        // Stop decompressing as soon as there are more records than the header says.
         if facts.count >= batch.header.record_count {
             return Err(BatchError::Records("the batch holds another number of records than its header says"));
         }
-        let fixed = facts.one(batch.header.base_timestamp, unfolding.ahead(), 0)?;
-        if let Some(record) = unfolding.ahead().get(..fixed.end) {
-            if fields(record, fixed.at, fixed.key, visit).ok_or(CUT)? != fixed.end {
-                return Err(SIZE);
+        let prefix = facts.add_record(batch.header.base_timestamp, window.unread(), 0)?;
+        if let Some(record) = window.unread().get(..prefix.end) {
+            if skip_fields(record, prefix.at, prefix.key, visit).ok_or(MALFORMED)? != prefix.end {
+                return Err(SIZE_MISMATCH);
             }
-            unfolding.start += fixed.end;
+            window.start += prefix.end;
         } else {
-            unfolding.start += fixed.at;
-            unfolding.long_record(fixed.end - fixed.at, fixed.key, visit)?;
+            window.start += prefix.at;
+            window.skip_long_record(prefix.end - prefix.at, prefix.key, visit)?;
         }
     }
-    facts.unfolded_bytes = unfolding.total;
+    facts.decompressed_bytes = window.total;
     Ok(())
 }
 
-/// A batch's records on their way through a small window.
+/// Decompresses a batch's records through a small window.
 struct DecompressionWindow<R> {
     reader: R,
     codec: Codec,
     window: [u8; WINDOW_BYTES],
-    /// What of the window is still to be looked at.
+    /// The unread part of the window is `start..end`.
     start: usize,
     end: usize,
-    /// Bytes that have come out so far.
+    /// Bytes decompressed so far.
     total: usize,
     ended: bool,
 }
 
 impl<R: Read> DecompressionWindow<R> {
-    fn ahead(&self) -> &[u8] {
+    fn unread(&self) -> &[u8] {
         &self.window[self.start..self.end]
     }
 
-    /// Unfolds until so many bytes are ahead or there are no more; says whether there is any.
+    /// Decompresses until `bytes` are unread or the input ends. Returns whether any are unread.
     #[inline]
-    fn have(&mut self, bytes: usize) -> Result<bool, BatchError> {
+    fn fill(&mut self, bytes: usize) -> Result<bool, BatchError> {
         while !self.ended && self.end - self.start < bytes {
             self.window.copy_within(self.start..self.end, 0);
             (self.start, self.end) = (0, self.end - self.start);
-            self.more()?;
+            self.read_more()?;
         }
         Ok(self.start < self.end)
     }
 
-    fn more(&mut self) -> Result<(), BatchError> {
+    fn read_more(&mut self) -> Result<(), BatchError> {
         let read = self.reader.read(&mut self.window[self.end..]);
         let n = read.map_err(|source| self.codec.corrupt(source))?;
         self.ended = n == 0;
@@ -239,8 +241,8 @@ impl<R: Read> DecompressionWindow<R> {
         Ok(())
     }
 
-    /// Passes over a record that is not whole in the window, from its key on; `left` bytes are to come of it.
-    fn long_record(
+    /// Skips a record that does not fit the window, from its key on; `left` of its bytes remain.
+    fn skip_long_record(
         &mut self,
         mut left: usize,
         key: i32,
@@ -250,50 +252,50 @@ impl<R: Read> DecompressionWindow<R> {
             visit(RecordField::Key, prefix);
         }
         self.skip(key, &mut left)?;
-        let value = self.number(&mut left)?;
+        let value = self.read_varint(&mut left)?;
         if let Some(prefix) = self.prefix(value)? {
             visit(RecordField::Value, prefix);
         }
         self.skip(value, &mut left)?;
-        let headers = self.number(&mut left)?;
+        let headers = self.read_varint(&mut left)?;
         if headers < 0 {
-            return Err(CUT);
+            return Err(MALFORMED);
         }
         for _ in 0..headers {
-            if self.field(&mut left)? < 0 {
-                return Err(CUT);
+            if self.skip_field(&mut left)? < 0 {
+                return Err(MALFORMED);
             }
-            self.field(&mut left)?;
+            self.skip_field(&mut left)?;
         }
-        if left == 0 { Ok(()) } else { Err(SIZE) }
+        if left == 0 { Ok(()) } else { Err(SIZE_MISMATCH) }
     }
 
-    /// The first bytes of the field of this length that lies ahead; `None` if it is null.
+    /// The first bytes of the next field, which has this length; `None` if it is null.
     fn prefix(&mut self, length: i32) -> Result<Option<&[u8]>, BatchError> {
         let Ok(length) = usize::try_from(length) else { return Ok(None) };
         let length = length.min(FIELD_PREFIX_BYTES);
-        self.have(length)?;
-        self.ahead().get(..length).ok_or(CUT).map(Some)
+        self.fill(length)?;
+        self.unread().get(..length).ok_or(MALFORMED).map(Some)
     }
 
-    fn field(&mut self, left: &mut usize) -> Result<i32, BatchError> {
-        let length = self.number(left)?;
+    fn skip_field(&mut self, left: &mut usize) -> Result<i32, BatchError> {
+        let length = self.read_varint(left)?;
         self.skip(length, left)?;
         Ok(length)
     }
 
-    fn number(&mut self, left: &mut usize) -> Result<i32, BatchError> {
-        self.have(VARINT_BYTES_MAX)?;
+    fn read_varint(&mut self, left: &mut usize) -> Result<i32, BatchError> {
+        self.fill(VARINT_BYTES_MAX)?;
         let mut at = 0;
-        let number = read_i32(self.ahead(), &mut at).ok_or(CUT)?;
-        *left = left.checked_sub(at).ok_or(CUT)?;
+        let number = read_i32(self.unread(), &mut at).ok_or(MALFORMED)?;
+        *left = left.checked_sub(at).ok_or(MALFORMED)?;
         self.start += at;
         Ok(number)
     }
 
     fn skip(&mut self, length: i32, left: &mut usize) -> Result<(), BatchError> {
         let mut skip = usize::try_from(length).unwrap_or(0);
-        *left = left.checked_sub(skip).ok_or(CUT)?;
+        *left = left.checked_sub(skip).ok_or(MALFORMED)?;
         loop {
             let n = skip.min(self.end - self.start);
             self.start += n;
@@ -302,10 +304,10 @@ impl<R: Read> DecompressionWindow<R> {
                 return Ok(());
             }
             if self.ended {
-                return Err(CUT);
+                return Err(MALFORMED);
             }
             (self.start, self.end) = (0, 0);
-            self.more()?;
+            self.read_more()?;
         }
     }
 }

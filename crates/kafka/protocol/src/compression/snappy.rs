@@ -7,9 +7,9 @@ const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 const HEADER_BYTES: usize = 16;
 /// What the Java library puts in one block.
 const BLOCK_BYTES: usize = 32 << 10;
-/// A single block may not unfold to more than this: a block is held in memory whole.
+/// The limit of a decompressed block, which is held in memory whole.
 const BLOCK_BYTES_MAX: usize = 128 << 20;
-/// Snappy cannot do better than a 64-byte copy from three bytes; a block that claims more is lying.
+/// Snappy's best case is a copy of 64 bytes from three, so a block that claims a higher ratio is corrupt.
 const RATIO_MAX: usize = 22;
 
 /// Appends `input` in xerial's framing to `out`.
@@ -28,7 +28,7 @@ pub(super) fn compress(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
     Ok(())
 }
 
-/// Unfolds block after block.
+/// Decompresses one block at a time.
 pub(super) struct SnappyReader<'a> {
     input: &'a [u8],
     framed: bool,
@@ -43,7 +43,7 @@ impl<'a> SnappyReader<'a> {
     }
 
     fn next_block(&mut self) -> io::Result<bool> {
-        let packed = if self.framed {
+        let compressed = if self.framed {
             // A second stream may follow the first, as Java's reader allows.
             if self.input.len() >= HEADER_BYTES && self.input[..MAGIC.len()] == MAGIC {
                 self.input = &self.input[HEADER_BYTES..];
@@ -55,21 +55,21 @@ impl<'a> SnappyReader<'a> {
             if length > rest.len() {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
-            let (packed, rest) = rest.split_at(length);
+            let (compressed, rest) = rest.split_at(length);
             self.input = rest;
-            packed
+            compressed
         } else {
             if self.input.is_empty() {
                 return Ok(false);
             }
             std::mem::take(&mut self.input)
         };
-        let unfolded = snap::raw::decompress_len(packed)?;
-        if unfolded > BLOCK_BYTES_MAX || unfolded > packed.len().saturating_mul(RATIO_MAX) {
+        let size = snap::raw::decompress_len(compressed)?;
+        if size > BLOCK_BYTES_MAX || size > compressed.len().saturating_mul(RATIO_MAX) {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "a snappy block claims an impossible size"));
         }
-        self.block.resize(unfolded, 0);
-        snap::raw::Decoder::new().decompress(packed, &mut self.block)?;
+        self.block.resize(size, 0);
+        snap::raw::Decoder::new().decompress(compressed, &mut self.block)?;
         self.at = 0;
         Ok(true)
     }

@@ -1,4 +1,4 @@
-//! Every codec gives back what it was given, and none can be made to give more than the limit.
+//! Every codec round-trips, and none exceeds the limit.
 
 use super::*;
 
@@ -8,7 +8,7 @@ fn samples() -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn what_goes_in_comes_out() {
+fn every_codec_round_trips() {
     for codec in Codec::ALL {
         for sample in samples() {
             let mut packed = Vec::new();
@@ -33,7 +33,7 @@ fn a_bomb_stops_at_the_limit() {
 }
 
 #[test]
-fn torn_and_foreign_bytes_are_errors() {
+fn truncated_and_invalid_bytes_are_errors() {
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
         let mut packed = Vec::new();
         codec.compress(None, &samples()[3], &mut packed).unwrap();
@@ -44,20 +44,20 @@ fn torn_and_foreign_bytes_are_errors() {
 }
 
 #[test]
-fn a_snappy_block_that_lies_about_its_size_reserves_nothing() {
-    // A varint length of 2 GiB in front of nothing.
+fn a_snappy_block_with_a_false_size_reserves_nothing() {
+    // A varint length of 2 GiB without data.
     let refused = Codec::Snappy.decompress(&[0xff, 0xff, 0xff, 0xff, 0x07, 0, 0], &mut Vec::new(), 1 << 30);
     assert!(refused.is_err());
 }
 
 #[test]
 fn a_snappy_block_that_claims_more_than_snappy_can_do_reserves_nothing() {
-    // 63 bytes that claim to unfold to 63 * 64.
+    // 63 bytes that claim to decompress to 63 * 64.
     let mut lie = vec![0xc0, 0x1f];
     lie.resize(63, 0);
     let refused = Codec::Snappy.decompress(&lie, &mut Vec::new(), 1 << 30).unwrap_err();
     assert_eq!(refused.to_string(), "the snappy data is corrupt: a snappy block claims an impossible size");
-    // The best it can do is believed.
+    // Snappy's best ratio is accepted.
     let mut packed = Vec::new();
     Codec::Snappy.compress(None, &vec![7; 1 << 20], &mut packed).unwrap();
     Codec::Snappy.decompress(&packed, &mut Vec::new(), 1 << 20).unwrap();

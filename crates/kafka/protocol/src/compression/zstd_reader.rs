@@ -1,24 +1,24 @@
-//! Zstandard as a stream. A decompression context is larger than most batches and dear to make, so each thread keeps one.
+//! Streaming Zstandard. A decompression context is larger than most batches and costly to create, so each thread keeps
+//! one.
 
 use std::cell::Cell;
 use std::io::{self, Read};
 
 use zstd::zstd_safe::{DCtx, DParameter, InBuffer, OutBuffer, ResetDirective, get_error_name};
 
-/// A context that has grown larger is given back: a few bytes can ask for a window of 128 MiB, and each thread would hold one.
+/// A larger context is freed: a few bytes can demand a window of 128 MiB, and each thread would hold one.
 const KEPT_BYTES_MAX: usize = 4 << 20;
 
 thread_local! {
     static KEPT: Cell<Option<DCtx<'static>>> = const { Cell::new(None) };
 }
 
-/// Unfolds frame after frame.
+/// Decompresses one frame after the other.
 pub(super) struct ZstdReader<'a> {
     context: Option<DCtx<'static>>,
     input: &'a [u8],
     at: usize,
-    /// The last frame is at its end.
-    whole: bool,
+    is_frame_complete: bool,
 }
 
 fn failed(code: usize) -> io::Error {
@@ -30,7 +30,7 @@ impl<'a> ZstdReader<'a> {
         let mut context = KEPT.take().unwrap_or_else(DCtx::create);
         context.reset(ResetDirective::SessionOnly).map_err(failed)?;
         context.set_parameter(DParameter::WindowLogMax(super::ZSTD_WINDOW_LOG_MAX)).map_err(failed)?;
-        Ok(ZstdReader { context: Some(context), input, at: 0, whole: true })
+        Ok(ZstdReader { context: Some(context), input, at: 0, is_frame_complete: true })
     }
 }
 
@@ -43,7 +43,7 @@ impl Read for ZstdReader<'_> {
             return Ok(0);
         }
         loop {
-            if self.whole && self.at == self.input.len() {
+            if self.is_frame_complete && self.at == self.input.len() {
                 return Ok(0);
             }
             let mut input = InBuffer { src: self.input, pos: self.at };
@@ -51,11 +51,11 @@ impl Read for ZstdReader<'_> {
             let hint = context.decompress_stream(&mut output, &mut input).map_err(failed)?;
             let (read, written) = (input.pos - self.at, output.pos());
             self.at += read;
-            self.whole = hint == 0;
+            self.is_frame_complete = hint == 0;
             if written > 0 {
                 return Ok(written);
             }
-            if read == 0 && !self.whole {
+            if read == 0 && !self.is_frame_complete {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
         }

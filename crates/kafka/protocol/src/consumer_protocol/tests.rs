@@ -1,4 +1,4 @@
-//! The bytes that members exchange, foreign and broken ones too.
+//! Subscriptions and assignments, also newer and malformed ones.
 
 use super::*;
 
@@ -11,7 +11,7 @@ fn a_subscription_of_version_0_is_read() {
 }
 
 #[test]
-fn what_is_written_is_read_and_a_newer_version_is_read_as_the_newest() {
+fn structures_round_trip_and_a_newer_version_is_read_as_the_newest() {
     let of =
         |topic: &str, partitions: &[i32]| TopicPartitions { topic: topic.to_owned(), partitions: partitions.to_vec() };
     let subscription = Subscription {
@@ -29,7 +29,7 @@ fn what_is_written_is_read_and_a_newer_version_is_read_as_the_newest() {
 }
 
 #[test]
-fn lies_about_lengths_and_versions_that_are_none_are_refused() {
+fn invalid_lengths_and_versions_are_refused() {
     for lie in [&[0, 1, 0x7f, 0xff, 0xff, 0xff][..], &[0, 1, 0, 0, 0, 1, 0, 9, b'x'], &[0xff, 0xff, 0, 0], &[0], &[]] {
         assert!(read::<Assignment>(lie).is_err(), "{lie:?}");
     }

@@ -13,7 +13,7 @@ macro_rules! exceptions {
             if class.contains('.') { class.to_owned() } else { format!("org.apache.kafka.common.errors.{class}") }
         }
 
-        /// What the exception says when the broker has no words of its own.
+        /// The default message of a code's exception.
         pub fn message(code: ErrorCode) -> &'static str {
             match code {
                 $(ErrorCode::$code => $message,)*

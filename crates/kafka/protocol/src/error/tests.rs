@@ -1,9 +1,9 @@
-//! The table of error codes agrees with itself and with the codes every client knows by heart.
+//! The table of error codes is consistent, and has the well-known codes.
 
 use super::ErrorCode;
 
 #[test]
-fn every_code_finds_itself_by_its_number() {
+fn every_code_is_found_by_its_number() {
     for &code in ErrorCode::ALL {
         assert_eq!(ErrorCode::from_code(code.code()), Some(code));
     }
@@ -11,7 +11,7 @@ fn every_code_finds_itself_by_its_number() {
 }
 
 #[test]
-fn what_clients_know_by_heart() {
+fn well_known_codes_have_kafkas_numbers() {
     for (number, name, retriable) in [
         (-1, "UNKNOWN_SERVER_ERROR", false),
         (0, "NONE", false),

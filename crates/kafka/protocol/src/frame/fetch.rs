@@ -1,4 +1,4 @@
-//! Fetch answers, written by hand: file ranges become parts of the frame and are never copied into it.
+//! Encodes Fetch responses by hand, so that file ranges become parts of the frame and are not copied.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
@@ -8,18 +8,18 @@ use crate::error::ErrorCode;
 use crate::kafka::protocol::StrBytes;
 use crate::messages::fetch_response::NodeEndpoint;
 
-/// A Fetch answer.
+/// A Fetch response.
 #[derive(Debug, Clone)]
 pub struct FetchResponseData<F> {
-    /// For how many milliseconds the reader is to wait.
+    /// The client's throttle time.
     pub throttle_time_ms: i32,
-    /// An error of the whole request.
+    /// The top-level error.
     pub error: ErrorCode,
-    /// The session that this answer belongs to; 0 is none.
+    /// The fetch session's id; 0 is none.
     pub session_id: i32,
     /// Topics in the order of the request.
     pub topics: Vec<FetchTopic<F>>,
-    /// The leaders that partitions refer the reader to, from version 16 on.
+    /// The endpoints of the partitions' `current_leader`, from version 16 on.
     pub node_endpoints: Vec<NodeEndpoint>,
 }
 
@@ -34,10 +34,10 @@ pub struct FetchTopic<F> {
     pub partitions: Vec<FetchPartition<F>>,
 }
 
-/// What is said of one partition.
+/// One partition of a response.
 #[derive(Debug, Clone)]
 pub struct FetchPartition<F> {
-    /// Which one.
+    /// The partition's index.
     pub partition: i32,
     /// Why nothing could be read.
     pub error: ErrorCode,
@@ -45,17 +45,17 @@ pub struct FetchPartition<F> {
     pub high_watermark: i64,
     /// The offset below which no transaction is open; -1 with an error.
     pub last_stable_offset: i64,
-    /// The first offset there is; -1 with an error.
+    /// The first offset of the log; -1 with an error.
     pub log_start_offset: i64,
     /// (producer id, first offset) of each aborted transaction in these records; none for read_uncommitted.
     pub aborted: Option<Vec<(i64, i64)>>,
-    /// From where the reader's log differs from this one: (epoch, end offset).
+    /// The (epoch, end offset) from which the follower's log diverges from this one.
     pub diverging: Option<(i32, i64)>,
-    /// The id and epoch of the leader, for a reader that asked another broker (KIP-951).
+    /// The leader's id and epoch, if the request went to another broker (KIP-951).
     pub current_leader: Option<(i32, i32)>,
     /// The follower that the consumer should read from (KIP-392).
     pub preferred_read_replica: Option<i32>,
-    /// Record batches as they lie on the disk.
+    /// Record batches as they are stored.
     pub records: Vec<FramePart<F>>,
 }
 
@@ -82,37 +82,37 @@ impl<F> FetchPartition<F> {
     }
 }
 
-/// Writes a Fetch answer of versions 4 to 18 as the parts of one frame, size included.
-pub fn encode<F>(correlation_id: i32, version: i16, answer: FetchResponseData<F>) -> Vec<FramePart<F>> {
-    let mut w = Writer { flexible: version >= 12, open: BytesMut::with_capacity(256), parts: Vec::new() };
-    w.open.put_i32(0);
-    w.open.put_i32(correlation_id);
-    if w.flexible {
-        w.open.put_u8(0);
+/// Encodes a Fetch response of versions 4 to 18 as the parts of one frame, with its size prefix.
+pub fn encode<F>(correlation_id: i32, version: i16, response: FetchResponseData<F>) -> Vec<FramePart<F>> {
+    let mut writer = Writer { flexible: version >= 12, buffer: BytesMut::with_capacity(256), parts: Vec::new() };
+    writer.buffer.put_i32(0);
+    writer.buffer.put_i32(correlation_id);
+    if writer.flexible {
+        writer.buffer.put_u8(0);
     }
-    w.open.put_i32(answer.throttle_time_ms);
+    writer.buffer.put_i32(response.throttle_time_ms);
     if version >= 7 {
-        w.open.put_i16(answer.error.code());
-        w.open.put_i32(answer.session_id);
+        writer.buffer.put_i16(response.error.code());
+        writer.buffer.put_i32(response.session_id);
     }
-    w.count(answer.topics.len());
-    for topic in answer.topics {
+    writer.count(response.topics.len());
+    for topic in response.topics {
         if version >= 13 {
-            w.open.put_slice(topic.id.as_bytes());
+            writer.buffer.put_slice(topic.id.as_bytes());
         } else {
-            w.text(&topic.name);
+            writer.text(&topic.name);
         }
-        w.count(topic.partitions.len());
+        writer.count(topic.partitions.len());
         for partition in topic.partitions {
-            w.partition(version, partition);
+            writer.partition(version, partition);
         }
-        w.no_tags();
+        writer.no_tags();
     }
-    w.node_endpoints(if version >= 16 { &answer.node_endpoints } else { &[] });
-    w.close();
-    let Writer { open, mut parts, .. } = w;
+    writer.node_endpoints(if version >= 16 { &response.node_endpoints } else { &[] });
+    writer.flush();
+    let Writer { buffer, mut parts, .. } = writer;
     // Without other references to its buffer, the first part is changed in place.
-    drop(open);
+    drop(buffer);
     let total: usize = parts.iter().map(FramePart::len).sum::<usize>().saturating_sub(4);
     if let Some(FramePart::Bytes(first)) = parts.first_mut() {
         let mut sized = BytesMut::from(std::mem::take(first));
@@ -124,45 +124,45 @@ pub fn encode<F>(correlation_id: i32, version: i16, answer: FetchResponseData<F>
 
 struct Writer<F> {
     flexible: bool,
-    open: BytesMut,
+    buffer: BytesMut,
     parts: Vec<FramePart<F>>,
 }
 
 impl<F> Writer<F> {
     fn partition(&mut self, version: i16, partition: FetchPartition<F>) {
-        self.open.put_i32(partition.partition);
-        self.open.put_i16(partition.error.code());
-        self.open.put_i64(partition.high_watermark);
-        self.open.put_i64(partition.last_stable_offset);
+        self.buffer.put_i32(partition.partition);
+        self.buffer.put_i16(partition.error.code());
+        self.buffer.put_i64(partition.high_watermark);
+        self.buffer.put_i64(partition.last_stable_offset);
         if version >= 5 {
-            self.open.put_i64(partition.log_start_offset);
+            self.buffer.put_i64(partition.log_start_offset);
         }
         match &partition.aborted {
             None => self.null(),
             Some(aborted) => {
                 self.count(aborted.len());
                 for &(producer_id, first_offset) in aborted {
-                    self.open.put_i64(producer_id);
-                    self.open.put_i64(first_offset);
+                    self.buffer.put_i64(producer_id);
+                    self.buffer.put_i64(first_offset);
                     self.no_tags();
                 }
             }
         }
         if version >= 11 {
-            self.open.put_i32(partition.preferred_read_replica.unwrap_or(-1));
+            self.buffer.put_i32(partition.preferred_read_replica.unwrap_or(-1));
         }
         let bytes = partition.record_bytes();
         if self.flexible {
             self.varint(bytes as u32 + 1);
         } else {
-            self.open.put_i32(bytes as i32);
+            self.buffer.put_i32(bytes as i32);
         }
         for part in partition.records.into_iter().filter(|part| !part.is_empty()) {
             match part {
                 // Every part costs a system call.
-                FramePart::Bytes(records) => self.open.put_slice(&records),
+                FramePart::Bytes(records) => self.buffer.put_slice(&records),
                 range => {
-                    self.close();
+                    self.flush();
                     self.parts.push(range);
                 }
             }
@@ -177,15 +177,15 @@ impl<F> Writer<F> {
         if let Some((epoch, end_offset)) = diverging {
             self.varint(0); // the tag of diverging_epoch
             self.varint(13); // its size: epoch, end offset, no tagged fields
-            self.open.put_i32(epoch);
-            self.open.put_i64(end_offset);
+            self.buffer.put_i32(epoch);
+            self.buffer.put_i64(end_offset);
             self.no_tags();
         }
         if let Some((leader, epoch)) = current_leader {
             self.varint(1); // the tag of current_leader
             self.varint(9); // its size: id, epoch, no tagged fields
-            self.open.put_i32(leader);
-            self.open.put_i32(epoch);
+            self.buffer.put_i32(leader);
+            self.buffer.put_i32(epoch);
             self.no_tags();
         }
     }
@@ -195,12 +195,12 @@ impl<F> Writer<F> {
         if endpoints.is_empty() {
             return self.no_tags();
         }
-        let mut field = Self { flexible: true, open: BytesMut::new(), parts: Vec::new() };
+        let mut field = Self { flexible: true, buffer: BytesMut::new(), parts: Vec::new() };
         field.count(endpoints.len());
         for endpoint in endpoints {
-            field.open.put_i32(endpoint.node_id.0);
+            field.buffer.put_i32(endpoint.node_id.0);
             field.text(&endpoint.host);
-            field.open.put_i32(endpoint.port);
+            field.buffer.put_i32(endpoint.port);
             match &endpoint.rack {
                 Some(rack) => field.text(rack),
                 None => field.null(),
@@ -209,23 +209,23 @@ impl<F> Writer<F> {
         }
         self.varint(1);
         self.varint(0); // the tag of node_endpoints
-        self.varint(field.open.len() as u32);
-        self.open.put_slice(&field.open);
+        self.varint(field.buffer.len() as u32);
+        self.buffer.put_slice(&field.buffer);
     }
 
     fn count(&mut self, count: usize) {
         if self.flexible {
             self.varint(count as u32 + 1);
         } else {
-            self.open.put_i32(count as i32);
+            self.buffer.put_i32(count as i32);
         }
     }
 
     fn null(&mut self) {
         if self.flexible {
-            self.open.put_u8(0);
+            self.buffer.put_u8(0);
         } else {
-            self.open.put_i32(-1);
+            self.buffer.put_i32(-1);
         }
     }
 
@@ -233,28 +233,28 @@ impl<F> Writer<F> {
         if self.flexible {
             self.varint(text.len() as u32 + 1);
         } else {
-            self.open.put_i16(text.len() as i16);
+            self.buffer.put_i16(text.len() as i16);
         }
-        self.open.put_slice(text.as_bytes());
+        self.buffer.put_slice(text.as_bytes());
     }
 
     fn no_tags(&mut self) {
         if self.flexible {
-            self.open.put_u8(0);
+            self.buffer.put_u8(0);
         }
     }
 
     fn varint(&mut self, mut value: u32) {
         while value >= 0x80 {
-            self.open.put_u8(value as u8 | 0x80);
+            self.buffer.put_u8(value as u8 | 0x80);
             value >>= 7;
         }
-        self.open.put_u8(value as u8);
+        self.buffer.put_u8(value as u8);
     }
 
-    fn close(&mut self) {
-        if !self.open.is_empty() {
-            let bytes: Bytes = self.open.split().freeze();
+    fn flush(&mut self) {
+        if !self.buffer.is_empty() {
+            let bytes: Bytes = self.buffer.split().freeze();
             self.parts.push(FramePart::Bytes(bytes));
         }
     }

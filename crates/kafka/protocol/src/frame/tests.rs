@@ -1,4 +1,4 @@
-//! Frames as strangers send them, and Fetch answers as kafka-protocol's own client side reads them.
+//! Untrusted request frames, and Fetch responses as kafka-protocol decodes them.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
@@ -29,7 +29,7 @@ fn a_metadata_request_of_ten_bytes_cannot_ask_for_gigabytes() {
 }
 
 #[test]
-fn fetch_answers_of_every_version_are_read_back() {
+fn fetch_responses_of_every_version_are_read_back() {
     for version in 4..=18 {
         let id = Uuid::from_u128(7);
         let leader = crate::messages::fetch_response::NodeEndpoint::default().with_host("b".into()).with_port(7);

@@ -1,4 +1,4 @@
-//! The guard agrees with the decoder on every request it lets through, and refuses the lies.
+//! The guard agrees with the decoder on every request that it accepts, and refuses invalid lengths.
 
 mod cluster;
 mod responses;
@@ -135,7 +135,7 @@ fn a_full_fetch_with_tagged_fields_passes_whole() {
     }
 }
 
-/// Walks a request that holds something of everything.
+/// Checks a request that has every field set.
 fn walks<R: Encodable>(key: ApiKey, versions: std::ops::RangeInclusive<i16>, request: impl Fn(i16) -> R) {
     for version in versions {
         let mut body = BytesMut::new();
@@ -198,7 +198,7 @@ fn full_requests_about_transactions_pass_whole() {
 }
 
 #[test]
-fn lies_about_lengths_are_refused() {
+fn invalid_lengths_are_refused() {
     let metadata = |bytes: &'static [u8], version| check(ApiKey::Metadata, version, bytes);
     assert_eq!(
         metadata(&[0x7f, 0xff, 0xff, 0xff], 1),
@@ -214,7 +214,7 @@ fn lies_about_lengths_are_refused() {
 }
 
 #[test]
-fn a_million_elements_is_the_end() {
+fn more_than_a_million_elements_are_refused() {
     let mut body = BytesMut::new();
     body.put_i32(REQUEST_ELEMENTS_MAX as i32 + 1);
     body.put_bytes(0, 2 * (REQUEST_ELEMENTS_MAX + 1));

@@ -4,15 +4,15 @@ use super::*;
 use crate::message;
 
 message! {
-    /// A value with a history, as `OffsetCommitValue` has one.
+    /// A value whose fields vary by version, like `OffsetCommitValue`.
     pub struct OffsetValue(versions 0..=4, flexible 4..) {
-        /// Always there.
+        /// In every version.
         offset: i64 [0..],
-        /// Came later.
+        /// Added in a later version.
         leader_epoch: i32 [3..] = -1,
         /// A string.
         metadata: String [0..],
-        /// Came and went.
+        /// Added and removed again.
         expire_timestamp: i64 [1..=1] = -1,
         /// Two tags, declared in the wrong order.
         last: Option<Vec<i32>> [4.., tag 7],
@@ -23,7 +23,7 @@ message! {
         /// A structure that may be null.
         one: Option<Inner> [3..],
     }
-    /// Follows the one around it.
+    /// Has the versions of the structure around it.
     pub struct Inner(part) {
         /// May be null.
         name: Option<String> [0..],
@@ -84,7 +84,7 @@ fn tagged_fields_at_their_default_are_not_written_and_unknown_ones_are_skipped()
 }
 
 #[test]
-fn bytes_that_lie_are_refused() {
+fn malformed_bytes_are_refused() {
     let table: [(i16, &[u8], SchemaError); 7] = [
         (0, b"\0\0", SchemaError::Short { missing: 6 }),
         (0, b"\0\0\0\0\0\0\0\x05\0\x09m", SchemaError::Short { missing: 8 }),
@@ -116,7 +116,7 @@ fn no_prefix_and_no_flipped_byte_makes_the_reader_panic() {
 }
 
 #[test]
-fn varints_go_both_ways() {
+fn varints_round_trip() {
     for value in [0, 1, 0x7f, 0x80, 0x3fff, 0x4000, u32::MAX] {
         let mut out = Vec::new();
         put_uvarint(value, &mut out);

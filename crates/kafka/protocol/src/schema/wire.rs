@@ -1,5 +1,5 @@
-//! How each type of field looks on the wire, in the old form (fixed lengths) and in the flexible one (varint lengths,
-//! tagged fields). No length is believed before the bytes that it promises are there.
+//! The encoding of each field type, in non-flexible versions (fixed-size lengths) and flexible ones (varint lengths,
+//! tagged fields). Every length is checked against the remaining bytes.
 
 use std::sync::Arc;
 
@@ -37,12 +37,12 @@ pub trait Nullable: Wire {
     fn put_null(_at: SchemaVersion, out: &mut Vec<u8>) {
         out.push(0xff);
     }
-    /// Appends a value that is there.
+    /// Appends a value that is not null.
     fn put_some(&self, at: SchemaVersion, out: &mut Vec<u8>) -> Result<(), SchemaError> {
         out.push(1);
         self.put(at, out)
     }
-    /// Reads either.
+    /// Reads a value or null.
     fn get_option(at: SchemaVersion, from: &mut &[u8]) -> Result<Option<Self>, SchemaError> {
         if i8::from_be_bytes(take(from)?) < 0 { Ok(None) } else { Self::get(at, from).map(Some) }
     }
@@ -115,7 +115,7 @@ impl Wire for Uuid {
     }
 }
 
-/// The two bytes of an old string's length, the four of old bytes and arrays, or the varint of length + 1.
+/// The size of a length prefix in non-flexible versions: two bytes for strings, four for bytes and arrays.
 #[derive(Clone, Copy)]
 enum Width {
     Two,
@@ -123,14 +123,14 @@ enum Width {
 }
 
 fn put_length(length: Option<usize>, width: Width, at: SchemaVersion, out: &mut Vec<u8>) -> Result<(), SchemaError> {
-    let whole = length.unwrap_or(0);
+    let size = length.unwrap_or(0);
     if at.flexible {
-        let coded = if length.is_none() {
+        let encoded = if length.is_none() {
             0
         } else {
-            u32::try_from(whole).ok().and_then(|n| n.checked_add(1)).ok_or(SchemaError::TooLong(whole))?
+            u32::try_from(size).ok().and_then(|n| n.checked_add(1)).ok_or(SchemaError::TooLong(size))?
         };
-        put_uvarint(coded, out);
+        put_uvarint(encoded, out);
         return Ok(());
     }
     match (width, length) {
@@ -248,7 +248,7 @@ impl<T: Wire> Nullable for Vec<T> {
     }
     fn get_option(at: SchemaVersion, from: &mut &[u8]) -> Result<Option<Self>, SchemaError> {
         let Some(count) = get_length(Width::Four, at, from)? else { return Ok(None) };
-        // Every element takes a byte at least, so a count above the bytes that are left is a lie.
+        // Every element takes at least one byte, so the count cannot exceed the remaining bytes.
         if count > from.len() {
             return Err(SchemaError::Length(count as i64));
         }

@@ -33,7 +33,7 @@ fn a_reset_by_duration_reads_iso_8601() {
 }
 
 #[test]
-fn assignors_go_by_their_class_names() {
+fn assignors_are_named_by_their_classes() {
     let classes =
         "org.apache.kafka.clients.consumer.RoundRobinAssignor, org.apache.kafka.clients.consumer.StickyAssignor";
     let consumer = config(&[("partition.assignment.strategy", classes)]).unwrap().consumer;
@@ -46,7 +46,7 @@ fn assignors_go_by_their_class_names() {
 }
 
 #[test]
-fn what_belongs_to_the_other_protocol_is_refused() {
+fn properties_of_the_other_protocol_are_refused() {
     let refused = |properties: &[(&str, &str)]| config(properties).unwrap().check_consumer().unwrap_err().to_string();
     assert_eq!(
         refused(&[("group.id", "g"), ("group.protocol", "consumer"), ("session.timeout.ms", "1000")]),

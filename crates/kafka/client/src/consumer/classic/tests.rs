@@ -37,7 +37,7 @@ impl Scenario {
         self.member.next(self.now)
     }
 
-    fn pass(&mut self, ms: u64) {
+    fn advance(&mut self, ms: u64) {
         self.now += Duration::from_millis(ms);
     }
 
@@ -69,19 +69,19 @@ impl Scenario {
         self.member.joined(Ok(joined), self.now);
     }
 
-    fn is_given(&mut self, numbers: &[i32]) -> Change {
+    fn is_assigned(&mut self, numbers: &[i32]) -> Change {
         assert!(matches!(self.next(), Next::Sync(_)));
         let assigned_partitions = protocol::by_topic(&partitions(numbers));
         let bytes = protocol::write(&protocol::Assignment { assigned_partitions, user_data: None }).unwrap();
         self.member.synced(Ok(bytes), self.now).unwrap()
     }
 
-    /// A member of generation 1 that holds these.
+    /// A member of generation 1 that owns these partitions.
     fn stable(assignor: Assignor, numbers: &[i32]) -> Scenario {
         let mut scenario = Scenario::of(assignor, None);
         scenario.joins();
         scenario.follows(1);
-        scenario.is_given(numbers);
+        scenario.is_assigned(numbers);
         scenario.member.changed();
         assert!(matches!(scenario.next(), Next::Wait(_)));
         scenario
@@ -97,7 +97,7 @@ fn a_new_member_is_given_an_id_and_joins_again_with_it() {
     let again = scenario.joins();
     assert_eq!((again.member_id.as_str(), again.protocols[0].0), ("me", "range"));
     scenario.follows(1);
-    let change = scenario.is_given(&[1, 0]);
+    let change = scenario.is_assigned(&[1, 0]);
     let expected =
         Change { lost: false, revoked: vec![], assigned: Some(partitions(&[0, 1])), added: partitions(&[0, 1]) };
     assert_eq!(change, expected);
@@ -105,7 +105,7 @@ fn a_new_member_is_given_an_id_and_joins_again_with_it() {
 }
 
 #[test]
-fn a_leader_learns_what_there_is_and_deals_it_out() {
+fn a_leader_fetches_partition_counts_and_assigns() {
     let mut scenario = Scenario::of(Assignor::RoundRobin, None);
     let join = scenario.joins();
     let subscription = join.protocols[0].1.clone();
@@ -119,8 +119,8 @@ fn a_leader_learns_what_there_is_and_deals_it_out() {
         members,
     };
     scenario.member.joined(Ok(joined), scenario.now);
-    assert_eq!(scenario.next(), Next::Learn(vec![Arc::from("t")]));
-    scenario.member.learned(Some(Layout::from([(Arc::from("t"), 3)])), scenario.now);
+    assert_eq!(scenario.next(), Next::FetchMetadata(vec![Arc::from("t")]));
+    scenario.member.on_partition_counts(Some(PartitionCounts::from([(Arc::from("t"), 3)])), scenario.now);
     let Next::Sync(sync) = scenario.next() else { panic!("no sync") };
     let given: Vec<(&str, Vec<TopicPartition>)> =
         sync.assignments.iter().map(|(m, bytes)| (m.as_str(), protocol::read_assignment(bytes).unwrap())).collect();
@@ -128,47 +128,47 @@ fn a_leader_learns_what_there_is_and_deals_it_out() {
     let own = sync.assignments[0].1.clone();
     scenario.member.synced(Ok(own), scenario.now);
     scenario.member.changed();
-    scenario.member.layout_changed(&Layout::from([(Arc::from("t"), 3)]));
+    scenario.member.counts_changed(&PartitionCounts::from([(Arc::from("t"), 3)]));
     assert!(matches!(scenario.next(), Next::Wait(_)), "nothing has changed");
-    scenario.member.layout_changed(&Layout::from([(Arc::from("t"), 4)]));
+    scenario.member.counts_changed(&PartitionCounts::from([(Arc::from("t"), 4)]));
     assert_eq!(scenario.change().revoked, partitions(&[0, 2]), "new partitions trigger a rebalance");
 }
 
 #[test]
-fn an_eager_member_gives_up_everything_before_it_joins_again() {
+fn an_eager_member_revokes_everything_before_it_rejoins() {
     let mut scenario = Scenario::stable(Assignor::Range, &[0, 1]);
-    scenario.pass(3_000);
+    scenario.advance(3_000);
     assert_eq!(scenario.next(), Next::Heartbeat);
     scenario.member.on_heartbeat_response(1, ErrorCode::RebalanceInProgress, scenario.now);
     let change = scenario.change();
     assert_eq!((change.lost, change.revoked, change.assigned), (false, partitions(&[0, 1]), None));
     assert_eq!(scenario.member.identity().1, 1, "what is given up can still be committed");
-    scenario.pass(3_000);
+    scenario.advance(3_000);
     assert_eq!(scenario.next(), Next::Heartbeat, "the session is kept while the application says good-bye");
     scenario.member.on_heartbeat_response(1, ErrorCode::RebalanceInProgress, scenario.now);
     scenario.member.changed();
     scenario.joins();
     scenario.follows(2);
-    assert_eq!(scenario.is_given(&[1, 2]).added, partitions(&[1, 2]));
+    assert_eq!(scenario.is_assigned(&[1, 2]).added, partitions(&[1, 2]));
 }
 
 #[test]
 fn a_cooperative_member_keeps_what_it_has_and_joins_twice_when_it_loses_some() {
     let mut scenario = Scenario::stable(Assignor::CooperativeSticky, &[0, 1]);
-    scenario.pass(3_000);
+    scenario.advance(3_000);
     scenario.next();
     scenario.member.on_heartbeat_response(1, ErrorCode::RebalanceInProgress, scenario.now);
     let join = scenario.joins();
     let told = Assignor::CooperativeSticky.member("me".to_owned(), None, &join.protocols[0].1).unwrap();
     assert_eq!((told.owned, told.generation), (partitions(&[0, 1]), 1));
     scenario.follows(2);
-    let change = scenario.is_given(&[1]);
+    let change = scenario.is_assigned(&[1]);
     assert_eq!((change.revoked, change.assigned, change.added), (partitions(&[0]), Some(partitions(&[1])), vec![]));
     scenario.member.changed();
     let again = scenario.joins();
     assert_eq!(again.reason, "need to revoke partitions and re-join");
     scenario.follows(3);
-    assert_eq!(scenario.is_given(&[1]).revoked, []);
+    assert_eq!(scenario.is_assigned(&[1]).revoked, []);
     scenario.member.changed();
     assert!(matches!(scenario.next(), Next::Wait(_)));
 }
@@ -177,7 +177,7 @@ fn a_cooperative_member_keeps_what_it_has_and_joins_twice_when_it_loses_some() {
 fn an_evicted_member_loses_its_partitions_and_rejoins() {
     for (code, id) in [(ErrorCode::UnknownMemberId, ""), (ErrorCode::IllegalGeneration, "me")] {
         let mut scenario = Scenario::stable(Assignor::CooperativeSticky, &[0, 1]);
-        scenario.pass(3_000);
+        scenario.advance(3_000);
         scenario.next();
         scenario.member.on_heartbeat_response(1, code, scenario.now);
         assert_eq!(scenario.member.identity().1, -1, "nothing can be committed any more");
@@ -192,10 +192,10 @@ fn an_evicted_member_loses_its_partitions_and_rejoins() {
 #[test]
 fn an_application_that_does_not_poll_leaves_the_group_until_it_polls_again() {
     let mut scenario = Scenario::stable(Assignor::Range, &[0]);
-    scenario.pass(299_999);
+    scenario.advance(299_999);
     assert_eq!(scenario.next(), Next::Heartbeat);
     scenario.member.on_heartbeat_response(1, ErrorCode::None, scenario.now);
-    scenario.pass(1);
+    scenario.advance(1);
     assert!(matches!(scenario.next(), Next::Leave { member_id, .. } if member_id == "me"));
     assert!(matches!(scenario.next(), Next::Wait(_)), "asleep");
     scenario.member.polled(scenario.now);
@@ -205,11 +205,11 @@ fn an_application_that_does_not_poll_leaves_the_group_until_it_polls_again() {
 }
 
 #[test]
-fn a_static_member_neither_leaves_nor_forgets() {
+fn a_static_member_sends_no_leave_group() {
     let mut scenario = Scenario::of(Assignor::Range, Some("one"));
     scenario.joins();
     scenario.follows(1);
-    scenario.is_given(&[0]);
+    scenario.is_assigned(&[0]);
     scenario.member.changed();
     assert_eq!(scenario.member.unsubscribe("closing"), None);
     let mut dynamic = Scenario::stable(Assignor::Range, &[0]);
@@ -223,17 +223,17 @@ fn a_coordinator_that_moves_is_tried_again_after_a_wait() {
     scenario.member.joined(Err((ErrorCode::NotCoordinator, String::new())), scenario.now);
     let Next::Wait(until) = scenario.next() else { panic!("no wait") };
     assert!(until > scenario.now && until <= scenario.now + Duration::from_millis(121));
-    scenario.pass(121);
+    scenario.advance(121);
     scenario.joins();
     scenario.follows(1);
     assert!(matches!(scenario.next(), Next::Sync(_)));
     scenario.member.synced(Err(ErrorCode::RebalanceInProgress), scenario.now);
-    scenario.pass(300);
+    scenario.advance(300);
     scenario.joins();
 }
 
 #[test]
-fn what_no_repeat_mends_is_told_and_then_tried_again() {
+fn a_fatal_error_is_reported_before_the_next_attempt() {
     let mut scenario = Scenario::of(Assignor::Range, None);
     scenario.joins();
     scenario.member.joined(Err((ErrorCode::InconsistentGroupProtocol, String::new())), scenario.now);
@@ -254,9 +254,9 @@ fn another_subscription_is_a_reason_to_join_again() {
 }
 
 #[test]
-fn an_answer_to_an_older_heartbeat_says_nothing() {
+fn a_heartbeat_response_of_an_older_generation_is_ignored() {
     let mut scenario = Scenario::stable(Assignor::Range, &[0]);
-    scenario.pass(3_000);
+    scenario.advance(3_000);
     scenario.next();
     scenario.member.on_heartbeat_response(0, ErrorCode::UnknownMemberId, scenario.now);
     assert_eq!(scenario.member.identity(), ("me", 1));

@@ -37,9 +37,9 @@ impl Scenario {
         Scenario { member, now }
     }
 
-    fn beats(&mut self) -> HeartbeatData {
+    fn next_heartbeat(&mut self) -> HeartbeatData {
         match self.member.next(self.now) {
-            Next::Heartbeat(beat) => beat,
+            Next::Heartbeat(heartbeat) => heartbeat,
             other => panic!("{other:?} instead of a heartbeat"),
         }
     }
@@ -56,7 +56,7 @@ impl Scenario {
         assert!(matches!(next, Next::Wait(_)), "{next:?} instead of nothing");
     }
 
-    fn is_told(&mut self, number: u64, epoch: i32, assignment: Option<&[i32]>) {
+    fn respond(&mut self, number: u64, epoch: i32, assignment: Option<&[i32]>) {
         let assignment = assignment.map(by_id);
         self.member.on_heartbeat_response(
             number,
@@ -66,61 +66,61 @@ impl Scenario {
         );
     }
 
-    /// A member of epoch 1 that holds these and has said so.
+    /// A member of epoch 1 that owns these partitions and has reported that.
     fn stable(numbers: &[i32]) -> Scenario {
         let mut scenario = Scenario::new(false);
-        let beat = scenario.beats();
-        scenario.is_told(beat.number, 1, Some(numbers));
-        scenario.member.named([(id(), Arc::from("t"))]);
+        let heartbeat = scenario.next_heartbeat();
+        scenario.respond(heartbeat.number, 1, Some(numbers));
+        scenario.member.on_topic_names([(id(), Arc::from("t"))]);
         scenario.change();
         scenario.member.changed(scenario.now);
-        let beat = scenario.beats();
-        assert_eq!((beat.epoch, beat.held), (1, Some(by_id(numbers))), "what is held is said at once");
-        scenario.is_told(beat.number, 1, None);
+        let heartbeat = scenario.next_heartbeat();
+        assert_eq!((heartbeat.epoch, heartbeat.owned), (1, Some(by_id(numbers))), "what is held is said at once");
+        scenario.respond(heartbeat.number, 1, None);
         scenario.waits();
         scenario
     }
 }
 
 #[test]
-fn the_first_heartbeat_says_everything_and_the_next_ones_what_has_changed() {
+fn the_first_heartbeat_has_all_fields_and_later_ones_only_changes() {
     let mut scenario = Scenario::new(false);
-    let first = scenario.beats();
-    assert_eq!((first.epoch, first.full, first.wanted), (0, true, Some(topics(&["t"]))));
-    assert_eq!(first.held, Some(ById::new()));
+    let first = scenario.next_heartbeat();
+    assert_eq!((first.epoch, first.full, first.subscription), (0, true, Some(topics(&["t"]))));
+    assert_eq!(first.owned, Some(ById::new()));
     scenario.waits();
-    scenario.is_told(first.number, 1, None);
+    scenario.respond(first.number, 1, None);
     scenario.waits();
     scenario.now += INTERVAL;
-    let second = scenario.beats();
-    assert_eq!((second.epoch, second.full, second.wanted, second.held), (1, false, None, None));
+    let second = scenario.next_heartbeat();
+    assert_eq!((second.epoch, second.full, second.subscription, second.owned), (1, false, None, None));
 }
 
 #[test]
-fn a_topic_without_a_name_waits_for_it() {
+fn an_assignment_waits_for_its_topic_names() {
     let mut scenario = Scenario::new(false);
-    let beat = scenario.beats();
-    scenario.is_told(beat.number, 1, Some(&[0, 1]));
-    assert_eq!(scenario.member.next(scenario.now), Next::Name);
+    let heartbeat = scenario.next_heartbeat();
+    scenario.respond(heartbeat.number, 1, Some(&[0, 1]));
+    assert_eq!(scenario.member.next(scenario.now), Next::ResolveNames);
     scenario.waits();
-    scenario.member.named([(id(), Arc::from("t"))]);
+    scenario.member.on_topic_names([(id(), Arc::from("t"))]);
     assert_eq!(scenario.change().added, partitions(&[0, 1]));
 }
 
 #[test]
-fn a_member_moves_to_what_it_is_given_and_says_so() {
+fn a_member_reconciles_and_acknowledges_its_assignment() {
     let mut scenario = Scenario::stable(&[0, 1]);
     scenario.now += INTERVAL;
-    let beat = scenario.beats();
-    scenario.is_told(beat.number, 2, Some(&[1, 2]));
+    let heartbeat = scenario.next_heartbeat();
+    scenario.respond(heartbeat.number, 2, Some(&[1, 2]));
     let change = scenario.change();
     assert_eq!((change.revoked, change.added), (partitions(&[0]), partitions(&[2])));
     assert_eq!(scenario.member.identity(), ("me", 2));
     scenario.now += INTERVAL;
-    assert_eq!(scenario.beats().held, None, "heartbeats go on while the application is told");
+    assert_eq!(scenario.next_heartbeat().owned, None, "heartbeats go on while the application is told");
     scenario.member.changed(scenario.now);
-    scenario.is_told(scenario.member.beats, 2, None);
-    assert_eq!(scenario.beats().held, Some(by_id(&[1, 2])));
+    scenario.respond(scenario.member.next_heartbeat, 2, None);
+    assert_eq!(scenario.next_heartbeat().owned, Some(by_id(&[1, 2])));
 }
 
 #[test]
@@ -128,21 +128,21 @@ fn a_fenced_member_loses_its_partitions_and_rejoins() {
     for code in [ErrorCode::FencedMemberEpoch, ErrorCode::UnknownMemberId] {
         let mut scenario = Scenario::stable(&[0]);
         scenario.now += INTERVAL;
-        let beat = scenario.beats();
-        scenario.member.on_heartbeat_response(beat.number, Err(code), None, scenario.now);
+        let heartbeat = scenario.next_heartbeat();
+        scenario.member.on_heartbeat_response(heartbeat.number, Err(code), None, scenario.now);
         assert_eq!(scenario.member.identity().1, -1);
         let change = scenario.change();
         assert!(change.lost);
         assert_eq!(change.revoked, partitions(&[0]));
         scenario.waits();
         scenario.member.changed(scenario.now);
-        let again = scenario.beats();
-        assert_eq!((again.epoch, again.full, again.held), (0, true, Some(ById::new())));
+        let again = scenario.next_heartbeat();
+        assert_eq!((again.epoch, again.full, again.owned), (0, true, Some(ById::new())));
     }
 }
 
 #[test]
-fn an_application_that_does_not_poll_is_out_until_it_does() {
+fn an_application_that_does_not_poll_leaves_until_it_polls() {
     let mut scenario = Scenario::stable(&[0]);
     scenario.now += Duration::from_secs(300);
     assert_eq!(scenario.member.next(scenario.now), Next::Leave(-1));
@@ -150,40 +150,40 @@ fn an_application_that_does_not_poll_is_out_until_it_does() {
     scenario.member.changed(scenario.now);
     scenario.waits();
     scenario.member.polled(scenario.now);
-    assert_eq!(scenario.beats().epoch, 0);
+    assert_eq!(scenario.next_heartbeat().epoch, 0);
 }
 
 #[test]
-fn leaving_says_whether_one_will_be_back() {
+fn only_a_static_member_leaves_temporarily() {
     let mut scenario = Scenario::stable(&[0]);
     assert_eq!(scenario.member.unsubscribe(), Some(Next::Leave(-1)));
     let mut scenario = Scenario::new(true);
-    let beat = scenario.beats();
-    scenario.is_told(beat.number, 1, None);
+    let heartbeat = scenario.next_heartbeat();
+    scenario.respond(heartbeat.number, 1, None);
     assert_eq!(scenario.member.unsubscribe(), Some(Next::Leave(-2)));
     assert_eq!(scenario.member.unsubscribe(), None);
 }
 
 #[test]
-fn after_a_lost_heartbeat_everything_is_said_again() {
+fn after_a_lost_heartbeat_all_fields_are_sent_again() {
     let mut scenario = Scenario::stable(&[0]);
     scenario.now += INTERVAL;
-    let beat = scenario.beats();
-    scenario.member.on_heartbeat_response(beat.number, Err(ErrorCode::NetworkException), None, scenario.now);
+    let heartbeat = scenario.next_heartbeat();
+    scenario.member.on_heartbeat_response(heartbeat.number, Err(ErrorCode::NetworkException), None, scenario.now);
     scenario.waits();
     scenario.now += Duration::from_millis(121);
-    let beat = scenario.beats();
-    assert_eq!((beat.full, beat.epoch, beat.held), (true, 1, Some(by_id(&[0]))));
-    scenario.member.on_heartbeat_response(beat.number - 1, Err(ErrorCode::FencedMemberEpoch), None, scenario.now);
+    let heartbeat = scenario.next_heartbeat();
+    assert_eq!((heartbeat.full, heartbeat.epoch, heartbeat.owned), (true, 1, Some(by_id(&[0]))));
+    scenario.member.on_heartbeat_response(heartbeat.number - 1, Err(ErrorCode::FencedMemberEpoch), None, scenario.now);
     assert_eq!(scenario.member.identity().1, 1, "an answer to an older one says nothing");
 }
 
 #[test]
-fn what_no_repeat_mends_is_told() {
+fn a_fatal_error_is_reported() {
     let mut scenario = Scenario::new(false);
-    let beat = scenario.beats();
-    scenario.member.on_heartbeat_response(beat.number, Err(ErrorCode::UnsupportedAssignor), None, scenario.now);
+    let heartbeat = scenario.next_heartbeat();
+    scenario.member.on_heartbeat_response(heartbeat.number, Err(ErrorCode::UnsupportedAssignor), None, scenario.now);
     scenario.waits();
     assert_eq!(scenario.member.take_fatal(), Some(ErrorCode::UnsupportedAssignor));
-    assert_eq!(scenario.beats().epoch, 0);
+    assert_eq!(scenario.next_heartbeat().epoch, 0);
 }

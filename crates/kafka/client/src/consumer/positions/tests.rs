@@ -1,4 +1,4 @@
-//! What a position survives: seeks, assignments, new leaders.
+//! Positions across seeks, assignments and leader changes.
 
 use super::*;
 
@@ -11,7 +11,7 @@ fn partition(n: i32) -> TopicPartition {
 }
 
 #[test]
-fn what_was_asked_before_a_seek_is_not_taken() {
+fn a_seek_discards_earlier_requests() {
     let mut positions = Positions::default();
     positions.assign(&[partition(0)], true);
     let asked = positions.get(&partition(0)).unwrap().number;
@@ -21,7 +21,7 @@ fn what_was_asked_before_a_seek_is_not_taken() {
 }
 
 #[test]
-fn a_partition_that_stays_keeps_its_place() {
+fn a_partition_that_stays_assigned_keeps_its_position() {
     let mut positions = Positions::default();
     positions.assign(&[partition(0), partition(1)], true);
     positions.seek(&partition(0), at(5, 0));
@@ -34,18 +34,18 @@ fn a_partition_that_stays_keeps_its_place() {
 }
 
 #[test]
-fn a_new_leader_is_asked_whether_it_has_what_was_read() {
+fn a_new_leader_epoch_requires_validation() {
     let mut positions = Positions::default();
     positions.assign(&[partition(0)], true);
     positions.seek(&partition(0), at(5, 3));
-    positions.leader_is(&partition(0), 3);
+    positions.update_leader_epoch(&partition(0), 3);
     assert_eq!(positions.get(&partition(0)).unwrap().stage, Stage::Fetching, "the leader that wrote it");
     let number = positions.get(&partition(0)).unwrap().number;
-    positions.leader_is(&partition(0), 4);
-    let held = positions.get(&partition(0)).unwrap();
-    assert_eq!((held.stage, held.fetch_from), (Stage::Validation, at(5, 3)));
-    assert_ne!(held.number, number, "what is on its way from the old leader is not taken");
+    positions.update_leader_epoch(&partition(0), 4);
+    let assigned = positions.get(&partition(0)).unwrap();
+    assert_eq!((assigned.stage, assigned.fetch_from), (Stage::Validation, at(5, 3)));
+    assert_ne!(assigned.number, number, "what is on its way from the old leader is not taken");
     positions.seek(&partition(0), Position { offset: 7, offset_epoch: None });
-    positions.leader_is(&partition(0), 5);
+    positions.update_leader_epoch(&partition(0), 5);
     assert_eq!(positions.get(&partition(0)).unwrap().stage, Stage::Fetching, "nothing to compare");
 }

@@ -1,4 +1,4 @@
-//! Partitions and user data that come back.
+//! Round trips of partitions and user data.
 
 use super::*;
 
@@ -7,13 +7,13 @@ fn partitions(of: &[(&str, i32)]) -> Vec<TopicPartition> {
 }
 
 #[test]
-fn partitions_are_told_by_topic_in_order() {
+fn partitions_are_grouped_by_topic_in_order() {
     let held = by_topic(&partitions(&[("b", 1), ("a", 2), ("a", 0)]));
     assert_eq!((held.len(), flatten(&held)), (2, partitions(&[("a", 0), ("a", 2), ("b", 1)])));
 }
 
 #[test]
-fn user_data_come_back_and_foreign_ones_mean_nothing() {
+fn user_data_round_trip_and_invalid_ones_are_empty() {
     let held = partitions(&[("a", 0), ("b", 3)]);
     assert_eq!(read_sticky(&write_sticky(&held, 4).unwrap()), (held, 4));
     assert_eq!(read_sticky(b"what?"), (vec![], -1));

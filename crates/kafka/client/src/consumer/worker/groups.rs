@@ -14,11 +14,11 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::{Change, Worker, earliest};
+use super::{Change, Worker, wake_by};
 use crate::client::{Client, whole_match};
 use crate::cluster::TopicInfo;
 use crate::config::{ClientConfig, GroupProtocol};
-use crate::consumer::assignor::Layout;
+use crate::consumer::assignor::PartitionCounts;
 use crate::consumer::classic::{self, Classic, JoinResult};
 use crate::consumer::error::ConsumerError;
 use crate::consumer::membership::Timeouts;
@@ -30,26 +30,26 @@ use crate::metadata::{self, Metadata};
 use crate::pool::Purpose;
 use crate::wire::{CallError, error_code};
 
-/// From this version on SyncGroup says which protocol it is about.
+/// From this version on SyncGroup has the protocol's type and name.
 const SYNC_PROTOCOL_VERSION: i16 = 5;
 /// From these versions on requests name static members.
 const JOIN_INSTANCE_VERSION: i16 = 5;
 const SYNC_INSTANCE_VERSION: i16 = 3;
 const HEARTBEAT_INSTANCE_VERSION: i16 = 3;
-/// From this version on JoinGroup says why.
+/// From this version on JoinGroup has a reason.
 const JOIN_REASON_VERSION: i16 = 8;
 /// From this version on LeaveGroup takes many members.
 const LEAVE_MEMBERS_VERSION: i16 = 3;
-/// From this version on LeaveGroup says why.
+/// From this version on LeaveGroup has a reason.
 const LEAVE_REASON_VERSION: i16 = 5;
-/// A LeaveGroup may take so long before `close` goes on without its answer.
+/// How long `close` waits for the response to LeaveGroup.
 pub(super) const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Beyond the rebalance timeout, for the coordinator's answer to arrive.
+/// Added to the rebalance timeout, for the coordinator's response to arrive.
 const JOIN_GRACE: Duration = Duration::from_secs(5);
 
 pub(super) enum Event {
     Joined(Result<JoinResult, (ErrorCode, String)>),
-    Learned(Option<Layout>),
+    PartitionCounts(Option<PartitionCounts>),
     Synced(Result<Bytes, ErrorCode>),
     HeartbeatResponse {
         generation: i32,
@@ -57,16 +57,16 @@ pub(super) enum Event {
     },
     ModernHeartbeatResponse {
         number: u64,
-        answer: Result<HeartbeatResult, ErrorCode>,
-        /// The id that an older coordinator made.
+        response: Result<HeartbeatResult, ErrorCode>,
+        /// The member id that an older coordinator has generated.
         member_id: Option<String>,
     },
-    Named(Vec<(uuid::Uuid, Arc<str>)>),
+    TopicNames(Vec<(uuid::Uuid, Arc<str>)>),
     Left,
-    /// The subscribed topics as the cluster has them, and whether that is all of them.
+    /// The partition counts of the subscribed topics, and whether all of them exist.
     Topics {
         subscription: Subscription,
-        found: Result<Layout, MetadataError>,
+        found: Result<PartitionCounts, MetadataError>,
         all_known: bool,
     },
 }
@@ -77,7 +77,7 @@ enum Member {
     Modern(Box<Modern>),
 }
 
-/// How a member goes: what is to be sent.
+/// The request with which a member leaves.
 enum LeaveRequest {
     Classic { member_id: String, reason: &'static str },
     Modern { member_id: String, epoch: i32 },
@@ -101,7 +101,7 @@ impl Member {
             GroupProtocol::Consumer => {
                 let is_static = instance_id.is_some();
                 let settings = modern::Settings { is_static, max_poll_interval: timeouts.max_poll_interval, backoff };
-                Member::Modern(Box::new(Modern::new(settings, own_member_id(), now)))
+                Member::Modern(Box::new(Modern::new(settings, new_member_id(), now)))
             }
         }
     }
@@ -172,30 +172,28 @@ impl Member {
     }
 }
 
-/// As Java writes its own: a random UUID in URL-safe base 64.
-fn own_member_id() -> String {
+/// A member id as Java's client generates it: a random UUID in URL-safe Base64.
+fn new_member_id() -> String {
     uuid::Uuid::new_v4().to_kafka()
 }
 
 pub(super) struct Group {
     member: Member,
     subscription: Subscription,
-    /// Topics are being asked for.
-    asking: bool,
-    ask_at: Instant,
+    /// A request for the subscribed topics' metadata is in flight.
+    is_refreshing: bool,
+    refresh_at: Instant,
     failures: u32,
 }
 
 impl Group {
     pub(super) fn new(config: &ClientConfig, now: Instant) -> Self {
         let member = Member::new(config, now);
-        Group { member, subscription: Subscription::None, asking: false, ask_at: now, failures: 0 }
+        Group { member, subscription: Subscription::None, is_refreshing: false, refresh_at: now, failures: 0 }
     }
-}
 
-impl Group {
-    /// By whom committed offsets are asked for: only the coordinator of KIP-848 wants to know.
-    pub(super) fn asks_offsets_as(&self, member: &Identity) -> Identity {
+    /// The identity for OffsetFetch, which only the coordinator of a KIP-848 group checks.
+    pub(super) fn offset_fetch_identity(&self, member: &Identity) -> Identity {
         match self.member {
             Member::Classic(_) => Identity::default(),
             Member::Modern(_) => member.clone(),
@@ -205,69 +203,69 @@ impl Group {
 
 impl Worker {
     pub(super) fn drive_group(&mut self, now: Instant, wake_at: &mut Instant) {
-        self.take_calls(now);
+        self.apply_calls(now);
         let Some(coordinator) = self.coordinator.clone() else { return };
-        self.ask_topics(now, wake_at);
+        self.refresh_topics(now, wake_at);
         loop {
             let until = match &mut self.group.member {
                 Member::Classic(classic) => match classic.next(now) {
                     classic::Next::Wait(until) => Some(until),
                     next => {
-                        self.obey_classic(next, &coordinator);
+                        self.run_classic(next, &coordinator);
                         None
                     }
                 },
                 Member::Modern(modern) => match modern.next(now) {
                     modern::Next::Wait(until) => Some(until),
                     next => {
-                        self.obey_modern(next, &coordinator);
+                        self.run_modern(next, &coordinator);
                         None
                     }
                 },
             };
             if let Some(until) = until {
-                earliest(wake_at, until);
+                wake_by(wake_at, until);
                 break;
             }
         }
         self.publish();
     }
 
-    fn obey_classic(&mut self, next: classic::Next, coordinator: &Arc<Coordinator>) {
+    fn run_classic(&mut self, next: classic::Next, coordinator: &Arc<Coordinator>) {
         match next {
             classic::Next::Wait(_) => {}
-            classic::Next::Change(change) => self.tell(change),
+            classic::Next::Change(change) => self.queue_change(change),
             classic::Next::Join(join) => self.join(coordinator.clone(), join),
-            classic::Next::Learn(topics) => self.learn_layout(topics),
+            classic::Next::FetchMetadata(topics) => self.fetch_counts(topics),
             classic::Next::Sync(sync) => self.sync(coordinator.clone(), sync),
             classic::Next::Heartbeat => self.heartbeat(coordinator.clone()),
             classic::Next::Leave { member_id, reason } => self.leave(member_id, reason, None),
         }
     }
 
-    fn obey_modern(&mut self, next: modern::Next, coordinator: &Arc<Coordinator>) {
+    fn run_modern(&mut self, next: modern::Next, coordinator: &Arc<Coordinator>) {
         let member_id = self.group.member.identity().0.to_owned();
         match next {
             modern::Next::Wait(_) => {}
             modern::Next::Change(change) => {
-                // A commit within the change is one of the newest epoch.
+                // A commit in the listener must use the new epoch.
                 self.publish();
-                self.tell(change);
+                self.queue_change(change);
             }
-            modern::Next::Heartbeat(beat) => self.beat(coordinator.clone(), member_id, beat),
-            modern::Next::Name => {
-                let wanted = match &self.group.subscription {
+            modern::Next::Heartbeat(heartbeat) => self.modern_heartbeat(coordinator.clone(), member_id, heartbeat),
+            modern::Next::ResolveNames => {
+                let names_filter = match &self.group.subscription {
                     Subscription::Names(names) => Some(names.iter().map(|name| name.to_string()).collect()),
                     _ => None,
                 };
-                self.ask_names(wanted);
+                self.resolve_names(names_filter);
             }
             modern::Next::Leave(epoch) => self.leave_by_heartbeat(member_id, epoch, None),
         }
     }
 
-    /// What the application has called since the last time.
-    fn take_calls(&mut self, now: Instant) {
+    /// Passes the application's calls since the last iteration to the member.
+    fn apply_calls(&mut self, now: Instant) {
         let leave = {
             let mut state = self.shared.state.lock();
             if let Some(polled) = state.polled.take() {
@@ -281,7 +279,7 @@ impl Worker {
             }
             if std::mem::take(&mut state.subscription_changed) {
                 self.group.subscription = state.subscription.clone();
-                self.group.ask_at = now;
+                self.group.refresh_at = now;
                 match (&state.subscription, &mut self.group.member) {
                     (Subscription::Names(names), member) => member.subscribe(names.clone(), now),
                     (Subscription::CoordinatorPattern(pattern), Member::Modern(modern)) => {
@@ -306,7 +304,7 @@ impl Worker {
         }
     }
 
-    /// What commits and `poll` have to know of the membership.
+    /// Shares the member's identity, state and error with commits and `poll`.
     fn publish(&mut self) {
         let (member_id, generation) = self.group.member.identity();
         let instance_id = self.client.config().consumer.group_instance_id.clone();
@@ -319,24 +317,24 @@ impl Worker {
         if let Some(code) = self.group.member.take_fatal() {
             let group = self.client.config().consumer.group_id.clone().unwrap_or_default();
             state.fail(ConsumerError::group(code, &group));
-            self.shared.front.notify_one();
+            self.shared.application.notify_one();
         }
     }
 
-    fn tell(&self, change: Change) {
+    fn queue_change(&self, change: Change) {
         self.shared.state.lock().changes.push_back(change);
-        self.shared.front.notify_one();
+        self.shared.application.notify_one();
     }
 
-    fn ask_topics(&mut self, now: Instant, wake_at: &mut Instant) {
-        if self.group.asking || !self.group.subscription.is_by_group() {
+    fn refresh_topics(&mut self, now: Instant, wake_at: &mut Instant) {
+        if self.group.is_refreshing || !self.group.subscription.is_by_group() {
             return;
         }
-        if self.group.ask_at > now {
-            earliest(wake_at, self.group.ask_at);
+        if self.group.refresh_at > now {
+            wake_by(wake_at, self.group.refresh_at);
             return;
         }
-        self.group.asking = true;
+        self.group.is_refreshing = true;
         let (client, subscription) = (self.client.clone(), self.group.subscription.clone());
         self.events.push(Box::pin(async move {
             let (found, all_known) = topics(&client, &subscription).await;
@@ -346,24 +344,24 @@ impl Worker {
 
     pub(super) fn group_event(&mut self, event: Event, now: Instant) {
         match (event, &mut self.group.member) {
-            (Event::Joined(answer), Member::Classic(classic)) => classic.joined(answer, now),
-            (Event::Learned(layout), Member::Classic(classic)) => classic.learned(layout, now),
-            (Event::Synced(answer), Member::Classic(classic)) => {
-                if let Some(change) = classic.synced(answer, now) {
-                    // A commit within the change is one of the new generation.
+            (Event::Joined(response), Member::Classic(classic)) => classic.joined(response, now),
+            (Event::PartitionCounts(counts), Member::Classic(classic)) => classic.on_partition_counts(counts, now),
+            (Event::Synced(response), Member::Classic(classic)) => {
+                if let Some(change) = classic.synced(response, now) {
+                    // A commit in the listener must use the new generation.
                     self.publish();
-                    self.tell(change);
+                    self.queue_change(change);
                 }
             }
             (Event::HeartbeatResponse { generation, code }, Member::Classic(classic)) => {
                 classic.on_heartbeat_response(generation, code, now)
             }
-            (Event::ModernHeartbeatResponse { number, answer, member_id }, Member::Modern(modern)) => {
-                modern.on_heartbeat_response(number, answer, member_id, now);
+            (Event::ModernHeartbeatResponse { number, response, member_id }, Member::Modern(modern)) => {
+                modern.on_heartbeat_response(number, response, member_id, now);
             }
-            (Event::Named(names), Member::Modern(modern)) => modern.named(names),
+            (Event::TopicNames(names), Member::Modern(modern)) => modern.on_topic_names(names),
             (Event::Topics { subscription, found, all_known }, _) => {
-                self.group.asking = false;
+                self.group.is_refreshing = false;
                 self.topics_found(subscription, found, all_known, now);
             }
             _ => {}
@@ -373,7 +371,7 @@ impl Worker {
     fn topics_found(
         &mut self,
         subscription: Subscription,
-        found: Result<Layout, MetadataError>,
+        found: Result<PartitionCounts, MetadataError>,
         all_known: bool,
         now: Instant,
     ) {
@@ -382,24 +380,18 @@ impl Worker {
         }
         self.group.failures = if all_known { 0 } else { self.group.failures.saturating_add(1) };
         let max_age = metadata::max_age(self.client.config());
-        self.group.ask_at = now + if all_known { max_age } else { self.backoff.jittered(self.group.failures) };
+        self.group.refresh_at = now + if all_known { max_age } else { self.backoff.jittered(self.group.failures) };
         match found {
-            Ok(layout) => {
+            Ok(counts) => {
                 if let Subscription::Pattern(_) = subscription {
-                    self.group.member.subscribe(layout.keys().cloned().collect(), now);
+                    self.group.member.subscribe(counts.keys().cloned().collect(), now);
                 }
                 if let Member::Classic(classic) = &mut self.group.member {
-                    classic.layout_changed(&layout);
+                    classic.counts_changed(&counts);
                 }
             }
             Err(MetadataError::TimedOut { last }) => tracing::debug!("the subscribed topics are not known yet: {last}"),
-            Err(error) => {
-                let mut state = self.shared.state.lock();
-                if state.errors.is_empty() {
-                    state.fail(error.into());
-                    self.shared.front.notify_one();
-                }
-            }
+            Err(error) => self.fail(error.into()),
         }
     }
 
@@ -424,47 +416,47 @@ impl Worker {
                     .with_protocols(join.protocols.iter().map(protocol).collect())
                     .with_reason((version >= JOIN_REASON_VERSION).then(|| text(&join.reason)))
             };
-            let answer = match coordinator.ask::<JoinGroupRequest>(purpose, extra_timeout, request).await {
+            let response = match coordinator.ask::<JoinGroupRequest>(purpose, extra_timeout, request).await {
                 Err(code) => Err((code, String::new())),
-                Ok(answer) => match coordinator.heed(error_code(answer.error_code)) {
+                Ok(response) => match coordinator.check_moved(error_code(response.error_code)) {
                     ErrorCode::None => Ok(JoinResult {
-                        member_id: answer.member_id.to_string(),
-                        generation: answer.generation_id,
-                        protocol: answer.protocol_name.map(|name| name.to_string()).unwrap_or_default(),
-                        leader: answer.leader.to_string(),
-                        skip_assignment: answer.skip_assignment,
-                        members: answer
+                        member_id: response.member_id.to_string(),
+                        generation: response.generation_id,
+                        protocol: response.protocol_name.map(|name| name.to_string()).unwrap_or_default(),
+                        leader: response.leader.to_string(),
+                        skip_assignment: response.skip_assignment,
+                        members: response
                             .members
                             .into_iter()
                             .map(|m| (m.member_id.to_string(), m.group_instance_id.map(|i| i.to_string()), m.metadata))
                             .collect(),
                     }),
-                    code => Err((code, answer.member_id.to_string())),
+                    code => Err((code, response.member_id.to_string())),
                 },
             };
-            super::Event::Group(Event::Joined(answer))
+            super::Event::Group(Event::Joined(response))
         }));
     }
 
-    fn learn_layout(&mut self, topics: Vec<Arc<str>>) {
+    fn fetch_counts(&mut self, topics: Vec<Arc<str>>) {
         let client = self.client.clone();
         self.events.push(Box::pin(async move {
             let names: Vec<String> = topics.iter().map(|topic| topic.to_string()).collect();
-            let layout = match client.metadata().ask(client.pool(), Some(&names), false).await {
-                Ok(view) => Some(layout(view.topics.into_values().filter_map(Result::ok))),
+            let counts = match client.metadata().ask(client.pool(), Some(&names), false).await {
+                Ok(view) => Some(counts(view.topics.into_values().filter_map(Result::ok))),
                 Err(error) => {
                     tracing::debug!("a leader cannot learn what there is to assign: {error}");
                     None
                 }
             };
-            super::Event::Group(Event::Learned(layout))
+            super::Event::Group(Event::PartitionCounts(counts))
         }));
     }
 
     fn sync(&mut self, coordinator: Arc<Coordinator>, sync: classic::Sync) {
         let config = self.client.config();
         let instance = config.consumer.group_instance_id.clone();
-        // A follower's answer comes when the leader's request has come.
+        // A follower's response waits for the leader's SyncGroup.
         let extra_timeout = Duration::from_millis(u64::from(config.consumer.max_poll_interval_ms.unsigned_abs()));
         let purpose = Purpose::Group(self.number);
         self.events.push(Box::pin(async move {
@@ -472,24 +464,24 @@ impl Worker {
                 let assignment = |(member, bytes): &(String, Bytes)| {
                     SyncGroupRequestAssignment::default().with_member_id(text(member)).with_assignment(bytes.clone())
                 };
-                let named = version >= SYNC_PROTOCOL_VERSION;
+                let has_protocol = version >= SYNC_PROTOCOL_VERSION;
                 SyncGroupRequest::default()
                     .with_group_id(GroupId(text(coordinator.key())))
                     .with_generation_id(sync.generation)
                     .with_member_id(text(&sync.member_id))
                     .with_group_instance_id(instance.as_deref().filter(|_| version >= SYNC_INSTANCE_VERSION).map(text))
-                    .with_protocol_type(named.then(|| text("consumer")))
-                    .with_protocol_name(named.then(|| text(sync.protocol)))
+                    .with_protocol_type(has_protocol.then(|| text("consumer")))
+                    .with_protocol_name(has_protocol.then(|| text(sync.protocol)))
                     .with_assignments(sync.assignments.iter().map(assignment).collect())
             };
-            let answer = match coordinator.ask::<SyncGroupRequest>(purpose, extra_timeout, request).await {
+            let response = match coordinator.ask::<SyncGroupRequest>(purpose, extra_timeout, request).await {
                 Err(code) => Err(code),
-                Ok(answer) => match coordinator.heed(error_code(answer.error_code)) {
-                    ErrorCode::None => Ok(answer.assignment),
+                Ok(response) => match coordinator.check_moved(error_code(response.error_code)) {
+                    ErrorCode::None => Ok(response.assignment),
                     code => Err(code),
                 },
             };
-            super::Event::Group(Event::Synced(answer))
+            super::Event::Group(Event::Synced(response))
         }));
     }
 
@@ -509,7 +501,7 @@ impl Worker {
             };
             let code = match coordinator.ask::<HeartbeatRequest>(purpose, Duration::ZERO, request).await {
                 Err(code) => code,
-                Ok(answer) => coordinator.heed(error_code(answer.error_code)),
+                Ok(response) => coordinator.check_moved(error_code(response.error_code)),
             };
             super::Event::Group(Event::HeartbeatResponse { generation, code })
         }));
@@ -527,9 +519,9 @@ impl Worker {
                 let member = MemberIdentity::default().with_member_id(text(&member_id)).with_reason(reason);
                 request.with_members(vec![member])
             };
-            // Over the connection for short questions: not behind a JoinGroup that waits for others.
-            let asked = coordinator.ask::<LeaveGroupRequest>(Purpose::Control, Duration::ZERO, request);
-            if !matches!(tokio::time::timeout(LEAVE_TIMEOUT, asked).await, Ok(Ok(_))) {
+            // Use the control connection, so that it does not wait behind a JoinGroup.
+            let sent = coordinator.ask::<LeaveGroupRequest>(Purpose::Control, Duration::ZERO, request);
+            if !matches!(tokio::time::timeout(LEAVE_TIMEOUT, sent).await, Ok(Ok(_))) {
                 tracing::debug!("member {member_id} has left without an answer");
             }
             if let Some(left) = left {
@@ -541,21 +533,21 @@ impl Worker {
     }
 }
 
-fn layout(topics: impl Iterator<Item = Arc<TopicInfo>>) -> Layout {
+fn counts(topics: impl Iterator<Item = Arc<TopicInfo>>) -> PartitionCounts {
     topics.map(|topic| (topic.name.clone(), topic.partitions.len() as i32)).collect()
 }
 
-/// The subscribed topics with their partition counts, and whether that is all of them.
-async fn topics(client: &Client, subscription: &Subscription) -> (Result<Layout, MetadataError>, bool) {
+/// The partition counts of the subscribed topics, and whether all of them exist.
+async fn topics(client: &Client, subscription: &Subscription) -> (Result<PartitionCounts, MetadataError>, bool) {
     let timed_out = |error: CallError| {
         let is_final = error.is_final();
         (Err(if is_final { error.into() } else { MetadataError::TimedOut { last: error.to_string() } }), false)
     };
     match subscription {
         Subscription::Names(names) => {
-            let asked: Vec<String> = names.iter().map(|name| name.to_string()).collect();
+            let topic_names: Vec<String> = names.iter().map(|name| name.to_string()).collect();
             let auto_create = client.config().allow_auto_create_topics;
-            let view = match client.metadata().ask(client.pool(), Some(&asked), auto_create).await {
+            let view = match client.metadata().ask(client.pool(), Some(&topic_names), auto_create).await {
                 Ok(view) => view,
                 Err(error) => return timed_out(error),
             };
@@ -572,7 +564,7 @@ async fn topics(client: &Client, subscription: &Subscription) -> (Result<Layout,
                     _ => {}
                 }
             }
-            let found = layout(view.topics.into_values().filter_map(Result::ok));
+            let found = counts(view.topics.into_values().filter_map(Result::ok));
             let all_known = found.len() == names.len();
             (Ok(found), all_known)
         }
@@ -585,11 +577,11 @@ async fn topics(client: &Client, subscription: &Subscription) -> (Result<Layout,
             match client.metadata().ask(client.pool(), None, false).await {
                 Ok(view) => {
                     let all = view.topics.into_values().filter_map(Result::ok);
-                    (Ok(layout(all.filter(|topic| !(topic.internal && hide_internal) && matches(&topic.name)))), true)
+                    (Ok(counts(all.filter(|topic| !(topic.internal && hide_internal) && matches(&topic.name)))), true)
                 }
                 Err(error) => timed_out(error),
             }
         }
-        _ => (Ok(Layout::new()), true),
+        _ => (Ok(PartitionCounts::new()), true),
     }
 }

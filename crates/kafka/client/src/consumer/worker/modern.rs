@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use andiron_protocol::error::ErrorCode;
 use andiron_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
+use andiron_protocol::messages::consumer_group_heartbeat_response::TopicPartitions as AssignedPartitions;
 use andiron_protocol::messages::{ConsumerGroupHeartbeatRequest, GroupId, TopicName};
 use tokio::sync::oneshot;
 
@@ -13,13 +14,18 @@ use super::groups::{Event, LEAVE_TIMEOUT};
 use crate::consumer::modern::{ById, HeartbeatData, HeartbeatResult, MemberSubscription};
 use crate::coordinator::{Coordinator, text};
 use crate::pool::Purpose;
-use crate::wire::error_code;
+use crate::topic_partitions::error_code;
 
-/// From this version on a member makes its id itself, and patterns are understood.
+/// From this version on the client generates the member id, and a subscription can be a pattern.
 const OWN_ID_VERSION: i16 = 1;
 
 impl Worker {
-    pub(super) fn beat(&mut self, coordinator: Arc<Coordinator>, member_id: String, beat: HeartbeatData) {
+    pub(super) fn modern_heartbeat(
+        &mut self,
+        coordinator: Arc<Coordinator>,
+        member_id: String,
+        heartbeat: HeartbeatData,
+    ) {
         let config = self.client.config();
         let instance = config.consumer.group_instance_id.clone();
         let rack = Some(config.client_rack.clone()).filter(|rack| !rack.is_empty());
@@ -27,24 +33,24 @@ impl Worker {
         let rebalance_timeout = config.consumer.max_poll_interval_ms;
         let purpose = Purpose::Group(self.number);
         self.events.push(Box::pin(async move {
-            let number = beat.number;
+            let number = heartbeat.number;
             let mut too_old_for_patterns = false;
             let request = |version| {
                 let mut request = ConsumerGroupHeartbeatRequest::default()
                     .with_group_id(GroupId(text(coordinator.key())))
                     .with_member_id(text(&member_id))
-                    .with_member_epoch(beat.epoch)
+                    .with_member_epoch(heartbeat.epoch)
                     .with_instance_id(instance.as_deref().map(text))
-                    .with_topic_partitions(beat.held.as_ref().map(wire));
-                if version < OWN_ID_VERSION && beat.epoch == 0 {
+                    .with_topic_partitions(heartbeat.owned.as_ref().map(topic_partitions));
+                if version < OWN_ID_VERSION && heartbeat.epoch == 0 {
                     request.member_id = text("");
                 }
-                if beat.full {
+                if heartbeat.full {
                     request.rebalance_timeout_ms = rebalance_timeout;
                     request.rack_id = rack.as_deref().map(text);
                     request.server_assignor = assignor.as_deref().map(text);
                 }
-                match &beat.wanted {
+                match &heartbeat.subscription {
                     Some(MemberSubscription::Topics(topics)) => {
                         let names = topics.iter().map(|topic| TopicName(text(topic)));
                         request.subscribed_topic_names = Some(names.collect());
@@ -57,39 +63,40 @@ impl Worker {
                 }
                 request
             };
-            let asked = coordinator.ask::<ConsumerGroupHeartbeatRequest>(purpose, Duration::ZERO, request).await;
-            let (answer, member_id) = match asked {
+            let sent = coordinator.ask::<ConsumerGroupHeartbeatRequest>(purpose, Duration::ZERO, request).await;
+            let (response, member_id) = match sent {
                 _ if too_old_for_patterns => (Err(ErrorCode::UnsupportedVersion), None),
                 Err(code) => (Err(code), None),
-                Ok(answer) => match coordinator.heed(error_code(answer.error_code)) {
+                Ok(response) => match coordinator.check_moved(error_code(response.error_code)) {
                     ErrorCode::None => {
-                        let assignment = answer.assignment.map(|assignment| {
-                            let of_topic = |of: &andiron_protocol::messages::consumer_group_heartbeat_response::TopicPartitions| {
-                                (of.topic_id, of.partitions.iter().copied().collect())
+                        let assignment = response.assignment.map(|assignment| {
+                            let of_topic = |topic: &AssignedPartitions| {
+                                (topic.topic_id, topic.partitions.iter().copied().collect())
                             };
                             assignment.topic_partitions.iter().map(of_topic).collect()
                         });
-                        let interval = Duration::from_millis(u64::from(answer.heartbeat_interval_ms.max(1).unsigned_abs()));
-                        let on_heartbeat_response = HeartbeatResult { epoch: answer.member_epoch, interval, assignment };
-                        (Ok(on_heartbeat_response), answer.member_id.map(|id| id.to_string()))
+                        let interval =
+                            Duration::from_millis(u64::from(response.heartbeat_interval_ms.max(1).unsigned_abs()));
+                        let result = HeartbeatResult { epoch: response.member_epoch, interval, assignment };
+                        (Ok(result), response.member_id.map(|id| id.to_string()))
                     }
                     code => {
-                        if let Some(message) = answer.error_message {
+                        if let Some(message) = response.error_message {
                             tracing::warn!("heartbeat of group {}: {code}: {}", coordinator.key(), message.as_str());
                         }
                         (Err(code), None)
                     }
                 },
             };
-            super::Event::Group(Event::ModernHeartbeatResponse { number, answer, member_id })
+            super::Event::Group(Event::ModernHeartbeatResponse { number, response, member_id })
         }));
     }
 
-    /// The heartbeat by which a member goes.
+    /// Sends the heartbeat with which a member leaves.
     pub(super) fn leave_by_heartbeat(&mut self, member_id: String, epoch: i32, left: Option<oneshot::Sender<()>>) {
         let Some(coordinator) = self.coordinator.clone() else { return };
         let instance = self.client.config().consumer.group_instance_id.clone();
-        // Behind the heartbeats before it.
+        // Use the group's connection, so that it follows the earlier heartbeats.
         let purpose = Purpose::Group(self.number);
         self.events.push(Box::pin(async move {
             let request = |_| {
@@ -100,8 +107,8 @@ impl Worker {
                     .with_instance_id(instance.as_deref().map(text))
                     .with_topic_partitions(None)
             };
-            let asked = coordinator.ask::<ConsumerGroupHeartbeatRequest>(purpose, Duration::ZERO, request);
-            if !matches!(tokio::time::timeout(LEAVE_TIMEOUT, asked).await, Ok(Ok(_))) {
+            let sent = coordinator.ask::<ConsumerGroupHeartbeatRequest>(purpose, Duration::ZERO, request);
+            if !matches!(tokio::time::timeout(LEAVE_TIMEOUT, sent).await, Ok(Ok(_))) {
                 tracing::debug!("member {member_id} has left without an answer");
             }
             if let Some(left) = left {
@@ -112,11 +119,11 @@ impl Worker {
         }));
     }
 
-    /// Asks for the names of topics: an assignment names them by id. With a pattern they may be any.
-    pub(super) fn ask_names(&mut self, wanted: Option<Vec<String>>) {
+    /// Fetches the names of topics, because an assignment has only their ids. `None` fetches all topics, for a pattern.
+    pub(super) fn resolve_names(&mut self, topics: Option<Vec<String>>) {
         let client = self.client.clone();
         self.events.push(Box::pin(async move {
-            let names = match client.metadata().ask(client.pool(), wanted.as_deref(), false).await {
+            let names = match client.metadata().ask(client.pool(), topics.as_deref(), false).await {
                 Ok(view) => view
                     .topics
                     .into_values()
@@ -128,14 +135,14 @@ impl Worker {
                     Vec::new()
                 }
             };
-            // A topic that is so new that this broker does not know it is asked for again, not at once.
+            // The broker may not know a new topic yet, so pause before the next attempt.
             tokio::time::sleep(client.metadata().backoff().jittered(1)).await;
-            super::Event::Group(Event::Named(names))
+            super::Event::Group(Event::TopicNames(names))
         }));
     }
 }
 
-fn wire(partitions: &ById) -> Vec<TopicPartitions> {
+fn topic_partitions(partitions: &ById) -> Vec<TopicPartitions> {
     let of_topic = |(id, partitions): (&uuid::Uuid, &std::collections::BTreeSet<i32>)| {
         TopicPartitions::default().with_topic_id(*id).with_partitions(partitions.iter().copied().collect())
     };

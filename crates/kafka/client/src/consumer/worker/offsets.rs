@@ -8,39 +8,48 @@ use andiron_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeade
 use andiron_protocol::messages::{BrokerId, OffsetForLeaderEpochRequest, TopicName};
 use tokio::time::Instant;
 
-use super::{Worker, earliest};
+use super::{Worker, wake_by};
 use crate::client::Client;
 use crate::cluster::TopicPartition;
 use crate::config::{Isolation, OffsetReset};
 use crate::consume::OffsetSpec;
 use crate::consumer::OffsetAndMetadata;
 use crate::consumer::error::ConsumerError;
-use crate::consumer::positions::{Position, Stage};
+use crate::consumer::positions::{PartitionState, Position, Stage};
 use crate::coordinator::text;
 use crate::error::{ListOffsetsError, MetadataError};
 use crate::metadata::Leader;
 use crate::pool::Purpose;
 use crate::wire::{CallError, error_code};
 
-/// A partition with the number under which it was asked about.
+/// A partition with its number at the time of a request.
 type NumberedPartition = (TopicPartition, u64);
-/// A partition with the epoch asked about and its leader's.
+/// A partition with the epoch of its position and the current leader epoch.
 type ByEpoch = (NumberedPartition, i32, i32);
 
 pub(super) enum Event {
-    Committed { asked: Vec<NumberedPartition>, answer: Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ErrorCode> },
-    Reset { asked: Vec<NumberedPartition>, answer: Result<Vec<Position>, ListOffsetsError> },
-    Validated { asked: Vec<NumberedPartition>, answer: HashMap<TopicPartition, Result<End, ErrorCode>> },
+    Committed {
+        requested: Vec<NumberedPartition>,
+        result: Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ErrorCode>,
+    },
+    Reset {
+        requested: Vec<NumberedPartition>,
+        result: Result<Vec<Position>, ListOffsetsError>,
+    },
+    Validated {
+        requested: Vec<NumberedPartition>,
+        result: HashMap<TopicPartition, Result<EpochEnd, ErrorCode>>,
+    },
 }
 
 /// The end of an epoch in a leader's log.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct End {
+pub(super) struct EpochEnd {
     epoch: i32,
     offset: i64,
 }
 
-/// What is being asked for.
+/// Which lookups are in flight.
 #[derive(Debug, Default)]
 pub(super) struct PendingLookups {
     committed: bool,
@@ -50,55 +59,55 @@ pub(super) struct PendingLookups {
 
 impl Worker {
     pub(super) fn learn_positions(&mut self, now: Instant, wake_at: &mut Instant) {
-        self.ask_committed(now, wake_at);
-        self.ask_resets(now, wake_at);
-        self.ask_validation(now, wake_at);
+        self.fetch_committed(now, wake_at);
+        self.look_up_resets(now, wake_at);
+        self.validate_positions(now, wake_at);
     }
 
-    fn ask_committed(&mut self, now: Instant, wake_at: &mut Instant) {
-        if self.asking.committed {
+    fn fetch_committed(&mut self, now: Instant, wake_at: &mut Instant) {
+        if self.lookups.committed {
             return;
         }
         let reset = self.client.config().consumer.auto_offset_reset;
         let mut state = self.shared.state.lock();
-        let waits =
-            |held: &crate::consumer::positions::PartitionState| held.announced && held.stage == Stage::Committed;
-        let (asked, later) = state.positions.waiting(now, waits);
-        if let Some(later) = later {
-            earliest(wake_at, later);
+        let is_waiting = |assigned: &PartitionState| assigned.announced && assigned.stage == Stage::Committed;
+        let (requested, next_retry) = state.positions.waiting(now, is_waiting);
+        if let Some(next_retry) = next_retry {
+            wake_by(wake_at, next_retry);
         }
-        if asked.is_empty() {
+        if requested.is_empty() {
             return;
         }
         let Some(coordinator) = self.coordinator.clone() else {
-            for (partition, _) in asked {
-                if let Some(held) = state.positions.get_mut(&partition) {
-                    held.reset_to(reset);
+            for (partition, _) in requested {
+                if let Some(assigned) = state.positions.get_mut(&partition) {
+                    assigned.reset_to(reset);
                 }
             }
-            self.shared.front.notify_one();
+            self.shared.application.notify_one();
             return;
         };
-        self.asking.committed = true;
-        let identity = self.group.asks_offsets_as(&state.identity);
+        self.lookups.committed = true;
+        let identity = self.group.offset_fetch_identity(&state.identity);
         self.events.push(Box::pin(async move {
-            let partitions: Vec<TopicPartition> = asked.iter().map(|(partition, _)| partition.clone()).collect();
-            let answer = coordinator.committed(&identity, &partitions).await;
-            super::Event::Offsets(Event::Committed { asked, answer })
+            let partitions: Vec<TopicPartition> = requested.iter().map(|(partition, _)| partition.clone()).collect();
+            let result = coordinator.committed(&identity, &partitions).await;
+            super::Event::Offsets(Event::Committed { requested, result })
         }));
     }
 
-    fn ask_resets(&mut self, now: Instant, wake_at: &mut Instant) {
-        if self.asking.reset {
+    fn look_up_resets(&mut self, now: Instant, wake_at: &mut Instant) {
+        if self.lookups.reset {
             return;
         }
         let state = self.shared.state.lock();
-        let waits = |held: &crate::consumer::positions::PartitionState| matches!(held.stage, Stage::Reset(to) if to != OffsetReset::None);
-        let (ready, later) = state.positions.waiting(now, waits);
-        if let Some(later) = later {
-            earliest(wake_at, later);
+        let is_waiting =
+            |assigned: &PartitionState| matches!(assigned.stage, Stage::Reset(to) if to != OffsetReset::None);
+        let (ready, next_retry) = state.positions.waiting(now, is_waiting);
+        if let Some(next_retry) = next_retry {
+            wake_by(wake_at, next_retry);
         }
-        let to = |partition: &TopicPartition| match state.positions.get(partition).map(|held| held.stage) {
+        let to = |partition: &TopicPartition| match state.positions.get(partition).map(|assigned| assigned.stage) {
             Some(Stage::Reset(to)) => to,
             _ => OffsetReset::None,
         };
@@ -113,85 +122,85 @@ impl Worker {
         if resets.is_empty() {
             return;
         }
-        self.asking.reset = true;
+        self.lookups.reset = true;
         let client = self.client.clone();
         self.events.push(Box::pin(async move {
-            let answer = find_resets(&client, &resets).await;
-            let asked = resets.into_iter().map(|(asked, _)| asked).collect();
-            super::Event::Offsets(Event::Reset { asked, answer })
+            let result = find_resets(&client, &resets).await;
+            let requested = resets.into_iter().map(|(requested, _)| requested).collect();
+            super::Event::Offsets(Event::Reset { requested, result })
         }));
     }
 
-    fn ask_validation(&mut self, now: Instant, wake_at: &mut Instant) {
-        if self.asking.validation {
+    fn validate_positions(&mut self, now: Instant, wake_at: &mut Instant) {
+        if self.lookups.validation {
             return;
         }
-        let (waiting, later) = {
+        let (waiting, next_retry) = {
             let state = self.shared.state.lock();
-            let (ready, later) = state.positions.waiting(now, |held| held.stage == Stage::Validation);
+            let (ready, next_retry) = state.positions.waiting(now, |assigned| assigned.stage == Stage::Validation);
             let with_epoch = |(partition, number): NumberedPartition| {
                 let epoch = state.positions.get(&partition)?.position?.offset_epoch?;
                 Some(((partition, number), epoch))
             };
-            (ready.into_iter().filter_map(with_epoch).collect::<Vec<(NumberedPartition, i32)>>(), later)
+            (ready.into_iter().filter_map(with_epoch).collect::<Vec<(NumberedPartition, i32)>>(), next_retry)
         };
-        if let Some(later) = later {
-            earliest(wake_at, later);
+        if let Some(next_retry) = next_retry {
+            wake_by(wake_at, next_retry);
         }
         let mut by_leader: HashMap<i32, (Leader, Vec<ByEpoch>)> = HashMap::new();
         let mut leaderless = Vec::new();
-        for (asked, epoch) in waiting {
-            match self.client.metadata().leader(&asked.0) {
+        for (requested, epoch) in waiting {
+            match self.client.metadata().leader(&requested.0) {
                 Some(leader) => {
                     let current = leader.epoch;
                     let (_, of_leader) = by_leader.entry(leader.node).or_insert_with(|| (leader, Vec::new()));
-                    of_leader.push((asked, epoch, current));
+                    of_leader.push((requested, epoch, current));
                 }
-                None => leaderless.push(asked.0.topic.to_string()),
+                None => leaderless.push(requested.0.topic.to_string()),
             }
         }
         if !leaderless.is_empty() {
             self.refresh(leaderless, now, wake_at);
         }
-        // One leader at a time: leaders change seldom, and one after the other.
+        // Validate at one leader at a time: leaders change rarely, and one after the other.
         let Some((leader, partitions)) = by_leader.into_values().next() else { return };
-        self.asking.validation = true;
+        self.lookups.validation = true;
         let client = self.client.clone();
         self.events.push(Box::pin(async move {
-            let answer = epoch_ends(&client, &leader, &partitions).await;
-            let asked = partitions.into_iter().map(|(asked, _, _)| asked).collect();
-            super::Event::Offsets(Event::Validated { asked, answer })
+            let result = epoch_ends(&client, &leader, &partitions).await;
+            let requested = partitions.into_iter().map(|(requested, _, _)| requested).collect();
+            super::Event::Offsets(Event::Validated { requested, result })
         }));
     }
 
     pub(super) fn offsets_event(&mut self, event: Event, now: Instant) {
         match event {
-            Event::Committed { asked, answer } => {
-                self.asking.committed = false;
-                self.committed(&asked, answer, now);
+            Event::Committed { requested, result } => {
+                self.lookups.committed = false;
+                self.committed(&requested, result, now);
             }
-            Event::Reset { asked, answer } => {
-                self.asking.reset = false;
-                self.resets(&asked, answer, now);
+            Event::Reset { requested, result } => {
+                self.lookups.reset = false;
+                self.resets(&requested, result, now);
             }
-            Event::Validated { asked, answer } => {
-                self.asking.validation = false;
-                self.validated(&asked, &answer, now);
+            Event::Validated { requested, result } => {
+                self.lookups.validation = false;
+                self.validated(&requested, &result, now);
             }
         }
-        self.shared.front.notify_one();
+        self.shared.application.notify_one();
     }
 
     fn committed(
         &mut self,
-        asked: &[NumberedPartition],
-        answer: Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ErrorCode>,
+        requested: &[NumberedPartition],
+        result: Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ErrorCode>,
         now: Instant,
     ) {
         let reset = self.client.config().consumer.auto_offset_reset;
-        let backoff = self.backoff;
+
         let mut state = self.shared.state.lock();
-        if let Err(code) = &answer
+        if let Err(code) = &result
             && !code.is_retriable()
             && !matches!(code, ErrorCode::StaleMemberEpoch | ErrorCode::UnknownMemberId)
             && state.errors.is_empty()
@@ -199,22 +208,26 @@ impl Worker {
             let group = self.client.config().consumer.group_id.clone().unwrap_or_default();
             state.fail(ConsumerError::group(*code, &group));
         }
-        for (partition, number) in asked {
-            let Some(held) = state.positions.numbered(partition, *number) else { continue };
-            match &answer {
+        for (partition, number) in requested {
+            let Some(assigned) = state.positions.numbered(partition, *number) else { continue };
+            match &result {
                 Ok(offsets) => match offsets.get(partition) {
-                    Some(found) => held.begin(Position { offset: found.offset, offset_epoch: found.leader_epoch }),
-                    None => held.reset_to(reset),
+                    Some(found) => assigned.begin(Position { offset: found.offset, offset_epoch: found.leader_epoch }),
+                    None => assigned.reset_to(reset),
                 },
-                Err(_) => held.later(now, |failures| backoff.jittered(failures)),
+                Err(_) => assigned.back_off(now, self.backoff),
             }
         }
     }
 
-    fn resets(&mut self, asked: &[NumberedPartition], answer: Result<Vec<Position>, ListOffsetsError>, now: Instant) {
-        let backoff = self.backoff;
+    fn resets(
+        &mut self,
+        requested: &[NumberedPartition],
+        result: Result<Vec<Position>, ListOffsetsError>,
+        now: Instant,
+    ) {
         let mut state = self.shared.state.lock();
-        if let Err(error) = &answer {
+        if let Err(error) = &result {
             tracing::debug!("offsets to begin at are not known yet: {error}");
             let is_final = matches!(
                 error,
@@ -225,57 +238,57 @@ impl Worker {
                 state.fail(error.clone().into());
             }
         }
-        for (at, (partition, number)) in asked.iter().enumerate() {
-            let Some(held) = state.positions.numbered(partition, *number) else { continue };
-            match answer.as_ref().ok().and_then(|found| found.get(at)) {
+        for (at, (partition, number)) in requested.iter().enumerate() {
+            let Some(assigned) = state.positions.numbered(partition, *number) else { continue };
+            match result.as_ref().ok().and_then(|found| found.get(at)) {
                 Some(position) => {
                     tracing::info!("Resetting offset for partition {partition} to position {}.", position.offset);
-                    held.begin(*position);
+                    assigned.begin(*position);
                 }
-                None => held.later(now, |failures| backoff.jittered(failures)),
+                None => assigned.back_off(now, self.backoff),
             }
         }
     }
 
     fn validated(
         &mut self,
-        asked: &[NumberedPartition],
-        answer: &HashMap<TopicPartition, Result<End, ErrorCode>>,
+        requested: &[NumberedPartition],
+        result: &HashMap<TopicPartition, Result<EpochEnd, ErrorCode>>,
         now: Instant,
     ) {
         let reset = self.client.config().consumer.auto_offset_reset;
-        let backoff = self.backoff;
+
         let mut state = self.shared.state.lock();
         let mut truncated = None;
-        for (partition, number) in asked {
-            let Some(held) = state.positions.numbered(partition, *number) else { continue };
-            let Some(position) = held.position else { continue };
-            match answer.get(partition) {
-                // A broker too old to know epochs cannot be asked.
-                Some(Err(ErrorCode::UnsupportedVersion)) => held.stage = Stage::Fetching,
+        for (partition, number) in requested {
+            let Some(assigned) = state.positions.numbered(partition, *number) else { continue };
+            let Some(position) = assigned.position else { continue };
+            match result.get(partition) {
+                // A broker without OffsetForLeaderEpoch cannot validate.
+                Some(Err(ErrorCode::UnsupportedVersion)) => assigned.stage = Stage::Fetching,
                 Some(Ok(end)) => match validate_position(position, *end, reset) {
-                    Validation::Yes => {
-                        held.stage = Stage::Fetching;
-                        held.failures = 0;
+                    Validation::Valid => {
+                        assigned.stage = Stage::Fetching;
+                        assigned.failures = 0;
                     }
-                    Validation::From(divergence) => {
+                    Validation::Diverged(divergence) => {
                         tracing::info!(
                             "Truncation detected for partition {partition} at offset {}, resetting offset to the first offset known to diverge {}",
                             position.offset,
                             divergence.offset
                         );
-                        held.begin(divergence);
+                        assigned.begin(divergence);
                     }
-                    Validation::Reset => held.reset_to(reset),
-                    Validation::No(divergent_offset) => {
+                    Validation::Reset => assigned.reset_to(reset),
+                    Validation::Truncated(divergent_offset) => {
                         let (partition, offset) = (partition.clone(), position.offset);
                         truncated = Some(ConsumerError::LogTruncation { partition, offset, divergent_offset });
-                        held.later(now, |failures| backoff.jittered(failures));
+                        assigned.back_off(now, self.backoff);
                     }
                 },
                 Some(Err(_)) | None => {
                     self.client.metadata().invalidate(&partition.topic);
-                    held.later(now, |failures| backoff.jittered(failures));
+                    assigned.back_off(now, self.backoff);
                 }
             }
         }
@@ -289,29 +302,29 @@ impl Worker {
 
 #[derive(Debug, PartialEq, Eq)]
 enum Validation {
-    Yes,
-    /// The log was cut: what follows from here is other than what was read.
-    From(Position),
+    Valid,
+    /// The log was truncated, and differs from what was read from this position on.
+    Diverged(Position),
     Reset,
-    No(Option<i64>),
+    Truncated(Option<i64>),
 }
 
-/// Whether a position is one of the leader's log, by where the epoch of what was read last ends there.
-fn validate_position(position: Position, end: End, reset: OffsetReset) -> Validation {
+/// Validates a position by the end offset of its epoch in the leader's log.
+fn validate_position(position: Position, end: EpochEnd, reset: OffsetReset) -> Validation {
     if end.offset < 0 || end.epoch < 0 {
-        // The leader knows nothing of the epoch.
-        return if reset == OffsetReset::None { Validation::No(None) } else { Validation::Reset };
+        // The leader does not know the epoch.
+        return if reset == OffsetReset::None { Validation::Truncated(None) } else { Validation::Reset };
     }
     if end.offset >= position.offset {
-        return Validation::Yes;
+        return Validation::Valid;
     }
     match reset {
-        OffsetReset::None => Validation::No(Some(end.offset)),
-        _ => Validation::From(Position { offset: end.offset, offset_epoch: Some(end.epoch) }),
+        OffsetReset::None => Validation::Truncated(Some(end.offset)),
+        _ => Validation::Diverged(Position { offset: end.offset, offset_epoch: Some(end.epoch) }),
     }
 }
 
-/// The offsets of resets, in the order asked.
+/// Looks up the offsets of resets, in the given order.
 async fn find_resets(
     client: &Client,
     resets: &[(NumberedPartition, OffsetReset)],
@@ -323,14 +336,14 @@ async fn find_resets(
         OffsetReset::ByDuration(age) => OffsetSpec::Timestamp((now_ms - age.as_millis() as i64).max(0)),
     };
     let isolation = client.config().isolation;
-    let asked: Vec<_> = resets.iter().map(|((partition, _), to)| (partition.clone(), spec(*to))).collect();
-    let listed = client.list_offsets(&asked, isolation).await?;
+    let queries: Vec<_> = resets.iter().map(|((partition, _), to)| (partition.clone(), spec(*to))).collect();
+    let listed = client.list_offsets(&queries, isolation).await?;
     let mut found = Vec::with_capacity(listed.len());
-    for (offset, (partition, _)) in listed.into_iter().zip(&asked) {
+    for (offset, (partition, _)) in listed.into_iter().zip(&queries) {
         let offset = match offset.offset {
-            // Without an epoch, as in Java: it comes from the log itself, so there is nothing to compare.
+            // No epoch, as in Java: the offset comes from the leader's log and needs no validation.
             Some(at) => Position { offset: at, offset_epoch: None },
-            // Nothing is so young: what comes will be.
+            // No record is at or after the timestamp, so start at the end.
             None => latest(client, partition, isolation).await?,
         };
         found.push(offset);
@@ -348,12 +361,12 @@ async fn latest(
     Ok(Position { offset, offset_epoch: None })
 }
 
-/// Where epochs end in a leader's log.
+/// Fetches the end offsets of epochs from a leader.
 async fn epoch_ends(
     client: &Client,
     leader: &Leader,
     partitions: &[ByEpoch],
-) -> HashMap<TopicPartition, Result<End, ErrorCode>> {
+) -> HashMap<TopicPartition, Result<EpochEnd, ErrorCode>> {
     let mut topics: Vec<OffsetForLeaderTopic> = Vec::new();
     for ((partition, _), epoch, current) in partitions {
         let part = OffsetForLeaderPartition::default()
@@ -369,20 +382,20 @@ async fn epoch_ends(
             ),
         }
     }
-    // A replica says who it is; a consumer is none.
+    // A consumer's replica id is -1. Before version 3 the field does not exist and must have its default.
     let consumer = |version| BrokerId(if version >= 3 { -1 } else { -2 });
-    let asked = async {
+    let sent = async {
         let connection = client.pool().shared(&leader.address, Purpose::Control).await?;
         let request =
             |version| OffsetForLeaderEpochRequest::default().with_replica_id(consumer(version)).with_topics(topics);
         connection.call_with::<OffsetForLeaderEpochRequest>(request).await
     };
-    match asked.await {
-        Ok(answer) => {
-            let each = answer.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |part| (topic, part)));
+    match sent.await {
+        Ok(result) => {
+            let each = result.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |part| (topic, part)));
             each.map(|(topic, part)| {
                 let end = match error_code(part.error_code) {
-                    ErrorCode::None => Ok(End { epoch: part.leader_epoch, offset: part.end_offset }),
+                    ErrorCode::None => Ok(EpochEnd { epoch: part.leader_epoch, offset: part.end_offset }),
                     code => Err(code),
                 };
                 (TopicPartition::new(topic.topic.as_str(), part.partition), end)

@@ -1,4 +1,4 @@
-//! One partition's life: batches that fill, and sequences that survive answers lost, refused and out of order.
+//! One partition's batches as they fill, and their sequences after lost, failed and reordered responses.
 
 use andiron_protocol::batch::Batch as View;
 use tokio::sync::Semaphore;
@@ -31,9 +31,9 @@ impl Scenario {
     fn append(&mut self, bytes: usize) -> AppendResult {
         let value = vec![b'v'; bytes];
         if !self.queue.has_room(bytes + 30) {
-            let memory = self.memory.clone().try_acquire_many_owned(self.queue.making.batch_size as u32).unwrap();
+            let memory = self.memory.clone().try_acquire_many_owned(self.queue.settings.batch_size as u32).unwrap();
             let opening = BatchAllocation { number: self.opened, completion: Arc::new(Completion::new(0)), memory };
-            self.opened += ROOM_FOR_HALVES;
+            self.opened += SPLIT_NUMBERS;
             self.queue.open(opening, self.now);
         }
         let record = ProducerRecord { value: Some(&value), ..ProducerRecord::default() };
@@ -43,7 +43,7 @@ impl Scenario {
     /// Full batches of one record each.
     fn batches(&mut self, count: usize) {
         for _ in 0..count {
-            let size = self.queue.making.batch_size;
+            let size = self.queue.settings.batch_size;
             self.append(size);
         }
     }
@@ -57,14 +57,14 @@ impl Scenario {
         (0..count).map(|_| self.take().expect("a batch to take")).collect()
     }
 
-    fn again(&mut self, batch: Batch) {
+    fn retry(&mut self, batch: Batch) {
         let now = self.now;
         self.queue.put_back(batch, now);
     }
 }
 
-/// Five batches on the wire, the first of them acknowledged already.
-fn four_on_the_wire() -> (Scenario, Vec<Batch>) {
+/// Five batches were sent, and the first is acknowledged.
+fn four_in_flight() -> (Scenario, Vec<Batch>) {
     let mut scenario = Scenario::new(100, Codec::None);
     scenario.batches(7);
     let first = scenario.take().unwrap();
@@ -123,7 +123,7 @@ fn linger_holds_an_open_batch_and_force_does_not() {
 
 #[test]
 fn identity_and_sequence_are_in_the_bytes_with_a_right_checksum() {
-    let (_, wire) = four_on_the_wire();
+    let (_, wire) = four_in_flight();
     let view = View::first(&wire[2].bytes).unwrap();
     view.check_crc().unwrap();
     let header = view.header;
@@ -131,12 +131,12 @@ fn identity_and_sequence_are_in_the_bytes_with_a_right_checksum() {
 }
 
 #[test]
-fn repeats_go_one_at_a_time_oldest_first_and_keep_their_sequences() {
-    let (mut scenario, mut wire) = four_on_the_wire();
+fn retries_go_one_at_a_time_oldest_first_and_keep_their_sequences() {
+    let (mut scenario, mut wire) = four_in_flight();
     let last = wire.pop().unwrap();
-    // The connection broke: three come back in any order, the fourth is still out.
+    // The connection broke: three are re-enqueued in any order, the fourth is still in flight.
     for batch in [wire.remove(1), wire.remove(1), wire.remove(0)] {
-        scenario.again(batch);
+        scenario.retry(batch);
     }
     let first = scenario.take().unwrap();
     assert_eq!((first.sequence, first.attempts), (Some(1), 2));
@@ -153,27 +153,27 @@ fn repeats_go_one_at_a_time_oldest_first_and_keep_their_sequences() {
 
 #[test]
 fn a_wrong_sequence_of_a_later_batch_is_premature_and_of_the_oldest_is_a_loss() {
-    let (scenario, wire) = four_on_the_wire();
+    let (scenario, wire) = four_in_flight();
     assert!(!scenario.queue.is_premature(&wire[0]));
     assert!(scenario.queue.is_premature(&wire[1]));
 }
 
 #[test]
 fn batches_after_a_refused_one_get_new_sequence_numbers() {
-    let (mut scenario, mut wire) = four_on_the_wire();
+    let (mut scenario, mut wire) = four_in_flight();
     let refused = wire.remove(0);
-    scenario.queue.given_up(&refused, true, false);
+    scenario.queue.failed_in_flight(&refused);
     assert!(scenario.take().is_none(), "nothing new before the new epoch");
     for batch in wire {
         assert!(scenario.queue.is_premature(&batch));
-        assert!(!scenario.queue.wants_new_epoch(), "not while something is on the wire");
-        scenario.again(batch);
+        assert!(!scenario.queue.needs_epoch_bump(), "not while something is on the wire");
+        scenario.retry(batch);
     }
-    assert!(scenario.queue.wants_new_epoch());
+    assert!(scenario.queue.needs_epoch_bump());
     scenario.queue.renumber(NEXT);
     let first = scenario.take().unwrap();
     let header = View::first(&first.bytes).unwrap().header;
-    assert_eq!((header.producer_epoch, header.base_sequence, first.number), (1, 0, 2 * ROOM_FOR_HALVES));
+    assert_eq!((header.producer_epoch, header.base_sequence, first.number), (1, 0, 2 * SPLIT_NUMBERS));
     View::first(&first.bytes).unwrap().check_crc().unwrap();
     scenario.queue.acknowledged(&first);
     let second = scenario.take().unwrap();
@@ -181,37 +181,37 @@ fn batches_after_a_refused_one_get_new_sequence_numbers() {
 }
 
 #[test]
-fn a_doubt_about_the_last_batch_ends_with_the_next_epoch() {
-    let (mut scenario, mut wire) = four_on_the_wire();
+fn an_unresolved_last_batch_bumps_the_epoch() {
+    let (mut scenario, mut wire) = four_in_flight();
     let last = wire.pop().unwrap();
     for batch in wire {
         scenario.queue.acknowledged(&batch);
     }
-    scenario.queue.given_up(&last, true, true);
-    assert!(scenario.queue.wants_new_epoch(), "the outcome of sequence 4 is unknown, so a new epoch starts");
+    scenario.queue.failed_in_flight(&Batch { uncertain: true, ..last });
+    assert!(scenario.queue.needs_epoch_bump(), "the outcome of sequence 4 is unknown, so a new epoch starts");
 }
 
 #[test]
-fn after_a_doubt_what_was_numbered_keeps_its_numbers_and_nothing_new_is_sent() {
-    let (mut scenario, mut wire) = four_on_the_wire();
+fn an_unresolved_batch_keeps_later_sequences_and_blocks_new_batches() {
+    let (mut scenario, mut wire) = four_in_flight();
     let doubtful = wire.remove(0);
-    scenario.queue.given_up(&doubtful, true, true);
+    scenario.queue.failed_in_flight(&Batch { uncertain: true, ..doubtful });
     assert!(scenario.take().is_none());
     let refused = wire.remove(0);
     assert!(!scenario.queue.is_premature(&refused), "it is refused for good: the doubtful one was not written");
     for batch in wire {
         scenario.queue.acknowledged(&batch);
     }
-    assert!(!scenario.queue.wants_new_epoch(), "one is still out");
+    assert!(!scenario.queue.needs_epoch_bump(), "one is still out");
     scenario.queue.acknowledged(&refused);
-    // Had the doubtful one been missing, none of those behind it could have been written: there is no gap.
-    assert!(!scenario.queue.wants_new_epoch());
+    // If the unresolved batch were missing, no later one could have been written: there is no gap.
+    assert!(!scenario.queue.needs_epoch_bump());
     assert_eq!(scenario.take().unwrap().sequence, Some(5));
 }
 
 #[test]
-fn sequences_wrap_behind_the_largest_number() {
-    let (mut scenario, wire) = four_on_the_wire();
+fn sequences_wrap_after_the_largest_number() {
+    let (mut scenario, wire) = four_in_flight();
     wire.iter().for_each(|batch| scenario.queue.acknowledged(batch));
     scenario.queue.next_sequence = i32::MAX;
     assert_eq!(scenario.take_some(2).iter().map(|b| b.sequence).collect::<Vec<_>>(), [Some(i32::MAX), Some(0)]);
@@ -234,7 +234,7 @@ fn batches_expire_oldest_first_and_say_when_the_next_will() {
 }
 
 #[test]
-fn a_batch_that_is_too_large_goes_on_as_two_in_its_place_with_its_sequences() {
+fn a_split_batch_keeps_its_place_and_sequences() {
     for codec in [Codec::None, Codec::Lz4] {
         let mut scenario = Scenario::new(500, codec);
         let deliveries: Vec<Delivery> = (0..7).map(|_| scenario.append(40).delivery).collect();

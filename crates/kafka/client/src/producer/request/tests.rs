@@ -1,4 +1,4 @@
-//! What is written by hand must be what the message definitions read.
+//! kafka-protocol decodes the hand-encoded Produce request.
 
 use andiron_protocol::kafka::protocol::Decodable;
 use andiron_protocol::messages::{ProduceRequest, RequestHeader};

@@ -5,13 +5,13 @@ use andiron_protocol::messages::produce_response::PartitionProduceResponse;
 use super::*;
 use crate::transport::TransportError;
 
-/// What becomes of one batch.
+/// What to do with one batch after its response.
 enum BatchOutcome {
     Written(BatchPosition),
-    /// Not now; `invalid` when the metadata were shown to be wrong.
-    Again {
+    /// A retriable error.
+    Retry {
         code: Option<ErrorCode>,
-        invalid: bool,
+        is_metadata_stale: bool,
     },
     Refused {
         code: ErrorCode,
@@ -22,17 +22,17 @@ enum BatchOutcome {
 }
 
 impl Sender {
-    pub(super) fn settle(
+    pub(super) fn handle_response(
         &mut self,
         sent: Vec<InFlightBatch>,
-        answer: Result<ProduceReply, CallError>,
+        result: Result<ProduceReply, CallError>,
         connection: &BrokerConnection,
         now: Instant,
     ) {
-        match answer {
+        match result {
             Ok(ProduceReply::None) => {
-                let placed = BatchPosition { base_offset: -1, append_time: -1 };
-                sent.into_iter().for_each(|sent| self.written(sent, placed));
+                let position = BatchPosition { base_offset: -1, append_time: -1 };
+                sent.into_iter().for_each(|sent| self.written(sent, position));
             }
             Ok(ProduceReply::Response(response)) => {
                 for sent in sent {
@@ -48,7 +48,7 @@ impl Sender {
             Err(error @ (CallError::Unsupported(_) | CallError::Controller(_) | CallError::Authentication(_))) => {
                 let reason = error.to_string();
                 for InFlightBatch { at, batch, .. } in sent {
-                    at.queue.lock().given_up(&batch, true, batch.uncertain);
+                    at.queue.lock().failed_in_flight(&batch);
                     let determinacy = determinacy(batch.uncertain);
                     self.shared.complete(batch, Err(ProduceError::Fatal { reason: reason.clone(), determinacy }));
                 }
@@ -62,7 +62,7 @@ impl Sender {
 
     fn handle_partition(&mut self, mut sent: InFlightBatch, part: &PartitionProduceResponse, now: Instant) {
         let code = error_code(part.error_code);
-        // The records are in the leader's log although it says no.
+        // With these errors the records may be in the leader's log.
         sent.batch.uncertain |= matches!(code, ErrorCode::NotEnoughReplicasAfterAppend | ErrorCode::RequestTimedOut);
         if !code.is_none() {
             let (partition, batch) = (&sent.at.partition, &sent.batch);
@@ -73,13 +73,13 @@ impl Sender {
                 batch.attempts
             );
         }
-        match self.verdict(&sent, code, part) {
-            BatchOutcome::Written(placed) => self.written(sent, placed),
-            BatchOutcome::Again { code, invalid } => {
-                if invalid {
+        match self.classify(&sent, code, part) {
+            BatchOutcome::Written(position) => self.written(sent, position),
+            BatchOutcome::Retry { code, is_metadata_stale } => {
+                if is_metadata_stale {
                     self.client.metadata().invalidate(&sent.at.partition.topic);
                 }
-                self.again(sent, code, None, now);
+                self.retry(sent, code, None, now);
             }
             BatchOutcome::Refused { code, detail } => self.refused(sent, code, detail),
             BatchOutcome::TooLarge => {
@@ -96,8 +96,8 @@ impl Sender {
         }
     }
 
-    fn verdict(&self, sent: &InFlightBatch, code: ErrorCode, part: &PartitionProduceResponse) -> BatchOutcome {
-        let again = BatchOutcome::Again { code: Some(code), invalid: false };
+    fn classify(&self, sent: &InFlightBatch, code: ErrorCode, part: &PartitionProduceResponse) -> BatchOutcome {
+        let retry = BatchOutcome::Retry { code: Some(code), is_metadata_stale: false };
         let idempotent = sent.batch.sequence.is_some();
         match code {
             ErrorCode::None => BatchOutcome::Written(BatchPosition {
@@ -109,12 +109,12 @@ impl Sender {
                 BatchOutcome::Written(BatchPosition { base_offset: -1, append_time: part.log_append_time_ms })
             }
             ErrorCode::OutOfOrderSequenceNumber if idempotent && sent.at.queue.lock().is_premature(&sent.batch) => {
-                again
+                retry
             }
             ErrorCode::UnknownProducerId if idempotent && self.shared.transactions.is_none() => {
-                // Retention took all that the broker knew of us; the records themselves were acknowledged.
-                sent.at.queue.lock().forgotten();
-                again
+                // Retention has removed the producer's state. Its earlier records were acknowledged.
+                sent.at.queue.lock().request_epoch_bump();
+                retry
             }
             ErrorCode::MessageTooLarge if sent.batch.records > 1 => BatchOutcome::TooLarge,
             ErrorCode::NotEnoughReplicas
@@ -122,9 +122,9 @@ impl Sender {
             | ErrorCode::RequestTimedOut
             | ErrorCode::ThrottlingQuotaExceeded
             | ErrorCode::ConcurrentTransactions
-            | ErrorCode::CorruptMessage => again,
+            | ErrorCode::CorruptMessage => retry,
             code if code.is_retriable() || matches!(code, ErrorCode::FencedLeaderEpoch | ErrorCode::UnknownTopicId) => {
-                BatchOutcome::Again { code: Some(code), invalid: true }
+                BatchOutcome::Retry { code: Some(code), is_metadata_stale: true }
             }
             code => {
                 let detail = match &part.error_message {
@@ -136,19 +136,19 @@ impl Sender {
         }
     }
 
-    fn written(&self, sent: InFlightBatch, placed: BatchPosition) {
+    fn written(&self, sent: InFlightBatch, position: BatchPosition) {
         sent.at.queue.lock().acknowledged(&sent.batch);
-        self.shared.complete(sent.batch, Ok(placed));
+        self.shared.complete(sent.batch, Ok(position));
     }
 
     fn refused(&self, sent: InFlightBatch, code: ErrorCode, detail: String) {
         let InFlightBatch { at, batch, .. } = sent;
         {
             let mut queue = at.queue.lock();
-            queue.given_up(&batch, true, batch.uncertain);
+            queue.failed_in_flight(&batch);
             if code == ErrorCode::OutOfOrderSequenceNumber && batch.sequence.is_some() {
-                // The broker lost what it had acknowledged: only another epoch gets past that.
-                queue.forgotten();
+                // The broker has lost acknowledged records; only an epoch bump recovers from that.
+                queue.request_epoch_bump();
             }
         }
         let determinacy = determinacy(batch.uncertain);
@@ -156,21 +156,21 @@ impl Sender {
         self.shared.complete(batch, Err(error));
     }
 
-    /// No answer: the batch may have been written.
+    /// Handles a batch without a response, which may have been written.
     fn lost(&mut self, mut sent: InFlightBatch, error: TransportError, now: Instant) {
         sent.batch.uncertain |= error.may_have_been_sent();
         self.client.metadata().invalidate(&sent.at.partition.topic);
-        self.again(sent, None, Some(error), now);
+        self.retry(sent, None, Some(error), now);
     }
 
-    /// Back into the queue, unless its time or its attempts are over.
-    fn again(&mut self, sent: InFlightBatch, code: Option<ErrorCode>, error: Option<TransportError>, now: Instant) {
+    /// Re-enqueues a batch, or fails it if it has expired or has no retries left.
+    fn retry(&mut self, sent: InFlightBatch, code: Option<ErrorCode>, error: Option<TransportError>, now: Instant) {
         let config = self.client.config();
         let InFlightBatch { at, batch, .. } = sent;
         let timeout = Duration::from_millis(u64::from(config.delivery_timeout_ms.unsigned_abs()));
         let expired = batch.created + timeout <= now;
-        if self.shared.gives_up() {
-            at.queue.lock().given_up(&batch, true, batch.uncertain);
+        if self.shared.is_aborting() {
+            at.queue.lock().failed_in_flight(&batch);
             self.shared.drop_aborted(batch);
             return;
         }
@@ -179,7 +179,7 @@ impl Sender {
             at.queue.lock().put_back(batch, now + wait);
             return;
         }
-        at.queue.lock().given_up(&batch, true, batch.uncertain);
+        at.queue.lock().failed_in_flight(&batch);
         let partition = at.partition.clone();
         let determinacy = determinacy(batch.uncertain);
         let failure = match (expired, code, error) {
@@ -191,9 +191,9 @@ impl Sender {
         self.shared.complete(batch, Err(failure));
     }
 
-    /// A batch that grew too old while it waited.
+    /// Fails a batch that expired in its queue.
     pub(super) fn expired(&self, at: &PartitionQueue, batch: Batch, now: Instant) {
-        at.queue.lock().given_up(&batch, false, batch.uncertain);
+        at.queue.lock().failed(&batch);
         let failure = expiry(at, &batch, now);
         self.shared.complete(batch, Err(failure));
     }
@@ -213,13 +213,13 @@ fn expiry(at: &PartitionQueue, batch: &Batch, now: Instant) -> ProduceError {
 }
 
 fn find<'a>(response: &'a ProduceResponse, sent: &InFlightBatch) -> Option<&'a PartitionProduceResponse> {
-    let is_it = |topic: &&andiron_protocol::messages::produce_response::TopicProduceResponse| {
+    let is_match = |topic: &&andiron_protocol::messages::produce_response::TopicProduceResponse| {
         if topic.name.is_empty() {
             topic.topic_id == sent.topic_id
         } else {
             topic.name.as_str() == &*sent.at.partition.topic
         }
     };
-    let parts = response.responses.iter().filter(is_it).flat_map(|topic| &topic.partition_responses);
+    let parts = response.responses.iter().filter(is_match).flat_map(|topic| &topic.partition_responses);
     parts.into_iter().find(|part| part.index == sent.at.partition.partition)
 }

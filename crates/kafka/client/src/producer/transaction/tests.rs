@@ -1,14 +1,14 @@
-//! What a transaction allows, and what its errors leave possible.
+//! The allowed calls of a transaction, and its states after errors.
 
 use super::*;
 
 const FIRST: ProducerId = ProducerId { id: 7, epoch: 0 };
 const NEXT: ProducerId = ProducerId { id: 7, epoch: 1 };
 
-fn ready(second: bool) -> Transaction {
+fn ready(version: TransactionVersion) -> Transaction {
     let mut transaction = Transaction::default();
     transaction.begin_init().unwrap();
-    transaction.initialized(FIRST, second);
+    transaction.initialized(FIRST, version);
     transaction
 }
 
@@ -17,11 +17,11 @@ fn partition() -> TopicPartition {
 }
 
 #[test]
-fn calls_out_of_order_are_refused_by_the_state_they_meet() {
+fn calls_in_the_wrong_state_are_refused() {
     let mut transaction = Transaction::default();
     let error = transaction.begin().unwrap_err();
     assert_eq!(error.to_string(), "Cannot begin a transaction in state UNINITIALIZED");
-    let mut transaction = ready(false);
+    let mut transaction = ready(TransactionVersion::V1);
     assert_eq!(transaction.check_sending().unwrap_err().to_string(), "Cannot send in state READY");
     assert!(transaction.begin_commit().is_err() && transaction.begin_abort().is_err());
     transaction.begin().unwrap();
@@ -31,7 +31,7 @@ fn calls_out_of_order_are_refused_by_the_state_they_meet() {
 
 #[test]
 fn under_version_1_a_partition_is_added_before_anything_goes_there() {
-    let mut transaction = ready(false);
+    let mut transaction = ready(TransactionVersion::V1);
     transaction.begin().unwrap();
     transaction.writes_to(&partition());
     assert!(!transaction.may_send(&partition()) && !transaction.is_started());
@@ -52,8 +52,8 @@ fn under_version_1_a_partition_is_added_before_anything_goes_there() {
 }
 
 #[test]
-fn under_version_2_nothing_is_added_and_each_end_gives_an_epoch() {
-    let mut transaction = ready(true);
+fn under_version_2_nothing_is_added_and_each_end_bumps_the_epoch() {
+    let mut transaction = ready(TransactionVersion::V2);
     transaction.begin().unwrap();
     transaction.writes_to(&partition());
     assert_eq!(transaction.begin_adding(), None);
@@ -62,29 +62,29 @@ fn under_version_2_nothing_is_added_and_each_end_gives_an_epoch() {
     transaction.ended(Some(NEXT));
     transaction.finish();
     assert_eq!(transaction.producer(), Some(NEXT));
-    assert!(!transaction.wants_epoch());
+    assert!(!transaction.needs_epoch_bump());
 }
 
 #[test]
-fn a_batch_that_failed_leaves_nothing_but_the_abort() {
-    let mut transaction = ready(false);
+fn a_failed_batch_requires_an_abort() {
+    let mut transaction = ready(TransactionVersion::V1);
     transaction.begin().unwrap();
     transaction.batch_failed(None, &"too old");
     assert_eq!(transaction.check_sending().unwrap_err().to_string(), "too old");
     assert_eq!(transaction.begin_commit().unwrap_err().to_string(), "too old");
     transaction.begin_abort().unwrap();
     transaction.ended(None);
-    assert!(transaction.wants_epoch(), "its sequences are missing");
-    transaction.initialized(NEXT, false);
+    assert!(transaction.needs_epoch_bump(), "its sequences are missing");
+    transaction.initialized(NEXT, TransactionVersion::V1);
     transaction.begin().unwrap();
 }
 
 #[test]
 fn a_fenced_producer_stays_fenced() {
     for code in [ErrorCode::ProducerFenced, ErrorCode::InvalidProducerEpoch] {
-        let mut transaction = ready(true);
+        let mut transaction = ready(TransactionVersion::V2);
         transaction.begin().unwrap();
-        assert_eq!(transaction.failed(code, false), ErrorClass::Fatal);
+        assert_eq!(transaction.failed(code, CoordinatorType::Transaction), ErrorClass::Fatal);
         let error = transaction.begin_abort().unwrap_err();
         assert!(matches!(error, TransactionError::Fenced), "{error:?}");
         assert!(transaction.fatal_error().is_some());
@@ -92,18 +92,22 @@ fn a_fenced_producer_stays_fenced() {
 }
 
 #[test]
-fn errors_mean_what_they_mean_to_java() {
-    use ErrorClass::{Abortable, Again, Fatal};
+fn errors_are_classified_as_in_java() {
+    use ErrorClass::{Abortable, Fatal, Retriable};
     for (code, of_transaction, of_group) in [
-        (ErrorCode::ConcurrentTransactions, Again, Again),
-        (ErrorCode::CoordinatorLoadInProgress, Again, Again),
-        (ErrorCode::NotCoordinator, Again, Again),
+        (ErrorCode::ConcurrentTransactions, Retriable, Retriable),
+        (ErrorCode::CoordinatorLoadInProgress, Retriable, Retriable),
+        (ErrorCode::NotCoordinator, Retriable, Retriable),
         (ErrorCode::TransactionAbortable, Abortable, Abortable),
         (ErrorCode::InvalidProducerIdMapping, Abortable, Abortable),
         (ErrorCode::IllegalGeneration, Fatal, Abortable),
         (ErrorCode::InvalidTxnState, Fatal, Fatal),
         (ErrorCode::TransactionalIdAuthorizationFailed, Fatal, Fatal),
     ] {
-        assert_eq!((classify_error(code, false), classify_error(code, true)), (of_transaction, of_group), "{code}");
+        assert_eq!(
+            (classify_error(code, CoordinatorType::Transaction), classify_error(code, CoordinatorType::Group)),
+            (of_transaction, of_group),
+            "{code}"
+        );
     }
 }

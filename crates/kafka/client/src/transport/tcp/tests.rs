@@ -1,11 +1,11 @@
-//! A connection against a peer that answers well, badly, or not at all.
+//! A connection to a peer that sends valid responses, invalid ones or none.
 
 use super::*;
 
-/// A peer that reads `requests` whole frames, then writes `answer` and closes if told so.
+/// A peer that reads `requests` whole frames, writes `response`, and closes the connection if `close` is set.
 async fn peer(
     requests: usize,
-    answer: Vec<u8>,
+    response: Vec<u8>,
     close: bool,
 ) -> (Arc<dyn Connection>, tokio::task::JoinHandle<Vec<Vec<u8>>>) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -18,7 +18,7 @@ async fn peer(
             stream.read_exact(&mut frame).await.unwrap();
             frames.push(frame);
         }
-        stream.write_all(&answer).await.unwrap();
+        stream.write_all(&response).await.unwrap();
         if !close {
             // Until the client ends it.
             let _ = stream.read_u8().await;
@@ -45,7 +45,7 @@ fn frame(correlation_id: i32, body: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn pipelined_requests_go_out_in_order_and_get_their_own_answers() {
+async fn pipelined_requests_go_out_in_order_and_get_their_own_responses() {
     let (connection, serving) = peer(2, [frame(1, b"one"), frame(2, &[7; 100_000])].concat(), false).await;
     let first = connection.send(request(1, &[b"a", b"", b"bc"])).await.unwrap();
     let second = connection.send(request(2, &[b"d"])).await.unwrap();
@@ -56,8 +56,8 @@ async fn pipelined_requests_go_out_in_order_and_get_their_own_answers() {
 }
 
 #[tokio::test]
-async fn answers_that_are_none_end_the_connection_and_everything_on_it() {
-    for (answer, close, words) in [
+async fn an_invalid_response_fails_the_connection_and_its_requests() {
+    for (response, close, error_message) in [
         (frame(9, b""), false, "an answer to another request"),
         ((-1_i32).to_be_bytes().to_vec(), false, "Invalid response (size = -1)"),
         (i32::MAX.to_be_bytes().to_vec(), false, "larger than"),
@@ -65,11 +65,11 @@ async fn answers_that_are_none_end_the_connection_and_everything_on_it() {
         (vec![0, 0, 0, 1, 5], false, "a response without a header"),
         (Vec::new(), true, "closed the connection"),
     ] {
-        let (connection, _serving) = peer(2, answer, close).await;
+        let (connection, _serving) = peer(2, response, close).await;
         let first = connection.send(request(1, &[b"x"])).await.unwrap();
         let second = connection.send(request(2, &[b"y"])).await.unwrap();
         let error = first.await.unwrap_err();
-        assert!(error.to_string().contains(words), "{words}: {error}");
+        assert!(error.to_string().contains(error_message), "{error_message}: {error}");
         assert!(error.may_have_been_sent());
         assert!(second.await.is_err());
         assert!(connection.is_closed());
@@ -81,7 +81,7 @@ async fn answers_that_are_none_end_the_connection_and_everything_on_it() {
 }
 
 #[tokio::test]
-async fn a_request_without_an_answer_is_done_when_it_is_written() {
+async fn a_request_without_a_response_is_done_when_it_is_written() {
     let (connection, serving) = peer(1, Vec::new(), false).await;
     let pending = connection.send(RequestFrame { expects_response: false, ..request(1, &[b"x"]) }).await.unwrap();
     assert!(pending.await.unwrap().is_empty());
@@ -90,9 +90,9 @@ async fn a_request_without_an_answer_is_done_when_it_is_written() {
     assert!(connection.is_closed());
 }
 
-/// A lost zone behind a shared name: its address takes no connection and refuses none.
+/// As when one zone behind a shared name is down: its address neither accepts nor refuses connections.
 #[tokio::test]
-async fn an_address_that_says_nothing_does_not_keep_the_next_one_from_being_tried() {
+async fn a_silent_address_does_not_delay_the_next_one() {
     let full = TcpSocket::new_v4().unwrap();
     full.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let full = full.listen(1).unwrap();
@@ -115,12 +115,12 @@ async fn an_address_that_says_nothing_does_not_keep_the_next_one_from_being_trie
 
 #[tokio::test]
 async fn a_port_that_speaks_tls_is_named() {
-    // What a server that speaks TLS answers to a request without it: an alert.
+    // A TLS server responds to a plaintext request with an alert.
     let (connection, _serving) = peer(1, vec![0x15, 3, 3, 0, 2, 2, 80], false).await;
     let error = connection.send(request(1, &[b"x"])).await.unwrap().await.unwrap_err();
-    let words = "the port speaks TLS, which security.protocol=PLAINTEXT and SASL_PLAINTEXT do not";
+    let error_message = "the port speaks TLS, which security.protocol=PLAINTEXT and SASL_PLAINTEXT do not";
     assert!(
-        matches!(&error, TransportError::Authentication(AuthenticationError::Ssl(text)) if text == words),
+        matches!(&error, TransportError::Authentication(AuthenticationError::Ssl(text)) if text == error_message),
         "{error:?}"
     );
 }

@@ -60,7 +60,7 @@ fn old_messages_keep_offsets_times_keys_and_values() {
 }
 
 #[test]
-fn compressed_messages_are_unfolded_with_their_offsets() {
+fn compressed_messages_are_decompressed_with_their_offsets() {
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4] {
         let wrapped = |inner: &[u8]| {
             let mut compressed = Vec::new();
@@ -68,13 +68,13 @@ fn compressed_messages_are_unfolded_with_their_offsets() {
             compressed
         };
         let id = codec.id() as u8;
-        // Magic 1 counts from 0 within; compaction has taken the one between.
+        // Inner offsets of magic 1 are relative; compaction has removed the one between.
         let inner = [message(0, 1, 0, 10, None, Some(b"a")), message(2, 1, 0, 12, None, Some(b"c"))].concat();
         let relative = message(42, 1, id, 12, None, Some(&wrapped(&inner)));
         assert_eq!(read_all(&upgrade(&relative, true).unwrap()), [read(40, 10, b"a"), read(42, 12, b"c")], "{codec}");
         let appended = message(42, 1, id | LOG_APPEND_TIME, 99, None, Some(&wrapped(&inner)));
         assert_eq!(read_all(&upgrade(&appended, true).unwrap()), [read(40, 99, b"a"), read(42, 99, b"c")], "{codec}");
-        // Magic 0 has the log's own offsets within.
+        // Inner offsets of magic 0 are absolute.
         let inner = [message(7, 0, 0, 0, None, Some(b"a")), message(8, 0, 0, 0, None, Some(b"b"))].concat();
         let mut compressed = wrapped(&inner);
         if codec == Codec::Lz4 {
@@ -86,7 +86,7 @@ fn compressed_messages_are_unfolded_with_their_offsets() {
 }
 
 #[test]
-fn batches_behind_old_messages_are_copied() {
+fn batches_after_old_messages_are_copied() {
     let mut batch = BatchBuilder::new(BatchOptions { base_offset: 2, ..BatchOptions::default() });
     batch.append(5, None, Some(b"new"));
     let batch = batch.build().unwrap();

@@ -1,4 +1,4 @@
-//! The layouts of the requests by which operators look after a cluster.
+//! The layouts of the admin requests.
 
 use super::super::Kind::{Array, Bytes, Fixed, Struct, Text};
 use super::super::{Field, Layout, field, until};
@@ -56,7 +56,7 @@ const DESCRIBE_ACLS: Layout = Layout {
     ],
 };
 
-/// An ACL to make, and a filter of those to delete, have the same fields.
+/// An ACL creation and an ACL deletion filter have the same fields.
 const ACLS: &[Field] = &[
     field(0, Fixed(1)),
     field(0, Text),
