@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use andiron_security::tls::{Tls, TlsFailure, TlsSettings};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper::header::{HeaderName, RETRY_AFTER};
@@ -137,28 +138,34 @@ impl HttpClient {
         })
     }
 
-    /// Sends a request, which must have the header `Host`.
-    pub async fn send(&self, origin: &Origin, request: Request<Full<Bytes>>) -> Result<Response, HttpFailure> {
-        let read_timeout = |_| HttpFailure::ReadTimeout(self.read_timeout);
+    /// Sends a request, which must have the header `Host`. The future is boxed, so that hyper is instantiated only here.
+    pub fn send<'a>(
+        &'a self,
+        origin: &'a Origin,
+        request: Request<Full<Bytes>>,
+    ) -> BoxFuture<'a, Result<Response, HttpFailure>> {
+        Box::pin(async move {
+            let read_timeout = |_| HttpFailure::ReadTimeout(self.read_timeout);
 
-        // The server may close an idle connection at any moment, so only a request that can be repeated uses one.
-        let idle = self.idle.lock().take().filter(|idle| idle.origin == *origin && idle.since.elapsed() < IDLE_MAX);
-        if let Some(mut idle) = idle.filter(|_| request.method() == Method::GET) {
-            let exchange = async {
-                idle.sender.ready().await.map_err(HttpFailure::io)?;
-                self.exchange(origin, idle.sender, request.clone()).await
-            };
-            if let Ok(response) = timeout(self.read_timeout, exchange).await.map_err(read_timeout)? {
-                return Ok(response);
+            // The server may close an idle connection at any moment, so only a request that can be repeated uses one.
+            let idle = self.idle.lock().take().filter(|idle| idle.origin == *origin && idle.since.elapsed() < IDLE_MAX);
+            if let Some(mut idle) = idle.filter(|_| request.method() == Method::GET) {
+                let exchange = async {
+                    idle.sender.ready().await.map_err(HttpFailure::io)?;
+                    self.exchange(origin, idle.sender, request.clone()).await
+                };
+                if let Ok(response) = timeout(self.read_timeout, exchange).await.map_err(read_timeout)? {
+                    return Ok(response);
+                }
             }
-        }
 
-        let connecting = timeout(self.connect_timeout, TcpStream::connect((origin.host.as_str(), origin.port)));
-        let connected = connecting.await.map_err(|_| HttpFailure::ConnectTimeout(self.connect_timeout))?;
-        let stream = connected.map_err(HttpFailure::io)?;
+            let connecting = timeout(self.connect_timeout, TcpStream::connect((origin.host.as_str(), origin.port)));
+            let connected = connecting.await.map_err(|_| HttpFailure::ConnectTimeout(self.connect_timeout))?;
+            let stream = connected.map_err(HttpFailure::io)?;
 
-        let exchange = async { self.exchange(origin, self.handshake(&origin.host, stream).await?, request).await };
-        timeout(self.read_timeout, exchange).await.map_err(read_timeout)?
+            let exchange = async { self.exchange(origin, self.handshake(&origin.host, stream).await?, request).await };
+            timeout(self.read_timeout, exchange).await.map_err(read_timeout)?
+        })
     }
 
     async fn handshake(&self, host: &str, stream: TcpStream) -> Result<Sender, HttpFailure> {

@@ -12,6 +12,7 @@ use andiron_security::property::{Property, class, given, number};
 use andiron_security::secret::Secret;
 use base64::Engine as _;
 use base64::engine::general_purpose::{URL_SAFE, URL_SAFE_NO_PAD};
+use futures::future::BoxFuture;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -157,25 +158,27 @@ impl Tokens {
     }
 
     /// A valid token. While a refresh fails, the old token is used until it expires.
-    pub async fn token(&self) -> Result<Secret, TokenError> {
-        let mut last = self.last.lock().await;
-        let now = Instant::now();
-        let Some(old) = last.as_mut().filter(|token| token.expires_at > now) else {
-            return Ok(last.insert(self.fetch(true).await?).value.clone());
-        };
+    pub fn token(&self) -> BoxFuture<'_, Result<Secret, TokenError>> {
+        Box::pin(async move {
+            let mut last = self.last.lock().await;
+            let now = Instant::now();
+            let Some(old) = last.as_mut().filter(|token| token.expires_at > now) else {
+                return Ok(last.insert(self.fetch(true).await?).value.clone());
+            };
 
-        if old.refresh_at <= now {
-            let share = (old.expires_at - now) / 4;
-            let fetched = tokio::time::timeout(share.min(REFRESH_WAIT_MAX), self.fetch(false)).await;
-            match fetched.unwrap_or_else(|_| Err(TokenError::Retriable("no response in time".to_owned()))) {
-                Ok(new) => *old = new,
-                Err(TokenError::Fatal(reason) | TokenError::Retriable(reason)) => {
-                    tracing::warn!(reason, "OAuth token refresh failed; the old token is used until it expires");
-                    old.refresh_at = Instant::now() + share.min(REFRESH_PAUSE_MAX);
+            if old.refresh_at <= now {
+                let share = (old.expires_at - now) / 4;
+                let fetched = tokio::time::timeout(share.min(REFRESH_WAIT_MAX), self.fetch(false)).await;
+                match fetched.unwrap_or_else(|_| Err(TokenError::Retriable("no response in time".to_owned()))) {
+                    Ok(new) => *old = new,
+                    Err(TokenError::Fatal(reason) | TokenError::Retriable(reason)) => {
+                        tracing::warn!(reason, "OAuth token refresh failed; the old token is used until it expires");
+                        old.refresh_at = Instant::now() + share.min(REFRESH_PAUSE_MAX);
+                    }
                 }
             }
-        }
-        Ok(old.value.clone())
+            Ok(old.value.clone())
+        })
     }
 
     async fn fetch(&self, retries: bool) -> Result<Token, TokenError> {

@@ -97,7 +97,7 @@ impl Client {
         let mut failures = 0;
         let reached = async {
             loop {
-                match self.metadata().ask(self.pool(), Some(&[]), false).await {
+                match self.metadata().fetch(self.pool(), Some(&[])).await {
                     Err(CallError::Transport {
                         error: error @ (TransportError::Connect { .. } | TransportError::Interrupted { .. }),
                         ..
@@ -121,7 +121,7 @@ impl Client {
     async fn all_topics(&self, deadline: Instant) -> Result<Vec<Arc<TopicInfo>>, MetadataError> {
         let mut failures = 0;
         loop {
-            match self.metadata().ask(self.pool(), None, false).await {
+            match self.metadata().fetch(self.pool(), None).await {
                 Ok(view) => return Ok(view.topics.into_values().filter_map(Result::ok).collect()),
                 Err(error) if error.is_final() => return Err(error.into()),
                 Err(error) => {
@@ -147,7 +147,7 @@ impl Client {
 
     /// Fetches the brokers of the cluster, sorted by node id.
     pub async fn brokers(&self) -> Result<Vec<BrokerInfo>, MetadataError> {
-        let fetched = self.metadata().ask(self.pool(), Some(&[]), false).await;
+        let fetched = self.metadata().fetch(self.pool(), Some(&[])).await;
         let view = fetched.map_err(|error| {
             if error.is_final() { error.into() } else { MetadataError::TimedOut { last: error.to_string() } }
         })?;

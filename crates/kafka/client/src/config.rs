@@ -210,7 +210,10 @@ impl ClientConfig {
     pub fn from_properties<K: Into<String>, V: Into<String>>(
         properties: impl IntoIterator<Item = (K, V)>,
     ) -> Result<ClientConfig, ConfigError> {
-        let originals: BTreeMap<String, String> = properties.into_iter().map(|(k, v)| (k.into(), v.into())).collect();
+        ClientConfig::parse(properties.into_iter().map(|(k, v)| (k.into(), v.into())).collect())
+    }
+
+    fn parse(originals: BTreeMap<String, String>) -> Result<ClientConfig, ConfigError> {
         let mut properties = Properties::new(&originals);
         let security = properties.security()?;
         let codec = properties.codec("compression.type", Codec::None)?;

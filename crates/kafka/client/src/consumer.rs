@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
@@ -310,25 +311,28 @@ impl Consumer {
     }
 
     /// Auto-commits and calls the listener, before partitions are revoked or after they are lost.
-    async fn revoke(&mut self, partitions: &[TopicPartition], lost: bool) {
-        if !lost && self.auto_commit_at.is_some() {
-            let timeout = Duration::from_millis(u64::from(self.client.config().default_api_timeout_ms.unsigned_abs()));
-            let offsets = self.consumed();
-            if !offsets.is_empty()
-                && let Err(error) = self.commit_within(offsets, timeout).await
-            {
-                tracing::warn!("offsets were not committed before a rebalance: {error}");
+    fn revoke<'a>(&'a mut self, partitions: &'a [TopicPartition], lost: bool) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            if !lost && self.auto_commit_at.is_some() {
+                let timeout =
+                    Duration::from_millis(u64::from(self.client.config().default_api_timeout_ms.unsigned_abs()));
+                let offsets = self.consumed();
+                if !offsets.is_empty()
+                    && let Err(error) = self.commit_within(offsets, timeout).await
+                {
+                    tracing::warn!("offsets were not committed before a rebalance: {error}");
+                }
             }
-        }
-        let Some(mut listener) = self.listener.take() else { return };
-        // The partitions stay assigned during the callback, but no more of their records are returned.
-        if lost {
-            listener.partitions_lost(self, partitions).await;
-        } else {
-            listener.partitions_revoked(self, partitions).await;
-        }
-        // The listener may have set another listener.
-        self.listener.get_or_insert(listener);
+            let Some(mut listener) = self.listener.take() else { return };
+            // The partitions stay assigned during the callback, but no more of their records are returned.
+            if lost {
+                listener.partitions_lost(self, partitions).await;
+            } else {
+                listener.partitions_revoked(self, partitions).await;
+            }
+            // The listener may have set another listener.
+            self.listener.get_or_insert(listener);
+        })
     }
 
     /// Takes the records for one `poll` from the buffer.

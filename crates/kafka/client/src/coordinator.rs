@@ -12,6 +12,7 @@ use andiron_protocol::messages::{
     FindCoordinatorRequest, GroupId, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest,
     OffsetFetchResponse, TopicName,
 };
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
 use crate::client::Client;
@@ -19,7 +20,7 @@ use crate::cluster::TopicPartition;
 use crate::consumer::OffsetAndMetadata;
 use crate::metadata;
 use crate::pool::Purpose;
-use crate::throttle::Call;
+use crate::requests::Call;
 use crate::transport::Address;
 use crate::wire::{CallError, error_code};
 
@@ -87,48 +88,50 @@ impl Coordinator {
     }
 
     /// The coordinator; one attempt. If no broker is reachable, returns a retriable network error.
-    pub(crate) async fn address(&self) -> Result<Address, ErrorCode> {
-        if let Some(address) = self.address_cache.lock().clone() {
-            return Ok(address);
-        }
-        let key_type = match self.kind {
-            CoordinatorType::Group => 0,
-            CoordinatorType::Transaction => 1,
-        };
-        for address in self.client.metadata().addresses() {
-            let request = |version| {
-                let request = FindCoordinatorRequest::default().with_key_type(key_type);
-                if version >= FIND_KEYS_VERSION {
-                    request.with_coordinator_keys(vec![text(&self.key)])
-                } else {
-                    request.with_key(text(&self.key))
-                }
-            };
-            let response = match metadata::broker(self.client.pool(), &address).await {
-                Ok(connection) => connection.call_with::<FindCoordinatorRequest>(request).await,
-                Err(error) => Err(error),
-            };
-            match response {
-                Ok(response) => {
-                    let found = match response.coordinators.into_iter().next() {
-                        Some(one) => (one.error_code, one.host, one.port),
-                        None => (response.error_code, response.host, response.port),
-                    };
-                    let (code, host, port) = (error_code(found.0), found.1, found.2);
-                    if !code.is_none() {
-                        return Err(code);
-                    }
-                    let port = u16::try_from(port).map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
-                    let address = Address { host: host.to_string(), port };
-                    *self.address_cache.lock() = Some(address.clone());
-                    return Ok(address);
-                }
-                Err(CallError::Unsupported(_)) => return Err(ErrorCode::UnsupportedVersion),
-                Err(CallError::Authentication(_)) => return Err(ErrorCode::SaslAuthenticationFailed),
-                Err(error) => tracing::debug!("no coordinator of {} from {address}: {error}", self.key),
+    pub(crate) fn address(&self) -> BoxFuture<'_, Result<Address, ErrorCode>> {
+        Box::pin(async move {
+            if let Some(address) = self.address_cache.lock().clone() {
+                return Ok(address);
             }
-        }
-        Err(ErrorCode::NetworkException)
+            let key_type = match self.kind {
+                CoordinatorType::Group => 0,
+                CoordinatorType::Transaction => 1,
+            };
+            for address in self.client.metadata().addresses() {
+                let request = |version| {
+                    let request = FindCoordinatorRequest::default().with_key_type(key_type);
+                    if version >= FIND_KEYS_VERSION {
+                        request.with_coordinator_keys(vec![text(&self.key)])
+                    } else {
+                        request.with_key(text(&self.key))
+                    }
+                };
+                let response = match metadata::broker(self.client.pool(), &address).await {
+                    Ok(connection) => connection.call_with::<FindCoordinatorRequest>(request).await,
+                    Err(error) => Err(error),
+                };
+                match response {
+                    Ok(response) => {
+                        let found = match response.coordinators.into_iter().next() {
+                            Some(one) => (one.error_code, one.host, one.port),
+                            None => (response.error_code, response.host, response.port),
+                        };
+                        let (code, host, port) = (error_code(found.0), found.1, found.2);
+                        if !code.is_none() {
+                            return Err(code);
+                        }
+                        let port = u16::try_from(port).map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
+                        let address = Address { host: host.to_string(), port };
+                        *self.address_cache.lock() = Some(address.clone());
+                        return Ok(address);
+                    }
+                    Err(CallError::Unsupported(_)) => return Err(ErrorCode::UnsupportedVersion),
+                    Err(CallError::Authentication(_)) => return Err(ErrorCode::SaslAuthenticationFailed),
+                    Err(error) => tracing::debug!("no coordinator of {} from {address}: {error}", self.key),
+                }
+            }
+            Err(ErrorCode::NetworkException)
+        })
     }
 
     /// The finalized level of a feature, as the coordinator has it; 0 if it does not know it.
@@ -141,7 +144,7 @@ impl Coordinator {
     }
 
     /// Sends a request to the coordinator; one attempt. `extra_timeout` is added to `request.timeout.ms`.
-    pub(crate) async fn ask<R: Call>(
+    pub(crate) async fn call<R: Call>(
         &self,
         purpose: Purpose,
         extra_timeout: std::time::Duration,
@@ -150,7 +153,7 @@ impl Coordinator {
         self.call_up_to(i16::MAX, purpose, extra_timeout, request).await
     }
 
-    /// As [`Coordinator::ask`], in no version newer than `newest`.
+    /// As [`Coordinator::call`], in no version newer than `newest`.
     pub(crate) async fn call_up_to<R: Call>(
         &self,
         newest: i16,
@@ -215,7 +218,7 @@ impl Coordinator {
                 .with_group_instance_id(instance.map(text))
                 .with_topics(topics)
         };
-        let sent = self.ask::<OffsetCommitRequest>(Purpose::Control, std::time::Duration::ZERO, request).await;
+        let sent = self.call::<OffsetCommitRequest>(Purpose::Control, std::time::Duration::ZERO, request).await;
         let response: OffsetCommitResponse = sent.map_err(|code| (code, None))?;
         for topic in &response.topics {
             for part in &topic.partitions {
@@ -260,7 +263,7 @@ impl Coordinator {
             request.with_groups(vec![group])
         };
         let response: OffsetFetchResponse =
-            self.ask::<OffsetFetchRequest>(Purpose::Control, std::time::Duration::ZERO, request).await?;
+            self.call::<OffsetFetchRequest>(Purpose::Control, std::time::Duration::ZERO, request).await?;
         let mut found = BTreeMap::new();
         let mut add = |topic: &str, partition: i32, offset: i64, epoch: i32, metadata: Option<StrBytes>, code: i16| {
             match error_code(code) {

@@ -93,15 +93,20 @@ struct Node {
 pub(crate) struct Fetcher {
     client: Client,
     isolation: Isolation,
-    /// Whether to use fetch sessions (KIP-227), which benefit long-running reads.
     uses_sessions: bool,
     nodes: HashMap<i32, Node>,
     served: u64,
 }
 
 impl Fetcher {
-    pub(crate) fn new(client: &Client, isolation: Isolation, uses_sessions: bool) -> Self {
-        Fetcher { client: client.clone(), isolation, uses_sessions, nodes: HashMap::new(), served: 0 }
+    pub(crate) fn new(client: &Client, isolation: Isolation) -> Self {
+        Fetcher { client: client.clone(), isolation, uses_sessions: false, nodes: HashMap::new(), served: 0 }
+    }
+
+    /// Uses fetch sessions (KIP-227), which benefit long-running reads.
+    pub(crate) fn with_sessions(mut self) -> Self {
+        self.uses_sessions = true;
+        self
     }
 
     /// Adds a partition to the next request of its broker, unless that broker has a request in flight.
@@ -309,7 +314,7 @@ impl Refresh {
         self.in_flight = true;
         let client = self.client.clone();
         Some(Box::pin(async move {
-            let view = client.metadata().ask(client.pool(), Some(&topics), false).await;
+            let view = client.metadata().fetch(client.pool(), Some(&topics)).await;
             if let Ok(view) = &view {
                 Metadata::warn_of_missing(client.pool(), view);
             }

@@ -10,6 +10,7 @@ use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use andiron_security::jaas::LoginModule;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::RwLock;
 use tokio::time::Instant;
@@ -91,49 +92,54 @@ fn reauthentication_time(session: Option<Duration>) -> Option<Instant> {
 }
 
 /// Runs a SASL exchange. Returns the session's lifetime, if it is limited.
-async fn authenticate(broker: &BrokerConnection, sasl: &Sasl) -> Result<Option<Duration>, CallError> {
-    let (mut message, mut exchange) = sasl.begin().await.map_err(|failure| match failure {
-        TokenError::Fatal(reason) => CallError::Authentication(AuthenticationError::Sasl(reason)),
-        TokenError::Retriable(reason) => CallError::Protocol(reason),
-    })?;
-    let mechanism = StrBytes::from_static_str(sasl.mechanism());
-    let handshake = broker.call_before_login(&SaslHandshakeRequest::default().with_mechanism(mechanism)).await?;
-    let enabled = handshake.mechanisms.iter().map(StrBytes::as_str).collect::<Vec<_>>().join(", ");
-    let name = sasl.mechanism();
-    match error_code(handshake.error_code) {
-        ErrorCode::None => {}
-        ErrorCode::UnsupportedSaslMechanism => {
-            return Err(AuthenticationError::UnsupportedMechanism(format!(
-                "Client SASL mechanism '{name}' not enabled in the server, enabled mechanisms are [{enabled}]"
-            ))
-            .into());
-        }
-        ErrorCode::IllegalSaslState => {
-            return Err(AuthenticationError::IllegalState(format!(
-                "Unexpected handshake request with client mechanism {name}, enabled mechanisms are [{enabled}]"
-            ))
-            .into());
-        }
-        code => return Err(CallError::Protocol(format!("SaslHandshake: {code}"))),
-    }
-    loop {
-        let request = SaslAuthenticateRequest::default().with_auth_bytes(Bytes::from(message));
-        let response = broker.call_before_login(&request).await?;
-        match error_code(response.error_code) {
+fn authenticate<'a>(
+    broker: &'a BrokerConnection,
+    sasl: &'a Sasl,
+) -> BoxFuture<'a, Result<Option<Duration>, CallError>> {
+    Box::pin(async move {
+        let (mut message, mut exchange) = sasl.begin().await.map_err(|failure| match failure {
+            TokenError::Fatal(reason) => CallError::Authentication(AuthenticationError::Sasl(reason)),
+            TokenError::Retriable(reason) => CallError::Protocol(reason),
+        })?;
+        let mechanism = StrBytes::from_static_str(sasl.mechanism());
+        let handshake = broker.call_before_login(&SaslHandshakeRequest::default().with_mechanism(mechanism)).await?;
+        let enabled = handshake.mechanisms.iter().map(StrBytes::as_str).collect::<Vec<_>>().join(", ");
+        let name = sasl.mechanism();
+        match error_code(handshake.error_code) {
             ErrorCode::None => {}
-            code if code.is_retriable() => return Err(CallError::Protocol(format!("SaslAuthenticate: {code}"))),
-            code => {
-                sasl.forget_token().await;
-                let reason = response.error_message.map_or_else(|| code.to_string(), |message| message.to_string());
-                return Err(AuthenticationError::Sasl(reason).into());
+            ErrorCode::UnsupportedSaslMechanism => {
+                return Err(AuthenticationError::UnsupportedMechanism(format!(
+                    "Client SASL mechanism '{name}' not enabled in the server, enabled mechanisms are [{enabled}]"
+                ))
+                .into());
+            }
+            ErrorCode::IllegalSaslState => {
+                return Err(AuthenticationError::IllegalState(format!(
+                    "Unexpected handshake request with client mechanism {name}, enabled mechanisms are [{enabled}]"
+                ))
+                .into());
+            }
+            code => return Err(CallError::Protocol(format!("SaslHandshake: {code}"))),
+        }
+        loop {
+            let request = SaslAuthenticateRequest::default().with_auth_bytes(Bytes::from(message));
+            let response = broker.call_before_login(&request).await?;
+            match error_code(response.error_code) {
+                ErrorCode::None => {}
+                code if code.is_retriable() => return Err(CallError::Protocol(format!("SaslAuthenticate: {code}"))),
+                code => {
+                    sasl.forget_token().await;
+                    let reason = response.error_message.map_or_else(|| code.to_string(), |message| message.to_string());
+                    return Err(AuthenticationError::Sasl(reason).into());
+                }
+            }
+            match exchange.respond(&response.auth_bytes).map_err(AuthenticationError::Sasl)? {
+                Some(next) => message = next,
+                None => {
+                    let session = u64::try_from(response.session_lifetime_ms).ok().filter(|ms| *ms > 0);
+                    return Ok(session.map(Duration::from_millis));
+                }
             }
         }
-        match exchange.respond(&response.auth_bytes).map_err(AuthenticationError::Sasl)? {
-            Some(next) => message = next,
-            None => {
-                let session = u64::try_from(response.session_lifetime_ms).ok().filter(|ms| *ms > 0);
-                return Ok(session.map(Duration::from_millis));
-            }
-        }
-    }
+    })
 }

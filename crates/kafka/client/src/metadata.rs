@@ -10,6 +10,7 @@ use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::metadata_request::MetadataRequestTopic;
 use andiron_protocol::messages::metadata_response::{MetadataResponseBroker, MetadataResponseTopic};
 use andiron_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -83,19 +84,27 @@ impl Metadata {
         addresses
     }
 
-    /// Fetches the metadata of `topics`. The response to the request that creates a topic still reports it as unknown, so
-    /// that request is repeated once without a backoff.
-    pub(crate) async fn fetch(
-        &self,
-        pool: &Pool,
-        topics: Option<&[String]>,
+    /// Fetches the metadata of `topics`, or of all topics.
+    pub(crate) async fn fetch(&self, pool: &Pool, topics: Option<&[String]>) -> Result<ClusterView, CallError> {
+        self.fetch_or_create(pool, topics, false).await
+    }
+
+    /// As [`Metadata::fetch`], and with `auto_create` lets the broker create missing topics. The response to the request
+    /// that creates a topic still reports it as unknown, so that request is repeated once without a backoff.
+    pub(crate) fn fetch_or_create<'a>(
+        &'a self,
+        pool: &'a Pool,
+        topics: Option<&'a [String]>,
         auto_create: bool,
-    ) -> Result<ClusterView, CallError> {
-        let view = self.fetch_once(pool, topics, auto_create).await?;
-        if auto_create && view.topics.values().any(|topic| matches!(topic, Err(ErrorCode::UnknownTopicOrPartition))) {
-            return self.fetch_once(pool, topics, auto_create).await;
-        }
-        Ok(view)
+    ) -> BoxFuture<'a, Result<ClusterView, CallError>> {
+        Box::pin(async move {
+            let view = self.fetch_once(pool, topics, auto_create).await?;
+            if auto_create && view.topics.values().any(|topic| matches!(topic, Err(ErrorCode::UnknownTopicOrPartition)))
+            {
+                return self.fetch_once(pool, topics, auto_create).await;
+            }
+            Ok(view)
+        })
     }
 
     /// Requests the metadata of `topics` (`None` for all) from one broker after the other, until one responds.
@@ -165,7 +174,7 @@ impl Metadata {
 
     /// Returns the controller's address; `None` if there is no controller or no broker is reachable.
     pub(crate) async fn controller(&self, pool: &Pool) -> Option<Address> {
-        let mut view = self.fetch(pool, Some(&[]), false).await.ok()?;
+        let mut view = self.fetch(pool, Some(&[])).await.ok()?;
         view.brokers.remove(&view.controller).map(|broker| broker.address)
     }
 
@@ -224,30 +233,34 @@ impl Metadata {
     }
 
     /// Fetches topics until each is known or certainly absent, or the deadline has passed.
-    pub(crate) async fn topics(
-        &self,
-        pool: &Pool,
-        names: &[String],
+    pub(crate) fn topics<'a>(
+        &'a self,
+        pool: &'a Pool,
+        names: &'a [String],
         auto_create: bool,
         deadline: Instant,
-    ) -> Result<Vec<Arc<TopicInfo>>, MetadataError> {
-        let mut attempts = 0;
-        loop {
-            attempts += 1;
-            let reason = match self.fetch(pool, Some(names), auto_create).await {
-                Ok(view) => match find_topics(&view, names, attempts >= UNKNOWN_TOPIC_ATTEMPTS_MAX && !auto_create)? {
-                    Ok(topics) => return Ok(topics),
-                    Err(reason) => reason,
-                },
-                Err(error) if error.is_final() => return Err(error.into()),
-                Err(error) => error.to_string(),
-            };
-            let wait = self.backoff.jittered(attempts);
-            if Instant::now() + wait >= deadline {
-                return Err(MetadataError::TimedOut { last: reason });
+    ) -> BoxFuture<'a, Result<Vec<Arc<TopicInfo>>, MetadataError>> {
+        Box::pin(async move {
+            let mut attempts = 0;
+            loop {
+                attempts += 1;
+                let reason = match self.fetch_or_create(pool, Some(names), auto_create).await {
+                    Ok(view) => {
+                        match find_topics(&view, names, attempts >= UNKNOWN_TOPIC_ATTEMPTS_MAX && !auto_create)? {
+                            Ok(topics) => return Ok(topics),
+                            Err(reason) => reason,
+                        }
+                    }
+                    Err(error) if error.is_final() => return Err(error.into()),
+                    Err(error) => error.to_string(),
+                };
+                let wait = self.backoff.jittered(attempts);
+                if Instant::now() + wait >= deadline {
+                    return Err(MetadataError::TimedOut { last: reason });
+                }
+                tokio::time::sleep(wait).await;
             }
-            tokio::time::sleep(wait).await;
-        }
+        })
     }
 
     /// The leader as cached, if there is one.

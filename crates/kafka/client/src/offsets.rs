@@ -7,7 +7,7 @@ use andiron_protocol::error::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use andiron_protocol::messages::{BrokerId, ListOffsetsRequest, ListOffsetsResponse, TopicName};
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use tokio::time::Instant;
 
 use crate::client::Client;
@@ -33,60 +33,63 @@ fn wire_timestamp(spec: OffsetSpec) -> i64 {
 
 type OffsetQuery = (TopicPartition, OffsetSpec);
 
-pub(crate) async fn list(
-    client: &Client,
-    queries: &[OffsetQuery],
+pub(crate) fn list<'a>(
+    client: &'a Client,
+    queries: &'a [OffsetQuery],
     isolation: Isolation,
-) -> Result<Vec<ListedOffset>, ListOffsetsError> {
-    let deadline = client.deadline();
-    let mut found: Vec<Option<ListedOffset>> = vec![None; queries.len()];
-    let mut failures = 0;
-    loop {
-        let mut last = String::new();
-        let mut by_leader: HashMap<i32, (Leader, Vec<usize>)> = HashMap::new();
-        // Kafka refuses a request that names a partition twice, so two queries of one partition need two rounds.
-        let mut named: HashSet<&TopicPartition> = HashSet::new();
-        for (at, (partition, _)) in queries.iter().enumerate().filter(|(at, _)| found[*at].is_none()) {
-            if !named.insert(partition) {
+) -> BoxFuture<'a, Result<Vec<ListedOffset>, ListOffsetsError>> {
+    Box::pin(async move {
+        let deadline = client.deadline();
+        let mut found: Vec<Option<ListedOffset>> = vec![None; queries.len()];
+        let mut failures = 0;
+        loop {
+            let mut last = String::new();
+            let mut by_leader: HashMap<i32, (Leader, Vec<usize>)> = HashMap::new();
+            // Kafka refuses a request that names a partition twice, so two queries of one partition need two rounds.
+            let mut named: HashSet<&TopicPartition> = HashSet::new();
+            for (at, (partition, _)) in queries.iter().enumerate().filter(|(at, _)| found[*at].is_none()) {
+                if !named.insert(partition) {
+                    continue;
+                }
+                match client.leader(partition).await? {
+                    Some(leader) => by_leader.entry(leader.node).or_insert_with(|| (leader, Vec::new())).1.push(at),
+                    None => {
+                        last = format!("{partition} has no leader");
+                        client.metadata().invalidate(&partition.topic);
+                    }
+                }
+            }
+            let requests = by_leader
+                .values()
+                .map(|(leader, indices)| request_offsets(client, leader, queries, indices, isolation));
+            for (response, (_, indices)) in join_all(requests).await.into_iter().zip(by_leader.values()) {
+                match response {
+                    Ok(response) => apply_response(client, response, queries, indices, &mut found, &mut last)?,
+                    Err(CallError::Unsupported(key)) => {
+                        return Err(ListOffsetsError::Protocol(CallError::Unsupported(key).to_string()));
+                    }
+                    Err(CallError::Authentication(error)) => return Err(MetadataError::from(error).into()),
+                    Err(error) => {
+                        last = error.to_string();
+                        indices.iter().for_each(|at| client.metadata().invalidate(&queries[*at].0.topic));
+                    }
+                }
+            }
+            if let Some(all) = found.iter().copied().collect::<Option<Vec<ListedOffset>>>() {
+                return Ok(all);
+            }
+            if last.is_empty() {
                 continue;
             }
-            match client.leader(partition).await? {
-                Some(leader) => by_leader.entry(leader.node).or_insert_with(|| (leader, Vec::new())).1.push(at),
-                None => {
-                    last = format!("{partition} has no leader");
-                    client.metadata().invalidate(&partition.topic);
-                }
+            failures += 1;
+            let wait = client.metadata().backoff().jittered(failures);
+            if Instant::now() + wait >= deadline {
+                let timeout_ms = u64::from(client.config().default_api_timeout_ms.unsigned_abs());
+                return Err(ListOffsetsError::TimedOut { timeout_ms, last });
             }
+            tokio::time::sleep(wait).await;
         }
-        let requests =
-            by_leader.values().map(|(leader, indices)| request_offsets(client, leader, queries, indices, isolation));
-        for (response, (_, indices)) in join_all(requests).await.into_iter().zip(by_leader.values()) {
-            match response {
-                Ok(response) => apply_response(client, response, queries, indices, &mut found, &mut last)?,
-                Err(CallError::Unsupported(key)) => {
-                    return Err(ListOffsetsError::Protocol(CallError::Unsupported(key).to_string()));
-                }
-                Err(CallError::Authentication(error)) => return Err(MetadataError::from(error).into()),
-                Err(error) => {
-                    last = error.to_string();
-                    indices.iter().for_each(|at| client.metadata().invalidate(&queries[*at].0.topic));
-                }
-            }
-        }
-        if let Some(all) = found.iter().copied().collect::<Option<Vec<ListedOffset>>>() {
-            return Ok(all);
-        }
-        if last.is_empty() {
-            continue;
-        }
-        failures += 1;
-        let wait = client.metadata().backoff().jittered(failures);
-        if Instant::now() + wait >= deadline {
-            let timeout_ms = u64::from(client.config().default_api_timeout_ms.unsigned_abs());
-            return Err(ListOffsetsError::TimedOut { timeout_ms, last });
-        }
-        tokio::time::sleep(wait).await;
-    }
+    })
 }
 
 async fn request_offsets(

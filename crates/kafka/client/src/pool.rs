@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use andiron_backoff::Backoff;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -91,15 +92,21 @@ impl Pool {
     }
 
     /// Returns the shared connection for `purpose`, connecting if needed. Concurrent callers wait for the attempt in progress.
-    pub(crate) async fn shared(&self, address: &Address, purpose: Purpose) -> Result<Arc<BrokerConnection>, CallError> {
-        let slot = self.slots.lock().entry((address.clone(), purpose)).or_default().clone();
-        let mut slot = slot.lock().await;
-        if let Some(connection) = slot.as_ref().filter(|connection| self.usable(connection)) {
-            return Ok(connection.clone());
-        }
-        let connection = Arc::new(self.connect(address).await?);
-        *slot = Some(connection.clone());
-        Ok(connection)
+    pub(crate) fn shared<'a>(
+        &'a self,
+        address: &'a Address,
+        purpose: Purpose,
+    ) -> BoxFuture<'a, Result<Arc<BrokerConnection>, CallError>> {
+        Box::pin(async move {
+            let slot = self.slots.lock().entry((address.clone(), purpose)).or_default().clone();
+            let mut slot = slot.lock().await;
+            if let Some(connection) = slot.as_ref().filter(|connection| self.usable(connection)) {
+                return Ok(connection.clone());
+            }
+            let connection = Arc::new(self.connect(address).await?);
+            *slot = Some(connection.clone());
+            Ok(connection)
+        })
     }
 
     /// Drops the connections for `purpose` after their owner has closed.
@@ -138,41 +145,44 @@ impl Pool {
         self.peers.lock().get(address).is_some_and(|peer| peer.is_unresolved)
     }
 
-    async fn connect(&self, address: &Address) -> Result<BrokerConnection, CallError> {
-        let not_before = self.peers.lock().get(address).and_then(|peer| peer.not_before);
-        if let Some(not_before) = not_before {
-            tokio::time::sleep_until(not_before).await;
-        }
-        let connected = match self.transport.connect(address).await {
-            Ok(connection) => {
-                BrokerConnection::negotiate(connection, &self.client_id, self.request_timeout, self.sasl.as_ref()).await
+    fn connect<'a>(&'a self, address: &'a Address) -> BoxFuture<'a, Result<BrokerConnection, CallError>> {
+        Box::pin(async move {
+            let not_before = self.peers.lock().get(address).and_then(|peer| peer.not_before);
+            if let Some(not_before) = not_before {
+                tokio::time::sleep_until(not_before).await;
             }
-            Err(error) => Err(error.into()),
-        };
+            let connected = match self.transport.connect(address).await {
+                Ok(connection) => {
+                    BrokerConnection::negotiate(connection, &self.client_id, self.request_timeout, self.sasl.as_ref())
+                        .await
+                }
+                Err(error) => Err(error.into()),
+            };
 
-        let mut is_unresolved = false;
-        if let Err(error) = &connected {
-            let resolved = self.transport.resolve(address).await;
-            is_unresolved = resolved.is_none()
-                && matches!(error, CallError::Transport { error: TransportError::Connect { .. }, .. });
-            self.log_failed_connection(address, resolved, error);
-        }
+            let mut is_unresolved = false;
+            if let Err(error) = &connected {
+                let resolved = self.transport.resolve(address).await;
+                is_unresolved = resolved.is_none()
+                    && matches!(error, CallError::Transport { error: TransportError::Connect { .. }, .. });
+                self.log_failed_connection(address, resolved, error);
+            }
 
-        let mut peers = self.peers.lock();
-        let peer = peers.entry(address.clone()).or_default();
-        peer.is_unresolved = is_unresolved;
-        match &connected {
-            Ok(_) => {
-                peer.failures = 0;
-                peer.not_before = None;
+            let mut peers = self.peers.lock();
+            let peer = peers.entry(address.clone()).or_default();
+            peer.is_unresolved = is_unresolved;
+            match &connected {
+                Ok(_) => {
+                    peer.failures = 0;
+                    peer.not_before = None;
+                }
+                Err(error) => {
+                    peer.failures = peer.failures.saturating_add(1);
+                    peer.not_before = Some(Instant::now() + self.backoff.jittered(peer.failures));
+                    tracing::debug!("Connection to {address} failed ({} times): {error}", peer.failures);
+                }
             }
-            Err(error) => {
-                peer.failures = peer.failures.saturating_add(1);
-                peer.not_before = Some(Instant::now() + self.backoff.jittered(peer.failures));
-                tracing::debug!("Connection to {address} failed ({} times): {error}", peer.failures);
-            }
-        }
-        connected
+            connected
+        })
     }
 
     /// Logs a connection failure immediately, with the Java client's message, because the call itself keeps retrying for a

@@ -17,6 +17,7 @@ mod transactional;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use futures::future::BoxFuture;
 use tokio::time::Instant;
 
 use crate::client::Client;
@@ -118,21 +119,27 @@ impl Producer {
         }
     }
 
-    async fn wait_and_send(&self, record: &ProducerRecord<'_>, first: Step) -> Result<Delivery, SendError> {
-        let max_block_ms = self.handle.client.config().max_block_ms;
-        let deadline = Instant::now() + Duration::from_millis(max_block_ms.max(0).unsigned_abs());
-        let mut step = first;
-        loop {
-            let memory = match step {
-                Step::Done(delivery) => return Ok(delivery),
-                Step::Topic { partitions_known } => {
-                    self.wait_for_metadata(record, partitions_known, deadline).await?;
-                    None
-                }
-                Step::Memory(size) => Some(self.handle.shared.memory(size, deadline).await?),
-            };
-            step = self.handle.shared.append(record, now_ms(), memory)?;
-        }
+    fn wait_and_send<'a>(
+        &'a self,
+        record: &'a ProducerRecord<'a>,
+        first: Step,
+    ) -> BoxFuture<'a, Result<Delivery, SendError>> {
+        Box::pin(async move {
+            let max_block_ms = self.handle.client.config().max_block_ms;
+            let deadline = Instant::now() + Duration::from_millis(max_block_ms.max(0).unsigned_abs());
+            let mut step = first;
+            loop {
+                let memory = match step {
+                    Step::Done(delivery) => return Ok(delivery),
+                    Step::Topic { partitions_known } => {
+                        self.wait_for_metadata(record, partitions_known, deadline).await?;
+                        None
+                    }
+                    Step::Memory(size) => Some(self.handle.shared.memory(size, deadline).await?),
+                };
+                step = self.handle.shared.append(record, now_ms(), memory)?;
+            }
+        })
     }
 
     /// Waits until the topic, and the partition if one is named, is in the metadata.

@@ -102,7 +102,7 @@ pub(crate) fn start(
             stall_timeout,
             backoff: client.metadata().backoff(),
             // Reads of a bounded range are too short to benefit from a fetch session.
-            fetcher: Fetcher::new(client, isolation, false),
+            fetcher: Fetcher::new(client, isolation),
             refresh: Refresh::new(client),
             parts,
             events: FuturesUnordered::new(),

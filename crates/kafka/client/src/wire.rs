@@ -1,4 +1,7 @@
 //! A connection to one broker: negotiates API versions, encodes requests and decodes responses.
+//!
+//! An `async fn` is compiled again in every crate that awaits it, and a generic one for every request type. So here, in
+//! the pool and in the metadata cache, the large ones return boxed futures, and the generic ones are thin.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -6,16 +9,17 @@ use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::time::Duration;
 
 use andiron_protocol::error::ErrorCode;
-use andiron_protocol::kafka::protocol::{Decodable, Encodable, HeaderVersion, Message, Request, StrBytes};
+use andiron_protocol::kafka::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 use andiron_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader};
 use bytes::{Bytes, BytesMut};
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::error::{AuthenticationError, MetadataError};
 use crate::login::Login;
+use crate::requests::{Api, Call, RequestBody};
 use crate::sasl::Sasl;
-use crate::throttle::Call;
 use crate::transport::{Address, Connection, PendingResponse, RequestFrame, TransportError};
 
 /// Why a request on one connection failed.
@@ -105,43 +109,46 @@ impl std::fmt::Debug for BrokerConnection {
 
 impl BrokerConnection {
     /// Sends ApiVersions over a new connection, and then authenticates if `sasl` is given.
-    pub(crate) async fn negotiate(
+    pub(crate) fn negotiate<'a>(
         connection: Arc<dyn Connection>,
-        client_id: &str,
+        client_id: &'a str,
         request_timeout: Duration,
-        sasl: Option<&Arc<Sasl>>,
-    ) -> Result<Self, CallError> {
-        let now = Instant::now();
-        let mut broker = BrokerConnection {
-            connection,
-            client_id: StrBytes::from_string(client_id.to_owned()),
-            correlation: AtomicI32::new(0),
-            versions: HashMap::new(),
-            features: HashMap::new(),
-            request_timeout,
-            usage: Mutex::new(Usage { sent: now, throttled_until: now }),
-            login: None,
-            is_accepted: AtomicBool::new(false),
-        };
-        let newest = ApiVersionsRequest::VERSIONS.max.min(ApiVersionsResponse::VERSIONS.max);
-        let mut response = broker.request_versions(newest).await?;
-        if error_code(response.error_code) == ErrorCode::UnsupportedVersion {
-            // An older broker returns its own range in a response of version 0. Without that range, use version 0.
-            let broker_range = response.api_keys.iter().find(|api| api.api_key == ApiKey::ApiVersions as i16);
-            response = broker.request_versions(broker_range.map_or(0, |api| api.max_version.clamp(0, newest))).await?;
-        }
-        match error_code(response.error_code) {
-            ErrorCode::None => {}
-            code => return Err(CallError::Protocol(format!("ApiVersions: {code}"))),
-        }
-        broker.versions =
-            response.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))).collect();
-        let finalized = response.finalized_features.iter();
-        broker.features = finalized.map(|feature| (feature.name.to_string(), feature.max_version_level)).collect();
-        if let Some(sasl) = sasl {
-            broker.login = Some(Login::new(&broker, sasl.clone()).await?);
-        }
-        Ok(broker)
+        sasl: Option<&'a Arc<Sasl>>,
+    ) -> BoxFuture<'a, Result<Self, CallError>> {
+        Box::pin(async move {
+            let now = Instant::now();
+            let mut broker = BrokerConnection {
+                connection,
+                client_id: StrBytes::from_string(client_id.to_owned()),
+                correlation: AtomicI32::new(0),
+                versions: HashMap::new(),
+                features: HashMap::new(),
+                request_timeout,
+                usage: Mutex::new(Usage { sent: now, throttled_until: now }),
+                login: None,
+                is_accepted: AtomicBool::new(false),
+            };
+            let newest = Api::of::<ApiVersionsRequest>().max;
+            let mut response = broker.request_versions(newest).await?;
+            if error_code(response.error_code) == ErrorCode::UnsupportedVersion {
+                // An older broker returns its own range in a response of version 0. Without that range, use version 0.
+                let broker_range = response.api_keys.iter().find(|api| api.api_key == ApiKey::ApiVersions as i16);
+                response =
+                    broker.request_versions(broker_range.map_or(0, |api| api.max_version.clamp(0, newest))).await?;
+            }
+            match error_code(response.error_code) {
+                ErrorCode::None => {}
+                code => return Err(CallError::Protocol(format!("ApiVersions: {code}"))),
+            }
+            broker.versions =
+                response.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))).collect();
+            let finalized = response.finalized_features.iter();
+            broker.features = finalized.map(|feature| (feature.name.to_string(), feature.max_version_level)).collect();
+            if let Some(sasl) = sasl {
+                broker.login = Some(Login::new(&broker, sasl.clone()).await?);
+            }
+            Ok(broker)
+        })
     }
 
     /// The finalized level of a feature, or 0.
@@ -160,7 +167,8 @@ impl BrokerConnection {
         let is_unsupported = body
             .first_chunk::<2>()
             .is_some_and(|code| error_code(i16::from_be_bytes(*code)) == ErrorCode::UnsupportedVersion);
-        decode_body(&mut body, if is_unsupported { 0 } else { version })
+        let decoded = ApiVersionsRequest::decode_response(if is_unsupported { 0 } else { version }, &mut body);
+        Ok(decoded.map_err(unreadable)?.0)
     }
 
     pub(crate) fn is_closed(&self) -> bool {
@@ -173,14 +181,14 @@ impl BrokerConnection {
 
     /// The newest version of an API that both sides speak.
     pub(crate) fn version<R: Request>(&self) -> Result<i16, CallError> {
-        let key = ApiKey::try_from(R::KEY).map_err(|()| CallError::Protocol(format!("no API {}", R::KEY)))?;
-        let (min, max) = self.versions.get(&R::KEY).copied().ok_or(CallError::Unsupported(key))?;
-        let (request, response) = (R::VERSIONS, <R::Response as Message>::VERSIONS);
-        let version = max.min(request.max).min(response.max);
-        if version < min.max(request.min).max(response.min) {
-            return Err(CallError::Unsupported(key));
-        }
-        Ok(version)
+        self.common_version(Api::of::<R>())
+    }
+
+    pub(crate) fn common_version(&self, api: Api) -> Result<i16, CallError> {
+        let key = ApiKey::try_from(api.key).map_err(|()| CallError::Protocol(format!("no API {}", api.key)))?;
+        let (min, max) = self.versions.get(&api.key).copied().ok_or(CallError::Unsupported(key))?;
+        let version = max.min(api.max);
+        if version < min.max(api.min) { Err(CallError::Unsupported(key)) } else { Ok(version) }
     }
 
     pub(crate) fn next_correlation_id(&self) -> i32 {
@@ -191,19 +199,20 @@ impl BrokerConnection {
         &self.client_id
     }
 
-    fn encode<R: Request>(&self, version: i16, request: &R) -> Result<RequestFrame, CallError> {
-        let correlation_id = self.next_correlation_id();
+    fn encode(&self, version: i16, request: &dyn RequestBody) -> Result<RequestFrame, CallError> {
+        let (api_key, correlation_id) = (request.api_key(), self.next_correlation_id());
         let header = RequestHeader::default()
-            .with_request_api_key(R::KEY)
+            .with_request_api_key(api_key)
             .with_request_api_version(version)
             .with_correlation_id(correlation_id)
             .with_client_id(Some(self.client_id.clone()));
-        let unwritable = |e| CallError::Protocol(format!("a request of API {} cannot be written: {e}", R::KEY));
+
+        let unwritable = |e: String| CallError::Protocol(format!("a request of API {api_key} cannot be written: {e}"));
         let mut bytes = BytesMut::new();
-        header.encode(&mut bytes, R::header_version(version)).map_err(unwritable)?;
-        request.encode(&mut bytes, version).map_err(unwritable)?;
+        header.encode(&mut bytes, request.request_header_version(version)).map_err(|e| unwritable(e.to_string()))?;
+        request.encode_body(version, &mut bytes).map_err(unwritable)?;
         Ok(RequestFrame {
-            api_key: R::KEY,
+            api_key,
             api_version: version,
             correlation_id,
             expects_response: true,
@@ -248,15 +257,20 @@ impl BrokerConnection {
     }
 
     /// Decodes header and body of the response to a request that was sent over this connection.
-    pub(crate) fn read_response<R: Call>(&self, response: Bytes, version: i16) -> Result<R::Response, CallError> {
-        let response = decode_response::<R>(response, version)?;
-        if let Ok(throttle_ms @ 1..) = u64::try_from(R::throttle_time_ms(&response)) {
+    pub(crate) fn read_response<R: Call>(&self, mut bytes: Bytes, version: i16) -> Result<R::Response, CallError> {
+        skip_header(&mut bytes, R::Response::header_version(version))?;
+        let (response, throttle_time_ms) = R::decode_response(version, &mut bytes).map_err(unreadable)?;
+        self.throttle(throttle_time_ms);
+        Ok(response)
+    }
+
+    fn throttle(&self, throttle_time_ms: i32) {
+        if let Ok(throttle_ms @ 1..) = u64::try_from(throttle_time_ms) {
             tracing::debug!("throttled for {throttle_ms} ms");
             let until = Instant::now() + Duration::from_millis(throttle_ms);
             let mut usage = self.usage.lock();
             usage.throttled_until = usage.throttled_until.max(until);
         }
-        Ok(response)
     }
 
     /// Waits up to `request.timeout.ms` for a response. After a timeout the connection is closed, because later
@@ -302,8 +316,7 @@ impl BrokerConnection {
 
     /// Sends a request in the given version.
     pub(crate) async fn call_in<R: Call>(&self, version: i16, request: &R) -> Result<R::Response, CallError> {
-        let pending = self.send(self.encode(version, request)?).await?;
-        self.read_response::<R>(self.wait(pending).await?, version)
+        self.call_with_extra_timeout(version, request, Duration::ZERO).await
     }
 
     /// Sends a request whose content depends on the version.
@@ -319,17 +332,28 @@ impl BrokerConnection {
         request: &R,
         extra_timeout: Duration,
     ) -> Result<R::Response, CallError> {
-        let pending = self.send(self.encode(version, request)?).await?;
-        self.read_response::<R>(self.wait_for(pending, self.request_timeout + extra_timeout).await?, version)
+        self.read_response::<R>(self.exchange(version, request, extra_timeout).await?, version)
+    }
+
+    /// Sends a request, and returns its response for [`BrokerConnection::read_response`].
+    pub(crate) fn exchange<'a>(
+        &'a self,
+        version: i16,
+        request: &'a dyn RequestBody,
+        extra_timeout: Duration,
+    ) -> BoxFuture<'a, Result<Bytes, CallError>> {
+        Box::pin(async move {
+            let pending = self.send(self.encode(version, request)?).await?;
+            self.wait_for(pending, self.request_timeout + extra_timeout).await
+        })
     }
 }
 
-fn decode_response<R: Request>(mut response: Bytes, version: i16) -> Result<R::Response, CallError> {
-    ResponseHeader::decode(&mut response, <R::Response as HeaderVersion>::header_version(version))
-        .map_err(|e| CallError::Protocol(format!("a response header that cannot be read: {e}")))?;
-    decode_body(&mut response, version)
+fn skip_header(response: &mut Bytes, header_version: i16) -> Result<(), CallError> {
+    let header = ResponseHeader::decode(response, header_version);
+    header.map(drop).map_err(|e| CallError::Protocol(format!("a response header that cannot be read: {e}")))
 }
 
-fn decode_body<T: Decodable>(body: &mut Bytes, version: i16) -> Result<T, CallError> {
-    T::decode(body, version).map_err(|e| CallError::Protocol(format!("a response that cannot be read: {e}")))
+fn unreadable(reason: String) -> CallError {
+    CallError::Protocol(format!("a response that cannot be read: {reason}"))
 }

@@ -5,7 +5,7 @@ use andiron_protocol::messages::create_acls_request::AclCreation;
 use andiron_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use andiron_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
 
-use super::routing::{call_any_broker, error_message, refuse, text};
+use super::routing::{Retry, call_any_broker, error_message, refuse, text};
 use super::{Admin, Refusal};
 use crate::error::AdminError;
 use crate::wire::error_code;
@@ -55,7 +55,7 @@ fn optional_text(value: &Option<String>) -> Option<StrBytes> {
 impl Admin {
     /// The ACLs that match a filter.
     pub async fn describe_acls(&self, filter: &AclFilter) -> Result<Vec<Acl>, AdminError> {
-        let response = call_any_broker(&self.client, "describeAcls", false, |version| {
+        let response = call_any_broker(&self.client, "describeAcls", Retry::Always, |version| {
             let request = DescribeAclsRequest::default()
                 .with_resource_type_filter(filter.resource_type)
                 .with_resource_name_filter(optional_text(&filter.resource_name))
@@ -86,7 +86,7 @@ impl Admin {
 
     /// Creates ACLs, and returns the result of each.
     pub async fn create_acls(&self, acls: &[Acl]) -> Result<Vec<Result<(), Refusal>>, AdminError> {
-        let response = call_any_broker(&self.client, "createAcls", true, |version| {
+        let response = call_any_broker(&self.client, "createAcls", Retry::IfUnsent, |version| {
             let creation = |acl: &Acl| {
                 let creation = AclCreation::default()
                     .with_resource_type(acl.resource_type)
@@ -109,7 +109,7 @@ impl Admin {
 
     /// Deletes the ACLs that match the filters, and returns their number for each filter.
     pub async fn delete_acls(&self, filters: &[AclFilter]) -> Result<Vec<Result<usize, Refusal>>, AdminError> {
-        let response = call_any_broker(&self.client, "deleteAcls", true, |version| {
+        let response = call_any_broker(&self.client, "deleteAcls", Retry::IfUnsent, |version| {
             let delete_filter = |filter: &AclFilter| {
                 let request = DeleteAclsFilter::default()
                     .with_resource_type_filter(filter.resource_type)

@@ -4,9 +4,10 @@ use andiron_protocol::messages::list_partition_reassignments_request::ListPartit
 use andiron_protocol::messages::{
     DescribeClusterRequest, ListPartitionReassignmentsRequest, MetadataRequest, TopicName,
 };
+use futures::future::BoxFuture;
 
 use super::Admin;
-use super::routing::{call_any_broker, call_controller, refuse, text};
+use super::routing::{Retry, call_any_broker, call_controller, refuse, text};
 use crate::cluster::{BrokerInfo, TopicPartition};
 use crate::error::AdminError;
 use crate::metadata::broker_info;
@@ -56,7 +57,7 @@ impl Admin {
         const ENDPOINTS_VERSION: i16 = 1;
         const FENCED_VERSION: i16 = 2;
         const CONTROLLERS: i8 = 2;
-        let response = call_any_broker(&self.client, "listNodes", false, |version| {
+        let response = call_any_broker(&self.client, "listNodes", Retry::Always, |version| {
             let mut request = DescribeClusterRequest::default();
             if version >= ENDPOINTS_VERSION && controllers {
                 request = request.with_endpoint_type(CONTROLLERS);
@@ -84,7 +85,7 @@ impl Admin {
     }
 
     async fn describe_by_metadata(&self) -> Result<ClusterDescription, AdminError> {
-        let response = call_any_broker(&self.client, "listNodes", false, |_| no_topics()).await?;
+        let response = call_any_broker(&self.client, "listNodes", Retry::Always, |_| no_topics()).await?;
         let brokers = response.brokers.into_iter().map(|b| (broker_info(b), false));
         let mut brokers: Vec<(BrokerInfo, bool)> = brokers.collect();
         brokers.sort_by_key(|(broker, _)| broker.id);
@@ -93,19 +94,21 @@ impl Admin {
     }
 
     /// The unfenced brokers, sorted by node id. `call` names the operation in errors.
-    pub(super) async fn brokers(&self, call: &'static str) -> Result<Vec<BrokerInfo>, AdminError> {
-        let response = call_any_broker(&self.client, call, false, |_| no_topics()).await;
-        let response = match response {
-            // A controller does not serve Metadata, but describes the controllers.
-            Err(AdminError::Unsupported { .. }) => {
-                let controllers = self.describe_nodes(true, false).await?.brokers;
-                return Ok(controllers.into_iter().map(|(controller, _)| controller).collect());
-            }
-            response => response?,
-        };
-        let mut brokers: Vec<BrokerInfo> = response.brokers.into_iter().map(broker_info).collect();
-        brokers.sort_by_key(|broker| broker.id);
-        Ok(brokers)
+    pub(super) fn brokers(&self, call: &'static str) -> BoxFuture<'_, Result<Vec<BrokerInfo>, AdminError>> {
+        Box::pin(async move {
+            let response = call_any_broker(&self.client, call, Retry::Always, |_| no_topics()).await;
+            let response = match response {
+                // A controller does not serve Metadata, but describes the controllers.
+                Err(AdminError::Unsupported { .. }) => {
+                    let controllers = self.describe_nodes(true, false).await?.brokers;
+                    return Ok(controllers.into_iter().map(|(controller, _)| controller).collect());
+                }
+                response => response?,
+            };
+            let mut brokers: Vec<BrokerInfo> = response.brokers.into_iter().map(broker_info).collect();
+            brokers.sort_by_key(|broker| broker.id);
+            Ok(brokers)
+        })
     }
 
     /// The address of a broker. `call` names the operation in errors.
@@ -140,7 +143,7 @@ impl Admin {
         let response = call_controller(
             &self.client,
             "listPartitionReassignments",
-            false,
+            Retry::Always,
             |_| {
                 ListPartitionReassignmentsRequest::default()
                     .with_topics(topics.clone())

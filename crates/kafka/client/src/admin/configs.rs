@@ -5,7 +5,7 @@ use andiron_protocol::messages::describe_configs_response::{DescribeConfigsResou
 use andiron_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use andiron_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest};
 
-use super::routing::{call_any_broker, call_node, error_message, refuse, require_version, text};
+use super::routing::{Retry, call_any_broker, call_node, error_message, refuse, require_version, text};
 use super::{Admin, Refusal};
 use crate::error::AdminError;
 use crate::wire::error_code;
@@ -113,9 +113,10 @@ impl Admin {
         }
         if !at_any_broker.is_empty() {
             let requested: Vec<&ConfigResource> = at_any_broker.iter().map(|at| &resources[*at]).collect();
-            let response =
-                call_any_broker(&self.client, "describeConfigs", false, |_| describe_request(&requested, synonyms))
-                    .await?;
+            let response = call_any_broker(&self.client, "describeConfigs", Retry::Always, |_| {
+                describe_request(&requested, synonyms)
+            })
+            .await?;
             for result in response.results {
                 let is_match = |at: &&usize| {
                     let resource = &resources[**at];
@@ -156,7 +157,7 @@ impl Admin {
                 let broker = self.broker(node, call).await?;
                 call_node(&self.client, call, &broker, request).await?
             }
-            _ => call_any_broker(&self.client, call, true, request).await?,
+            _ => call_any_broker(&self.client, call, Retry::IfUnsent, request).await?,
         };
         let missing = || AdminError::Protocol("an IncrementalAlterConfigs answer without the resource".to_owned());
         let outcome = response.responses.into_iter().next().ok_or_else(missing)?;
@@ -170,7 +171,7 @@ impl Admin {
         if !matches!(kind, ConfigKind::ClientMetrics) {
             require_version::<ListConfigResourcesRequest>(self, "listConfigResources", KINDS_VERSION).await?;
         }
-        let response = call_any_broker(&self.client, "listConfigResources", false, |version| {
+        let response = call_any_broker(&self.client, "listConfigResources", Retry::Always, |version| {
             let request = ListConfigResourcesRequest::default();
             if version >= KINDS_VERSION { request.with_resource_types(vec![kind as i8]) } else { request }
         })

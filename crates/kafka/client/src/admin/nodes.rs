@@ -7,7 +7,7 @@ use andiron_protocol::messages::{
     UpdateFeaturesRequest,
 };
 
-use super::routing::{call_any_broker, call_controller, call_node, error_message, refuse, text};
+use super::routing::{Retry, call_any_broker, call_controller, call_node, error_message, refuse, text};
 use super::{Admin, Outcome, Refusal};
 use crate::cluster::{BrokerInfo, TopicPartition};
 use crate::error::AdminError;
@@ -108,7 +108,7 @@ impl Admin {
     pub async fn describe_features(&self, node: Option<i32>) -> Result<NodeVersions, AdminError> {
         let call = "describeFeatures";
         match node {
-            None => versions(call_any_broker(&self.client, call, false, |_| versions_request()).await?),
+            None => versions(call_any_broker(&self.client, call, Retry::Always, |_| versions_request()).await?),
             Some(node) => {
                 let address = self.broker(node, call).await?;
                 versions(call_node(&self.client, call, &address, |_| versions_request()).await?)
@@ -131,7 +131,7 @@ impl Admin {
         let response = call_controller(
             &self.client,
             "updateFeatures",
-            !validate_only,
+            if validate_only { Retry::Always } else { Retry::IfUnsent },
             |_| {
                 UpdateFeaturesRequest::default()
                     .with_feature_updates(updates.iter().map(update).collect())
@@ -201,7 +201,7 @@ impl Admin {
     /// Removes the registration of a broker that will not come back.
     pub async fn unregister_broker(&self, broker: i32) -> Result<Result<(), Refusal>, AdminError> {
         let request = |_| UnregisterBrokerRequest::default().with_broker_id(BrokerId(broker));
-        let response = call_any_broker(&self.client, "unregisterBroker", true, request).await?;
+        let response = call_any_broker(&self.client, "unregisterBroker", Retry::IfUnsent, request).await?;
         let code = error_code(response.error_code);
         Ok(if code.is_none() { Ok(()) } else { Err((code, error_message(response.error_message))) })
     }

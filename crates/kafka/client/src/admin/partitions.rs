@@ -8,7 +8,7 @@ use andiron_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, BrokerId, ElectLeadersRequest, TopicName,
 };
 
-use super::routing::{call_controller, call_node, codes, error_message, refuse, require_version, text};
+use super::routing::{Retry, call_controller, call_node, codes, error_message, refuse, require_version, text};
 use super::{Admin, Outcome};
 use crate::cluster::TopicPartition;
 use crate::error::AdminError;
@@ -38,7 +38,7 @@ impl Admin {
         let response = call_controller(
             &self.client,
             "electLeaders",
-            true,
+            Retry::IfUnsent,
             |version| {
                 let request = ElectLeadersRequest::default()
                     .with_topic_partitions(partitions.map(|all| all.iter().map(topic).collect()))
@@ -87,7 +87,7 @@ impl Admin {
         let response = call_controller(
             &self.client,
             "alterPartitionReassignments",
-            true,
+            Retry::IfUnsent,
             |version| {
                 let request = AlterPartitionReassignmentsRequest::default()
                     .with_topics(reassignments.iter().map(topic).collect())

@@ -5,7 +5,7 @@ use andiron_protocol::messages::describe_quorum_request::{PartitionData, TopicDa
 use andiron_protocol::messages::{AddRaftVoterRequest, DescribeQuorumRequest, RemoveRaftVoterRequest, TopicName};
 use uuid::Uuid;
 
-use super::routing::{call_any_broker, error_message, refuse, text};
+use super::routing::{Retry, call_any_broker, error_message, refuse, text};
 use super::{Admin, Refusal};
 use crate::error::AdminError;
 use crate::wire::error_code;
@@ -48,7 +48,7 @@ pub struct Quorum {
 impl Admin {
     /// The quorum as its leader sees it.
     pub async fn describe_quorum(&self) -> Result<Quorum, AdminError> {
-        let response = call_any_broker(&self.client, "describeMetadataQuorum", false, |_| {
+        let response = call_any_broker(&self.client, "describeMetadataQuorum", Retry::Always, |_| {
             let topic = TopicData::default()
                 .with_topic_name(TopicName(text("__cluster_metadata")))
                 .with_partitions(vec![PartitionData::default().with_partition_index(0)]);
@@ -92,7 +92,7 @@ impl Admin {
         let listener = |(name, host, port): &(String, String, u16)| {
             Listener::default().with_name(text(name)).with_host(text(host)).with_port(*port)
         };
-        let response = call_any_broker(&self.client, "addRaftVoter", true, |_| {
+        let response = call_any_broker(&self.client, "addRaftVoter", Retry::IfUnsent, |_| {
             AddRaftVoterRequest::default()
                 .with_cluster_id(None)
                 .with_timeout_ms(self.client.config().request_timeout_ms)
@@ -113,7 +113,7 @@ impl Admin {
                 .with_voter_id(node)
                 .with_voter_directory_id(directory)
         };
-        let response = call_any_broker(&self.client, "removeRaftVoter", true, request).await?;
+        let response = call_any_broker(&self.client, "removeRaftVoter", Retry::IfUnsent, request).await?;
         let code = error_code(response.error_code);
         Ok(if code.is_none() { Ok(()) } else { Err((code, error_message(response.error_message))) })
     }

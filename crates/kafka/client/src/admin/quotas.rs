@@ -5,7 +5,7 @@ use andiron_protocol::messages::alter_client_quotas_request::{EntityData, EntryD
 use andiron_protocol::messages::describe_client_quotas_request::ComponentData;
 use andiron_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 
-use super::routing::{call_any_broker, error_message, refuse, text};
+use super::routing::{Retry, call_any_broker, error_message, refuse, text};
 use super::{Admin, Refusal};
 use crate::error::AdminError;
 use crate::wire::error_code;
@@ -38,7 +38,7 @@ impl Admin {
             };
             ComponentData::default().with_entity_type(text(of_type)).with_match_type(kind).with_match(name)
         };
-        let response = call_any_broker(&self.client, "describeClientQuotas", false, |_| {
+        let response = call_any_broker(&self.client, "describeClientQuotas", Retry::Always, |_| {
             DescribeClientQuotasRequest::default()
                 .with_components(components.iter().map(component).collect())
                 .with_strict(true)
@@ -67,7 +67,7 @@ impl Admin {
         let change = |(key, value): &(String, Option<f64>)| {
             OpData::default().with_key(text(key)).with_value(value.unwrap_or_default()).with_remove(value.is_none())
         };
-        let response = call_any_broker(&self.client, "alterClientQuotas", true, |_| {
+        let response = call_any_broker(&self.client, "alterClientQuotas", Retry::IfUnsent, |_| {
             let entry = EntryData::default()
                 .with_entity(entity.iter().map(part).collect())
                 .with_ops(changes.iter().map(change).collect());

@@ -6,7 +6,7 @@ use andiron_protocol::messages::{DeleteRecordsRequest, TopicName};
 use tokio::time::Instant;
 
 use super::Admin;
-use super::routing::{ask, extra_timeout, text};
+use super::routing::{attempt, text};
 use crate::client::Client;
 use crate::cluster::TopicPartition;
 use crate::error::{AdminError, Determinacy, MetadataError};
@@ -41,7 +41,6 @@ async fn delete_below(
     offset: i64,
 ) -> Result<Result<i64, ErrorCode>, AdminError> {
     let deadline = client.deadline();
-    let extra_timeout = extra_timeout(client);
     let mut failures = 0;
     loop {
         let of_partition =
@@ -56,7 +55,7 @@ async fn delete_below(
         };
         let last = match client.leader(partition).await? {
             None => "no leader".to_owned(),
-            Some(leader) => match ask::<DeleteRecordsRequest>(client, &leader.address, extra_timeout, &request).await {
+            Some(leader) => match attempt(client, &leader.address, i16::MAX, request).await {
                 Err(CallError::Unsupported(_)) => return Err(AdminError::Unsupported { call: "deleteRecords" }),
                 Err(CallError::Authentication(error)) => return Err(MetadataError::from(error).into()),
                 Err(error) => error.to_string(),

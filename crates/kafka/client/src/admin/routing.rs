@@ -1,10 +1,13 @@
 //! Routing, retries and timeouts of admin requests.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use andiron_protocol::error::ErrorCode;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::FindCoordinatorRequest;
+use bytes::Bytes;
+use futures::future::BoxFuture;
 use tokio::time::Instant;
 
 use super::{Admin, Refusal};
@@ -13,9 +16,9 @@ use crate::cluster::BrokerInfo;
 use crate::coordinator::CoordinatorType;
 use crate::error::{AdminError, Determinacy, MetadataError};
 use crate::pool::Purpose;
-use crate::throttle::Call;
+use crate::requests::{Api, Call, RequestBody};
 use crate::transport::Address;
-use crate::wire::{CallError, error_code};
+use crate::wire::{BrokerConnection, CallError, error_code};
 
 /// From this version on FindCoordinator takes many keys.
 const FIND_COORDINATOR_KEYS_VERSION: i16 = 4;
@@ -28,43 +31,74 @@ pub(super) fn error_message(message: Option<StrBytes>) -> String {
     message.map(|message| message.to_string()).unwrap_or_default()
 }
 
+/// When a request is sent again after its connection has failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Retry {
+    /// It changes nothing.
+    Always,
+    /// It changes something, so only if the broker certainly never received it.
+    IfUnsent,
+}
+
+/// Builds a request for the version that a connection has negotiated.
+type BuildRequest<'a> = &'a (dyn Fn(i16) -> Box<dyn RequestBody> + Sync);
+
+/// A response that is not decoded yet.
+struct RawResponse {
+    connection: Arc<BrokerConnection>,
+    version: i16,
+    bytes: Bytes,
+}
+
+impl RawResponse {
+    fn decode<R: Call>(self) -> Result<R::Response, CallError> {
+        self.connection.read_response::<R>(self.bytes, self.version)
+    }
+}
+
 /// Sends a request to the first broker that responds.
 pub(super) async fn call_any_broker<R: Call>(
     client: &Client,
     call: &'static str,
-    changes: bool,
-    request: impl Fn(i16) -> R,
+    retry: Retry,
+    request: impl Fn(i16) -> R + Sync,
 ) -> Result<R::Response, AdminError> {
-    let deadline = client.deadline();
-    let extra_timeout = Duration::from_millis(u64::from(client.config().request_timeout_ms.unsigned_abs()));
-    let mut failures = 0;
-    loop {
-        let mut last = None;
-        for address in client.metadata().addresses() {
-            match ask::<R>(client, &address, extra_timeout, &request).await {
-                Ok(response) => return Ok(response),
-                Err(CallError::Unsupported(_)) => return Err(AdminError::Unsupported { call }),
-                Err(CallError::Authentication(error)) => return Err(MetadataError::from(error).into()),
-                Err(error @ (CallError::Protocol(_) | CallError::Controller(_))) => {
-                    return Err(AdminError::Protocol(error.to_string()));
-                }
-                Err(CallError::Transport { error, .. }) => {
-                    if changes && error.may_have_been_sent() {
-                        let determinacy = Determinacy::MayHaveHappened;
-                        return Err(AdminError::TimedOut { call, last: error.to_string(), determinacy });
+    let response = send_to_any(client, call, retry, Api::of::<R>(), &|version| Box::new(request(version))).await?;
+    response.decode::<R>().map_err(|error| failed(call, error))
+}
+
+fn send_to_any<'a>(
+    client: &'a Client,
+    call: &'static str,
+    retry: Retry,
+    api: Api,
+    request: BuildRequest<'a>,
+) -> BoxFuture<'a, Result<RawResponse, AdminError>> {
+    Box::pin(async move {
+        let deadline = client.deadline();
+        let mut failures = 0;
+        loop {
+            let mut last = None;
+            for address in client.metadata().addresses() {
+                match send(client, &address, api, i16::MAX, request).await {
+                    Ok(response) => return Ok(response),
+                    Err(CallError::Transport { error, .. })
+                        if retry == Retry::Always || !error.may_have_been_sent() =>
+                    {
+                        last = Some(error.to_string());
                     }
-                    last = Some(error.to_string());
+                    Err(error) => return Err(failed(call, error)),
                 }
             }
+            failures += 1;
+            let wait = client.metadata().backoff().jittered(failures);
+            if Instant::now() + wait >= deadline {
+                let last = last.unwrap_or_else(|| "no address to ask".to_owned());
+                return Err(AdminError::TimedOut { call, last, determinacy: Determinacy::DidNotHappen });
+            }
+            tokio::time::sleep(wait).await;
         }
-        failures += 1;
-        let wait = client.metadata().backoff().jittered(failures);
-        if Instant::now() + wait >= deadline {
-            let last = last.unwrap_or_else(|| "no address to ask".to_owned());
-            return Err(AdminError::TimedOut { call, last, determinacy: Determinacy::DidNotHappen });
-        }
-        tokio::time::sleep(wait).await;
-    }
+    })
 }
 
 /// Fails if a broker lacks the version that an option of the call needs; an older request would silently drop the option.
@@ -94,13 +128,13 @@ pub(super) fn codes(each: impl Iterator<Item = i16>) -> Vec<i16> {
 pub(super) async fn call_controller<R: Call, C: IntoIterator<Item = i16>>(
     client: &Client,
     call: &'static str,
-    changes: bool,
-    request: impl Fn(i16) -> R,
+    retry: Retry,
+    request: impl Fn(i16) -> R + Sync,
     codes: impl Fn(&R::Response) -> C,
 ) -> Result<R::Response, AdminError> {
     let deadline = client.deadline();
     let mut failures = 0;
-    let mut response = call_any_broker(client, call, changes, &request).await?;
+    let mut response = call_any_broker(client, call, retry, &request).await?;
     while codes(&response).into_iter().any(|code| error_code(code) == ErrorCode::NotController) {
         // The first retry has no backoff. Later ones wait for the election of a controller.
         let wait = client.metadata().backoff().jittered(failures);
@@ -112,31 +146,46 @@ pub(super) async fn call_controller<R: Call, C: IntoIterator<Item = i16>>(
         let Some(controller) = client.metadata().controller(client.pool()).await else { continue };
         match call_node(client, call, &controller, &request).await {
             Ok(next) => response = next,
-            Err(AdminError::TimedOut { determinacy, .. }) if !changes || determinacy == Determinacy::DidNotHappen => {}
+            Err(AdminError::TimedOut { determinacy, .. })
+                if retry == Retry::Always || determinacy == Determinacy::DidNotHappen => {}
             Err(error) => return Err(error),
         }
     }
     Ok(response)
 }
 
-pub(super) async fn ask<R: Call>(
+/// One attempt at one broker, in a version no newer than `version_max`.
+pub(super) async fn attempt<R: Call>(
     client: &Client,
     address: &Address,
-    extra_timeout: Duration,
-    request: &impl Fn(i16) -> R,
+    version_max: i16,
+    request: impl Fn(i16) -> R + Sync,
 ) -> Result<R::Response, CallError> {
-    let connection = client.pool().shared(address, Purpose::Control).await?;
-    let version = connection.version::<R>()?;
-    let response = connection.call_with_extra_timeout(version, &request(version), extra_timeout).await;
-    response.inspect_err(|error| {
-        if matches!(error, CallError::Transport { .. }) {
-            client.pool().warn_disconnected(address, error);
-        }
+    send(client, address, Api::of::<R>(), version_max, &|version| Box::new(request(version))).await?.decode::<R>()
+}
+
+fn send<'a>(
+    client: &'a Client,
+    address: &'a Address,
+    api: Api,
+    version_max: i16,
+    request: BuildRequest<'a>,
+) -> BoxFuture<'a, Result<RawResponse, CallError>> {
+    Box::pin(async move {
+        let connection = client.pool().shared(address, Purpose::Control).await?;
+        let version = connection.common_version(api)?.min(version_max);
+        let request = request(version);
+        let bytes = connection.exchange(version, &*request, extra_timeout(client)).await.inspect_err(|error| {
+            if matches!(error, CallError::Transport { .. }) {
+                client.pool().warn_disconnected(address, error);
+            }
+        })?;
+        Ok(RawResponse { connection, version, bytes })
     })
 }
 
 /// The timeout that a request gives the broker, which is added to the client's own.
-pub(super) fn extra_timeout(client: &Client) -> Duration {
+fn extra_timeout(client: &Client) -> Duration {
     Duration::from_millis(u64::from(client.config().request_timeout_ms.unsigned_abs()))
 }
 
@@ -145,9 +194,9 @@ pub(super) async fn call_node<R: Call>(
     client: &Client,
     call: &'static str,
     address: &Address,
-    request: impl Fn(i16) -> R,
+    request: impl Fn(i16) -> R + Sync,
 ) -> Result<R::Response, AdminError> {
-    ask::<R>(client, address, extra_timeout(client), &request).await.map_err(|error| failed(call, error))
+    call_node_up_to(client, call, i16::MAX, address, request).await
 }
 
 /// As [`call_node`], in a version no newer than `version_max`.
@@ -156,18 +205,13 @@ pub(super) async fn call_node_up_to<R: Call>(
     call: &'static str,
     version_max: i16,
     address: &Address,
-    request: impl Fn(i16) -> R,
+    request: impl Fn(i16) -> R + Sync,
 ) -> Result<R::Response, AdminError> {
-    let sent = async {
-        let connection = client.pool().shared(address, Purpose::Control).await?;
-        let version = connection.version::<R>()?.min(version_max);
-        connection.call_with_extra_timeout(version, &request(version), extra_timeout(client)).await
-    };
-    sent.await.map_err(|error| failed(call, error))
+    attempt(client, address, version_max, request).await.map_err(|error| failed(call, error))
 }
 
 /// Converts the error of a request that is not retried.
-pub(super) fn failed(call: &'static str, error: CallError) -> AdminError {
+fn failed(call: &'static str, error: CallError) -> AdminError {
     match error {
         CallError::Unsupported(_) => AdminError::Unsupported { call },
         CallError::Authentication(error) => MetadataError::from(error).into(),
@@ -192,16 +236,16 @@ pub(super) fn refuse(code: i16, message: Option<StrBytes>) -> Result<(), AdminEr
 }
 
 /// Finds the coordinator of a group or transactional id. Retries while its internal topic is being created.
-async fn find_coordinator(
-    client: &Client,
+fn find_coordinator<'a>(
+    client: &'a Client,
     kind: CoordinatorType,
-    key: &str,
-) -> Result<Result<BrokerInfo, Refusal>, AdminError> {
-    let deadline = client.deadline();
-    let mut failures = 0;
-    loop {
-        let response =
-            call_any_broker(client, "findCoordinator", false, |version| {
+    key: &'a str,
+) -> BoxFuture<'a, Result<Result<BrokerInfo, Refusal>, AdminError>> {
+    Box::pin(async move {
+        let deadline = client.deadline();
+        let mut failures = 0;
+        loop {
+            let response = call_any_broker(client, "findCoordinator", Retry::Always, |version| {
                 let request = FindCoordinatorRequest::default()
                     .with_key_type(if kind == CoordinatorType::Transaction { 1 } else { 0 });
                 if version >= FIND_COORDINATOR_KEYS_VERSION {
@@ -211,27 +255,28 @@ async fn find_coordinator(
                 }
             })
             .await?;
-        let (code, message, node, host, port) = match response.coordinators.into_iter().next() {
-            Some(found) => (found.error_code, found.error_message, found.node_id, found.host, found.port),
-            None => (response.error_code, response.error_message, response.node_id, response.host, response.port),
-        };
-        match error_code(code) {
-            ErrorCode::None => {
-                let port = u16::try_from(port).unwrap_or(0);
-                let address = Address { host: host.to_string(), port };
-                return Ok(Ok(BrokerInfo { id: node.0, address, rack: None }));
-            }
-            code if !code.is_retriable() => return Ok(Err((code, error_message(message)))),
-            code => {
-                failures += 1;
-                let wait = client.metadata().backoff().jittered(failures);
-                if Instant::now() + wait >= deadline {
-                    return Ok(Err((code, error_message(message))));
+            let (code, message, node, host, port) = match response.coordinators.into_iter().next() {
+                Some(found) => (found.error_code, found.error_message, found.node_id, found.host, found.port),
+                None => (response.error_code, response.error_message, response.node_id, response.host, response.port),
+            };
+            match error_code(code) {
+                ErrorCode::None => {
+                    let port = u16::try_from(port).unwrap_or(0);
+                    let address = Address { host: host.to_string(), port };
+                    return Ok(Ok(BrokerInfo { id: node.0, address, rack: None }));
                 }
-                tokio::time::sleep(wait).await;
+                code if !code.is_retriable() => return Ok(Err((code, error_message(message)))),
+                code => {
+                    failures += 1;
+                    let wait = client.metadata().backoff().jittered(failures);
+                    if Instant::now() + wait >= deadline {
+                        return Ok(Err((code, error_message(message))));
+                    }
+                    tokio::time::sleep(wait).await;
+                }
             }
         }
-    }
+    })
 }
 
 impl Admin {

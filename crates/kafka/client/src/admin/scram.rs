@@ -9,7 +9,7 @@ use andiron_protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserS
 use andiron_protocol::scram::Mechanism;
 use uuid::Uuid;
 
-use super::routing::{call_any_broker, call_controller, codes, error_message, refuse, text};
+use super::routing::{Retry, call_any_broker, call_controller, codes, error_message, refuse, text};
 use super::{Admin, Refusal};
 use crate::error::AdminError;
 use crate::wire::error_code;
@@ -74,7 +74,7 @@ impl Admin {
         let response = call_controller(
             &self.client,
             "alterUserScramCredentials",
-            true,
+            Retry::IfUnsent,
             |_| {
                 AlterUserScramCredentialsRequest::default()
                     .with_deletions(deletions.clone())
@@ -92,7 +92,7 @@ impl Admin {
     /// The SCRAM credentials of users, of all of them if none are named.
     pub async fn describe_scram_credentials(&self, users: &[String]) -> Result<Vec<ScramCredentials>, AdminError> {
         let user = |name: &String| UserName::default().with_name(text(name));
-        let response = call_any_broker(&self.client, "describeUserScramCredentials", false, |_| {
+        let response = call_any_broker(&self.client, "describeUserScramCredentials", Retry::Always, |_| {
             let users = (!users.is_empty()).then(|| users.iter().map(user).collect());
             DescribeUserScramCredentialsRequest::default().with_users(users)
         })

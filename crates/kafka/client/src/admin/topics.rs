@@ -19,7 +19,7 @@ use andiron_protocol::messages::{
 };
 use uuid::Uuid;
 
-use super::routing::{call_any_broker, call_controller, codes, error_message, refuse, text};
+use super::routing::{Retry, call_any_broker, call_controller, codes, error_message, refuse, text};
 use super::{Admin, Outcome, Refusal};
 use crate::error::AdminError;
 use crate::wire::{CallError, error_code};
@@ -132,7 +132,7 @@ impl Admin {
         let response = call_controller(
             &self.client,
             "createTopics",
-            !validate_only,
+            if validate_only { Retry::Always } else { Retry::IfUnsent },
             |_| {
                 CreateTopicsRequest::default()
                     .with_topics(topics.iter().map(creatable).collect())
@@ -151,7 +151,7 @@ impl Admin {
         let response = call_controller(
             &self.client,
             "deleteTopics",
-            true,
+            Retry::IfUnsent,
             |version| {
                 let request = DeleteTopicsRequest::default().with_timeout_ms(self.client.config().request_timeout_ms);
                 let names = topics.iter().map(|name| TopicName(text(name)));
@@ -182,7 +182,7 @@ impl Admin {
         let response = call_controller(
             &self.client,
             "createPartitions",
-            true,
+            Retry::IfUnsent,
             |_| {
                 CreatePartitionsRequest::default()
                     .with_topics(topics.iter().map(topic).collect())
@@ -236,7 +236,7 @@ impl Admin {
         let mut next: Option<(TopicName, i32)> = None;
         loop {
             let from = next.as_ref().map(|(topic, _)| topic.0.to_string()).unwrap_or_default();
-            let response = call_any_broker(&self.client, "describeTopicPartitions", false, |_| {
+            let response = call_any_broker(&self.client, "describeTopicPartitions", Retry::Always, |_| {
                 let topic = |name: &&String| TopicRequest::default().with_name(TopicName(text(name)));
                 let cursor = |(topic, partition): &(TopicName, i32)| {
                     Cursor::default().with_topic_name(topic.clone()).with_partition_index(*partition)
@@ -283,7 +283,7 @@ impl Admin {
         topics: Option<Vec<MetadataRequestTopic>>,
     ) -> Result<MetadataResponse, AdminError> {
         let request = MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false);
-        let response = call_any_broker(&self.client, call, false, |_| request.clone()).await;
+        let response = call_any_broker(&self.client, call, Retry::Always, |_| request.clone()).await;
         response.map_err(|error| match (error, self.client.metadata().addresses().into_iter().next()) {
             (AdminError::Unsupported { .. }, Some(address)) => {
                 AdminError::Protocol(CallError::Controller(address).to_string())

@@ -62,7 +62,7 @@ impl Worker {
             shared,
             coordinator,
             events: FuturesUnordered::new(),
-            fetcher: Fetcher::new(client, client.config().isolation, true),
+            fetcher: Fetcher::new(client, client.config().isolation).with_sessions(),
             refresh: Refresh::new(client),
             lookups: offsets::PendingLookups::default(),
             backoff: client.metadata().backoff(),

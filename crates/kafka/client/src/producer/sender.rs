@@ -465,7 +465,7 @@ impl Sender {
         self.refreshing = true;
         let (client, shared) = (self.client.clone(), self.shared.clone());
         self.events.push(Box::pin(async move {
-            let view = client.metadata().ask(client.pool(), Some(&shared.topic_names()), false).await;
+            let view = client.metadata().fetch(client.pool(), Some(&shared.topic_names())).await;
             let has_leaders = match view {
                 Ok(view) => {
                     view.topics.values().flatten().for_each(|topic| shared.learn(topic));

@@ -154,7 +154,7 @@ impl Transactions {
                 .with_producer_id(WireId(current.map_or(-1, |current| current.id)))
                 .with_producer_epoch(current.map_or(-1, |current| current.epoch))
         };
-        let sent = self.coordinator.ask::<InitProducerIdRequest>(Purpose::Control, Duration::ZERO, request);
+        let sent = self.coordinator.call::<InitProducerIdRequest>(Purpose::Control, Duration::ZERO, request);
         let response = sent.await?;
         match self.coordinator.check_moved(error_code(response.error_code)) {
             ErrorCode::None => {
@@ -199,7 +199,7 @@ impl Transactions {
                 .with_producer_epoch(producer.epoch)
                 .with_group_id(GroupId(text(group)))
         };
-        let sent = self.coordinator.ask::<AddOffsetsToTxnRequest>(Purpose::Control, Duration::ZERO, request);
+        let sent = self.coordinator.call::<AddOffsetsToTxnRequest>(Purpose::Control, Duration::ZERO, request);
         match self.coordinator.check_moved(error_code(sent.await?.error_code)) {
             ErrorCode::None => Ok(()),
             code => Err(code),

@@ -4,6 +4,7 @@
 
 mod admin;
 mod broker;
+mod connecting;
 mod login;
 mod older;
 mod reading;

@@ -416,7 +416,7 @@ impl Worker {
                     .with_protocols(join.protocols.iter().map(protocol).collect())
                     .with_reason((version >= JOIN_REASON_VERSION).then(|| text(&join.reason)))
             };
-            let response = match coordinator.ask::<JoinGroupRequest>(purpose, extra_timeout, request).await {
+            let response = match coordinator.call::<JoinGroupRequest>(purpose, extra_timeout, request).await {
                 Err(code) => Err((code, String::new())),
                 Ok(response) => match coordinator.check_moved(error_code(response.error_code)) {
                     ErrorCode::None => Ok(JoinResult {
@@ -442,7 +442,7 @@ impl Worker {
         let client = self.client.clone();
         self.events.push(Box::pin(async move {
             let names: Vec<String> = topics.iter().map(|topic| topic.to_string()).collect();
-            let counts = match client.metadata().ask(client.pool(), Some(&names), false).await {
+            let counts = match client.metadata().fetch(client.pool(), Some(&names)).await {
                 Ok(view) => Some(counts(view.topics.into_values().filter_map(Result::ok))),
                 Err(error) => {
                     tracing::debug!("a leader cannot learn what there is to assign: {error}");
@@ -474,7 +474,7 @@ impl Worker {
                     .with_protocol_name(has_protocol.then(|| text(sync.protocol)))
                     .with_assignments(sync.assignments.iter().map(assignment).collect())
             };
-            let response = match coordinator.ask::<SyncGroupRequest>(purpose, extra_timeout, request).await {
+            let response = match coordinator.call::<SyncGroupRequest>(purpose, extra_timeout, request).await {
                 Err(code) => Err(code),
                 Ok(response) => match coordinator.check_moved(error_code(response.error_code)) {
                     ErrorCode::None => Ok(response.assignment),
@@ -499,7 +499,7 @@ impl Worker {
                     .with_member_id(text(&member_id))
                     .with_group_instance_id(instance.map(text))
             };
-            let code = match coordinator.ask::<HeartbeatRequest>(purpose, Duration::ZERO, request).await {
+            let code = match coordinator.call::<HeartbeatRequest>(purpose, Duration::ZERO, request).await {
                 Err(code) => code,
                 Ok(response) => coordinator.check_moved(error_code(response.error_code)),
             };
@@ -520,7 +520,7 @@ impl Worker {
                 request.with_members(vec![member])
             };
             // Use the control connection, so that it does not wait behind a JoinGroup.
-            let sent = coordinator.ask::<LeaveGroupRequest>(Purpose::Control, Duration::ZERO, request);
+            let sent = coordinator.call::<LeaveGroupRequest>(Purpose::Control, Duration::ZERO, request);
             if !matches!(tokio::time::timeout(LEAVE_TIMEOUT, sent).await, Ok(Ok(_))) {
                 tracing::debug!("member {member_id} has left without an answer");
             }
@@ -547,7 +547,7 @@ async fn topics(client: &Client, subscription: &Subscription) -> (Result<Partiti
         Subscription::Names(names) => {
             let topic_names: Vec<String> = names.iter().map(|name| name.to_string()).collect();
             let auto_create = client.config().allow_auto_create_topics;
-            let view = match client.metadata().ask(client.pool(), Some(&topic_names), auto_create).await {
+            let view = match client.metadata().fetch_or_create(client.pool(), Some(&topic_names), auto_create).await {
                 Ok(view) => view,
                 Err(error) => return timed_out(error),
             };
@@ -574,7 +574,7 @@ async fn topics(client: &Client, subscription: &Subscription) -> (Result<Partiti
                 Err(error) => return (Err(error), false),
             };
             let hide_internal = client.config().exclude_internal_topics;
-            match client.metadata().ask(client.pool(), None, false).await {
+            match client.metadata().fetch(client.pool(), None).await {
                 Ok(view) => {
                     let all = view.topics.into_values().filter_map(Result::ok);
                     (Ok(counts(all.filter(|topic| !(topic.internal && hide_internal) && matches(&topic.name)))), true)

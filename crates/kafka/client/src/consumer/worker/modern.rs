@@ -63,7 +63,7 @@ impl Worker {
                 }
                 request
             };
-            let sent = coordinator.ask::<ConsumerGroupHeartbeatRequest>(purpose, Duration::ZERO, request).await;
+            let sent = coordinator.call::<ConsumerGroupHeartbeatRequest>(purpose, Duration::ZERO, request).await;
             let (response, member_id) = match sent {
                 _ if too_old_for_patterns => (Err(ErrorCode::UnsupportedVersion), None),
                 Err(code) => (Err(code), None),
@@ -107,7 +107,7 @@ impl Worker {
                     .with_instance_id(instance.as_deref().map(text))
                     .with_topic_partitions(None)
             };
-            let sent = coordinator.ask::<ConsumerGroupHeartbeatRequest>(purpose, Duration::ZERO, request);
+            let sent = coordinator.call::<ConsumerGroupHeartbeatRequest>(purpose, Duration::ZERO, request);
             if !matches!(tokio::time::timeout(LEAVE_TIMEOUT, sent).await, Ok(Ok(_))) {
                 tracing::debug!("member {member_id} has left without an answer");
             }
@@ -123,7 +123,7 @@ impl Worker {
     pub(super) fn resolve_names(&mut self, topics: Option<Vec<String>>) {
         let client = self.client.clone();
         self.events.push(Box::pin(async move {
-            let names = match client.metadata().ask(client.pool(), topics.as_deref(), false).await {
+            let names = match client.metadata().fetch(client.pool(), topics.as_deref()).await {
                 Ok(view) => view
                     .topics
                     .into_values()
