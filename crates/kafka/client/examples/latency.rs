@@ -49,6 +49,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         let (name, value) = property.split_once('=').ok_or("a property is name=value")?;
         properties.push((name.to_owned(), value.to_owned()));
     }
+
     let client = Client::new(ClientConfig::from_properties(properties)?);
     let count = rate * seconds;
     let skipped = count / 5;

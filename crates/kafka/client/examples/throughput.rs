@@ -55,6 +55,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
             if at % 2 == 0 { (random >> 56) as u8 } else { b'a' }
         })
         .collect();
+
     let producer = client.producer()?;
     let (start, cpu_start) = (Instant::now(), cpu());
     for n in 0..records {
@@ -91,6 +92,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
             })
         })
         .collect();
+
     let (mut count, mut bytes) = (0, 0);
     for task in tasks {
         let (of_partition, bytes_of_partition) = task.await??;
@@ -104,6 +106,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     properties.push(("group.id".to_owned(), topic.clone()));
     let mut consumer = Client::new(ClientConfig::from_properties(properties)?).consumer()?;
     consumer.subscribe([topic.as_str()]).await?;
+
     // Until the first records arrive, the consumer is joining its group.
     let (mut consumed, mut bytes) = (0, 0);
     let mut began = None;
@@ -116,6 +119,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
             report("consume", consumed, bytes, start, cpu_start);
         }
     }
+
     consumer.close(Duration::from_secs(5)).await?;
     client.admin().delete_topics(&[topic]).await?;
     if count == records { Ok(()) } else { Err(format!("{records} records went in, {count} came back").into()) }

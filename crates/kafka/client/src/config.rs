@@ -280,12 +280,14 @@ impl ClientConfig {
             unknown: Vec::new(),
             originals: BTreeMap::new(),
         };
+
         config.validate_idempotence(&properties)?;
         config.validate_delivery_timeout(&properties)?;
         config.unknown = properties.unknown();
         for name in &config.unknown {
             tracing::warn!("The configuration '{name}' was supplied but isn't a known config.");
         }
+
         config.originals = originals;
         config.originals.iter_mut().filter(|(name, _)| is_secret(name)).for_each(|(_, value)| HIDDEN.clone_into(value));
         Ok(config)

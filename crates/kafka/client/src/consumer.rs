@@ -291,6 +291,7 @@ impl Consumer {
             let State { buffer, positions, .. } = &mut *state;
             buffer.retain(|completed| positions.get(&completed.partition).is_some());
         }
+
         if let Some(assignment) = &assignment {
             tracing::info!("Adding newly assigned partitions: {:?}", names(&added));
             self.shared.state.lock().positions.assign(assignment, false);
@@ -300,11 +301,13 @@ impl Consumer {
             }
             self.shared.state.lock().positions.announce();
         }
+
         let mut state = self.shared.state.lock();
         state.changes.pop_front();
         if state.changes.is_empty() {
             state.changed = true;
         }
+
         drop(state);
         self.shared.worker.notify_one();
         true
@@ -352,6 +355,7 @@ impl Consumer {
                 return Err(error);
             }
         }
+
         let undefined = |(partition, assigned): (&TopicPartition, &positions::PartitionState)| {
             (assigned.stage == Stage::Reset(OffsetReset::None)).then(|| partition.clone())
         };
@@ -359,6 +363,7 @@ impl Consumer {
         if !partitions.is_empty() {
             return Err(ConsumerError::NoOffset { partitions });
         }
+
         let mut paused_fetches = Vec::new();
         let mut has_freed_buffer = false;
         let mut failed = None;
@@ -370,6 +375,7 @@ impl Consumer {
                 paused_fetches.push(completed);
                 continue;
             }
+
             match completed.take(records_max - records.len(), &mut records) {
                 Ok(position) => assigned.position = Some(position),
                 Err(error) => {
@@ -380,6 +386,7 @@ impl Consumer {
                     continue;
                 }
             }
+
             if completed.is_consumed() {
                 assigned.buffered_bytes = assigned.buffered_bytes.saturating_sub(completed.size);
                 has_freed_buffer = true;
@@ -387,14 +394,17 @@ impl Consumer {
                 buffer.push_front(completed);
             }
         }
+
         // Put the fetches of paused partitions back in their order.
         for completed in paused_fetches.into_iter().rev() {
             buffer.push_front(completed);
         }
+
         drop(state);
         if has_freed_buffer {
             self.shared.worker.notify_one();
         }
+
         match failed {
             Some(error) if records.is_empty() => Err(error.into()),
             _ => Ok(ConsumerRecords { records }),

@@ -97,6 +97,7 @@ impl Coordinator {
                 CoordinatorType::Group => 0,
                 CoordinatorType::Transaction => 1,
             };
+
             for address in self.client.metadata().addresses() {
                 let request = |version| {
                     let request = FindCoordinatorRequest::default().with_key_type(key_type);
@@ -106,6 +107,7 @@ impl Coordinator {
                         request.with_key(text(&self.key))
                     }
                 };
+
                 let response = match metadata::broker(self.client.pool(), &address).await {
                     Ok(connection) => connection.call_with::<FindCoordinatorRequest>(request).await,
                     Err(error) => Err(error),
@@ -210,6 +212,7 @@ impl Coordinator {
                     ),
                 }
             }
+
             let instance = identity.instance_id.as_deref().filter(|_| version >= COMMIT_INSTANCE_VERSION);
             OffsetCommitRequest::default()
                 .with_group_id(GroupId(text(&self.key)))
@@ -218,6 +221,7 @@ impl Coordinator {
                 .with_group_instance_id(instance.map(text))
                 .with_topics(topics)
         };
+
         let sent = self.call::<OffsetCommitRequest>(Purpose::Control, std::time::Duration::ZERO, request).await;
         let response: OffsetCommitResponse = sent.map_err(|code| (code, None))?;
         for topic in &response.topics {
@@ -241,6 +245,7 @@ impl Coordinator {
         for partition in partitions {
             by_topic.entry(&partition.topic).or_default().push(partition.partition);
         }
+
         let request = |version| {
             let request = OffsetFetchRequest::default().with_require_stable(version >= FETCH_STABLE_VERSION);
             let names = by_topic.iter().map(|(topic, partitions)| (TopicName(text(topic)), partitions.clone()));
@@ -250,6 +255,7 @@ impl Coordinator {
                 };
                 return request.with_group_id(GroupId(text(&self.key))).with_topics(Some(names.map(topic).collect()));
             }
+
             let topic = |(name, partitions)| {
                 OffsetFetchRequestTopics::default().with_name(name).with_partition_indexes(partitions)
             };
@@ -262,6 +268,7 @@ impl Coordinator {
             }
             request.with_groups(vec![group])
         };
+
         let response: OffsetFetchResponse =
             self.call::<OffsetFetchRequest>(Purpose::Control, std::time::Duration::ZERO, request).await?;
         let mut found = BTreeMap::new();
@@ -280,11 +287,13 @@ impl Coordinator {
                 code => Err(code),
             }
         };
+
         let code = response.groups.first().map_or(response.error_code, |group| group.error_code);
         match self.check_moved(error_code(code)) {
             ErrorCode::None => {}
             code => return Err(code),
         }
+
         for topic in response.topics {
             for p in topic.partitions {
                 add(
@@ -297,6 +306,7 @@ impl Coordinator {
                 )?;
             }
         }
+
         for topic in response.groups.into_iter().flat_map(|group| group.topics) {
             for p in topic.partitions {
                 add(

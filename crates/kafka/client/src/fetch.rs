@@ -85,6 +85,7 @@ pub(crate) async fn fetch_in_session(
     let version = if by_id { newest } else { newest.min(TOPIC_ID_VERSION - 1) };
     let name = |partition: &TopicPartition| TopicName(StrBytes::from_string(partition.topic.to_string()));
     let mut topics: Vec<FetchTopic> = Vec::new();
+
     for partition_fetch in session.named.iter().filter_map(|at| wanted.get(*at)) {
         let part = FetchPartition::default()
             .with_partition(partition_fetch.partition.partition)
@@ -104,6 +105,7 @@ pub(crate) async fn fetch_in_session(
             ),
         }
     }
+
     let mut forgotten: Vec<ForgottenTopic> = Vec::new();
     for (partition, id) in &session.forgotten {
         match forgotten.iter_mut().find(|topic| topic.topic.as_str() == &*partition.topic) {
@@ -116,6 +118,7 @@ pub(crate) async fn fetch_in_session(
             ),
         }
     }
+
     let mut request = FetchRequest::default()
         .with_replica_id(BrokerId(-1))
         .with_max_wait_ms(config.fetch_max_wait_ms)
@@ -126,6 +129,7 @@ pub(crate) async fn fetch_in_session(
         .with_session_epoch(session.epoch)
         .with_topics(topics)
         .with_forgotten_topics_data(forgotten);
+
     if version >= RACK_VERSION {
         request.rack_id = StrBytes::from_string(rack.to_owned());
     }
@@ -171,6 +175,7 @@ fn split_by_partition(
     };
     let indices: HashMap<(Result<String, uuid::Uuid>, i32), usize> =
         wanted.iter().enumerate().map(|(at, partition_fetch)| (key(partition_fetch), at)).collect();
+
     for topic in response.responses {
         let topic_key = if by_id { Err(topic.topic_id) } else { Ok(topic.topic.to_string()) };
         for part in topic.partitions {
@@ -257,6 +262,7 @@ pub(crate) async fn fetch_with_retries(
             },
             None => "no leader".to_owned(),
         };
+
         client.metadata().invalidate(&partition.topic);
         failures += 1;
         let wait = client.metadata().backoff().jittered(failures);

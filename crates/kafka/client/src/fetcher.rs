@@ -181,6 +181,7 @@ impl Fetcher {
             parts: entries.into_iter().map(|entry| (entry, part(text))).collect(),
             throttled: Duration::ZERO,
         };
+
         match result {
             Ok(SessionResponse { code: ErrorCode::None, session_id, parts, throttled }) => {
                 state.session.accepted(session_id);

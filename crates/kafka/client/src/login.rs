@@ -105,6 +105,7 @@ fn authenticate<'a>(
         let handshake = broker.call_before_login(&SaslHandshakeRequest::default().with_mechanism(mechanism)).await?;
         let enabled = handshake.mechanisms.iter().map(StrBytes::as_str).collect::<Vec<_>>().join(", ");
         let name = sasl.mechanism();
+
         match error_code(handshake.error_code) {
             ErrorCode::None => {}
             ErrorCode::UnsupportedSaslMechanism => {
@@ -121,6 +122,7 @@ fn authenticate<'a>(
             }
             code => return Err(CallError::Protocol(format!("SaslHandshake: {code}"))),
         }
+
         loop {
             let request = SaslAuthenticateRequest::default().with_auth_bytes(Bytes::from(message));
             let response = broker.call_before_login(&request).await?;

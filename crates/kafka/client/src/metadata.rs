@@ -120,6 +120,7 @@ impl Metadata {
             };
             names.iter().map(topic).collect()
         });
+
         let request = MetadataRequest::default().with_topics(named).with_allow_auto_topic_creation(auto_create);
         let mut last_error = CallError::Protocol("no address to ask".to_owned());
         let mut addresses = self.addresses();
@@ -128,6 +129,7 @@ impl Metadata {
         if let Some((first, _)) = most_recent {
             addresses.sort_by_key(|address| *address != first);
         }
+
         for address in addresses {
             let response = match broker(pool, &address).await {
                 Ok(connection) => {
@@ -140,6 +142,7 @@ impl Metadata {
                 }
                 Err(error) => Err(error),
             };
+
             match response {
                 // A broker that has just started knows neither brokers nor topics.
                 Ok(response) if response.brokers.is_empty() => {
@@ -168,7 +171,9 @@ impl Metadata {
         if !errors.is_empty() {
             errors.sort();
             let errors = errors.join(", ");
-            pool.warn(format_args!("The metadata response from the cluster reported a recoverable issue: {{{wrong}}}"));
+            pool.warn(format_args!(
+                "The metadata response from the cluster reported a recoverable issue: {{{errors}}}"
+            ));
         }
     }
 
@@ -185,12 +190,14 @@ impl Metadata {
             brokers: response.brokers.into_iter().map(broker_info).map(|broker| (broker.id, broker)).collect(),
             topics: response.topics.into_iter().filter_map(topic_info).collect(),
         };
+
         let mut cache = self.cache.lock();
         let now = Instant::now();
         if !view.brokers.is_empty() {
             cache.brokers.clone_from(&view.brokers);
             cache.cluster_id.clone_from(&view.cluster_id);
         }
+
         for (name, topic) in &view.topics {
             match topic {
                 Ok(topic) if cache.topics.len() < TOPICS_CACHED_MAX => {

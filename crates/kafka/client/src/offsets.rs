@@ -59,6 +59,7 @@ pub(crate) fn list<'a>(
                     }
                 }
             }
+
             let requests = by_leader
                 .values()
                 .map(|(leader, indices)| request_offsets(client, leader, queries, indices, isolation));
@@ -75,12 +76,14 @@ pub(crate) fn list<'a>(
                     }
                 }
             }
+
             if let Some(all) = found.iter().copied().collect::<Option<Vec<ListedOffset>>>() {
                 return Ok(all);
             }
             if last.is_empty() {
                 continue;
             }
+
             failures += 1;
             let wait = client.metadata().backoff().jittered(failures);
             if Instant::now() + wait >= deadline {
@@ -116,12 +119,14 @@ async fn request_offsets(
             ),
         }
     }
+
     let connection = client.pool().shared(&leader.address, Purpose::Control).await?;
     let version = connection.version::<ListOffsetsRequest>()?;
     let needs_max_timestamp = indices.iter().any(|at| queries[*at].1 == OffsetSpec::MaxTimestamp);
     if needs_max_timestamp && version < MAX_TIMESTAMP_VERSION {
         return Err(CallError::Unsupported(andiron_protocol::messages::ApiKey::ListOffsets));
     }
+
     let request = ListOffsetsRequest::default()
         .with_replica_id(BrokerId(-1))
         .with_isolation_level(isolation.wire())
@@ -160,6 +165,7 @@ fn apply_response(
             }
         }
     }
+
     if let Some(at) = missing.values().min() {
         *last = format!("{}: not in the answer", queries[*at].0);
     }

@@ -155,6 +155,7 @@ impl Producer {
         let auto_create = client.config().allow_auto_create_topics;
         let mut known = partitions_known;
         let mut failures = 0;
+
         loop {
             // Java's producer always requests auto-creation; here `allow.auto.create.topics=false` disables it.
             match client.metadata().topics(client.pool(), &names, auto_create, deadline).await {
@@ -170,6 +171,7 @@ impl Producer {
                 Err(MetadataError::TimedOut { .. }) => {}
                 Err(error) => return Err(error.into()),
             }
+
             failures += 1;
             let wait = client.metadata().backoff().jittered(failures);
             if Instant::now() + wait >= deadline {

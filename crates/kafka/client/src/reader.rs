@@ -24,7 +24,7 @@ use crate::error::{FetchError, MetadataError};
 use crate::fetch;
 use crate::fetcher::{Fetcher, Outcome, Plan, Refresh, RefreshResult, Response, Route, refused};
 use crate::limits::{
-    OTHER_TOPIC_ID_WHILE_READ_MAX, READ_AHEAD_BYTES_PER_PartITION, READ_AHEAD_RUNS_PER_PartITION,
+    OTHER_TOPIC_ID_WHILE_READ_MAX, READ_AHEAD_BYTES_PER_PARTITION, READ_AHEAD_RUNS_PER_PARTITION,
     UNKNOWN_TOPIC_WHILE_READ_MS_MAX,
 };
 use crate::visible::visible_runs;
@@ -86,7 +86,7 @@ pub(crate) fn start(
     let mut readers = Vec::with_capacity(ranges.len());
     let mut parts = BTreeMap::new();
     for (number, range) in (0..).zip(ranges) {
-        let (sender, runs) = mpsc::channel(READ_AHEAD_RUNS_PER_PartITION);
+        let (sender, runs) = mpsc::channel(READ_AHEAD_RUNS_PER_PARTITION);
         let ahead = Arc::new(ReadAhead { bytes: 0.into(), taken: taken.clone() });
         let position = range.start;
         if position < range.end {
@@ -94,6 +94,7 @@ pub(crate) fn start(
         }
         readers.push(PartitionReader { range, position, runs, ahead });
     }
+
     if !parts.is_empty() {
         let reading = ReadLoop {
             client: client.clone(),
@@ -154,7 +155,7 @@ impl RangeState {
     }
 
     fn has_room(&self) -> bool {
-        self.pending.is_empty() && self.ahead.bytes.load(Ordering::Acquire) < READ_AHEAD_BYTES_PER_PartITION
+        self.pending.is_empty() && self.ahead.bytes.load(Ordering::Acquire) < READ_AHEAD_BYTES_PER_PARTITION
     }
 
     fn is_finished(&self) -> bool {
@@ -230,6 +231,7 @@ impl ReadLoop {
                 part.waiting_since = None;
                 continue;
             }
+
             let since = *part.waiting_since.get_or_insert(now);
             if part.is_timed_out(now, self.stall_timeout) {
                 let (partition, offset) = (part.range.partition.clone(), part.position);
@@ -238,6 +240,7 @@ impl ReadLoop {
                 wake_at = now;
                 continue;
             }
+
             wake_at = wake_at.min(since.max(now) + self.stall_timeout);
             if let Some(at) = part.not_before.filter(|at| *at > now) {
                 wake_at = wake_at.min(at);
@@ -246,10 +249,12 @@ impl ReadLoop {
             let wanted = (*number, part.position);
             self.fetcher.add_partition(&mut plan, &part.range.partition, wanted, &mut part.route, now);
         }
+
         let leaderless = plan.leaderless.iter().map(|topic| topic.to_string()).collect();
         if let Some(request) = self.refresh.start(leaderless, now, &mut wake_at) {
             self.events.push(request.map(Event::Refreshed).boxed());
         }
+
         for request in self.fetcher.send(plan) {
             self.events.push(request.map(Event::Fetched).boxed());
         }
@@ -279,6 +284,7 @@ impl ReadLoop {
             _ => false,
         };
         let is_busy = !results.throttled.is_zero() || results.parts.iter().any(|(_, part)| has_records(part));
+
         for (entry, result) in results.parts {
             let Some(part) = self.parts.get_mut(&entry.number).filter(|part| part.position == entry.want.offset) else {
                 continue;
@@ -287,18 +293,21 @@ impl ReadLoop {
                 // The broker served other partitions or throttled the client, so restart this partition's timeout.
                 part.waiting_since = Some(now + results.throttled);
             }
+
             let (partition, found_id) = (&entry.want.partition, entry.want.leader.topic_id);
             if !found_id.is_nil() && self.topic_ids.get(&partition.topic).is_some_and(|id| *id != found_id) {
                 self.client.metadata().invalidate(&partition.topic);
                 part.found_other_topic(now, self.backoff);
                 continue;
             }
+
             part.replaced_since = None;
             let result = match result {
                 Ok(None) => continue,
                 Ok(Some(result)) => Ok(result),
                 Err(reason) => Err(reason),
             };
+
             match self.fetcher.handle_partition(&entry.want, result, &mut part.route, now) {
                 Outcome::Data(fetched) => match queue_runs(&self.client, part, fetched, self.isolation) {
                     Ok(has_advanced) => {
@@ -344,6 +353,7 @@ impl ReadLoop {
                     continue;
                 }
             };
+
             let code = match view.topics.get(&partition.topic) {
                 None => continue,
                 Some(Ok(topic)) => {
@@ -357,6 +367,7 @@ impl ReadLoop {
                 }
                 Some(Err(code)) => *code,
             };
+
             let topic = partition.topic.to_string();
             part.count_failure(code.to_string(), now);
             if code == ErrorCode::UnknownTopicOrPartition {
@@ -386,6 +397,7 @@ fn queue_runs(
     let (records, check) = (&fetched.records, client.config().check_crcs);
     let runs = visible_runs(records, part.position, part.range.end, isolation, &fetched.aborted, check)
         .map_err(|error| corrupt(part, error.to_string()))?;
+
     if runs.is_empty() {
         let Some(base) = records.first_chunk::<8>().map(|base| i64::from_be_bytes(*base)) else { return Ok(false) };
         if base < part.range.end {
@@ -395,6 +407,7 @@ fn queue_runs(
         part.position = part.range.end;
         return Ok(true);
     }
+
     for run in runs {
         let records = records.slice(run.bytes.clone());
         part.ahead.bytes.fetch_add(records.len(), Ordering::AcqRel);

@@ -61,6 +61,7 @@ impl Sasl {
         if !is_matching {
             return Err(format!("No LoginModule found for {} with {mechanism} (sasl.jaas.config)", module.class));
         }
+
         if mechanism == "OAUTHBEARER" {
             return Ok(Sasl::OauthBearer(Box::new(Tokens::new(&module, property)?)));
         }
@@ -109,7 +110,7 @@ impl Exchange {
     pub(crate) fn respond(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, String> {
         match self {
             Exchange::Plain => Ok(None),
-            Exchange::Scram(scram) => scram.response(message),
+            Exchange::Scram(scram) => scram.answer(message),
             // A challenge reports an error. The broker fails the authentication once it is acknowledged (RFC 7628).
             Exchange::OauthBearer => Ok((!message.is_empty()).then(|| vec![1])),
         }

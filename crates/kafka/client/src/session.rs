@@ -61,6 +61,7 @@ impl FetchSession {
             // A topic was re-created under the same name; start a new session to keep the two apart.
             self.epoch = INITIAL_EPOCH;
         }
+
         if self.epoch == INITIAL_EPOCH {
             self.partitions = wanted.iter().map(|want| (want.partition.clone(), cached(want))).collect();
             return SessionRequest {
@@ -70,6 +71,7 @@ impl FetchSession {
                 forgotten: Vec::new(),
             };
         }
+
         let mut named = Vec::new();
         for (at, want) in wanted.iter().enumerate() {
             let current = cached(want);
@@ -78,6 +80,7 @@ impl FetchSession {
                 named.push(at);
             }
         }
+
         let kept: HashSet<&TopicPartition> = wanted.iter().map(|want| &want.partition).collect();
         let mut forgotten = Vec::new();
         self.partitions.retain(|partition, cached| {

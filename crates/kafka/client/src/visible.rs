@@ -44,6 +44,7 @@ pub fn visible_runs(
                 if check_crcs && wanted { batch.check_crc().map(|()| batch) } else { Ok(batch) }
             }),
         };
+
         let batch = match batch {
             Ok(batch) => batch,
             Err(error) if runs.is_empty() => return Err(error),
@@ -53,10 +54,12 @@ pub fn visible_runs(
         if header.base_offset >= end {
             return Ok(runs);
         }
+
         let is_hidden = transactions.hides(&batch);
         if header.last_offset() < position {
             continue;
         }
+
         let until = header.next_offset().min(end);
         let stop = start + batch.bytes.len();
         // A compacted batch may have kept its offsets and lost all its records.

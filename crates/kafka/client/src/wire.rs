@@ -128,6 +128,7 @@ impl BrokerConnection {
                 login: None,
                 is_accepted: AtomicBool::new(false),
             };
+
             let newest = Api::of::<ApiVersionsRequest>().max;
             let mut response = broker.request_versions(newest).await?;
             if error_code(response.error_code) == ErrorCode::UnsupportedVersion {
@@ -136,10 +137,12 @@ impl BrokerConnection {
                 response =
                     broker.request_versions(broker_range.map_or(0, |api| api.max_version.clamp(0, newest))).await?;
             }
+
             match error_code(response.error_code) {
                 ErrorCode::None => {}
                 code => return Err(CallError::Protocol(format!("ApiVersions: {code}"))),
             }
+
             broker.versions =
                 response.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))).collect();
             let finalized = response.finalized_features.iter();
@@ -295,7 +298,7 @@ impl BrokerConnection {
         Ok(response)
     }
 
-    /// A SASL listener answers ApiVersions without a login and closes the connection at the next request.
+    /// A SASL listener serves ApiVersions without a login, and closes the connection at the next request.
     fn with_sasl_hint(&self, error: TransportError) -> CallError {
         let is_rejected =
             !self.versions.is_empty() && !self.is_accepted.load(Ordering::Relaxed) && self.login.is_none();

@@ -66,6 +66,7 @@ impl Admin {
             if version >= 1 { request.with_pattern_type_filter(filter.pattern_type) } else { request }
         })
         .await?;
+
         refuse(response.error_code, response.error_message)?;
         let mut all = Vec::new();
         for resource in response.resources {

@@ -65,6 +65,7 @@ impl Admin {
             if version >= FENCED_VERSION { request.with_include_fenced_brokers(include_fenced) } else { request }
         })
         .await;
+
         let response = match response {
             // Before Kafka 2.8 only Metadata describes the brokers.
             Err(AdminError::Unsupported { .. }) if !controllers => return self.describe_by_metadata().await,
@@ -140,6 +141,7 @@ impl Admin {
                 ),
             }
         }
+
         let response = call_controller(
             &self.client,
             "listPartitionReassignments",
@@ -152,6 +154,7 @@ impl Admin {
             |response| [response.error_code],
         )
         .await?;
+
         refuse(response.error_code, response.error_message)?;
         let ids = |nodes: &[andiron_protocol::messages::BrokerId]| nodes.iter().map(|node| node.0).collect();
         let mut found = Vec::new();

@@ -111,6 +111,7 @@ impl Admin {
                 _ => at_any_broker.push(at),
             }
         }
+
         if !at_any_broker.is_empty() {
             let requested: Vec<&ConfigResource> = at_any_broker.iter().map(|at| &resources[*at]).collect();
             let response = call_any_broker(&self.client, "describeConfigs", Retry::Always, |_| {
@@ -145,6 +146,7 @@ impl Admin {
                 .with_config_operation(if value.is_some() { SET } else { DELETE })
                 .with_value(Some(text(value.as_deref().unwrap_or_default())))
         };
+
         let altered = AlterConfigsResource::default()
             .with_resource_type(resource.kind as i8)
             .with_resource_name(text(&resource.name))
@@ -159,6 +161,7 @@ impl Admin {
             }
             _ => call_any_broker(&self.client, call, Retry::IfUnsent, request).await?,
         };
+
         let missing = || AdminError::Protocol("an IncrementalAlterConfigs answer without the resource".to_owned());
         let outcome = response.responses.into_iter().next().ok_or_else(missing)?;
         let code = error_code(outcome.error_code);

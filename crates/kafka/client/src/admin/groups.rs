@@ -114,6 +114,7 @@ impl Admin {
                 }
                 request
             });
+
             let response = sent.await?;
             refuse(response.error_code, None)?;
             groups.extend(response.groups.into_iter().map(|group| GroupListing {
@@ -123,6 +124,7 @@ impl Admin {
                 group_type: group.group_type.to_string(),
             }));
         }
+
         let is_selected = |filter: &[String], value: &str| {
             filter.is_empty() || filter.iter().any(|each| each.eq_ignore_ascii_case(value))
         };
@@ -158,6 +160,7 @@ impl Admin {
         let sent = call_node(&self.client, call, &node.address, |_| {
             ConsumerGroupDescribeRequest::default().with_group_ids(vec![GroupId(text(group))])
         });
+
         match sent.await {
             Ok(response) => {
                 let found = response.groups.into_iter().next().ok_or_else(missing)?;
@@ -171,6 +174,7 @@ impl Admin {
             Err(AdminError::Unsupported { .. }) => {}
             Err(error) => return Err(error),
         }
+
         let request = |_| DescribeGroupsRequest::default().with_groups(vec![GroupId(text(group))]);
         let response = call_node(&self.client, call, &node.address, request).await?;
         let found = response.groups.into_iter().next().ok_or_else(missing)?;
@@ -196,6 +200,7 @@ impl Admin {
                         OffsetFetchRequest::default().with_group_id(GroupId(text(group))).with_topics(None)
                     }
                 });
+
             let response = response.await?;
             let mut offsets = HashMap::new();
             let mut add = |topic: &str, partition, offset: i64, epoch: i32, metadata: Option<StrBytes>| {
@@ -205,6 +210,7 @@ impl Admin {
                     offsets.insert(TopicPartition::new(topic, partition), committed);
                 }
             };
+
             let mut code = response.error_code;
             for group in response.groups {
                 code = group.error_code;
@@ -215,6 +221,7 @@ impl Admin {
                     }
                 }
             }
+
             for topic in response.topics {
                 for p in topic.partitions {
                     add(&topic.name, p.partition_index, p.committed_offset, p.committed_leader_epoch, p.metadata);
@@ -247,6 +254,7 @@ impl Admin {
                 OffsetCommitRequestTopic::default().with_name(TopicName(text(&topic))).with_partitions(partitions)
             })
             .collect();
+
         self.at_coordinator(CoordinatorType::Group, group, |node| {
             let topics = topics.clone();
             async move {
@@ -299,6 +307,7 @@ impl Admin {
                 OffsetDeleteRequestTopic::default().with_name(TopicName(text(&topic))).with_partitions(partitions)
             })
             .collect();
+
         self.at_coordinator(CoordinatorType::Group, group, |node| {
             let topics = topics.clone();
             async move {
@@ -344,6 +353,7 @@ fn of_consumer_group(group: ConsumerGroup, coordinator: BrokerInfo) -> GroupDesc
         };
         assignment.topic_partitions.iter().flat_map(of_topic).collect::<Vec<TopicPartition>>()
     };
+
     let members = group.members.iter().map(|member| GroupMember {
         member_id: member.member_id.to_string(),
         instance_id: member.instance_id.as_ref().map(|id| id.to_string()),
@@ -358,6 +368,7 @@ fn of_consumer_group(group: ConsumerGroup, coordinator: BrokerInfo) -> GroupDesc
             _ => None,
         },
     });
+
     GroupDescription {
         group: group.group_id.to_string(),
         state: group.group_state.to_string(),

@@ -128,6 +128,7 @@ impl Admin {
                 .with_max_version_level(update.level)
                 .with_upgrade_type(update.upgrade_type)
         };
+
         let response = call_controller(
             &self.client,
             "updateFeatures",
@@ -141,6 +142,7 @@ impl Admin {
             |response| [response.error_code],
         )
         .await?;
+
         let top_level_code = error_code(response.error_code);
         let top_level_message = error_message(response.error_message);
         let outcome = |update: &FeatureUpdate| {

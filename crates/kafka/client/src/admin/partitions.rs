@@ -51,6 +51,7 @@ impl Admin {
             },
         )
         .await?;
+
         refuse(response.error_code, None)?;
         let mut outcomes = Vec::new();
         for topic in response.replica_election_results {
@@ -76,6 +77,7 @@ impl Admin {
             require_version::<AlterPartitionReassignmentsRequest>(self, "allowReplicationFactorChange", FACTOR_VERSION)
                 .await?;
         }
+
         let topic = |(partition, replicas): &(TopicPartition, Option<Vec<i32>>)| {
             let nodes = replicas.as_ref().map(|nodes| nodes.iter().map(|node| BrokerId(*node)).collect());
             let of_partition =
@@ -84,6 +86,7 @@ impl Admin {
                 .with_name(TopicName(text(&partition.topic)))
                 .with_partitions(vec![of_partition])
         };
+
         let response = call_controller(
             &self.client,
             "alterPartitionReassignments",
@@ -101,6 +104,7 @@ impl Admin {
             |response| [response.error_code],
         )
         .await?;
+
         refuse(response.error_code, response.error_message)?;
         let mut outcomes = Vec::new();
         for topic in response.responses {

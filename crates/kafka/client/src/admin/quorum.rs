@@ -55,6 +55,7 @@ impl Admin {
             DescribeQuorumRequest::default().with_topics(vec![topic])
         })
         .await?;
+
         refuse(response.error_code, response.error_message)?;
         let missing = || AdminError::Protocol("a DescribeQuorum answer without the metadata log".to_owned());
         let partition = response.topics.into_iter().flat_map(|topic| topic.partitions).next().ok_or_else(missing)?;
@@ -66,12 +67,14 @@ impl Admin {
             last_fetch_ms: state.last_fetch_timestamp,
             last_caught_up_ms: state.last_caught_up_timestamp,
         };
+
         let listeners = |node: &andiron_protocol::messages::describe_quorum_response::Node| {
             let listener = |l: &andiron_protocol::messages::describe_quorum_response::Listener| {
                 (l.name.to_string(), l.host.to_string(), l.port)
             };
             (node.node_id.0, node.listeners.iter().map(listener).collect())
         };
+
         Ok(Quorum {
             leader: partition.leader_id.0,
             leader_epoch: partition.leader_epoch,

@@ -70,6 +70,7 @@ async fn delete_below(
                 }
             },
         };
+
         client.metadata().invalidate(&partition.topic);
         failures += 1;
         let wait = client.metadata().backoff().jittered(failures);

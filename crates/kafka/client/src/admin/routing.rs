@@ -90,6 +90,7 @@ fn send_to_any<'a>(
                     Err(error) => return Err(failed(call, error)),
                 }
             }
+
             failures += 1;
             let wait = client.metadata().backoff().jittered(failures);
             if Instant::now() + wait >= deadline {
@@ -255,6 +256,7 @@ fn find_coordinator<'a>(
                 }
             })
             .await?;
+
             let (code, message, node, host, port) = match response.coordinators.into_iter().next() {
                 Some(found) => (found.error_code, found.error_message, found.node_id, found.host, found.port),
                 None => (response.error_code, response.error_message, response.node_id, response.host, response.port),

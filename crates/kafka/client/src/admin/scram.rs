@@ -71,6 +71,7 @@ impl Admin {
                 }
             }
         }
+
         let response = call_controller(
             &self.client,
             "alterUserScramCredentials",
@@ -83,6 +84,7 @@ impl Admin {
             |response| codes(response.results.iter().map(|result| result.error_code)),
         )
         .await?;
+
         let missing = || AdminError::Protocol("an AlterUserScramCredentials answer without the user".to_owned());
         let outcome = response.results.into_iter().find(|result| *result.user == *user).ok_or_else(missing)?;
         let code = error_code(outcome.error_code);

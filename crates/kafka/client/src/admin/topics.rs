@@ -247,6 +247,7 @@ impl Admin {
                     .with_cursor(next.as_ref().map(cursor))
             })
             .await?;
+
             for topic in response.topics {
                 let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
                 let code = error_code(topic.error_code);
@@ -264,6 +265,7 @@ impl Admin {
                     }
                 }
             }
+
             let cursor = response.next_cursor.map(|cursor| (cursor.topic_name, cursor.partition_index));
             // Stop if the cursor does not advance.
             if cursor.is_none() || cursor == next {

@@ -86,6 +86,7 @@ impl Admin {
         } else if filter.duration_ms.is_some_and(|duration| duration >= 0) {
             require_version::<ListTransactionsRequest>(self, "listTransactions by duration", DURATION_VERSION).await?;
         }
+
         let mut all = Vec::new();
         for broker in self.brokers("findAllBrokers").await? {
             let response = call_node(&self.client, call, &broker.address, |version| {
@@ -100,6 +101,7 @@ impl Admin {
                 request
             })
             .await?;
+
             refuse(response.error_code, None)?;
             all.extend(response.transaction_states.into_iter().map(|state| TransactionListing {
                 transactional_id: state.transactional_id.to_string(),
@@ -126,10 +128,12 @@ impl Admin {
             if !code.is_none() {
                 return Ok(Err((code, String::new())));
             }
+
             let mut partitions = Vec::new();
             for topic in &state.topics {
                 partitions.extend(topic.partitions.iter().map(|p| TopicPartition::new(topic.topic.as_str(), *p)));
             }
+
             Ok(Ok(TransactionDescription {
                 coordinator: node.id,
                 state: state.transaction_state.to_string(),
@@ -164,6 +168,7 @@ impl Admin {
                 Err(error) => return Err(error.into()),
             },
         };
+
         let topic = TopicRequest::default()
             .with_name(TopicName(text(&partition.topic)))
             .with_partition_indexes(vec![partition.partition]);
@@ -175,6 +180,7 @@ impl Admin {
         if !code.is_none() {
             return Ok(Err((code, error_message(found.error_message))));
         }
+
         let producer =
             |state: &andiron_protocol::messages::describe_producers_response::ProducerState| ActiveProducer {
                 producer_id: state.producer_id.0,

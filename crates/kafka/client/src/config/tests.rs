@@ -78,6 +78,7 @@ fn invalid_values_are_refused_with_javas_messages() {
     ] {
         assert_eq!(parse(&properties).expect_err(error_message), error_message);
     }
+
     let nothing: [(&str, &str); 0] = [];
     assert_eq!(
         ClientConfig::from_properties(nothing).unwrap_err().to_string(),

@@ -230,6 +230,7 @@ impl Classic {
         if self.topics.is_none() || self.fatal.is_some() {
             return Next::Wait(idle);
         }
+
         if !self.is_poll_expired
             && now >= self.poll_deadline
             && !matches!(self.state, State::Unjoined | State::Joining | State::Syncing)
@@ -240,6 +241,7 @@ impl Classic {
                 return leave;
             }
         }
+
         match self.state {
             State::Joining | State::FetchingMetadata => Next::Wait(idle),
             State::Revoking | State::Assigning | State::Syncing => self.heartbeat_or(now, idle),
@@ -410,6 +412,7 @@ impl Classic {
                 return None;
             }
         };
+
         self.schedule_heartbeat(now);
         let Ok(mut assigned) = protocol::read_assignment(&bytes) else {
             self.failed(ErrorCode::UnknownServerError, now);
@@ -426,6 +429,7 @@ impl Classic {
         if self.is_cooperative() && !revoked.is_empty() {
             self.rejoin_reason = Some("need to revoke partitions and re-join".to_owned());
         }
+
         self.owned.clone_from(&assigned);
         self.state = State::Assigning;
         Some(Change { lost: false, revoked, assigned: Some(assigned), added })

@@ -38,6 +38,7 @@ async fn commit(coordinator: &Coordinator, shared: &Shared, job: &Job) -> Result
         // This needs no group membership.
         return Ok(());
     }
+
     let mut failures = 0;
     loop {
         let (identity, rebalancing) = identity(shared);
@@ -45,6 +46,7 @@ async fn commit(coordinator: &Coordinator, shared: &Shared, job: &Job) -> Result
             // The member was removed from the group, and no longer owns the partitions.
             return Err(if rebalancing { CommitError::Rebalancing } else { CommitError::NotAMember });
         }
+
         let identity = identity.unwrap_or_default();
         let (code, partition) = match coordinator.commit(&identity, &job.offsets).await {
             Ok(()) => return Ok(()),

@@ -201,12 +201,14 @@ impl Modern {
         if self.subscription.is_none() || self.fatal.is_some() {
             return Next::Wait(idle);
         }
+
         if !self.is_poll_expired && now >= self.poll_deadline {
             self.is_poll_expired = true;
             if let Some(leave) = self.leave(if self.settings.is_static { LEAVING_TEMPORARILY } else { LEAVING }) {
                 return leave;
             }
         }
+
         if self.epoch == JOINING {
             if self.callback != PendingCallback::Nothing || self.is_poll_expired && self.owned.is_empty() {
                 return Next::Wait(idle);
@@ -226,6 +228,7 @@ impl Modern {
                 return Next::ResolveNames;
             }
         }
+
         if self.heartbeat_in_flight.is_some() {
             return Next::Wait(self.poll_deadline.max(now + Duration::from_millis(1)));
         }
@@ -233,6 +236,7 @@ impl Modern {
             let until = self.heartbeat_at;
             return Next::Wait(if self.is_poll_expired { until } else { until.min(self.poll_deadline) });
         }
+
         self.heartbeats += 1;
         self.heartbeat_in_flight = Some(self.heartbeats);
         let full = self.full || self.epoch == JOINING;
@@ -243,6 +247,7 @@ impl Modern {
             subscription: self.subscription.clone().filter(|_| full || !self.is_subscription_sent),
             owned: (full || !self.is_owned_sent).then(|| self.owned_by_id.clone()),
         };
+
         self.is_subscription_sent = true;
         self.is_owned_sent = true;
         self.full = false;
@@ -300,6 +305,7 @@ impl Modern {
         if let Some(member_id) = member_id {
             self.member_id = member_id;
         }
+
         match response {
             Ok(result) => {
                 self.failures = 0;

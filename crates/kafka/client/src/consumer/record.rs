@@ -130,6 +130,7 @@ impl CompletedFetch {
                 self.runs.pop_front();
                 continue;
             }
+
             let bytes = self.records.slice(run.bytes.clone());
             let batch = Batch::first(&bytes)?;
             run.bytes.start += batch.bytes.len();
@@ -142,6 +143,7 @@ impl CompletedFetch {
                     Bytes::from(decompressed)
                 }
             };
+
             let log_append_time = header.attributes.timestamp_type() == TimestampType::LogAppendTime;
             let leader_epoch = (header.partition_leader_epoch >= 0).then_some(header.partition_leader_epoch);
             let slice = |part: &[u8]| body.slice_ref(part);
@@ -150,12 +152,14 @@ impl CompletedFetch {
                 if record.offset < self.from {
                     continue;
                 }
+
                 // The count of headers is untrusted, so reserve nothing by it.
                 let mut headers = Vec::new();
                 for record_header in record.headers.clone() {
                     let (key, value) = record_header?;
                     headers.push((slice(key), value.map(slice)));
                 }
+
                 self.ready.push_back(ConsumerRecord {
                     partition: self.partition.clone(),
                     offset: record.offset,
@@ -167,6 +171,7 @@ impl CompletedFetch {
                     headers,
                 });
             }
+
             if !self.ready.is_empty() {
                 return Ok(true);
             }

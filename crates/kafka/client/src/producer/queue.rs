@@ -207,6 +207,7 @@ impl Queue {
                 (Bytes::new(), Some(error.to_string()))
             }
         };
+
         if self.settings.compression.codec != Codec::None && broken.is_none() {
             let observed = bytes.len() as f32 / uncompressed as f32;
             // Adopt a worse ratio at once and a better one slowly: a batch that is too large is refused, a small one is
@@ -217,6 +218,7 @@ impl Queue {
                 (self.ratio - 0.005).max(observed)
             };
         }
+
         self.sealed.push_back(Batch {
             number: open.number,
             bytes,
@@ -337,6 +339,7 @@ impl Queue {
         if records == 0 || reserved_numbers == 0 {
             return Err(Box::new(batch));
         }
+
         let Ok(bytes) = halves(&batch.bytes, records, &self.builder.options) else { return Err(Box::new(batch)) };
         // The estimated compression ratio was too good.
         self.ratio = 1.0;
@@ -349,6 +352,7 @@ impl Queue {
         {
             self.outstanding.insert(place + 1, numbers[1]);
         }
+
         let mut sequence = batch.sequence;
         let place = self.sealed.partition_point(|other| other.number < batch.number);
         let halves = numbers.into_iter().zip(counts).zip(bytes).zip(&completions);
@@ -367,6 +371,7 @@ impl Queue {
                 reserved_numbers,
                 _memory: batch._memory.clone(),
             };
+
             if let (Some(first), Some(producer)) = (sequence, self.producer) {
                 set_sequence(&mut half, producer, first);
                 sequence = Some(increment_sequence(first, count as i32));

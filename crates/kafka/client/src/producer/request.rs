@@ -43,6 +43,7 @@ pub(crate) fn produce(
         None if flexible => out.buffer.put_u8(0),
         None => out.buffer.put_i16(-1),
     }
+
     out.buffer.put_i16(acks);
     out.buffer.put_i32(timeout_ms);
     out.count(topics.len());
@@ -61,6 +62,7 @@ pub(crate) fn produce(
         }
         out.end_of_struct();
     }
+
     out.end_of_struct();
     RequestFrame {
         api_key: ApiKey::Produce as i16,

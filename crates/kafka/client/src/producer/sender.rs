@@ -133,6 +133,7 @@ pub(super) async fn run(client: Client, shared: Arc<Shared>) {
         add_not_before: None,
         drain_index: 0,
     };
+
     loop {
         let wake_at = sender.run_once().await;
         if sender.shared.is_aborted() {
@@ -187,6 +188,7 @@ impl Sender {
             if idempotent && transactions.is_none() {
                 self.bump_epoch_if_needed(at);
             }
+
             let (state, waiting, in_flight) = {
                 let queue = at.queue.lock();
                 (queue.ready(now, linger, force), queue.waiting(), queue.in_flight)
@@ -197,6 +199,7 @@ impl Sender {
             if transactions.as_ref().is_some_and(|transactions| !transactions.machine.lock().may_send(&at.partition)) {
                 continue;
             }
+
             needs_producer_id = true;
             let Some(leader) = self.client.metadata().leader(&at.partition) else {
                 leaderless = true;
@@ -205,12 +208,14 @@ impl Sender {
             if let Ready::At(moment) = state {
                 wake_by(&mut wake_at, moment);
             }
+
             let id = leader.topic_id;
             let node = leader.node;
             let entry = ready.entry(node).or_insert_with(|| NodeQueues { leader, ready: false, queues: Vec::new() });
             entry.ready |= state == Ready::Now;
             entry.queues.push((at.clone(), id));
         }
+
         if leaderless {
             self.refresh(now, &mut wake_at);
         }
@@ -220,10 +225,12 @@ impl Sender {
             }
             return wake_at;
         }
+
         // If a transaction has ended during this pass, the batches belong to the next one and need its epoch.
         if transactions.is_some_and(|transactions| transactions.machine.lock().producer() != self.producer) {
             return now;
         }
+
         self.drain_index = self.drain_index.wrapping_add(1);
         for mut node in ready.into_values().filter(|node| node.ready) {
             let connection = self.nodes.get(&node.leader.node).and_then(|node| node.connection.as_ref());
@@ -259,10 +266,12 @@ impl Sender {
                 queues.iter().for_each(|at| at.queue.lock().renumber(producer));
             }
         }
+
         if let Some(not_before) = self.add_not_before.filter(|time| *time > now) {
             wake_by(wake_at, not_before);
             return;
         }
+
         let Some((producer, partitions)) = machine.begin_adding() else { return };
         drop(machine);
         let transactions = transactions.clone();
@@ -315,6 +324,7 @@ impl Sender {
                 return;
             }
         };
+
         while self.nodes.get(&leader.node).is_some_and(|node| node.in_flight < max_in_flight) {
             let sent = self.take_batches(queues, now);
             if sent.is_empty() {
@@ -381,12 +391,14 @@ impl Sender {
             let client_id = connection.client_id();
             (request::produce(version, correlation_id, client_id, transactional_id, acks, timeout, &topics), version)
         });
+
         let sending = match frame {
             Ok((frame, version)) => connection.send(frame).await.map(|pending| (pending, version)),
             Err(error) => Err(error),
         };
         self.nodes.entry(node).or_default().in_flight += 1;
         let (connection, expects_response) = (connection.clone(), config.acks != Acks::None);
+
         self.events.push(Box::pin(async move {
             let response = match sending {
                 Ok((pending, _)) if !expects_response => {
@@ -555,6 +567,7 @@ async fn init_producer_id(client: &Client) -> Result<ProducerId, ProducerIdError
         .with_transaction_timeout_ms(i32::MAX)
         .with_producer_id(WireId(-1))
         .with_producer_epoch(-1);
+
     for address in client.metadata().addresses() {
         let response = match metadata::broker(client.pool(), &address).await {
             Ok(connection) => connection.call(&request).await,

@@ -118,6 +118,7 @@ impl Shared {
         if let Some(negative) = record.partition.filter(|partition| *partition < 0) {
             return Err(SendError::InvalidPartition(negative));
         }
+
         if let Some(transactions) = &self.transactions {
             transactions.machine.lock().check_sending()?;
         }
@@ -128,12 +129,14 @@ impl Shared {
         if size > self.buffer_memory {
             return Err(SendError::LargerThanMemory { size });
         }
+
         let topics = self.topics.read();
         let Some(topic) = topics.get(record.topic) else { return Ok(Step::Topic { partitions_known: 0 }) };
         let count = topic.queues.len();
         let (partition, is_sticky) = self.partition(topic, record);
         let Some(at) = topic.queues.get(partition) else { return Ok(Step::Topic { partitions_known: count }) };
         let mut queue = at.queue.lock();
+
         if !queue.has_room(size - HEADER_BYTES) {
             let needed = size.max(self.settings.batch_size).min(self.buffer_memory).min(u32::MAX as usize);
             let memory = match memory {
@@ -150,6 +153,7 @@ impl Shared {
             self.incomplete.lock().insert(number, completion.clone());
             queue.open(BatchAllocation { number, completion, memory }, Instant::now());
         }
+
         let Some(appended) = queue.append(record, record.timestamp.unwrap_or(now_ms)) else {
             return Ok(Step::Topic { partitions_known: count });
         };
@@ -160,6 +164,7 @@ impl Shared {
         if is_sticky {
             topic.sticky.lock().appended(partition, size - HEADER_BYTES, self.settings.batch_size, appended.full);
         }
+
         if appended.wake {
             self.wake.notify_one();
         }

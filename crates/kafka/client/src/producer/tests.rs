@@ -131,6 +131,7 @@ impl Connection for FakeConnection {
             }
             other => panic!("{other:?} is not in the script"),
         };
+
         let response = response.ok_or_else(|| {
             self.close();
             TransportError::lost("the fake broke it")
@@ -172,6 +173,7 @@ impl FakeConnection {
             Action::Write if cluster.leader != self.node => (ErrorCode::NotLeaderOrFollower, -1),
             Action::Write => cluster.append(header),
         };
+
         let part = PartitionProduceResponse::default()
             .with_index(0)
             .with_error_code(code.code())

@@ -110,6 +110,7 @@ impl Transactions {
                 ),
             }
         }
+
         let request = |_| {
             AddPartitionsToTxnRequest::default()
                 .with_v3_and_below_transactional_id(self.transactional_id())
@@ -117,6 +118,7 @@ impl Transactions {
                 .with_v3_and_below_producer_epoch(producer.epoch)
                 .with_v3_and_below_topics(topics)
         };
+
         let coordinator = &self.coordinator;
         let sent = coordinator.call_up_to::<AddPartitionsToTxnRequest>(
             ADD_PARTITIONS_VERSION_MAX,
@@ -124,6 +126,7 @@ impl Transactions {
             Duration::ZERO,
             request,
         );
+
         let response = sent.await?;
         let results = response.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
         let mut worst = ErrorCode::None;
@@ -232,12 +235,14 @@ impl Transactions {
                     ),
                 }
             }
+
             let mut request = TxnOffsetCommitRequest::default()
                 .with_transactional_id(self.transactional_id())
                 .with_group_id(GroupId(text(&group.group_id)))
                 .with_producer_id(WireId(producer.id))
                 .with_producer_epoch(producer.epoch)
                 .with_topics(topics);
+
             if version >= OFFSETS_MEMBER_VERSION {
                 request.generation_id = group.generation_id;
                 request.member_id = text(&group.member_id);
@@ -245,6 +250,7 @@ impl Transactions {
             }
             request
         };
+
         let newest =
             if transaction_version == TransactionVersion::V2 { i16::MAX } else { TV1_OFFSET_COMMIT_VERSION_MAX };
         let sent =
@@ -326,12 +332,14 @@ impl Producer {
         if offsets.is_empty() {
             return Ok(());
         }
+
         if transaction_version == TransactionVersion::V1 {
             let mut budget = RetryBudget::new(&self.handle.client, "AddOffsetsToTxn");
             while let Err(code) = transactions.add_offsets(producer, &group.group_id).await {
                 self.handle_error(&mut budget, code, CoordinatorType::Transaction).await?;
             }
         }
+
         transactions.machine.lock().sends_offsets();
         let group_coordinator = Coordinator::new(&self.handle.client, CoordinatorType::Group, &group.group_id);
         let mut budget = RetryBudget::new(&self.handle.client, "TxnOffsetCommitHandler");
@@ -373,6 +381,7 @@ impl Producer {
             (producer, machine.version(), machine.is_started())
         };
         let mut next = None;
+
         if started {
             let mut budget = RetryBudget::new(client, what);
             next = loop {
@@ -384,11 +393,13 @@ impl Producer {
                 }
             };
         }
+
         let needs_epoch_bump = {
             let mut machine = transactions.machine.lock();
             machine.ended(next);
             machine.needs_epoch_bump()
         };
+
         if needs_epoch_bump {
             let mut budget = RetryBudget::new(client, "InitProducerId");
             loop {
@@ -401,6 +412,7 @@ impl Producer {
                 }
             }
         }
+
         transactions.machine.lock().finish();
         shared.wake.notify_one();
         Ok(())

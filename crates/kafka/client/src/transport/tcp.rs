@@ -265,11 +265,13 @@ async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
             () = state.close.notified() => TransportError::lost(CLOSED_BY_CLIENT),
         }
     };
+
     state.closed.store(true, Ordering::Release);
     incoming.close();
     for request in std::mem::take(&mut *state.in_flight.lock()) {
         let _ = request.responder.send(Err(lost.clone()));
     }
+
     while let Ok(unsent) = incoming.try_recv() {
         let _ = unsent.responder.send(Err(lost.clone()));
     }

@@ -57,8 +57,8 @@ pub async fn poll_until(
     let deadline = Instant::now() + TIMEOUT;
     let mut records = Vec::new();
     while !is_so(consumers) {
-        let held: Vec<_> = consumers.iter().map(|consumer| consumer.assignment()).collect();
-        assert!(Instant::now() < deadline, "the members hold {held:?}");
+        let owned: Vec<_> = consumers.iter().map(|consumer| consumer.assignment()).collect();
+        assert!(Instant::now() < deadline, "the members hold {owned:?}");
         for consumer in consumers.iter_mut() {
             records.extend(consumer.poll(Duration::from_millis(20)).await.unwrap());
         }
@@ -68,10 +68,10 @@ pub async fn poll_until(
 
 /// Whether every partition has exactly one owner, and the members' counts differ by at most one.
 pub fn is_shared(consumers: &[&mut Consumer], partitions: usize) -> bool {
-    let held: Vec<Vec<TopicPartition>> = consumers.iter().map(|consumer| consumer.assignment()).collect();
-    let all: BTreeSet<&TopicPartition> = held.iter().flatten().collect();
-    let (least, most) = (held.iter().map(Vec::len).min().unwrap(), held.iter().map(Vec::len).max().unwrap());
-    all.len() == partitions && held.iter().map(Vec::len).sum::<usize>() == partitions && most <= least + 1
+    let owned: Vec<Vec<TopicPartition>> = consumers.iter().map(|consumer| consumer.assignment()).collect();
+    let all: BTreeSet<&TopicPartition> = owned.iter().flatten().collect();
+    let (least, most) = (owned.iter().map(Vec::len).min().unwrap(), owned.iter().map(Vec::len).max().unwrap());
+    all.len() == partitions && owned.iter().map(Vec::len).sum::<usize>() == partitions && most <= least + 1
 }
 
 #[derive(Default)]
@@ -136,6 +136,7 @@ async fn what_one_member_has_committed_the_next_does_not_read_again() {
         seen.extend(records.iter().map(number));
         first.commit_async().unwrap().await.unwrap();
     }
+
     let committed = first.committed(&first.assignment()).await.unwrap();
     assert_eq!(committed.values().map(|offset| offset.offset).sum::<i64>(), seen.len() as i64);
     first.close(TIMEOUT).await.unwrap();
@@ -170,10 +171,10 @@ pub async fn members_share(bootstrap: &str, name: &str, properties: &[(&str, &st
     let topic = topic(&client, name, 6).await;
     let group = unique(name);
     fill(&client, &topic, 6, 0..6_000).await;
-    let told: Vec<Arc<Mutex<RebalanceLog>>> = (0..3).map(|_| Arc::default()).collect();
+    let logs: Vec<Arc<Mutex<RebalanceLog>>> = (0..3).map(|_| Arc::default()).collect();
     let new = |at: usize| {
         let mut consumer = member(bootstrap, &group, properties);
-        consumer.set_rebalance_listener(Some(Box::new(RecordingListener(told[at].clone()))));
+        consumer.set_rebalance_listener(Some(Box::new(RecordingListener(logs[at].clone()))));
         consumer
     };
     let mut seen: Vec<usize> = Vec::new();
@@ -186,8 +187,9 @@ pub async fn members_share(bootstrap: &str, name: &str, properties: &[(&str, &st
     let came = poll_until(&mut [&mut a, &mut b], |all| is_shared(all, 6)).await;
     seen.extend(came.iter().map(number));
     if name == "cooperative-sticky" {
-        assert_eq!(told[0].lock().revoked, 3, "only what the other gets is given up");
+        assert_eq!(logs[0].lock().revoked, 3, "only what the other gets is given up");
     }
+
     let mut c = new(2);
     c.subscribe([topic.as_str()]).await.unwrap();
     let came = poll_until(&mut [&mut a, &mut b, &mut c], |all| is_shared(all, 6)).await;
@@ -200,10 +202,11 @@ pub async fn members_share(bootstrap: &str, name: &str, properties: &[(&str, &st
         seen.extend(b.poll(TICK).await.unwrap().iter().map(number));
         seen.extend(c.poll(TICK).await.unwrap().iter().map(number));
     }
+
     seen.sort_unstable();
     assert!(seen.iter().copied().eq(0..6_000), "{name}: {} records", seen.len());
-    for told in &told {
-        assert_eq!(told.lock().lost, 0, "{name}: nothing was lost in an orderly rebalance");
+    for log in &logs {
+        assert_eq!(log.lock().lost, 0, "{name}: nothing was lost in an orderly rebalance");
     }
     b.close(TIMEOUT).await.unwrap();
     c.close(TIMEOUT).await.unwrap();
@@ -222,6 +225,7 @@ async fn positions_seeks_and_pauses_are_those_of_java() {
         consumer.poll(TICK).await.unwrap_err().to_string(),
         "Consumer is not subscribed to any topics or assigned any partitions"
     );
+
     assert!(matches!(consumer.subscribe(["t"]).await, Err(ConsumerError::NoGroup)));
     assert_eq!(consumer.seek(&p0, 1).unwrap_err().to_string(), format!("No current assignment for partition {p0}"));
     let both = [p0.clone(), p1.clone()];
@@ -323,13 +327,14 @@ async fn a_static_member_that_comes_back_finds_its_partitions() {
     a.subscribe([topic.as_str()]).await.unwrap();
     b.subscribe([topic.as_str()]).await.unwrap();
     poll_until(&mut [&mut a, &mut b], |all| is_shared(all, 4)).await;
-    let (held, before) = (b.assignment(), a.group_metadata().unwrap());
+    let (owned, before) = (b.assignment(), a.group_metadata().unwrap());
     b.close(TIMEOUT).await.unwrap();
     let mut b = new("b");
     b.subscribe([topic.as_str()]).await.unwrap();
     poll_until(&mut [&mut a, &mut b], |all| !all[1].assignment().is_empty()).await;
-    assert_eq!(b.assignment(), held);
+    assert_eq!(b.assignment(), owned);
     assert_eq!(a.group_metadata().unwrap(), before, "the others have not noticed");
+
     // A second member with the same instance id fences the first.
     let mut impostor = new("b");
     impostor.subscribe([topic.as_str()]).await.unwrap();
@@ -358,10 +363,10 @@ pub(crate) async fn a_slow_member_loses_its_partitions(properties: &[(&str, &str
     let topic = topic(&client, "slow", 2).await;
     fill(&client, &topic, 2, 0..10).await;
     let group = unique("slow");
-    let told: Arc<Mutex<RebalanceLog>> = Arc::default();
+    let log: Arc<Mutex<RebalanceLog>> = Arc::default();
     let of_slow = [properties, &[("max.poll.interval.ms", "2000"), ("enable.auto.commit", "false")]].concat();
     let mut slow = member(&bootstrap, &group, &of_slow);
-    slow.set_rebalance_listener(Some(Box::new(RecordingListener(told.clone()))));
+    slow.set_rebalance_listener(Some(Box::new(RecordingListener(log.clone()))));
     slow.subscribe([topic.as_str()]).await.unwrap();
     assert_eq!(poll_some(&mut slow, 10).await.len(), 10);
     let mut other = member(&bootstrap, &group, properties);
@@ -370,7 +375,7 @@ pub(crate) async fn a_slow_member_loses_its_partitions(properties: &[(&str, &str
     let error = slow.commit_sync().await.unwrap_err();
     assert!(error.to_string().starts_with("Offset commit cannot be completed since the consumer is"), "{error}");
     poll_until(&mut [&mut slow, &mut other], |all| is_shared(all, 2)).await;
-    assert_eq!(told.lock().lost, 2);
+    assert_eq!(log.lock().lost, 2);
     slow.close(TIMEOUT).await.unwrap();
     other.close(TIMEOUT).await.unwrap();
 }
@@ -479,23 +484,27 @@ async fn rebalance_beside(bootstrap: &str, what: &str, script: &'static str, str
     if theirs.is_some() {
         wait_for_members(&client, &group, 1).await;
     }
+
     let mut ours = member(bootstrap, &group, &[("partition.assignment.strategy", strategy)]);
     ours.subscribe([topic.as_str()]).await.unwrap();
     if ours_first {
         poll_until(&mut [&mut ours], |all| is_shared(all, 4)).await;
         theirs = Some(start());
     }
+
     poll_until(&mut [&mut ours], |all| all[0].assignment().len() == 2).await;
     fill(&client, &topic, 4, 0..400).await;
     let mut seen: HashMap<usize, usize> = HashMap::new();
     for record in poll_some(&mut ours, 200).await {
         *seen.entry(number(&record)).or_default() += 1;
     }
+
     let ending = tokio::task::spawn_blocking(move || theirs.unwrap().end());
     let late = poll_until(&mut [&mut ours], |all| is_shared(all, 4)).await;
     for n in ending.await.unwrap().into_iter().chain(late.iter().map(number)) {
         *seen.entry(n).or_default() += 1;
     }
+
     // Our member reads what the other has left.
     let deadline = Instant::now() + TIMEOUT;
     while seen.len() < 400 {

@@ -22,6 +22,7 @@ async fn an_idempotent_producer_writes_each_record_once_across_a_restart() {
     });
     let mut sent = 0_u64;
     let mut deliveries = Vec::new();
+
     // Sends all through the restart and for a while after it.
     let mut after = 0;
     while after < 20_000 {
@@ -35,11 +36,13 @@ async fn an_idempotent_producer_writes_each_record_once_across_a_restart() {
             tokio::time::sleep(std::time::Duration::from_millis(2)).await;
         }
     }
+
     restarting.await.unwrap();
     producer.flush().await.unwrap();
     for delivery in &deliveries {
         delivery.wait().await.unwrap();
     }
+
     let read = read_all(&client, &topic, Isolation::ReadUncommitted).await;
     let number = |value: &Option<Vec<u8>>| u64::from_be_bytes(value.as_deref().unwrap().try_into().unwrap());
     let mut last: HashMap<i32, u64> = HashMap::new();
@@ -70,6 +73,7 @@ async fn keys_go_where_another_client_sends_them() {
     });
     assert!(ran.await.unwrap().success());
     let producer = client.producer().unwrap();
+
     for n in 0..2000 {
         let key = format!("N{}", n * n);
         let record = ProducerRecord {
@@ -80,11 +84,13 @@ async fn keys_go_where_another_client_sends_them() {
         };
         producer.send(&record).await.unwrap();
     }
+
     producer.flush().await.unwrap();
     let mut of: HashMap<Vec<u8>, Vec<i32>> = HashMap::new();
     for record in read_all(&client, &topic, Isolation::ReadUncommitted).await {
         of.entry(record.key.unwrap()).or_default().push(record.partition);
     }
+
     assert_eq!(of.len(), 2000);
     for (key, partitions) in of {
         assert!(partitions.len() == 2 && partitions[0] == partitions[1], "{key:?}: {partitions:?}");
@@ -111,6 +117,7 @@ async fn read_committed_sees_what_was_committed_and_passes_the_rest() {
         \x20   txn.flush()\n\
         \x20   plain.produce(sys.argv[2], partition=0, value='plain'); plain.flush()\n\
         \x20   txn.abort_transaction() if n % 2 else txn.commit_transaction()\n";
+
     let to = topic.clone();
     let ran = tokio::task::spawn_blocking(move || Command::new(python).args(["-c", script, &bootstrap, &to]).status());
     assert!(ran.await.unwrap().unwrap().success());

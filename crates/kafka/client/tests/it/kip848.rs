@@ -57,12 +57,12 @@ async fn kip_848_static_members_come_back_to_what_they_had() {
     a.subscribe([topic.as_str()]).await.unwrap();
     b.subscribe([topic.as_str()]).await.unwrap();
     poll_until(&mut [&mut a, &mut b], |all| is_shared(all, 4)).await;
-    let (held, others) = (b.assignment(), a.assignment());
+    let (owned, others) = (b.assignment(), a.assignment());
     b.close(TIMEOUT).await.unwrap();
     let mut b = new("b");
     b.subscribe([topic.as_str()]).await.unwrap();
     poll_until(&mut [&mut a, &mut b], |all| is_shared(all, 4)).await;
-    assert_eq!((a.assignment(), b.assignment()), (others, held));
+    assert_eq!((a.assignment(), b.assignment()), (others, owned));
     a.close(TIMEOUT).await.unwrap();
     b.close(TIMEOUT).await.unwrap();
 }

@@ -36,6 +36,7 @@ async fn a_hundred_thousand_records_of_each_codec_come_back_equal() {
             };
             last = Some((n, producer.send(&record).await.unwrap()));
         }
+
         producer.flush().await.unwrap();
         let (n, delivery) = last.unwrap();
         let metadata = delivery.wait().await.unwrap();
@@ -45,6 +46,7 @@ async fn a_hundred_thousand_records_of_each_codec_come_back_equal() {
         assert!(read.iter().any(|r| r.partition == metadata.partition
             && r.offset == metadata.offset
             && r.value.as_deref() == Some(value(n).as_bytes())));
+
         let mut next: HashMap<i32, i64> = HashMap::new();
         let mut numbers: Vec<usize> = Vec::new();
         let mut last_of: HashMap<i32, i64> = HashMap::new();
@@ -174,6 +176,7 @@ async fn batches_that_are_too_large_for_the_topic_are_split() {
         let new = NewTopic { name: name.clone(), partitions: Some(2), configs, ..NewTopic::default() };
         assert_eq!(client.admin().create_topics(&[new], false).await.unwrap()[0].result, Ok(()));
         let producer = client.producer().unwrap();
+
         // Random, so that no codec makes it small.
         let value: Vec<u8> = (0..20).flat_map(|_| uuid::Uuid::new_v4().into_bytes()).collect();
         let mut deliveries = Vec::new();
@@ -184,6 +187,7 @@ async fn batches_that_are_too_large_for_the_topic_are_split() {
             let record = ProducerRecord { topic: &name, key: Some(&key), value, ..ProducerRecord::default() };
             deliveries.push(producer.send(&record).await.unwrap());
         }
+
         producer.flush().await.unwrap();
         let read = read_all(&client, &name, Isolation::ReadUncommitted).await;
         assert_eq!(read.len(), 2_000, "{codec}");
@@ -192,10 +196,12 @@ async fn batches_that_are_too_large_for_the_topic_are_split() {
             let key = u32::from_be_bytes(record.key.clone().unwrap().try_into().unwrap());
             of.insert((record.partition, record.offset), key);
         }
+
         for (n, delivery) in deliveries.iter().enumerate() {
             let at = delivery.wait().await.unwrap();
             assert_eq!(of.get(&(at.partition, at.offset)), Some(&(n as u32)), "{codec}: where it is said to be");
         }
+
         let oversized = vec![1; 20_000];
         let record = ProducerRecord { topic: &name, value: Some(&oversized), ..ProducerRecord::default() };
         if codec == "none" {

@@ -55,6 +55,7 @@ pub async fn read_all(client: &Client, topic: &str, isolation: Isolation) -> Vec
     };
     let ranges: Vec<ReadRange> = (0..partitions.len()).map(range).collect();
     let mut all = Vec::new();
+
     // Sequential on purpose: a reader that is not polled must not block the others.
     for mut reader in client.read(ranges, isolation) {
         while let Some(run) = reader.next().await {

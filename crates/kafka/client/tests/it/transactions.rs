@@ -56,6 +56,7 @@ async fn what_a_transaction_commits_is_seen_and_what_it_aborts_is_not() {
     producer.init_transactions().await.unwrap();
     assert!(matches!(send(&producer, &topic, "outside").await, Err(SendError::Transaction(_))));
     let mut expected = Vec::new();
+
     for round in 0..10 {
         producer.begin_transaction().unwrap();
         for n in 0..50 {
@@ -76,6 +77,7 @@ async fn what_a_transaction_commits_is_seen_and_what_it_aborts_is_not() {
             }
         }
     }
+
     // An empty transaction.
     producer.begin_transaction().unwrap();
     producer.commit_transaction().await.unwrap();
@@ -123,6 +125,7 @@ async fn read_process_write_is_exactly_once() {
     let group = unique("eos");
     let properties =
         [("enable.auto.commit", "false"), ("max.poll.records", "40"), ("isolation.level", "read_committed")];
+
     for protocol in ["classic"] {
         let mut consumer = member(&bootstrap, &group, &[&properties[..], &[("group.protocol", protocol)]].concat());
         consumer.subscribe([from.as_str()]).await.unwrap();
@@ -130,6 +133,7 @@ async fn read_process_write_is_exactly_once() {
         producer.init_transactions().await.unwrap();
         let mut done = 0;
         let mut rounds = 0;
+
         while done < 500 {
             let records = timeout(TIMEOUT, async {
                 loop {
@@ -139,6 +143,7 @@ async fn read_process_write_is_exactly_once() {
                     }
                 }
             });
+
             let records = records.await.unwrap();
             producer.begin_transaction().unwrap();
             let mut offsets: BTreeMap<_, OffsetAndMetadata> = BTreeMap::new();
@@ -146,6 +151,7 @@ async fn read_process_write_is_exactly_once() {
                 send(&producer, &to, &format!("{:03}", number(record))).await.unwrap();
                 offsets.insert(record.partition.clone(), (record.offset + 1).into());
             }
+
             let metadata = consumer.group_metadata().unwrap();
             producer.send_offsets_to_transaction(&offsets, &metadata).await.unwrap();
             rounds += 1;
@@ -163,6 +169,7 @@ async fn read_process_write_is_exactly_once() {
                 done += records.len();
             }
         }
+
         let mut stale = consumer.group_metadata().unwrap();
         stale.generation_id += 7;
         producer.begin_transaction().unwrap();
@@ -172,6 +179,7 @@ async fn read_process_write_is_exactly_once() {
         producer.abort_transaction().await.unwrap();
         consumer.close(TIMEOUT).await.unwrap();
     }
+
     let mut seen = committed(&client, &to).await;
     seen.sort();
     let expected: Vec<String> = (0..500).map(|n| format!("{n:03}")).collect();

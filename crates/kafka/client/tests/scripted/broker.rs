@@ -93,6 +93,7 @@ impl Cluster {
                 .with_host(StrBytes::from_static_str("fake"))
                 .with_port(*node)
         };
+
         let names: Vec<String> = match &request.topics {
             Some(topics) => topics.iter().map(|topic| topic.name.as_ref().unwrap().to_string()).collect(),
             None => self.topics.keys().cloned().collect(),
@@ -111,6 +112,7 @@ impl Cluster {
                 None => topic.with_error_code(ErrorCode::UnknownTopicOrPartition.code()),
             }
         };
+
         MetadataResponse::default()
             .with_brokers(self.nodes.iter().map(broker).collect())
             .with_cluster_id(Some(StrBytes::from_static_str("cluster")))
@@ -136,6 +138,7 @@ impl Cluster {
                     partitions.push(data.with_error_code(ErrorCode::OffsetOutOfRange.code()));
                     continue;
                 }
+
                 let mut records = Vec::new();
                 let is_at_offset =
                     |batch: &&Bytes| Batch::first(batch).unwrap().header.last_offset() >= requested.fetch_offset;
@@ -149,6 +152,7 @@ impl Cluster {
                     remaining_bytes = remaining_bytes.saturating_sub(batch.len());
                     records.extend_from_slice(batch);
                 }
+
                 let end = log.end;
                 partitions.push(
                     data.with_high_watermark(end)
@@ -350,6 +354,7 @@ impl Connection for Link {
             }
             Reply::Silence => None,
         };
+
         tokio::spawn(async move {
             match response {
                 Some(response) => {

@@ -54,8 +54,8 @@ async fn a_session_is_renewed_over_the_same_connection_before_it_ends() {
     let names = Topics::Names(vec!["t".to_owned()]);
     for round in 1..=3 {
         // Of many concurrent requests one re-authenticates, and no other is sent during the exchange.
-        let asked = (0..20).map(|_| client.topics(&names));
-        for topics in futures::future::join_all(asked).await {
+        let calls = (0..20).map(|_| client.topics(&names));
+        for topics in futures::future::join_all(calls).await {
             assert_eq!(topics.unwrap().len(), 1);
         }
         assert_eq!(broker.count(ApiKey::SaslAuthenticate), round);
@@ -87,6 +87,7 @@ async fn a_wrong_password_ends_every_call_at_once_with_the_brokers_message() {
     errors.push(client.brokers().await.unwrap_err().to_string());
     let record = ProducerRecord { topic: "t", value: Some(b"v"), ..ProducerRecord::default() };
     errors.push(client.producer().unwrap().send(&record).await.err().unwrap().to_string());
+
     for group in [None, Some("g")] {
         let group = group.map(|id| ("group.id", id));
         let properties: Vec<_> = PLAIN.into_iter().chain(group).collect();
@@ -97,6 +98,7 @@ async fn a_wrong_password_ends_every_call_at_once_with_the_brokers_message() {
         }
         errors.push(consumer.poll(Duration::from_secs(3_000)).await.unwrap_err().to_string());
     }
+
     for error in &errors {
         assert!(error.contains(error_message) && !error.contains("hunter2"), "{error}");
     }

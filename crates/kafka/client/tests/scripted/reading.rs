@@ -58,8 +58,8 @@ fn faulty(times: usize, mut fault: impl FnMut(&mut Cluster, &Call) -> Reply + Se
 fn refused(call: &Call, code: ErrorCode) -> Reply {
     let RequestKind::Fetch(request) = &call.request else { panic!("not a fetch") };
     let topics = request.topics.iter().map(|topic| {
-        let part = |asked: &andiron_protocol::messages::fetch_request::FetchPartition| {
-            PartitionData::default().with_partition_index(asked.partition).with_error_code(code.code())
+        let part = |requested: &andiron_protocol::messages::fetch_request::FetchPartition| {
+            PartitionData::default().with_partition_index(requested.partition).with_error_code(code.code())
         };
         andiron_protocol::messages::fetch_response::FetchableTopicResponse::default()
             .with_topic(topic.topic.clone())
@@ -221,9 +221,9 @@ async fn messages_from_before_kafka_0_11_are_read() {
     let message = [&0_i64.to_be_bytes()[..], &length.to_be_bytes(), &[0; 4], &content].concat();
     let broker = Broker::new(1, move |cluster, call| {
         let RequestKind::Fetch(request) = &call.request else { return None };
-        let asked = request.topics.first().map(|topic| &topic.partitions[0])?;
+        let requested = request.topics.first().map(|topic| &topic.partitions[0])?;
         cluster.topics.get_mut("t").unwrap()[0].end = 1;
-        let records = if asked.fetch_offset == 0 { message.clone() } else { Vec::new() };
+        let records = if requested.fetch_offset == 0 { message.clone() } else { Vec::new() };
         let part = PartitionData::default().with_high_watermark(1).with_records(Some(records.into()));
         let topic = andiron_protocol::messages::fetch_response::FetchableTopicResponse::default()
             .with_topic(request.topics[0].topic.clone())

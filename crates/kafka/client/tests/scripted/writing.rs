@@ -48,6 +48,7 @@ async fn a_transaction_is_aborted_on_kafka_2_4() {
         }
         _ => None,
     });
+
     broker.with(|cluster| cluster.versions.insert(ApiKey::InitProducerId as i16, 2));
     let producer = broker.client(&[("transactional.id", "x")]).producer().unwrap();
     producer.init_transactions().await.unwrap();

@@ -124,6 +124,7 @@ impl BatchBuilder {
             write_nullable(Some(key), out);
             write_nullable(value, out);
         }
+
         self.count += 1;
         self.last_offset_delta = offset_delta;
         self.max_timestamp = self.max_timestamp.max(timestamp);
@@ -176,6 +177,7 @@ impl BatchBuilder {
         } else {
             HEADER_BYTES + self.records.len() / 2
         });
+
         out.resize(start + HEADER_BYTES, 0);
         options.codec.compress(options.level, &self.records, out)?;
         let length = i32::try_from(out.len() - start - LOG_OVERHEAD_BYTES)
@@ -199,6 +201,7 @@ impl BatchBuilder {
             base_sequence: options.base_sequence,
             record_count: self.count,
         };
+
         out[start..start + HEADER_BYTES].copy_from_slice(&header.to_bytes());
         patch_crc(&mut out[start..]);
         self.clear();

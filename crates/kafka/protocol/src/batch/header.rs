@@ -135,6 +135,7 @@ impl BatchHeader {
         {
             return Err(BatchError::Magic(magic as i8));
         }
+
         let Some(b) = bytes.first_chunk::<HEADER_BYTES>() else {
             return Err(BatchError::Short { have, need: HEADER_BYTES });
         };
@@ -142,6 +143,7 @@ impl BatchHeader {
         if (batch_length as i64) < (HEADER_BYTES - LOG_OVERHEAD_BYTES) as i64 {
             return Err(BatchError::Length(batch_length));
         }
+
         Ok(BatchHeader {
             base_offset: i64::from_be_bytes(array(b, 0)),
             batch_length,

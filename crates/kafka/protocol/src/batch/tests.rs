@@ -214,6 +214,7 @@ fn the_fields_of_a_record_must_fill_its_length() {
         ("bytes behind a large value", &[Number(-1), Number(50_000), Bytes(50_000), Number(0), Bytes(1)], 0, false),
         ("a length that is too short", &[Number(-1), Number(50_000), Bytes(50_000), Number(0)], -1, false),
     ];
+
     for (case, parts, lie, valid) in cases {
         let mut record = vec![0, 0, 0];
         for part in parts {
@@ -222,6 +223,7 @@ fn the_fields_of_a_record_must_fill_its_length() {
                 Bytes(count) => record.resize(record.len() + count, 1),
             }
         }
+
         for codec in Codec::ALL {
             let bytes = single_record_batch(codec, record.len() as i32 + lie, &record);
             let batch = Batch::first(&bytes).unwrap();

@@ -62,6 +62,7 @@ pub fn walk_records_with(
         first_without_key: None,
         decompressed_bytes: 0,
     };
+
     let codec = header.attributes.codec()?;
     if codec == Codec::None {
         let body = batch.body();
@@ -78,6 +79,7 @@ pub fn walk_records_with(
     } else {
         walk_compressed(batch, codec, &mut facts, visit)?;
     }
+
     if facts.count != header.record_count {
         return Err(BatchError::Records("the batch holds another number of records than its header says"));
     }
@@ -86,6 +88,7 @@ pub fn walk_records_with(
             "Inconsistent batch offset range: the last offset delta is not the record count less one",
         ));
     }
+
     if facts.min_timestamp == i64::MAX {
         facts.min_timestamp = NO_TIMESTAMP;
     }

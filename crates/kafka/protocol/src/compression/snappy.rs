@@ -64,10 +64,12 @@ impl<'a> SnappyReader<'a> {
             }
             std::mem::take(&mut self.input)
         };
+
         let size = snap::raw::decompress_len(compressed)?;
         if size > BLOCK_BYTES_MAX || size > compressed.len().saturating_mul(RATIO_MAX) {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "a snappy block claims an impossible size"));
         }
+
         self.block.resize(size, 0);
         snap::raw::Decoder::new().decompress(compressed, &mut self.block)?;
         self.at = 0;

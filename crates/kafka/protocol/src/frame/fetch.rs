@@ -90,11 +90,13 @@ pub fn encode<F>(correlation_id: i32, version: i16, response: FetchResponseData<
     if writer.flexible {
         writer.buffer.put_u8(0);
     }
+
     writer.buffer.put_i32(response.throttle_time_ms);
     if version >= 7 {
         writer.buffer.put_i16(response.error.code());
         writer.buffer.put_i32(response.session_id);
     }
+
     writer.count(response.topics.len());
     for topic in response.topics {
         if version >= 13 {
@@ -108,6 +110,7 @@ pub fn encode<F>(correlation_id: i32, version: i16, response: FetchResponseData<
         }
         writer.no_tags();
     }
+
     writer.node_endpoints(if version >= 16 { &response.node_endpoints } else { &[] });
     writer.flush();
     let Writer { buffer, mut parts, .. } = writer;
@@ -137,6 +140,7 @@ impl<F> Writer<F> {
         if version >= 5 {
             self.buffer.put_i64(partition.log_start_offset);
         }
+
         match &partition.aborted {
             None => self.null(),
             Some(aborted) => {
@@ -148,6 +152,7 @@ impl<F> Writer<F> {
                 }
             }
         }
+
         if version >= 11 {
             self.buffer.put_i32(partition.preferred_read_replica.unwrap_or(-1));
         }
@@ -157,6 +162,7 @@ impl<F> Writer<F> {
         } else {
             self.buffer.put_i32(bytes as i32);
         }
+
         for part in partition.records.into_iter().filter(|part| !part.is_empty()) {
             match part {
                 // Every part costs a system call.
@@ -167,6 +173,7 @@ impl<F> Writer<F> {
                 }
             }
         }
+
         if self.flexible {
             self.partition_tags(partition.diverging, partition.current_leader);
         }

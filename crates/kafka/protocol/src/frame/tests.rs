@@ -61,6 +61,7 @@ fn fetch_responses_of_every_version_are_read_back() {
                 ],
             }],
         };
+
         let mut wire = BytesMut::new();
         for part in fetch::encode(77, version, answer) {
             match part {
@@ -70,6 +71,7 @@ fn fetch_responses_of_every_version_are_read_back() {
                 }
             }
         }
+
         let mut wire = wire.freeze();
         let size = i32::from_be_bytes(wire[..4].try_into().unwrap());
         assert_eq!(size as usize, wire.len() - 4);
@@ -87,6 +89,7 @@ fn fetch_responses_of_every_version_are_read_back() {
         } else {
             assert_eq!(&*topic.topic.0, "orders");
         }
+
         if version >= 12 {
             assert_eq!((partition.diverging_epoch.epoch, partition.diverging_epoch.end_offset), (2, 4));
             assert_eq!((partition.current_leader.leader_id.0, partition.current_leader.leader_epoch), (6, 11));

@@ -165,12 +165,14 @@ fn full_requests_about_transactions_pass_whole() {
             AddPartitionsToTxnRequest::default().with_transactions(vec![transaction])
         }
     });
+
     walks(ApiKey::WriteTxnMarkers, 1..=1, |_| {
         use crate::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
         let topic = WritableTxnMarkerTopic::default().with_name(name()).with_partition_indexes(vec![0, 1]);
         let marker = WritableTxnMarker::default().with_producer_id(ProducerId(7)).with_topics(vec![topic]);
         WriteTxnMarkersRequest::default().with_markers(vec![marker])
     });
+
     walks(ApiKey::TxnOffsetCommit, 0..=5, |version| {
         use crate::messages::txn_offset_commit_request::{
             TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
@@ -180,11 +182,13 @@ fn full_requests_about_transactions_pass_whole() {
         let request = TxnOffsetCommitRequest::default().with_transactional_id(id()).with_topics(vec![topic]);
         if version >= 3 { request.with_member_id(text("m")).with_group_instance_id(Some(text("i"))) } else { request }
     });
+
     walks(ApiKey::DescribeProducers, 0..=0, |_| {
         use crate::messages::describe_producers_request::TopicRequest;
         let topic = TopicRequest::default().with_name(name()).with_partition_indexes(vec![3]);
         DescribeProducersRequest::default().with_topics(vec![topic])
     });
+
     walks(ApiKey::DescribeTransactions, 0..=0, |_| {
         DescribeTransactionsRequest::default().with_transactional_ids(vec![id(), id()])
     });

@@ -19,6 +19,7 @@ pub(super) fn assign(members: &[&Member], counts: &PartitionCounts) -> GroupAssi
             (topic, members.iter().enumerate().filter_map(wants).collect())
         })
         .collect();
+
     let mut free: Vec<(usize, TopicPartition)> = Vec::new();
     for (topic, count) in counts {
         let candidates = subscribers.get(topic).map_or(0, Vec::len);
@@ -27,6 +28,7 @@ pub(super) fn assign(members: &[&Member], counts: &PartitionCounts) -> GroupAssi
             free.extend(all.filter(|partition| !taken.contains(partition)).map(|partition| (candidates, partition)));
         }
     }
+
     // Assign the partitions with the fewest candidates first; members that can take any even out the load afterwards.
     free.sort();
     if subscribers.values().all(|of| of.is_empty() || of.len() == members.len()) {

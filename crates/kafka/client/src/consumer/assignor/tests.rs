@@ -97,6 +97,7 @@ fn sticky_is_complete_and_balanced_whatever_it_is_given() {
         seed = seed.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
         (seed >> 8) % below
     };
+
     for round in 0..300 {
         let topics: Vec<(String, i32)> = (0..1 + random(5)).map(|t| (format!("t{t}-"), 1 + random(7) as i32)).collect();
         let alike = round % 3 == 0;
@@ -112,6 +113,7 @@ fn sticky_is_complete_and_balanced_whatever_it_is_given() {
                 owning(&format!("m{m}"), &wanted, &owned, random(3) as i32)
             })
             .collect();
+
         let topics: Vec<(&str, i32)> = topics.iter().map(|(topic, count)| (topic.as_str(), *count)).collect();
         let counts = counts(&topics);
         let assigned = Assignor::Sticky.assign(&members, &counts);
@@ -122,6 +124,7 @@ fn sticky_is_complete_and_balanced_whatever_it_is_given() {
                 assert!(owner.insert(partition, &member.id).is_none(), "{round}: {partition} twice");
             }
         }
+
         for (topic, count) in &counts {
             let wanting: Vec<&Member> = members.iter().filter(|m| m.topics.contains(topic)).collect();
             for partition in (0..*count).map(|p| TopicPartition::new(topic.clone(), p)) {
@@ -135,10 +138,10 @@ fn sticky_is_complete_and_balanced_whatever_it_is_given() {
 
 #[test]
 fn the_leader_decodes_a_members_subscription() {
-    let held = partitions(&[("t", 1)]);
+    let owned = partitions(&[("t", 1)]);
     let topics = [Arc::from("t")];
     for assignor in Assignor::ALL {
-        let bytes = assignor.subscription(&topics, &held, &held, 3, "r").unwrap();
+        let bytes = assignor.subscription(&topics, &owned, &owned, 3, "r").unwrap();
         let read = assignor.member("m".to_owned(), None, &bytes).unwrap();
         assert_eq!(read, owning("m", &["t"], &[("t", 1)], 3), "{assignor:?}");
         assert_eq!(Assignor::from_class(assignor.name()), Some(assignor));

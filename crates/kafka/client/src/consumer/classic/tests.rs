@@ -159,8 +159,8 @@ fn a_cooperative_member_keeps_what_it_has_and_joins_twice_when_it_loses_some() {
     scenario.next();
     scenario.member.on_heartbeat_response(1, ErrorCode::RebalanceInProgress, scenario.now);
     let join = scenario.joins();
-    let told = Assignor::CooperativeSticky.member("me".to_owned(), None, &join.protocols[0].1).unwrap();
-    assert_eq!((told.owned, told.generation), (partitions(&[0, 1]), 1));
+    let decoded = Assignor::CooperativeSticky.member("me".to_owned(), None, &join.protocols[0].1).unwrap();
+    assert_eq!((decoded.owned, decoded.generation), (partitions(&[0, 1]), 1));
     scenario.follows(2);
     let change = scenario.is_assigned(&[1]);
     assert_eq!((change.revoked, change.assigned, change.added), (partitions(&[0]), Some(partitions(&[1])), vec![]));
@@ -249,8 +249,8 @@ fn another_subscription_is_a_reason_to_join_again() {
     assert_eq!(scenario.change().revoked, partitions(&[0]), "of a topic no longer wanted");
     scenario.member.changed();
     let join = scenario.joins();
-    let told = Assignor::CooperativeSticky.member("me".to_owned(), None, &join.protocols[0].1).unwrap();
-    assert_eq!((told.topics, told.owned), (vec![Arc::from("u")], vec![]));
+    let decoded = Assignor::CooperativeSticky.member("me".to_owned(), None, &join.protocols[0].1).unwrap();
+    assert_eq!((decoded.topics, decoded.owned), (vec![Arc::from("u")], vec![]));
 }
 
 #[test]

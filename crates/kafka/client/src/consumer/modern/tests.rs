@@ -119,7 +119,7 @@ fn a_member_reconciles_and_acknowledges_its_assignment() {
     scenario.now += INTERVAL;
     assert_eq!(scenario.next_heartbeat().owned, None, "heartbeats go on while the application is told");
     scenario.member.changed(scenario.now);
-    scenario.respond(scenario.member.next_heartbeat, 2, None);
+    scenario.respond(scenario.member.heartbeats, 2, None);
     assert_eq!(scenario.next_heartbeat().owned, Some(by_id(&[1, 2])));
 }
 

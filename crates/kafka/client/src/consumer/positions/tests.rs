@@ -14,9 +14,9 @@ fn partition(n: i32) -> TopicPartition {
 fn a_seek_discards_earlier_requests() {
     let mut positions = Positions::default();
     positions.assign(&[partition(0)], true);
-    let asked = positions.get(&partition(0)).unwrap().number;
+    let old_number = positions.get(&partition(0)).unwrap().number;
     assert!(positions.seek(&partition(0), at(9, 0)));
-    assert!(positions.numbered(&partition(0), asked).is_none());
+    assert!(positions.numbered(&partition(0), old_number).is_none());
     assert!(!positions.seek(&partition(1), at(9, 0)), "not assigned");
 }
 

@@ -8,14 +8,14 @@ fn partitions(of: &[(&str, i32)]) -> Vec<TopicPartition> {
 
 #[test]
 fn partitions_are_grouped_by_topic_in_order() {
-    let held = by_topic(&partitions(&[("b", 1), ("a", 2), ("a", 0)]));
-    assert_eq!((held.len(), flatten(&held)), (2, partitions(&[("a", 0), ("a", 2), ("b", 1)])));
+    let owned = by_topic(&partitions(&[("b", 1), ("a", 2), ("a", 0)]));
+    assert_eq!((owned.len(), flatten(&owned)), (2, partitions(&[("a", 0), ("a", 2), ("b", 1)])));
 }
 
 #[test]
 fn user_data_round_trip_and_invalid_ones_are_empty() {
-    let held = partitions(&[("a", 0), ("b", 3)]);
-    assert_eq!(read_sticky(&write_sticky(&held, 4).unwrap()), (held, 4));
+    let owned = partitions(&[("a", 0), ("b", 3)]);
+    assert_eq!(read_sticky(&write_sticky(&owned, 4).unwrap()), (owned, 4));
     assert_eq!(read_sticky(b"what?"), (vec![], -1));
     assert_eq!(read_generation(&write_generation(5)), Some(5));
     assert_eq!(read_generation(b""), None);

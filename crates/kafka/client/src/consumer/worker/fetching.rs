@@ -68,6 +68,7 @@ impl Worker {
         if assigned.stage != Stage::Fetching || assigned.fetch_from.offset != want.offset {
             return;
         }
+
         let error = match self.fetcher.handle_partition(want, part, &mut assigned.route, now) {
             Outcome::Data(fetched) => match complete_fetch(self.client.config(), assigned, partition, &fetched) {
                 Ok(Some(completed)) => {
@@ -82,6 +83,7 @@ impl Worker {
             Outcome::OutOfRange => self.out_of_range(assigned, partition),
             Outcome::Refused(code) => Some(refused(partition, want.offset, code).into()),
         };
+
         if assigned.stage == Stage::Fetching {
             assigned.back_off(now, self.backoff);
         }

@@ -290,6 +290,7 @@ impl Worker {
             }
             state.leave.take()
         };
+
         let Some(leave) = leave else { return };
         self.group.subscription = Subscription::None;
         match self.group.member.unsubscribe(leave.reason) {
@@ -401,6 +402,7 @@ impl Worker {
         let instance = config.consumer.group_instance_id.clone();
         let extra_timeout = Duration::from_millis(u64::from(rebalance.unsigned_abs())) + JOIN_GRACE;
         let purpose = Purpose::Group(self.number);
+
         self.events.push(Box::pin(async move {
             let request = |version| {
                 let protocol = |(name, metadata): &(&'static str, Bytes)| {
@@ -416,6 +418,7 @@ impl Worker {
                     .with_protocols(join.protocols.iter().map(protocol).collect())
                     .with_reason((version >= JOIN_REASON_VERSION).then(|| text(&join.reason)))
             };
+
             let response = match coordinator.call::<JoinGroupRequest>(purpose, extra_timeout, request).await {
                 Err(code) => Err((code, String::new())),
                 Ok(response) => match coordinator.check_moved(error_code(response.error_code)) {
@@ -459,6 +462,7 @@ impl Worker {
         // A follower's response waits for the leader's SyncGroup.
         let extra_timeout = Duration::from_millis(u64::from(config.consumer.max_poll_interval_ms.unsigned_abs()));
         let purpose = Purpose::Group(self.number);
+
         self.events.push(Box::pin(async move {
             let request = |version| {
                 let assignment = |(member, bytes): &(String, Bytes)| {
@@ -474,6 +478,7 @@ impl Worker {
                     .with_protocol_name(has_protocol.then(|| text(sync.protocol)))
                     .with_assignments(sync.assignments.iter().map(assignment).collect())
             };
+
             let response = match coordinator.call::<SyncGroupRequest>(purpose, extra_timeout, request).await {
                 Err(code) => Err(code),
                 Ok(response) => match coordinator.check_moved(error_code(response.error_code)) {

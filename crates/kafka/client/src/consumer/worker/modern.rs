@@ -14,7 +14,7 @@ use super::groups::{Event, LEAVE_TIMEOUT};
 use crate::consumer::modern::{ById, HeartbeatData, HeartbeatResult, MemberSubscription};
 use crate::coordinator::{Coordinator, text};
 use crate::pool::Purpose;
-use crate::topic_partitions::error_code;
+use crate::wire::error_code;
 
 /// From this version on the client generates the member id, and a subscription can be a pattern.
 const OWN_ID_VERSION: i16 = 1;
@@ -32,6 +32,7 @@ impl Worker {
         let assignor = config.consumer.group_remote_assignor.clone();
         let rebalance_timeout = config.consumer.max_poll_interval_ms;
         let purpose = Purpose::Group(self.number);
+
         self.events.push(Box::pin(async move {
             let number = heartbeat.number;
             let mut too_old_for_patterns = false;
@@ -42,6 +43,7 @@ impl Worker {
                     .with_member_epoch(heartbeat.epoch)
                     .with_instance_id(instance.as_deref().map(text))
                     .with_topic_partitions(heartbeat.owned.as_ref().map(topic_partitions));
+
                 if version < OWN_ID_VERSION && heartbeat.epoch == 0 {
                     request.member_id = text("");
                 }
@@ -50,6 +52,7 @@ impl Worker {
                     request.rack_id = rack.as_deref().map(text);
                     request.server_assignor = assignor.as_deref().map(text);
                 }
+
                 match &heartbeat.subscription {
                     Some(MemberSubscription::Topics(topics)) => {
                         let names = topics.iter().map(|topic| TopicName(text(topic)));
@@ -63,6 +66,7 @@ impl Worker {
                 }
                 request
             };
+
             let sent = coordinator.call::<ConsumerGroupHeartbeatRequest>(purpose, Duration::ZERO, request).await;
             let (response, member_id) = match sent {
                 _ if too_old_for_patterns => (Err(ErrorCode::UnsupportedVersion), None),

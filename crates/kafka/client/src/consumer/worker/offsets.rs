@@ -75,6 +75,7 @@ impl Worker {
         if let Some(next_retry) = next_retry {
             wake_by(wake_at, next_retry);
         }
+
         if requested.is_empty() {
             return;
         }
@@ -87,6 +88,7 @@ impl Worker {
             self.shared.application.notify_one();
             return;
         };
+
         self.lookups.committed = true;
         let identity = self.group.offset_fetch_identity(&state.identity);
         self.events.push(Box::pin(async move {
@@ -107,6 +109,7 @@ impl Worker {
         if let Some(next_retry) = next_retry {
             wake_by(wake_at, next_retry);
         }
+
         let to = |partition: &TopicPartition| match state.positions.get(partition).map(|assigned| assigned.stage) {
             Some(Stage::Reset(to)) => to,
             _ => OffsetReset::None,
@@ -118,10 +121,12 @@ impl Worker {
                 ((partition, number), to)
             })
             .collect();
+
         drop(state);
         if resets.is_empty() {
             return;
         }
+
         self.lookups.reset = true;
         let client = self.client.clone();
         self.events.push(Box::pin(async move {
@@ -144,11 +149,13 @@ impl Worker {
             };
             (ready.into_iter().filter_map(with_epoch).collect::<Vec<(NumberedPartition, i32)>>(), next_retry)
         };
+
         if let Some(next_retry) = next_retry {
             wake_by(wake_at, next_retry);
         }
         let mut by_leader: HashMap<i32, (Leader, Vec<ByEpoch>)> = HashMap::new();
         let mut leaderless = Vec::new();
+
         for (requested, epoch) in waiting {
             match self.client.metadata().leader(&requested.0) {
                 Some(leader) => {
@@ -159,6 +166,7 @@ impl Worker {
                 None => leaderless.push(requested.0.topic.to_string()),
             }
         }
+
         if !leaderless.is_empty() {
             self.refresh(leaderless, now, wake_at);
         }
@@ -238,6 +246,7 @@ impl Worker {
                 state.fail(error.clone().into());
             }
         }
+
         for (at, (partition, number)) in requested.iter().enumerate() {
             let Some(assigned) = state.positions.numbered(partition, *number) else { continue };
             match result.as_ref().ok().and_then(|found| found.get(at)) {
@@ -292,6 +301,7 @@ impl Worker {
                 }
             }
         }
+
         if let Some(truncated) = truncated
             && state.errors.is_empty()
         {
@@ -382,6 +392,7 @@ async fn epoch_ends(
             ),
         }
     }
+
     // A consumer's replica id is -1. Before version 3 the field does not exist and must have its default.
     let consumer = |version| BrokerId(if version >= 3 { -1 } else { -2 });
     let sent = async {
@@ -390,6 +401,7 @@ async fn epoch_ends(
             |version| OffsetForLeaderEpochRequest::default().with_replica_id(consumer(version)).with_topics(topics);
         connection.call_with::<OffsetForLeaderEpochRequest>(request).await
     };
+
     match sent.await {
         Ok(result) => {
             let each = result.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |part| (topic, part)));

@@ -246,7 +246,7 @@ fn a_split_batch_keeps_its_place_and_sequences() {
         assert_eq!((first.number, first.records, first.sequence), (halves[0].0, 3, Some(0)));
         assert!(scenario.take().is_none(), "one after the other");
         scenario.queue.acknowledged(&first);
-        first.completion.settle(Ok(BatchPosition { base_offset: 100, append_time: -1 }));
+        first.completion.complete(Ok(BatchPosition { base_offset: 100, append_time: -1 }));
         let second = scenario.take().unwrap();
         assert_eq!((second.number, second.records, second.sequence), (halves[1].0, 4, Some(3)));
         let view = View::first(&second.bytes).unwrap();
@@ -254,7 +254,7 @@ fn a_split_batch_keeps_its_place_and_sequences() {
         assert_eq!((view.header.producer_id, view.header.base_sequence, view.header.record_count), (7, 3, 4));
         scenario.queue.acknowledged(&second);
         assert!(deliveries[3].poll_outcome().is_none());
-        second.completion.settle(Ok(BatchPosition { base_offset: 200, append_time: -1 }));
+        second.completion.complete(Ok(BatchPosition { base_offset: 200, append_time: -1 }));
         let offsets: Vec<i64> =
             deliveries.iter().map(|delivery| delivery.poll_outcome().unwrap().unwrap().offset).collect();
         assert_eq!(offsets, [100, 101, 102, 200, 201, 202, 203]);

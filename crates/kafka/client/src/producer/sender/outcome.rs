@@ -73,6 +73,7 @@ impl Sender {
                 batch.attempts
             );
         }
+
         match self.classify(&sent, code, part) {
             BatchOutcome::Written(position) => self.written(sent, position),
             BatchOutcome::Retry { code, is_metadata_stale } => {

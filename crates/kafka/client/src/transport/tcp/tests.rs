@@ -25,6 +25,7 @@ async fn peer(
         }
         frames
     });
+
     let options = TcpOptions {
         connect_timeout: Duration::from_secs(5),
         send_buffer_bytes: None,
