@@ -238,15 +238,15 @@ const MUTANTS: [Mutant; 31] = [
     Mutant {
         name: "the journal is written again before its records are in the logs",
         file: "crates/kafka/broker/partitions/src/journal.rs",
-        original: "            settled();\n",
-        mutated: "            _ = settled;\n",
+        original: "            await_synced();\n",
+        mutated: "            _ = await_synced;\n",
         found_by: POWER,
     },
     Mutant {
         name: "the journals of two directories count alike",
         file: "crates/kafka/broker/partitions/src/journal.rs",
-        original: "let file = (u64::from(place) << 32) + 1;",
-        mutated: "let file = u64::from(place.min(0)) + 1;",
+        original: "let file = (u64::from(dir) << 32) + 1;",
+        mutated: "let file = u64::from(dir.min(0)) + 1;",
         found_by: POWER,
     },
     Mutant {

@@ -61,11 +61,11 @@ pub(crate) fn create(call: &Call<'_>, request: CreateAclsRequest, responder: Res
     }
 
     let ids = request.creations.iter().map(|_| call.context().random.uuid()).collect();
-    let answer = |answered| match answered {
-        Response::CreateAcls(answer) => Some(answer),
+    let convert = |result| match result {
+        Response::CreateAcls(response) => Some(response),
         _ => None,
     };
-    forward_whole(call, request, |request| Request::CreateAcls { request, ids }, responder, answer);
+    forward_whole(call, request, |request| Request::CreateAcls { request, ids }, responder, convert);
 }
 
 pub(crate) fn delete(call: &Call<'_>, request: DeleteAclsRequest, responder: Responder) {
@@ -73,9 +73,9 @@ pub(crate) fn delete(call: &Call<'_>, request: DeleteAclsRequest, responder: Res
         return disabled(&request, NO_AUTHORIZER, responder);
     }
 
-    let answer = |answered| match answered {
-        Response::DeleteAcls(answer) => Some(answer),
+    let convert = |result| match result {
+        Response::DeleteAcls(response) => Some(response),
         _ => None,
     };
-    forward_whole(call, request, Request::DeleteAcls, responder, answer);
+    forward_whole(call, request, Request::DeleteAcls, responder, convert);
 }

@@ -27,8 +27,8 @@ const APPEND: i8 = 2;
 
 type ApiError = (ErrorCode, Option<String>);
 
-/// What this node has against a change of such a resource.
-fn objection<'a>(
+/// The checks of a change that this node makes before it forwards it.
+fn refusal<'a>(
     call: &Call<'_>,
     kind: i8,
     name: &str,
@@ -62,17 +62,18 @@ fn objection<'a>(
 }
 
 pub(crate) fn replace(call: &Call<'_>, mut request: AlterConfigsRequest, responder: Responder) {
-    let told = |kind: i8, name: StrBytes, (error, message): ApiError| {
+    let result = |kind: i8, name: StrBytes, (error, message): ApiError| {
         AlterConfigsResourceResponse::default()
             .with_resource_type(kind)
             .with_resource_name(name)
             .with_error_code(error.code())
             .with_error_message(message.map(StrBytes::from_string))
     };
+
     let mut refused = Vec::new();
     request.resources.retain(|resource| {
         let kind = resource.resource_type;
-        let objection = if ResourceKind(kind) == ResourceKind::BROKER_LOGGER {
+        let refusal = if ResourceKind(kind) == ResourceKind::BROKER_LOGGER {
             let message = match call.session.listener_type {
                 ListenerType::Broker => format!("Unknown resource type {kind}"),
                 ListenerType::Controller => "Unexpected resource type BROKER_LOGGER.".to_owned(),
@@ -80,76 +81,79 @@ pub(crate) fn replace(call: &Call<'_>, mut request: AlterConfigsRequest, respond
             Some((ErrorCode::InvalidRequest, Some(message)))
         } else {
             let changes = resource.configs.iter().map(|config| (config.name.as_str(), config.value.as_deref()));
-            objection(call, kind, &resource.resource_name, changes)
+            refusal(call, kind, &resource.resource_name, changes)
         };
-        match objection {
+        match refusal {
             None => true,
-            Some(objection) => {
-                refused.push(told(kind, resource.resource_name.clone(), objection));
+            Some(refusal) => {
+                refused.push(result(kind, resource.resource_name.clone(), refusal));
                 false
             }
         }
     });
+
     let names: Vec<_> = request.resources.iter().map(|r| (r.resource_type, r.resource_name.clone())).collect();
-    let before = refused.clone();
-    let answer = move |answered| match answered {
-        Response::AlterConfigs(mut answer) => {
-            answer.responses.splice(..0, before);
-            Some(answer)
+    let local = refused.clone();
+    let convert = move |response| match response {
+        Response::AlterConfigs(mut response) => {
+            response.responses.splice(..0, local);
+            Some(response)
         }
         _ => None,
     };
     let failed = move |error: ErrorCode| {
-        let failed = names.into_iter().map(|(kind, name)| told(kind, name, (error, None)));
+        let failed = names.into_iter().map(|(kind, name)| result(kind, name, (error, None)));
         AlterConfigsResponse::default().with_responses(refused.into_iter().chain(failed).collect())
     };
-    forward(call, Request::AlterConfigs(request), responder, answer, failed);
+    forward(call, Request::AlterConfigs(request), responder, convert, failed);
 }
 
 pub(crate) fn incremental(call: &Call<'_>, mut request: IncrementalAlterConfigsRequest, responder: Responder) {
-    let told = |kind: i8, name: StrBytes, (error, message): ApiError| {
+    let result = |kind: i8, name: StrBytes, (error, message): ApiError| {
         IncrementalResource::default()
             .with_resource_type(kind)
             .with_resource_name(name)
             .with_error_code(error.code())
             .with_error_message(message.map(StrBytes::from_string))
     };
-    let mut done = Vec::new();
+
+    let mut results = Vec::new();
     let validate_only = request.validate_only;
     request.resources.retain(|resource| {
         let kind = resource.resource_type;
         let changes = resource.configs.iter();
         let changes =
             changes.map(|it| (it.name.as_str(), it.value.as_deref().filter(|_| it.config_operation != DELETE)));
-        let outcome = match objection(call, kind, &resource.resource_name, changes) {
-            Some(objection) => objection,
+        let outcome = match refusal(call, kind, &resource.resource_name, changes) {
+            Some(refusal) => refusal,
             None if ResourceKind(kind) == ResourceKind::BROKER_LOGGER => {
                 set_levels(call, resource, validate_only).err().unwrap_or((ErrorCode::None, None))
             }
             None => return true,
         };
-        done.push(told(kind, resource.resource_name.clone(), outcome));
+        results.push(result(kind, resource.resource_name.clone(), outcome));
         false
     });
+
     let names: Vec<_> = request.resources.iter().map(|r| (r.resource_type, r.resource_name.clone())).collect();
-    let before = done.clone();
-    let answer = move |answered| match answered {
-        Response::IncrementalAlterConfigs(mut answer) => {
-            answer.responses.splice(..0, before);
-            Some(answer)
+    let local = results.clone();
+    let convert = move |response| match response {
+        Response::IncrementalAlterConfigs(mut response) => {
+            response.responses.splice(..0, local);
+            Some(response)
         }
         _ => None,
     };
     let failed = move |error: ErrorCode| {
-        let failed = names.into_iter().map(|(kind, name)| told(kind, name, (error, None)));
-        IncrementalAlterConfigsResponse::default().with_responses(done.into_iter().chain(failed).collect())
+        let failed = names.into_iter().map(|(kind, name)| result(kind, name, (error, None)));
+        IncrementalAlterConfigsResponse::default().with_responses(results.into_iter().chain(failed).collect())
     };
-    forward(call, Request::IncrementalAlterConfigs(request), responder, answer, failed);
+    forward(call, Request::IncrementalAlterConfigs(request), responder, convert, failed);
 }
 
-fn set_levels(call: &Call<'_>, asked: &AlterConfigsResource, validate_only: bool) -> Result<(), ApiError> {
-    let mut changes = Vec::with_capacity(asked.configs.len());
-    for config in &asked.configs {
+fn set_levels(call: &Call<'_>, resource: &AlterConfigsResource, validate_only: bool) -> Result<(), ApiError> {
+    let mut changes = Vec::with_capacity(resource.configs.len());
+    for config in &resource.configs {
         match config.config_operation {
             SET => changes.push((config.name.as_str(), Some(config.value.as_deref().unwrap_or_default()))),
             DELETE => changes.push((config.name.as_str(), None)),

@@ -18,12 +18,12 @@ const DEFAULT: i8 = 1;
 const ANY: i8 = 2;
 
 pub(crate) fn describe(call: &Call<'_>, request: DescribeClientQuotasRequest, responder: Responder) {
-    let answer = DescribeClientQuotasResponse::default();
+    let response = DescribeClientQuotasResponse::default();
     let filter = match Filter::read(&request) {
         Ok(filter) => filter,
         Err((error, message)) => {
             let message = Some(StrBytes::from_string(message));
-            responder.send(&answer.with_error_code(error.code()).with_error_message(message).with_entries(None));
+            responder.send(&response.with_error_code(error.code()).with_error_message(message).with_entries(None));
             return;
         }
     };
@@ -42,16 +42,16 @@ pub(crate) fn describe(call: &Call<'_>, request: DescribeClientQuotasRequest, re
             .with_entity(entity.iter().map(part).collect())
             .with_values(values.iter().map(value).collect())
     });
-    responder.send(&answer.with_entries(Some(entries.collect())));
+    responder.send(&response.with_entries(Some(entries.collect())));
 }
 
-/// Whose quotas are asked for.
+/// The entities that a request asks for.
 struct Filter {
-    /// Kinds whose name is given; none is the default.
+    /// Entity types with the name that they must have; `None` is the default entity.
     exact: BTreeMap<String, Option<String>>,
-    /// Kinds that must be there, whatever the name.
+    /// Entity types that must be present with any name.
     any: BTreeSet<String>,
-    /// Whether no other kind may be there.
+    /// Whether entities with further types are excluded.
     strict: bool,
 }
 
@@ -70,21 +70,23 @@ impl Filter {
             if !matches!(kind.as_str(), USER | CLIENT_ID | IP) {
                 return Err((ErrorCode::UnsupportedVersion, format!("Unsupported entity type {kind}")));
             }
-            let also = |what: &str| invalid(format!("Request specified {what}, but also specified a match string."));
+            let unexpected_match =
+                |what: &str| invalid(format!("Request specified {what}, but also specified a match string."));
             match (component.match_type, &component._match) {
                 (EXACT, Some(name)) => _ = filter.exact.insert(kind, Some(name.to_string())),
                 (EXACT, None) => {
                     return invalid("Request specified MATCH_TYPE_EXACT, but set match string to null.".into());
                 }
                 (DEFAULT, None) => _ = filter.exact.insert(kind, None),
-                (DEFAULT, Some(_)) => return also("MATCH_TYPE_DEFAULT"),
+                (DEFAULT, Some(_)) => return unexpected_match("MATCH_TYPE_DEFAULT"),
                 (ANY, None) => _ = filter.any.insert(kind),
-                (ANY, Some(_)) => return also("MATCH_TYPE_SPECIFIED"),
+                (ANY, Some(_)) => return unexpected_match("MATCH_TYPE_SPECIFIED"),
                 (other, _) => return invalid(format!("Unknown match type {other}")),
             }
         }
-        let asks = |kind: &str| filter.exact.contains_key(kind) || filter.any.contains(kind);
-        if asks(IP) && (asks(USER) || asks(CLIENT_ID)) {
+
+        let has = |kind: &str| filter.exact.contains_key(kind) || filter.any.contains(kind);
+        if has(IP) && (has(USER) || has(CLIENT_ID)) {
             return invalid(
                 "Invalid entity filter component combination. IP filter component should not be used with user or clientId filter component."
                     .into(),
@@ -102,9 +104,9 @@ impl Filter {
 }
 
 pub(crate) fn alter(call: &Call<'_>, request: AlterClientQuotasRequest, responder: Responder) {
-    let answer = |answered| match answered {
-        controller::Response::AlterClientQuotas(answer) => Some(answer),
+    let convert = |result| match result {
+        controller::Response::AlterClientQuotas(response) => Some(response),
         _ => None,
     };
-    forward_whole(call, request, controller::Request::AlterClientQuotas, responder, answer);
+    forward_whole(call, request, controller::Request::AlterClientQuotas, responder, convert);
 }

@@ -14,30 +14,32 @@ const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
 pub(crate) fn handle(call: &Call<'_>, request: DescribeClusterRequest, responder: Responder) {
-    let here = if call.session.listener_type == ListenerType::Controller { CONTROLLERS } else { BROKERS };
-    let asked = if call.version >= 1 { request.endpoint_type } else { BROKERS };
-    if asked != here {
-        let (error, message) = if matches!(asked, BROKERS | CONTROLLERS) {
-            let [here, asked] = [here, asked].map(|kind| if kind == BROKERS { "BROKER" } else { "CONTROLLER" });
+    let own_type = if call.session.listener_type == ListenerType::Controller { CONTROLLERS } else { BROKERS };
+    let requested_type = if call.version >= 1 { request.endpoint_type } else { BROKERS };
+    if requested_type != own_type {
+        let (error, message) = if matches!(requested_type, BROKERS | CONTROLLERS) {
+            let [own_type, requested_type] =
+                [own_type, requested_type].map(|kind| if kind == BROKERS { "BROKER" } else { "CONTROLLER" });
             let message = format!(
-                "The request was sent to an endpoint of type {here}, but we wanted an endpoint of type {asked}"
+                "The request was sent to an endpoint of type {own_type}, but we wanted an endpoint of type {requested_type}"
             );
             (ErrorCode::MismatchedEndpointType, message)
         } else {
-            (ErrorCode::UnsupportedEndpointType, format!("Unsupported endpoint type {asked}"))
+            (ErrorCode::UnsupportedEndpointType, format!("Unsupported endpoint type {requested_type}"))
         };
         let error = if call.version >= 1 { error } else { ErrorCode::InvalidRequest };
-        let answer = DescribeClusterResponse::default()
+        let response = DescribeClusterResponse::default()
             .with_error_code(error.code())
             .with_error_message(Some(StrBytes::from_string(message)));
-        responder.send(&answer);
+        responder.send(&response);
         return;
     }
+
     let snapshot = call.snapshot();
     let image = &snapshot.image;
-    let fenced_too = call.version >= 2 && request.include_fenced_brokers;
-    let brokers = if here == CONTROLLERS { controllers(call) } else { brokers(call, fenced_too) };
-    let controller = match here {
+    let include_fenced = call.version >= 2 && request.include_fenced_brokers;
+    let brokers = if own_type == CONTROLLERS { controllers(call) } else { brokers(call, include_fenced) };
+    let controller = match own_type {
         CONTROLLERS => call.services.quorum.quorum_status().leader.unwrap_or(-1),
         _ => controller_id(image, &call.session.listener),
     };
@@ -46,27 +48,28 @@ pub(crate) fn handle(call: &Call<'_>, request: DescribeClusterRequest, responder
     } else {
         NO_OPERATIONS
     };
-    let mut answer = DescribeClusterResponse::default()
+
+    let mut response = DescribeClusterResponse::default()
         .with_cluster_id(StrBytes::from_string(image.cluster_id().to_owned()))
         .with_controller_id(BrokerId(controller))
         .with_brokers(brokers)
         .with_cluster_authorized_operations(operations);
     if call.version >= 1 {
-        answer = answer.with_endpoint_type(here);
+        response = response.with_endpoint_type(own_type);
     }
-    responder.send(&answer);
+    responder.send(&response);
 }
 
-fn brokers(call: &Call<'_>, fenced_too: bool) -> Vec<DescribeClusterBroker> {
+fn brokers(call: &Call<'_>, include_fenced: bool) -> Vec<DescribeClusterBroker> {
     let snapshot = call.snapshot();
-    let brokers = snapshot.image.brokers().filter(|broker| fenced_too || !broker.fenced).filter_map(|broker| {
+    let brokers = snapshot.image.brokers().filter(|broker| include_fenced || !broker.fenced).filter_map(|broker| {
         let endpoint = broker.endpoint(&call.session.listener)?;
-        let answer = DescribeClusterBroker::default()
+        let response = DescribeClusterBroker::default()
             .with_broker_id(BrokerId(broker.id))
             .with_host(StrBytes::from_string(endpoint.host.clone()))
             .with_port(i32::from(endpoint.port))
             .with_rack(broker.rack.clone().map(StrBytes::from_string));
-        Some(if call.version >= 2 { answer.with_is_fenced(broker.fenced) } else { answer })
+        Some(if call.version >= 2 { response.with_is_fenced(broker.fenced) } else { response })
     });
     brokers.collect()
 }

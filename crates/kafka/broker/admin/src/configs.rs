@@ -26,27 +26,24 @@ const KINDS: [ResourceKind; 5] = [
 
 pub(crate) fn handle(call: &Call<'_>, request: DescribeConfigsRequest, responder: Responder) {
     let snapshot = call.snapshot();
-    let documentation = call.version >= 3 && request.include_documentation;
-    let all_known = request.resources.iter().all(|asked| KINDS.contains(&ResourceKind(asked.resource_type)));
-    let results = request.resources.iter().map(|asked| {
-        let blank = DescribeConfigsResult::default()
-            .with_resource_type(asked.resource_type)
-            .with_resource_name(asked.resource_name.clone());
-        let entries = if all_known { entries(call, &snapshot, asked) } else { Err(unknown_kind()) };
+    let all_known = request.resources.iter().all(|requested| KINDS.contains(&ResourceKind(requested.resource_type)));
+    let results = request.resources.iter().map(|requested| {
+        let result = DescribeConfigsResult::default()
+            .with_resource_type(requested.resource_type)
+            .with_resource_name(requested.resource_name.clone());
+        let entries = if all_known { entries(call, &snapshot, requested) } else { Err(unknown_kind()) };
         match entries {
             Ok(entries) => {
-                let wanted = |entry: &Entry| match &asked.configuration_keys {
-                    // No names are all names, as those of null are.
+                let wanted = |entry: &Entry| match &requested.configuration_keys {
+                    // An empty list means all keys, as null does.
                     Some(keys) if !keys.is_empty() => keys.iter().any(|key| key.as_str() == entry.name),
                     _ => true,
                 };
                 let configs = entries.into_iter().filter(wanted);
-                blank.with_configs(
-                    configs.map(|e| told(e, request.include_synonyms, documentation, call.version)).collect(),
-                )
+                result.with_configs(configs.map(|e| describe_entry(e, &request, call.version)).collect())
             }
             Err((error, message)) => {
-                blank.with_error_code(error.code()).with_error_message(message.map(StrBytes::from_string))
+                result.with_error_code(error.code()).with_error_message(message.map(StrBytes::from_string))
             }
         }
     });
@@ -69,9 +66,13 @@ pub(crate) fn acl_resource(kind: ResourceKind, name: &str) -> authorize::Resourc
     }
 }
 
-fn entries(call: &Call<'_>, snapshot: &MetadataCache, asked: &DescribeConfigsResource) -> Result<Vec<Entry>, ApiError> {
-    let name = asked.resource_name.as_str();
-    let resource = Resource::new(ResourceKind(asked.resource_type), name);
+fn entries(
+    call: &Call<'_>,
+    snapshot: &MetadataCache,
+    requested: &DescribeConfigsResource,
+) -> Result<Vec<Entry>, ApiError> {
+    let name = requested.resource_name.as_str();
+    let resource = Resource::new(ResourceKind(requested.resource_type), name);
     let authorized = call.permissions.check(Operation::DescribeConfigs, acl_resource(resource.kind, name));
     authorized.map_err(|error| (error, Some(error.message())))?;
 
@@ -106,7 +107,7 @@ fn entries(call: &Call<'_>, snapshot: &MetadataCache, asked: &DescribeConfigsRes
     let effective = Effective::new(&config.settings, &snapshot.image);
     let mut described = effective.describe(&resource).ok_or_else(unknown_kind)?;
     if resource.kind == ResourceKind::BROKER && !name.is_empty() {
-        let by_name = asked.configuration_keys.iter().flatten();
+        let by_name = requested.configuration_keys.iter().flatten();
         described.extend(by_name.filter_map(|key| effective.describe_own(key)));
     }
     Ok(described)
@@ -142,27 +143,27 @@ fn loggers(call: &Call<'_>, name: &str) -> Result<Vec<Entry>, ApiError> {
     Ok(call.context().loggers.levels().into_iter().map(entry).collect())
 }
 
-fn told(entry: Entry, synonyms: bool, documentation: bool, version: i16) -> DescribeConfigsResourceResult {
+fn describe_entry(entry: Entry, request: &DescribeConfigsRequest, version: i16) -> DescribeConfigsResourceResult {
     let synonym = |s: andiron_metadata::config::Synonym| {
         DescribeConfigsSynonym::default()
             .with_name(StrBytes::from_string(s.name))
             .with_value(s.value.map(StrBytes::from_string))
             .with_source(source(s.source))
     };
-    let mut answer = DescribeConfigsResourceResult::default()
+    let mut response = DescribeConfigsResourceResult::default()
         .with_name(StrBytes::from_string(entry.name.into_owned()))
         .with_value(entry.value.map(StrBytes::from_string))
         .with_read_only(entry.read_only)
         .with_config_source(source(entry.source))
         .with_is_sensitive(entry.sensitive);
-    if synonyms {
-        answer = answer.with_synonyms(entry.synonyms.into_iter().map(synonym).collect());
+    if request.include_synonyms {
+        response = response.with_synonyms(entry.synonyms.into_iter().map(synonym).collect());
     }
     if version >= 3 {
-        answer = answer.with_config_type(kind(entry.kind));
-        answer.documentation = documentation.then(|| StrBytes::from_static_str(entry.doc));
+        response = response.with_config_type(kind(entry.kind));
+        response.documentation = request.include_documentation.then(|| StrBytes::from_static_str(entry.doc));
     }
-    answer
+    response
 }
 
 fn source(source: Source) -> i8 {

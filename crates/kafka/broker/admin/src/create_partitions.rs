@@ -1,4 +1,4 @@
-//! CreatePartitions: the controller's matter.
+//! CreatePartitions: authorizes the request, applies the quota and forwards it to the controller.
 
 use andiron_broker_context::authorize::{Operation, Resource};
 use andiron_broker_context::response::Responder;
@@ -10,9 +10,10 @@ use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use andiron_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
 
-use crate::mutation_quota::{OVER_QUOTA, within_quota};
+use crate::forward::log_unexpected_response;
+use crate::mutation_quota::{OVER_QUOTA, take_over_quota};
 
-/// From this version on clients know that they may have to try again.
+/// The first version whose clients retry THROTTLING_QUOTA_EXCEEDED.
 const STRICT_QUOTA_FROM: i16 = 3;
 
 pub(crate) fn handle(call: &Call<'_>, mut request: CreatePartitionsRequest, responder: Responder) {
@@ -25,25 +26,25 @@ pub(crate) fn handle(call: &Call<'_>, mut request: CreatePartitionsRequest, resp
     });
     let mut refused: Vec<_> = denied.collect();
 
-    let (over_quota, throttle_ms) = within_quota(call, &mut request.topics, STRICT_QUOTA_FROM, |snapshot, topic| {
-        let there = snapshot.image.topic(&topic.name).map_or(0, |topic| topic.partitions.len());
-        usize::try_from(topic.count).unwrap_or(0).saturating_sub(there)
+    let (over_quota, throttle_ms) = take_over_quota(call, &mut request.topics, STRICT_QUOTA_FROM, |snapshot, topic| {
+        let existing = snapshot.image.topic(&topic.name).map_or(0, |topic| topic.partitions.len());
+        usize::try_from(topic.count).unwrap_or(0).saturating_sub(existing)
     });
     refused.extend(
         over_quota.into_iter().map(|topic| failure(topic.name, ErrorCode::ThrottlingQuotaExceeded, Some(OVER_QUOTA))),
     );
 
     let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
-    let respond = move |answered| {
-        let mut answer = match answered {
-            Ok(Response::CreatePartitions(answer)) => answer,
-            Ok(_) => return tracing::error!("unexpected response type from the controller"),
+    let respond = move |result| {
+        let mut response = match result {
+            Ok(Response::CreatePartitions(response)) => response,
+            Ok(_) => return log_unexpected_response(),
             Err(error) => CreatePartitionsResponse::default()
                 .with_results(names.into_iter().map(|name| failure(name, error, None)).collect()),
         };
-        answer.results.extend(refused);
-        answer.throttle_time_ms = answer.throttle_time_ms.max(throttle_ms);
-        responder.send(&answer);
+        response.results.extend(refused);
+        response.throttle_time_ms = response.throttle_time_ms.max(throttle_ms);
+        responder.send(&response);
     };
     call.services.quorum.forward_to_controller(call.client(), Request::CreatePartitions(request), Box::new(respond));
 }

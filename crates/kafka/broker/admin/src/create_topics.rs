@@ -10,9 +10,10 @@ use andiron_protocol::messages::create_topics_response::CreatableTopicResult;
 use andiron_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
 use andiron_protocol::{ErrorCode, Uuid};
 
-use crate::mutation_quota::{OVER_QUOTA, within_quota};
+use crate::forward::log_unexpected_response;
+use crate::mutation_quota::{OVER_QUOTA, take_over_quota};
 
-/// From this version on clients know that they may have to try again.
+/// The first version whose clients retry THROTTLING_QUOTA_EXCEEDED.
 const STRICT_QUOTA_FROM: i16 = 6;
 
 pub(crate) fn handle(call: &Call<'_>, mut request: CreateTopicsRequest, responder: Responder) {
@@ -28,9 +29,9 @@ pub(crate) fn handle(call: &Call<'_>, mut request: CreateTopicsRequest, responde
     let mut refused: Vec<_> = denied.collect();
 
     let default = call.config().settings.int("num.partitions");
-    let (over_quota, throttle_ms) = within_quota(call, &mut request.topics, STRICT_QUOTA_FROM, |_, topic| {
-        let asked = if topic.num_partitions < 0 { default } else { topic.num_partitions };
-        topic.assignments.len().max(usize::try_from(asked).unwrap_or(0))
+    let (over_quota, throttle_ms) = take_over_quota(call, &mut request.topics, STRICT_QUOTA_FROM, |_, topic| {
+        let requested = if topic.num_partitions < 0 { default } else { topic.num_partitions };
+        topic.assignments.len().max(usize::try_from(requested).unwrap_or(0))
     });
     refused.extend(
         over_quota.into_iter().map(|topic| failure(topic.name, ErrorCode::ThrottlingQuotaExceeded, OVER_QUOTA)),
@@ -39,17 +40,17 @@ pub(crate) fn handle(call: &Call<'_>, mut request: CreateTopicsRequest, responde
     let ids = request.topics.iter().map(|_| call.context().random.uuid()).collect();
     let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     let version = call.version;
-    let respond = move |answered| {
-        let mut answer = match answered {
-            Ok(Response::CreateTopics(answer)) => answer,
-            Ok(_) => return tracing::error!("unexpected response type from the controller"),
+    let respond = move |result| {
+        let mut response = match result {
+            Ok(Response::CreateTopics(response)) => response,
+            Ok(_) => return log_unexpected_response(),
             Err(error) => CreateTopicsResponse::default()
                 .with_topics(names.into_iter().map(|name| failure(name, error, "")).collect()),
         };
-        answer.topics.iter_mut().for_each(|topic| hide_configs(topic, &permissions));
-        answer.topics.extend(refused);
-        answer.throttle_time_ms = answer.throttle_time_ms.max(throttle_ms);
-        responder.send(&for_version(answer, version));
+        response.topics.iter_mut().for_each(|topic| hide_configs(topic, &permissions));
+        response.topics.extend(refused);
+        response.throttle_time_ms = response.throttle_time_ms.max(throttle_ms);
+        responder.send(&for_version(response, version));
     };
     call.services.quorum.forward_to_controller(
         call.client(),
@@ -71,9 +72,9 @@ fn hide_configs(topic: &mut CreatableTopicResult, permissions: &Permissions) {
     }
 }
 
-/// Java's admin client takes a missing list of configs from version 5 on for a broken answer.
-fn for_version(mut answer: CreateTopicsResponse, version: i16) -> CreateTopicsResponse {
-    for topic in &mut answer.topics {
+/// Keeps the fields that a version has. From version 5 on, Java's admin client fails on a null list of configs.
+fn for_version(mut response: CreateTopicsResponse, version: i16) -> CreateTopicsResponse {
+    for topic in &mut response.topics {
         if version >= 5 {
             topic.configs.get_or_insert_default();
         } else {
@@ -86,5 +87,5 @@ fn for_version(mut answer: CreateTopicsResponse, version: i16) -> CreateTopicsRe
             topic.topic_id = Uuid::nil();
         }
     }
-    answer
+    response
 }

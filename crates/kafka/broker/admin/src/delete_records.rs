@@ -42,6 +42,7 @@ pub(crate) fn handle(call: &Call<'_>, mut request: DeleteRecordsRequest, respond
         });
         DeleteRecordsTopicResult::default().with_name(topic.name.clone()).with_partitions(partitions.collect())
     });
+
     let topics = topics.collect();
     let deadline = call.now + i64::from(request.timeout_ms);
     await_followers(
@@ -53,7 +54,7 @@ pub(crate) fn handle(call: &Call<'_>, mut request: DeleteRecordsRequest, respond
     );
 }
 
-/// Sends `wanted` once it is true of the followers too, or what they have reached at the deadline.
+/// Sends `wanted` once the followers have reached its offsets, or their offsets with an error at the deadline.
 fn await_followers(
     replicas: &Arc<ReplicaManager>,
     wanted: DeleteRecordsResponse,

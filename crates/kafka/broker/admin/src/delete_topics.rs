@@ -1,4 +1,4 @@
-//! DeleteTopics: the controller's matter.
+//! DeleteTopics: authorizes the request, applies the quota and forwards it to the controller.
 
 use andiron_broker_context::authorize::{Operation, Resource};
 use andiron_broker_context::response::Responder;
@@ -11,12 +11,13 @@ use andiron_protocol::messages::delete_topics_response::DeletableTopicResult;
 use andiron_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
 use andiron_protocol::{ErrorCode, Uuid};
 
-use crate::mutation_quota::{OVER_QUOTA, within_quota};
+use crate::forward::log_unexpected_response;
+use crate::mutation_quota::{OVER_QUOTA, take_over_quota};
 
 /// The first version that may name topics by id.
 const TOPIC_STATES_FROM: i16 = 6;
 
-/// From this version on clients know that they may have to try again.
+/// The first version whose clients retry THROTTLING_QUOTA_EXCEEDED.
 const STRICT_QUOTA_FROM: i16 = 5;
 
 pub(crate) fn handle(call: &Call<'_>, mut request: DeleteTopicsRequest, responder: Responder) {
@@ -24,31 +25,33 @@ pub(crate) fn handle(call: &Call<'_>, mut request: DeleteTopicsRequest, responde
     request.topics.extend(by_name.into_iter().map(|name| DeleteTopicState::default().with_name(Some(name))));
     if !call.config().delete_topic_enable {
         let topics =
-            request.topics.into_iter().map(|topic| failure(named(topic), ErrorCode::TopicDeletionDisabled, None));
+            request.topics.into_iter().map(|topic| failure(name_and_id(topic), ErrorCode::TopicDeletionDisabled, None));
         return respond(DeleteTopicsResponse::default().with_responses(topics.collect()), responder);
     }
 
     let mut refused = take_denied(call, &mut request.topics);
-    let (over_quota, throttle_ms) = within_quota(call, &mut request.topics, STRICT_QUOTA_FROM, |snapshot, topic| {
+    let (over_quota, throttle_ms) = take_over_quota(call, &mut request.topics, STRICT_QUOTA_FROM, |snapshot, topic| {
         let image = &snapshot.image;
         let found = topic.name.as_ref().map_or_else(|| image.topic_by_id(topic.topic_id), |name| image.topic(name));
         found.map_or(0, |topic| topic.partitions.len())
     });
     refused.extend(
-        over_quota.into_iter().map(|topic| failure(named(topic), ErrorCode::ThrottlingQuotaExceeded, Some(OVER_QUOTA))),
+        over_quota
+            .into_iter()
+            .map(|topic| failure(name_and_id(topic), ErrorCode::ThrottlingQuotaExceeded, Some(OVER_QUOTA))),
     );
 
-    let names: Vec<_> = request.topics.iter().cloned().map(named).collect();
-    let waiter = move |answered| {
-        let mut answer = match answered {
-            Ok(Response::DeleteTopics(answer)) => answer,
-            Ok(_) => return tracing::error!("unexpected response type from the controller"),
+    let names: Vec<_> = request.topics.iter().cloned().map(name_and_id).collect();
+    let waiter = move |result| {
+        let mut response = match result {
+            Ok(Response::DeleteTopics(response)) => response,
+            Ok(_) => return log_unexpected_response(),
             Err(error) => DeleteTopicsResponse::default()
                 .with_responses(names.into_iter().map(|name| failure(name, error, None)).collect()),
         };
-        answer.responses.extend(refused);
-        answer.throttle_time_ms = answer.throttle_time_ms.max(throttle_ms);
-        respond(answer, responder);
+        response.responses.extend(refused);
+        response.throttle_time_ms = response.throttle_time_ms.max(throttle_ms);
+        respond(response, responder);
     };
     call.services.quorum.forward_to_controller(call.client(), Request::DeleteTopics(request), Box::new(waiter));
 }
@@ -73,7 +76,7 @@ fn take_denied(call: &Call<'_>, topics: &mut Vec<DeleteTopicState>) -> Vec<Delet
     });
 
     let is_visible = |name: &str| call.permissions.allows(Operation::Describe, Resource::Topic(name));
-    let results = distinct(denied.map(named)).map(|((name, id), is_repeated)| {
+    let results = distinct(denied.map(name_and_id)).map(|((name, id), is_repeated)| {
         if is_repeated {
             let message = if name.is_some() { DUPLICATE_NAME } else { "Duplicate topic id." };
             return failure((name, id), ErrorCode::InvalidRequest, Some(message));
@@ -90,7 +93,7 @@ fn take_denied(call: &Call<'_>, topics: &mut Vec<DeleteTopicState>) -> Vec<Delet
     results.collect()
 }
 
-fn named(topic: DeleteTopicState) -> (Option<TopicName>, Uuid) {
+fn name_and_id(topic: DeleteTopicState) -> (Option<TopicName>, Uuid) {
     (topic.name, topic.topic_id)
 }
 
@@ -100,8 +103,8 @@ fn failure((name, id): (Option<TopicName>, Uuid), error: ErrorCode, message: Opt
 }
 
 /// Sends the fields that the request's version has.
-fn respond(mut answer: DeleteTopicsResponse, responder: Responder) {
-    for topic in &mut answer.responses {
+fn respond(mut response: DeleteTopicsResponse, responder: Responder) {
+    for topic in &mut response.responses {
         if responder.version < TOPIC_STATES_FROM {
             topic.topic_id = Uuid::nil();
         }
@@ -109,5 +112,5 @@ fn respond(mut answer: DeleteTopicsResponse, responder: Responder) {
             topic.error_message = None;
         }
     }
-    responder.send(&answer);
+    responder.send(&response);
 }

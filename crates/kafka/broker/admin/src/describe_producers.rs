@@ -1,4 +1,4 @@
-//! DescribeProducers: the producers that partitions know, and where their open transactions begin.
+//! DescribeProducers: the producer state of partitions, with the first offset of each open transaction.
 
 use andiron_broker_context::authorize::{Operation, Resource};
 use andiron_broker_context::response::Responder;
@@ -23,14 +23,14 @@ pub(crate) fn handle(call: &Call<'_>, request: DescribeProducersRequest, respond
         };
         let message = invalid.or_else(|| entry.err().map(ErrorCode::message)).map(StrBytes::from_string);
         let partitions = topic.partition_indexes.into_iter().map(|index| {
-            let answer = PartitionResponse::default().with_partition_index(index);
+            let response = PartitionResponse::default().with_partition_index(index);
             let producers = entry.and_then(|entry| {
                 let partition = entry.served(index)?;
                 partition.producers().ok_or(ErrorCode::NotLeaderOrFollower)
             });
             match producers {
-                Ok(producers) => answer.with_active_producers(producers.iter().map(shown).collect()),
-                Err(error) => answer.with_error_code(error.code()).with_error_message(message.clone()),
+                Ok(producers) => response.with_active_producers(producers.iter().map(producer_state).collect()),
+                Err(error) => response.with_error_code(error.code()).with_error_message(message.clone()),
             }
         });
         TopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions.collect())
@@ -38,7 +38,7 @@ pub(crate) fn handle(call: &Call<'_>, request: DescribeProducersRequest, respond
     responder.send(&DescribeProducersResponse::default().with_topics(topics.collect()));
 }
 
-fn shown((id, entry): &(i64, ProducerEntry)) -> ProducerState {
+fn producer_state((id, entry): &(i64, ProducerEntry)) -> ProducerState {
     ProducerState::default()
         .with_producer_id(ProducerId(*id))
         .with_producer_epoch(i32::from(entry.epoch))

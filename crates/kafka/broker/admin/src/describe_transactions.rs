@@ -1,4 +1,4 @@
-//! DescribeTransactions: where transactional ids stand.
+//! DescribeTransactions: the state of transactional ids.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,24 +19,24 @@ pub(crate) fn handle(call: &Call<'_>, request: DescribeTransactionsRequest, resp
     let gather = Gather::new(request.transactional_ids.len(), move |states| {
         responder.send(&DescribeTransactionsResponse::default().with_transaction_states(states));
     });
-    for (place, id) in request.transactional_ids.into_iter().enumerate() {
+    for (slot, id) in request.transactional_ids.into_iter().enumerate() {
         let gather = gather.clone();
         if let Err(error) = call.permissions.check(Operation::Describe, Resource::TransactionalId(&id)) {
-            gather.put(place, refused(id, error));
+            gather.put(slot, refused(id, error));
             continue;
         }
-        let asked = Request::Describe(Arc::from(id.as_str()));
+        let describe = Request::Describe(Arc::from(id.as_str()));
         let (name, permissions) = (id.clone(), call.permissions.clone());
-        let answered = move |answer: Result<Response, ErrorCode>| {
-            let state = match answer {
+        let on_response = move |response: Result<Response, ErrorCode>| {
+            let state = match response {
                 Ok(Response::Describe(Ok(transaction))) => described(id, &transaction, &permissions),
                 Ok(Response::Describe(Err(error))) => refused(id, error.code()),
                 Ok(_) => refused(id, ErrorCode::UnknownServerError),
                 Err(error) => refused(id, error),
             };
-            gather.put(place, state);
+            gather.put(slot, state);
         };
-        call.transactions().submit(&name, call.now, asked, Box::new(answered));
+        call.transactions().submit(&name, call.now, describe, Box::new(on_response));
     }
 }
 

@@ -1,4 +1,4 @@
-//! ElectLeaders: the controller's matter.
+//! ElectLeaders: forwarded to the controller.
 
 use andiron_broker_context::response::Responder;
 use andiron_broker_handlers::call::Call;
@@ -9,10 +9,10 @@ use crate::forward::forward_whole;
 
 pub(crate) fn handle(call: &Call<'_>, request: ElectLeadersRequest, responder: Responder) {
     let version = call.version;
-    let answer = move |answered| match answered {
-        Response::ElectLeaders(answer) if version == 0 => Some(answer.with_error_code(0)),
-        Response::ElectLeaders(answer) => Some(answer),
+    let convert = move |result| match result {
+        Response::ElectLeaders(response) if version == 0 => Some(response.with_error_code(0)),
+        Response::ElectLeaders(response) => Some(response),
         _ => None,
     };
-    forward_whole(call, request, Request::ElectLeaders, responder, answer);
+    forward_whole(call, request, Request::ElectLeaders, responder, convert);
 }

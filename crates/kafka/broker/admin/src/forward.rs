@@ -7,20 +7,21 @@ use andiron_metadata::controller;
 use andiron_protocol::ErrorCode;
 use andiron_protocol::kafka::protocol::{Encodable, HeaderVersion};
 
-/// Submits a request to the controller. `answer` converts its response for the client, `failed` an error.
+/// Submits a request to the controller. `convert` makes the client's response from the controller's, and `failed` from
+/// an error.
 pub(crate) fn forward<A: Encodable + HeaderVersion>(
     call: &Call<'_>,
     request: controller::Request,
     responder: Responder,
-    answer: impl FnOnce(controller::Response) -> Option<A> + Send + 'static,
+    convert: impl FnOnce(controller::Response) -> Option<A> + Send + 'static,
     failed: impl FnOnce(ErrorCode) -> A + Send + 'static,
 ) {
     call.services.quorum.forward_to_controller(
         call.client(),
         request,
-        Box::new(move |answered| match answered.map(answer) {
-            Ok(Some(answer)) => responder.send(&answer),
-            Ok(None) => tracing::error!("unexpected response type from the controller"),
+        Box::new(move |result| match result.map(convert) {
+            Ok(Some(response)) => responder.send(&response),
+            Ok(None) => log_unexpected_response(),
             Err(error) => responder.send(&failed(error)),
         }),
     );
@@ -32,9 +33,14 @@ pub(crate) fn forward_whole<R: ErrorResponse + Clone + Send + 'static>(
     request: R,
     wrap: impl FnOnce(R) -> controller::Request,
     responder: Responder,
-    answer: impl FnOnce(controller::Response) -> Option<R::Response> + Send + 'static,
+    convert: impl FnOnce(controller::Response) -> Option<R::Response> + Send + 'static,
 ) {
     let (wrapped, version) = (wrap(request.clone()), call.version);
     let failed = move |error| request.error_response(version, error, Some(error.message().into()));
-    forward(call, wrapped, responder, answer, failed);
+    forward(call, wrapped, responder, convert, failed);
+}
+
+/// Logs that the controller has sent the response of another API. The client's connection closes with its responder.
+pub(crate) fn log_unexpected_response() {
+    tracing::error!("unexpected response type from the controller");
 }

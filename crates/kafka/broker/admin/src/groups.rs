@@ -7,8 +7,8 @@ use andiron_broker_context::gather::Gather;
 use andiron_broker_context::response::Responder;
 use andiron_broker_coordinators::groups::CoordinatorResult;
 use andiron_broker_handlers::call::Call;
-use andiron_broker_handlers::groups::consumer_groups_on;
-use andiron_broker_handlers::named::Order;
+use andiron_broker_handlers::groups::is_consumer_protocol_enabled;
+use andiron_broker_handlers::partition_results::PartitionResults;
 use andiron_coordinator::{Request, Response};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::{
@@ -34,16 +34,16 @@ pub(crate) fn list(call: &Call<'_>, request: ListGroupsRequest, responder: Respo
         groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
         responder.send(&ListGroupsResponse::default().with_error_code(error).with_groups(groups));
     });
-    for (place, partition) in coordinators.into_keys().enumerate() {
+    for (slot, partition) in coordinators.into_keys().enumerate() {
         let gather = gather.clone();
-        let answer = move |asked: CoordinatorResult| match asked {
-            Ok(Response::ListGroups(answer)) => gather.put(place, answer),
+        let on_response = move |result: CoordinatorResult| match result {
+            Ok(Response::ListGroups(response)) => gather.put(slot, response),
             // The new coordinator lists the groups that have moved.
-            Ok(_) | Err(ErrorCode::NotCoordinator) => gather.put(place, ListGroupsResponse::default()),
-            Err(error) => gather.put(place, ListGroupsResponse::default().with_error_code(error.code())),
+            Ok(_) | Err(ErrorCode::NotCoordinator) => gather.put(slot, ListGroupsResponse::default()),
+            Err(error) => gather.put(slot, ListGroupsResponse::default().with_error_code(error.code())),
         };
         let list = call.group_call(Request::ListGroups(request.clone()));
-        call.groups().submit_to(partition, call.now, list, TransactionProof::None, Box::new(answer));
+        call.groups().submit_to(partition, call.now, list, TransactionProof::None, Box::new(on_response));
     }
 }
 
@@ -52,72 +52,71 @@ pub(crate) fn describe(call: &Call<'_>, request: DescribeGroupsRequest, responde
     let gather = Gather::new(request.groups.len(), move |groups: Vec<describe_groups_response::DescribedGroup>| {
         responder.send(&DescribeGroupsResponse::default().with_groups(groups));
     });
-    for (place, group) in request.groups.into_iter().enumerate() {
+    for (slot, group) in request.groups.into_iter().enumerate() {
         let (gather, name) = (gather.clone(), group.clone());
         let refused = move |error: ErrorCode| {
             describe_groups_response::DescribedGroup::default().with_group_id(name).with_error_code(error.code())
         };
         if let Err(error) = call.permissions.check(Operation::Describe, Resource::Group(&group)) {
-            gather.put(place, refused(error));
+            gather.put(slot, refused(error));
             continue;
         }
         let permissions = call.permissions.clone();
-        let answer = move |asked: CoordinatorResult| match asked {
-            Ok(Response::DescribeGroups(mut answer)) => {
-                let described = answer.groups.pop().unwrap_or_else(|| refused(ErrorCode::UnknownServerError));
+        let on_response = move |result: CoordinatorResult| match result {
+            Ok(Response::DescribeGroups(mut response)) => {
+                let described = response.groups.pop().unwrap_or_else(|| refused(ErrorCode::UnknownServerError));
                 let operations =
                     authorized_operations(&permissions, &described.group_id, operations, described.error_code);
-                gather.put(place, described.with_authorized_operations(operations));
+                gather.put(slot, described.with_authorized_operations(operations));
             }
-            Ok(_) => gather.put(place, refused(ErrorCode::UnknownServerError)),
-            Err(error) => gather.put(place, refused(error)),
+            Ok(_) => gather.put(slot, refused(ErrorCode::UnknownServerError)),
+            Err(error) => gather.put(slot, refused(error)),
         };
-        let one = DescribeGroupsRequest::default()
+        let single = DescribeGroupsRequest::default()
             .with_groups(vec![group.clone()])
             .with_include_authorized_operations(operations);
-        call.submit_to_group(&group, Request::DescribeGroups(one), Box::new(answer));
+        call.submit_to_group(&group, Request::DescribeGroups(single), Box::new(on_response));
     }
 }
 
 pub(crate) fn consumer_describe(call: &Call<'_>, request: ConsumerGroupDescribeRequest, responder: Responder) {
     type ConsumerGroupDescription = consumer_group_describe_response::DescribedGroup;
-    let (on, operations) = (consumer_groups_on(call), request.include_authorized_operations);
+    let (is_enabled, operations) = (is_consumer_protocol_enabled(call), request.include_authorized_operations);
     let gather = Gather::new(request.group_ids.len(), move |groups: Vec<ConsumerGroupDescription>| {
         responder.send(&ConsumerGroupDescribeResponse::default().with_groups(groups));
     });
-    for (place, group) in request.group_ids.into_iter().enumerate() {
+    for (slot, group) in request.group_ids.into_iter().enumerate() {
         let (gather, name) = (gather.clone(), group.clone());
         let refused = move |error: ErrorCode| {
             ConsumerGroupDescription::default().with_group_id(name).with_error_code(error.code())
         };
-        let checked = if on {
+        let checked = if is_enabled {
             call.permissions.check(Operation::Describe, Resource::Group(&group))
         } else {
             Err(ErrorCode::UnsupportedVersion)
         };
         if let Some(error) = checked.err().or(group.is_empty().then_some(ErrorCode::InvalidGroupId)) {
-            gather.put(place, refused(error));
+            gather.put(slot, refused(error));
             continue;
         }
 
         let permissions = call.permissions.clone();
-        let answer = move |asked: CoordinatorResult| match asked {
-            Ok(Response::ConsumerGroupDescribe(answer)) if has_denied_topic(&answer, &permissions) => {
+        let on_response = move |result: CoordinatorResult| match result {
+            Ok(Response::ConsumerGroupDescribe(response)) if has_denied_topic(&response, &permissions) => {
                 let message = "The group has described topic(s) that the client is not authorized to describe.";
-                gather
-                    .put(place, refused(ErrorCode::TopicAuthorizationFailed).with_error_message(Some(message.into())));
+                gather.put(slot, refused(ErrorCode::TopicAuthorizationFailed).with_error_message(Some(message.into())));
             }
-            Ok(Response::ConsumerGroupDescribe(mut answer)) => {
-                let described = answer.groups.pop().unwrap_or_else(|| refused(ErrorCode::UnknownServerError));
+            Ok(Response::ConsumerGroupDescribe(mut response)) => {
+                let described = response.groups.pop().unwrap_or_else(|| refused(ErrorCode::UnknownServerError));
                 let operations =
                     authorized_operations(&permissions, &described.group_id, operations, described.error_code);
-                gather.put(place, described.with_authorized_operations(operations));
+                gather.put(slot, described.with_authorized_operations(operations));
             }
-            Ok(_) => gather.put(place, refused(ErrorCode::UnknownServerError)),
-            Err(error) => gather.put(place, refused(error)),
+            Ok(_) => gather.put(slot, refused(ErrorCode::UnknownServerError)),
+            Err(error) => gather.put(slot, refused(error)),
         };
-        let one = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group.clone()]);
-        call.submit_to_group(&group, Request::ConsumerGroupDescribe(one), Box::new(answer));
+        let single = ConsumerGroupDescribeRequest::default().with_group_ids(vec![group.clone()]);
+        call.submit_to_group(&group, Request::ConsumerGroupDescribe(single), Box::new(on_response));
     }
 }
 
@@ -139,25 +138,25 @@ pub(crate) fn delete(call: &Call<'_>, mut request: DeleteGroupsRequest, responde
         Gather::new(request.groups_names.len(), move |results: Vec<delete_groups_response::DeletableGroupResult>| {
             responder.send(&DeleteGroupsResponse::default().with_results(results));
         });
-    for (place, group) in request.groups_names.into_iter().enumerate() {
+    for (slot, group) in request.groups_names.into_iter().enumerate() {
         let (gather, name) = (gather.clone(), group.clone());
         let refused = move |error: ErrorCode| {
             delete_groups_response::DeletableGroupResult::default().with_group_id(name).with_error_code(error.code())
         };
         if let Err(error) = call.permissions.check(Operation::Delete, Resource::Group(&group)) {
-            gather.put(place, refused(error));
+            gather.put(slot, refused(error));
             continue;
         }
-        let answer = move |asked: CoordinatorResult| match asked {
-            Ok(Response::DeleteGroups(mut answer)) => {
-                let result = answer.results.pop().unwrap_or_else(|| refused(ErrorCode::UnknownServerError));
-                gather.put(place, result);
+        let on_response = move |result: CoordinatorResult| match result {
+            Ok(Response::DeleteGroups(mut response)) => {
+                let deleted = response.results.pop().unwrap_or_else(|| refused(ErrorCode::UnknownServerError));
+                gather.put(slot, deleted);
             }
-            Ok(_) => gather.put(place, refused(ErrorCode::UnknownServerError)),
-            Err(error) => gather.put(place, refused(error)),
+            Ok(_) => gather.put(slot, refused(ErrorCode::UnknownServerError)),
+            Err(error) => gather.put(slot, refused(error)),
         };
-        let one = DeleteGroupsRequest::default().with_groups_names(vec![group.clone()]);
-        call.submit_to_group(&group, Request::DeleteGroups(one), Box::new(answer));
+        let single = DeleteGroupsRequest::default().with_groups_names(vec![group.clone()]);
+        call.submit_to_group(&group, Request::DeleteGroups(single), Box::new(on_response));
     }
 }
 
@@ -168,15 +167,15 @@ pub(crate) fn offset_delete(call: &Call<'_>, mut request: OffsetDeleteRequest, r
         responder.send(&refuse(error));
         return;
     }
-    let mut order = Order::of(&request.topics);
-    order.sort(call, &call.snapshot(), &mut request.topics);
-    let answered = move |asked: CoordinatorResult| match asked {
-        Ok(Response::OffsetDelete(told)) if told.error_code != 0 => responder.send(&told),
-        Ok(Response::OffsetDelete(told)) => {
-            responder.send(&OffsetDeleteResponse::default().with_topics(order.merged(&told.topics)));
+    let mut results = PartitionResults::of(&request.topics);
+    results.remove_refused(call, &call.snapshot(), &mut request.topics);
+    let on_response = move |result: CoordinatorResult| match result {
+        Ok(Response::OffsetDelete(response)) if response.error_code != 0 => responder.send(&response),
+        Ok(Response::OffsetDelete(response)) => {
+            responder.send(&OffsetDeleteResponse::default().with_topics(results.merged(&response.topics)));
         }
         Ok(_) => tracing::error!("unexpected response type from the group coordinator"),
         Err(error) => responder.send(&refuse(error)),
     };
-    call.submit_to_group(&group, Request::OffsetDelete(request), Box::new(answered));
+    call.submit_to_group(&group, Request::OffsetDelete(request), Box::new(on_response));
 }

@@ -19,15 +19,15 @@ const ALL: [ResourceKind; 5] = [
 ];
 
 pub(crate) fn handle(call: &Call<'_>, request: ListConfigResourcesRequest, responder: Responder) {
-    let answer = ListConfigResourcesResponse::default();
-    // Version 0 knew client metrics only; later none named is all.
+    let response = ListConfigResourcesResponse::default();
+    // Version 0 lists only client metrics. Later, an empty list means all types.
     let kinds: BTreeSet<ResourceKind> = match call.version {
         0 => BTreeSet::from([ResourceKind::CLIENT_METRICS]),
         _ if request.resource_types.is_empty() => BTreeSet::from(ALL),
         _ => request.resource_types.iter().map(|kind| ResourceKind(*kind)).collect(),
     };
     if !kinds.iter().all(|kind| ALL.contains(kind)) {
-        responder.send(&answer.with_error_code(ErrorCode::UnsupportedVersion.code()));
+        responder.send(&response.with_error_code(ErrorCode::UnsupportedVersion.code()));
         return;
     }
     let snapshot = call.snapshot();
@@ -46,5 +46,5 @@ pub(crate) fn handle(call: &Call<'_>, request: ListConfigResourcesRequest, respo
             if call.version >= 1 { resource.with_resource_type(kind.0) } else { resource }
         }));
     }
-    responder.send(&answer.with_config_resources(resources));
+    responder.send(&response.with_config_resources(resources));
 }

@@ -1,4 +1,4 @@
-//! ListTransactions: every coordinator of this node lists its own.
+//! ListTransactions: the transactions of all coordinators on this node.
 
 use andiron_broker_context::authorize::{Operation, Resource};
 use andiron_broker_context::gather::Gather;
@@ -15,10 +15,11 @@ pub(crate) fn handle(call: &Call<'_>, request: ListTransactionsRequest, responde
         let code = ErrorCode::CoordinatorLoadInProgress.code();
         return responder.send(&ListTransactionsResponse::default().with_error_code(code));
     }
-    let named = !request.state_filters.is_empty();
+
+    let has_state_filter = !request.state_filters.is_empty();
     let (known, unknown): (Vec<StrBytes>, Vec<StrBytes>) =
         request.state_filters.into_iter().partition(|name| State::from_name(name).is_some());
-    if named && known.is_empty() {
+    if has_state_filter && known.is_empty() {
         // No transaction can match an unknown state.
         responder.send(&ListTransactionsResponse::default().with_unknown_state_filters(unknown));
         return;
@@ -29,31 +30,33 @@ pub(crate) fn handle(call: &Call<'_>, request: ListTransactionsRequest, responde
         duration_ms: if call.version >= 1 { request.duration_filter } else { -1 },
         pattern: request.transactional_id_pattern.map(|pattern| pattern.to_string()),
     };
+
     let coordinators = call.transactions().runtimes.all();
     let permissions = call.permissions.clone();
-    let gather = Gather::new(coordinators.len(), move |answers: Vec<Result<Vec<TransactionListing>, ErrorCode>>| {
-        let mut answer = ListTransactionsResponse::default().with_unknown_state_filters(unknown);
+    let gather = Gather::new(coordinators.len(), move |results: Vec<Result<Vec<TransactionListing>, ErrorCode>>| {
+        let mut response = ListTransactionsResponse::default().with_unknown_state_filters(unknown);
         let mut states = Vec::new();
-        for listed in answers {
+        for listed in results {
             match listed {
                 Ok(listed) => states.extend(listed.into_iter().filter(|one| {
                     permissions.allows(Operation::Describe, Resource::TransactionalId(&one.transactional_id))
                 })),
-                Err(error) => answer.error_code = error.code(),
+                Err(error) => response.error_code = error.code(),
             }
         }
         states.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
-        if answer.error_code == 0 {
-            answer.transaction_states = states.iter().map(shown).collect();
+        if response.error_code == 0 {
+            response.transaction_states = states.iter().map(transaction_state).collect();
         }
-        responder.send(&answer);
+        responder.send(&response);
     });
-    for (place, coordinator) in coordinators.into_values().enumerate() {
+
+    for (slot, coordinator) in coordinators.into_values().enumerate() {
         let gather = gather.clone();
-        let answered = move |answer: Result<Response, ErrorCode>| {
+        let on_response = move |response: Result<Response, ErrorCode>| {
             gather.put(
-                place,
-                match answer {
+                slot,
+                match response {
                     Ok(Response::List(listed)) => listed.map_err(|error| error.code()),
                     Ok(_) => Err(ErrorCode::UnknownServerError),
                     // The new coordinator lists the transactions that have moved.
@@ -62,11 +65,11 @@ pub(crate) fn handle(call: &Call<'_>, request: ListTransactionsRequest, responde
                 },
             );
         };
-        call.transactions().submit_to(&coordinator, call.now, Request::List(filter.clone()), Box::new(answered));
+        call.transactions().submit_to(&coordinator, call.now, Request::List(filter.clone()), Box::new(on_response));
     }
 }
 
-fn shown(listed: &TransactionListing) -> TransactionState {
+fn transaction_state(listed: &TransactionListing) -> TransactionState {
     TransactionState::default()
         .with_transactional_id(TransactionalId(StrBytes::from_string(listed.transactional_id.to_string())))
         .with_producer_id(ProducerId(listed.producer_id))

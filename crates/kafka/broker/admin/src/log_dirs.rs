@@ -1,4 +1,5 @@
-//! DescribeLogDirs and AlterReplicaLogDirs: which directory of this node a partition lies in, and how full they are.
+//! DescribeLogDirs and AlterReplicaLogDirs: this node's log directories with their replicas and free space, and moves
+//! between them.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -21,23 +22,24 @@ use andiron_protocol::messages::{
 const MOVABLE_NAME_BYTES_MAX: usize = 255 - 40;
 
 pub(crate) fn describe(call: &Call<'_>, request: DescribeLogDirsRequest, responder: Responder) {
-    let answer = DescribeLogDirsResponse::default();
+    let response = DescribeLogDirsResponse::default();
     let wanted: Option<HashSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
         let of = topics.iter().flat_map(|topic| topic.partitions.iter().map(|number| (topic.topic.as_str(), *number)));
         of.collect()
     });
+
     let results = call.services.replicas.describe_log_dirs().into_iter().map(|dir| {
         let result = DescribeLogDirsResult::default().with_log_dir(StrBytes::from_string(dir.path));
         if dir.offline {
             return result.with_error_code(ErrorCode::KafkaStorageError.code());
         }
         let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
-        let here = dir.partitions.iter().map(|partition| (partition, false));
-        for (partition, is_future) in here.chain(dir.coming.iter().map(|partition| (partition, true))) {
+        let current = dir.partitions.iter().map(|partition| (partition, false));
+        for (partition, is_future) in current.chain(dir.future_partitions.iter().map(|partition| (partition, true))) {
             if wanted.as_ref().is_none_or(|wanted| wanted.contains(&(&*partition.topic, partition.index))) {
                 let described = DescribeLogDirsPartition::default()
                     .with_partition_index(partition.index)
-                    // Of what is still to be copied nothing is there yet.
+                    // A future replica is empty until the move, which copies it in one step.
                     .with_partition_size(if is_future {
                         0
                     } else {
@@ -48,6 +50,7 @@ pub(crate) fn describe(call: &Call<'_>, request: DescribeLogDirsRequest, respond
                 topics.entry(&partition.topic).or_default().push(described);
             }
         }
+
         let topics = topics.into_iter().map(|(name, partitions)| {
             DescribeLogDirsTopic::default()
                 .with_name(TopicName(StrBytes::from_string(name.to_owned())))
@@ -63,7 +66,7 @@ pub(crate) fn describe(call: &Call<'_>, request: DescribeLogDirsRequest, respond
             result
         }
     });
-    responder.send(&answer.with_results(results.collect()));
+    responder.send(&response.with_results(results.collect()));
 }
 
 pub(crate) fn alter(call: &Call<'_>, request: AlterReplicaLogDirsRequest, responder: Responder) {

@@ -1,4 +1,5 @@
-//! AlterPartitionReassignments and ListPartitionReassignments: replicas that move, and those that are on their way.
+//! AlterPartitionReassignments, which the controller decides, and ListPartitionReassignments, which reads this node's
+//! image.
 
 use andiron_broker_context::response::Responder;
 use andiron_broker_handlers::call::Call;
@@ -20,39 +21,39 @@ pub(crate) fn alter(call: &Call<'_>, request: AlterPartitionReassignmentsRequest
         return responder.send(&AlterPartitionReassignmentsResponse::default());
     }
     let version = call.version;
-    let answer = move |answered| match answered {
-        Response::AlterPartitionReassignments(answer) => Some(if version >= 1 {
-            answer.with_error_message(None)
+    let convert = move |result| match result {
+        Response::AlterPartitionReassignments(response) => Some(if version >= 1 {
+            response.with_error_message(None)
         } else {
-            answer.with_error_message(None).with_allow_replication_factor_change(true)
+            response.with_error_message(None).with_allow_replication_factor_change(true)
         }),
         _ => None,
     };
-    forward_whole(call, request, Request::AlterPartitionReassignments, responder, answer);
+    forward_whole(call, request, Request::AlterPartitionReassignments, responder, convert);
 }
 
 pub(crate) fn list(call: &Call<'_>, request: ListPartitionReassignmentsRequest, responder: Responder) {
-    let answer = ListPartitionReassignmentsResponse::default();
+    let response = ListPartitionReassignmentsResponse::default();
     let snapshot = call.snapshot();
     let topics: Vec<OngoingTopicReassignment> = match &request.topics {
-        Some(asked) => {
-            let named = asked.iter().filter_map(|asked| {
-                let topic = snapshot.image.topic(&asked.name)?;
-                moving(topic, &mut asked.partition_indexes.iter().copied())
+        Some(requested) => {
+            let named = requested.iter().filter_map(|requested| {
+                let topic = snapshot.image.topic(&requested.name)?;
+                ongoing(topic, &mut requested.partition_indexes.iter().copied())
             });
             named.collect()
         }
-        None => snapshot.image.topics().filter_map(|topic| moving(topic, &mut (0..count(topic)))).collect(),
+        None => snapshot.image.topics().filter_map(|topic| ongoing(topic, &mut (0..count(topic)))).collect(),
     };
-    responder.send(&answer.with_error_message(None).with_topics(topics));
+    responder.send(&response.with_error_message(None).with_topics(topics));
 }
 
 fn count(topic: &Topic) -> i32 {
     i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX)
 }
 
-/// Those of the partitions whose replicas are on their way, if there are any.
-fn moving(topic: &Topic, numbers: &mut dyn Iterator<Item = i32>) -> Option<OngoingTopicReassignment> {
+/// The ongoing reassignments among these partitions, if there are any.
+fn ongoing(topic: &Topic, numbers: &mut dyn Iterator<Item = i32>) -> Option<OngoingTopicReassignment> {
     let ids = |ids: &[i32]| ids.iter().map(|id| BrokerId(*id)).collect::<Vec<_>>();
     let partitions = numbers.filter_map(|number| {
         let partition = topic.partition(number)?;

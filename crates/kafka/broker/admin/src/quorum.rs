@@ -38,7 +38,7 @@ fn change_voters(
     request: LeaderRequest,
     respond: impl FnOnce(i16, Option<StrBytes>) + Send + 'static,
 ) {
-    let waiter = move |answer: Result<LeaderResponse, ErrorCode>| match answer {
+    let waiter = move |response: Result<LeaderResponse, ErrorCode>| match response {
         Ok(LeaderResponse::VotersChanged(error, message)) => respond(error.code(), message.map(StrBytes::from_string)),
         other => respond(other.err().unwrap_or(ErrorCode::UnknownServerError).code(), None),
     };

@@ -18,24 +18,25 @@ use andiron_protocol::messages::{
 use crate::forward::forward_whole;
 
 pub(crate) fn describe(call: &Call<'_>, request: DescribeUserScramCredentialsRequest, responder: Responder) {
-    let answer = DescribeUserScramCredentialsResponse::default();
+    let response = DescribeUserScramCredentialsResponse::default();
     let snapshot = call.snapshot();
-    let mut asked: BTreeMap<String, usize> = BTreeMap::new();
+    let mut users: BTreeMap<String, usize> = BTreeMap::new();
     match request.users.as_deref() {
         Some([_, ..]) => {
-            request.users.iter().flatten().for_each(|user| *asked.entry(user.name.to_string()).or_default() += 1);
+            request.users.iter().flatten().for_each(|user| *users.entry(user.name.to_string()).or_default() += 1);
         }
         // An empty list means all users.
         Some([]) | None => {
-            asked.extend(snapshot.image.scram_credentials().map(|credential| (credential.name.clone(), 1)));
+            users.extend(snapshot.image.scram_credentials().map(|credential| (credential.name.clone(), 1)));
         }
     }
-    let results = asked.into_iter().map(|(user, times)| {
+
+    let results = users.into_iter().map(|(user, count)| {
         let result = DescribeUserScramCredentialsResult::default().with_user(StrBytes::from_string(user.clone()));
         let refused = |result: DescribeUserScramCredentialsResult, error: ErrorCode, message: String| {
             result.with_error_code(error.code()).with_error_message(Some(StrBytes::from_string(message)))
         };
-        if times > 1 {
+        if count > 1 {
             let message =
                 format!("Cannot describe SCRAM credentials for the same user twice in a single request: {user}");
             return refused(result, ErrorCode::DuplicateResource, message);
@@ -48,7 +49,7 @@ pub(crate) fn describe(call: &Call<'_>, request: DescribeUserScramCredentialsReq
         result.with_credential_infos(infos)
     });
     let results = results.collect();
-    responder.send(&answer.with_results(results));
+    responder.send(&response.with_results(results));
 }
 
 fn infos(image: &Image, user: &str) -> Vec<CredentialInfo> {
@@ -60,9 +61,9 @@ fn infos(image: &Image, user: &str) -> Vec<CredentialInfo> {
 }
 
 pub(crate) fn alter(call: &Call<'_>, request: AlterUserScramCredentialsRequest, responder: Responder) {
-    let answer = |answered| match answered {
-        Response::AlterUserScramCredentials(answer) => Some(answer),
+    let convert = |result| match result {
+        Response::AlterUserScramCredentials(response) => Some(response),
         _ => None,
     };
-    forward_whole(call, request, Request::AlterUserScramCredentials, responder, answer);
+    forward_whole(call, request, Request::AlterUserScramCredentials, responder, convert);
 }

@@ -1,4 +1,4 @@
-//! What other nodes ask of the active controller: their own requests, and those of their clients in an Envelope.
+//! The requests of other nodes to the active controller: their own, and those of their clients in an Envelope.
 
 use andiron_broker_context::response::{FramePart, Reply, Responder, ResponseFrame};
 use andiron_broker_context::session::Session;
@@ -20,7 +20,7 @@ fn submit(call: &Call<'_>, request: Request, responder: Responder, refuse: fn(Er
     if matches!(&request, Request::RegisterBroker(other) if other.broker_id.0 == call.config().node_id) {
         return refuse(ErrorCode::DuplicateBrokerRegistration, responder);
     }
-    let waiter = move |answer: Result<Response, ErrorCode>| match answer {
+    let waiter = move |response: Result<Response, ErrorCode>| match response {
         Ok(Response::RegisterController(response)) => responder.send(&response),
         Ok(Response::RegisterBroker(response)) => responder.send(&response),
         Ok(Response::Heartbeat(response)) => responder.send(&response),

@@ -43,11 +43,11 @@ pub(crate) fn handle(call: &Call<'_>, request: DescribeTopicPartitionsRequest, r
         names.extract_if(.., |name| call.permissions.check(Operation::Describe, Resource::Topic(name)).is_err());
     let denied: Vec<_> = denied.map(|name| refused(&name, ErrorCode::TopicAuthorizationFailed)).collect();
 
-    let mut answer = DescribeTopicPartitionsResponse::default();
+    let mut response = DescribeTopicPartitionsResponse::default();
     let mut left = limit;
     for name in names {
         if left == 0 {
-            answer.next_cursor = Some(cursor(&name, 0));
+            response.next_cursor = Some(cursor(&name, 0));
             break;
         }
         let operations = call.permissions.operations(Resource::Topic(&name));
@@ -55,18 +55,18 @@ pub(crate) fn handle(call: &Call<'_>, request: DescribeTopicPartitionsRequest, r
         let Some((topic, rest)) = described(&snapshot, &call.session.listener, &name, from, left) else {
             let error = invalid_topic_name(&name)
                 .map_or(ErrorCode::UnknownTopicOrPartition, |_| ErrorCode::InvalidTopicException);
-            answer.topics.push(refused(&name, error).with_topic_authorized_operations(operations));
+            response.topics.push(refused(&name, error).with_topic_authorized_operations(operations));
             continue;
         };
         left -= topic.partitions.len();
-        answer.topics.push(topic.with_topic_authorized_operations(operations));
+        response.topics.push(topic.with_topic_authorized_operations(operations));
         if let Some(next) = rest {
-            answer.next_cursor = Some(cursor(&name, next));
+            response.next_cursor = Some(cursor(&name, next));
             break;
         }
     }
-    answer.topics.extend(denied);
-    responder.send(&answer);
+    response.topics.extend(denied);
+    responder.send(&response);
 }
 
 fn cursor(name: &str, partition: i32) -> Cursor {
@@ -80,20 +80,20 @@ fn refused(name: &str, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic
         .with_is_internal(is_internal(name))
 }
 
-/// Partitions from `from` on, as many as there is room for, and where the next page begins.
+/// Describes at most `limit` partitions from `from` on. Also returns the first partition of the next page.
 fn described(
     snapshot: &MetadataCache,
     listener: &str,
     name: &str,
     from: i32,
-    room: usize,
+    limit: usize,
 ) -> Option<(DescribeTopicPartitionsResponseTopic, Option<i32>)> {
     let topic = snapshot.image.topic(name)?;
     let skipped = usize::try_from(from).unwrap_or(0);
     let partitions: Vec<_> = (0..)
         .zip(&topic.partitions)
         .skip(skipped)
-        .take(room)
+        .take(limit)
         .map(|(index, partition)| {
             DescribeTopicPartitionsResponsePartition::default()
                 .with_partition_index(index)
@@ -106,12 +106,13 @@ fn described(
                 .with_offline_replicas(offline(&snapshot.image, partition, listener))
         })
         .collect();
+
     let next = skipped + partitions.len();
     let rest = (next < topic.partitions.len()).then(|| i32::try_from(next).unwrap_or(i32::MAX));
-    let answer = DescribeTopicPartitionsResponseTopic::default()
+    let response = DescribeTopicPartitionsResponseTopic::default()
         .with_name(Some(TopicName(StrBytes::from_string(topic.name.to_string()))))
         .with_topic_id(topic.id)
         .with_is_internal(is_internal(name))
         .with_partitions(partitions);
-    Some((answer, rest))
+    Some((response, rest))
 }

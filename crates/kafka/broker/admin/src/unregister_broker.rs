@@ -1,4 +1,4 @@
-//! UnregisterBroker: the controller's matter.
+//! UnregisterBroker: forwarded to the controller.
 
 use andiron_broker_context::response::Responder;
 use andiron_broker_handlers::call::Call;
@@ -8,9 +8,9 @@ use andiron_protocol::messages::UnregisterBrokerRequest;
 use crate::forward::forward_whole;
 
 pub(crate) fn handle(call: &Call<'_>, request: UnregisterBrokerRequest, responder: Responder) {
-    let answer = |answered| match answered {
-        Response::UnregisterBroker(answer) => Some(answer),
+    let convert = |result| match result {
+        Response::UnregisterBroker(response) => Some(response),
         _ => None,
     };
-    forward_whole(call, request, Request::UnregisterBroker, responder, answer);
+    forward_whole(call, request, Request::UnregisterBroker, responder, convert);
 }

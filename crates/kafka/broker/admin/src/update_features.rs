@@ -1,4 +1,4 @@
-//! UpdateFeatures: the controller's matter.
+//! UpdateFeatures: forwarded to the controller.
 
 use andiron_broker_context::response::Responder;
 use andiron_broker_handlers::call::Call;
@@ -9,11 +9,11 @@ use crate::forward::forward_whole;
 
 pub(crate) fn handle(call: &Call<'_>, request: UpdateFeaturesRequest, responder: Responder) {
     let version = call.version;
-    let answer = move |answered| match answered {
-        // It is all or nothing; from version 2 on nothing more is said of each feature.
-        Response::UpdateFeatures(answer) if version >= 2 => Some(answer.with_results(Vec::new())),
-        Response::UpdateFeatures(answer) => Some(answer),
+    let convert = move |result| match result {
+        // All features change or none does, so from version 2 on there is no result for each.
+        Response::UpdateFeatures(response) if version >= 2 => Some(response.with_results(Vec::new())),
+        Response::UpdateFeatures(response) => Some(response),
         _ => None,
     };
-    forward_whole(call, request, Request::UpdateFeatures, responder, answer);
+    forward_whole(call, request, Request::UpdateFeatures, responder, convert);
 }

@@ -1,6 +1,5 @@
-//! The startup configuration of a node, parsed into this crate's types. The keys, their defaults and what they may be
-//! are the metadata room's tables; here they are read once, or, where they may change while the node runs, laid under
-//! the image's dynamic configs.
+//! The startup configuration of a node. The keys, their defaults and their valid values are the tables of
+//! `andiron-metadata`. Static settings are read once; dynamic ones are looked up in the image first.
 
 mod providers;
 pub mod quorum;
@@ -18,6 +17,7 @@ use andiron_protocol::compression::Codec;
 use andiron_storage::{CompressionType, LogConfig};
 
 use crate::limits::SEND_BUFFER_BYTES;
+use crate::session::ListenerType;
 
 pub use config::SecurityProtocol;
 pub use providers::Providers;
@@ -28,10 +28,10 @@ pub enum ConfigError {
     /// The file is no properties file.
     #[error("{0}")]
     Syntax(String),
-    /// A setting is missing, wrong, or does not go together with another.
+    /// A setting is missing or invalid, or conflicts with another.
     #[error(transparent)]
     Settings(#[from] config::ConfigError),
-    /// A listener that cannot be understood.
+    /// A listener that cannot be parsed.
     #[error("Invalid value {0} for configuration {1}: expected NAME://host:port")]
     Listener(String, &'static str),
     /// A bootstrap server that is no address.
@@ -67,7 +67,7 @@ pub struct BrokerConfig {
     pub settings: Arc<config::BrokerConfig>,
     /// `config.providers`; the references of `settings` are replaced already.
     pub providers: Providers,
-    /// Keys in the file that mean nothing here.
+    /// Warnings about keys and values that are ignored.
     pub warnings: Vec<String>,
     /// `node.id`
     pub node_id: i32,
@@ -108,8 +108,8 @@ pub struct BrokerConfig {
 }
 
 impl BrokerConfig {
-    /// `socket.send.buffer.bytes`; none (-1) leaves the size to the system. Where it is not given, more than Kafka's default,
-    /// which would wake the sender of a large answer for every 64 KiB.
+    /// `socket.send.buffer.bytes`; `None` (-1) leaves the size to the system. The default is larger than Kafka's, which
+    /// would wake the sender of a large response for every 64 KiB.
     pub fn send_buffer_bytes(&self) -> Option<usize> {
         let key = "socket.send.buffer.bytes";
         self.settings.given(key).map_or(Some(SEND_BUFFER_BYTES), |_| usize::try_from(self.settings.int(key)).ok())
@@ -120,7 +120,7 @@ impl BrokerConfig {
         usize::try_from(self.settings.int("socket.receive.buffer.bytes")).ok()
     }
 
-    /// Reads a properties text, or takes what holds without a file; `overrides` stand over it.
+    /// Parses a properties file, or takes the defaults without one. `overrides` take precedence.
     pub fn from_properties(
         text: Option<&str>,
         mut overrides: Vec<(String, String)>,
@@ -198,7 +198,8 @@ impl BrokerConfig {
         })
     }
 
-    /// The ports that were found for listeners with port 0, and the name to advertise for listeners on all addresses.
+    /// Sets the ports that were bound for listeners with port 0, and the host to advertise for listeners on all
+    /// addresses.
     pub fn resolve(&mut self, ports: &[(String, u16)], host: &str) {
         let found = |name: &str| ports.iter().find(|(n, _)| n.eq_ignore_ascii_case(name)).map(|(_, port)| *port);
         for listener in self.listeners.iter_mut().chain(&mut self.advertised) {
@@ -229,7 +230,7 @@ impl BrokerConfig {
         self.settings.has_secure_listener() || self.settings.has_authorizer()
     }
 
-    /// What one of this node's listeners speaks.
+    /// The security protocol of one of this node's listeners.
     pub fn protocol(&self, listener: &str) -> SecurityProtocol {
         self.settings.protocol(listener).unwrap_or(SecurityProtocol::Plaintext)
     }
@@ -237,6 +238,11 @@ impl BrokerConfig {
     /// Whether this listener is the controller's.
     pub fn is_controller_listener(&self, name: &str) -> bool {
         self.controller_listeners.iter().any(|listener| listener.eq_ignore_ascii_case(name))
+    }
+
+    /// The type of one of this node's listeners.
+    pub fn listener_type(&self, name: &str) -> ListenerType {
+        if self.is_controller_listener(name) { ListenerType::Controller } else { ListenerType::Broker }
     }
 
     /// The name of the listener for requests between brokers. If a broker has none of the configured name, it is its first.
@@ -265,9 +271,9 @@ impl BrokerConfig {
         })
     }
 
-    /// What this node registers as the addresses of its broker, or of its controller.
-    pub fn endpoints(&self, controller: bool) -> Vec<Listener> {
-        let of_kind = |l: &&Listener| self.is_controller_listener(&l.name) == controller;
+    /// The advertised addresses of this node's listeners of one type.
+    pub fn endpoints(&self, listener_type: ListenerType) -> Vec<Listener> {
+        let of_kind = |l: &&Listener| self.listener_type(&l.name) == listener_type;
         let with_address = |l: &Listener| {
             let (host, port) = self.advertised(&l.name);
             Listener { name: l.name.clone(), host, port }
@@ -275,7 +281,7 @@ impl BrokerConfig {
         self.listeners.iter().filter(of_kind).map(with_address).collect()
     }
 
-    /// Whether what holds for a topic may have changed between two images.
+    /// Whether a topic's effective configuration may differ between two images.
     pub fn configs_changed(&self, before: &Image, after: &Image, topic: &str) -> bool {
         let node = self.node_id.to_string();
         let resources = [

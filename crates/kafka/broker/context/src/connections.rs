@@ -1,5 +1,5 @@
-//! Who may connect: how many at once (`max.connections`, of a listener too, and of an address) and how many a second
-//! (KIP-612). Broker and controller listeners are counted separately, as in Apache Kafka.
+//! Connection quotas: limits on open connections (`max.connections`, per listener and per address) and on their
+//! creation rate (KIP-612). Broker and controller listeners are counted separately, as in Apache Kafka.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, ToSocketAddrs as _};
@@ -16,13 +16,13 @@ use crate::quotas::{Rate, Windows};
 /// The decision on a new connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Admission {
-    /// Is let in, and counts until the connection closes.
+    /// The connection counts until it closes.
     Admitted,
     /// The limit is reached; the connection waits until another closes.
     Full,
-    /// Is turned away: the connection is to be closed, after so many milliseconds.
+    /// The connection is to be closed.
     Refused {
-        /// How long the other end is kept waiting for that.
+        /// The delay before it is closed.
         after_ms: u64,
         /// For the log.
         reason: String,
@@ -32,7 +32,7 @@ pub enum Admission {
 /// The connections on all listeners of one type.
 #[derive(Debug)]
 pub struct Connections {
-    now: Mutex<ConnectionCounts>,
+    counts: Mutex<ConnectionCounts>,
     windows: Windows,
     /// The listener to which the broker-wide limits do not apply, so that clients cannot keep followers out.
     protected: Option<String>,
@@ -50,19 +50,19 @@ struct ConnectionCounts {
     rate_of_address: HashMap<IpAddr, Rate>,
 }
 
-/// A setting that limits nothing.
+/// Kafka's value for no limit.
 const UNLIMITED: i64 = i32::MAX as i64;
 
 impl Connections {
     pub fn new(windows: Windows, protected: Option<String>) -> Connections {
-        Connections { now: Mutex::default(), windows, protected, overrides: Mutex::default() }
+        Connections { counts: Mutex::default(), windows, protected, overrides: Mutex::default() }
     }
 
     fn is_protected(&self, listener: &str) -> bool {
         self.protected.as_deref() == Some(listener)
     }
 
-    /// `max.connections.per.ip`, or what `max.connections.per.ip.overrides` says of this address.
+    /// The limit of an address: its entry in `max.connections.per.ip.overrides`, else `max.connections.per.ip`.
     fn max_of_address(&self, settings: &Effective<'_>, ip: IpAddr) -> i64 {
         let text = settings.broker("max.connections.per.ip.overrides").unwrap_or_default();
         let (resolved, limits) = &mut *self.overrides.lock();
@@ -74,16 +74,16 @@ impl Connections {
 
     /// Records a new connection and returns how long (ms) to delay accepting it, to stay within
     /// `max.connection.creation.rate`. At most a window.
-    pub fn arrives(&self, settings: &Effective<'_>, listener: &str, now: i64) -> i64 {
-        let mut counted = self.now.lock();
+    pub fn record_arrival(&self, settings: &Effective<'_>, listener: &str, now: i64) -> i64 {
+        let mut counts = self.counts.lock();
         let mut wait = 0;
         let rate = settings.broker_long("max.connection.creation.rate");
         if rate < UNLIMITED && !self.is_protected(listener) {
-            wait = counted.rate.record(rate as f64, 1.0, now, self.windows);
+            wait = counts.rate.record(rate as f64, 1.0, now, self.windows);
         }
         let rate = of_listener(settings, listener, "max.connection.creation.rate");
         if rate < UNLIMITED {
-            let of_listener = counted.rate_of_listener.entry(listener.to_owned()).or_default();
+            let of_listener = counts.rate_of_listener.entry(listener.to_owned()).or_default();
             wait = wait.max(of_listener.record(rate as f64, 1.0, now, self.windows));
         }
         wait.min(self.windows.longest_wait_ms())
@@ -92,21 +92,22 @@ impl Connections {
     /// Admits a connection if the connection limits allow it.
     pub fn admit(&self, settings: &Effective<'_>, image: &Image, listener: &str, ip: IpAddr, now: i64) -> Admission {
         let max = self.max_of_address(settings, ip);
-        let mut counted = self.now.lock();
-        let of_this = counted.of_listener.get(listener).copied().unwrap_or(0);
-        if (counted.total >= settings.broker_long("max.connections") && !self.is_protected(listener))
+        let mut counts = self.counts.lock();
+        let of_this = counts.of_listener.get(listener).copied().unwrap_or(0);
+        if (counts.total >= settings.broker_long("max.connections") && !self.is_protected(listener))
             || of_this >= of_listener(settings, listener, "max.connections")
         {
             return Admission::Full;
         }
+
         if let Some(rate) = rate_of(image, ip) {
-            if counted.rate_of_address.len() >= QUOTA_SENSORS_MAX {
-                counted.rate_of_address.retain(|_, rate| rate.is_fresh(now, self.windows));
+            if counts.rate_of_address.len() >= QUOTA_SENSORS_MAX {
+                counts.rate_of_address.retain(|_, rate| rate.is_fresh(now, self.windows));
             }
-            let of_address = counted.rate_of_address.entry(ip).or_default();
+            let of_address = counts.rate_of_address.entry(ip).or_default();
             let wait = of_address.record(rate, 1.0, now, self.windows);
             if wait > 0 {
-                // Who is turned away has not connected.
+                // A refused connection does not count towards the rate.
                 of_address.record(rate, -1.0, now, self.windows);
                 let after_ms = wait.min(self.windows.longest_wait_ms()).unsigned_abs();
                 let reason =
@@ -114,34 +115,35 @@ impl Connections {
                 return Admission::Refused { after_ms, reason };
             }
         }
-        if counted.of_address.get(&ip).copied().unwrap_or(0) >= max {
+        if counts.of_address.get(&ip).copied().unwrap_or(0) >= max {
             let reason = format!(
                 "Rejected connection from /{ip}, address already has the configured maximum of {max} connections."
             );
             return Admission::Refused { after_ms: 0, reason };
         }
-        *counted.of_address.entry(ip).or_default() += 1;
-        *counted.of_listener.entry(listener.to_owned()).or_default() += 1;
-        counted.total += 1;
+
+        *counts.of_address.entry(ip).or_default() += 1;
+        *counts.of_listener.entry(listener.to_owned()).or_default() += 1;
+        counts.total += 1;
         Admission::Admitted
     }
 
     /// The open connections of a listener.
     pub fn count(&self, listener: &str) -> i64 {
-        self.now.lock().of_listener.get(listener).copied().unwrap_or(0)
+        self.counts.lock().of_listener.get(listener).copied().unwrap_or(0)
     }
 
     /// Records that an admitted connection has closed.
-    pub fn left(&self, listener: &str, ip: IpAddr) {
-        let mut counted = self.now.lock();
-        counted.total -= 1;
-        if let Some(of_listener) = counted.of_listener.get_mut(listener) {
+    pub fn record_close(&self, listener: &str, ip: IpAddr) {
+        let mut counts = self.counts.lock();
+        counts.total -= 1;
+        if let Some(of_listener) = counts.of_listener.get_mut(listener) {
             *of_listener -= 1;
         }
-        if let Some(of_address) = counted.of_address.get_mut(&ip) {
+        if let Some(of_address) = counts.of_address.get_mut(&ip) {
             *of_address -= 1;
             if *of_address == 0 {
-                counted.of_address.remove(&ip);
+                counts.of_address.remove(&ip);
             }
         }
     }
@@ -165,7 +167,7 @@ fn resolve_overrides(text: &str) -> HashMap<IpAddr, i64> {
     limits
 }
 
-/// The `connection_creation_rate` of an address or of all that have none of their own.
+/// The `connection_creation_rate` of an address, or the default for all addresses.
 fn rate_of(image: &Image, ip: IpAddr) -> Option<f64> {
     image.quotas().next()?;
     let of = |name: Option<String>| {

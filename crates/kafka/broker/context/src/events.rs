@@ -11,6 +11,7 @@ use andiron_coordinator::events::{GroupEvent, GroupEventKind, RebalanceReason, R
 use andiron_metadata::image::{BrokerEvent, MetadataEvent, PartitionEvent, ResourceKind};
 use andiron_protocol::KafkaUuid as _;
 
+/// The log target of these lines, by which they are filtered.
 const TARGET: &str = "andiron_broker::events";
 
 /// The number of partitions that a line names; the rest are only counted.

@@ -1,10 +1,10 @@
-//! Puts the parts of an answer together that come one by one, in whatever order.
+//! Collects the parts of a response, which may complete in any order.
 
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// The parts of one answer.
+/// The parts of one response.
 pub struct Gather<T>(Arc<Mutex<State<T>>>);
 
 struct State<T> {
@@ -20,30 +20,29 @@ impl<T> Clone for Gather<T> {
 }
 
 impl<T> Gather<T> {
-    /// Calls `done` with `count` parts when all have come.
+    /// Calls `done` with the `count` parts, in the order of their slots, once all are there.
     pub fn new(count: usize, done: impl FnOnce(Vec<T>) + Send + 'static) -> Gather<T> {
-        let mut gathering =
-            State { parts: (0..count).map(|_| None).collect(), missing: count, done: Some(Box::new(done)) };
+        let mut state = State { parts: (0..count).map(|_| None).collect(), missing: count, done: Some(Box::new(done)) };
         if count == 0
-            && let Some(done) = gathering.done.take()
+            && let Some(done) = state.done.take()
         {
             done(Vec::new());
         }
-        Gather(Arc::new(Mutex::new(gathering)))
+        Gather(Arc::new(Mutex::new(state)))
     }
 
-    /// The part of this place has come.
-    pub fn put(&self, place: usize, part: T) {
+    /// Stores the part of one slot.
+    pub fn put(&self, slot: usize, part: T) {
         let finished = {
-            let mut gathering = self.0.lock();
-            if let Some(slot) = gathering.parts.get_mut(place) {
-                *slot = Some(part);
+            let mut state = self.0.lock();
+            if let Some(stored) = state.parts.get_mut(slot) {
+                *stored = Some(part);
             }
-            gathering.missing = gathering.missing.saturating_sub(1);
-            if gathering.missing > 0 {
+            state.missing = state.missing.saturating_sub(1);
+            if state.missing > 0 {
                 return;
             }
-            gathering.done.take().map(|done| (done, std::mem::take(&mut gathering.parts)))
+            state.done.take().map(|done| (done, std::mem::take(&mut state.parts)))
         };
         if let Some((done, parts)) = finished {
             done(parts.into_iter().flatten().collect());

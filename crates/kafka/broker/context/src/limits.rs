@@ -1,10 +1,10 @@
 //! The limits of this crate.
 
-/// Users and clients whose rates are measured; those who are silent give way to others.
+/// Users and clients whose rates are measured; idle ones are evicted beyond that.
 pub(crate) const QUOTA_SENSORS_MAX: usize = 10_000;
 
-/// What a socket's send buffer is asked to hold where `socket.send.buffer.bytes` is not given. A consumed record costs half of
-/// what it does with Kafka's 102,400; with 1 MiB it is dearer again (docs/benchmarks.md).
+/// The default of `socket.send.buffer.bytes`. A consumed record costs half of what it does with Kafka's 102,400, and
+/// more again with 1 MiB (docs/benchmarks.md).
 pub(crate) const SEND_BUFFER_BYTES: usize = 512 << 10;
 
 /// How much of a machine's log is read at a time when it is replayed.

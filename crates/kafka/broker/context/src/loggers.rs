@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use andiron_protocol::ErrorCode;
 
-/// The logger that stands for all the others.
+/// The root logger.
 pub const ROOT: &str = "root";
 
 /// The parent logger of all of Andiron's crates.
@@ -15,7 +15,7 @@ const PARENT: &str = "andiron";
 /// The configurable loggers besides the root: the parent logger and the crates that log in a running broker.
 const NAMES: [&str; 4] = [PARENT, "andiron_broker", "andiron_server", "andiron_storage"];
 
-/// How much is logged, from the least on.
+/// A log level, from the least to the most verbose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
     Fatal,
@@ -43,7 +43,7 @@ impl Level {
     }
 }
 
-/// Takes the levels over, by logger.
+/// Applies the levels, by logger.
 type Apply = Box<dyn Fn(&BTreeMap<&'static str, Level>) + Send + Sync>;
 
 /// The loggers of a node.
@@ -53,7 +53,7 @@ pub struct Loggers {
     apply: std::sync::OnceLock<Apply>,
 }
 
-/// A change of one logger: a level, or none to follow the root again.
+/// A logger and its new level; `None` makes it inherit the level again.
 pub(crate) type Change<'a> = (&'a str, Option<&'a str>);
 
 type ApiError = (ErrorCode, Option<String>);
@@ -65,13 +65,13 @@ impl Loggers {
         let _ = self.apply.set(apply);
     }
 
-    /// The loggers and what holds for each. Empty until [`Loggers::control`] is called.
+    /// The loggers with their effective levels. Empty until [`Loggers::control`] is called.
     pub fn levels(&self) -> Vec<(&'static str, Level)> {
         let set = self.set.lock();
         let Some(root) = set.get(ROOT).copied() else { return Vec::new() };
-        let all = set.get(PARENT).copied().unwrap_or(root);
-        let room = |name: &'static str| (name, set.get(name).copied().unwrap_or(all));
-        NAMES.into_iter().map(room).chain([(ROOT, root)]).collect()
+        let parent = set.get(PARENT).copied().unwrap_or(root);
+        let effective = |name: &'static str| (name, set.get(name).copied().unwrap_or(parent));
+        NAMES.into_iter().map(effective).chain([(ROOT, root)]).collect()
     }
 
     /// Makes all of the changes or none.
@@ -91,9 +91,9 @@ impl Loggers {
                 None => _ = after.remove(known),
                 Some(level) => {
                     let level = LEVELS.into_iter().find(|known| known.name() == *level).ok_or_else(|| {
-                        let all = LEVELS.map(Level::name).join(", ");
+                        let names = LEVELS.map(Level::name).join(", ");
                         let message = format!(
-                            "Cannot set the log level of {name} to {level} as it is not a supported log level. Valid log levels are {all}"
+                            "Cannot set the log level of {name} to {level} as it is not a supported log level. Valid log levels are {names}"
                         );
                         (ErrorCode::InvalidConfig, Some(message))
                     })?;
@@ -101,6 +101,7 @@ impl Loggers {
                 }
             }
         }
+
         if !validate_only {
             *set = after;
             if let Some(apply) = self.apply.get() {

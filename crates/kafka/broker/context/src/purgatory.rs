@@ -1,19 +1,18 @@
-//! Where requests wait: for records to be durable, for bytes to arrive, for a group to gather. A waiting request is
-//! completed by whatever it waits for, or by its deadline; the deadlines are kept here, in order, and everything that is
-//! completed early is taken out at once, so that nothing that is over holds memory until its time.
+//! The deadlines of delayed requests, like Kafka's `DelayedOperationPurgatory`. A request is completed by the event
+//! that it waits for or by its deadline. One that completes early is removed at once, so that it holds no memory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// Something with a deadline.
+/// A request that waits.
 pub trait DelayedOperation: Send + Sync {
-    /// The deadline has come: answer with what there is.
+    /// Completes the request because its deadline has passed.
     fn expire(&self, now: i64);
 }
 
-/// The place of one waiting request among the deadlines.
+/// Identifies a delayed request in the purgatory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket {
     deadline: i64,
@@ -35,7 +34,7 @@ struct Deadlines {
 impl Purgatory {
     /// Keeps `delayed` until `deadline`. Also returns whether this is now the earliest deadline, in which case the
     /// timer thread must be woken.
-    pub fn insert(&self, deadline: i64, delayed: Arc<dyn DelayedOperation>) -> (Ticket, bool) {
+    pub(crate) fn insert(&self, deadline: i64, delayed: Arc<dyn DelayedOperation>) -> (Ticket, bool) {
         let mut waiting = self.waiting.lock();
         let ticket = Ticket { deadline, number: waiting.next_number };
         waiting.next_number += 1;
@@ -50,7 +49,7 @@ impl Purgatory {
     }
 
     /// The first deadline.
-    pub fn next_deadline(&self) -> Option<i64> {
+    pub(crate) fn next_deadline(&self) -> Option<i64> {
         self.waiting.lock().by_deadline.first_key_value().map(|(ticket, _)| ticket.deadline)
     }
 
@@ -64,14 +63,14 @@ impl Purgatory {
                     _ => return,
                 }
             };
-            // Outside the lock: an expiring fetch reads and answers.
+            // Outside the lock: an expiring fetch reads and responds.
             due.expire(now);
         }
     }
 
     /// Whether nothing waits.
     #[cfg(test)]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.waiting.lock().by_deadline.is_empty()
     }
 }

@@ -17,11 +17,11 @@ use crate::limits::QUOTA_SENSORS_MAX;
 pub enum Flow {
     /// Bytes of Produce requests.
     Produce,
-    /// Bytes of records in Fetch answers.
+    /// Bytes of records in Fetch responses.
     Fetch,
-    /// The time of a thread, in percent of one.
+    /// Request handling time, in percent of one thread.
     Time,
-    /// Partitions that are made or deleted.
+    /// Partitions that are created or deleted.
     Partitions,
 }
 
@@ -39,7 +39,7 @@ impl Flow {
 /// The entity that a rate is tracked for: a user, a client id, or both.
 type QuotaKey = (Flow, Option<String>, Option<String>);
 
-/// Samples of a rate: how many are looked at, and how long each of them is.
+/// The length and the number of a rate's samples.
 #[derive(Clone, Copy, Debug)]
 pub struct Windows {
     ms: i64,
@@ -47,7 +47,7 @@ pub struct Windows {
 }
 
 impl Windows {
-    /// `count` of `seconds` each.
+    /// `count` samples of `seconds` each.
     pub(crate) fn new(seconds: i64, count: i64) -> Windows {
         Windows { ms: seconds.saturating_mul(1_000).max(1), count: count.max(1) }
     }
@@ -72,7 +72,7 @@ impl Windows {
     }
 }
 
-/// The rates of all that have a quota.
+/// The usage of all clients that have a quota.
 #[derive(Debug)]
 pub struct Quotas {
     rates: Mutex<HashMap<QuotaKey, Rate>>,
@@ -88,15 +88,15 @@ impl Quotas {
         Quotas { rates: Mutex::default(), buckets: Mutex::default(), windows, partition_windows }
     }
 
-    /// Counts what a client of a user has taken and says for how many milliseconds it is to wait.
+    /// Records a client's usage and returns its throttle time (ms).
     pub fn record(&self, image: &Image, flow: Flow, user: &str, client: &str, amount: f64, now: i64) -> i64 {
-        let Some((quota, sharers)) = find(image, flow, user, client) else { return 0 };
+        let Some((quota, key)) = find(image, flow, user, client) else { return 0 };
         let windows = self.windows;
         let mut rates = self.rates.lock();
-        if rates.len() >= QUOTA_SENSORS_MAX && !rates.contains_key(&sharers) {
+        if rates.len() >= QUOTA_SENSORS_MAX && !rates.contains_key(&key) {
             rates.retain(|_, rate| rate.is_fresh(now, windows));
         }
-        let wait = rates.entry(sharers).or_default().record(quota, amount, now, windows);
+        let wait = rates.entry(key).or_default().record(quota, amount, now, windows);
         if flow == Flow::Time { wait.min(windows.longest_wait_ms()) } else { wait }
     }
 
@@ -115,14 +115,14 @@ impl Quotas {
         strict: bool,
         now: i64,
     ) -> Result<i64, i64> {
-        let Some((quota, sharers)) = find(image, Flow::Partitions, user, client) else { return Ok(0) };
+        let Some((quota, key)) = find(image, Flow::Partitions, user, client) else { return Ok(0) };
         let full = quota * self.partition_windows.total_ms() as f64 / 1_000.0;
         let mut buckets = self.buckets.lock();
-        if buckets.len() >= QUOTA_SENSORS_MAX && !buckets.contains_key(&sharers) {
+        if buckets.len() >= QUOTA_SENSORS_MAX && !buckets.contains_key(&key) {
             let oldest = now - self.partition_windows.total_ms();
             buckets.retain(|_, bucket| bucket.filled > oldest);
         }
-        let bucket = buckets.entry(sharers).or_insert(Bucket { tokens: full, filled: now });
+        let bucket = buckets.entry(key).or_insert(Bucket { tokens: full, filled: now });
         bucket.fill(quota, full, now);
         if strict && bucket.tokens < 0.0 {
             return Err(bucket.wait(quota));
@@ -132,7 +132,7 @@ impl Quotas {
     }
 }
 
-/// The quota that holds for a client of a user, and with whom it is shared: the most exact one that is set.
+/// The most specific quota that applies to a user and client id, and the entity whose usage counts against it.
 fn find(image: &Image, flow: Flow, user: &str, client: &str) -> Option<(f64, QuotaKey)> {
     image.quotas().next()?;
     let (user, client) = (Some(user.to_owned()), Some(client.to_owned()));
@@ -160,7 +160,7 @@ fn find(image: &Image, flow: Flow, user: &str, client: &str) -> Option<(f64, Quo
     None
 }
 
-/// Amounts by window: when it began, and how much.
+/// A sampled rate: the start time and the sum of each sample.
 #[derive(Debug, Default)]
 pub struct Rate {
     samples: VecDeque<(i64, f64)>,
@@ -172,7 +172,7 @@ impl Rate {
         self.samples.back().is_some_and(|(start, _)| *start > now - windows.total_ms())
     }
 
-    /// Counts, and says for how many milliseconds to wait until the rate is within `quota` a second again.
+    /// Records an amount and returns the milliseconds until the rate is within `quota` per second again.
     pub fn record(&mut self, quota: f64, amount: f64, now: i64, windows: Windows) -> i64 {
         while self.samples.front().is_some_and(|(start, _)| now - start >= windows.total_ms()) {
             self.samples.pop_front();
@@ -200,8 +200,8 @@ struct Bucket {
 
 impl Bucket {
     fn fill(&mut self, quota: f64, full: f64, now: i64) {
-        let came = quota * (now - self.filled).max(0) as f64 / 1_000.0;
-        self.tokens = (self.tokens + came).min(full);
+        let refilled = quota * (now - self.filled).max(0) as f64 / 1_000.0;
+        self.tokens = (self.tokens + refilled).min(full);
         self.filled = self.filled.max(now);
     }
 

@@ -1,4 +1,4 @@
-//! How an answer leaves the broker: as parts of a frame, at once or later, from whatever thread has the last word.
+//! Responses: the parts of a frame, and the callback that sends them from the thread that completes the request.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use andiron_storage::DiskFile;
 
 use crate::metrics::RequestTimer;
 
-/// One part of an answer; a file is lent by the disk below.
+/// One part of a response frame: bytes, or a range of a log file.
 pub type FramePart = frame::FramePart<Arc<dyn DiskFile>>;
 
 /// The result of a request, as the network layer needs it.
@@ -20,38 +20,38 @@ pub type FramePart = frame::FramePart<Arc<dyn DiskFile>>;
 pub enum ResponseFrame {
     /// A whole frame, size included.
     Frame(Vec<FramePart>),
-    /// Nothing is sent: a Produce with acks=0 that went well.
+    /// Nothing is sent: a Produce with acks=0 has succeeded.
     Silent,
     /// The connection is to be closed: a Produce with acks=0 that failed, so that its sender learns of it.
     Close,
 }
 
 impl ResponseFrame {
-    /// An answer of one piece.
+    /// A frame that is one buffer.
     pub fn bytes(frame: Bytes) -> ResponseFrame {
         ResponseFrame::Frame(vec![FramePart::Bytes(frame)])
     }
 }
 
-/// The place an answer has to go to. Dropping it without a response closes the connection.
+/// Receives the response to one request. Dropping it without a response closes the connection.
 pub struct Reply {
     send: Option<Box<dyn FnOnce(ResponseFrame) + Send>>,
     pub timer: Option<RequestTimer>,
 }
 
 impl Reply {
-    /// A place that hands what it gets to `send`.
+    /// A reply that passes the response to `send`.
     pub fn new(send: impl FnOnce(ResponseFrame) + Send + 'static) -> Reply {
         Reply { send: Some(Box::new(send)), timer: None }
     }
 
-    /// Answers.
-    pub fn send(mut self, answer: ResponseFrame) {
+    /// Sends the response.
+    pub fn send(mut self, response: ResponseFrame) {
         if let Some(timer) = self.timer.take() {
             timer.stop();
         }
         if let Some(send) = self.send.take() {
-            send(answer);
+            send(response);
         }
     }
 }

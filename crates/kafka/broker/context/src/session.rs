@@ -11,7 +11,7 @@ use andiron_protocol::kafka::protocol::StrBytes;
 
 pub use client::Client;
 
-/// Who asks. Without authentication this is always `User:ANONYMOUS`.
+/// The authenticated user. Without authentication this is always `User:ANONYMOUS`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Principal {
     /// `User`.
@@ -32,7 +32,7 @@ impl Principal {
     }
 }
 
-/// What a connection is allowed to ask for.
+/// The kind of a listener, which decides the APIs that it offers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ListenerType {
     /// A listener for clients.
@@ -44,17 +44,17 @@ pub enum ListenerType {
 /// A connection.
 #[derive(Debug)]
 pub struct Session {
-    /// The other end, for log lines.
+    /// The peer's address and port, for log lines.
     pub peer: String,
-    /// The address of the other end as group descriptions show it: `/127.0.0.1`.
+    /// The peer's address as group descriptions show it: `/127.0.0.1`.
     pub client_host: String,
     /// The peer's IP address.
     pub ip: std::net::IpAddr,
-    /// The name of the listener that it came in by.
+    /// The listener that accepted the connection.
     pub listener: String,
-    /// What that listener offers.
+    /// The kind of that listener.
     pub listener_type: ListenerType,
-    /// Who asks.
+    /// The authenticated user.
     pub principal: Principal,
     software: Mutex<Option<(StrBytes, StrBytes)>>,
     muted_until: AtomicI64,
@@ -100,12 +100,12 @@ impl Session {
         self.quota_exempt.load(Ordering::Relaxed)
     }
 
-    /// Nothing is to be read from the connection before then.
+    /// Throttles the connection: no request is read before `time`.
     pub fn mute_until(&self, time: i64) {
         self.muted_until.fetch_max(time, Ordering::Relaxed);
     }
 
-    /// Until when, in milliseconds since 1970, nothing is to be read from the connection: its client went over a quota.
+    /// The time until which the connection is throttled because its client exceeded a quota.
     pub fn muted_until(&self) -> i64 {
         self.muted_until.load(Ordering::Relaxed)
     }
@@ -115,7 +115,7 @@ impl Session {
         *self.software.lock() = Some((name, version));
     }
 
-    /// The client library's name and version, if it said them.
+    /// The client library's name and version, if it sent them.
     pub fn software(&self) -> Option<(StrBytes, StrBytes)> {
         self.software.lock().clone()
     }

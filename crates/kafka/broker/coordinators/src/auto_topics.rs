@@ -176,12 +176,11 @@ fn submit(quorum: &Quorum, client: Option<Client>, topics: Vec<CreatableTopic>, 
     let names: Vec<String> = topics.iter().map(|topic| topic.name.to_string()).collect();
     let ids = names.iter().map(|_| quorum.context().random.uuid()).collect();
     let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(30_000);
-    let waiter: Waiter<controller::Response> = Box::new(move |answered| {
+    let waiter: Waiter<controller::Response> = Box::new(move |result| {
         let mut errors = BTreeMap::new();
-        match answered {
-            Ok(controller::Response::CreateTopics(answer)) => {
-                errors.extend(answer.topics.iter().map(|topic| (topic.name.to_string(), error_code(topic.error_code))))
-            }
+        match result {
+            Ok(controller::Response::CreateTopics(response)) => errors
+                .extend(response.topics.iter().map(|topic| (topic.name.to_string(), error_code(topic.error_code)))),
             Ok(_) => tracing::error!("unexpected response type from the controller"),
             Err(error) => errors.extend(names.into_iter().map(|name| (name, error))),
         }
@@ -208,6 +207,7 @@ fn definition(quorum: &Quorum, name: &str) -> CreatableTopic {
         .with_name(TopicName(StrBytes::from_string(name.to_owned())))
         .with_num_partitions(own_default("num.partitions"))
         .with_replication_factor(i16::try_from(factor).unwrap_or(i16::MAX));
+
     let config = |name: &'static str, value: String| {
         CreatableTopicConfig::default()
             .with_name(StrBytes::from_static_str(name))

@@ -46,7 +46,7 @@ impl Groups {
         })
     }
 
-    /// The partition that keeps a group, if the topic is there.
+    /// The partition of `__consumer_offsets` for a group, if that topic exists.
     pub fn partition_of(&self, group: &str) -> Option<i32> {
         self.replicas.partition_count(OFFSETS_TOPIC).map(|count| partition_for(group, count))
     }
@@ -105,7 +105,7 @@ impl Groups {
     }
 
     /// Unloads the coordinators and fails all waiting requests.
-    pub fn abandon(&self) {
+    pub(crate) fn abandon(&self) {
         self.runtimes.abandon();
         self.deferred.abandon(self);
     }
@@ -180,7 +180,7 @@ fn encode(now: i64, records: &[Record]) -> Result<bytes::Bytes, String> {
     batch(now, options, records.iter().map(|record| record.encode().map(|(key, value)| (Some(key), value))))
 }
 
-/// A record as it lies in the log; none for a control record that means nothing here.
+/// Decodes a record of the log; `None` for a control record that is no transaction marker.
 fn decode(header: &BatchHeader, record: &andiron_protocol::batch::Record<'_>) -> Result<Option<Record>, String> {
     let (producer_id, producer_epoch) = (header.producer_id, header.producer_epoch);
     if header.attributes.is_control() {

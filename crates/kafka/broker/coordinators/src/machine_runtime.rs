@@ -98,7 +98,7 @@ pub(crate) fn batch<E: ToString>(
     builder.build().map_err(|error| error.to_string())
 }
 
-/// Hands every record of a machine's log to `each`, with the header of its batch; returns the log's end.
+/// Calls `each` for every record of a machine's log, with the header of its batch. Returns the log end offset.
 pub(crate) fn read_log(partition: &Arc<Partition>, each: impl FnMut(&BatchHeader, &Record<'_>)) -> Result<i64, String> {
     read_log_from(partition, 0, each)
 }
@@ -152,7 +152,7 @@ impl<M> RunnableMachine for M where
 pub(crate) const NEVER: i64 = i64::MAX;
 
 impl<M: RunnableMachine> MachineRuntime<M> {
-    /// Keeps a machine that has been replayed, and is told by the partition when its log is committed further.
+    /// Wraps a machine that has replayed its log, and registers it for the partition's commits.
     pub(crate) fn new(
         log: MachineLog,
         replicated: ReplicatedMachine<M>,
@@ -184,7 +184,7 @@ impl<M: RunnableMachine> MachineRuntime<M> {
         runtime
     }
 
-    pub fn is_replicated(&self) -> bool {
+    pub(crate) fn is_replicated(&self) -> bool {
         self.partition.is_replicated()
     }
 
@@ -215,22 +215,23 @@ impl<M: RunnableMachine> MachineRuntime<M> {
     }
 
     /// When `deadline` is to be called next.
-    pub fn next_deadline(&self) -> i64 {
+    pub(crate) fn next_deadline(&self) -> i64 {
         self.next_deadline.load(Ordering::Acquire)
     }
 
-    /// The offset behind the last record of the state.
-    pub fn end(&self) -> i64 {
+    /// The offset after the last record that the machine has applied.
+    pub(crate) fn end(&self) -> i64 {
         self.end.load(Ordering::Acquire)
     }
 
-    /// Whether a client's records came between a decision and its own: the state lacks them and is to be built again.
+    /// Whether a client appended records between a decision and its append. The state lacks them and must be loaded
+    /// again.
     pub(crate) fn is_overtaken(&self) -> bool {
         self.overtaken.load(Ordering::Acquire)
     }
 
     /// Replays records that clients appended, for a machine whose topic is writable by clients.
-    pub fn follow(&self, decode: fn(&Record<'_>) -> M::Record) -> Result<(), String> {
+    pub(crate) fn follow(&self, decode: fn(&Record<'_>) -> M::Record) -> Result<(), String> {
         let mut replicated = self.replicated.lock();
         let from = replicated.end();
         read_log_from(&self.partition, from, |_, record| {
@@ -250,7 +251,7 @@ impl<M: RunnableMachine> MachineRuntime<M> {
 
     /// Submits a request; `proof` shows that its records belong to a transaction, if they do. `waiter` is called exactly
     /// once, either before this returns or later on another thread.
-    pub fn submit(&self, now: i64, request: M::Request, proof: TransactionProof, waiter: Waiter<M::Response>) {
+    pub(crate) fn submit(&self, now: i64, request: M::Request, proof: TransactionProof, waiter: Waiter<M::Response>) {
         let ticket = Ticket(self.next_ticket.fetch_add(1, Ordering::Relaxed));
         let mut waiting = self.waiting.lock();
         let Some(waiters) = waiting.as_mut() else {
@@ -272,7 +273,7 @@ impl<M: RunnableMachine> MachineRuntime<M> {
     }
 
     /// Fires the machine's due timers.
-    pub fn deadline(&self, now: i64) {
+    pub(crate) fn deadline(&self, now: i64) {
         if self.next_deadline() > now {
             return;
         }
@@ -369,15 +370,15 @@ impl<M: RunnableMachine> MachineRuntime<M> {
         }
     }
 
-    fn respond(&self, answers: impl Iterator<Item = (Ticket, M::Response)>) {
-        for (ticket, answer) in answers {
+    fn respond(&self, responses: impl Iterator<Item = (Ticket, M::Response)>) {
+        for (ticket, response) in responses {
             if ticket == Ticket::UNSOLICITED {
                 if let Some(unsolicited) = &self.unsolicited {
-                    unsolicited(answer);
+                    unsolicited(response);
                 }
                 continue;
             }
-            self.complete(ticket, Ok(answer));
+            self.complete(ticket, Ok(response));
         }
     }
 
@@ -389,7 +390,7 @@ impl<M: RunnableMachine> MachineRuntime<M> {
     }
 
     /// Fails all pending and future requests with NOT_COORDINATOR.
-    pub fn abandon(&self) {
+    pub(crate) fn abandon(&self) {
         let waiters = self.waiting.lock().take().unwrap_or_default();
         waiters.into_values().for_each(|waiter| waiter(Err(ErrorCode::NotCoordinator)));
     }

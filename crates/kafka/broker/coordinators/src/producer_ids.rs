@@ -46,14 +46,15 @@ impl ProducerIdManager {
             return;
         }
         drop(ids);
+
         let request = AllocateProducerIdsRequest::default()
             .with_broker_id(BrokerId(self.quorum.config().node_id))
             .with_broker_epoch(self.quorum.context().broker_epoch());
-        let owner = Arc::downgrade(self);
-        let answered: Waiter<controller::Response> = Box::new(move |answered| {
-            let block = match answered {
-                Ok(controller::Response::AllocateProducerIds(answer)) => match error_code(answer.error_code) {
-                    ErrorCode::None => Ok((answer.producer_id_start.0, answer.producer_id_len)),
+        let manager = Arc::downgrade(self);
+        let waiter: Waiter<controller::Response> = Box::new(move |result| {
+            let block = match result {
+                Ok(controller::Response::AllocateProducerIds(response)) => match error_code(response.error_code) {
+                    ErrorCode::None => Ok((response.producer_id_start.0, response.producer_id_len)),
                     error => Err(error),
                 },
                 Ok(_) => Err(ErrorCode::UnknownServerError),
@@ -64,15 +65,15 @@ impl ProducerIdManager {
                 ErrorCode::KafkaStorageError => error,
                 _ => ErrorCode::CoordinatorLoadInProgress,
             });
-            if let Some(owner) = owner.upgrade() {
-                owner.refill(block);
+            if let Some(manager) = manager.upgrade() {
+                manager.refill(block);
             }
         });
-        self.quorum.submit_to_controller(now, controller::Request::AllocateProducerIds(request), answered);
+        self.quorum.submit_to_controller(now, controller::Request::AllocateProducerIds(request), waiter);
     }
 
     /// Drops the waiting requests at shutdown.
-    pub fn clear(&self) {
+    pub(crate) fn clear(&self) {
         let waiting = std::mem::take(&mut self.block.lock().waiting);
         drop(waiting);
     }
@@ -81,7 +82,7 @@ impl ProducerIdManager {
         let mut ids = self.block.lock();
         ids.requested = false;
         let waiting = std::mem::take(&mut ids.waiting);
-        let mut given = Vec::with_capacity(waiting.len());
+        let mut results = Vec::with_capacity(waiting.len());
         if let Ok((start, len)) = block {
             ids.next = start;
             ids.end = start + i64::from(len);
@@ -95,10 +96,10 @@ impl ProducerIdManager {
                 }
                 Ok(_) => Err(ErrorCode::CoordinatorLoadInProgress),
             };
-            given.push((waiter, id));
+            results.push((waiter, id));
         }
         drop(ids);
-        for (waiter, id) in given {
+        for (waiter, id) in results {
             waiter(id);
         }
     }

@@ -26,7 +26,7 @@ use self::follower::Follower;
 use crate::auto_topics::{AutoTopics, is_single_node};
 use crate::machine_runtime::{MachineLog, MachineRuntime, batch, read_log};
 
-/// What a registry says to a change.
+/// The result of a change to the registry.
 pub type RegistryAnswer = Result<Reply, RegistryError>;
 
 /// The registry of a node.
@@ -113,7 +113,7 @@ impl Schemas {
     }
 
     /// Fails all pending changes at shutdown.
-    pub fn abandon(&self) {
+    pub(crate) fn abandon(&self) {
         let loaded = self.leader.lock().take();
         if let Some(loaded) = loaded {
             loaded.runtime.abandon();
@@ -156,7 +156,7 @@ fn decode(record: &batch::Record<'_>) -> Record {
     Record { key: text(record.key.unwrap_or_default()), value: record.value.map(text), timestamp: record.timestamp }
 }
 
-/// An error of the log in the registry's words.
+/// Converts the error of an append to that of the REST API.
 fn refused(error: ErrorCode) -> RegistryError {
     match error {
         ErrorCode::NotLeaderOrFollower => unknown_leader(),
@@ -191,7 +191,7 @@ impl Schemas {
         Ok(Location::Remote(RemoteLeader { topic_id: topic.id, id, epoch, replica }))
     }
 
-    /// What is registered, as far as this node knows it to be committed.
+    /// The registered schemas, as far as this node knows them to be committed.
     pub fn state(&self) -> Result<Arc<State>, RegistryError> {
         match self.locate()? {
             Location::Missing => Ok(Arc::default()),
@@ -242,8 +242,9 @@ impl Schemas {
         }
     }
 
-    /// Changes what is registered; creates `_schemas` if it is missing. `waiter` is called once, when the change is committed or
-    /// refused, perhaps before this returns. [`RegistryError::UnknownLeader`] means that this node does not lead the topic.
+    /// Changes the registered schemas; creates `_schemas` if it is missing. `waiter` is called once, when the change is
+    /// committed or refused, perhaps before this returns. [`RegistryError::UnknownLeader`] means that this node does
+    /// not lead the topic.
     pub fn change(self: &Arc<Self>, now: i64, change: Change, waiter: Box<dyn FnOnce(RegistryAnswer) + Send>) {
         let schemas = Arc::clone(self);
         self.auto_topics.ensure_internal(TOPIC, now, move |ready| {

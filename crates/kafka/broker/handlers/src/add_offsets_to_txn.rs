@@ -1,4 +1,4 @@
-//! AddOffsetsToTxn: the partition of `__consumer_offsets` that keeps a group joins a transaction.
+//! AddOffsetsToTxn: adds a group's partition of `__consumer_offsets` to a transaction.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,23 +11,24 @@ use andiron_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse
 use andiron_protocol::topic::OFFSETS_TOPIC;
 
 use crate::call::Call;
+use crate::producer_fenced;
 
 /// The first version whose clients know PRODUCER_FENCED.
 const PRODUCER_FENCED_FROM: i16 = 2;
 
 pub(crate) fn handle(call: &Call<'_>, request: AddOffsetsToTxnRequest, responder: Responder) {
     let version = call.version;
-    let answer = move |error: ErrorCode| {
-        let old = error == ErrorCode::ProducerFenced && version < PRODUCER_FENCED_FROM;
-        let error = if old { ErrorCode::InvalidProducerEpoch } else { error };
+    let respond = move |error: ErrorCode| {
+        let error = producer_fenced::for_version(error, version, PRODUCER_FENCED_FROM);
         responder.send(&AddOffsetsToTxnResponse::default().with_error_code(error.code()));
     };
     if let Err(error) = call.permissions.check(Operation::Write, Resource::TransactionalId(&request.transactional_id)) {
-        return answer(error);
+        return respond(error);
     }
     if let Err(error) = call.permissions.check(Operation::Read, Resource::Group(&request.group_id)) {
-        return answer(error);
+        return respond(error);
     }
+
     // The offsets topic may not exist yet: this request can precede the first FindCoordinator for a group.
     let (groups, transactions, now) = (Arc::clone(call.groups()), Arc::clone(call.transactions()), call.now);
     call.services.coordinators.auto_topics.ensure_internal(OFFSETS_TOPIC, call.now, move |ready| {
@@ -37,9 +38,10 @@ pub(crate) fn handle(call: &Call<'_>, request: AddOffsetsToTxnRequest, responder
         };
         let partition = match partition {
             Ok(partition) => (Arc::from(OFFSETS_TOPIC), partition),
-            Err(error) => return answer(error),
+            Err(error) => return respond(error),
         };
-        let asked = Request::AddPartitions(AddPartitions {
+
+        let addition = Request::AddPartitions(AddPartitions {
             transactional_id: Arc::from(request.transactional_id.as_str()),
             producer: Producer { id: request.producer_id.0, epoch: request.producer_epoch },
             partitions: BTreeSet::from([partition]),
@@ -47,14 +49,14 @@ pub(crate) fn handle(call: &Call<'_>, request: AddOffsetsToTxnRequest, responder
             verify_only: false,
             patient: false,
         });
-        let answered = move |said: Result<Response, ErrorCode>| {
-            answer(match said {
+        let on_response = move |response: Result<Response, ErrorCode>| {
+            respond(match response {
                 Ok(Response::AddPartitions(Ok(_))) => ErrorCode::None,
                 Ok(Response::AddPartitions(Err(error))) => error.code(),
                 Ok(_) => ErrorCode::UnknownServerError,
                 Err(error) => error,
             });
         };
-        transactions.submit(&request.transactional_id, now, asked, Box::new(answered));
+        transactions.submit(&request.transactional_id, now, addition, Box::new(on_response));
     });
 }

@@ -1,5 +1,5 @@
-//! AddPartitionsToTxn: a client's partitions join its transaction (versions 0 to 3), or another broker adds or verifies those of
-//! several (versions 4 and 5).
+//! AddPartitionsToTxn: adds a client's partitions to its transaction (versions 0 to 3), or adds or verifies those of
+//! several transactions for another broker (versions 4 and 5).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,8 +21,9 @@ use andiron_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnRe
 use andiron_protocol::topic::is_internal;
 
 use crate::call::Call;
+use crate::producer_fenced;
 
-/// The first version of brokers.
+/// The first version that only brokers send.
 const BROKERS_FROM: i16 = 4;
 
 /// The first version whose clients know PRODUCER_FENCED.
@@ -35,7 +36,7 @@ pub(crate) fn handle(call: &Call<'_>, request: AddPartitionsToTxnRequest, respon
             .with_producer_id(request.v3_and_below_producer_id)
             .with_producer_epoch(request.v3_and_below_producer_epoch)
             .with_topics(request.v3_and_below_topics);
-        one(call, transaction, move |result| {
+        add_partitions(call, transaction, move |result| {
             responder
                 .send(&AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(result.topic_results));
         });
@@ -46,16 +47,17 @@ pub(crate) fn handle(call: &Call<'_>, request: AddPartitionsToTxnRequest, respon
         responder.send(&AddPartitionsToTxnResponse::default().with_error_code(code));
         return;
     }
+
     let gather = Gather::new(request.transactions.len(), move |results| {
         responder.send(&AddPartitionsToTxnResponse::default().with_results_by_transaction(results));
     });
-    for (place, transaction) in request.transactions.into_iter().enumerate() {
+    for (slot, transaction) in request.transactions.into_iter().enumerate() {
         let gather = gather.clone();
-        one(call, transaction, move |result| gather.put(place, result));
+        add_partitions(call, transaction, move |result| gather.put(slot, result));
     }
 }
 
-fn one(
+fn add_partitions(
     call: &Call<'_>,
     transaction: AddPartitionsToTxnTransaction,
     then: impl FnOnce(AddPartitionsToTxnResult) + Send + 'static,
@@ -71,18 +73,20 @@ fn one(
                 .with_topic_results(topics.iter().map(|topic| topic_result(topic, code)).collect())
         }
     };
+
     let of_client = call.version < BROKERS_FROM;
     if of_client && call.permissions.check(Operation::Write, Resource::TransactionalId(&transactional_id)).is_err() {
         return then(result(&|_, _| ErrorCode::TransactionalIdAuthorizationFailed));
     }
     let (partitions, refused) = check_partitions(call, &topics, of_client);
     if !refused.is_empty() {
-        // All or none.
+        // No partition is added if one is refused.
         return then(result(&|topic, index| {
             let found = refused.iter().find(|((name, at), _)| **name == *topic && *at == index);
             found.map_or(ErrorCode::OperationNotAttempted, |(_, error)| *error)
         }));
     }
+
     let version = call.version;
     let id: Arc<str> = Arc::from(transactional_id.as_str());
     let request = Request::AddPartitions(AddPartitions {
@@ -93,24 +97,26 @@ fn one(
         verify_only,
         patient: !of_client,
     });
-    let answered = move |answer: Result<Response, ErrorCode>| {
-        let (error, missing) = match answer {
+    let on_response = move |response: Result<Response, ErrorCode>| {
+        let (error, missing) = match response {
             Ok(Response::AddPartitions(Ok(missing))) => (ErrorCode::None, missing),
             Ok(Response::AddPartitions(Err(error))) => (error.code(), BTreeSet::new()),
             Ok(_) => (ErrorCode::UnknownServerError, BTreeSet::new()),
             Err(error) => (error, BTreeSet::new()),
         };
-        let old = error == ErrorCode::ProducerFenced && version < PRODUCER_FENCED_FROM;
-        let error = if old { ErrorCode::InvalidProducerEpoch } else { error };
+        let error = producer_fenced::for_version(error, version, PRODUCER_FENCED_FROM);
         then(result(&|topic, index| {
             let is_missing = missing.iter().any(|(name, at)| **name == *topic && *at == index);
             if is_missing { ErrorCode::TransactionAbortable } else { error }
         }));
     };
+
     match call.transactions().find(&id) {
-        Ok(found) if Some(found.leader_epoch()) < expected_epoch => answered(Err(ErrorCode::CoordinatorLoadInProgress)),
-        Ok(found) => call.transactions().submit_to(&found, call.now, request, Box::new(answered)),
-        Err(error) => answered(Err(error)),
+        Ok(found) if Some(found.leader_epoch()) < expected_epoch => {
+            on_response(Err(ErrorCode::CoordinatorLoadInProgress))
+        }
+        Ok(found) => call.transactions().submit_to(&found, call.now, request, Box::new(on_response)),
+        Err(error) => on_response(Err(error)),
     }
 }
 
@@ -124,7 +130,7 @@ fn check_partitions(
     let snapshot = call.snapshot();
     for topic in topics {
         let name: Arc<str> = Arc::from(topic.name.as_str());
-        // Clients write to no topic of a coordinator; a broker adds those of groups for them.
+        // Clients may not add internal topics; a broker adds `__consumer_offsets` for them.
         let allowed = !of_client
             || (!is_internal(&name) && call.permissions.check(Operation::Write, Resource::Topic(&name)).is_ok());
         for &index in &topic.partitions {

@@ -9,7 +9,7 @@ use andiron_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
 use crate::call::{Call, offered_apis};
 
-/// What a client library may call itself, as Kafka checks it.
+/// Kafka's check of a client's software name and version.
 fn is_valid_software_text(text: &str) -> bool {
     let inner = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
     let edge = |c: Option<char>| c.is_some_and(|c| c.is_ascii_alphanumeric());
@@ -27,9 +27,9 @@ fn keys(table: &'static [SupportedApi]) -> Vec<ApiVersion> {
 }
 
 pub(crate) fn unsupported(table: &'static [SupportedApi], responder: Responder) {
-    let answer =
+    let response =
         ApiVersionsResponse::default().with_error_code(ErrorCode::UnsupportedVersion.code()).with_api_keys(keys(table));
-    responder.send(&answer);
+    responder.send(&response);
 }
 
 pub(crate) fn handle(call: &Call<'_>, request: ApiVersionsRequest, responder: Responder) {
@@ -42,11 +42,12 @@ pub(crate) fn handle(call: &Call<'_>, request: ApiVersionsRequest, responder: Re
         call.services.quorum.note_software_version(&version);
         call.session.set_software(name, version);
     }
-    let mut answer = ApiVersionsResponse::default().with_api_keys(keys(offered_apis(call.session)));
+
+    let mut response = ApiVersionsResponse::default().with_api_keys(keys(offered_apis(call.session)));
     if call.version >= 3 {
         let features = features(call);
         let supported = |f: &Feature| {
-            // Before version 4 clients take a minimum of 0 for a mistake, so Kafka leaves such features out there.
+            // Before version 4 clients refuse a minimum of 0, so Kafka omits such features.
             (call.version >= 4 || f.supported_min > 0).then(|| {
                 SupportedFeatureKey::default()
                     .with_name(StrBytes::from_static_str(f.name))
@@ -62,16 +63,16 @@ pub(crate) fn handle(call: &Call<'_>, request: ApiVersionsRequest, responder: Re
                     .with_max_version_level(f.level)
             })
         };
-        answer = answer
+        response = response
             .with_supported_features(features.iter().filter_map(supported).collect())
             .with_finalized_features(features.iter().filter_map(finalized).collect())
             .with_finalized_features_epoch(call.snapshot().image.offset().max(0))
             .with_unknown_tagged_fields(call.context().identity_for(&request.unknown_tagged_fields));
     }
-    responder.send(&answer);
+    responder.send(&response);
 }
 
-/// A feature of the cluster: what this node can do and what is in force.
+/// A feature with the levels that this node supports and the finalized one.
 struct Feature {
     name: &'static str,
     supported_min: i16,
@@ -88,7 +89,7 @@ fn features(call: &Call<'_>) -> Vec<Feature> {
             name: supported.name,
             supported_min: supported.min,
             supported_max: supported.max,
-            // The quorum's own feature is said by its log, not by metadata records.
+            // The level of `kraft.version` is in the quorum's control records, not in the image.
             level: if supported.name == andiron_metadata::features::KRAFT_VERSION {
                 call.services.quorum.quorum_status().kraft_version
             } else {

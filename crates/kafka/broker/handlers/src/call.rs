@@ -39,10 +39,10 @@ impl Services {
     }
 }
 
-/// Why a request is not even answered: its connection is closed, with a log line that says this.
+/// Why a request gets no response. Its connection is closed, and this is logged.
 #[derive(Debug, thiserror::Error)]
 pub enum Refusal {
-    /// The frame is no request.
+    /// The frame is not a valid request.
     #[error(transparent)]
     Frame(#[from] FrameError),
     /// An API that this listener does not offer.
@@ -53,7 +53,7 @@ pub enum Refusal {
     UnsupportedVersion {
         /// The API.
         key: ApiKey,
-        /// What was asked for.
+        /// The version of the request.
         version: i16,
     },
     /// The node has no current metadata yet.
@@ -123,18 +123,19 @@ impl Call<'_> {
         Client { principal: self.session.principal.clone(), address: self.session.ip, id: self.client_id.clone() }
     }
 
-    /// Counts towards a quota of the client's, does not read from it while it is over it, and says for how many milliseconds.
-    pub(crate) fn over_quota(&self, flow: Flow, amount: f64) -> i32 {
+    /// Records usage against the client's quota, and throttles the client if it is exceeded. Returns the throttle time
+    /// (ms).
+    pub(crate) fn record_usage(&self, flow: Flow, amount: f64) -> i32 {
         if self.session.listener_type == ListenerType::Controller || self.session.is_quota_exempt() {
             return 0;
         }
         let snapshot = self.snapshot();
         let user = &self.session.principal.name;
-        self.wait(self.context().quotas.record(&snapshot.image, flow, user, &self.client_id, amount, self.now))
+        self.throttle(self.context().quotas.record(&snapshot.image, flow, user, &self.client_id, amount, self.now))
     }
 
-    /// Does not read from the client for so many milliseconds; they are what its answer says.
-    pub fn wait(&self, ms: i64) -> i32 {
+    /// Mutes the connection for `ms`, and returns that as a response's throttle time.
+    pub fn throttle(&self, ms: i64) -> i32 {
         if ms > 0 {
             self.session.mute_until(self.now + ms);
         }

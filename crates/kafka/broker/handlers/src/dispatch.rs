@@ -17,8 +17,7 @@ use crate::call::{Call, Refusal, Services, offered_apis};
 use crate::incoming::{Incoming, Route};
 use crate::{api_versions, routes};
 
-/// Takes one request: decides at once whether it can be answered at all.
-/// `admin` routes the APIs that this crate does not handle.
+/// Passes a request to its handler, or refuses it. `admin` routes the APIs that this crate does not handle.
 pub fn handle(
     services: &Services,
     admin: Route,
@@ -38,7 +37,7 @@ pub fn handle(
     let Header { version, correlation_id, client_id, .. } = header;
     if !offered.has(version) {
         if offered.key == ApiKey::ApiVersions {
-            // The one request that is answered in any version: the client learns here what it may ask.
+            // A client learns from this response which versions it may use.
             api_versions::unsupported(table, Responder { correlation_id, version: 0, throttle_ms: 0, reply });
             return Ok(());
         }
@@ -59,19 +58,19 @@ pub fn handle(
 
     let began =
         Quotas::measures_time(&call.snapshot().image, &session.principal.name, &call.client_id).then(Instant::now);
-    let done = routes::broker(key, Incoming::new(key, &mut call, body, responder), admin);
+    let result = routes::broker(key, Incoming::new(key, &mut call, body, responder), admin);
     if let Some(began) = began {
-        call.over_quota(Flow::Time, began.elapsed().as_secs_f64() * 100.0);
+        call.record_usage(Flow::Time, began.elapsed().as_secs_f64() * 100.0);
     }
-    done
+    result
 }
 
-/// Records produced bytes against the quota and returns the throttle time of the producer or consumer. What is read is
-/// counted when it is there.
+/// Returns the throttle time of a Produce or Fetch request. Produced bytes are recorded here, fetched ones with the
+/// response.
 fn throttle(call: &Call<'_>, key: ApiKey, frame_bytes: usize) -> i32 {
     match key {
-        ApiKey::Produce => call.over_quota(Flow::Produce, frame_bytes as f64),
-        ApiKey::Fetch if call.session.listener_type == ListenerType::Broker => call.over_quota(Flow::Fetch, 0.0),
+        ApiKey::Produce => call.record_usage(Flow::Produce, frame_bytes as f64),
+        ApiKey::Fetch if call.session.listener_type == ListenerType::Broker => call.record_usage(Flow::Fetch, 0.0),
         _ => 0,
     }
 }

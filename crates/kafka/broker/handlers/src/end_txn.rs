@@ -1,4 +1,4 @@
-//! EndTxn: a transaction is to take effect, or none. It is answered when that is decided for good; the markers follow.
+//! EndTxn: commits or aborts a transaction. The response is sent once that decision is committed; the markers follow.
 
 use std::sync::Arc;
 
@@ -9,6 +9,7 @@ use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId};
 
 use crate::call::Call;
+use crate::producer_fenced;
 
 /// The first version whose clients know PRODUCER_FENCED.
 const PRODUCER_FENCED_FROM: i16 = 2;
@@ -18,24 +19,24 @@ const EPOCH_BUMP_FROM: i16 = 5;
 
 pub(crate) fn handle(call: &Call<'_>, request: EndTxnRequest, responder: Responder) {
     let version = call.version;
-    let answered = move |error: ErrorCode, producer: Producer| {
-        let old = error == ErrorCode::ProducerFenced && version < PRODUCER_FENCED_FROM;
-        let error = if old { ErrorCode::InvalidProducerEpoch } else { error };
-        let answer = EndTxnResponse::default().with_error_code(error.code());
+    let to_response = move |error: ErrorCode, producer: Producer| {
+        let error = producer_fenced::for_version(error, version, PRODUCER_FENCED_FROM);
+        let response = EndTxnResponse::default().with_error_code(error.code());
         if version < EPOCH_BUMP_FROM {
-            return answer;
+            return response;
         }
-        answer.with_producer_id(ProducerId(producer.id)).with_producer_epoch(producer.epoch)
+        response.with_producer_id(ProducerId(producer.id)).with_producer_epoch(producer.epoch)
     };
     if let Err(error) = call.permissions.check(Operation::Write, Resource::TransactionalId(&request.transactional_id)) {
-        responder.send(&answered(error, Producer::NONE));
+        responder.send(&to_response(error, Producer::NONE));
         return;
     }
+
     let transactional_id: Arc<str> = Arc::from(request.transactional_id.as_str());
     let id = transactional_id.clone();
     let producer = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
     let client_version = if version >= EPOCH_BUMP_FROM { 2 } else { 0 };
-    let submit = move |fresh_producer_id| {
+    let to_request = move |fresh_producer_id| {
         Request::EndTransaction(EndTransaction {
             transactional_id: transactional_id.clone(),
             producer,
@@ -44,11 +45,12 @@ pub(crate) fn handle(call: &Call<'_>, request: EndTxnRequest, responder: Respond
             fresh_producer_id,
         })
     };
-    let answer = move |answer: Result<Response, ErrorCode>| match answer {
-        Ok(Response::EndTransaction(Ok(producer))) => responder.send(&answered(ErrorCode::None, producer)),
-        Ok(Response::EndTransaction(Err(error))) => responder.send(&answered(error.code(), Producer::NONE)),
-        Ok(_) => responder.send(&answered(ErrorCode::UnknownServerError, Producer::NONE)),
-        Err(error) => responder.send(&answered(error, Producer::NONE)),
+
+    let on_response = move |response: Result<Response, ErrorCode>| match response {
+        Ok(Response::EndTransaction(Ok(producer))) => responder.send(&to_response(ErrorCode::None, producer)),
+        Ok(Response::EndTransaction(Err(error))) => responder.send(&to_response(error.code(), Producer::NONE)),
+        Ok(_) => responder.send(&to_response(ErrorCode::UnknownServerError, Producer::NONE)),
+        Err(error) => responder.send(&to_response(error, Producer::NONE)),
     };
-    call.transactions().submit_with_producer_id(id, call.now, Box::new(submit), Box::new(answer));
+    call.transactions().submit_with_producer_id(id, call.now, Box::new(to_request), Box::new(on_response));
 }

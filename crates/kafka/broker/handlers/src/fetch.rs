@@ -39,8 +39,8 @@ const LEADER_HINTS_FROM: i16 = 16;
 /// The first version whose clients know KAFKA_STORAGE_ERROR.
 const STORAGE_ERROR_FROM: i16 = 6;
 
-/// One partition of a fetch, found or not.
-struct Item {
+/// One partition of a fetch, with its replica or the error.
+struct FetchedPartition {
     wanted: PartitionFetch,
     name: StrBytes,
     partition: Result<Arc<Partition>, ErrorCode>,
@@ -48,10 +48,10 @@ struct Item {
     preferred: Option<i32>,
 }
 
-/// A Fetch, waiting or about to be answered.
+/// A consumer's Fetch, until its response is sent.
 struct DelayedFetch {
     replicas: Arc<ReplicaManager>,
-    items: Vec<Item>,
+    items: Vec<FetchedPartition>,
     bytes_max: usize,
     bytes_min: usize,
     isolation: Isolation,
@@ -60,7 +60,7 @@ struct DelayedFetch {
     any_replica: bool,
     listener: String,
     version: i16,
-    /// The user and the client that read.
+    /// The user and the client id, for the quota.
     reader: (Arc<str>, StrBytes),
     pending: Mutex<Option<PendingResponse>>,
 }
@@ -78,34 +78,43 @@ impl std::fmt::Debug for DelayedFetch {
     }
 }
 
-/// What one pass over the partitions found.
-struct Pass {
+/// The result of reading all partitions once.
+struct ReadResult {
     partitions: Vec<PartitionResponse>,
     bytes: usize,
-    /// Something that must be told at once: an error, a divergence, a preferred replica.
+    /// The response must not wait: it has an error, a diverging epoch or a preferred read replica.
     urgent: bool,
+}
+
+/// Why partitions are read.
+#[derive(Clone, Copy, PartialEq)]
+enum Purpose {
+    /// To compare their bytes with `fetch.min.bytes`.
+    Measure,
+    Send,
 }
 
 impl DelayedFetch {
     /// A fetch that waits for more than one byte may be read many times, so its records are verified only when it completes.
-    fn read(&self) -> Pass {
-        self.read_all(self.bytes_min > 1)
+    fn read(&self) -> ReadResult {
+        self.read_all(if self.bytes_min > 1 { Purpose::Measure } else { Purpose::Send })
     }
 
-    fn read_all(&self, size_only: bool) -> Pass {
-        let mut pass = Pass { partitions: Vec::with_capacity(self.items.len()), bytes: 0, urgent: false };
+    fn read_all(&self, purpose: Purpose) -> ReadResult {
+        let size_only = purpose == Purpose::Measure;
+        let mut read = ReadResult { partitions: Vec::with_capacity(self.items.len()), bytes: 0, urgent: false };
         for item in &self.items {
-            let left = self.bytes_max.saturating_sub(pass.bytes);
+            let left = self.bytes_max.saturating_sub(read.bytes);
             let bytes_max = left.min(usize::try_from(item.wanted.bytes_max).unwrap_or(0));
-            let partition = self.read_one(item, ReadLimits { bytes_max, at_least_one: pass.bytes == 0, size_only });
-            pass.bytes += partition.record_bytes();
-            pass.urgent |= !partition.error.is_none() || partition.diverging.is_some() || item.preferred.is_some();
-            pass.partitions.push(partition);
+            let partition = self.read_one(item, ReadLimits { bytes_max, at_least_one: read.bytes == 0, size_only });
+            read.bytes += partition.record_bytes();
+            read.urgent |= !partition.error.is_none() || partition.diverging.is_some() || item.preferred.is_some();
+            read.partitions.push(partition);
         }
-        pass
+        read
     }
 
-    fn read_one(&self, item: &Item, limits: ReadLimits) -> PartitionResponse {
+    fn read_one(&self, item: &FetchedPartition, limits: ReadLimits) -> PartitionResponse {
         let wanted = &item.wanted;
         let partition = match &item.partition {
             Ok(partition) => partition,
@@ -124,6 +133,7 @@ impl DelayedFetch {
                 ..bounds.response(wanted.partition)
             };
         }
+
         let epoch = (wanted.leader_epoch >= 0).then_some(wanted.leader_epoch);
         match partition.read(wanted.offset, limits, self.isolation, epoch, self.any_replica) {
             Ok(read) => PartitionResponse {
@@ -136,7 +146,7 @@ impl DelayedFetch {
                     tracing::debug!(topic = %item.name, partition = wanted.partition, ?refused, "read refused");
                 }
                 let error = match errors::read(&refused) {
-                    // Older clients do not know it, and would not try again.
+                    // Older clients do not know this code, and would not retry.
                     ErrorCode::KafkaStorageError if self.version < STORAGE_ERROR_FROM => ErrorCode::NotLeaderOrFollower,
                     error => error,
                 };
@@ -154,12 +164,12 @@ impl DelayedFetch {
         }
     }
 
-    fn complete(&self, mut pass: Pass, now: i64) {
+    fn complete(&self, mut read: ReadResult, now: i64) {
         let Some(pending) = self.pending.lock().take() else { return };
         if self.bytes_min > 1 && self.partitions().any(|partition| partition.is_replicated()) {
-            pass = self.read_all(false);
+            read = self.read_all(Purpose::Send);
         }
-        let pass_bytes = pass.bytes;
+        let bytes = read.bytes;
         if pending.waits {
             if let Some(ticket) = pending.ticket {
                 self.replicas.scheduler().purgatory.remove(ticket);
@@ -168,11 +178,12 @@ impl DelayedFetch {
                 partition.forget(self);
             }
         }
+
         let session_id = pending.context.session_id();
-        let wanted = pending.context.changed(&pass.partitions, self.items.iter().map(|i| &i.wanted), now);
+        let wanted = pending.context.changed(&read.partitions, self.items.iter().map(|i| &i.wanted), now);
         let mut topics: Vec<Topic> = Vec::new();
         let (snapshot, mut hints) = (self.replicas.snapshot(), LeaderHints::default());
-        for (index, (item, mut response)) in self.items.iter().zip(pass.partitions).enumerate() {
+        for (index, (item, mut response)) in self.items.iter().zip(read.partitions).enumerate() {
             item.partition.iter().for_each(|partition| partition.traffic.record_fetch(&response));
             if !wanted.get(index).copied().unwrap_or(true) {
                 continue;
@@ -191,22 +202,23 @@ impl DelayedFetch {
                 }
             }
         }
-        self.count(&snapshot, pass_bytes, now);
+
+        self.record_usage(&snapshot, bytes, now);
         let node_endpoints =
             if self.from_follower { Vec::new() } else { hints.endpoints(&snapshot.image, &self.listener) };
-        let answer =
+        let response =
             FetchResponseData { throttle_time_ms: 0, error: ErrorCode::None, session_id, topics, node_endpoints };
         let Responder { correlation_id, version, reply, .. } = pending.responder;
-        reply.send(ResponseFrame::Frame(encode(correlation_id, version, answer)));
+        reply.send(ResponseFrame::Frame(encode(correlation_id, version, response)));
     }
 
-    /// What was read counts towards the reader's quota; whether it is over it, its next Fetch is told.
-    fn count(&self, snapshot: &MetadataCache, bytes: usize, now: i64) {
+    /// Records the bytes against the consumer's quota. Its next Fetch is throttled if it is exceeded.
+    fn record_usage(&self, snapshot: &MetadataCache, bytes: usize, now: i64) {
         let (user, client) = &self.reader;
         self.replicas.context().quotas.record(&snapshot.image, Flow::Fetch, user, client, bytes as f64, now);
     }
 
-    /// The partitions to be woken by.
+    /// The partitions whose appends may complete the fetch.
     pub(crate) fn partitions(&self) -> impl Iterator<Item = &Arc<Partition>> {
         self.items.iter().filter_map(|item| item.partition.as_ref().ok())
     }
@@ -219,9 +231,9 @@ impl ReadListener for DelayedFetch {
         }
         // Waking a fetch unregisters it. Register again before reading, so that no append is missed.
         woken_by.wait(&self);
-        let pass = self.read();
-        if pass.urgent || pass.bytes >= self.bytes_min {
-            self.complete(pass, now);
+        let read = self.read();
+        if read.urgent || read.bytes >= self.bytes_min {
+            self.complete(read, now);
         }
     }
 }
@@ -231,12 +243,12 @@ impl DelayedOperation for DelayedFetch {
         if self.pending.lock().is_none() {
             return;
         }
-        let pass = self.read();
-        self.complete(pass, now);
+        let read = self.read();
+        self.complete(read, now);
     }
 }
 
-/// Where the reader's log and this one part, if they do.
+/// The epoch and end offset to which the reader must truncate, if its log diverges from this one.
 fn diverging(partition: &Partition, wanted: &PartitionFetch) -> Result<Option<(i32, i64)>, ErrorCode> {
     if wanted.last_fetched_epoch < 0 || partition.follows_in_sync() {
         return Ok(None);
@@ -275,6 +287,7 @@ pub(crate) fn handle(call: &Call<'_>, mut request: FetchRequest, responder: Resp
         _ => return refuse(&request, ErrorCode::UnknownServerError, responder),
     };
     let snapshot = call.snapshot();
+
     let replica = if request.replica_id.0 == -1 { request.replica_state.replica_id.0 } else { request.replica_id.0 };
     let as_follower = (replica >= 0).then(|| call.permissions.check(Operation::ClusterAction, Resource::Cluster));
     if as_follower == Some(Ok(()))
@@ -285,31 +298,12 @@ pub(crate) fn handle(call: &Call<'_>, mut request: FetchRequest, responder: Resp
         call.session.exempt_from_quotas();
         return call.services.follower_sessions.fetch(&call.services.replicas, replica, &request, responder, call.now);
     }
-    // A session has each partition once already.
-    if request.session_epoch <= 0 {
-        duplicates::keep_last(
-            &mut request.topics,
-            |t| ((t.topic.clone(), t.topic_id), &mut t.partitions),
-            |p| p.partition,
-        );
-    }
-    if responder.throttle_ms > 0 && (call.version < 7 || request.session_epoch <= 0) {
-        // A throttled client gets an empty response; its next request creates the fetch session.
-        responder.send_empty_fetch(ErrorCode::None, 0);
-        return;
-    }
-    let asked = FetchSessionRequest::from_request(&request, call.version, Arc::clone(&call.session.principal.name));
-    let context = match call.services.fetch_sessions.open(asked, call.now) {
+
+    let context = match open_session(call, &mut request, responder.throttle_ms) {
         Ok(context) => context,
-        Err(error) => {
-            responder.send_empty_fetch(error, 0);
-            return;
-        }
+        Err((error, session_id)) => return responder.send_empty_fetch(error, session_id),
     };
-    if responder.throttle_ms > 0 {
-        responder.send_empty_fetch(ErrorCode::None, context.session_id());
-        return;
-    }
+
     let rack_aware = call.services.follower_sessions.rack_aware && call.version >= FOLLOWER_READS_FROM;
     let rack = Some(request.rack_id.as_str()).filter(|rack| rack_aware && !rack.is_empty());
     let items = find_partitions(call, &snapshot, &context.wanted(), as_follower, rack);
@@ -324,19 +318,45 @@ pub(crate) fn handle(call: &Call<'_>, mut request: FetchRequest, responder: Resp
         any_replica: rack_aware || replica == DEBUGGING_REPLICA,
         listener: call.session.listener.clone(),
         version: call.version,
-        // Owned on its own: a client's id as it came keeps the whole frame in memory.
+        // Copied: the decoded client id would keep the whole request frame in memory.
         reader: (Arc::clone(&call.session.principal.name), StrBytes::from_string(call.client_id.to_string())),
         pending: Mutex::new(Some(PendingResponse { responder, context, ticket: None, waits: false })),
     });
-    let pass = fetch.read();
-    if pass.urgent || pass.bytes >= fetch.bytes_min || request.max_wait_ms <= 0 || fetch.items.is_empty() {
-        fetch.complete(pass, call.now);
+
+    let read = fetch.read();
+    if read.urgent || read.bytes >= fetch.bytes_min || request.max_wait_ms <= 0 || fetch.items.is_empty() {
+        fetch.complete(read, call.now);
         return;
     }
     wait(call, &fetch, i64::from(request.max_wait_ms));
 }
 
-/// Registers first and looks again after that, so that nothing appended in between is missed.
+/// Finds or creates the fetch session of a request. The error is the code and the session id of an empty response, which a
+/// throttled client gets too.
+fn open_session(
+    call: &Call<'_>,
+    request: &mut FetchRequest,
+    throttle_ms: i32,
+) -> Result<FetchContext, (ErrorCode, i32)> {
+    // A session has each partition once already.
+    if request.session_epoch <= 0 {
+        duplicates::keep_last(
+            &mut request.topics,
+            |t| ((t.topic.clone(), t.topic_id), &mut t.partitions),
+            |p| p.partition,
+        );
+    }
+    if throttle_ms > 0 && (call.version < 7 || request.session_epoch <= 0) {
+        // The client's next request creates the session.
+        return Err((ErrorCode::None, 0));
+    }
+
+    let request = FetchSessionRequest::from_request(request, call.version, Arc::clone(&call.session.principal.name));
+    let context = call.services.fetch_sessions.open(request, call.now).map_err(|error| (error, 0))?;
+    if throttle_ms > 0 { Err((ErrorCode::None, context.session_id())) } else { Ok(context) }
+}
+
+/// Delays a fetch. It reads again after registering, so that no append in between is missed.
 fn wait(call: &Call<'_>, fetch: &Arc<DelayedFetch>, max_wait_ms: i64) {
     let deadline: Arc<dyn DelayedOperation> = Arc::<DelayedFetch>::clone(fetch);
     let ticket = call.context().scheduler.wait_until(call.now + max_wait_ms, deadline);
@@ -347,10 +367,10 @@ fn wait(call: &Call<'_>, fetch: &Arc<DelayedFetch>, max_wait_ms: i64) {
         }
         None => call.context().scheduler.purgatory.remove(ticket),
     }
-    let room = fetch.partitions().all(|partition| partition.wait(fetch));
-    let pass = fetch.read();
-    if !room || pass.urgent || pass.bytes >= fetch.bytes_min {
-        fetch.complete(pass, call.now);
+    let is_registered = fetch.partitions().all(|partition| partition.wait(fetch));
+    let read = fetch.read();
+    if !is_registered || read.urgent || read.bytes >= fetch.bytes_min {
+        fetch.complete(read, call.now);
     }
 }
 
@@ -362,7 +382,7 @@ fn find_partitions(
     wanted: &[PartitionFetch],
     as_follower: Option<Result<(), ErrorCode>>,
     rack: Option<&str>,
-) -> Vec<Item> {
+) -> Vec<FetchedPartition> {
     let mut items = Vec::with_capacity(wanted.len());
     for of_topic in wanted.chunk_by(|a, b| a.topic_id == b.topic_id && a.name == b.name) {
         let (name, id) = (&of_topic[0].name, (call.version >= TOPIC_IDS_FROM).then_some(of_topic[0].topic_id));
@@ -376,7 +396,7 @@ fn find_partitions(
             let partition = entry.and_then(|entry| entry.served(wanted.partition).cloned());
             let preferred =
                 rack.and_then(|rack| follower_in_rack(&snapshot.image, partition.as_ref().ok()?, rack, wanted.offset));
-            Item { name: name.clone(), wanted, partition, preferred }
+            FetchedPartition { name: name.clone(), wanted, partition, preferred }
         }));
     }
     items

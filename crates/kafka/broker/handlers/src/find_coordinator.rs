@@ -61,20 +61,20 @@ pub(crate) fn handle(call: &Call<'_>, request: FindCoordinatorRequest, responder
         if responder.version >= 4 {
             responder.send(&FindCoordinatorResponse::default().with_coordinators(found));
         } else if let Some(one) = found.pop() {
-            let mut answer = FindCoordinatorResponse::default()
+            let mut response = FindCoordinatorResponse::default()
                 .with_error_code(one.error_code)
                 .with_node_id(one.node_id)
                 .with_host(one.host)
                 .with_port(one.port);
             if responder.version >= 1 {
-                // The old form repeats the error in words, and says "NONE" where there is none.
-                let words = one.error_message.filter(|words| !words.is_empty()).or_else(|| {
+                // These versions have the error's standard text, also for NONE.
+                let message = one.error_message.filter(|message| !message.is_empty()).or_else(|| {
                     let error = error_code(one.error_code);
                     Some(StrBytes::from_string(error.message()))
                 });
-                answer = answer.with_error_message(words);
+                response = response.with_error_message(message);
             }
-            responder.send(&answer);
+            responder.send(&response);
         }
     };
 

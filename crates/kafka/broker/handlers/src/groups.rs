@@ -1,5 +1,5 @@
-//! The APIs of groups, of both protocols. Each finds the coordinator that keeps the group and hands the request to it; the
-//! answer comes when the coordinator gives it, which for a join may be when the last member has come.
+//! The APIs of group members, of both protocols. Each passes the request to the group's coordinator and sends its
+//! response, which for JoinGroup may wait until the last member has joined.
 
 use andiron_broker_context::authorize::{Operation, Resource};
 use andiron_broker_context::gather::Gather;
@@ -16,20 +16,20 @@ use andiron_protocol::messages::{
 };
 
 use crate::call::Call;
-use crate::named::Order;
+use crate::partition_results::PartitionResults;
 
 /// The first version of JoinGroup in which the name of a protocol may be null.
 const NULLABLE_PROTOCOL_NAME_FROM: i16 = 7;
 /// The first version of SyncGroup that must name the protocol.
 const SYNC_NAMES_PROTOCOL_FROM: i16 = 5;
 
-/// Hands a request about one group to its coordinator; `refuse` makes the answer when there is none.
+/// Passes a request to its group's coordinator. `refuse` makes the response for an error.
 fn forward<A>(
     call: &Call<'_>,
     group: &GroupId,
     request: Request,
     responder: Responder,
-    pick: fn(Response) -> Option<A>,
+    extract: fn(Response) -> Option<A>,
     refuse: impl Fn(ErrorCode) -> A + Send + 'static,
 ) where
     A: andiron_protocol::kafka::protocol::Encodable + andiron_protocol::kafka::protocol::HeaderVersion + 'static,
@@ -37,14 +37,14 @@ fn forward<A>(
     if let Err(error) = check_member_request(call, group, &request) {
         return responder.send(&refuse(error));
     }
-    let answer = move |asked: CoordinatorResult| match asked {
-        Ok(response) => match pick(response) {
-            Some(answer) => responder.send(&answer),
+    let on_response = move |result: CoordinatorResult| match result {
+        Ok(response) => match extract(response) {
+            Some(response) => responder.send(&response),
             None => tracing::error!("unexpected response type from the group coordinator"),
         },
         Err(error) => responder.send(&refuse(error)),
     };
-    call.submit_to_group(group, request, Box::new(answer));
+    call.submit_to_group(group, request, Box::new(on_response));
 }
 
 /// The checks that need no coordinator, in Apache Kafka's order.
@@ -65,10 +65,10 @@ fn check_member_request(call: &Call<'_>, group: &str, request: &Request) -> Resu
     }
 }
 
-macro_rules! picked {
+macro_rules! extract {
     ($kind:ident) => {
         |response| match response {
-            Response::$kind(answer) => Some(answer),
+            Response::$kind(response) => Some(response),
             _ => None,
         }
     };
@@ -79,14 +79,14 @@ pub(crate) fn join(call: &Call<'_>, request: JoinGroupRequest, responder: Respon
     let nullable = call.version >= NULLABLE_PROTOCOL_NAME_FROM;
     let member = request.member_id.clone();
     let refuse = move |error: ErrorCode| {
-        let answer = JoinGroupResponse::default()
+        let response = JoinGroupResponse::default()
             .with_error_code(error.code())
             .with_generation_id(-1)
             .with_protocol_name((!nullable).then(StrBytes::default));
         let is_invalid = matches!(error, ErrorCode::InvalidGroupId | ErrorCode::InvalidSessionTimeout);
-        if is_invalid { answer.with_member_id(member.clone()) } else { answer }
+        if is_invalid { response.with_member_id(member.clone()) } else { response }
     };
-    forward(call, &group, Request::JoinGroup(request), responder, picked!(JoinGroup), refuse);
+    forward(call, &group, Request::JoinGroup(request), responder, extract!(JoinGroup), refuse);
 }
 
 pub(crate) fn sync(call: &Call<'_>, request: SyncGroupRequest, responder: Responder) {
@@ -97,12 +97,12 @@ pub(crate) fn sync(call: &Call<'_>, request: SyncGroupRequest, responder: Respon
         return;
     }
     let group = request.group_id.clone();
-    forward(call, &group, Request::SyncGroup(request), responder, picked!(SyncGroup), refuse);
+    forward(call, &group, Request::SyncGroup(request), responder, extract!(SyncGroup), refuse);
 }
 
 pub(crate) fn heartbeat(call: &Call<'_>, request: HeartbeatRequest, responder: Responder) {
     let group = request.group_id.clone();
-    forward(call, &group, Request::Heartbeat(request), responder, picked!(Heartbeat), |error| {
+    forward(call, &group, Request::Heartbeat(request), responder, extract!(Heartbeat), |error| {
         // The Java consumer takes this error of a heartbeat for fatal. Sessions begin again when the load ends.
         let error = if error == ErrorCode::CoordinatorLoadInProgress { ErrorCode::None } else { error };
         HeartbeatResponse::default().with_error_code(error.code())
@@ -111,7 +111,7 @@ pub(crate) fn heartbeat(call: &Call<'_>, request: HeartbeatRequest, responder: R
 
 pub(crate) fn leave(call: &Call<'_>, request: LeaveGroupRequest, responder: Responder) {
     let group = request.group_id.clone();
-    forward(call, &group, Request::LeaveGroup(request), responder, picked!(LeaveGroup), |error| {
+    forward(call, &group, Request::LeaveGroup(request), responder, extract!(LeaveGroup), |error| {
         LeaveGroupResponse::default().with_error_code(error.code())
     });
 }
@@ -122,24 +122,24 @@ pub(crate) fn offset_commit(call: &Call<'_>, mut request: OffsetCommitRequest, r
         // The id is stored with the offset, as Apache Kafka 4.3 does, though no version offered here carries it.
         topic.topic_id = snapshot.topic(&topic.name).map(|known| known.id).unwrap_or_default();
     }
-    let mut order = Order::of(&request.topics);
-    let answer = |topics| OffsetCommitResponse::default().with_topics(topics);
+    let mut results = PartitionResults::of(&request.topics);
+    let to_response = |topics| OffsetCommitResponse::default().with_topics(topics);
     let group = request.group_id.clone();
     if let Err(error) = call.permissions.check(Operation::Read, Resource::Group(&group)) {
-        responder.send(&answer(order.all(error)));
+        responder.send(&to_response(results.with_error(error)));
         return;
     }
-    order.sort(call, &snapshot, &mut request.topics);
+    results.remove_refused(call, &snapshot, &mut request.topics);
     if request.topics.is_empty() {
-        responder.send(&answer(order.all(ErrorCode::None)));
+        responder.send(&to_response(results.with_error(ErrorCode::None)));
         return;
     }
-    let answered = move |asked: CoordinatorResult| match asked {
-        Ok(Response::OffsetCommit(told)) => responder.send(&answer(order.merged(&told.topics))),
+    let on_response = move |result: CoordinatorResult| match result {
+        Ok(Response::OffsetCommit(response)) => responder.send(&to_response(results.merged(&response.topics))),
         Ok(_) => tracing::error!("unexpected response type from the group coordinator"),
-        Err(error) => responder.send(&answer(order.all(error))),
+        Err(error) => responder.send(&to_response(results.with_error(error))),
     };
-    call.submit_to_group(&group, Request::OffsetCommit(request), Box::new(answered));
+    call.submit_to_group(&group, Request::OffsetCommit(request), Box::new(on_response));
 }
 
 pub(crate) fn offset_fetch(call: &Call<'_>, request: OffsetFetchRequest, responder: Responder) {
@@ -186,8 +186,8 @@ pub(crate) fn offset_fetch(call: &Call<'_>, request: OffsetFetchRequest, respond
     }
 }
 
-/// Whether groups of KIP-848 may be kept: the cluster has agreed on it, and this broker is set to.
-pub fn consumer_groups_on(call: &Call<'_>) -> bool {
+/// Whether the consumer protocol (KIP-848) is enabled, both by `group.version` and by this broker's settings.
+pub fn is_consumer_protocol_enabled(call: &Call<'_>) -> bool {
     let settings = &call.config().settings;
     call.snapshot().image.feature(features::GROUP_VERSION) >= 1
         && settings.list("group.coordinator.rebalance.protocols").iter().any(|protocol| protocol == "consumer")
@@ -195,10 +195,17 @@ pub fn consumer_groups_on(call: &Call<'_>) -> bool {
 
 pub(crate) fn consumer_heartbeat(call: &Call<'_>, request: ConsumerGroupHeartbeatRequest, responder: Responder) {
     let refuse = |error: ErrorCode| ConsumerGroupHeartbeatResponse::default().with_error_code(error.code());
-    if !consumer_groups_on(call) {
+    if !is_consumer_protocol_enabled(call) {
         responder.send(&refuse(ErrorCode::UnsupportedVersion));
         return;
     }
     let group = request.group_id.clone();
-    forward(call, &group, Request::ConsumerGroupHeartbeat(request), responder, picked!(ConsumerGroupHeartbeat), refuse);
+    forward(
+        call,
+        &group,
+        Request::ConsumerGroupHeartbeat(request),
+        responder,
+        extract!(ConsumerGroupHeartbeat),
+        refuse,
+    );
 }

@@ -1,6 +1,6 @@
-//! ListOffsets: where a partition begins, ends, and what was written at or after a point in time. The end offset must
-//! not go backwards after a leader change or a crash (KIP-207), so the response waits until the log is committed up to
-//! it.
+//! ListOffsets: the first or the last offset of a partition, or the first one at or after a timestamp. The last offset
+//! must not go backwards after a leader change or a crash (KIP-207), so the response waits until the log is committed
+//! up to it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use andiron_broker_context::gather::Gather;
 use andiron_broker_context::network::DEBUGGING_REPLICA;
 use andiron_broker_context::response::Responder;
 use andiron_broker_partitions::partition::{LogOffsetSnapshot, Partition, PendingAppend, check_epoch};
-use andiron_broker_partitions::topics::TopicEntry;
+use andiron_broker_partitions::topics::{MetadataCache, TopicEntry};
 use andiron_broker_partitions::{errors, lag};
 use andiron_protocol::ErrorCode;
 use andiron_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -30,7 +30,7 @@ const LATEST_TIERED: i64 = -5;
 /// The first version whose clients know OFFSET_NOT_AVAILABLE.
 const OFFSET_NOT_AVAILABLE_FROM: i16 = 5;
 
-/// The first version in which this special timestamp means something.
+/// The first version that has a special timestamp.
 fn supported_from(timestamp: i64) -> i16 {
     match timestamp {
         LATEST | EARLIEST => 1,
@@ -42,7 +42,7 @@ fn supported_from(timestamp: i64) -> i16 {
     }
 }
 
-/// What a partition answers: timestamp, offset, leader epoch; -1 where it has none.
+/// A timestamp, an offset and a leader epoch; -1 where there is none.
 type OffsetResult = (i64, i64, i32);
 const UNKNOWN: OffsetResult = (-1, -1, -1);
 
@@ -67,58 +67,71 @@ pub(crate) fn handle(call: &Call<'_>, mut request: ListOffsetsRequest, responder
         _ => End::Committed,
     };
     let is_misaddressed = call.context().is_addressee(&request.unknown_tagged_fields) == Some(false);
-    let twice = named_twice(&request.topics);
+    let duplicated = duplicated_partitions(&request.topics);
     duplicates::keep_last(&mut request.topics, |t| (t.name.clone(), &mut t.partitions), |p| p.partition_index);
+
     let topics = request.topics.iter().map(|topic| {
         let entry = snapshot.topic(&topic.name);
         let allowed = call.permissions.check(Operation::Describe, Resource::Topic(&topic.name)).is_ok();
-        let partitions = topic.partitions.iter().map(|asked| {
+        let partitions = topic.partitions.iter().map(|requested| {
             let found = if !allowed {
                 Err(ErrorCode::TopicAuthorizationFailed)
             } else if is_misaddressed {
                 Err(ErrorCode::NotLeaderOrFollower)
             } else if !matches!(request.isolation_level, 0 | 1) {
                 Err(ErrorCode::UnknownServerError)
-            } else if twice.contains(&(topic.name.to_string(), asked.partition_index)) {
+            } else if duplicated.contains(&(topic.name.to_string(), requested.partition_index)) {
                 Err(ErrorCode::InvalidRequest)
-            } else if call.version < supported_from(asked.timestamp) {
+            } else if call.version < supported_from(requested.timestamp) {
                 Err(ErrorCode::UnsupportedVersion)
             } else {
-                one(entry.map(AsRef::as_ref), asked, end, call.version)
+                list_offset(entry.map(AsRef::as_ref), requested, end, call.version)
             };
             let (error, (timestamp, offset, epoch)) = match found {
                 Ok(found) => (ErrorCode::None, found),
                 Err(error) => (error, UNKNOWN),
             };
-            let answer = ListOffsetsPartitionResponse::default()
-                .with_partition_index(asked.partition_index)
+            let result = ListOffsetsPartitionResponse::default()
+                .with_partition_index(requested.partition_index)
                 .with_error_code(error.code())
                 .with_timestamp(timestamp)
                 .with_offset(offset);
-            if call.version >= 4 { answer.with_leader_epoch(epoch) } else { answer }
+            if call.version >= 4 { result.with_leader_epoch(epoch) } else { result }
         });
         ListOffsetsTopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions.collect())
     });
-    let mut topics: Vec<ListOffsetsTopicResponse> = topics.collect();
+
+    respond_when_committed(&snapshot, &request, topics.collect(), responder, call.now);
+}
+
+/// Sends the response once every latest offset in it is committed.
+fn respond_when_committed(
+    snapshot: &MetadataCache,
+    request: &ListOffsetsRequest,
+    mut topics: Vec<ListOffsetsTopicResponse>,
+    responder: Responder,
+    now: i64,
+) {
     let mut ends = Vec::new();
-    for (t, (topic, answer)) in request.topics.iter().zip(&topics).enumerate() {
-        for (p, (asked, answer)) in topic.partitions.iter().zip(&answer.partitions).enumerate() {
-            let partition = snapshot.topic(&topic.name).and_then(|entry| entry.partition(asked.partition_index));
-            if let Some(partition) = partition.filter(|_| asked.timestamp == LATEST && answer.error_code == 0) {
+    for (t, (topic, result)) in request.topics.iter().zip(&topics).enumerate() {
+        for (p, (requested, result)) in topic.partitions.iter().zip(&result.partitions).enumerate() {
+            let partition = snapshot.topic(&topic.name).and_then(|entry| entry.partition(requested.partition_index));
+            if let Some(partition) = partition.filter(|_| requested.timestamp == LATEST && result.error_code == 0) {
                 ends.push((Arc::clone(partition), t, p));
             }
         }
     }
-    let places: Vec<(usize, usize)> = ends.iter().map(|(_, t, p)| (*t, *p)).collect();
+
+    let positions: Vec<(usize, usize)> = ends.iter().map(|(_, t, p)| (*t, *p)).collect();
     let gather = Gather::new(ends.len(), move |errors: Vec<ErrorCode>| {
-        for ((t, p), error) in places.into_iter().zip(errors).filter(|(_, error)| !error.is_none()) {
-            let answer = &mut topics[t].partitions[p];
-            (answer.error_code, answer.offset, answer.leader_epoch) = (error.code(), -1, -1);
+        for ((t, p), error) in positions.into_iter().zip(errors).filter(|(_, error)| !error.is_none()) {
+            let result = &mut topics[t].partitions[p];
+            (result.error_code, result.offset, result.leader_epoch) = (error.code(), -1, -1);
         }
         responder.send(&ListOffsetsResponse::default().with_topics(topics));
     });
     for (slot, (partition, ..)) in ends.into_iter().enumerate() {
-        if !partition.await_commit(call.now, PendingAppend { waiter: Arc::new(gather.clone()), slot }) {
+        if !partition.await_commit(now, PendingAppend { waiter: Arc::new(gather.clone()), slot }) {
             gather.put(slot, ErrorCode::None);
         }
     }
@@ -146,24 +159,24 @@ enum End {
 }
 
 /// The partitions that a request names more than once.
-fn named_twice(topics: &[ListOffsetsTopic]) -> BTreeSet<(String, i32)> {
+fn duplicated_partitions(topics: &[ListOffsetsTopic]) -> BTreeSet<(String, i32)> {
     let mut seen = BTreeSet::new();
     let all = topics.iter().flat_map(|topic| topic.partitions.iter().map(|p| (&topic.name, p.partition_index)));
     all.filter(|partition| !seen.insert(*partition)).map(|(name, index)| (name.to_string(), index)).collect()
 }
 
-fn one(
+fn list_offset(
     entry: Option<&TopicEntry>,
-    asked: &ListOffsetsPartition,
+    requested: &ListOffsetsPartition,
     end: End,
     version: i16,
 ) -> Result<OffsetResult, ErrorCode> {
-    let partition = entry.ok_or(ErrorCode::UnknownTopicOrPartition)?.served(asked.partition_index)?;
+    let partition = entry.ok_or(ErrorCode::UnknownTopicOrPartition)?.served(requested.partition_index)?;
     let bounds = match partition.served_bounds() {
         Err(error @ ErrorCode::NotLeaderOrFollower) if end == End::Local => partition.local_bounds().ok_or(error)?,
         served => served?,
     };
-    let epoch = (version >= 4).then_some(asked.current_leader_epoch);
+    let epoch = (version >= 4).then_some(requested.current_leader_epoch);
     check_epoch(bounds.leader_epoch, epoch)?;
     // The previous leader may have reported a higher end than this one has reached.
     let lagging = matches!(end, End::Stable | End::Committed) && partition.epoch_start() > Some(bounds.high_watermark);
@@ -172,7 +185,8 @@ fn one(
         End::Committed => bounds.high_watermark,
         End::Written | End::Local => bounds.log_end,
     };
-    let found = match asked.timestamp {
+
+    let found = match requested.timestamp {
         LATEST => (-1, end, bounds.leader_epoch),
         EARLIEST | EARLIEST_LOCAL => return Ok(earliest(partition, &bounds)),
         // Nothing is tiered.
@@ -180,7 +194,7 @@ fn one(
         MAX_TIMESTAMP => by_time(partition, None, end, &bounds)?,
         timestamp => by_time(partition, Some(timestamp), end, &bounds)?,
     };
-    match lagging && (asked.timestamp == LATEST || found == UNKNOWN) {
+    match lagging && (requested.timestamp == LATEST || found == UNKNOWN) {
         false => Ok(found),
         true if version >= OFFSET_NOT_AVAILABLE_FROM => Err(ErrorCode::OffsetNotAvailable),
         true => Err(ErrorCode::LeaderNotAvailable),
@@ -188,7 +202,7 @@ fn one(
 }
 
 fn earliest(partition: &Partition, bounds: &LogOffsetSnapshot) -> OffsetResult {
-    // In an empty log the first record will be of the epoch that is now, as Apache Kafka notes when a leader begins.
+    // The first record of an empty log will have the current epoch, which Apache Kafka stores when it becomes leader.
     let epoch = if bounds.log_start == bounds.log_end {
         bounds.leader_epoch
     } else {
@@ -208,7 +222,7 @@ fn by_time(
         Some(found) if found.offset < end => {
             Ok((found.timestamp, found.offset, found.leader_epoch.unwrap_or(bounds.leader_epoch)))
         }
-        // What no reader may see yet is not there.
+        // A record beyond the end offset is not visible yet.
         _ => Ok(UNKNOWN),
     }
 }

@@ -19,7 +19,7 @@ use andiron_protocol::topic::is_internal;
 
 use crate::call::Call;
 
-/// What is left of a call when its answer has to wait.
+/// What the response needs of a request, which may wait for topics to be created.
 struct MetadataQuery {
     request: MetadataRequest,
     listener: String,
@@ -43,19 +43,20 @@ const LISTENER_NOT_FOUND_FROM: i16 = 6;
 pub(crate) fn handle(call: &Call<'_>, mut request: MetadataRequest, responder: Responder) {
     let snapshot = call.snapshot();
     let has_id = |topic: &MetadataRequestTopic| !topic.topic_id.is_nil();
-    if let Some(asked) = &mut request.topics {
-        if call.version < TOPIC_IDS_FROM && asked.iter().any(|topic| topic.name.is_none() || has_id(topic)) {
-            responder.send(&invalid(asked));
+    if let Some(requested) = &mut request.topics {
+        if call.version < TOPIC_IDS_FROM && requested.iter().any(|topic| topic.name.is_none() || has_id(topic)) {
+            responder.send(&invalid(requested));
             return;
         }
-        // Where some are named by id, only those are answered.
-        if asked.iter().any(has_id) {
-            asked.retain(has_id);
-            asked.iter_mut().for_each(|topic| topic.name = None);
+        // If some topics are named by id, Kafka ignores the others.
+        if requested.iter().any(has_id) {
+            requested.retain(has_id);
+            requested.iter_mut().for_each(|topic| topic.name = None);
         }
         let mut seen = BTreeSet::new();
-        asked.retain(|topic| seen.insert((topic.name.clone(), topic.topic_id)));
+        requested.retain(|topic| seen.insert((topic.name.clone(), topic.topic_id)));
     }
+
     let create = call.config().auto_create_topics_enable && (call.version < 4 || request.allow_auto_topic_creation);
     let (mut missing, mut refused) = (BTreeSet::new(), BTreeMap::new());
     if create && !asks_for_all(&request, call.version) {
@@ -70,14 +71,15 @@ pub(crate) fn handle(call: &Call<'_>, mut request: MetadataRequest, responder: R
             }
         }
     }
-    let question = MetadataQuery {
+
+    let query = MetadataQuery {
         request,
         listener: call.session.listener.clone(),
         permissions: call.permissions.clone(),
         version: call.version,
     };
     if missing.is_empty() {
-        responder.send(&answer(&snapshot, &question, &refused));
+        responder.send(&build_response(&snapshot, &query, &refused));
         return;
     }
     call.services.coordinators.auto_topics.create(
@@ -86,14 +88,14 @@ pub(crate) fn handle(call: &Call<'_>, mut request: MetadataRequest, responder: R
         call.now,
         Box::new(move |errors| {
             refused.extend(errors);
-            responder.send(&answer(&snapshot, &question, &refused));
+            responder.send(&build_response(&snapshot, &query, &refused));
         }),
     );
 }
 
-/// The answer to a request whose topics are not named as its version has it.
-fn invalid(asked: &[MetadataRequestTopic]) -> MetadataResponse {
-    let topics = asked.iter().map(|topic| {
+/// The response to a request that names topics in a way that its version does not allow.
+fn invalid(requested: &[MetadataRequestTopic]) -> MetadataResponse {
+    let topics = requested.iter().map(|topic| {
         MetadataResponseTopic::default()
             .with_name(Some(topic.name.clone().unwrap_or_default()))
             .with_topic_id(topic.topic_id)
@@ -102,7 +104,7 @@ fn invalid(asked: &[MetadataRequestTopic]) -> MetadataResponse {
     MetadataResponse::default().with_topics(topics.collect())
 }
 
-/// Version 0 asks for all topics with an empty list, later ones with none.
+/// Version 0 asks for all topics with an empty list, later ones with null.
 fn asks_for_all(request: &MetadataRequest, version: i16) -> bool {
     match &request.topics {
         None => true,
@@ -110,100 +112,101 @@ fn asks_for_all(request: &MetadataRequest, version: i16) -> bool {
     }
 }
 
-fn answer(
+fn build_response(
     snapshot: &MetadataCache,
-    question: &MetadataQuery,
+    query: &MetadataQuery,
     refused: &BTreeMap<String, ErrorCode>,
 ) -> MetadataResponse {
-    let MetadataQuery { request, listener, permissions, version } = question;
+    let MetadataQuery { request, listener, permissions, version } = query;
     let image = &snapshot.image;
     let brokers = image.live_brokers().filter_map(|broker| {
         let endpoint = broker.endpoint(listener)?;
-        let mut answer = MetadataResponseBroker::default()
+        let mut response = MetadataResponseBroker::default()
             .with_node_id(BrokerId(broker.id))
             .with_host(StrBytes::from_string(endpoint.host.clone()))
             .with_port(i32::from(endpoint.port));
         if *version >= 1 {
-            answer = answer.with_rack(broker.rack.clone().map(StrBytes::from_string));
+            response = response.with_rack(broker.rack.clone().map(StrBytes::from_string));
         }
-        Some(answer)
+        Some(response)
     });
     let brokers: Vec<MetadataResponseBroker> = brokers.collect();
+
     let topics: Vec<MetadataResponseTopic> = if asks_for_all(request, *version) {
         let visible =
             image.topics().filter(|topic| permissions.allows(Operation::Describe, Resource::Topic(&topic.name)));
-        visible.map(|topic| described_topic(image, topic, question)).collect()
+        visible.map(|topic| described_topic(image, topic, query)).collect()
     } else {
-        request.topics.iter().flatten().map(|asked| one(image, asked, question, refused)).collect()
+        request.topics.iter().flatten().map(|requested| requested_topic(image, requested, query, refused)).collect()
     };
-    let mut answer = MetadataResponse::default().with_brokers(brokers).with_topics(topics);
+
+    let mut response = MetadataResponse::default().with_brokers(brokers).with_topics(topics);
     if *version >= 1 {
-        answer = answer.with_controller_id(BrokerId(controller_id(image, listener)));
+        response = response.with_controller_id(BrokerId(controller_id(image, listener)));
     }
     if *version >= 2 {
-        answer = answer.with_cluster_id(Some(StrBytes::from_string(image.cluster_id().to_owned())));
+        response = response.with_cluster_id(Some(StrBytes::from_string(image.cluster_id().to_owned())));
     }
     if (8..=10).contains(version) && request.include_cluster_authorized_operations {
-        answer = answer.with_cluster_authorized_operations(permissions.operations(Resource::Cluster));
+        response = response.with_cluster_authorized_operations(permissions.operations(Resource::Cluster));
     }
-    answer
+    response
 }
 
-fn one(
+fn requested_topic(
     image: &Image,
-    asked: &MetadataRequestTopic,
-    question: &MetadataQuery,
+    requested: &MetadataRequestTopic,
+    query: &MetadataQuery,
     refused: &BTreeMap<String, ErrorCode>,
 ) -> MetadataResponseTopic {
-    let blank = |error: ErrorCode| {
+    let failure = |error: ErrorCode| {
         MetadataResponseTopic::default()
             .with_error_code(error.code())
-            .with_name(asked.name.clone())
-            .with_topic_id(asked.topic_id)
+            .with_name(requested.name.clone())
+            .with_topic_id(requested.topic_id)
     };
-    let name = match (&asked.name, image.topic_by_id(asked.topic_id)) {
+    let name = match (&requested.name, image.topic_by_id(requested.topic_id)) {
         (Some(name), _) => name.as_str(),
         (None, Some(topic)) => &topic.name,
-        (None, None) => return blank(ErrorCode::UnknownTopicId),
+        (None, None) => return failure(ErrorCode::UnknownTopicId),
     };
-    if let Err(error) = question.permissions.check(Operation::Describe, Resource::Topic(name)) {
-        return blank(error);
+    if let Err(error) = query.permissions.check(Operation::Describe, Resource::Topic(name)) {
+        return failure(error);
     }
     if let Some(topic) = image.topic(name) {
-        return described_topic(image, topic, question);
+        return described_topic(image, topic, query);
     }
 
     let unknown =
         invalid_topic_name(name).map_or(ErrorCode::UnknownTopicOrPartition, |_| ErrorCode::InvalidTopicException);
     let error = refused.get(name).copied().unwrap_or(unknown);
-    let operations =
-        if error == ErrorCode::TopicAuthorizationFailed { NO_OPERATIONS } else { question.operations(name) };
-    blank(error).with_is_internal(is_internal(name)).with_topic_authorized_operations(operations)
+    let operations = if error == ErrorCode::TopicAuthorizationFailed { NO_OPERATIONS } else { query.operations(name) };
+    failure(error).with_is_internal(is_internal(name)).with_topic_authorized_operations(operations)
 }
 
-fn described_topic(image: &Image, topic: &Topic, question: &MetadataQuery) -> MetadataResponseTopic {
+fn described_topic(image: &Image, topic: &Topic, query: &MetadataQuery) -> MetadataResponseTopic {
     let partitions =
-        (0..).zip(&topic.partitions).map(|(index, partition)| described_partition(image, index, partition, question));
+        (0..).zip(&topic.partitions).map(|(index, partition)| described_partition(image, index, partition, query));
     MetadataResponseTopic::default()
         .with_name(Some(TopicName(StrBytes::from_string(topic.name.to_string()))))
         .with_topic_id(topic.id)
         .with_is_internal(is_internal(&topic.name))
         .with_partitions(partitions.collect())
-        .with_topic_authorized_operations(question.operations(&topic.name))
+        .with_topic_authorized_operations(query.operations(&topic.name))
 }
 
 fn described_partition(
     image: &Image,
     index: i32,
     partition: &Partition,
-    question: &MetadataQuery,
+    query: &MetadataQuery,
 ) -> MetadataResponsePartition {
-    let leader = reachable_leader(image, partition, &question.listener);
+    let leader = reachable_leader(image, partition, &query.listener);
     // Version 0 lists only live replicas.
-    let is_listed = |id: &i32| question.version > 0 || is_reachable(image, *id, &question.listener);
+    let is_listed = |id: &i32| query.version > 0 || is_reachable(image, *id, &query.listener);
     let listed = |ids: &[i32]| ids.iter().copied().filter(is_listed).map(BrokerId).collect();
     let error = match leader {
-        NO_LEADER if partition.leader != NO_LEADER && question.version >= LISTENER_NOT_FOUND_FROM => {
+        NO_LEADER if partition.leader != NO_LEADER && query.version >= LISTENER_NOT_FOUND_FROM => {
             ErrorCode::ListenerNotFound
         }
         NO_LEADER => ErrorCode::LeaderNotAvailable,
@@ -217,14 +220,14 @@ fn described_partition(
         .with_leader_epoch(partition.leader_epoch)
         .with_replica_nodes(listed(&partition.replicas))
         .with_isr_nodes(listed(&partition.isr))
-        .with_offline_replicas(offline(image, partition, &question.listener))
+        .with_offline_replicas(offline(image, partition, &query.listener))
 }
 
 pub fn ids(ids: &[i32]) -> Vec<BrokerId> {
     ids.iter().copied().map(BrokerId).collect()
 }
 
-/// Whether the clients of a listener are told of a broker.
+/// Whether a broker is listed for the clients of a listener.
 fn is_reachable(image: &Image, broker: i32, listener: &str) -> bool {
     image.broker(broker).is_some_and(|broker| !broker.fenced && broker.endpoint(listener).is_some())
 }

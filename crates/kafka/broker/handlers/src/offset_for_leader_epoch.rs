@@ -20,9 +20,9 @@ pub(crate) fn handle(call: &Call<'_>, request: OffsetForLeaderEpochRequest, resp
     let topics = request.topics.into_iter().map(|topic| {
         let entry = snapshot.topic(&topic.topic);
         let allowed = is_broker || call.permissions.check(Operation::Describe, Resource::Topic(&topic.topic)).is_ok();
-        let partitions = topic.partitions.iter().map(|asked| {
+        let partitions = topic.partitions.iter().map(|requested| {
             let found = if allowed {
-                end_of(entry.map(AsRef::as_ref), asked)
+                end_of(entry.map(AsRef::as_ref), requested)
             } else {
                 Err(ErrorCode::TopicAuthorizationFailed)
             };
@@ -31,7 +31,7 @@ pub(crate) fn handle(call: &Call<'_>, request: OffsetForLeaderEpochRequest, resp
                 Err(error) => (error, UNDEFINED),
             };
             EpochEndOffset::default()
-                .with_partition(asked.partition)
+                .with_partition(requested.partition)
                 .with_error_code(error.code())
                 .with_leader_epoch(epoch)
                 .with_end_offset(end)
@@ -42,9 +42,9 @@ pub(crate) fn handle(call: &Call<'_>, request: OffsetForLeaderEpochRequest, resp
     responder.send(&OffsetForLeaderEpochResponse::default().with_topics(topics));
 }
 
-fn end_of(entry: Option<&TopicEntry>, asked: &OffsetForLeaderPartition) -> Result<(i32, i64), ErrorCode> {
-    let partition = entry.ok_or(ErrorCode::UnknownTopicOrPartition)?.served(asked.partition)?;
-    epoch_end(partition, asked.current_leader_epoch, asked.leader_epoch)
+fn end_of(entry: Option<&TopicEntry>, requested: &OffsetForLeaderPartition) -> Result<(i32, i64), ErrorCode> {
+    let partition = entry.ok_or(ErrorCode::UnknownTopicOrPartition)?.served(requested.partition)?;
+    epoch_end(partition, requested.current_leader_epoch, requested.leader_epoch)
 }
 
 /// Returns the last epoch up to `epoch` and its end offset, for a client that takes `current_epoch` for the leader's.

@@ -34,19 +34,19 @@ use andiron_storage::{AppendData, AppendOrigin, RecordError, TransactionProof};
 use crate::call::Call;
 use crate::replica_choice;
 
-const ALL: i16 = -1;
-const NONE: i16 = 0;
-const LEADER: i16 = 1;
+const ACKS_ALL: i16 = -1;
+const ACKS_NONE: i16 = 0;
+const ACKS_LEADER: i16 = 1;
 
-/// Where a batch of any format has its length and its format.
+/// The positions of the length and the magic byte, which are the same in all record formats.
 const LENGTH_AT: usize = 8;
 const MAGIC_AT: usize = 16;
-/// The current format.
+/// The magic byte of the only supported format.
 const MAGIC: u8 = 2;
 /// No batch of the oldest format is shorter.
 const OLDEST_BATCH_LENGTH_MIN: usize = 14;
 
-/// The first version in which a client reads zstd.
+/// The first version that allows zstd.
 const ZSTD_FROM: i16 = 7;
 /// The first version that names the current leader.
 const LEADER_HINTS_FROM: i16 = 10;
@@ -64,10 +64,10 @@ pub(crate) struct DelayedProduce {
 
 struct State {
     topics: Vec<TopicProduceResponse>,
-    /// Where each waiting append's answer is: topic, partition. None once it is settled.
+    /// The topic and partition index in the response of each pending append; `None` once it is settled.
     slots: Vec<Option<(usize, usize)>>,
-    /// Appends that are not settled, and the handler itself while it is at work.
-    open: usize,
+    /// The number of pending appends, plus one while the handler is still appending.
+    pending: usize,
     responder: Option<Responder>,
     ticket: Option<Ticket>,
 }
@@ -89,16 +89,16 @@ impl CommitListener for DelayedProduce {
 }
 
 impl DelayedProduce {
-    /// One more partition is waited for: returns its slot.
-    fn wait_for(&self, topic: usize, partition: usize) -> usize {
+    /// Adds a pending append and returns its slot.
+    fn add_pending(&self, topic: usize, partition: usize) -> usize {
         let mut state = self.state.lock();
         state.slots.push(Some((topic, partition)));
-        state.open += 1;
+        state.pending += 1;
         state.slots.len() - 1
     }
 
-    /// The append was refused, and why.
-    fn note(
+    /// Records the error of a partition.
+    fn set_error(
         &self,
         at: ResponseIndex,
         error: ErrorCode,
@@ -108,11 +108,11 @@ impl DelayedProduce {
     ) {
         let mut state = self.state.lock();
         state.fail(at.topic, at.partition, error);
-        let Some(answer) = state.answer_at(at.topic, at.partition) else { return };
-        answer.log_start_offset = log_start.unwrap_or(-1);
+        let Some(response) = state.response_at(at.topic, at.partition) else { return };
+        response.log_start_offset = log_start.unwrap_or(-1);
         if self.version >= 8 {
-            answer.error_message = message.map(StrBytes::from_string);
-            answer.record_errors = records
+            response.error_message = message.map(StrBytes::from_string);
+            response.record_errors = records
                 .into_iter()
                 .map(|record| {
                     BatchIndexAndErrorMessage::default()
@@ -129,12 +129,12 @@ impl DelayedProduce {
         if !error.is_none() {
             state.fail(topic, partition, error);
         }
-        state.open -= 1;
+        state.pending -= 1;
         self.finish_if_settled(state);
     }
 
     fn finish_if_settled(&self, mut state: parking_lot::MutexGuard<'_, State>) {
-        if state.open > 0 {
+        if state.pending > 0 {
             return;
         }
         let Some(responder) = state.responder.take() else { return };
@@ -155,16 +155,16 @@ impl DelayedProduce {
 }
 
 impl State {
-    fn answer_at(&mut self, topic: usize, partition: usize) -> Option<&mut PartitionProduceResponse> {
+    fn response_at(&mut self, topic: usize, partition: usize) -> Option<&mut PartitionProduceResponse> {
         self.topics.get_mut(topic)?.partition_responses.get_mut(partition)
     }
 
     fn fail(&mut self, topic: usize, partition: usize, error: ErrorCode) {
-        if let Some(answer) = self.answer_at(topic, partition) {
-            answer.error_code = error.code();
-            answer.base_offset = -1;
-            answer.log_append_time_ms = -1;
-            answer.log_start_offset = -1;
+        if let Some(response) = self.response_at(topic, partition) {
+            response.error_code = error.code();
+            response.base_offset = -1;
+            response.log_append_time_ms = -1;
+            response.log_start_offset = -1;
         }
     }
 }
@@ -175,7 +175,7 @@ impl DelayedOperation for DelayedProduce {
         let slots: Vec<(usize, usize)> = state.slots.iter_mut().filter_map(Option::take).collect();
         for (topic, partition) in slots {
             state.fail(topic, partition, ErrorCode::RequestTimedOut);
-            state.open -= 1;
+            state.pending -= 1;
         }
         self.finish_if_settled(state);
     }
@@ -199,8 +199,8 @@ fn transactional_producer(header: &BatchHeader) -> Option<Producer> {
     (header.attributes.is_transactional() && header.has_producer_id()).then_some(producer)
 }
 
-/// What is wrong with the whole request, and else the producer of its transaction, if it is part of one.
-fn check(call: &Call<'_>, request: &ProduceRequest) -> Result<Option<Producer>, ErrorCode> {
+/// Checks the transactional batches of a request, and returns their producer if there are any.
+fn check_transaction(call: &Call<'_>, request: &ProduceRequest) -> Result<Option<Producer>, ErrorCode> {
     let data = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
     let headers = data.filter_map(|partition| BatchHeader::read(partition.records.as_ref()?).ok());
     let mut transactional = headers.filter(|header| header.attributes.is_transactional()).peekable();
@@ -216,14 +216,14 @@ fn check(call: &Call<'_>, request: &ProduceRequest) -> Result<Option<Producer>, 
     }
     let mut producers = transactional.filter_map(|header| transactional_producer(&header));
     let Some(first) = producers.next() else { return Ok(None) };
-    // One request is of one producer.
+    // All batches of a request must have the same producer.
     if producers.all(|producer| producer == first) { Ok(Some(first)) } else { Err(ErrorCode::InvalidProducerIdMapping) }
 }
 
 pub(crate) fn handle(call: &Call<'_>, mut request: ProduceRequest, responder: Responder) {
     request.topic_data.retain(|topic| !topic.partition_data.is_empty());
     let acks = request.acks;
-    let checked = check(call, &request);
+    let checked = check_transaction(call, &request);
     let transactional_id = request.transactional_id.clone();
     let delayed = Arc::new(DelayedProduce {
         replicas: Arc::clone(&call.services.replicas),
@@ -231,13 +231,14 @@ pub(crate) fn handle(call: &Call<'_>, mut request: ProduceRequest, responder: Re
         acks,
         listener: call.session.listener.clone(),
         state: Mutex::new(State {
-            topics: request.topic_data.iter().map(|topic| blank(topic, call.version)).collect(),
+            topics: request.topic_data.iter().map(|topic| empty_response(topic, call.version)).collect(),
             slots: Vec::new(),
-            open: 1,
+            pending: 1,
             responder: Some(responder),
             ticket: None,
         }),
     });
+
     let snapshot = call.snapshot();
     let (mut in_transaction, mut replicated) = (Vec::new(), Vec::new());
     for (t, topic) in request.topic_data.into_iter().enumerate() {
@@ -251,22 +252,24 @@ pub(crate) fn handle(call: &Call<'_>, mut request: ProduceRequest, responder: Re
                     if let Err(refused) = check_schemas(&call.services.coordinators.schemas, entry, &mut batch) {
                         refuse(&delayed, &batch.partition, at, &refused);
                     } else if transactional_producer(&batch.header).is_some() {
-                        batch.slot = Some(delayed.wait_for(t, p));
+                        batch.slot = Some(delayed.add_pending(t, p));
                         in_transaction.push(batch);
                     } else {
-                        batch.slot = (acks == ALL).then(|| delayed.wait_for(t, p));
+                        batch.slot = (acks == ACKS_ALL).then(|| delayed.add_pending(t, p));
                         append(&delayed, call.now, &batch, TransactionProof::None);
                         replicated.extend(batch.partition.is_replicated().then_some(batch.partition));
                     }
                 }
                 Err(error) => {
                     let corrupt = data.records.filter(|_| error == ErrorCode::CorruptMessage);
-                    delayed.note(at, error, corrupt.and_then(|records| batch_size(&records).err()), Vec::new(), None);
+                    let message = corrupt.and_then(|records| batch_size(&records).err());
+                    delayed.set_error(at, error, message, Vec::new(), None);
                 }
             }
         }
     }
     replicated.iter().for_each(|partition| partition.poll_followers(call.now));
+
     if let (Ok(Some(producer)), false, Some(transactional_id)) = (checked, in_transaction.is_empty(), transactional_id)
     {
         let verification = VerificationRequest {
@@ -280,7 +283,7 @@ pub(crate) fn handle(call: &Call<'_>, mut request: ProduceRequest, responder: Re
         let work = move || append_in_transaction(waiting, verification, in_transaction);
         call.transactions().producer_queue.enqueue(producer.id, Box::new(work));
     }
-    conclude(call, &delayed, request.timeout_ms);
+    complete_or_delay(call, &delayed, request.timeout_ms);
 }
 
 /// Checks one partition's data, in the order in which Apache Kafka reports errors.
@@ -292,8 +295,8 @@ fn prepare(
     at: ResponseIndex,
 ) -> Result<PartitionAppend, ErrorCode> {
     let partition = Arc::clone(entry.served(data.index)?);
-    let (header, records) = only_batch(call.version, data.records.as_ref())?;
-    if !(ALL..=LEADER).contains(&acks) {
+    let (header, records) = single_batch(call.version, data.records.as_ref())?;
+    if !(ACKS_ALL..=ACKS_LEADER).contains(&acks) {
         return Err(ErrorCode::InvalidRequiredAcks);
     }
     may_write(call, entry)?;
@@ -306,14 +309,14 @@ fn append_in_transaction(delayed: Arc<DelayedProduce>, verification: Verificatio
     let (transactions, producer, support, now) =
         (Arc::clone(&verification.transactions), verification.producer, verification.support, verification.now);
     verify_partitions(verification, wanted, move |proofs| {
-        // The answer is not to leave before it says where the records are.
-        delayed.state.lock().open += 1;
+        // Hold the response back until it has the base offsets.
+        delayed.state.lock().pending += 1;
         for (one, proof) in all.iter().zip(proofs) {
             match proof {
                 Ok(proof) => append(&delayed, now, one, proof),
                 Err(error) => {
-                    let (error, message) = for_producer(error, support);
-                    delayed.note(one.at, error, message, Vec::new(), None);
+                    let (error, message) = verification_error(error, support);
+                    delayed.set_error(one.at, error, message, Vec::new(), None);
                     if let Some(slot) = one.slot {
                         delayed.settle(slot, ErrorCode::None);
                     }
@@ -322,14 +325,15 @@ fn append_in_transaction(delayed: Arc<DelayedProduce>, verification: Verificatio
         }
         all.iter().for_each(|one| one.partition.poll_followers(now));
         let mut state = delayed.state.lock();
-        state.open -= 1;
+        state.pending -= 1;
         delayed.finish_if_settled(state);
         transactions.producer_queue.complete(producer.id);
     });
 }
 
-/// What a producer is told if its partition could not be verified: older ones retry NOT_ENOUGH_REPLICAS as they should.
-fn for_producer(error: ErrorCode, support: TransactionSupportedOperation) -> (ErrorCode, Option<String>) {
+/// The error for a partition that could not be verified. Older producers retry NOT_ENOUGH_REPLICAS, but not a
+/// coordinator's errors.
+fn verification_error(error: ErrorCode, support: TransactionSupportedOperation) -> (ErrorCode, Option<String>) {
     match error {
         ErrorCode::InvalidTxnState => (error, Some("Partition was not added to the transaction".to_owned())),
         ErrorCode::ConcurrentTransactions if support.epoch_bump() => (error, None),
@@ -354,7 +358,7 @@ struct ResponseIndex {
     partition: usize,
 }
 
-fn blank(topic: &TopicProduceData, version: i16) -> TopicProduceResponse {
+fn empty_response(topic: &TopicProduceData, version: i16) -> TopicProduceResponse {
     let partition = |index: i32| {
         PartitionProduceResponse::default()
             .with_index(index)
@@ -362,12 +366,16 @@ fn blank(topic: &TopicProduceData, version: i16) -> TopicProduceResponse {
             .with_log_append_time_ms(-1)
             .with_log_start_offset(-1)
     };
-    let answer = TopicProduceResponse::default()
+    let response = TopicProduceResponse::default()
         .with_partition_responses(topic.partition_data.iter().map(|p| partition(p.index)).collect());
-    if version >= TOPIC_IDS_FROM { answer.with_topic_id(topic.topic_id) } else { answer.with_name(topic.name.clone()) }
+    if version >= TOPIC_IDS_FROM {
+        response.with_topic_id(topic.topic_id)
+    } else {
+        response.with_name(topic.name.clone())
+    }
 }
 
-/// Only Kafka's own admin client may write where coordinators keep their state.
+/// As in Kafka, only the client id `__admin_client` may write to internal topics.
 fn may_write(call: &Call<'_>, entry: &TopicEntry) -> Result<(), ErrorCode> {
     if is_internal(&entry.name) && call.client_id.as_str() != "__admin_client" {
         return Err(ErrorCode::InvalidTopicException);
@@ -375,9 +383,9 @@ fn may_write(call: &Call<'_>, entry: &TopicEntry) -> Result<(), ErrorCode> {
     Ok(())
 }
 
-/// The batch that a partition's data must consist of, in the current format. What is cut off behind it does not count, as for
-/// Apache Kafka (ProduceRequest.validateRecords).
-fn only_batch(version: i16, records: Option<&Bytes>) -> Result<(BatchHeader, Bytes), ErrorCode> {
+/// Checks that a partition's data is exactly one batch of the current format. A truncated batch after it is ignored, as
+/// in Apache Kafka (ProduceRequest.validateRecords).
+fn single_batch(version: i16, records: Option<&Bytes>) -> Result<(BatchHeader, Bytes), ErrorCode> {
     let records = records.ok_or(ErrorCode::InvalidRecord)?;
     let size = batch_size(records).map_err(|_| ErrorCode::CorruptMessage)?.ok_or(ErrorCode::InvalidRecord)?;
     if records.get(MAGIC_AT) != Some(&MAGIC) {
@@ -393,7 +401,7 @@ fn only_batch(version: i16, records: Option<&Bytes>) -> Result<(BatchHeader, Byt
     }
 }
 
-/// Bytes of the first batch, of any format; none when it is not whole (ByteBufferLogInputStream).
+/// The size of the first batch, of any format; `None` if it is truncated (ByteBufferLogInputStream).
 fn batch_size(bytes: &[u8]) -> Result<Option<usize>, String> {
     let Some(length) = bytes.get(LENGTH_AT..LOG_OVERHEAD_BYTES).and_then(|b| b.try_into().ok()) else {
         return Ok(None);
@@ -415,40 +423,40 @@ fn batch_size(bytes: &[u8]) -> Result<Option<usize>, String> {
 /// Appends a batch and records the result in the response.
 fn append(delayed: &Arc<DelayedProduce>, now: i64, batch: &PartitionAppend, proof: TransactionProof) {
     let PartitionAppend { ref partition, ref records, at, slot, .. } = *batch;
-    let token = slot.filter(|_| delayed.acks == ALL);
+    let token = slot.filter(|_| delayed.acks == ACKS_ALL);
     let token = token.map(|slot| PendingAppend { waiter: Arc::<DelayedProduce>::clone(delayed), slot });
     let records = AppendData { bytes: records, facts: batch.facts };
     match partition.append_in_transaction(now, records, AppendOrigin::Client, proof, token) {
         Ok(appended) => {
             let mut state = delayed.state.lock();
-            if let Some(answer) = state.answer_at(at.topic, at.partition)
-                && answer.error_code == 0
+            if let Some(response) = state.response_at(at.topic, at.partition)
+                && response.error_code == 0
             {
-                answer.base_offset = appended.base_offset;
-                answer.log_append_time_ms = appended.log_append_time;
-                answer.log_start_offset = appended.log_start_offset;
+                response.base_offset = appended.base_offset;
+                response.log_append_time_ms = appended.log_append_time;
+                response.log_start_offset = appended.log_start_offset;
             }
             drop(state);
-            if delayed.acks == LEADER && partition.is_flush_due() {
+            if delayed.acks == ACKS_LEADER && partition.is_flush_due() {
                 await_flush(delayed, partition, at);
             }
-            if let Some(slot) = slot.filter(|_| delayed.acks != ALL) {
+            if let Some(slot) = slot.filter(|_| delayed.acks != ACKS_ALL) {
                 delayed.settle(slot, ErrorCode::None);
             }
         }
         Err(refused) => {
             refuse(delayed, partition, at, &refused);
             if let Some(slot) = slot {
-                // The answer has its error already, with all that belongs to it.
+                // The response has the error and its details already.
                 delayed.settle(slot, ErrorCode::None);
             }
         }
     }
 }
 
-/// Holds back the answer until the leader's log is synced.
+/// Holds the response back until the leader's log is synced.
 fn await_flush(delayed: &Arc<DelayedProduce>, partition: &Arc<Partition>, at: ResponseIndex) {
-    let slot = delayed.wait_for(at.topic, at.partition);
+    let slot = delayed.add_pending(at.topic, at.partition);
     let (waiting, partition) = (Arc::clone(delayed), Arc::clone(partition));
     // The append has requested the sync. One that fails takes the log offline.
     delayed.replicas.after_sync_round(move |_, _| {
@@ -456,12 +464,12 @@ fn await_flush(delayed: &Arc<DelayedProduce>, partition: &Arc<Partition>, at: Re
     });
 }
 
-/// Puts a refusal into the answer.
+/// Records a refused append in the response.
 fn refuse(delayed: &DelayedProduce, partition: &Partition, at: ResponseIndex, refused: &PartitionAppendError) {
     let (error, message, records) = errors::append(refused);
     tracing::debug!(topic = %partition.topic, partition = partition.index, ?refused, "append refused");
     let log_start = errors::tells_log_start(refused).then(|| partition.bounds().map(|bounds| bounds.log_start));
-    delayed.note(at, error, message, records, log_start.flatten());
+    delayed.set_error(at, error, message, records, log_start.flatten());
 }
 
 /// Checks that the records name registered schemas, if their topic asks for that.
@@ -478,14 +486,14 @@ fn check_schemas(
     Ok(())
 }
 
-/// The handler has done its part: the answer goes out unless an append is still waited for.
-fn conclude(call: &Call<'_>, delayed: &Arc<DelayedProduce>, timeout_ms: i32) {
+/// Sends the response, unless an append is still pending.
+fn complete_or_delay(call: &Call<'_>, delayed: &Arc<DelayedProduce>, timeout_ms: i32) {
     let mut state = delayed.state.lock();
-    state.open -= 1;
-    if delayed.acks == NONE {
+    state.pending -= 1;
+    if delayed.acks == ACKS_NONE {
         let refused = state.topics.iter().flat_map(|t| &t.partition_responses).find(|p| p.error_code != 0);
-        let answer = match refused {
-            // The only way to tell a producer that asked not to be answered.
+        let response = match refused {
+            // Closing the connection is the only way to report an error with acks=0.
             Some(partition) => {
                 let error = ErrorCode::from_code(partition.error_code);
                 tracing::info!(peer = %call.session.peer, ?error, "closing the connection: a Produce with acks=0 failed");
@@ -494,11 +502,11 @@ fn conclude(call: &Call<'_>, delayed: &Arc<DelayedProduce>, timeout_ms: i32) {
             None => ResponseFrame::Silent,
         };
         if let Some(responder) = state.responder.take() {
-            responder.reply.send(answer);
+            responder.reply.send(response);
         }
         return;
     }
-    if state.open > 0 {
+    if state.pending > 0 {
         let deadline = call.now + i64::from(timeout_ms.max(0));
         let waiting: Arc<dyn DelayedOperation> = Arc::<DelayedProduce>::clone(delayed);
         state.ticket = Some(call.context().scheduler.wait_until(deadline, waiting));

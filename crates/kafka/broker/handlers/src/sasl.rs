@@ -12,8 +12,8 @@ pub(crate) fn handshake(responder: Responder) {
 
 pub(crate) fn authenticate(responder: Responder) {
     let message = "SaslAuthenticate request received after successful authentication";
-    let answer = SaslAuthenticateResponse::default()
+    let response = SaslAuthenticateResponse::default()
         .with_error_code(ErrorCode::IllegalSaslState.code())
         .with_error_message(Some(StrBytes::from_static_str(message)));
-    responder.send(&answer);
+    responder.send(&response);
 }

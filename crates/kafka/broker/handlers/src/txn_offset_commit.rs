@@ -1,5 +1,5 @@
-//! TxnOffsetCommit: offsets that count when a producer's transaction commits. As with Produce, the partition that keeps the group
-//! must be in the transaction.
+//! TxnOffsetCommit: offsets that take effect when a producer's transaction commits. As with Produce, the group's
+//! partition of `__consumer_offsets` must be in the transaction.
 
 use std::sync::Arc;
 
@@ -17,24 +17,26 @@ use andiron_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse
 use andiron_protocol::topic::OFFSETS_TOPIC;
 
 use crate::call::Call;
-use crate::named::Order;
+use crate::partition_results::PartitionResults;
 
 pub(crate) fn handle(call: &Call<'_>, mut request: TxnOffsetCommitRequest, responder: Responder) {
-    let mut order = Order::of(&request.topics);
-    let answer = |topics| TxnOffsetCommitResponse::default().with_topics(topics);
+    let mut results = PartitionResults::of(&request.topics);
+    let to_response = |topics| TxnOffsetCommitResponse::default().with_topics(topics);
     let authorized = call.permissions.check(Operation::Write, Resource::TransactionalId(&request.transactional_id));
     if let Err(error) =
         authorized.and_then(|()| call.permissions.check(Operation::Read, Resource::Group(&request.group_id)))
     {
-        responder.send(&answer(order.all(error)));
+        responder.send(&to_response(results.with_error(error)));
         return;
     }
+
     let snapshot = call.snapshot();
-    order.sort(call, &snapshot, &mut request.topics);
+    results.remove_refused(call, &snapshot, &mut request.topics);
     if request.topics.is_empty() {
-        responder.send(&answer(order.all(ErrorCode::None)));
+        responder.send(&to_response(results.with_error(ErrorCode::None)));
         return;
     }
+
     let found = call.groups().partition_of(&request.group_id).ok_or(ErrorCode::NotCoordinator).and_then(|index| {
         call.groups().runtimes.get(index)?;
         let partition = snapshot.topic(OFFSETS_TOPIC).and_then(|topic| topic.partition(index));
@@ -42,8 +44,9 @@ pub(crate) fn handle(call: &Call<'_>, mut request: TxnOffsetCommitRequest, respo
     });
     let (index, partition) = match found {
         Ok(found) => found,
-        Err(error) => return responder.send(&answer(order.all(error))),
+        Err(error) => return responder.send(&to_response(results.with_error(error))),
     };
+
     let verification = VerificationRequest {
         transactions: Arc::clone(call.transactions()),
         transactional_id: Arc::from(request.transactional_id.as_str()),
@@ -53,15 +56,16 @@ pub(crate) fn handle(call: &Call<'_>, mut request: TxnOffsetCommitRequest, respo
     };
     let (groups, now) = (Arc::clone(call.groups()), call.now);
     let group_call = call.group_call(Request::TxnOffsetCommit(request));
-    let answered = move |asked: CoordinatorResult| match asked {
-        Ok(Response::TxnOffsetCommit(told)) => responder.send(&answer(order.merged(&told.topics))),
+    let on_response = move |result: CoordinatorResult| match result {
+        Ok(Response::TxnOffsetCommit(response)) => responder.send(&to_response(results.merged(&response.topics))),
         Ok(_) => tracing::error!("unexpected response type from the group coordinator"),
-        Err(error) => responder.send(&answer(order.all(error))),
+        Err(error) => responder.send(&to_response(results.with_error(error))),
     };
+
     verify_partitions(verification, vec![(partition, NO_SEQUENCE)], move |mut proofs| {
         match proofs.pop().unwrap_or(Err(ErrorCode::UnknownServerError)) {
-            Ok(proof) => groups.submit_to(index, now, group_call, proof, Box::new(answered)),
-            Err(error) => answered(Err(error)),
+            Ok(proof) => groups.submit_to(index, now, group_call, proof, Box::new(on_response)),
+            Err(error) => on_response(Err(error)),
         }
     });
 }

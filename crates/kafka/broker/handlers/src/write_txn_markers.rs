@@ -1,5 +1,5 @@
-//! WriteTxnMarkers: a coordinator, here or on another broker, ends a transaction in the partitions of this one. An administrator
-//! ends a hanging one so.
+//! WriteTxnMarkers: a coordinator ends a transaction in this broker's partitions, or an administrator aborts a hanging
+//! one.
 
 use std::sync::Arc;
 
@@ -25,10 +25,11 @@ pub(crate) fn handle(call: &Call<'_>, mut request: WriteTxnMarkersRequest, respo
     });
     let allowed = call.permissions.allows(Operation::Alter, Resource::Cluster)
         || call.permissions.check(Operation::ClusterAction, Resource::Cluster).is_ok();
+
     let gather = Gather::new(request.markers.len(), move |results| {
         responder.send(&WriteTxnMarkersResponse::default().with_markers(results));
     });
-    for (place, marker) in request.markers.into_iter().enumerate() {
+    for (slot, marker) in request.markers.into_iter().enumerate() {
         let gather = gather.clone();
         let partitions = partitions(&marker);
         let refusal = if !allowed {
@@ -42,11 +43,12 @@ pub(crate) fn handle(call: &Call<'_>, mut request: WriteTxnMarkersRequest, respo
         };
         if let Some(error) = refusal {
             let codes = vec![error; partitions.len()];
-            gather.put(place, result(&marker, codes));
+            gather.put(slot, result(&marker, codes));
             continue;
         }
+
         markers::write(call.groups(), call.now, Marker::from_wire(&marker), &partitions, move |codes| {
-            gather.put(place, result(&marker, codes));
+            gather.put(slot, result(&marker, codes));
         });
     }
 }

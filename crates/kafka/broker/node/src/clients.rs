@@ -39,7 +39,7 @@ impl Node {
     /// `max.connection.creation.rate`.
     pub fn arrives(&self, listener_type: ListenerType, listener: &str, now: i64) -> i64 {
         let snapshot = self.replicas.snapshot();
-        self.connections(listener_type).arrives(
+        self.connections(listener_type).record_arrival(
             &Effective::new(&self.config().settings, &snapshot.image),
             listener,
             now,
@@ -53,9 +53,9 @@ impl Node {
         self.connections(listener_type).admit(&settings, &snapshot.image, listener, ip, now)
     }
 
-    /// A connection that was let in is gone.
+    /// Records that an admitted connection has closed.
     pub fn disconnected(&self, session: &Session) {
-        self.connections(session.listener_type).left(&session.listener, session.ip);
+        self.connections(session.listener_type).record_close(&session.listener, session.ip);
         if let Some(peer) = session.peer_node() {
             self.quorum.peer_disconnected(peer);
         }

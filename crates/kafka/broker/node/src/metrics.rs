@@ -6,7 +6,6 @@ mod groups;
 mod partitions;
 mod topics;
 
-use andiron_broker_context::session::ListenerType;
 use andiron_broker_partitions::replicas::ReplicaManager;
 use andiron_broker_quorum::status::NodeStatus;
 use andiron_registry::{SchemaType, TOPIC as SCHEMAS_TOPIC};
@@ -84,10 +83,7 @@ impl Node {
 fn write_listeners(node: &Node, out: &mut Exposition) {
     let listeners =
         || node.metrics().listeners.iter().map(|listener| (Labels::of("listener", &listener.name), listener));
-    let connections = |name: &str| {
-        let is_controller = node.config().is_controller_listener(name);
-        node.connections(if is_controller { ListenerType::Controller } else { ListenerType::Broker }).count(name)
-    };
+    let connections = |name: &str| node.connections(node.config().listener_type(name)).count(name);
 
     out.gauge("kafka_server_socket_server_metrics_connection_count", "Open connections.")
         .series(listeners().map(|(labels, listener)| (labels, connections(&listener.name))));

@@ -84,7 +84,7 @@ impl LogCleaner {
             match partition.cleanable(self.replicas.cleaned_to(partition), now()) {
                 Ok(Some((cleanable, true))) => due.push((cleanable.ratio(), Arc::clone(partition))),
                 Ok(_) => {}
-                Err(error) => self.set_aside(partition, &error.into()),
+                Err(error) => self.mark_uncleanable(partition, &error.into()),
             }
         }
         due.sort_by(|(a, _), (b, _)| b.total_cmp(a));
@@ -101,9 +101,9 @@ impl LogCleaner {
 
     /// Compacts one log, unless another thread holds its maintenance lock.
     fn clean(&self, partition: &Arc<Partition>, now: &dyn Fn() -> i64) -> bool {
-        let Some(_alone) = partition.try_lock_maintenance() else { return false };
+        let Some(_maintenance) = partition.try_lock_maintenance() else { return false };
         let from = self.replicas.cleaned_to(partition);
-        match self.clean_alone(partition, from, now) {
+        match self.compact(partition, from, now) {
             Ok(Some((end, stats))) => {
                 self.replicas.note_cleaned(partition, Some(end));
                 tracing::info!(
@@ -126,13 +126,13 @@ impl LogCleaner {
             // The disk is full; retry on the next pass.
             Err(CleanError::Log(error)) if error.is_no_space() => false,
             Err(error) => {
-                self.set_aside(partition, &error);
+                self.mark_uncleanable(partition, &error);
                 false
             }
         }
     }
 
-    fn clean_alone(
+    fn compact(
         &self,
         partition: &Arc<Partition>,
         from: Option<i64>,
@@ -173,7 +173,7 @@ impl LogCleaner {
         }
     }
 
-    fn set_aside(&self, partition: &Partition, error: &CleanError) {
+    fn mark_uncleanable(&self, partition: &Partition, error: &CleanError) {
         tracing::warn!(
             topic = %partition.topic, partition = partition.index, %error,
             "compaction failed; partition marked uncleanable until restart"

@@ -34,7 +34,7 @@ impl From<LogError> for PartitionReadError {
     }
 }
 
-/// The code of a refused append, what to say about it, and which records are to blame.
+/// The code and message of a refused append, and the records at fault.
 pub fn append(refused: &PartitionAppendError) -> (ErrorCode, Option<String>, Vec<RecordError>) {
     match refused {
         PartitionAppendError::Partition(refusal) => {
@@ -56,7 +56,7 @@ fn log_append(error: &AppendError) -> (ErrorCode, Option<String>, Vec<RecordErro
         AppendError::UnsupportedCompression(_) => ErrorCode::UnsupportedCompressionType,
         AppendError::TooLarge { .. } => ErrorCode::MessageTooLarge,
         AppendError::LargerThanSegment { .. } => ErrorCode::RecordListTooLarge,
-        // Kafka has words for a client only where it names records.
+        // Kafka sends a message only if it names records.
         AppendError::InvalidRecord { records, .. } if records.is_empty() => ErrorCode::InvalidRecord,
         AppendError::InvalidRecord { message, records } => {
             return (ErrorCode::InvalidRecord, Some(message.clone()), records.clone());
@@ -75,7 +75,7 @@ fn log_append(error: &AppendError) -> (ErrorCode, Option<String>, Vec<RecordErro
     (code, None, Vec::new())
 }
 
-/// Whether the answer to a refused append says where the log begins (ReplicaManager.appendToLocalLog).
+/// Whether the response to a refused append has the log start offset (ReplicaManager.appendToLocalLog).
 pub fn tells_log_start(refused: &PartitionAppendError) -> bool {
     match refused {
         PartitionAppendError::Partition(Refusal::NotEnoughReplicas { .. }) => true,
@@ -106,10 +106,10 @@ pub fn read(refused: &PartitionReadError) -> ErrorCode {
     }
 }
 
-/// The code of a log that does not work.
+/// The code of a failed log operation.
 pub fn log(error: &LogError) -> ErrorCode {
     match error {
-        // Clients try again after it, so that writes go on when there is space.
+        // Clients retry this error, so writes resume when there is space.
         LogError::NoSpace(_) => ErrorCode::KafkaStorageError,
         LogError::Io { .. } | LogError::Offline(_) | LogError::Inconsistent { .. } => ErrorCode::KafkaStorageError,
     }

@@ -14,9 +14,9 @@ use andiron_protocol::{ErrorCode, Uuid};
 
 use crate::limits::FETCH_SESSION_EVICTION_MS_MIN;
 
-/// The epoch of a request that wants a new session.
+/// The epoch of a request that creates a session.
 pub(crate) const INITIAL_EPOCH: i32 = 0;
-/// The epoch of a request that wants none.
+/// The epoch of a request without a session.
 pub(crate) const FINAL_EPOCH: i32 = -1;
 
 /// The epoch of a session's next request.
@@ -24,7 +24,7 @@ pub(crate) fn next_epoch(epoch: i32) -> i32 {
     epoch.checked_add(1).unwrap_or(1)
 }
 
-/// What a reader wants of one partition.
+/// One partition of a Fetch request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionFetch {
     pub name: StrBytes,
@@ -50,7 +50,7 @@ pub struct FetchSessionRequest {
 type Key = (StrBytes, Uuid, i32);
 
 fn key(wanted: &PartitionFetch) -> Key {
-    // Owned on its own: a name as it came keeps the whole frame in memory.
+    // Copied: the decoded name would keep the whole request frame in memory.
     (StrBytes::from_string(wanted.name.to_string()), wanted.topic_id, wanted.partition)
 }
 
@@ -82,7 +82,7 @@ impl FetchSessionRequest {
     }
 }
 
-/// What is remembered of a partition.
+/// A partition of a session, with the offsets that the consumer was sent last.
 #[derive(Debug)]
 struct CachedPartition {
     wanted: PartitionFetch,
@@ -90,7 +90,7 @@ struct CachedPartition {
     log_start: i64,
 }
 
-/// A reader's session.
+/// A consumer's session.
 #[derive(Debug)]
 pub(crate) struct Session {
     id: i32,
@@ -108,11 +108,11 @@ pub struct FetchContext {
 }
 
 enum Kind {
-    /// None is wanted, or there is no room for one.
+    /// The request asks for no session, or the cache is full.
     Sessionless(Vec<PartitionFetch>),
-    /// The first request of a session, answered in full.
+    /// The first request of a session. Its response lists all partitions.
     Full(Arc<Mutex<Session>>),
-    /// A later one.
+    /// A later request. Its response lists the partitions that changed.
     Incremental(Arc<Mutex<Session>>),
 }
 
@@ -129,43 +129,44 @@ struct Sessions {
 }
 
 impl FetchSessions {
-    /// No sessions yet; ids count on from `seed`, so that a reader of an earlier run is not taken for one of this run.
+    /// Ids count on from `seed`, so that a session of an earlier process is not mistaken for one of this.
     pub fn new(seed: i32, max: usize) -> FetchSessions {
         let sessions = Sessions { by_id: HashMap::new(), next_id: (seed & i32::MAX).max(1) };
         FetchSessions { sessions: Mutex::new(sessions), max }
     }
 
-    /// Finds or makes the session of a request, and brings it up to date with what the request changes.
-    pub fn open(&self, asked: FetchSessionRequest, now: i64) -> Result<FetchContext, ErrorCode> {
+    /// Finds or creates the session of a request, and applies the request's changes to it.
+    pub fn open(&self, request: FetchSessionRequest, now: i64) -> Result<FetchContext, ErrorCode> {
         let mut sessions = self.sessions.lock();
-        if asked.epoch == INITIAL_EPOCH || asked.epoch == FINAL_EPOCH {
-            if sessions.by_id.get(&asked.session_id).is_some_and(|session| session.lock().user == asked.user) {
-                sessions.by_id.remove(&asked.session_id);
+        if request.epoch == INITIAL_EPOCH || request.epoch == FINAL_EPOCH {
+            if sessions.by_id.get(&request.session_id).is_some_and(|session| session.lock().user == request.user) {
+                sessions.by_id.remove(&request.session_id);
             }
-            if asked.epoch == FINAL_EPOCH || !sessions.make_room(now, self.max) {
-                return Ok(FetchContext { kind: Kind::Sessionless(asked.partitions) });
+            if request.epoch == FINAL_EPOCH || !sessions.make_room(now, self.max) {
+                return Ok(FetchContext { kind: Kind::Sessionless(request.partitions) });
             }
-            return Ok(FetchContext { kind: Kind::Full(sessions.create(asked, now)) });
+            return Ok(FetchContext { kind: Kind::Full(sessions.create(request, now)) });
         }
-        let session = sessions.by_id.get(&asked.session_id).cloned().ok_or(ErrorCode::FetchSessionIdNotFound)?;
+
+        let session = sessions.by_id.get(&request.session_id).cloned().ok_or(ErrorCode::FetchSessionIdNotFound)?;
         drop(sessions);
         {
             let mut session = session.lock();
-            if session.user != asked.user {
+            if session.user != request.user {
                 return Err(ErrorCode::FetchSessionIdNotFound);
             }
-            if session.epoch != asked.epoch {
+            if session.epoch != request.epoch {
                 return Err(ErrorCode::InvalidFetchSessionEpoch);
             }
-            if session.by_id != asked.by_id {
+            if session.by_id != request.by_id {
                 return Err(ErrorCode::FetchSessionTopicIdError);
             }
             session.epoch = next_epoch(session.epoch);
             session.used_at = now;
-            for key in &asked.forgotten {
+            for key in &request.forgotten {
                 session.partitions.shift_remove(key);
             }
-            for wanted in asked.partitions {
+            for wanted in request.partitions {
                 session.put(wanted);
             }
         }
@@ -194,15 +195,21 @@ impl Sessions {
         }
     }
 
-    fn create(&mut self, asked: FetchSessionRequest, now: i64) -> Arc<Mutex<Session>> {
+    fn create(&mut self, request: FetchSessionRequest, now: i64) -> Arc<Mutex<Session>> {
         while self.by_id.contains_key(&self.next_id) {
             self.next_id = self.next_id.checked_add(1).unwrap_or(1);
         }
         let id = self.next_id;
         self.next_id = self.next_id.checked_add(1).unwrap_or(1);
-        let mut session =
-            Session { id, user: asked.user, epoch: 1, by_id: asked.by_id, used_at: now, partitions: IndexMap::new() };
-        for wanted in asked.partitions {
+        let mut session = Session {
+            id,
+            user: request.user,
+            epoch: 1,
+            by_id: request.by_id,
+            used_at: now,
+            partitions: IndexMap::new(),
+        };
+        for wanted in request.partitions {
             session.put(wanted);
         }
         let session = Arc::new(Mutex::new(session));
@@ -225,7 +232,7 @@ impl Session {
 }
 
 impl FetchContext {
-    /// What the answer is to name; 0 is no session.
+    /// The session id of the response; 0 without a session.
     pub fn session_id(&self) -> i32 {
         match &self.kind {
             Kind::Sessionless(_) => 0,
@@ -243,7 +250,7 @@ impl FetchContext {
         }
     }
 
-    /// Which of the partitions have something to be said about, and remembers what is said.
+    /// Returns for each partition whether the response must list it, and records its offsets in the session.
     pub fn changed<'w, F>(
         &self,
         found: &[FetchPartition<F>],
@@ -257,7 +264,8 @@ impl FetchContext {
         };
         let mut session = session.lock();
         session.used_at = session.used_at.max(now);
-        let mut answered = Vec::new();
+
+        let mut served = Vec::new();
         let mut changed = Vec::with_capacity(found.len());
         for (partition, wanted) in found.iter().zip(wanted) {
             let key = (wanted.name.clone(), wanted.topic_id, wanted.partition);
@@ -266,22 +274,23 @@ impl FetchContext {
                 continue;
             };
             let records = partition.record_bytes() > 0;
-            let news = records
+            let is_changed = records
                 || !partition.error.is_none()
                 || partition.diverging.is_some()
                 || partition.preferred_read_replica.is_some()
                 || cached.high_watermark != partition.high_watermark
                 || cached.log_start != partition.log_start_offset;
-            // An error is said again and again until it is gone.
+            // An error is repeated in every response while it lasts.
             cached.high_watermark = if partition.error.is_none() { partition.high_watermark } else { -1 };
             cached.log_start = partition.log_start_offset;
             if records {
-                answered.push(key);
+                served.push(key);
             }
-            changed.push(full || news);
+            changed.push(full || is_changed);
         }
-        // Who was served goes to the end of the line, so that a busy partition cannot keep the others from their turn.
-        for key in answered {
+
+        // Partitions that returned records move to the end, so that a busy one cannot starve the others.
+        for key in served {
             if let Some((key, cached)) = session.partitions.shift_remove_entry(&key) {
                 session.partitions.insert(key, cached);
             }

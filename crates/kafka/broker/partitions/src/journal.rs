@@ -32,13 +32,13 @@ pub struct JournalMark {
     bytes: AtomicUsize,
 }
 
-/// The journals of a node's log directories, by their places.
+/// The journals of a node's log directories, by directory index.
 pub(crate) struct Journals<L> {
     dirs: Vec<DirState<L>>,
 }
 
 struct DirState<L> {
-    /// None where nothing waits for the disk, or no journal is wanted.
+    /// `None` if fsync or the journal is turned off.
     written: Option<Arc<DirJournal<L>>>,
     journal_recovery: Mutex<Option<Arc<JournalRecovery>>>,
 }
@@ -46,24 +46,24 @@ struct DirState<L> {
 impl<L: JournaledLog> Journals<L> {
     pub(crate) fn open(config: &BrokerConfig, dirs: &[Arc<LogDir>]) -> Result<Self, LogDirError> {
         let bytes = u64::try_from(config.settings.long("andiron.journal.bytes")).unwrap_or(0);
-        let open = |(place, dir): (u32, &Arc<LogDir>)| {
+        let open = |(index, dir): (u32, &Arc<LogDir>)| {
             let opened = Journal::open(Arc::clone(dir.disk()), dir.path(), bytes, dir.was_clean());
             let (journal, journal_recovery) =
                 opened.map_err(|source| LogDirError::Io { path: dir.path().to_path_buf(), source })?;
-            let written = (config.fsync && bytes > 0).then(|| DirJournal::new(journal, place));
+            let written = (config.fsync && bytes > 0).then(|| DirJournal::new(journal, index));
             Ok(DirState { written, journal_recovery: Mutex::new(Some(Arc::new(journal_recovery))) })
         };
         let dirs = (0..).zip(dirs).map(open).collect::<Result<_, LogDirError>>()?;
         Ok(Journals { dirs })
     }
 
-    /// The journal for a log in a directory, and what the run before has left in one.
+    /// A directory's journal, and the entries that the previous process left in it.
     pub(crate) fn of(&self, dir: usize) -> (Option<Arc<DirJournal<L>>>, Option<Arc<JournalRecovery>>) {
         self.dirs.get(dir).map_or((None, None), |dir| (dir.written.clone(), dir.journal_recovery.lock().clone()))
     }
 
-    /// The logs of the first image have been opened: what the run before has left is done with, unless one that may need it
-    /// could not be.
+    /// Removes the previous process's journals once the logs of the first image are open. One is kept if a log with
+    /// entries in it failed to open.
     pub(crate) fn finish_recovery(&self, is_recovered: impl Fn(Uuid, i32) -> bool) {
         for dir in &self.dirs {
             let Some(journal_recovery) = dir.journal_recovery.lock().take() else { continue };
@@ -76,7 +76,7 @@ impl<L: JournaledLog> Journals<L> {
         }
     }
 
-    /// All logs have been closed.
+    /// Removes the journals, after all logs were closed.
     pub(crate) fn remove(&self) {
         for journal in self.dirs.iter().filter_map(|dir| dir.written.as_ref()) {
             if let Err(error) = journal.remove() {
@@ -98,37 +98,38 @@ struct State<L> {
     current: Vec<Weak<L>>,
     /// The logs with records in the previous file.
     previous: Vec<Weak<L>>,
-    /// Counts the files; a partition notes in which it is listed. No two journals count the same numbers, as a partition may move from
-    /// one's directory to the other's.
+    /// The number of the current file, which a log notes in its [`JournalMark`]. Each journal has its own range of
+    /// numbers, because a partition may move between directories.
     file: u64,
 }
 
 impl<L: JournaledLog> DirJournal<L> {
-    /// `place` is that of the directory among the node's.
-    pub(crate) fn new(journal: Journal, place: u32) -> Arc<DirJournal<L>> {
-        let file = (u64::from(place) << 32) + 1;
+    /// `dir` is the index of the log directory.
+    pub(crate) fn new(journal: Journal, dir: u32) -> Arc<DirJournal<L>> {
+        let file = (u64::from(dir) << 32) + 1;
         let state = State { journal: Some(journal), current: Vec::new(), previous: Vec::new(), file };
         Arc::new(DirJournal { state: Mutex::new(state) })
     }
 
-    /// Makes the tails durable. `settle` is given those that have records in the file that has just been filled: their logs are
-    /// to be synced while the next file is written. `settled` comes back when that is done. Gives those that must be synced by
-    /// themselves.
+    /// Makes the tails durable. When a file is full, `sync_later` gets the logs with entries in it, to sync them while
+    /// the next file is written; `await_synced` returns when that is done. Returns the logs that need their own
+    /// fdatasync.
     pub(crate) fn commit(
         &self,
         tails: Vec<(Arc<L>, Tail)>,
-        settle: &dyn Fn(Vec<Arc<L>>),
-        settled: &dyn Fn(),
+        sync_later: &dyn Fn(Vec<Arc<L>>),
+        await_synced: &dyn Fn(),
     ) -> Vec<Arc<L>> {
         let mut state = self.state.lock();
-        let State { journal: place, current, previous, file } = &mut *state;
-        let Some(journal) = place.as_mut() else { return tails.into_iter().map(|(partition, _)| partition).collect() };
-        let mut alone = Vec::new();
+        let State { journal: slot, current, previous, file } = &mut *state;
+        let Some(journal) = slot.as_mut() else { return tails.into_iter().map(|(partition, _)| partition).collect() };
+        let mut separate = Vec::new();
         let mut taken: Vec<(Arc<L>, Tail)> = Vec::with_capacity(tails.len());
         let bytes = tails.iter().map(|(_, tail)| tail.bytes()).sum();
         let mut written = Ok(());
+
         if journal.is_full(tails.len(), bytes) {
-            settled();
+            await_synced();
             let safe =
                 previous.drain(..).filter_map(|partition| partition.upgrade()).all(|partition| !partition.is_offline());
             if safe {
@@ -138,31 +139,34 @@ impl<L: JournaledLog> DirJournal<L> {
             }
             *previous = std::mem::take(current);
             *file += 1;
-            settle(previous.iter().filter_map(Weak::upgrade).collect());
+            sync_later(previous.iter().filter_map(Weak::upgrade).collect());
         }
+
         for (partition, tail) in tails {
             if partition.has_tail(&tail) && journal.add(&tail).is_ok() {
                 taken.push((partition, tail));
             } else {
-                alone.push(partition);
+                separate.push(partition);
             }
         }
         written = written.and_then(|()| match journal.write() {
-            // It can be used again when there is space; this time the logs are synced.
+            // The journal stays in use; this round syncs the logs instead.
             Err(error) if is_no_space(&error) => {
-                alone.extend(taken.drain(..).map(|(partition, _)| partition));
+                separate.extend(taken.drain(..).map(|(partition, _)| partition));
                 Ok(())
             }
             other => other,
         });
+
         if let Err(error) = written {
             tracing::error!(%error, "journal failed; syncing each log separately until restart");
-            // What only the journal had must be durable where it belongs.
-            *place = None;
-            alone.extend(taken.into_iter().map(|(partition, _)| partition));
-            alone.extend(current.drain(..).chain(previous.drain(..)).filter_map(|partition| partition.upgrade()));
-            return alone;
+            // Records that only the journal had must now be synced in their logs.
+            *slot = None;
+            separate.extend(taken.into_iter().map(|(partition, _)| partition));
+            separate.extend(current.drain(..).chain(previous.drain(..)).filter_map(|partition| partition.upgrade()));
+            return separate;
         }
+
         for (partition, tail) in taken {
             let mark = partition.journal_mark();
             if mark.file.swap(*file, Ordering::Relaxed) != *file {
@@ -171,10 +175,10 @@ impl<L: JournaledLog> DirJournal<L> {
             partition.journaled(&tail);
             if mark.bytes.fetch_add(tail.bytes(), Ordering::Relaxed) + tail.bytes() >= JOURNALED_BYTES_MAX {
                 mark.bytes.store(0, Ordering::Relaxed);
-                settle(vec![partition]);
+                sync_later(vec![partition]);
             }
         }
-        alone
+        separate
     }
 
     /// Runs `remove_records` while the journal has no entries of `log`, because recovery would append them again. If it has
@@ -203,7 +207,7 @@ impl<L: JournaledLog> DirJournal<L> {
         Ok(remove_records())
     }
 
-    /// All logs of the directory have been closed: the files go.
+    /// Removes the files, after all logs of the directory were closed.
     pub(crate) fn remove(&self) -> std::io::Result<()> {
         self.state.lock().journal.take().map_or(Ok(()), |mut journal| journal.remove())
     }

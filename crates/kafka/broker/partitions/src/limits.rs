@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Fetches that may wait at one partition; more are answered at once with what there is.
+/// Fetches that may wait at one partition; further ones complete at once.
 pub(crate) const FETCH_WAITERS_MAX: usize = 10_000;
 
 /// Fetch sessions of followers; the least recently used one gives way to a new one.
@@ -40,10 +40,10 @@ pub(crate) const REPAIR_TIMEOUT_MS: i64 = 5_000;
 /// How long a session must have been idle before a new one may take its place.
 pub(crate) const FETCH_SESSION_EVICTION_MS_MIN: i64 = 120_000;
 
-/// How long a round of syncs waits at most for the producers that the one before answered.
+/// How long a round of syncs waits at most for the producers that the previous round acknowledged.
 pub(crate) const GROUP_COMMIT_GATHER_MAX: std::time::Duration = std::time::Duration::from_millis(2);
 
-/// A tail that is longer is not written twice: one fdatasync is little beside it.
+/// A longer log tail is synced in its own file: writing it to the journal too would cost more than the fdatasync saves.
 pub(crate) const JOURNAL_TAIL_BYTES_MAX: usize = 128 << 10;
 
 /// A log is synced in the background after so many journaled bytes. A larger flush would stall the journal's own fdatasync.
@@ -64,28 +64,28 @@ pub(crate) fn log_threads(logs: usize) -> usize {
     (logs / LOGS_PER_THREAD_MIN).clamp(1, LOG_THREADS_MAX)
 }
 
-/// Directories of deleted logs that are removed in one round of housekeeping.
+/// Directories of deleted logs that are removed in one round of maintenance.
 pub(crate) const DELETIONS_PER_ROUND_MAX: usize = 16;
 
 /// How often a cleaner is woken whose log is to be deleted.
-pub(crate) const RETIREMENT_HURRY: std::time::Duration = std::time::Duration::from_millis(10);
+pub(crate) const RETIREMENT_WAKE_INTERVAL: std::time::Duration = std::time::Duration::from_millis(10);
 
-/// Bytes of a cleaner thread's map at least: `log.cleaner.dedupe.buffer.size` may be no less than that for each thread.
+/// The least size of a cleaner thread's offset map.
 pub(crate) const CLEANER_MAP_BYTES_MIN: usize = 1 << 20;
 
-/// And at most, as Apache Kafka has it.
+/// Its greatest size, as in Apache Kafka.
 pub(crate) const CLEANER_MAP_BYTES_MAX: usize = i32::MAX as usize;
 
-/// How often the bytes of the cleaners are held against `log.cleaner.io.max.bytes.per.second`.
+/// How often the cleaner's I/O is compared with `log.cleaner.io.max.bytes.per.second`.
 pub(crate) const THROTTLE_CHECK_MS: i64 = 300;
 
 /// The most partitions that one Fetch marks as out of space; a request may have only so many tagged fields.
 pub(crate) const DISK_FULL_PARTITIONS_MAX: usize = 5_000;
 
-/// A partition that is being compacted is looked at again after so many milliseconds, if it is to move to another directory.
+/// The delay before a move to another directory is retried, while the partition is being compacted.
 pub(crate) const MOVE_RETRY_MS: i64 = 200;
 
-/// How often a log is tried to be opened that found no space.
+/// The delay before a log that found no space is opened again.
 pub const OPEN_RETRY_MS: i64 = 1_000;
 
 /// How long after a retriable refusal a batch that is out of order gets that refusal too.

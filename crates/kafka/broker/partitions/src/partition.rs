@@ -1,4 +1,4 @@
-//! One partition: its log and its place in replication, stepped together under one lock. Callbacks (responses, delayed
+//! One partition: its log and its replica state, which change together under one lock. Callbacks (responses, delayed
 //! fetches, the state machine) run after the lock is released.
 
 mod flush;
@@ -120,7 +120,7 @@ pub trait ReadListener: Send + Sync {
 
 /// A state machine whose log this partition is.
 pub trait HighWatermarkListener: Send + Sync {
-    /// The log is committed up to here.
+    /// The committed offset has advanced.
     fn committed(&self);
     /// The log failed or this node no longer leads: the outcome of uncommitted appends is unknown.
     fn lost(&self);
@@ -211,10 +211,10 @@ struct State {
     last_refusal: Option<(Refusal, i64)>,
     readers: Vec<Weak<dyn ReadListener>>,
     listener: Option<Weak<dyn HighWatermarkListener>>,
-    /// None too once the log lies in another directory than at the start.
+    /// The journal of the log's directory.
     journal: Option<Arc<DirJournal<Partition>>>,
-    /// Whether there is anything that a clean end has to bring to the disk.
-    touched: bool,
+    /// Whether a clean shutdown has anything to write.
+    needs_close: bool,
 }
 
 /// Callbacks collected under the lock, to run after it is released.
@@ -333,9 +333,9 @@ impl State {
 }
 
 impl Partition {
-    /// A partition whose log has been opened; it leads nothing yet. A log that is not `touched` lies on the disk as a
-    /// clean end left it, or is new and empty. Its `journal` is that of its directory.
-    pub fn new(
+    /// Wraps an opened log; the partition neither leads nor follows yet. `needs_close` is false for a log that is new
+    /// and empty, or unchanged since a clean shutdown. `journal` is that of its directory.
+    pub(crate) fn new(
         log: Log,
         replica: ReplicaState<PendingAppend>,
         node: Weak<dyn ReplicaListener>,
@@ -343,7 +343,7 @@ impl Partition {
         wall_clock: WallClock,
         syncs: Arc<SyncQueue<Partition>>,
         journal: Option<Arc<DirJournal<Partition>>>,
-        touched: bool,
+        needs_close: bool,
     ) -> Arc<Partition> {
         let (name, topic_id) = (log.partition().clone(), log.topic_id().unwrap_or_default());
         Arc::new(Partition {
@@ -378,7 +378,7 @@ impl Partition {
                 readers: Vec::new(),
                 listener: None,
                 journal,
-                touched,
+                needs_close,
             }),
         })
     }
@@ -430,7 +430,7 @@ impl Partition {
         });
     }
 
-    /// The machine that lives on this log.
+    /// Registers the state machine that runs on this log.
     pub fn set_listener(&self, listener: Weak<dyn HighWatermarkListener>) {
         self.core.lock().listener = Some(listener);
     }
@@ -465,7 +465,7 @@ impl Partition {
         core.bounds().ok_or(ErrorCode::NotLeaderOrFollower)
     }
 
-    /// Everything before it is committed.
+    /// The offset below which all records are committed.
     pub fn committed(&self) -> i64 {
         self.core.lock().replica.committed()
     }

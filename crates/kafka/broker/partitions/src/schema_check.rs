@@ -4,7 +4,7 @@ use andiron_protocol::batch::{Batch, BatchError, Record, RecordFacts, RecordFiel
 use andiron_registry::{Framing, KEY_HEADER, State, VALUE_HEADER};
 use andiron_storage::{AppendError, RecordErrors};
 
-/// The subjects that must have the schemas of a topic's records; none where they are not looked at.
+/// The subjects that must have the schemas of a topic's keys and values; `None` where validation is off.
 #[derive(Debug, Default)]
 pub struct SchemaCheck {
     key: Option<String>,
@@ -16,13 +16,13 @@ impl SchemaCheck {
         SchemaCheck { key: keys.then(|| format!("{topic}-key")), value: values.then(|| format!("{topic}-value")) }
     }
 
-    /// Whether there is nothing to look at.
+    /// Whether neither keys nor values are validated.
     pub fn is_off(&self) -> bool {
         self.key.is_none() && self.value.is_none()
     }
 
-    /// Checks a batch in the pass that the log would make, and returns that pass's result for the log. A damaged batch has
-    /// none: the log says what is wrong with it.
+    /// Validates a batch, and returns the facts that the log would otherwise read from its records again. A corrupt
+    /// batch has none: the log reports it.
     pub fn check(&self, state: &State, records: &[u8]) -> Result<Option<RecordFacts>, AppendError> {
         let Ok(batch) = Batch::first(records) else { return Ok(None) };
         let (mut keys, mut values) = (framing(state, &self.key), framing(state, &self.value));
@@ -40,7 +40,7 @@ impl SchemaCheck {
         self.refusal(state, &batch).map_err(AppendError::Corrupt)?.map_or(Ok(Some(facts)), Err)
     }
 
-    /// Looks at whole records, whose headers may name the schema, and lists those at fault.
+    /// Decodes whole records, whose headers may name the schema, and lists the invalid ones.
     fn refusal(&self, state: &State, batch: &Batch<'_>) -> Result<Option<AppendError>, BatchError> {
         let (mut scratch, mut errors) = (Vec::new(), RecordErrors::default());
         let (mut keys, mut values) = (framing(state, &self.key), framing(state, &self.value));

@@ -59,7 +59,7 @@ struct Queue<L> {
     round: VecDeque<Arc<L>>,
     /// The number of logs of this round that are not synced yet.
     unfinished: usize,
-    /// To be synced so that a file of a journal can be written again; less urgent than the round.
+    /// Logs to sync before a journal file is reused. The round comes first.
     settling: VecDeque<Arc<L>>,
     /// The number of settling logs that are queued or being synced.
     unsettled: usize,
@@ -74,13 +74,13 @@ struct Queue<L> {
 /// Partitions that are synced together.
 struct Round<L> {
     partitions: Vec<Arc<L>>,
-    /// Up to where they are committed when all of that is done.
+    /// The offsets up to which they are committed when the round has finished.
     ends: Vec<(Arc<L>, i64)>,
     then: Vec<Job>,
 }
 
 impl<L: SyncedLog> Round<L> {
-    /// Everything has been synced.
+    /// Commits the logs and runs the waiting jobs, after all syncs.
     fn finish(self, now: &dyn Fn() -> i64) {
         for (partition, end) in self.ends {
             partition.commit(end, now());
@@ -89,13 +89,13 @@ impl<L: SyncedLog> Round<L> {
     }
 }
 
-/// Ends of logs, for one journal.
+/// The log tails for one journal.
 type JournalWrite<L> = (Arc<DirJournal<L>>, Vec<(Arc<L>, Tail)>);
 
 /// Splits a group-commit round: short tails grouped by journal, and partitions that need their own fdatasync.
 fn split_round<L: SyncedLog>(round: Vec<Arc<L>>) -> (Vec<JournalWrite<L>>, Vec<Arc<L>>) {
     let mut tails: Vec<JournalWrite<L>> = Vec::new();
-    let mut alone = Vec::new();
+    let mut separate = Vec::new();
     for partition in round {
         match partition.unsynced() {
             (Unsynced::Nothing, _) => {}
@@ -105,10 +105,10 @@ fn split_round<L: SyncedLog>(round: Vec<Arc<L>>) -> (Vec<JournalWrite<L>>, Vec<A
                     None => tails.push((journal, vec![(partition, tail)])),
                 }
             }
-            _ => alone.push(partition),
+            _ => separate.push(partition),
         }
     }
-    (tails, alone)
+    (tails, separate)
 }
 
 impl<L: SyncedLog> SyncQueue<L> {
@@ -135,19 +135,19 @@ impl<L: SyncedLog> SyncQueue<L> {
         }
     }
 
-    /// An append has left the partition with something to sync.
-    pub fn push(&self, partition: &Arc<L>) {
+    /// Queues a partition for the next round, after an append.
+    pub(crate) fn push(&self, partition: &Arc<L>) {
         let appends = self.appends.fetch_add(1, Ordering::SeqCst) + 1;
         let awaited = self.awaited.load(Ordering::SeqCst);
         if !partition.sync_mark().0.swap(true, Ordering::AcqRel) {
             self.queue.lock().dirty.push(Arc::clone(partition));
-            // While appends are gathered, only the last one awaited is news.
+            // While the leading thread waits for appends, only the last awaited one wakes it.
             if awaited == 0 {
                 self.lead.notify_one();
             }
         }
         if awaited > 0 && appends >= awaited {
-            // Under the lock, so that it cannot fall between the leader's look and its sleep.
+            // Under the lock, so that the leading thread cannot miss it between its check and its wait.
             let _queue = self.queue.lock();
             self.lead.notify_one();
         }
@@ -165,7 +165,8 @@ impl<L: SyncedLog> SyncQueue<L> {
         self.lead.notify_one();
     }
 
-    /// Syncs partitions until `stop`, and then those that are left. As many threads may be here as are to sync at the same time.
+    /// Syncs partitions until `stop`, and then those that are still queued. The number of calling threads is the number
+    /// of concurrent syncs.
     pub fn run(&self, now: &dyn Fn() -> i64) {
         let mut queue = self.queue.lock();
         loop {
@@ -212,13 +213,14 @@ impl<L: SyncedLog> SyncQueue<L> {
             (std::mem::take(&mut queue.dirty), std::mem::take(&mut queue.after_round))
         };
         for partition in &due {
-            // Whatever is appended from here on finds its place in the next round, though this one may serve it too.
+            // Later appends queue the partition for the next round, even if this one happens to sync them.
             partition.sync_mark().0.store(false, Ordering::Release);
         }
         let ends: Vec<(Arc<L>, i64)> =
             due.iter().map(|partition| (Arc::clone(partition), partition.end_offset())).collect();
         let mut partitions = due;
-        // Before the last of these ends, something may have been read that was appended elsewhere a moment ago.
+        // Records below these ends may derive from appends to other partitions since the queue was taken, so those are
+        // synced too.
         let known: HashSet<*const L> = partitions.iter().map(Arc::as_ptr).collect();
         let late = self
             .queue
@@ -239,8 +241,8 @@ impl<L: SyncedLog> SyncQueue<L> {
         jobs.into_iter().for_each(|job| job(now()));
         let mut round = self.begin_round();
         let any = had_jobs || !round.ends.is_empty() || !round.then.is_empty();
-        let (tails, alone) = split_round(std::mem::take(&mut round.partitions));
-        for partition in self.commit(tails, now).into_iter().chain(alone) {
+        let (tails, separate) = split_round(std::mem::take(&mut round.partitions));
+        for partition in self.commit(tails, now).into_iter().chain(separate) {
             self.sync(&partition, now);
         }
         round.finish(now);
@@ -248,7 +250,7 @@ impl<L: SyncedLog> SyncQueue<L> {
     }
 
     fn lead(&self, now: &dyn Fn() -> i64) {
-        let mut answered = 0;
+        let mut expected_appends = 0;
         let mut took = Duration::ZERO;
         loop {
             let mut queue = self.queue.lock();
@@ -258,27 +260,30 @@ impl<L: SyncedLog> SyncQueue<L> {
                 }
                 self.lead.wait(&mut queue);
             }
-            if answered > 1 && !queue.stopped {
-                // Those who wait already, and those who were just answered. Waiting costs at most what a sync costs.
+            if expected_appends > 1 && !queue.stopped {
+                // Wait for the producers that are queued or were just acknowledged, for at most the duration of the
+                // last round.
                 let until = Instant::now() + took.min(GROUP_COMMIT_GATHER_MAX);
-                self.awaited.store(answered, Ordering::SeqCst);
-                while self.appends.load(Ordering::SeqCst) < answered
+                self.awaited.store(expected_appends, Ordering::SeqCst);
+                while self.appends.load(Ordering::SeqCst) < expected_appends
                     && !self.lead.wait_until(&mut queue, until).timed_out()
                 {}
                 self.awaited.store(0, Ordering::SeqCst);
             }
             let served = self.appends.swap(0, Ordering::AcqRel);
             drop(queue);
+
             let began = Instant::now();
             let mut round = self.begin_round();
-            let (tails, alone) = split_round(std::mem::take(&mut round.partitions));
+            let (tails, separate) = split_round(std::mem::take(&mut round.partitions));
             let mut queue = self.queue.lock();
-            queue.unfinished = alone.len();
-            let helpers = if tails.is_empty() { alone.len().saturating_sub(1) } else { alone.len() };
-            queue.round = alone.into();
+            queue.unfinished = separate.len();
+            let helpers = if tails.is_empty() { separate.len().saturating_sub(1) } else { separate.len() };
+            queue.round = separate.into();
             for _ in 0..helpers {
                 self.help.notify_one();
             }
+
             if !tails.is_empty() {
                 drop(queue);
                 for partition in self.commit(tails, now) {
@@ -296,26 +301,27 @@ impl<L: SyncedLog> SyncQueue<L> {
                 self.lead.wait(&mut queue);
             }
             drop(queue);
+
             round.finish(now);
             took = began.elapsed();
-            answered = served + self.appends.load(Ordering::Acquire);
+            expected_appends = served + self.appends.load(Ordering::Acquire);
         }
     }
 
-    /// Writes the tails to their journals; gives those that must be synced by themselves.
+    /// Writes the tails to their journals. Returns the logs that need their own fdatasync.
     fn commit(&self, tails: Vec<JournalWrite<L>>, now: &dyn Fn() -> i64) -> Vec<Arc<L>> {
-        let mut alone = Vec::new();
+        let mut separate = Vec::new();
         for (journal, tails) in tails {
             let records: i64 = tails.iter().map(|(_, tail)| tail.end_offset() - tail.begin_offset()).sum();
             self.records_synced.fetch_add(records.unsigned_abs(), Ordering::Relaxed);
             self.syncs.fetch_add(1, Ordering::Relaxed);
-            alone
+            separate
                 .extend(journal.commit(tails, &|partitions| self.settle(partitions), &|| self.wait_until_settled(now)));
         }
-        alone
+        separate
     }
 
-    /// Has the partitions synced, some time soon.
+    /// Queues logs for a sync outside the rounds.
     fn settle(&self, partitions: Vec<Arc<L>>) {
         let mut queue = self.queue.lock();
         queue.unsettled += partitions.len();
@@ -323,7 +329,7 @@ impl<L: SyncedLog> SyncQueue<L> {
         self.help.notify_one();
     }
 
-    /// Helps until all is settled.
+    /// Syncs queued logs until none is settling.
     fn wait_until_settled(&self, now: &dyn Fn() -> i64) {
         let mut queue = self.queue.lock();
         while queue.unsettled > 0 {

@@ -1,5 +1,5 @@
-//! What requests are checked against: the committed image and, beside it, the partitions that this node has. Rebuilt
-//! whenever the image changes; handlers read it without a lock.
+//! The metadata cache: the committed image and this node's partitions. It is rebuilt whenever the image changes;
+//! handlers read it without a lock.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -36,7 +36,7 @@ impl ThrottledReplicas {
     }
 }
 
-/// A topic with what this node keeps of it.
+/// A topic with this node's replicas of it.
 pub struct TopicEntry {
     pub name: Arc<str>,
     pub id: Uuid,

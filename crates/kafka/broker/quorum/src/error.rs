@@ -13,16 +13,16 @@ pub enum NodeError {
     /// A log cannot be used.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// The folder belongs to another node.
+    /// The directory belongs to another node.
     #[error(
         "{path} belongs to node {found}, not to node {wanted}: check that the right disk is mounted there, and node.id and log.dirs"
     )]
     OtherNode {
         /// The folder.
         path: PathBuf,
-        /// Whose it is.
+        /// The node id in its `meta.properties`.
         found: i32,
-        /// Who wanted it.
+        /// This node's id.
         wanted: i32,
     },
     /// The folders belong to different clusters.

@@ -193,7 +193,7 @@ fn log_config(config: &BrokerConfig) -> LogConfig {
 
 impl MetadataLog {
     /// The directory of the log.
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         self.log.dir()
     }
 
@@ -250,7 +250,7 @@ impl MetadataLog {
     }
 
     /// Closes the log so that the next start needs no recovery.
-    pub fn close(&mut self) -> Result<(), LogError> {
+    pub(crate) fn close(&mut self) -> Result<(), LogError> {
         self.log.close_clean()
     }
 

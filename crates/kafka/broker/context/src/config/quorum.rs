@@ -4,6 +4,7 @@ use andiron_protocol::Uuid;
 use andiron_replication::quorum::{Address, QuorumConfig, ReplicaKey, Voter, VoterEndpoint};
 
 use super::{BrokerConfig, ConfigError, Listener, is_wildcard};
+use crate::session::ListenerType;
 
 pub const VOTERS: &str = "controller.quorum.voters";
 pub const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
@@ -87,7 +88,7 @@ impl BrokerConfig {
             };
             VoterEndpoint { name, host, port }
         };
-        self.endpoints(true).into_iter().map(endpoint).collect()
+        self.endpoints(ListenerType::Controller).into_iter().map(endpoint).collect()
     }
 
     /// The settings of this node's replica, given its directory and the voters in its log.

@@ -42,7 +42,7 @@ fn no_more_connections_than_there_may_be_until_one_leaves() {
     assert_eq!(fixture.admit("INNER", "10.0.0.2", 0), Admission::Full, "the listener's own limit");
     assert!(fixture.lets_in("OUTER", "10.0.0.1") && fixture.lets_in("OUTER", "10.0.0.2"));
     assert_eq!(fixture.admit("OUTER", "10.0.0.3", 0), Admission::Full);
-    fixture.connections.left("INNER", "10.0.0.1".parse().unwrap());
+    fixture.connections.record_close("INNER", "10.0.0.1".parse().unwrap());
     assert!(fixture.lets_in("OUTER", "10.0.0.3"));
 }
 
@@ -53,8 +53,8 @@ fn the_inter_broker_listener_has_only_its_own_limits() {
     assert!(fixture.lets_in("OUTER", "10.0.0.1") && !fixture.lets_in("OUTER", "10.0.0.1"));
     assert_eq!([(); 3].map(|()| fixture.lets_in("REPLICATION", "10.0.0.2")), [true, true, false]);
     let settings = Effective::new(&fixture.settings, &fixture.image);
-    assert!((0..100).all(|_| fixture.connections.arrives(&settings, "REPLICATION", 0) == 0));
-    assert_eq!(fixture.connections.arrives(&settings, "OUTER", 0), 0);
+    assert!((0..100).all(|_| fixture.connections.record_arrival(&settings, "REPLICATION", 0) == 0));
+    assert_eq!(fixture.connections.record_arrival(&settings, "OUTER", 0), 0);
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn an_address_has_its_own_limit_and_is_told_at_once() {
     assert!(fixture.lets_in("L", "10.0.0.2"));
     assert!(fixture.lets_in("L", "10.0.0.9") && fixture.lets_in("L", "10.0.0.9") && !fixture.lets_in("L", "10.0.0.9"));
     assert!(!fixture.lets_in("L", "::1"));
-    fixture.connections.left("L", "10.0.0.1".parse().unwrap());
+    fixture.connections.record_close("L", "10.0.0.1".parse().unwrap());
     assert!(fixture.lets_in("L", "10.0.0.1"));
 }
 
@@ -98,8 +98,9 @@ fn an_address_over_its_connection_rate_is_throttled() {
 fn a_listener_waits_when_all_together_connect_too_often() {
     let of = [("max.connection.creation.rate", "100"), ("listener.name.inner.max.connection.creation.rate", "1")];
     let fixture = Fixture::new(&of);
-    let arrives =
-        |listener: &str| fixture.connections.arrives(&Effective::new(&fixture.settings, &fixture.image), listener, 0);
+    let arrives = |listener: &str| {
+        fixture.connections.record_arrival(&Effective::new(&fixture.settings, &fixture.image), listener, 0)
+    };
     assert!((0..10).all(|_| arrives("INNER") == 0));
     assert_eq!(arrives("INNER"), 1_000);
     assert!((0..989).all(|_| arrives("OUTER") == 0));

@@ -23,7 +23,7 @@ pub struct RequestTimer {
 }
 
 impl RequestTimer {
-    pub fn stop(self) {
+    pub(crate) fn stop(self) {
         self.histogram.observe(self.began.elapsed());
     }
 }

@@ -31,7 +31,7 @@ impl Peers {
     }
 
     /// Sends a request in the newest version up to `newest` that the peer has.
-    pub fn send<R: Request + Clone + Send + 'static>(
+    pub(crate) fn send<R: Request + Clone + Send + 'static>(
         &self,
         to: &Endpoint,
         newest: i16,

@@ -104,7 +104,7 @@ impl<M: RunnableMachine> MachineRuntimes<M> {
     }
 
     /// Adds a machine, unless its load was cancelled.
-    pub fn insert(&self, runtime: Arc<MachineRuntime<M>>) {
+    pub(crate) fn insert(&self, runtime: Arc<MachineRuntime<M>>) {
         let (mut state, index) = (self.0.write(), runtime.partition.index);
         if state.loading.contains_key(&index) {
             state.loaded.insert(index, runtime);
@@ -129,12 +129,12 @@ impl<M: RunnableMachine> MachineRuntimes<M> {
     }
 
     /// The first deadline of all.
-    pub fn next_deadline(&self) -> Option<i64> {
+    pub(crate) fn next_deadline(&self) -> Option<i64> {
         self.0.read().loaded.values().map(|runtime| runtime.next_deadline()).min()
     }
 
     /// Fires the due timers of all machines.
-    pub fn deadline(&self, now: i64) {
+    pub(crate) fn deadline(&self, now: i64) {
         let due: Vec<_> =
             self.0.read().loaded.values().filter(|runtime| runtime.next_deadline() <= now).cloned().collect();
         for runtime in due {
@@ -143,7 +143,7 @@ impl<M: RunnableMachine> MachineRuntimes<M> {
     }
 
     /// Unloads all machines at shutdown; pending requests fail with NOT_COORDINATOR.
-    pub fn abandon(&self) {
+    pub(crate) fn abandon(&self) {
         self.reconcile(Vec::new());
     }
 }

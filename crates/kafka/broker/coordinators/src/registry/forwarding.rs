@@ -81,6 +81,7 @@ impl Schemas {
             Ok(frame) => Bytes::from(frame),
             Err(error) => return done(Err(RegistryError::BadRequest(error.to_string()))),
         };
+
         let decode = |frame: Bytes| {
             ForwardedResponse::decode(VERSION, &mut &*frame).map_err(|error| NetworkError::Invalid(error.to_string()))
         };

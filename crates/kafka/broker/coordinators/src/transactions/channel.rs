@@ -58,7 +58,7 @@ impl Channels {
     }
 
     /// Drops what waits, at shutdown.
-    pub fn clear(&self) {
+    pub(crate) fn clear(&self) {
         let waiting = (std::mem::take(&mut *self.markers.lock()), std::mem::take(&mut *self.additions.lock()));
         drop(waiting);
     }
@@ -113,6 +113,7 @@ fn flush<E: Entry>(channels: &Channels, broker: i32) {
             entries.push(entry);
         }
     }
+
     let complete = move |channels: &Channels, mut results: BTreeMap<E::Key, PartitionResults>| {
         if let Some(queue) = E::queues(channels).lock().get_mut(&broker) {
             queue.in_flight = queue.in_flight.saturating_sub(1);

@@ -50,6 +50,7 @@ impl TransactionCompletion {
             committed: commit,
         };
         let marker = Marker { end, transaction_version };
+
         let snapshot = transactions.replicas.snapshot();
         let mut by_leader: BTreeMap<i32, BTreeSet<TopicPartition>> = BTreeMap::new();
         // A partition that is not in the image was deleted: this image is newer than any in which it was added.
@@ -57,6 +58,7 @@ impl TransactionCompletion {
             Some(partition) => by_leader.entry(partition.leader).or_default().insert(name.clone()),
             None => false,
         });
+
         let gather = Gather::new(by_leader.len(), move |results| self.on_results(results));
         for (slot, (leader, partitions)) in by_leader.into_iter().enumerate() {
             let gather = gather.clone();
@@ -98,6 +100,7 @@ impl TransactionCompletion {
         if !self.markers.partitions.is_empty() {
             return self.retry();
         }
+
         let (transactional_id, producer) = (self.markers.transactional_id.clone(), self.markers.producer);
         let completed = move |response: Result<Response, ErrorCode>| match response {
             // After a timeout the record is in the log. A retry could complete the producer's next transaction, which

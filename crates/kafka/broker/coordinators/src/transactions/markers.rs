@@ -27,7 +27,7 @@ use crate::machine_runtime::is_logged_elsewhere;
 /// of WriteTxnMarkers has no field for that, and Kafka ignores the tag.
 const TRANSACTION_VERSION_TAG: i32 = 10_001;
 
-/// What a marker says.
+/// The content of a transaction marker.
 #[derive(Debug, Clone, Copy)]
 pub struct Marker {
     pub end: EndOfTransaction,
@@ -68,9 +68,9 @@ pub fn write(
     done: impl FnOnce(Vec<ErrorCode>) + Send + 'static,
 ) {
     let gather = Gather::new(partitions.len(), done);
-    for (place, (topic, partition)) in partitions.iter().enumerate() {
+    for (slot, (topic, partition)) in partitions.iter().enumerate() {
         let gather = gather.clone();
-        let written = move |code| gather.put(place, code);
+        let written = move |code| gather.put(slot, code);
         if **topic == *OFFSETS_TOPIC && groups.replicas.snapshot().image.partition(topic, *partition).is_some() {
             end_in_group_coordinator(groups, now, marker, *partition, written);
         } else {
@@ -79,7 +79,7 @@ pub fn write(
     }
 }
 
-/// The coordinator of groups learns of the end as its log does.
+/// The group coordinator appends the marker itself, and so applies it to the pending offsets.
 fn end_in_group_coordinator(
     groups: &Groups,
     now: i64,
@@ -89,7 +89,7 @@ fn end_in_group_coordinator(
 ) {
     let call = GroupCall { context: RequestContext::default(), request: GroupRequest::EndOfTransaction(marker.end) };
     let proof = TransactionProof::Marker(marker.transaction_version);
-    let answered = move |answer: CoordinatorResult| match answer {
+    let on_response = move |response: CoordinatorResult| match response {
         Ok(_) => written(ErrorCode::None),
         // Kafka's transaction coordinator retries only after the errors of a partition.
         Err(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable | ErrorCode::CoordinatorLoadInProgress) => {
@@ -97,7 +97,7 @@ fn end_in_group_coordinator(
         }
         Err(error) => written(error),
     };
-    groups.submit_to(partition, now, call, proof, Box::new(answered));
+    groups.submit_to(partition, now, call, proof, Box::new(on_response));
 }
 
 fn append(

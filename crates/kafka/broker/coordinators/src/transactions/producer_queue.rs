@@ -1,14 +1,15 @@
-//! The requests of one producer one after the other. A batch that waits for its partition to be verified must not be overtaken by
-//! the next one, which may find the transaction under way; Apache Kafka reads no further from the connection meanwhile.
+//! Runs the transactional Produce requests of each producer in order. A batch that waits for the verification of its
+//! partition must not be overtaken by the next one, which may find the transaction ongoing. Apache Kafka reads no
+//! further from the connection meanwhile.
 
 use std::collections::{HashMap, VecDeque};
 
 use parking_lot::Mutex;
 
-/// A request whose turn it is. When it is done, perhaps much later on another thread, it calls [`ProducerQueue::complete`].
+/// Starts a request. When that is done, perhaps later and on another thread, it calls [`ProducerQueue::complete`].
 type Task = Box<dyn FnOnce() + Send>;
 
-/// The requests that wait for their turn, by producer id. A producer is in the map while one of its requests has its turn.
+/// The waiting requests by producer id. A producer is in the map while one of its requests is in progress.
 #[derive(Default)]
 pub struct ProducerQueue {
     producers: Mutex<HashMap<i64, Queue>>,
@@ -17,14 +18,14 @@ pub struct ProducerQueue {
 #[derive(Default)]
 struct Queue {
     waiting: VecDeque<Task>,
-    /// Whether a thread is within a request, and looks for the next one itself when it comes out.
+    /// Whether a thread is running a task, and starts the next one itself afterwards.
     running: bool,
-    /// Whether that request has said that it is done.
+    /// Whether the request in progress has completed.
     completed: bool,
 }
 
 impl ProducerQueue {
-    /// Does `task` when what came before it of this producer is over, which is mostly at once.
+    /// Runs `task` after the producer's earlier requests have completed, which is usually at once.
     pub fn enqueue(&self, producer_id: i64, task: Task) {
         {
             let mut producers = self.producers.lock();
@@ -37,7 +38,7 @@ impl ProducerQueue {
         self.drain(producer_id, task);
     }
 
-    /// The request whose turn it was is done.
+    /// Ends the producer's request in progress, and starts its next one.
     pub fn complete(&self, producer_id: i64) {
         let next = {
             let mut producers = self.producers.lock();
@@ -54,7 +55,7 @@ impl ProducerQueue {
     }
 
     /// Drops the waiting requests at shutdown.
-    pub fn clear(&self) {
+    pub(crate) fn clear(&self) {
         let producers = std::mem::take(&mut *self.producers.lock());
         drop(producers);
     }

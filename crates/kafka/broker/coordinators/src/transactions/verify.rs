@@ -1,5 +1,6 @@
-//! Before a producer's transaction begins in a partition, its coordinator is asked whether the partition belongs to it (KIP-890);
-//! a client of `transaction.version` 2 does not add its partitions itself, so that the question adds them.
+//! Before a producer's transaction begins in a partition, the leader verifies with the coordinator that the partition
+//! was added to it (KIP-890). A client of `transaction.version` 2 does not add partitions itself, so the same request
+//! adds them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -96,14 +97,14 @@ pub fn verify_partitions(
     if !verification.support.epoch_bump() && !verification.transactions.replicas.verifies_transactions() {
         return then(targets.iter().map(|_| Ok(TransactionProof::None)).collect());
     }
-    let found = targets.iter().map(|_| None).collect();
-    Verification { verification, targets, found, then: Box::new(then) }.advance();
+    let results = targets.iter().map(|_| None).collect();
+    Verification { verification, targets, results, then: Box::new(then) }.advance();
 }
 
 struct Verification {
     verification: VerificationRequest,
     targets: Vec<PartitionSequence>,
-    found: Vec<Option<Result<TransactionProof, ErrorCode>>>,
+    results: Vec<Option<Result<TransactionProof, ErrorCode>>>,
     then: Box<dyn FnOnce(VerificationResults) + Send>,
 }
 
@@ -116,7 +117,7 @@ impl Verification {
     fn advance(mut self) {
         let mut guards = Vec::new();
         for slot in 0..self.targets.len() {
-            let (Some(targets), Some(None)) = (self.targets.get(slot), self.found.get(slot)) else { continue };
+            let (Some(targets), Some(None)) = (self.targets.get(slot), self.results.get(slot)) else { continue };
             match self.start(targets) {
                 Some(guard) => guards.push((slot, guard)),
                 None => self.set_result(slot, Ok(TransactionProof::None)),
@@ -124,18 +125,20 @@ impl Verification {
         }
         if guards.is_empty() {
             let missing = Err(ErrorCode::UnknownServerError);
-            return (self.then)(self.found.into_iter().map(|found| found.unwrap_or(missing)).collect());
+            return (self.then)(self.results.into_iter().map(|result| result.unwrap_or(missing)).collect());
         }
+
         let names = guards.iter().filter_map(|(slot, _)| self.targets.get(*slot)).map(name).collect();
         let verification = self.verification.clone();
         let snapshot = verification.transactions.replicas.snapshot();
         let epoch = replicated_coordinator_epoch(&snapshot.image, &verification.transactional_id);
         let is_superseded = epoch.is_some()
             && self.targets.iter().any(|(partition, _)| partition.coordinator_epoch(verification.producer.id) > epoch);
-        verify_with_coordinator(&verification, &snapshot.image, names, move |answer| {
-            let is_refusal = answer.as_ref().map_or_else(|error| !error.is_retriable(), |missing| !missing.is_empty());
+        verify_with_coordinator(&verification, &snapshot.image, names, move |response| {
+            let is_refusal =
+                response.as_ref().map_or_else(|error| !error.is_retriable(), |missing| !missing.is_empty());
             if !(is_refusal || is_superseded) || epoch.is_none() {
-                return self.on_response(guards, answer);
+                return self.on_response(guards, response);
             }
             // A refusal writes nothing, so a deposed coordinator can give one. It would end a producer that is in order.
             // Its consent after a later coordinator's marker would begin a transaction that never ends.
@@ -144,7 +147,7 @@ impl Verification {
                     image.and_then(|image| replicated_coordinator_epoch(&image, &self.verification.transactional_id));
                 self.on_response(
                     guards,
-                    if current == epoch { answer } else { Err(ErrorCode::CoordinatorLoadInProgress) },
+                    if current == epoch { response } else { Err(ErrorCode::CoordinatorLoadInProgress) },
                 );
             });
         });
@@ -153,14 +156,14 @@ impl Verification {
     fn on_response(
         mut self,
         guards: Vec<(usize, VerificationGuard)>,
-        answer: Result<BTreeSet<TopicPartition>, ErrorCode>,
+        response: Result<BTreeSet<TopicPartition>, ErrorCode>,
     ) {
         for (slot, guard) in guards {
             let Some(targets) = self.targets.get(slot) else { continue };
-            match self.verification.support.check_response(&answer, &name(targets)) {
+            match self.verification.support.check_response(&response, &name(targets)) {
                 Err(error) => self.set_result(slot, Err(error)),
-                // A transaction ended in the partition meanwhile, mostly the one before, for which the coordinator had us wait:
-                // what it said may be about that one. It is asked again.
+                // If a transaction ended in the partition meanwhile, usually the producer's previous one, the response
+                // may be about that one. The partition is then verified again.
                 Ok(()) => match self.start(targets) {
                     Some(again) if again != guard => {}
                     Some(_) => self.set_result(slot, Ok(TransactionProof::Verified(guard))),
@@ -171,9 +174,9 @@ impl Verification {
         self.advance();
     }
 
-    fn set_result(&mut self, slot: usize, found: Result<TransactionProof, ErrorCode>) {
-        if let Some(at) = self.found.get_mut(slot) {
-            *at = Some(found);
+    fn set_result(&mut self, slot: usize, result: Result<TransactionProof, ErrorCode>) {
+        if let Some(at) = self.results.get_mut(slot) {
+            *at = Some(result);
         }
     }
 }
@@ -190,13 +193,14 @@ fn name((partition, _): &PartitionSequence) -> TopicPartition {
 }
 
 impl TransactionSupportedOperation {
-    /// Whether the partition is in the transaction, by what the coordinator said: the partitions that are not, or an error.
+    /// Whether the partition is in the transaction. `response` has the partitions that are not, or the coordinator's
+    /// error.
     fn check_response(
         self,
-        answer: &Result<BTreeSet<TopicPartition>, ErrorCode>,
+        response: &Result<BTreeSet<TopicPartition>, ErrorCode>,
         partition: &TopicPartition,
     ) -> Result<(), ErrorCode> {
-        match answer {
+        match response {
             Ok(missing) if !missing.contains(partition) => Ok(()),
             Ok(_) if self == TransactionSupportedOperation::DefaultError => Err(ErrorCode::InvalidTxnState),
             Ok(_) => Err(ErrorCode::TransactionAbortable),
@@ -225,6 +229,7 @@ fn verify_with_coordinator(
             then,
         );
     }
+
     let adds = verification.support == TransactionSupportedOperation::AddPartition;
     let request = Request::AddPartitions(AddPartitions {
         transactional_id: verification.transactional_id.clone(),
@@ -234,8 +239,9 @@ fn verify_with_coordinator(
         verify_only: !adds,
         patient: adds,
     });
-    let on_response = move |answer: Result<Response, ErrorCode>| {
-        then(match answer {
+
+    let on_response = move |response: Result<Response, ErrorCode>| {
+        then(match response {
             Ok(Response::AddPartitions(Ok(missing))) => Ok(missing),
             Ok(Response::AddPartitions(Err(error))) => Err(error.code()),
             Ok(_) => Err(ErrorCode::UnknownServerError),

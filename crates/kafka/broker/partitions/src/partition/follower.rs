@@ -113,7 +113,7 @@ impl Partition {
             // Also after a failed append: on a full disk, this is what frees space.
             let advanced = log.delete_records(log_start.min(high_watermark));
             core.leader_high_watermark = high_watermark;
-            core.touched |= !records.is_empty() || log_start > from.log_start;
+            core.needs_close |= !records.is_empty() || log_start > from.log_start;
             core.replicated(high_watermark, now, deferred);
             advanced?;
             appended
@@ -170,6 +170,7 @@ impl Partition {
             if log.check_space_for_segment().is_err_and(|error| error.is_no_space()) {
                 return false;
             }
+
             let result = match truncation {
                 Truncation::To(offset) => log.truncate_to(offset, self.wall_clock.at(now)),
                 Truncation::RestartAt(offset) => log.truncate_fully_and_start_at(offset, self.wall_clock.at(now)),
@@ -185,7 +186,7 @@ impl Partition {
                 }
                 Ok(()) => tracing::info!(topic, partition, from, to, "log truncated to match the leader"),
             }
-            core.touched = true;
+            core.needs_close = true;
             core.replicated(0, now, deferred);
             result.is_ok()
         })

@@ -146,7 +146,7 @@ impl Partition {
         proof: TransactionProof,
         token: Option<PendingAppend>,
     ) -> Result<AppendInfo, PartitionAppendError> {
-        core.touched = true;
+        core.needs_close = true;
         let log = core.log.as_mut().ok_or(PartitionAppendError::Gone)?;
         let appended = log.append_in_transaction(batches, epoch, origin, proof, self.wall_clock.at(now));
         if origin == AppendOrigin::Client && appended.as_ref().is_err_and(AppendError::is_no_space) {
@@ -159,7 +159,7 @@ impl Partition {
         self.sync_if_required(core);
         deferred.appended = Some(origin);
         if origin != AppendOrigin::Client {
-            // The machine itself appends and asks what is committed when it is done; it cannot be told in between.
+            // The state machine holds its own lock here, and reads the committed offset after its append.
             deferred.committed = None;
         }
         Ok(appended)
@@ -221,7 +221,7 @@ impl Partition {
     /// Moves the log's start up to `offset`.
     pub fn delete_records(&self, offset: i64, now: i64) -> Result<i64, ErrorCode> {
         self.update(now, |core, deferred| {
-            core.touched = true;
+            core.needs_close = true;
             deferred.followers.clone_from(&core.followers);
             let log = core.log.as_mut().ok_or(ErrorCode::NotLeaderOrFollower)?;
             log.delete_records(offset).map_err(|error| errors::log(&error))

@@ -11,10 +11,10 @@ use andiron_storage::{
 
 use super::{Partition, State};
 use crate::journal::DirJournal;
-use crate::limits::RETIREMENT_HURRY;
+use crate::limits::RETIREMENT_WAKE_INTERVAL;
 
 impl Partition {
-    /// New settings, effective at once.
+    /// Applies new settings at once.
     pub(crate) fn set_config(&self, config: LogConfig) {
         if let Some(log) = self.core.lock().log.as_mut()
             && *log.config() != config
@@ -23,9 +23,9 @@ impl Partition {
         }
     }
 
-    /// Retention, and the forgetting of producers that are silent. A log that is being compacted is left for the next time.
-    pub fn apply_retention(&self, now: i64) -> Result<Option<DeletedFiles>, LogError> {
-        let Some(_alone) = self.try_lock_maintenance() else { return Ok(None) };
+    /// Applies retention and expires idle producers. A log that is being compacted is skipped.
+    pub(crate) fn apply_retention(&self, now: i64) -> Result<Option<DeletedFiles>, LogError> {
+        let Some(_maintenance) = self.try_lock_maintenance() else { return Ok(None) };
         let mut core = self.core.lock();
         let committed = core.replica.committed();
         let Some(log) = core.log.as_mut() else { return Ok(None) };
@@ -37,7 +37,7 @@ impl Partition {
             let (bytes, log_start_offset) = (size.saturating_sub(log.size()), log.log_start_offset());
             tracing::info!(topic, partition, bytes, log_start_offset, "retention deleted segments");
         }
-        core.touched |= !matches!(deleted, Ok(None));
+        core.needs_close |= !matches!(deleted, Ok(None));
         deleted
     }
 
@@ -72,7 +72,7 @@ impl Partition {
         core.log.as_mut().map(|log| log.begin_clean(cleanable, self.wall_clock.at(now))).transpose()
     }
 
-    /// A cleaned segment takes the place of its sources.
+    /// Replaces segments by the cleaned one that was made from them.
     pub(crate) fn swap_in(&self, group: CleanedGroup, now: i64) -> Result<DeletedFiles, CleanError> {
         let mut core = self.core.lock();
         core.timestamps.clear();
@@ -86,7 +86,7 @@ impl Partition {
         }
     }
 
-    /// Whether the topic is gone.
+    /// Whether the replica is deleted.
     pub(crate) fn is_retired(&self) -> bool {
         self.retired.load(Ordering::Acquire)
     }
@@ -96,7 +96,7 @@ impl Partition {
         self.uncleanable.load(Ordering::Acquire)
     }
 
-    /// A compaction failed: none is tried again.
+    /// Excludes the log from compaction after a failure.
     pub(crate) fn set_uncleanable(&self) {
         self.uncleanable.store(true, Ordering::Release);
     }
@@ -112,42 +112,42 @@ impl Partition {
         })
     }
 
-    /// Brings everything to the disk at the end of a run.
-    pub fn close(&self) -> Result<(), LogError> {
+    /// Makes the log durable at a clean shutdown.
+    pub(crate) fn close(&self) -> Result<(), LogError> {
         let mut core = self.core.lock();
-        let touched = core.touched;
+        let needs_close = core.needs_close;
         match core.log.as_mut() {
-            Some(log) if touched => log.close_clean(),
+            Some(log) if needs_close => log.close_clean(),
             _ => Ok(()),
         }
     }
 
-    /// Puts another log with the same records in the place of this one, which is handed back. `make` gets the old log
-    /// and makes the new, which is durable, and the journal, which is to be that of its directory; what else it gives
-    /// is handed back too. Reads and writes are blocked meanwhile.
-    pub fn replace_log<T>(
+    /// Replaces the log by a copy. `make` gets the old log and the journal; it creates the durable copy and sets the
+    /// journal to that of the copy's directory. Returns the old log and the other result of `make`. Reads and writes
+    /// are blocked meanwhile.
+    pub(crate) fn replace_log<T>(
         &self,
         make: impl FnOnce(&mut Log, &mut Option<Arc<DirJournal<Partition>>>) -> Result<(Log, T), LogError>,
     ) -> Result<(Log, T), LogError> {
         let mut core = self.core.lock();
-        let State { log, replica, journal, touched, .. } = &mut *core;
+        let State { log, replica, journal, needs_close, .. } = &mut *core;
         let Some(log) = log else {
             return Err(LogError::Offline(TopicPartition::new(&self.topic, self.index)));
         };
         let (mut new, more) = make(log, journal)?;
         new.on_high_watermark(replica.high_watermark());
-        *touched = true;
+        *needs_close = true;
         Ok((std::mem::replace(log, new), more))
     }
 
     /// Fails the pending requests of a deleted partition and returns its log for removal. Waits for a running
-    /// compaction, because a re-created topic uses the same directory; `hurry` is called while waiting.
-    pub fn retire(&self, now: i64, hurry: impl Fn()) -> Option<Log> {
+    /// compaction, because a re-created topic uses the same directory; `wake_cleaner` is called while waiting.
+    pub(crate) fn retire(&self, now: i64, wake_cleaner: impl Fn()) -> Option<Log> {
         self.retired.store(true, Ordering::Release);
-        let _alone = loop {
-            hurry();
-            if let Some(alone) = self.maintenance.try_lock_for(RETIREMENT_HURRY) {
-                break alone;
+        let _maintenance = loop {
+            wake_cleaner();
+            if let Some(guard) = self.maintenance.try_lock_for(RETIREMENT_WAKE_INTERVAL) {
+                break guard;
             }
         };
         self.update(now, |core, deferred| {

@@ -47,15 +47,17 @@ impl Partition {
         };
         let bounds = bounds.ok_or(PartitionReadError::NotLeader)?;
         check_epoch(bounds.leader_epoch, reader_epoch).map_err(PartitionReadError::Epoch)?;
+
         let below = match isolation {
             Isolation::Uncommitted => bounds.high_watermark,
             Isolation::Committed => bounds.last_stable,
         };
         let parts = self.read_records(&mut core, offset, below, limits)?;
+
         let aborted = match (isolation, &core.log) {
             (Isolation::Uncommitted, _) => None,
             (Isolation::Committed, Some(log)) if !parts.is_empty() => {
-                // What was read ends somewhere before the last stable offset: a few too many do no harm.
+                // The read may end before the last stable offset. Consumers ignore the surplus transactions.
                 let found = log.aborted_transactions(offset, bounds.last_stable)?;
                 Some(found.into_iter().map(|t| (t.producer_id, t.first_offset)).collect())
             }
@@ -147,7 +149,7 @@ impl Partition {
     }
 
     /// Calls [`andiron_storage::Log::repair`]; returns whether the batch is valid now.
-    pub fn repair(&self, offset: i64, replica: Option<&[u8]>, now: i64) -> bool {
+    pub(crate) fn repair(&self, offset: i64, replica: Option<&[u8]>, now: i64) -> bool {
         self.update(now, |core, _| {
             let Some(log) = &mut core.log else { return true };
             let is_valid = log.repair(offset, replica).unwrap_or(false) && log.reload_repaired(now).is_ok();
@@ -175,7 +177,7 @@ impl Partition {
         true
     }
 
-    /// `reader` waits no more.
+    /// Unregisters a delayed read.
     pub fn forget(&self, reader: &dyn ReadListener) {
         let mut core = self.core.lock();
         core.readers.retain(|waiting| !std::ptr::addr_eq(waiting.as_ptr(), reader));

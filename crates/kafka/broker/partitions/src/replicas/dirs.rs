@@ -15,10 +15,10 @@ use super::lost_replicas::stays_reported;
 use crate::limits::PARTITION_CHANGES_MAX;
 use crate::partition::{Partition, PartitionId};
 
-/// A log directory as clients are told of it.
+/// A log directory as DescribeLogDirs reports it.
 #[derive(Default)]
 pub struct LogDirDescription {
-    /// Where it is, from the root on.
+    /// Its absolute path.
     pub path: String,
     /// Whether it has failed.
     pub offline: bool,
@@ -26,11 +26,11 @@ pub struct LogDirDescription {
     pub space: Option<Space>,
     /// The partitions in it.
     pub partitions: Vec<Arc<Partition>>,
-    /// The partitions that are on their way to it.
-    pub coming: Vec<Arc<Partition>>,
+    /// The partitions that are being moved to it.
+    pub future_partitions: Vec<Arc<Partition>>,
 }
 
-/// From the root on, as Java prints a path. One that cannot be made so is told as it is.
+/// The absolute path, as Java prints it; the path itself if that fails.
 fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf())
 }
@@ -46,7 +46,7 @@ impl ReplicaManager {
             ..LogDirDescription::default()
         };
 
-        // One that has nothing but the metadata log is not among them.
+        // A directory that has only the metadata log is not listed.
         let opened = self.dirs.iter().take(self.config().log_dirs.len());
         let opened = opened.map(|dir| describe(dir.path(), offline.contains(&dir.id()), self.disk.space(dir.path())));
         opened.chain(self.unopened_dirs.iter().map(|path| describe(path, true, None))).collect()
@@ -62,7 +62,7 @@ impl ReplicaManager {
                 dir.partitions.push(Arc::clone(partition));
             }
             if let Some(dir) = maintenance.moves.get(&name).and_then(|at| described.get_mut(*at)) {
-                dir.coming.push(Arc::clone(partition));
+                dir.future_partitions.push(Arc::clone(partition));
             }
         }
         described
@@ -78,8 +78,8 @@ impl ReplicaManager {
         (0..self.config().log_dirs.len()).filter(|at| is_cordoned(&self.config().log_dirs[*at])).collect()
     }
 
-    /// A partition is to lie in another of the log directories. The move is housekeeping; until it is over the partition is
-    /// told to be on its way.
+    /// Requests the move of a partition to another log directory. The maintenance thread carries it out; until then the
+    /// target lists a future replica.
     pub fn begin_move(&self, topic: &str, index: i32, dir: &str) -> Result<(), ErrorCode> {
         let is_named = |known: &PathBuf| absolute(known).as_path() == Path::new(dir);
         if self.unopened_dirs.iter().any(is_named) {
@@ -107,8 +107,8 @@ impl ReplicaManager {
         Ok(())
     }
 
-    /// Moves what is to be moved, one partition after the other. Its writers and readers wait for it; it waits for who compacts it.
-    /// `moved` gets the id of the new directory and the partition.
+    /// Carries out the requested moves, one at a time. A move blocks the partition's reads and writes, and is postponed
+    /// during a compaction. `moved` gets the id of the new directory and the partition.
     pub fn make_moves(&self, now: i64, moved: &dyn Fn(Uuid, PartitionId)) {
         let due = self.maintenance.lock().moves.clone();
         for (name, to) in due {
@@ -127,7 +127,7 @@ impl ReplicaManager {
         }
     }
 
-    /// False when it is to be tried again a little later.
+    /// Returns false if the move must be retried later.
     fn make_move(
         &self,
         name: &TopicPartition,
@@ -139,13 +139,14 @@ impl ReplicaManager {
         let topic = snapshot.topic(&name.topic);
         let (Some(topic), Some(target)) = (topic, self.dirs.get(to)) else { return Ok(true) };
         let Some(partition) = topic.partition(name.partition) else { return Ok(true) };
-        let Some(_alone) = partition.try_lock_maintenance() else { return Ok(false) };
+        let Some(_maintenance) = partition.try_lock_maintenance() else { return Ok(false) };
         // Entries left in this directory's journal would outlive a truncation in the other one.
         if partition.is_replicated() {
             partition.without_journal_entries(now, || ());
         }
         // The target's checkpoint must have the log start offset before it has the log.
         self.write_log_starts();
+
         let final_dir = target.partition_dir(name);
         let future = target.path().join(name.dir_name_as("future", self.context.random.uuid()));
         let io = |source| LogError::Io { what: "moving", path: future.clone(), source };
@@ -162,6 +163,7 @@ impl ReplicaManager {
             *journal = self.journals.of(to).0;
             Ok((self.reopen(name, log, final_dir.clone(), now)?, Ok(left)))
         })?;
+
         match moved {
             Ok(left) => self.remove_later(left, now + old.config().file_delete_delay_ms),
             Err(error) => {
@@ -171,11 +173,12 @@ impl ReplicaManager {
         }
         {
             let mut maintenance = self.maintenance.lock();
-            // A topic that was deleted meanwhile has no home any more.
+            // A partition that was deleted meanwhile has no directory.
             if partition.checkpoint().is_some() {
                 maintenance.homes.insert(name.clone(), to);
             }
         }
+
         // Remove the moved partition from the old directory's checkpoints, so that a re-created topic of the same name
         // does not inherit them.
         self.move_cleaned(name, to);

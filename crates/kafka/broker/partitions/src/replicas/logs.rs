@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use andiron_broker_context::Component as _;
+use andiron_broker_context::config::BrokerConfig;
 use andiron_metadata::config::Effective;
 use andiron_metadata::image::{self, Image, Topic};
 use andiron_protocol::Uuid;
@@ -60,6 +61,7 @@ impl ReplicaManager {
             self.store_lost_replicas(image);
             self.log_lost_replicas();
         }
+
         let mut topics = HashMap::with_capacity(image.topic_count());
         let mut by_id = HashMap::with_capacity(image.topic_count());
         let mut changed = Vec::new();
@@ -69,6 +71,7 @@ impl ReplicaManager {
             by_id.insert(topic.id, entry);
         }
         self.snapshot.store(Arc::new(MetadataCache { image: image.clone(), topics, by_id }));
+
         if std::mem::take(&mut self.maintenance.lock().checkpoints.too_high) {
             self.renew_checkpoints();
         } else if must_list {
@@ -110,6 +113,7 @@ impl ReplicaManager {
         let (log_config, min_isr) = self.config().topic(image, &topic.name);
         let flush_policy = FlushPolicy::of_topic(self.config(), image, &topic.name);
         let lag_time_ms_max = self.config().settings.long("replica.lag.time.max.ms");
+
         let mut partitions = vec![None; topic.partitions.len()];
         let mut unopened = Vec::new();
         for ((number, registration), slot) in (0..).zip(&topic.partitions).zip(&mut partitions) {
@@ -141,15 +145,12 @@ impl ReplicaManager {
                     changed.push((Arc::clone(slot.insert(partition)), registration));
                 }
                 Err(error) => {
-                    if error.is_no_space() {
-                        *self.unopened.lock() = Some(error);
-                    } else if !matches!(error, LogError::Offline(_)) {
-                        tracing::error!(topic = %topic.name, partition = number, %error, "cannot open the log");
-                    }
+                    self.record_open_error(&topic.name, number, error);
                     unopened.push(number);
                 }
             }
         }
+
         let effective = Effective::new(&self.config().settings, image);
         let throttled = |key| {
             ThrottledReplicas::parse(&effective.topic(&topic.name, key).unwrap_or_default(), self.config().node_id)
@@ -163,6 +164,14 @@ impl ReplicaManager {
             partitions,
             unopened,
         })
+    }
+
+    fn record_open_error(&self, topic: &str, partition: i32, error: LogError) {
+        if error.is_no_space() {
+            *self.unopened.lock() = Some(error);
+        } else if !matches!(error, LogError::Offline(_)) {
+            tracing::error!(%topic, partition, %error, "cannot open the log");
+        }
     }
 
     /// Opens the logs that this image has and the one before had not, on several threads if they are many: a log that was
@@ -185,8 +194,9 @@ impl ReplicaManager {
                 }
             }
         }
+
         if !missing.is_empty() && self.maintenance.lock().checkpoints.list_deleted {
-            self.forget_the_gone();
+            self.prune_checkpoints();
         }
         let at_startup = self.snapshot.load().image.offset() < 0 && !missing.is_empty();
         let progress =
@@ -198,7 +208,7 @@ impl ReplicaManager {
             }
             ((*id, name.partition), opened)
         };
-        // What a thread that died has not opened is opened once more, one by one, and says what is wrong.
+        // The logs of a thread that panicked are opened again one by one, which reports the error.
         self.map_logs(&missing, open_one).into_iter().collect()
     }
 
@@ -242,6 +252,7 @@ impl ReplicaManager {
             let checkpoints = &maintenance.checkpoints;
             (of(&checkpoints.recovery_points), of(&checkpoints.log_starts), checkpoints.clean)
         };
+
         // If the topic was compacted earlier, recovery would take the gaps and empty segments for a lost tail.
         let cleaned = self.cleaner_checkpoint(partition).filter(|_| known && !config.compact);
         let open = OpenLog {
@@ -263,6 +274,7 @@ impl ReplicaManager {
             let _ = self.disk.remove_dir_all(&new_dir);
             self.maintenance.lock().homes.remove(partition);
         }
+
         let (mut log, recovered) = opened?;
         log.set_free_space(space);
         self.maintenance.lock().checkpoints.too_high |= log.log_end_offset() < recovery_point;
@@ -274,12 +286,8 @@ impl ReplicaManager {
         if recovered.restored_bytes > 0 {
             tracing::info!(%partition, bytes = recovered.restored_bytes, "restored log tail from the journal");
         }
-        let durability = match (self.config().fsync, self.config().fsync_always) {
-            (false, _) => Durability::Appended,
-            (true, false) => Durability::Replicated,
-            (true, true) => Durability::Synced,
-        };
-        let replica = ReplicaState::new(self.config().node_id, durability);
+
+        let replica = ReplicaState::new(self.config().node_id, durability(self.config()));
         let syncs = Arc::clone(&self.syncs);
         let (listener, traffic) = (self.listener.clone(), self.traffic.counters(topic_id));
         Ok(Partition::new(
@@ -300,8 +308,8 @@ impl ReplicaManager {
         self.maintenance.lock().checkpoints.high_watermarks.remove(&name).unwrap_or(0)
     }
 
-    /// The log directory that has the partition, or the one that is to get it: the emptiest, and a cordoned one only
-    /// if there is no other.
+    /// The partition's log directory. A new partition gets the one with the fewest, and a cordoned one only if there is
+    /// no other.
     fn dir_of(&self, image: &Image, partition: &TopicPartition) -> (usize, &Arc<LogDir>) {
         let mut maintenance = self.maintenance.lock();
         let home = maintenance.homes.get(partition).copied();
@@ -365,5 +373,14 @@ fn leadership(registration: &image::Partition, min_isr: usize, lag_time_ms_max: 
         min_isr,
         lag_time_ms_max,
         recovering: registration.leader_recovery_state != 0,
+    }
+}
+
+/// When an append counts as committed, by `andiron.fsync`.
+fn durability(config: &BrokerConfig) -> Durability {
+    match (config.fsync, config.fsync_always) {
+        (false, _) => Durability::Appended,
+        (true, false) => Durability::Replicated,
+        (true, true) => Durability::Synced,
     }
 }

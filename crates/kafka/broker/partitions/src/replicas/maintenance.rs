@@ -24,11 +24,11 @@ type Offsets = BTreeMap<TopicPartition, i64>;
 /// Picks a checkpoint's entry from [`Partition::checkpoint`].
 type Select = fn((i64, i64, i64)) -> Option<i64>;
 
-/// What housekeeping remembers.
+/// The state of the log directories and of the periodic tasks.
 #[derive(Default)]
 pub(super) struct Maintenance {
     pub(super) checkpoints: Checkpoints,
-    /// Which of the log directories a partition lives in.
+    /// The index of each partition's log directory.
     pub(super) homes: HashMap<TopicPartition, usize>,
     /// The logs on disk at startup, until the first image.
     pub(super) found: BTreeMap<TopicPartition, Vec<FoundLog>>,
@@ -38,7 +38,7 @@ pub(super) struct Maintenance {
     pub(super) lost: BTreeSet<TopicPartition>,
     /// The registration that this process's has replaced, until the first image.
     pub(super) previous_registration: Option<Arc<Broker>>,
-    /// The partitions that are to lie in another of them.
+    /// The target directory of each partition that is to be moved.
     pub(super) moves: BTreeMap<TopicPartition, usize>,
     pub(super) deleted_dirs: Vec<(i64, PathBuf)>,
     pub(super) deleted_files: Vec<DeletedFiles>,
@@ -84,6 +84,7 @@ impl ReplicaManager {
                 due(&mut maintenance.next_log_starts, self.config().log_start_checkpoint_interval_ms),
             )
         };
+
         if retention {
             self.apply_retention(now);
         }
@@ -122,20 +123,20 @@ impl ReplicaManager {
 
     fn apply_retention(&self, now: i64) {
         let mut moved = false;
-        let cleaned_elsewhere = self.config().cleaner_threads() > 0;
+        let has_cleaner = self.config().cleaner_threads() > 0;
         for partition in self.snapshot().partitions() {
-            // Compacted logs are the cleaner's, which never is at work on one while it does this.
-            if !(cleaned_elsewhere && partition.is_compacted()) {
+            // The cleaner applies retention to compacted logs, between compactions.
+            if !(has_cleaner && partition.is_compacted()) {
                 moved |= self.apply_retention_to(partition, now);
             }
         }
         if moved {
-            // What is deleted must stay deleted: the log start is known before the files go.
+            // The new log start offsets must be durable before the files are removed.
             self.write_log_starts();
         }
     }
 
-    /// Retention of one log; true when something went.
+    /// Applies retention to one log. Returns whether it deleted segments.
     pub(crate) fn apply_retention_to(&self, partition: &Partition, now: i64) -> bool {
         match partition.apply_retention(now) {
             Ok(None) => false,
@@ -158,7 +159,7 @@ impl ReplicaManager {
         self.maintenance.lock().deleted_files.push(files);
     }
 
-    /// Which log directory a partition lives in.
+    /// The index of a partition's log directory.
     pub(crate) fn home_of(&self, partition: &TopicPartition) -> Option<usize> {
         self.maintenance.lock().homes.get(partition).copied()
     }
@@ -169,7 +170,7 @@ impl ReplicaManager {
             let mut maintenance = self.maintenance.lock();
             let (mut due, mut later): (Vec<_>, Vec<_>) =
                 std::mem::take(&mut maintenance.deleted_dirs).into_iter().partition(|(at, _)| *at <= now);
-            // A few at a time: between them the node may be asked to stop.
+            // A few at a time, so that a shutdown does not wait for all.
             later.extend(due.split_off(due.len().min(DELETIONS_PER_ROUND_MAX)));
             maintenance.deleted_dirs = later;
             let (files, later) =
@@ -190,7 +191,7 @@ impl ReplicaManager {
         }
     }
 
-    /// For each log directory what `of` says of its partitions.
+    /// For each log directory, the offset that `of` selects for each of its partitions.
     fn by_dir(&self, of: Select) -> Vec<Offsets> {
         let mut all = vec![BTreeMap::new(); self.dirs.len()];
         for partition in self.snapshot().partitions() {
@@ -213,9 +214,9 @@ impl ReplicaManager {
         self.dirs.iter().enumerate().filter(move |(at, _)| !failed.contains(at))
     }
 
-    /// Forgets what the checkpoints say of partitions that have no directory any more: those of deleted topics, and those set
-    /// aside. A topic of the same name may come.
-    pub(super) fn forget_the_gone(&self) {
+    /// Removes the checkpoint entries of partitions that were deleted or renamed as stray, so that a new topic of the
+    /// same name does not inherit them.
+    pub(super) fn prune_checkpoints(&self) {
         let checkpointing = Arc::clone(&self.maintenance.lock().checkpointing);
         let _one_at_a_time = checkpointing.lock();
         let mut maintenance = self.maintenance.lock();
@@ -235,8 +236,8 @@ impl ReplicaManager {
         }
     }
 
-    /// Writes the checkpoints without partitions that have gone: another topic of the same name must not be taken for the old one after
-    /// a crash, not for what of it was durable, nor for where it began. Those for which there is no space go.
+    /// Rewrites the checkpoints without deleted partitions, so that after a crash a new topic of the same name inherits
+    /// neither a recovery point nor a log start offset. If they cannot be written, they are removed.
     pub(crate) fn renew_checkpoints(&self) {
         if self.write_recovery_points() & self.write_log_starts() & self.write_high_watermarks() {
             return;
@@ -286,8 +287,8 @@ impl ReplicaManager {
         written.map(|all| self.maintenance.lock().written_high_watermarks = all).is_some()
     }
 
-    /// The clean end: everything is on the disk, the checkpoints say so, and last of all the mark is set. To be called when
-    /// no other thread works for the node any more.
+    /// The clean shutdown: syncs and closes all logs, writes the checkpoints, and last the clean-shutdown marker. To be
+    /// called when no other thread works for the node any more.
     pub fn close(&self, now: i64, metadata_closed: bool) {
         let snapshot = self.snapshot();
         let partitions: Vec<&Arc<Partition>> = snapshot.partitions().collect();
@@ -313,7 +314,7 @@ fn close(partition: &Arc<Partition>, now: i64) -> bool {
     partition.sync(&|| now);
     match partition.close() {
         Ok(()) => true,
-        // The next start reads it again.
+        // The next start recovers the log.
         Err(error) if error.is_no_space() => false,
         Err(error) => {
             tracing::error!(topic = %partition.topic, partition = partition.index, %error, "cannot close the log");
@@ -322,7 +323,7 @@ fn close(partition: &Arc<Partition>, now: i64) -> bool {
     }
 }
 
-/// Writes a checkpoint without what is not `here`, if it had any such.
+/// Rewrites a checkpoint without the partitions that are not `here`, if it has any.
 fn forget(
     offsets: Result<BTreeMap<TopicPartition, i64>, LogDirError>,
     here: impl Fn(&TopicPartition) -> bool,
@@ -336,9 +337,9 @@ fn forget(
     warn(left, "a checkpoint")
 }
 
-/// Whether it was written.
+/// Logs a failed write. Returns whether it succeeded.
 pub(super) fn warn(result: Result<(), LogDirError>, what: &str) -> bool {
-    // That there is no space has its own line.
+    // A full disk has its own log line.
     if let Err(error) = &result
         && !error.is_no_space()
     {

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+/// The log target of these lines, by which they are filtered.
 const TARGET: &str = "andiron_broker::node::recovery";
 
 /// The minimum time between two progress lines.

@@ -28,7 +28,7 @@ impl StoredLogs {
     }
 }
 
-/// What the folders hold: checkpoints, partitions, and what an unfinished deletion left.
+/// Reads the checkpoints and lists the partitions, unfinished moves and unfinished deletions of all directories.
 fn maintenance(dirs: &[Arc<LogDir>]) -> Result<Maintenance, LogDirError> {
     let mut maintenance = Maintenance::default();
     let mut checkpoints = Checkpoints { clean: true, ..Checkpoints::default() };

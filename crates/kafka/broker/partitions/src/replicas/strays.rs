@@ -40,7 +40,7 @@ impl ReplicaManager {
             let Some(dir) = self.home_of(&name).and_then(|at| self.dirs.get(at)) else { continue };
             self.dispose(dir, &name, self.disposition(image, dir, &name, has_offsets), now);
         }
-        self.forget_the_gone();
+        self.prune_checkpoints();
     }
 
     /// A partition is in two directories after an interrupted move, or if it was created again while one of them was away.
@@ -105,7 +105,7 @@ impl ReplicaManager {
             let is_own =
                 Log::stored_topic_id(&*self.disk, &dir.partition_dir(&name)).is_ok_and(|id| id == Some(topic.id));
             self.dispose(dir, &name, if is_own { Disposition::Delete } else { Disposition::SetAside }, now);
-            self.forget_the_gone();
+            self.prune_checkpoints();
         }
     }
 

@@ -163,6 +163,7 @@ impl FetchState {
             self.partitions.values_mut().for_each(|followed| followed.sent = None);
             self.changed.extend(self.partitions.keys().filter(|id| !self.delayed.contains_key(id)));
         }
+
         let (mut listed, mut marked) = (Vec::with_capacity(self.changed.len()), 0);
         while let Some(id) = self.changed.pop_first() {
             let Some(followed) = self.partitions.get_mut(&id) else { continue };
@@ -176,7 +177,7 @@ impl FetchState {
                 Some(position) => {
                     followed.sent = Some(position);
                     self.forgotten.remove(&id);
-                    let mut asked = FetchPartition::default()
+                    let mut entry = FetchPartition::default()
                         .with_partition(id.1)
                         .with_current_leader_epoch(position.leader_epoch)
                         .with_fetch_offset(position.offset)
@@ -184,13 +185,14 @@ impl FetchState {
                         .with_log_start_offset(position.log_start)
                         .with_partition_max_bytes(bytes_max);
                     if disk_full {
-                        asked.unknown_tagged_fields.insert(DISK_FULL_TAG, Bytes::new());
+                        entry.unknown_tagged_fields.insert(DISK_FULL_TAG, Bytes::new());
                         marked += 1;
                     }
-                    listed.push((id.0, asked));
+                    listed.push((id.0, entry));
                 }
             }
         }
+
         if self.delayed.len() == self.partitions.len() {
             self.reset_session();
             return None;

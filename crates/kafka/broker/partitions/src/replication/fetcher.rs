@@ -80,6 +80,7 @@ impl Fetchers {
                 state.has_new_partitions = true;
             }
         }
+
         fetchers.retain(|_, fetcher| {
             let state = fetcher.state.lock();
             if state.has_new_partitions {
@@ -176,6 +177,7 @@ impl Fetcher {
         let Some(endpoint) = state.endpoint.take().or_else(|| replicas.broker_endpoint(self.leader)) else {
             return self.back_off(replicas, &mut state, &"the broker is not registered", now);
         };
+
         let held_back = |partition: &Partition, progress| {
             let over_quota = || {
                 progress != Progress::CaughtUp
@@ -193,6 +195,7 @@ impl Fetcher {
         };
         let wait_ms = if immediate { 0 } else { retry_at.map_or(self.wait_ms, |at| self.wait_ms.min(at - now)) };
         state.phase = if immediate { Phase::Busy } else { Phase::Polling };
+
         let replica = ReplicaState::default().with_replica_id(BrokerId(replicas.config().node_id));
         let request = request
             .with_replica_state(replica.with_replica_epoch(replicas.context().broker_epoch()))
@@ -260,6 +263,7 @@ impl Fetcher {
         (state.phase, state.failures) = (Phase::Busy, 0);
         state.partitions.advance_session(response.session_id);
         drop(state);
+
         let mut divergences = Divergences::default();
         for topic in response.responses {
             for data in &topic.partitions {

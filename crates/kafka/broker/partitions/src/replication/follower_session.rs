@@ -127,6 +127,7 @@ impl FollowerSessions {
             *used_at = now;
             return Some(Arc::clone(session));
         }
+
         let closed = sessions.remove(&key);
         if sessions.len() >= FOLLOWER_SESSIONS_MAX {
             let oldest = sessions.iter().map(|(key, (used_at, _))| (*used_at, *key)).min();
@@ -147,6 +148,7 @@ impl FollowerSessions {
             sessions.insert((replica, id), (now, Arc::clone(&session)));
         }
         drop(sessions);
+
         if let Some(abandoned) = closed.and_then(|(_, closed)| closed.state.lock().waiting.take()) {
             abandoned.responder.send_empty_fetch(ErrorCode::FetchSessionIdNotFound, 0);
         }
@@ -194,17 +196,18 @@ impl State {
         if !request.forgotten_topics_data.is_empty() {
             self.active.retain(|id| self.partitions.contains_key(id));
         }
+
         for topic in &request.topics {
-            for asked in &topic.partitions {
-                let id = (topic.topic_id, asked.partition);
+            for entry in &topic.partitions {
+                let id = (topic.topic_id, entry.partition);
                 let position = FetchPosition {
-                    leader_epoch: asked.current_leader_epoch,
-                    log_start: asked.log_start_offset,
-                    offset: asked.fetch_offset,
-                    last_epoch: asked.last_fetched_epoch,
-                    disk_full: asked.unknown_tagged_fields.contains_key(&DISK_FULL_TAG),
+                    leader_epoch: entry.current_leader_epoch,
+                    log_start: entry.log_start_offset,
+                    offset: entry.fetch_offset,
+                    last_epoch: entry.last_fetched_epoch,
+                    disk_full: entry.unknown_tagged_fields.contains_key(&DISK_FULL_TAG),
                 };
-                let bytes_max = usize::try_from(asked.partition_max_bytes).unwrap_or(0);
+                let bytes_max = usize::try_from(entry.partition_max_bytes).unwrap_or(0);
                 let new = CachedPartition { position, bytes_max, sent: None, active: false };
                 let cached = self.partitions.entry(id).or_insert(new);
                 if cached.position.leader_epoch != position.leader_epoch {
@@ -272,6 +275,7 @@ impl FollowerSession {
         if !urgent && bytes < fetch.bytes_min && now < fetch.deadline && !replicas.scheduler().is_draining() {
             return self.wait(replicas, &mut state, fetch);
         }
+
         for (id, response) in &changes {
             if let Some(cached) = state.partitions.get_mut(id) {
                 let adopted = response.error.is_none() && response.diverging.is_none();
@@ -320,6 +324,7 @@ impl FollowerSession {
                 let limits = ReadLimits { bytes_max, at_least_one: bytes == 0, size_only: false };
                 topic.served(index)?.read_for_follower(self.replica, cached.position, limits, throttled, &listener, now)
             });
+
             let response = match read {
                 Ok(FollowerRead { bounds, diverging: None, parts, idle })
                     if parts.is_empty() && cached.sent == Some((bounds.high_watermark, bounds.log_start)) =>

@@ -11,7 +11,7 @@ use andiron_replication::quorum::{LogIndex, LogPosition, QuorumState};
 use andiron_storage::disk::{copy_dir, replace_small};
 use andiron_storage::{Disk, file_name, parse_file_name};
 
-use super::survey::Survey;
+use super::survey::{Cause, Survey};
 use super::synced_end::SyncedEnd;
 use super::{INITIAL, wrong};
 use crate::error::NodeError;
@@ -66,8 +66,10 @@ impl Repair<'_> {
         let snapshot =
             survey.corrupt_snapshots.first().map(|id| LogPosition { epoch: id.epoch, offset: id.end_offset });
         let known = self.synced_end.position.max(snapshot).unwrap_or_default();
-        let at_end =
-            survey.defect.as_ref().is_some_and(|defect| defect.offset >= intact_end.offset && !defect.is_corruption);
+        let at_end = survey
+            .defect
+            .as_ref()
+            .is_some_and(|defect| defect.offset >= intact_end.offset && defect.cause == Cause::Unknown);
 
         if at_end && !self.is_clean && known <= intact_end {
             // What follows an incomplete write was never acknowledged.

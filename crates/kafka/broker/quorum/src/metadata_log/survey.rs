@@ -18,8 +18,15 @@ pub(super) struct Defect {
     pub(super) path: PathBuf,
     /// The offset that was expected there.
     pub(super) offset: i64,
-    /// A crash during an append cannot have caused it.
-    pub(super) is_corruption: bool,
+    pub(super) cause: Cause,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Cause {
+    /// A crash during an append cannot have caused the defect.
+    Corruption,
+    /// It may be an incomplete write.
+    Unknown,
 }
 
 /// What the files hold.
@@ -79,7 +86,7 @@ impl Survey {
         let mut previous = None;
         for (base, path) in &segments {
             if let (Some(expected), Some(previous)) = (survey.next_offset.filter(|next| next != base), previous) {
-                survey.note_defect(previous, expected > *base);
+                survey.note_defect(previous, if expected > *base { Cause::Corruption } else { Cause::Unknown });
             }
             survey.next_offset = Some(*base);
             survey.scan(disk.open(path, OpenMode::Read)?, path)?;
@@ -100,12 +107,12 @@ impl Survey {
                 // The batch was written completely, and only its epoch is wrong.
                 Some(header) if self.next_offset == Some(header.base_offset) => {
                     self.last_end = self.last_end.max(LogPosition { offset: header.next_offset(), ..self.intact_end });
-                    self.note_defect(path, true);
+                    self.note_defect(path, Cause::Corruption);
                     position += header.size() as u64;
                 }
                 // A length cannot be trusted here, so the next batch is searched for.
                 _ => {
-                    self.note_defect(path, false);
+                    self.note_defect(path, Cause::Unknown);
                     position += 1;
                 }
             }
@@ -150,10 +157,10 @@ impl Survey {
         }
     }
 
-    fn note_defect(&mut self, path: &Path, is_corruption: bool) {
+    fn note_defect(&mut self, path: &Path, cause: Cause) {
         let offset = self.next_offset.take().unwrap_or_default();
         self.epoch = None;
-        self.defect.get_or_insert_with(|| Defect { path: path.to_owned(), offset, is_corruption });
+        self.defect.get_or_insert_with(|| Defect { path: path.to_owned(), offset, cause });
     }
 }
 

@@ -52,9 +52,18 @@ type Completion = Box<dyn FnOnce(&mut Driver, &Quorum, Answer) + Send>;
 pub(super) struct PendingCall {
     request: LeaderRequest,
     deadline: i64,
-    may_forward: bool,
+    target: Target,
     state: CallState,
     done: Completion,
+}
+
+/// Where a call may be handled.
+#[derive(Clone, Copy, PartialEq)]
+enum Target {
+    /// On the leader, to which it is forwarded if necessary.
+    Leader,
+    /// Only here; it fails unless this node leads.
+    ThisNode,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -88,22 +97,15 @@ impl Driver {
         timeout_ms: i64,
         done: impl FnOnce(&mut Driver, &Quorum, Answer) + Send + 'static,
     ) {
-        self.add_call(quorum, request, timeout_ms, true, Box::new(done));
+        self.add_call(quorum, request, timeout_ms, Target::Leader, Box::new(done));
     }
 
     pub(super) fn call_own_controller(&mut self, quorum: &Quorum, request: Request, waiter: Waiter<Response>) {
         let done: Completion = Box::new(|_, _, answer| waiter(of_controller(answer)));
-        self.add_call(quorum, LeaderRequest::Controller(request), self.call_timeout_ms, false, done);
+        self.add_call(quorum, LeaderRequest::Controller(request), self.call_timeout_ms, Target::ThisNode, done);
     }
 
-    fn add_call(
-        &mut self,
-        quorum: &Quorum,
-        request: LeaderRequest,
-        timeout_ms: i64,
-        may_forward: bool,
-        done: Completion,
-    ) {
+    fn add_call(&mut self, quorum: &Quorum, request: LeaderRequest, timeout_ms: i64, target: Target, done: Completion) {
         // A flood of admin requests must not cost a broker its session.
         if self.calls.len() >= CONTROLLER_CALLS_MAX
             && !matches!(request, LeaderRequest::Controller(Request::Heartbeat(_)))
@@ -111,7 +113,7 @@ impl Driver {
             return done(self, quorum, Err(ErrorCode::ThrottlingQuotaExceeded));
         }
         let (ticket, state) = (self.ticket(), CallState::Waiting { not_before: self.now });
-        self.calls.insert(ticket, PendingCall { request, deadline: self.now + timeout_ms, may_forward, state, done });
+        self.calls.insert(ticket, PendingCall { request, deadline: self.now + timeout_ms, target, state, done });
         self.run_again = true;
     }
 
@@ -155,7 +157,7 @@ impl Driver {
                 call.state = CallState::Local;
                 let request = call.request.clone();
                 self.handle_as_leader(quorum, ticket, request);
-            } else if !call.may_forward {
+            } else if call.target == Target::ThisNode {
                 self.complete(quorum, ticket, Err(ErrorCode::NotController));
             } else if let Some(leader) = self.replica.leader_address() {
                 let (epoch, timeout_ms) = (self.replica.epoch(), call.deadline - self.now);
@@ -174,7 +176,7 @@ impl Driver {
         let can_proceed = if self.replica.is_leader() {
             self.controller.is_some()
         } else {
-            self.replica.has_live_leader() || !call.may_forward
+            self.replica.has_live_leader() || call.target == Target::ThisNode
         };
         match call.state {
             CallState::Waiting { not_before } if can_proceed => not_before.min(call.deadline),
@@ -194,7 +196,7 @@ impl Driver {
         use ErrorCode::{NotController, NotLeaderOrFollower};
         let missed_leader =
             matches!(answer, Err(NotController) | Ok(LeaderResponse::VotersChanged(NotLeaderOrFollower, _)));
-        match self.calls.get_mut(&ticket).filter(|call| missed_leader && call.may_forward) {
+        match self.calls.get_mut(&ticket).filter(|call| missed_leader && call.target == Target::Leader) {
             Some(call) => call.state = CallState::Waiting { not_before: self.now + RETRY_MS },
             None => self.complete(quorum, ticket, answer),
         }

@@ -6,6 +6,7 @@ use andiron_broker_context::addressee::{IDENTIFY_VERSION, is_identified};
 use andiron_broker_context::config::BrokerConfig;
 use andiron_broker_context::config::quorum::{BOOTSTRAP_SERVERS, VOTERS};
 use andiron_broker_context::network::Endpoint;
+use andiron_broker_context::session::ListenerType;
 use andiron_protocol::kafka::protocol::StrBytes;
 use andiron_protocol::messages::describe_quorum_response::PartitionData;
 use andiron_protocol::{ErrorCode, Uuid};
@@ -53,6 +54,14 @@ impl Checks {
         let is_fixed = host == "localhost" || host.parse::<std::net::IpAddr>().is_ok();
         !is_fixed && now < self.started + STALE_NAME_MS_MAX
     }
+}
+
+/// How often an address is checked.
+#[derive(Clone, Copy, PartialEq)]
+enum Attempts {
+    One,
+    /// Until it leads to a process with this node's id.
+    UntilFound,
 }
 
 fn ids(voters: &[Voter]) -> Vec<i32> {
@@ -175,7 +184,7 @@ impl Driver {
             Fault::UnknownVoter(id) => self.warn_rarely(format_args!(
                 "node {id} acts as a voter but is not among this node's: {VOTERS} must be the same on all nodes"
             )),
-            Fault::LeaderWithOwnId(address) => self.check_controller_address(quorum, &address, false),
+            Fault::LeaderWithOwnId(address) => self.check_controller_address(quorum, &address, Attempts::One),
             Fault::ConflictingLeader(leader) => {
                 let reason = format!(
                     "node {leader} leads the quorum without metadata that is committed on this node: check {}; keep this node's directories, which may have the only copy. If the other controllers have lost their disks or were added just now, stop them, give them new, formatted directories, and start this node first",
@@ -231,13 +240,18 @@ impl Driver {
         let own = config.static_voters.iter().find(|voter| voter.voter_id == config.key.id);
         let listed = own.and_then(|voter| Address::of(&voter.endpoints, &config.listener));
         if let Some(address) = listed.filter(|_| config.static_voters.len() > 1) {
-            self.check_controller_address(quorum, &address, true);
+            self.check_controller_address(quorum, &address, Attempts::UntilFound);
         }
     }
 
-    fn check_controller_address(&self, quorum: &Quorum, address: &Address, repeats: bool) {
-        if !quorum.config().endpoints(true).iter().any(|own| own.host == address.host && own.port == address.port) {
-            self.check_is_self(quorum, address.into(), repeats);
+    fn check_controller_address(&self, quorum: &Quorum, address: &Address, attempts: Attempts) {
+        if !quorum
+            .config()
+            .endpoints(ListenerType::Controller)
+            .iter()
+            .any(|own| own.host == address.host && own.port == address.port)
+        {
+            self.check_is_self(quorum, address.into(), attempts);
         }
     }
 
@@ -245,26 +259,36 @@ impl Driver {
         let registered =
             self.loader.image().broker(quorum.config().node_id).and_then(|broker| quorum.context().endpoint_of(broker));
         let is_own = |at: &Endpoint| {
-            quorum.config().endpoints(false).iter().any(|own| *own.host == *at.host && own.port == at.port)
+            quorum
+                .config()
+                .endpoints(ListenerType::Broker)
+                .iter()
+                .any(|own| *own.host == *at.host && own.port == at.port)
         };
         if let Some(endpoint) = registered.filter(|at| !is_own(at)) {
-            self.check_is_self(quorum, endpoint, false);
+            self.check_is_self(quorum, endpoint, Attempts::One);
         }
     }
 
     /// The cluster has this address for this node's id. Since a node can have many addresses, only a request shows whether
-    /// another process is there. With `repeats` the request is sent until the address leads to a process with this id.
-    fn check_is_self(&self, quorum: &Quorum, endpoint: Endpoint, repeats: bool) {
+    /// another process is there.
+    fn check_is_self(&self, quorum: &Quorum, endpoint: Endpoint, attempts: Attempts) {
         let incarnation = StrBytes::from_string(quorum.context().incarnation.to_string());
         let request = quorum.context().identify(quorum.config().node_id).with_client_software_version(incarnation);
         let timeout_ms = self.replica.config().request_timeout_ms;
         quorum.send(&endpoint.clone(), IDENTIFY_VERSION, &request, timeout_ms, move |quorum, result, _| {
             let Ok(has_own_id) = result.map(|response| is_identified(&response)) else { return };
-            quorum.post(move |driver, quorum| driver.on_address_checked(quorum, endpoint, has_own_id, repeats));
+            quorum.post(move |driver, quorum| driver.on_address_checked(quorum, endpoint, has_own_id, attempts));
         });
     }
 
-    fn on_address_checked(&mut self, quorum: &Quorum, endpoint: Endpoint, has_own_id: Option<bool>, repeats: bool) {
+    fn on_address_checked(
+        &mut self,
+        quorum: &Quorum,
+        endpoint: Endpoint,
+        has_own_id: Option<bool>,
+        attempts: Attempts,
+    ) {
         if self.checks.reached_itself {
             return;
         }
@@ -274,7 +298,7 @@ impl Driver {
         self.warn_rarely(format_args!(
             "{endpoint} is the cluster's address of this node, but leads to another: wait until the name has its new address, or correct it"
         ));
-        if repeats {
+        if attempts == Attempts::UntilFound {
             quorum.schedule(self.now + ADDRESS_CHECK_INTERVAL_MS, |quorum, _| quorum.post(Driver::check_own_address));
         }
     }

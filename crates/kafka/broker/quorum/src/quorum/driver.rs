@@ -115,12 +115,14 @@ impl Driver {
             self.poll_replica(quorum);
             self.sync_log(quorum);
         }
+
         if self.halted {
             self.fail_calls(quorum, ErrorCode::KafkaStorageError);
             self.responders.clear();
             self.end_shutdown_of_halted(quorum);
             return NEVER;
         }
+
         let deadlines = [
             self.watch_leader(quorum),
             self.replica.next_deadline(),

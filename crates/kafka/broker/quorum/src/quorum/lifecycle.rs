@@ -4,6 +4,7 @@
 use andiron_broker_context::Component as _;
 use andiron_broker_context::config::BrokerConfig;
 use andiron_broker_context::network::error_code;
+use andiron_broker_context::session::ListenerType;
 use andiron_metadata::config::SecurityProtocol;
 use andiron_metadata::controller::{Request, Response};
 use andiron_metadata::cordoning;
@@ -186,13 +187,13 @@ impl Driver {
             config.is_controller && !lifecycle.controller_registered && (!broker_is_due || self.replica.is_leader());
         let request = match lifecycle.shutdown {
             Shutdown::Quorum | Shutdown::Done => return None,
-            Shutdown::Broker { .. } => heartbeat(quorum, true),
+            Shutdown::Broker { .. } => Request::Heartbeat(heartbeat(quorum).with_want_shut_down(true)),
             Shutdown::NotRequested if !lifecycle.voters_checked => return Some(LeaderRequest::DescribeQuorum),
             Shutdown::NotRequested if controller_is_due => {
                 Request::RegisterController(self.controller_registration(quorum))
             }
             Shutdown::NotRequested if broker_is_due => Request::RegisterBroker(self.broker_registration(quorum)),
-            Shutdown::NotRequested if config.is_broker => heartbeat(quorum, false),
+            Shutdown::NotRequested if config.is_broker => Request::Heartbeat(heartbeat(quorum)),
             Shutdown::NotRequested => return None,
         };
         Some(LeaderRequest::Controller(request))
@@ -234,6 +235,7 @@ impl Driver {
             }
             _ => RETRY_MS,
         };
+
         self.lifecycle.in_flight = false;
         self.lifecycle.next_request = self.lifecycle.next_request.min(self.now.saturating_add(pause));
     }
@@ -321,7 +323,7 @@ impl Driver {
         (self.now, self.lifecycle.shutdown) = (now, Shutdown::Done);
         // The first heartbeat begins the controlled shutdown, the second fences the broker.
         for _ in 0..2 {
-            self.decide(quorum, Ticket::UNSOLICITED, heartbeat(quorum, true));
+            self.decide(quorum, Ticket::UNSOLICITED, Request::Heartbeat(heartbeat(quorum).with_want_shut_down(true)));
         }
         self.run(quorum, now, Vec::new());
         Some(self.loader.image().clone())
@@ -329,7 +331,7 @@ impl Driver {
 
     fn broker_registration(&self, quorum: &Quorum) -> BrokerRegistrationRequest {
         use broker_registration_request::{Feature, Listener};
-        let listeners = quorum.config().endpoints(false).into_iter();
+        let listeners = quorum.config().endpoints(ListenerType::Broker).into_iter();
         let listeners = listeners.map(|at| {
             Listener::default()
                 .with_name(text(&at.name))
@@ -345,12 +347,14 @@ impl Driver {
                 .with_port(*port)
                 .with_security_protocol(SecurityProtocol::Ssl as i16)
         }));
+
         let features = features::SUPPORTED.iter().map(|feature| {
             Feature::default()
                 .with_name(text(feature.name))
                 .with_min_supported_version(feature.min)
                 .with_max_supported_version(feature.max)
         });
+
         // The controller keeps a broker eligible to lead only if every directory was closed cleanly in its last epoch.
         let previous_epoch = quorum
             .replicas
@@ -380,6 +384,7 @@ impl Driver {
                 .with_port(at.port)
                 .with_security_protocol(quorum.config().protocol(&at.name) as i16)
         });
+
         let features = features::SUPPORTED.iter().map(|feature| {
             Feature::default()
                 .with_name(text(feature.name))
@@ -408,7 +413,7 @@ fn check_log_dirs(quorum: &Quorum, image: &Image) -> Result<(), String> {
 }
 
 /// Reports the offset that is applied, so that the broker is unfenced only when its logs are open.
-fn heartbeat(quorum: &Quorum, want_shut_down: bool) -> Request {
+fn heartbeat(quorum: &Quorum) -> BrokerHeartbeatRequest {
     // Lost replicas are found before the first image is published, so the image must be read first.
     let image = &quorum.replicas.snapshot().image;
     let mut request = BrokerHeartbeatRequest::default()
@@ -416,12 +421,11 @@ fn heartbeat(quorum: &Quorum, want_shut_down: bool) -> Request {
         .with_broker_epoch(quorum.context().broker_epoch())
         .with_current_metadata_offset(image.offset())
         .with_want_fence(quorum.replicas.has_lost_replicas())
-        .with_want_shut_down(want_shut_down)
         .with_offline_log_dirs(quorum.replicas.offline_directories());
     if let Some(cordoned) = quorum.cordoning_to_report(image) {
         cordoning::write(&mut request, &cordoned);
     }
-    Request::Heartbeat(request)
+    request
 }
 
 pub(super) fn text(text: &str) -> StrBytes {

@@ -65,7 +65,7 @@ impl Driver {
         for (&broker, target) in self.probes.0.iter_mut().filter(|(_, target)| target.due <= self.now) {
             target.due = NEVER;
             let (epoch, Some(endpoint)) = (target.epoch, target.endpoints.first()) else { continue };
-            let asked = endpoint.clone();
+            let probed = endpoint.clone();
             quorum.send(
                 endpoint,
                 IDENTIFY_VERSION,
@@ -73,7 +73,7 @@ impl Driver {
                 TIMEOUT_MS,
                 move |quorum, result, _| {
                     let is_there = result.map(|response| is_identified(&response) != Some(false));
-                    quorum.post(move |driver, quorum| driver.on_probed(quorum, broker, epoch, &asked, is_there));
+                    quorum.post(move |driver, quorum| driver.on_probed(quorum, broker, epoch, &probed, is_there));
                 },
             );
         }
@@ -84,10 +84,10 @@ impl Driver {
         quorum: &Quorum,
         broker: i32,
         epoch: i64,
-        asked: &Endpoint,
+        probed: &Endpoint,
         is_there: Result<bool, NetworkError>,
     ) {
-        let is_current = |target: &&mut Target| target.epoch == epoch && target.endpoints.first() == Some(asked);
+        let is_current = |target: &&mut Target| target.epoch == epoch && target.endpoints.first() == Some(probed);
         let Some(target) = self.probes.0.get_mut(&broker).filter(is_current) else { return };
         match is_there {
             Ok(true) => target.has_answered = true,

@@ -47,11 +47,13 @@ impl Driver {
         if self.controller.is_none() || !image.elr_enabled() {
             return;
         }
+
         let requests = requests(image);
         if requests.is_empty() {
             self.recovery = UncleanRecovery::NotNeeded(image.offset());
             return;
         }
+
         self.recovery = UncleanRecovery::InFlight;
         let weak = quorum.weak();
         let gather = Gather::new(requests.len(), move |ends: Vec<Vec<ReplicaLogEnd>>| {
@@ -61,6 +63,7 @@ impl Driver {
                 driver.call_own_controller(quorum, Request::ElectLongestLogs(ends.concat()), Box::new(drop));
             });
         });
+
         for (slot, (id, topics)) in requests.into_iter().enumerate() {
             let Some(broker) = image.broker(id).cloned() else {
                 gather.put(slot, Vec::new());
@@ -73,7 +76,7 @@ impl Driver {
                 .with_unknown_tagged_fields(quorum.context().addressed_to(id));
             let (endpoints, gather, image) =
                 (quorum.context().endpoints_to_try(image, &broker), gather.clone(), image.clone());
-            ask(quorum, endpoints.into_iter(), request, Vec::new(), move |quorum, result| {
+            send_to_first(quorum, endpoints.into_iter(), request, Vec::new(), move |quorum, result| {
                 let ends = result.map(|response| log_ends(&image, &broker, &response)).unwrap_or_else(|errors| {
                     quorum.post(move |driver, _| {
                         driver.warn_rarely(format_args!("cannot compare logs, and partitions have no leader, until the controller reaches broker {id} at an address that no other broker has: {errors}"));
@@ -87,7 +90,7 @@ impl Driver {
 }
 
 /// Sends a request to one endpoint after the other. `done` gets the first response, or all errors.
-fn ask(
+fn send_to_first(
     quorum: &Quorum,
     mut endpoints: std::vec::IntoIter<Endpoint>,
     request: ListOffsetsRequest,
@@ -104,7 +107,7 @@ fn ask(
             Ok(response) => done(quorum, Ok(response)),
             Err(error) => {
                 errors.push(format!("{to}: {error}"));
-                ask(quorum, endpoints, request, errors, done);
+                send_to_first(quorum, endpoints, request, errors, done);
             }
         },
     );
@@ -117,8 +120,8 @@ fn requests(image: &Image) -> BTreeMap<i32, Vec<ListOffsetsTopic>> {
         let mut by_broker: BTreeMap<i32, Vec<_>> = BTreeMap::new();
         for (index, partition) in (0..).zip(&topic.partitions) {
             for broker in recovery_candidates(image, partition) {
-                let asked = ListOffsetsPartition::default().with_partition_index(index).with_timestamp(LATEST);
-                by_broker.entry(broker.id).or_default().push(asked.with_current_leader_epoch(partition.leader_epoch));
+                let entry = ListOffsetsPartition::default().with_partition_index(index).with_timestamp(LATEST);
+                by_broker.entry(broker.id).or_default().push(entry.with_current_leader_epoch(partition.leader_epoch));
             }
         }
         for (id, partitions) in by_broker {

@@ -1,5 +1,5 @@
-//! Partitions that a request about a group's offsets names. Those that the asker may not have or that do not exist are answered by
-//! the broker, the others by the group's coordinator; the answer keeps the request's order.
+//! The results of a request about a group's offsets. The broker refuses the partitions that are denied or unknown, and
+//! the coordinator answers the others; the response keeps the request's order.
 
 use std::collections::BTreeMap;
 
@@ -19,23 +19,23 @@ use crate::call::Call;
 
 /// A topic of such a request.
 pub trait RequestTopic: Clone {
-    /// The topic of the answer to it.
+    /// The matching topic of the response.
     type ResponseTopic;
 
     fn name(&self) -> &str;
     /// Keeps the partitions that `keep` is true of.
     fn retain(&mut self, keep: &mut dyn FnMut(i32) -> bool);
     fn is_empty(&self) -> bool;
-    /// The answer with a code for each partition.
-    fn answer(&self, code: &dyn Fn(i32) -> i16) -> Self::ResponseTopic;
-    /// The codes of an answer's topic go to `put`, with its name and their partitions.
-    fn read(answer: &Self::ResponseTopic, put: &mut dyn FnMut(&str, i32, i16));
+    /// The response's topic, with a code for each partition.
+    fn response(&self, code: &dyn Fn(i32) -> i16) -> Self::ResponseTopic;
+    /// Calls `put` with the topic, partition and code of each result.
+    fn read(response: &Self::ResponseTopic, put: &mut dyn FnMut(&str, i32, i16));
 }
 
-macro_rules! asked {
-    ($topic:ident, $answer:ident, $partition:ident) => {
+macro_rules! request_topic {
+    ($topic:ident, $response:ident, $partition:ident) => {
         impl RequestTopic for $topic {
-            type ResponseTopic = $answer;
+            type ResponseTopic = $response;
 
             fn name(&self) -> &str {
                 &self.name
@@ -49,40 +49,43 @@ macro_rules! asked {
                 self.partitions.is_empty()
             }
 
-            fn answer(&self, code: &dyn Fn(i32) -> i16) -> $answer {
+            fn response(&self, code: &dyn Fn(i32) -> i16) -> $response {
                 let partitions = self.partitions.iter().map(|partition| {
                     let index = partition.partition_index;
                     $partition::default().with_partition_index(index).with_error_code(code(index))
                 });
-                $answer::default().with_name(self.name.clone()).with_partitions(partitions.collect())
+                $response::default().with_name(self.name.clone()).with_partitions(partitions.collect())
             }
 
-            fn read(answer: &$answer, put: &mut dyn FnMut(&str, i32, i16)) {
-                for partition in &answer.partitions {
-                    put(&answer.name, partition.partition_index, partition.error_code);
+            fn read(response: &$response, put: &mut dyn FnMut(&str, i32, i16)) {
+                for partition in &response.partitions {
+                    put(&response.name, partition.partition_index, partition.error_code);
                 }
             }
         }
     };
 }
 
-asked!(OffsetCommitRequestTopic, OffsetCommitResponseTopic, OffsetCommitResponsePartition);
-asked!(TxnOffsetCommitRequestTopic, TxnOffsetCommitResponseTopic, TxnOffsetCommitResponsePartition);
-asked!(OffsetDeleteRequestTopic, OffsetDeleteResponseTopic, OffsetDeleteResponsePartition);
+request_topic!(OffsetCommitRequestTopic, OffsetCommitResponseTopic, OffsetCommitResponsePartition);
+request_topic!(TxnOffsetCommitRequestTopic, TxnOffsetCommitResponseTopic, TxnOffsetCommitResponsePartition);
+request_topic!(OffsetDeleteRequestTopic, OffsetDeleteResponseTopic, OffsetDeleteResponsePartition);
 
-/// What was asked, in its order, and the codes that are known already.
-pub struct Order<T> {
+/// The partitions of a request in its order, and the codes that are known so far.
+pub struct PartitionResults<T> {
     topics: Vec<T>,
     codes: BTreeMap<String, BTreeMap<i32, i16>>,
 }
 
-impl<T: RequestTopic> Order<T> {
-    pub fn of(topics: &[T]) -> Order<T> {
-        Order { topics: topics.iter().filter(|topic| !topic.is_empty()).cloned().collect(), codes: BTreeMap::new() }
+impl<T: RequestTopic> PartitionResults<T> {
+    pub fn of(topics: &[T]) -> PartitionResults<T> {
+        PartitionResults {
+            topics: topics.iter().filter(|topic| !topic.is_empty()).cloned().collect(),
+            codes: BTreeMap::new(),
+        }
     }
 
-    /// Takes out of `topics` what no coordinator is to be asked for.
-    pub fn sort(&mut self, call: &Call<'_>, snapshot: &MetadataCache, topics: &mut Vec<T>) {
+    /// Removes the denied and the unknown partitions from `topics`, and records their errors.
+    pub fn remove_refused(&mut self, call: &Call<'_>, snapshot: &MetadataCache, topics: &mut Vec<T>) {
         for topic in &mut *topics {
             let name = topic.name().to_owned();
             let allowed = call.permissions.check(Operation::Read, Resource::Topic(&name)).is_ok();
@@ -108,18 +111,18 @@ impl<T: RequestTopic> Order<T> {
         }
     }
 
-    /// The answer, where one code is that of all the others.
-    pub fn all(&self, error: ErrorCode) -> Vec<T::ResponseTopic> {
+    /// The response's topics, with `error` for every partition that has no code yet.
+    pub fn with_error(&self, error: ErrorCode) -> Vec<T::ResponseTopic> {
         let known = |topic: &T, partition| self.codes.get(topic.name())?.get(&partition).copied();
-        let answer = |topic: &T| topic.answer(&|partition| known(topic, partition).unwrap_or(error.code()));
-        self.topics.iter().map(answer).collect()
+        let result = |topic: &T| topic.response(&|partition| known(topic, partition).unwrap_or(error.code()));
+        self.topics.iter().map(result).collect()
     }
 
-    /// The answer, where a coordinator has told the others.
-    pub fn merged(mut self, told: &[T::ResponseTopic]) -> Vec<T::ResponseTopic> {
-        for topic in told {
+    /// The response's topics, with the coordinator's codes added.
+    pub fn merged(mut self, of_coordinator: &[T::ResponseTopic]) -> Vec<T::ResponseTopic> {
+        for topic in of_coordinator {
             T::read(topic, &mut |name, partition, code| self.put(name, partition, code));
         }
-        self.all(ErrorCode::UnknownServerError)
+        self.with_error(ErrorCode::UnknownServerError)
     }
 }
