@@ -92,14 +92,18 @@ class SqlServer:
         self.process.wait(60)
 
 
+def postgresql_programs() -> pathlib.Path:
+    # No other user can read root's cache.
+    return conda_package("postgresql", POSTGRESQL_VERSION, pathlib.Path("/var/cache/andiron") if IS_ROOT else CACHE) / "bin"
+
+
 class PostgreSql(SqlServer):
     name = scheme = "postgresql"
     # SIGKILL would leave the processes of the connections behind.
     stop_signal = signal.SIGQUIT
 
     def initialize(self) -> None:
-        # No other user can read root's cache.
-        programs = conda_package("postgresql", POSTGRESQL_VERSION, pathlib.Path("/var/cache/andiron") if IS_ROOT else CACHE) / "bin"
+        programs = postgresql_programs()
         (self.folder / "password").write_text(PASSWORD)
         if IS_ROOT:
             for path in [self.folder, self.folder / "password"]:

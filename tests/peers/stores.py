@@ -41,6 +41,10 @@ def exchange(port, method, target, headers, body=b""):
         connection.close()
 
 
+def minio_program():
+    return conda_package("minio-server", MINIO_VERSION) / "bin/minio"
+
+
 class Minio(Server):
     """One MinIO with one bucket, without its console, update check and telemetry."""
 
@@ -51,10 +55,9 @@ class Minio(Server):
         self.endpoint = f"http://127.0.0.1:{self.port}"
 
     def start(self):
-        program = conda_package("minio-server", MINIO_VERSION) / "bin/minio"
         (self.folder / "data").mkdir(parents=True, exist_ok=True)
         self.process = subprocess.Popen(
-            [program, "server", "--quiet", "--address", f"127.0.0.1:{self.port}", self.folder / "data"],
+            [minio_program(), "server", "--quiet", "--address", f"127.0.0.1:{self.port}", self.folder / "data"],
             stdout=open(self.folder / "minio.log", "a"), stderr=subprocess.STDOUT,
             env={"PATH": os.environ["PATH"], "HOME": str(self.folder), "MINIO_ROOT_USER": self.ACCESS_KEY, "MINIO_ROOT_PASSWORD": self.SECRET_KEY,
                  "MINIO_BROWSER": "off", "MINIO_UPDATE": "off", "MINIO_CALLHOME_ENABLE": "off", "MINIO_CI_CD": "on"})

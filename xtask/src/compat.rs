@@ -1,63 +1,174 @@
-//! Compatibility tests: clients and tools of other projects, run against the real binary. Each is a folder of pytest
-//! cases under `tests/compat`, run in an environment of its own.
+//! Compatibility tests: clients and tools of other projects, run against the real binary. The files under `tests/compat` run in two
+//! pytest sessions side by side, one for each release of PySpark.
 
+use std::cmp::Reverse;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::bail;
+use anyhow::ensure;
 
-/// (Python environment, pytest marker expression).
-const RUNS: [(&str, &str); 2] = [("spark-3.5", "kafka or spark"), ("spark-4", "spark")];
+use crate::phases::{self, Phases, side_by_side};
+use crate::python;
 
-const WORKERS: &str = "4";
+#[derive(clap::Args, Default)]
+pub struct Compat {
+    /// Only the cases that match, as pytest's -k
+    only: Option<String>,
+    /// Test the release build
+    #[arg(long)]
+    release: bool,
+    /// Also the long cases and the comparisons with Apache Kafka and Apache Spark, and every file with both releases of PySpark
+    #[arg(long, alias = "wide")]
+    pub full: bool,
+}
 
-/// Builds the binary and runs the tests; `only` is handed to pytest's `-k`. With `full` those too that compare at
-/// length with Apache Kafka: hundreds of its tools' runs, a second and more each. The last lines name what was skipped and why,
-/// after what the caller has `skipped`.
-pub fn run(only: Option<&str>, release: bool, full: bool, mut skipped: Vec<String>) -> anyhow::Result<()> {
-    let binary = crate::python::andiron(release)?;
-    let client_tests = crate::python::client_tests()?;
-    let cases = crate::tidy::root()?.join("tests/compat");
-    let report = std::env::temp_dir().join(format!("andiron-skipped-{}", std::process::id()));
-    let mut failed = Vec::new();
-    for (environment, marks) in RUNS {
-        let python = crate::python::environment(environment)?;
-        let marks = if full { marks.to_owned() } else { format!("({marks}) and not wide") };
-        println!("== compatibility tests of {environment}: {marks}");
-        let mut pytest = Command::new(&python);
-        pytest.args(["-m", "pytest", "-q", "--durations=5", "-p", "no:cacheprovider", "-m", &marks]).arg(&cases);
-        // The tests mostly wait. The cases of a file share a server, so a file stays with one worker.
-        pytest.args(["-n", WORKERS, "--dist", "loadfile"]);
-        if !full {
-            // A client that hangs in native code fails its test, with a traceback.
-            pytest.args(["-o", "faulthandler_timeout=900", "-o", "faulthandler_exit_on_timeout=true"]);
+/// One run of pytest.
+struct Session {
+    /// The Python environment; also the first word of the names of its files in the budgets.
+    environment: &'static str,
+    marks: &'static str,
+    /// More than there are cores, because many tests wait.
+    workers: &'static str,
+}
+
+const SESSIONS: [Session; 2] = [
+    Session { environment: "spark-3.5", marks: "kafka or spark", workers: "4" },
+    Session { environment: "spark-4", marks: "spark", workers: "1" },
+];
+
+/// Makes the Python environments, and fetches the programs that the tests use without `--full`.
+pub fn fetch() -> anyhow::Result<()> {
+    let [first, second] = &SESSIONS;
+    let programs = || python::run(interpreter(first)?.args(["script.py", "prefetch"]));
+    side_by_side(&[&programs, &|| python::environment(second.environment).map(drop)])
+}
+
+/// Builds the binary and runs the tests.
+pub fn run(options: &Compat, phases: &Phases) -> anyhow::Result<()> {
+    let (binary, client_tests) = phases.run("compile the binary", || {
+        if options.full && options.only.is_none() {
+            crate::verify::examples()?;
         }
-        if let Some(only) = only {
-            pytest.args(["-k", only]);
-        }
-        pytest
-            .env("ANDIRON", &binary)
-            .env("ANDIRON_CLIENT_TESTS", &client_tests)
-            .env("ANDIRON_TPC_PYTHON", crate::python::environment("tpc")?)
-            .env("PYSPARK_PYTHON", &python)
-            .env("PYTHONDONTWRITEBYTECODE", "1");
-        pytest.env("ANDIRON_CACHE", crate::python::cache()?).env("ANDIRON_SKIPPED", &report);
-        // 5: no case was selected, which `only` may well do.
-        match pytest.status()?.code() {
-            Some(0 | 5) => {}
-            _ => failed.push(environment),
-        }
-        // There is no report if pytest has crashed.
-        let reasons = std::fs::read_to_string(&report).unwrap_or_default();
-        let _ = std::fs::remove_file(&report);
-        if !reasons.is_empty() {
-            skipped.push(format!("tests of {environment}, by reason:\n{}", reasons.trim_end()));
-        }
+        Ok((python::andiron(options.release)?, python::client_tests()?))
+    })?;
+    let run = |session: &Session, is_live| {
+        let mut pytest = pytest(session, options, phases)?;
+        pytest.env("ANDIRON", &binary).env("ANDIRON_CLIENT_TESTS", &client_tests);
+        phases.run(session.environment, || finish(session.environment, pytest, is_live, phases))
+    };
+    let [first, second] = &SESSIONS;
+    // The long cases start servers of the JVM, which need much memory.
+    match options.full {
+        true => run(first, true).and(run(second, true)),
+        false => side_by_side(&[&|| run(first, true), &|| run(second, false)]),
     }
-    for what in skipped {
-        println!("== skipped: {what}");
+}
+
+fn folder() -> anyhow::Result<PathBuf> {
+    Ok(crate::tidy::root()?.join("tests/compat"))
+}
+
+/// The session's Python, with the variables that the tests read.
+fn interpreter(session: &Session) -> anyhow::Result<Command> {
+    let interpreter = python::environment(session.environment)?;
+    let mut command = Command::new(&interpreter);
+    command.current_dir(folder()?).env("PYSPARK_PYTHON", interpreter).env("PYTHONDONTWRITEBYTECODE", "1");
+    command.env("ANDIRON_CACHE", python::cache()?).env("ANDIRON_TPC_PYTHON", python::environment("tpc")?);
+    Ok(command)
+}
+
+fn pytest(session: &Session, options: &Compat, phases: &Phases) -> anyhow::Result<Command> {
+    let mut pytest = interpreter(session)?;
+    pytest.args(["-m", "pytest", "-q", "--durations=5", "-p", "no:cacheprovider"]);
+    // The cases of a file share a server, so a file stays with one worker. Files start in the order of the arguments.
+    pytest.args(["--dist", "loadfile", "--no-loadscope-reorder"]);
+    pytest.args(options.only.iter().flat_map(|only| ["-k", only]));
+    if options.full {
+        pytest.args(["-n", "4", "-m", session.marks, "."]);
+        return Ok(pytest);
     }
-    if !failed.is_empty() {
-        bail!("compatibility tests failed: {}", failed.join(", "));
+
+    pytest.args(["-n", session.workers, "-m", &format!("({}) and not wide", session.marks)]);
+    // A client that hangs in native code fails its test, with a traceback.
+    pytest.args(["-o", "faulthandler_timeout=900", "-o", "faulthandler_exit_on_timeout=true"]);
+    pytest.args(selected(session.environment, test_files(&folder()?)?, &|name| phases.budget(name)));
+    Ok(pytest)
+}
+
+/// The paths of the test files, from `folder`.
+fn test_files(folder: &Path) -> anyhow::Result<Vec<String>> {
+    let listed = ["ls-files", "--cached", "--others", "--exclude-standard", "*/test_*.py"];
+    let listed = python::output(Command::new("git").args(listed).current_dir(folder))?;
+    Ok(listed.lines().filter(|file| folder.join(file).exists()).map(str::to_owned).collect())
+}
+
+/// The files that have a budget in this environment, the longest first, and then those that have none in any.
+fn selected(environment: &str, mut files: Vec<String>, budget: &dyn Fn(&str) -> Option<u32>) -> Vec<String> {
+    let budget = |environment: &str, file: &str| budget(&format!("{environment} {file}"));
+    files.retain(|file| {
+        budget(environment, file).is_some() || SESSIONS.iter().all(|other| budget(other.environment, file).is_none())
+    });
+    files.sort_by_key(|file| Reverse(budget(environment, file)));
+    files
+}
+
+/// Runs pytest, and records the times of its files and what it has skipped. Unless `is_live`, its output is printed at the end.
+fn finish(environment: &str, mut pytest: Command, is_live: bool, phases: &Phases) -> anyhow::Result<()> {
+    let [skipped, times] = ["skipped", "times"]
+        .map(|what| std::env::temp_dir().join(format!("andiron-{what}-{environment}-{}", std::process::id())));
+    pytest.env("ANDIRON_SKIPPED", &skipped).arg(format!("--file-times={}", times.display()));
+    let heading = format!("== compatibility tests of {environment}");
+    let status = if is_live {
+        println!("{heading}");
+        pytest.status()?
+    } else {
+        let done = pytest.output()?;
+        println!("\n{heading}\n{}{}", String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
+        done.status
+    };
+
+    // There are no reports if pytest has crashed.
+    let [skipped, times] = [skipped, times].map(|report| {
+        let text = fs::read_to_string(&report).unwrap_or_default();
+        let _ = fs::remove_file(report);
+        text
+    });
+    if !skipped.is_empty() {
+        phases.skip(format!("tests of {environment}, by reason:\n{}", skipped.trim_end()));
     }
+    for (file, seconds) in phases::parse(&times)? {
+        phases.check(&format!("{environment} {file}"), seconds.into());
+    }
+    // 5: no case was selected, which `only` may well do.
+    ensure!(matches!(status.code(), Some(0 | 5)), "compatibility tests of {environment} failed");
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_runs_where_it_has_a_budget_or_else_everywhere() {
+        let budget = |name: &str| match name {
+            "spark-3.5 old" | "spark-4 both" => Some(5),
+            "spark-3.5 both" | "spark-4 new" => Some(20),
+            _ => None,
+        };
+        let files = || ["unlisted", "old", "both", "new"].map(str::to_owned).to_vec();
+        assert_eq!(selected("spark-3.5", files(), &budget), ["both", "old", "unlisted"]);
+        assert_eq!(selected("spark-4", files(), &budget), ["new", "both", "unlisted"]);
+    }
+
+    #[test]
+    fn every_file_in_the_budgets_exists() {
+        let files = test_files(&folder().unwrap()).unwrap();
+        for (name, _) in phases::parse(include_str!("../../tests/budgets.txt")).unwrap() {
+            if let Some((environment, file)) = name.split_once(' ').filter(|(_, file)| file.contains("test_")) {
+                assert!(SESSIONS.iter().any(|session| session.environment == environment), "{name}");
+                assert!(files.iter().any(|known| known == file), "{name}");
+            }
+        }
+    }
 }

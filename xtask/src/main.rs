@@ -8,6 +8,8 @@ mod demo;
 mod fuzz;
 mod golden;
 mod mutants;
+mod phases;
+mod programs;
 mod pyspark;
 mod python;
 mod simulate;
@@ -43,16 +45,7 @@ enum Command {
     Tidy,
     /// Run the compatibility tests (Kafka clients, PySpark, Apache Kafka's own tools) against the real binary
     #[command(alias = "judges")]
-    Compat {
-        /// Only the cases that match, as pytest's -k
-        only: Option<String>,
-        /// Test the release build
-        #[arg(long)]
-        release: bool,
-        /// Also the long comparisons with Apache Kafka's own tools and brokers
-        #[arg(long, alias = "wide")]
-        full: bool,
-    },
+    Compat(compat::Compat),
     /// Build the console's page from web/ into crates/console/static; needs Node
     Console {
         /// Only check format, lints and types, and that the committed bundle is current
@@ -96,19 +89,15 @@ enum Command {
 fn main() -> anyhow::Result<()> {
     match Cli::parse().command {
         Command::Setup => Ok(()),
-        Command::Verify { broker } => verify::verify(broker),
+        Command::Verify { broker } => phases::report("verify", false, |phases| verify::verify(broker, phases)),
         Command::Fix => verify::fix(),
         Command::Tidy => tidy::run(),
-        Command::Compat { only, release, full } => compat::run(only.as_deref(), release, full, Vec::new()),
+        Command::Compat(what) => phases::report("compat", false, |phases| compat::run(&what, phases)),
         Command::Console { check: false } => console::build(),
         Command::Console { check: true } => {
             console::check().map(|skipped| skipped.iter().for_each(|what| println!("== skipped: {what}")))
         }
-        Command::Test => {
-            let skipped = console::check()?;
-            verify::verify(false)?;
-            compat::run(None, false, false, skipped.into_iter().collect())
-        }
+        Command::Test => phases::report("make test", true, test),
         Command::Demo(what) => demo::run(&what),
         Command::Weight(what) => weight::run(&what),
         Command::Golden { rest } => golden::record(&rest),
@@ -122,6 +111,17 @@ fn main() -> anyhow::Result<()> {
     }
 }
 
+/// `make test`. What needs the network runs while cargo compiles.
+fn test(phases: &phases::Phases) -> anyhow::Result<()> {
+    let console = || {
+        phases
+            .run("the console's page", console::check)
+            .map(|skipped| skipped.into_iter().for_each(|what| phases.skip(what)))
+    };
+    phases::side_by_side(&[&|| verify::verify(false, phases), &console, &|| phases.run("fetch", compat::fetch)])?;
+    compat::run(&compat::Compat::default(), phases)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn former_names_are_accepted() {
         let parse = |line: &str| Cli::try_parse_from(line.split(' ')).map(|cli| cli.command);
-        assert!(matches!(parse("xtask judges --wide"), Ok(Command::Compat { full: true, .. })));
+        assert!(matches!(parse("xtask judges --wide"), Ok(Command::Compat(compat::Compat { full: true, .. }))));
         assert!(matches!(parse("xtask mistakes"), Ok(Command::Mutants(_))));
         assert!(matches!(parse("xtask bench crowd"), Ok(Command::Bench(_))));
         assert!(matches!(parse("xtask fuzz --planted"), Ok(Command::Fuzz(_))));

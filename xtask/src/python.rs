@@ -4,7 +4,7 @@ use std::collections::hash_map::DefaultHasher;
 use std::fs;
 use std::hash::{Hash as _, Hasher as _};
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use anyhow::{Context as _, bail};
 
@@ -15,9 +15,10 @@ use anyhow::{Context as _, bail};
 pub fn environment(name: &str) -> anyhow::Result<PathBuf> {
     let requirements = crate::tidy::root()?.join(format!("tests/requirements/{name}.txt"));
     let text = fs::read_to_string(&requirements).with_context(|| format!("reading {}", requirements.display()))?;
+    let versions = fs::read_to_string(requirements.with_file_name("versions.txt")).context("reading versions.txt")?;
     let (python, version) = (interpreter(), version()?);
     let mut hash = DefaultHasher::new();
-    (text, &version).hash(&mut hash);
+    (text, versions, &version).hash(&mut hash);
     let environments = cache()?.join("python");
     fs::create_dir_all(&environments).with_context(|| format!("creating {}", environments.display()))?;
     // Another command may be making the same environment.
@@ -31,8 +32,13 @@ pub fn environment(name: &str) -> anyhow::Result<PathBuf> {
         // Whatever an interrupted set-up left behind.
         let _ = fs::remove_dir_all(&folder);
         run(Command::new(&python).args(["-m", "venv"]).arg(&folder))?;
-        let pip = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "-r"];
+        let pip = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile", "-r"];
         run(Command::new(&interpreter).args(pip).arg(&requirements))?;
+        // Half of the source is the packages' own tests. A file that does not compile fails only if it is imported.
+        Command::new(&interpreter)
+            .args(["-m", "compileall", "-qq", "-x", "site-packages/.*/tests/"])
+            .arg(folder.join("lib"))
+            .output()?;
         fs::write(&complete, "")?;
     }
     Ok(interpreter)
@@ -69,7 +75,7 @@ pub fn cache() -> anyhow::Result<PathBuf> {
 
 /// Builds the `andiron` binary and returns where it is.
 pub fn andiron(release: bool) -> anyhow::Result<PathBuf> {
-    built("the andiron binary", build_of_andiron(release)?, "andiron", "andiron")
+    built("the andiron binary", build_of_andiron(release)?, "andiron")
 }
 
 /// The command that builds the binary alone: optimised, or as the tests use it.
@@ -82,7 +88,9 @@ pub fn build_of_andiron(release: bool) -> anyhow::Result<Command> {
 
 /// Builds the integration tests of our client and returns the program that runs them.
 pub fn client_tests() -> anyhow::Result<PathBuf> {
-    built("the tests of our client", tested()?, "andiron-client", "it")
+    let build =
+        ["test", "--no-run", "-p", "andiron", "-p", "andiron-client", "--features", "andiron/tested", "--test", "it"];
+    built("the tests of our client", crate::verify::linting(&build)?, "it")
 }
 
 /// Builds the program that measures latencies and returns where it is.
@@ -98,34 +106,13 @@ pub fn latency() -> anyhow::Result<PathBuf> {
         "--example",
         "latency",
     ])?;
-    built("the program that measures latencies", build, "andiron-client", "latency")
+    built("the program that measures latencies", build, "latency")
 }
 
-/// What builds the programs under test: the build of verify, so that nothing is compiled twice.
-fn tested() -> anyhow::Result<Command> {
-    crate::verify::linting(&[&["build"], &crate::verify::TESTED[..]].concat())
-}
-
-/// Builds, and returns where the program `target` of `package` is.
-fn built(what: &str, mut build: Command, package: &str, target: &str) -> anyhow::Result<PathBuf> {
-    println!("== {what}");
-    // People read cargo's progress on stderr, this program where things are on stdout.
-    let build = build.arg("--message-format=json-render-diagnostics").stderr(Stdio::inherit()).output()?;
-    if !build.status.success() {
-        bail!("building {what} failed");
-    }
-    for message in cargo_metadata::Message::parse_stream(&build.stdout[..]) {
-        if let cargo_metadata::Message::CompilerArtifact(artifact) = message?
-            && artifact.target.name == target
-            && artifact.package_id.repr.contains(&format!("#{package}@"))
-            // A program is also built with its unit tests in it, under the same name.
-            && artifact.profile.test == artifact.target.is_test()
-            && let Some(executable) = artifact.executable
-        {
-            return Ok(executable.into());
-        }
-    }
-    bail!("cargo built no {target} of {package}")
+/// Builds, and returns where the program `target` is.
+fn built(what: &str, build: Command, target: &str) -> anyhow::Result<PathBuf> {
+    let program = crate::programs::build(what, build)?.into_iter().find(|program| program.target == target);
+    Ok(program.with_context(|| format!("cargo built no {target}"))?.path)
 }
 
 /// Runs a command whose failure ends the whole.

@@ -1,58 +1,74 @@
 //! The gate and the command that mends what it finds.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, bail};
 
-/// The crates that stand without DataFusion; they build and are tested in a minute or two.
-pub const BROKER_HALF: [&str; 13] = [
-    "andiron-protocol",
-    "andiron-storage",
-    "andiron-replication",
-    "andiron-metadata",
-    "andiron-coordinator",
-    "andiron-schemas",
-    "andiron-registry",
-    "andiron-broker",
-    "andiron-security",
-    "andiron-client",
-    "andiron-streaming",
-    "andiron-simulator",
-    "andiron-fuzz",
+use crate::phases::{Phases, side_by_side};
+use crate::programs;
+
+/// The selection that the tests are built with. It shares everything with the binary of `python::andiron`. Cargo unites the features of
+/// what is selected, and those of xtask's dependencies would compile DataFusion once more.
+pub const TESTED: [&str; 6] = ["--workspace", "--exclude", "xtask", "--features", "andiron/tested", "--tests"];
+
+/// All crates, with the default features but for `spark`. The other projects' crates keep the features that they have in `TESTED`.
+const WITHOUT_SPARK: [&str; 6] = [
+    "--workspace",
+    "--exclude",
+    "xtask",
+    "--no-default-features",
+    "--features",
+    "andiron/tested,andiron/share-test-build,andiron-simulator/cluster",
 ];
 
-/// The selection that the tests and the binary under test are built with. It is one and the same, because cargo unites the
-/// features of what is selected, and another selection would compile DataFusion once more; xtask is left out for that reason.
-/// The `bench` profile shares its dependencies with `release`.
-pub const TESTED: [&str; 9] =
-    ["--profile", "bench", "--workspace", "--exclude", "xtask", "--lib", "--bins", "--tests", "--examples"];
-
-/// Format, tidy, Python's lints and types, clippy, tests. With `broker`, the engine is left out.
+/// Format, tidy, Python's lints and types, clippy, tests. With `broker`, the crates that need DataFusion are left out.
 ///
 /// Clippy is the compiler of the tests: one pass lints and builds our crates, and the dependencies, which `cargo clippy` would
 /// check in a pass of their own, are compiled once.
-pub fn verify(broker: bool) -> anyhow::Result<()> {
-    cargo("format", &["fmt", "--all", "--check"])?;
-    println!("== tidy");
-    crate::tidy::run()?;
-    crate::python::lint()?;
-    let half: Vec<&str> = BROKER_HALF.iter().flat_map(|name| ["-p", name]).collect();
-    let without_spark = ["-p", "andiron-server", "-p", "andiron", "--no-default-features"];
-    cargo("clippy and tests of xtask", &["test", "-p", "xtask"])?;
-    if broker {
-        cargo("clippy and tests, broker half", &[&["test", "--profile", "bench"], &half[..]].concat())?;
-        cargo(
-            "clippy and tests, server and cli without Spark",
-            &[&["test", "--profile", "bench"], &without_spark[..]].concat(),
-        )?;
-    } else {
-        cargo("clippy and tests", &[&["test", "--no-fail-fast"], &TESTED[..]].concat())?;
-        cargo("the binary without Spark", &[&["check"], &without_spark[..]].concat())?;
-    }
+pub fn verify(broker: bool, phases: &Phases) -> anyhow::Result<()> {
+    phases.run("format and tidy", || {
+        side_by_side(&[&|| cargo("format", &["fmt", "--all", "--check"]), &crate::tidy::run])
+    })?;
+    let tests = || {
+        let mut build = linting(&["test", "--no-run"])?;
+        match broker {
+            true => build.args(WITHOUT_SPARK).args(spark_half()?.iter().flat_map(|name| ["--exclude", name])),
+            false => build.args(TESTED),
+        };
+        let tests = phases.run("compile the tests", || programs::build("clippy and the tests", build))?;
+        let run_tests = || phases.run("Rust tests", || programs::run_tests(&tests, phases));
+        side_by_side(&[&run_tests, &|| other_builds(broker, phases)])
+    };
+    side_by_side(&[&tests, &|| phases.run("ruff and mypy", crate::python::lint)])?;
     println!("verify: all passed");
     Ok(())
+}
+
+/// What is small enough to be compiled while the tests run.
+fn other_builds(broker: bool, phases: &Phases) -> anyhow::Result<()> {
+    phases.run("xtask", || cargo("clippy and tests of xtask", &["test", "--quiet", "-p", "xtask"]))?;
+    if broker {
+        return Ok(());
+    }
+    // `cargo check` would check all dependencies, and `cargo build` would replace the binary under test.
+    let build = [&["test", "--no-run", "--bin", "andiron"], &WITHOUT_SPARK[..]].concat();
+    phases.run("compile without Spark", || cargo("the binary without Spark", &build))
+}
+
+/// Our crates that need DataFusion even without the feature `spark`.
+fn spark_half() -> anyhow::Result<BTreeSet<String>> {
+    let mut tree = command(&["tree", "--invert", "datafusion-common", "--prefix", "none"])?;
+    let tree = crate::python::output(tree.args(WITHOUT_SPARK))?;
+    let names = tree.lines().filter_map(|line| line.split(' ').next());
+    Ok(names.filter(|name| name.starts_with("andiron-")).map(str::to_owned).collect())
+}
+
+/// Lints and builds the programs that have no test: examples and fuzz targets.
+pub fn examples() -> anyhow::Result<()> {
+    cargo("examples and fuzz targets", &[&["build", "--examples", "--bins"], &TESTED[..]].concat())
 }
 
 /// What verify asks for, done where a tool can do it.

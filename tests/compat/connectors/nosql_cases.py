@@ -1,6 +1,6 @@
 """Reads and writes whose results Apache Spark 3.5 with the original connectors has recorded in `nosql/`.
 
-To record them again: `python tests/compat/record.py nosql_cases [NAME...]`.
+To record them again: `python tests/compat/script.py nosql_cases [NAME...]`.
 """
 
 import itertools

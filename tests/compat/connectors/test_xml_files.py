@@ -1,6 +1,6 @@
 """XML files against the answers of Apache Spark 4.3 in xml_files.txt, which has the form of dataframes.txt.
 
-`python tests/compat/record.py test_xml_files sc://HOST:PORT` generates the random cases again and records all answers from a running Spark.
+`python tests/compat/script.py test_xml_files sc://HOST:PORT` generates the random cases again and records all answers from a running Spark.
 """
 
 import pathlib

@@ -204,11 +204,12 @@ def test_ids_and_random_values_differ_between_tasks(cluster, spark):
 
 @one_client
 @pytest.mark.parametrize("query, expected", [
-    pytest.param(lambda rows: rows.limit(100_000), range(100_000), id="limit"),
+    pytest.param(lambda rows: rows.limit(100_000), range(100_000), id="limit", marks=pytest.mark.wide),
     pytest.param(lambda rows: rows.orderBy(F.desc("id")), range(119_999, -1, -1), id="orderBy"),
-    pytest.param(lambda rows: rows.repartition(1), range(120_000), id="one partition"),
+    pytest.param(lambda rows: rows.repartition(1), range(120_000), id="one partition", marks=pytest.mark.wide),
     pytest.param(lambda rows: rows.repartition(4, "key").limit(200_000), None, id="repartition"),
-    pytest.param(lambda rows: rows.groupBy("key").agg(F.collect_list(F.struct("*")).alias("all")).select(F.inline("all")), None, id="collect_list")])
+    pytest.param(lambda rows: rows.groupBy("key").agg(F.collect_list(F.struct("*")).alias("all")).select(F.inline("all")), None, id="collect_list",
+                 marks=pytest.mark.wide)])
 def test_ordered_rows_far_beyond_the_network_buffers_arrive(cluster, spark, query, expected):
     """Each partition has 20 MB, and the buffer of a stream 1 MB."""
     rows = on_workers(cluster, query(spark.range(0, 120_000, 1, 6).selectExpr("id", "id % 50 AS key", f"{TEXT} AS text")))
@@ -234,10 +235,10 @@ def has_spill_files(pid):
 
 @one_client
 @pytest.mark.parametrize("query, stage", [
-    pytest.param("SELECT text, max(id) AS id FROM wide GROUP BY text", "shuffled", id="aggregate"),
+    pytest.param("SELECT text, max(id) AS id FROM wide GROUP BY text", "shuffled", id="aggregate", marks=pytest.mark.wide),
     pytest.param("SELECT text, 120000 - row_number() OVER (ORDER BY text DESC) AS id FROM wide", "streamed", id="sort"),
     pytest.param("SELECT a.text, b.id FROM wide a JOIN wide b ON a.text = b.text", "shuffled", id="join"),
-    pytest.param("SELECT a.text, b.id FROM stored a JOIN stored b ON a.text = b.text", "broadcast", id="broadcast")])
+    pytest.param("SELECT a.text, b.id FROM stored a JOIN stored b ON a.text = b.text", "broadcast", id="broadcast", marks=pytest.mark.wide)])
 def test_workers_spill_what_exceeds_their_memory(small_workers, query, stage):
     spark, pids = small_workers.session(), [engine_pid(worker.process.pid) for worker in small_workers.workers]
     numbers, path = spark.range(0, 120_000, 1, 4), str(small_workers.folder / "numbers")

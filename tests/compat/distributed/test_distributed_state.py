@@ -10,6 +10,7 @@ from confluent_kafka import Producer
 from load import create
 from nodes import wait_for
 from pyspark.sql import functions as F
+from samples import sample
 from test_stateful import FAMILIES, replay, stateful_cases
 from workers import THRESHOLD
 
@@ -177,7 +178,7 @@ def explain(capsys):
     return lambda query: query.explain() or capsys.readouterr().out
 
 
-@pytest.mark.parametrize("name", QUERIES)
+@pytest.mark.parametrize("name", sample(QUERIES, QUERIES.keys() - {"python", "rollup", "semi_join"}))
 def test_rows_progress_and_state_equal_those_of_one_process(name, three_workers, spread, alone, source, tmp_path, explain):
     run, expected = (Run(tmp_path / folder, source, *QUERIES[name]).start(spark) for folder, spark in [("spread", spread), ("alone", alone)])
     before = loaded_shards(three_workers)

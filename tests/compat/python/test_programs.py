@@ -3,7 +3,9 @@ import os
 import subprocess
 import sys
 
+import pyspark
 import pytest
+from samples import sample
 
 pytestmark = [pytest.mark.spark, pytest.mark.usefixtures("kafka_port")]
 
@@ -417,12 +419,16 @@ if __name__ == "__main__":
 }
 
 
+# Without `--full`, PySpark 3.5 runs the programs that depend most on its version.
+QUICK_3_5 = ["random_keys", "spark_conf", "foreach_batch", "listener", "classes_and_results", "early_binding"]
+
+
 def run(binary, folder, *words, seconds=120, **environment):
     return subprocess.run([binary, "run", *words], cwd=folder, capture_output=True, text=True, timeout=seconds,
                           env={**os.environ, "PYSPARK_PYTHON": sys.executable, **environment})
 
 
-@pytest.mark.parametrize("name", PROGRAMS)
+@pytest.mark.parametrize("name", sample(PROGRAMS, QUICK_3_5) if pyspark.__version__ < "4" else PROGRAMS)
 def test_a_program_prints_what_it_prints_with_a_local_spark(binary, tmp_path, name):
     program, expected = PROGRAMS[name]
     script = tmp_path / f"{name}.py"
@@ -486,6 +492,25 @@ VectorAssembler(inputCols=["id"]).transform(SparkSession.builder.getOrCreate().r
     assert "VectorAssembler of pyspark.ml is not available" in run(binary, tmp_path, "features.py").stderr
 
 
+def test_the_server_keeps_a_frame_until_the_program_drops_it(binary, tmp_path):
+    (tmp_path / "drop.py").write_text('''
+import gc
+from pyspark.sql import SparkSession
+spark = SparkSession.builder.getOrCreate()
+spark.range(1).toDF("old").createTempView("v")
+frame = spark.table("v")
+plan = frame._plan.to_proto(spark.client)
+spark.range(1).toDF("new").createOrReplaceTempView("v")
+print(spark.client._analyze(method="schema", plan=plan).schema.names)
+del frame
+gc.collect()
+spark.table("v")
+print(spark.client._analyze(method="schema", plan=plan).schema.names)
+''')
+    assert run(binary, tmp_path, "drop.py").stdout == "['old']\n['new']\n"
+
+
+@pytest.mark.wide
 def test_the_server_forgets_the_frames_that_a_program_has_dropped(binary, tmp_path):
     # More than a session keeps at a time.
     (tmp_path / "loop.py").write_text('''

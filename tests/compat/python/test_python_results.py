@@ -1,7 +1,7 @@
 """What becomes of each kind of value that a Python function returns, for each return type and kind of function.
 
 python_results.txt has the answers of Apache Spark 3.5: a line for each kind of function, time zone and value, with the result for each
-of TYPES as text. `python tests/compat/record.py test_python_results` records it from a local Spark, and adds only the cases that it lacks.
+of TYPES as text. `python tests/compat/script.py test_python_results` records it from a local Spark, and adds only the cases that it lacks.
 """
 
 import array

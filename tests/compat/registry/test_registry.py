@@ -152,8 +152,9 @@ def test_a_topic_takes_only_records_with_registered_schemas(andiron):
     assert codes == {"good": None, "tombstone": None, "plain": refused, "foreign": refused, "again": None}
 
 
-def test_ids_survive_kill_9_while_clients_register(start):
-    """50 clients register the same 200 schemas; the server is killed on the way and comes back on the same port."""
+@pytest.mark.parametrize("count", [5, pytest.param(50, marks=pytest.mark.wide)])
+def test_ids_survive_kill_9_while_clients_register(start, count):
+    """`count` clients register the same 200 schemas; the server is killed on the way and comes back on the same port."""
     port = free_port()
     andiron = start(overrides=[f"schema.registry.listeners=http://127.0.0.1:{port}"])
     schemas = [json.dumps({**ORDER, "name": f"Order{n}"}) for n in range(200)]
@@ -174,8 +175,8 @@ def test_ids_survive_kill_9_while_clients_register(start):
                     if len(answered) > len(schemas) // 2:
                         enough.set()
 
-    with concurrent.futures.ThreadPoolExecutor(50) as pool:
-        clients = [pool.submit(register, client * 4) for client in range(50)]
+    with concurrent.futures.ThreadPoolExecutor(count) as pool:
+        clients = [pool.submit(register, client * len(schemas) // count) for client in range(count)]
         assert enough.wait(60)
         andiron.kill()
         for client in clients:
@@ -184,8 +185,8 @@ def test_ids_survive_kill_9_while_clients_register(start):
     for n, ids in answered.items():
         assert len(ids) == 1, f"schema {n} has ids {ids}"
         assert ask(andiron, "GET", f"/subjects/s{n}/versions/latest")["id"] in ids
-    with concurrent.futures.ThreadPoolExecutor(50) as pool:
-        all(pool.map(register, range(50)))
+    with concurrent.futures.ThreadPoolExecutor(count) as pool:
+        all(pool.map(register, range(count)))
     ids = [ids for ids in answered.values()]
     assert all(len(own) == 1 for own in ids) and len(set.union(*ids)) == len(schemas)
 

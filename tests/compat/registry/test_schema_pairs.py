@@ -8,13 +8,14 @@ import random
 from urllib.parse import urlsplit
 
 import pytest
+from samples import every
 
 fastavro = pytest.importorskip("fastavro", reason="the judges of spark-3.5 have Confluent's serializers")
 
 import jsonschema  # noqa: E402
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory, unknown_fields  # noqa: E402
 
-pytestmark = pytest.mark.kafka
+pytestmark = [pytest.mark.kafka, every(8)]
 
 FAMILIES, VARIANTS, VALUES = 40, 16, 4
 
@@ -36,11 +37,11 @@ class Registry:
         return self.ask("POST", f"/compatibility/subjects/{subject}/versions/latest", reader)["is_compatible"]
 
 
-def judge(andiron, kind, family, text, check):
+def judge(andiron, step, kind, family, text, check):
     """`family` makes variants of a schema; `check(writer, reader)` fails if data of the one cannot be read by the other."""
     registry = Registry(andiron.registry)
     verdicts = {True: 0, False: 0}
-    for n in range(FAMILIES):
+    for n in range(0, FAMILIES, step):
         variants = family(random.Random(n))
         requests = [{"schema": text(variant), "schemaType": kind} for variant in variants]
         for v, request in enumerate(requests):
@@ -52,7 +53,7 @@ def judge(andiron, kind, family, text, check):
                 check(registry, (n, writer, variants[writer]), (n, reader, variants[reader]))
             else:
                 assert writer != reader, requests[reader]
-    assert sum(verdicts.values()) >= 10_000 and min(verdicts.values()) >= 1_000, verdicts
+    assert sum(verdicts.values()) >= 10_000 / step and min(verdicts.values()) >= 1_000 / step, verdicts
 
 
 def family_by(make, change):
@@ -146,7 +147,7 @@ def avro_value(schema, r):
     return values[kind]
 
 
-def test_avro(andiron):
+def test_avro(andiron, step):
     def check(_, writer, reader):
         writer, reader = (fastavro.parse_schema(schema[2]) for schema in (writer, reader))
         r = random.Random(0)
@@ -156,7 +157,7 @@ def test_avro(andiron):
             data.seek(0)
             fastavro.schemaless_reader(data, writer, reader)
 
-    judge(andiron, "AVRO", family_by(avro_record, avro_changed), json.dumps, check)
+    judge(andiron, step, "AVRO", family_by(avro_record, avro_changed), json.dumps, check)
 
 
 # JSON Schema
@@ -232,7 +233,7 @@ def json_value(schema, r):
     return number + 0.5 if kind == "number" and number < schema.get("maximum", 9) else number
 
 
-def test_json_schema(andiron):
+def test_json_schema(andiron, step):
     def check(_, writer, reader):
         writer, reader = (jsonschema.Draft7Validator(schema[2]) for schema in (writer, reader))
         r = random.Random(0)
@@ -241,7 +242,7 @@ def test_json_schema(andiron):
             writer.validate(value)
             reader.validate(value)
 
-    judge(andiron, "JSON", family_by(json_object, json_changed), json.dumps, check)
+    judge(andiron, step, "JSON", family_by(json_object, json_changed), json.dumps, check)
 
 
 # Protobuf: a message is a list of fields (number, type, repeated, in the oneof).
@@ -279,7 +280,7 @@ def message_text(fields):
     return "\n".join(['syntax = "proto3";', "package p;", "message M {", *plain, *oneof, "}", *types])
 
 
-def test_protobuf(andiron):
+def test_protobuf(andiron, step):
     classes = {}
 
     def compiled(registry, n, variant):
@@ -309,4 +310,4 @@ def test_protobuf(andiron):
             left = unknown_fields.UnknownFieldSet(reads.FromString(written.SerializeToString()))
             assert not known & {field.field_number for field in left}, (writer, reader, number)
 
-    judge(andiron, "PROTOBUF", family_by(message, message_changed), message_text, check)
+    judge(andiron, step, "PROTOBUF", family_by(message, message_changed), message_text, check)

@@ -1,7 +1,7 @@
 """The DataFrame and catalog API against the answers of Apache Spark 4.3 in dataframes.txt.
 
 A case there is a Python expression, followed by its answer on a line that begins with a tab. The cases run in order in one
-session. `python tests/compat/record.py test_dataframes sc://HOST:PORT` records all answers from a running Spark.
+session. `python tests/compat/script.py test_dataframes sc://HOST:PORT` records all answers from a running Spark.
 """
 
 import pathlib

@@ -38,7 +38,9 @@ def suites(andiron):
         spark.stop()
 
 
-@pytest.mark.parametrize("suite, query, checksum, joins", CASES, ids=[f"{suite}-{query}" for suite, query, *_ in CASES])
+@pytest.mark.parametrize("suite, query, checksum, joins", [
+    pytest.param(*case, id=f"{case[0]}-{case[1]}", marks=[pytest.mark.wide] if case[0] == "tpcds" and number % 3 else [])
+    for number, case in enumerate(CASES)])
 def test_query(suites, suite, query, checksum, joins):
     spark, texts = suites[suite]
     frame = spark.sql(texts[query])

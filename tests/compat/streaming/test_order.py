@@ -9,6 +9,7 @@ import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from pyspark.sql import functions as F
+from samples import sample
 
 pytestmark = pytest.mark.spark
 
@@ -85,7 +86,7 @@ def late(bootstrap, topic, partitions):
     return count, out_of_order
 
 
-@pytest.mark.parametrize("partitions", [1, pytest.param(3, marks=pytest.mark.wide), 12])
+@pytest.mark.parametrize("partitions", sample([1, 3, 12], [12]))
 def test_records_of_a_key_keep_their_order(andiron, tmp_path, partitions):
     topic = f"ordered-{partitions}"
     admin = AdminClient({"bootstrap.servers": andiron.bootstrap})

@@ -1,6 +1,6 @@
 """`transformWithState` in batch queries, its state in `statestore`, and changes of its schemas: the answers of Apache Spark 4.3 in processors.txt.
 
-The file has the format of dataframes.txt. `python tests/compat/record.py test_processors sc://HOST:PORT` records all answers.
+The file has the format of dataframes.txt. `python tests/compat/script.py test_processors sc://HOST:PORT` records all answers.
 """
 import json
 import pathlib

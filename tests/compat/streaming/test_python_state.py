@@ -18,12 +18,10 @@ from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
 from pyspark.sql import functions as F
 from server import free_port
+from stateful_python import RICH, Example, Processor, example, note, rich, shown
 from test_python_functions import since
 from test_stateful import stateful_cases
 from test_stateful_recovery import ORIGIN, send, stream
-
-# test_stateful has put the generators on the path.
-from stateful_python import RICH, Example, Processor, example, note, rich, shown  # isort: skip
 
 pytestmark = pytest.mark.spark
 
@@ -66,8 +64,11 @@ def trapped_processor(groups, trap):
     return groups.transformWithStateInPandas(Trapped(), NOTES, "Append", "EventTime")
 
 
-@pytest.mark.parametrize("victim", ["worker", "server"])
-@pytest.mark.parametrize(("name", "trapped"), [("groups.19", trapped_function), pytest.param("processors.20", trapped_processor, marks=since(4, 1))])
+@pytest.mark.parametrize(("name", "trapped", "victim"), [
+    ("groups.19", trapped_function, "worker"),
+    pytest.param("groups.19", trapped_function, "server", marks=pytest.mark.wide),
+    pytest.param("processors.20", trapped_processor, "worker", marks=[since(4, 1), pytest.mark.wide]),
+    pytest.param("processors.20", trapped_processor, "server", marks=since(4, 1))])
 def test_a_kill_in_every_batch_leaves_sparks_rows(start, tmp_path, name, trapped, victim):
     [case] = stateful_cases.read(stateful_cases.RECORDED, f"^{name}_example")
     andiron = start(kafka_port=free_port(), connect_port=free_port())

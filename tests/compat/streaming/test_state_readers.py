@@ -1,6 +1,6 @@
 """The readers `statestore` and `state-metadata` against the answers of Apache Spark 4.3 in state_readers.txt.
 
-The file has the format of dataframes.txt. `python tests/compat/record.py test_state_readers sc://HOST:PORT BOOTSTRAP` records all
+The file has the format of dataframes.txt. `python tests/compat/script.py test_state_readers sc://HOST:PORT BOOTSTRAP` records all
 answers from a running Spark and a Kafka broker.
 """
 

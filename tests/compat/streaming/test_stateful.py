@@ -7,14 +7,13 @@ import sys
 import pytest
 import stateful_cases
 from peers import jars
+from samples import every
 from stateful_shapes import SHAPES
 
 pytestmark = pytest.mark.spark
 
 # Of the families that were recorded from Spark 3.5, PySpark 4 replays the one that runs its worker.
 FAMILIES = {"groups", "processors"} if stateful_cases.IS_SPARK_4 else {shape.family for shape in SHAPES.values()} - {"processors"}
-# Of these families, only every third case runs without `--full`.
-LONG = FAMILIES & {"joins"}
 
 
 def replay(spark, andiron, cases):
@@ -27,8 +26,8 @@ def test_every_shape_has_a_recorded_answer():
     assert {case.shape for case in stateful_cases.read(stateful_cases.RECORDED)} == SHAPES.keys()
 
 
-@pytest.mark.parametrize(("family", "step"), [*((family, 3 if family in LONG else 1) for family in sorted(FAMILIES)),
-                                              *(pytest.param(family, 1, marks=pytest.mark.wide) for family in sorted(LONG))])
+@every(5)
+@pytest.mark.parametrize("family", sorted(FAMILIES))
 def test_batches_are_those_recorded_from_apache_spark(spark, andiron, family, step):
     replay(spark, andiron, stateful_cases.read(stateful_cases.RECORDED, rf"^{family}\.")[::step])
 

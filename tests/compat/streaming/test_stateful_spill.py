@@ -7,6 +7,7 @@ from load import create
 from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
 from pyspark.sql import functions as F
+from samples import sample
 from test_stateful_recovery import ORIGIN, send, stream
 
 pytestmark = pytest.mark.spark
@@ -60,7 +61,7 @@ def batches(spark, bootstrap, topic, reports):
              {name: value for name, value in report["stateOperators"][0].items() if name.startswith("numRows")}) for report in reports]
 
 
-@pytest.mark.parametrize("name", QUERIES)
+@pytest.mark.parametrize("name", sample(QUERIES, ["update", "deduplication", "join"]))
 def test_spilled_state_gives_the_same_batches(spark, andiron, start, events, tmp_path, name):
     small = start(overrides=[f"andiron.query.memory.bytes={MEMORY_BYTES}", f"spark.local.dir={tmp_path / 'local'}"])
     sessions = {f"{name}-memory": spark, f"{name}-spilled": SparkSession.builder.remote(small.remote).create()}

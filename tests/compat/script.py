@@ -1,6 +1,6 @@
-"""Runs a module of these tests as a script, with the import path of pytest.ini: `python tests/compat/record.py MODULE [ARGUMENT...]`.
+"""Runs a module of these tests as a script, with the import path of pytest.ini: `python tests/compat/script.py MODULE [ARGUMENT...]`.
 
-The modules that have recorded answers record them in this way; each names its arguments.
+The modules that have recorded answers record them in this way, and each names its arguments.
 """
 import configparser
 import pathlib

@@ -1,0 +1,35 @@
+"""A plugin of pytest that prints how long each file took, with its fixtures, and marks tests by their names."""
+from __future__ import annotations
+
+import collections
+import pathlib
+import re
+
+import pytest
+
+# Cases that need `--full`. The first also run against Andiron; without the second, Kafka's console tools still produce and consume.
+WIDE = re.compile(r"test_limits\.py::.*\[Apache Kafka\]|test_apache_tools\.py::test_perf_tools_")
+SECONDS: dict[str, float] = collections.defaultdict(float)
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--file-times", type=pathlib.Path, metavar="PATH", help="print the seconds of each file, and write them to PATH")
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    for item in items:
+        if WIDE.search(item.nodeid):
+            item.add_marker(pytest.mark.wide)
+
+
+def pytest_runtest_logreport(report: pytest.TestReport) -> None:
+    SECONDS[report.fspath] += report.duration
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    if (path := config.getoption("--file-times")) and not hasattr(config, "workerinput"):
+        text = "".join(f"{seconds:6.0f}  {file}\n" for file, seconds in sorted(SECONDS.items(), key=lambda item: -item[1]))
+        terminalreporter.write_sep("=", "seconds by file")
+        terminalreporter.write(text)
+        path.write_text(text)
