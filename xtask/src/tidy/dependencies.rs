@@ -33,7 +33,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("client", &["registry-client"]),
     ("network", &["broker", "client"]),
     ("serdes", &["registry", "registry-client"]),
-    ("tools", &["serdes", "coordinator", "storage"]),
+    ("tools", &["client", "serdes", "coordinator", "storage"]),
     ("console", &["serdes", "metadata", "client"]),
     ("plan", &[]),
     ("streaming", &["java"]),
