@@ -21,7 +21,6 @@ use andiron_connect_client::messages;
 use andiron_console::host::Engine;
 use andiron_engine::EngineOptions;
 use andiron_security::secret::Secret;
-use futures::future::BoxFuture;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
@@ -162,12 +161,10 @@ impl EngineProcess {
     }
 
     /// Stops all queries and the engine process, and closes the listener.
-    pub fn shutdown(mut self) -> BoxFuture<'static, ()> {
-        Box::pin(async move {
-            let _ = self.stop.send(());
-            let _ = self.supervising.await;
-            self.accepting.shutdown().await;
-        })
+    pub async fn shutdown(mut self) {
+        let _ = self.stop.send(());
+        let _ = self.supervising.await;
+        self.accepting.shutdown().await;
     }
 }
 

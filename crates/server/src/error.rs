@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use andiron_broker::NodeError;
+use andiron_network::descriptors::TooFewFiles;
 
 use crate::{Instance, Starter};
 
@@ -63,6 +64,12 @@ pub enum StartError {
     /// A socket could not be given to the runtime.
     #[error("cannot use a socket: {0}")]
     Socket(std::io::Error),
+}
+
+impl From<TooFewFiles> for StartError {
+    fn from(error: TooFewFiles) -> StartError {
+        StartError::OpenFiles(error.limit)
+    }
 }
 
 impl StartError {

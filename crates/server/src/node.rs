@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 
@@ -110,42 +109,40 @@ impl Running {
 
     /// Hands leadership to other nodes, closes the listeners, completes pending requests, flushes the logs and writes the
     /// clean-shutdown marker.
-    pub fn shutdown(self) -> BoxFuture<'static, ()> {
-        Box::pin(async move {
-            // Queries first: they may still write to Kafka.
-            #[cfg(feature = "spark")]
-            if let Some(spark) = self.spark {
-                spark.shutdown().await;
-            }
-            let Running { monitoring, node, status, draining, accepting, helpers, registrations, .. } = self;
-            node.begin_shutdown(now_ms());
-            status.wait(|status| matches!(status, NodeStatus::ShutDown | NodeStatus::Failed(_)).then_some(())).await;
-            // It holds the node, and with it the locks of the log directories.
-            drop(status);
-            let _ = draining.send(true);
-            for task in accepting {
-                let _ = task.await;
-            }
-            node.drain();
-            // Every reader holds a receiver until its connection has ended.
-            let _ = tokio::time::timeout(Duration::from_millis(DRAIN_MS_MAX), draining.closed()).await;
-            let closed = run_blocking(move || {
-                node.stop();
-                for helper in helpers {
-                    if helper.join().is_err() {
-                        tracing::error!("a background thread panicked");
-                    }
+    pub async fn shutdown(self) {
+        // Queries first: they may still write to Kafka.
+        #[cfg(feature = "spark")]
+        if let Some(spark) = self.spark {
+            spark.shutdown().await;
+        }
+        let Running { monitoring, node, status, draining, accepting, helpers, registrations, .. } = self;
+        node.begin_shutdown(now_ms());
+        status.wait(|status| matches!(status, NodeStatus::ShutDown | NodeStatus::Failed(_)).then_some(())).await;
+        // It holds the node, and with it the locks of the log directories.
+        drop(status);
+        let _ = draining.send(true);
+        for task in accepting {
+            let _ = task.await;
+        }
+        node.drain();
+        // Every reader holds a receiver until its connection has ended.
+        let _ = tokio::time::timeout(Duration::from_millis(DRAIN_MS_MAX), draining.closed()).await;
+        let closed = run_blocking(move || {
+            node.stop();
+            for helper in helpers {
+                if helper.join().is_err() {
+                    tracing::error!("a background thread panicked");
                 }
-                node.close(now_ms());
-            });
-            if closed.await.is_err() {
-                tracing::error!("the node was not closed cleanly");
             }
-            monitoring.close().await;
-            tracing::info!("stopped");
-            // Last of all: a process that waits for this may open the folder at once.
-            drop(registrations);
-        })
+            node.close(now_ms());
+        });
+        if closed.await.is_err() {
+            tracing::error!("the node was not closed cleanly");
+        }
+        monitoring.close().await;
+        tracing::info!("stopped");
+        // Last of all: a process that waits for this may open the folder at once.
+        drop(registrations);
     }
 }
 
@@ -185,7 +182,7 @@ fn open(starter: Starter, mut config: BrokerConfig, spark_connect: Option<u16>) 
     if config.settings.is_worker() && !cfg!(feature = "spark") {
         return Err(StartError::Workers("this binary was built without workers (feature `spark`)".to_owned()));
     }
-    let (disk, descriptors) = descriptors::add_node().map_err(|full| StartError::OpenFiles(full.limit))?;
+    let (disk, descriptors) = descriptors::add_node()?;
     let mut endpoints = Vec::new();
     for listener in &config.listeners {
         endpoints.push((listener.clone(), sockets::bind(listener)?));

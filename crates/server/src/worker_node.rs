@@ -2,7 +2,6 @@
 
 use andiron_broker::config::BrokerConfig;
 use andiron_broker::metrics::BrokerState;
-use futures::future::BoxFuture;
 
 use crate::spark_listener::SparkListener;
 use crate::{Address, EngineProcess, Monitoring, StartError};
@@ -33,12 +32,10 @@ impl WorkerNode {
     }
 
     /// Ends the running tasks, which their drivers repeat on other workers, and closes the ports.
-    pub fn shutdown(self) -> BoxFuture<'static, ()> {
-        Box::pin(async move {
-            self.monitoring.set_state(BrokerState::ShuttingDown);
-            self.engine.shutdown().await;
-            self.monitoring.close().await;
-            tracing::info!("stopped");
-        })
+    pub async fn shutdown(self) {
+        self.monitoring.set_state(BrokerState::ShuttingDown);
+        self.engine.shutdown().await;
+        self.monitoring.close().await;
+        tracing::info!("stopped");
     }
 }

@@ -19,16 +19,14 @@ pub(crate) struct LocalEngine {
     pub(crate) metrics: QueryMetrics,
 }
 
-impl From<QueriesError> for ApiError {
-    fn from(error: QueriesError) -> ApiError {
-        match error {
-            QueriesError::Failed { class, message } if class.as_deref() == Some("INSUFFICIENT_PERMISSIONS") => {
-                Code::Forbidden.with(message)
-            }
-            QueriesError::Failed { message, .. } => Code::Sql.with(message),
-            QueriesError::NotFound => Code::NotFound.with(error),
-            _ => ApiError::unavailable(error),
+fn api_error(error: QueriesError) -> ApiError {
+    match error {
+        QueriesError::Failed { class, message } if class.as_deref() == Some("INSUFFICIENT_PERMISSIONS") => {
+            Code::Forbidden.with(message)
         }
+        QueriesError::Failed { message, .. } => Code::Sql.with(message),
+        QueriesError::NotFound => Code::NotFound.with(error),
+        _ => ApiError::unavailable(error),
     }
 }
 
@@ -46,9 +44,10 @@ impl Engine for LocalEngine {
         if !self.metrics.is_engine_running() {
             return Ok(History::default());
         }
-        let described = match QueriesClient::connect(self.url.expose()).await?.describe(run_id).await {
+        let described = match QueriesClient::connect(self.url.expose()).await.map_err(api_error)?.describe(run_id).await
+        {
             Err(QueriesError::NotFound) => return Ok(History::default()),
-            described => described?,
+            described => described.map_err(api_error)?,
         };
         let reports = described.recent_progress_json.iter().filter_map(|json| serde_json::from_str(json).ok());
         Ok(History {
@@ -58,7 +57,8 @@ impl Engine for LocalEngine {
     }
 
     async fn stop(&self, run_id: &str) -> Result<(), ApiError> {
-        Ok(QueriesClient::connect(self.url.expose()).await?.stop(run_id).await?)
+        let mut client = QueriesClient::connect(self.url.expose()).await.map_err(api_error)?;
+        client.stop(run_id).await.map_err(api_error)
     }
 
     async fn sql(
@@ -68,17 +68,17 @@ impl Engine for LocalEngine {
         statement: &str,
         rows_max: usize,
     ) -> Result<Table, ApiError> {
-        let session = SparkSession::connect(self.url.expose(), user).await?;
+        let session = SparkSession::connect(self.url.expose(), user).await.map_err(api_error)?;
         if let Some(Restriction { topics, is_confined }) = restriction {
-            session.set(READABLE_TOPICS, &topics.join(",")).await?;
+            session.set(READABLE_TOPICS, &topics.join(",")).await.map_err(api_error)?;
             if is_confined {
-                session.set(CONFINED, "true").await?;
+                session.set(CONFINED, "true").await.map_err(api_error)?;
             }
         }
-        let mut result = session.sql(statement, i32::try_from(rows_max).ok()).await?;
+        let mut result = session.sql(statement, i32::try_from(rows_max).ok()).await.map_err(api_error)?;
 
         let (mut rows, mut bytes) = (Vec::new(), 0);
-        while let Some(chunk) = result.next_text().await? {
+        while let Some(chunk) = result.next_text().await.map_err(api_error)? {
             bytes += chunk
                 .iter()
                 .flatten()

@@ -131,6 +131,7 @@ impl SparkSession {
         Box::pin(async move {
             self.caller.clone().release().await;
             self.is_released = true;
+            drop(self);
         })
     }
 }
