@@ -152,7 +152,7 @@ fn unknown(name: &str) -> anyhow::Error {
     }
     let own = <Andiron as clap::CommandFactory>::command();
     let own: Vec<&str> = own.get_subcommands().map(|command| command.get_name()).collect();
-    match scripts::near(name, &own) {
+    match scripts::closest(name, &own) {
         Some(near) => anyhow::anyhow!("no command {name}; did you mean {near}?"),
         None => anyhow::anyhow!("no command {name}; see andiron --help"),
     }

@@ -5,7 +5,7 @@ use andiron_connect_client::v1::Worker;
 use andiron_tools::print::print_line;
 use serde_json::{Value, json};
 
-use super::table::{Cell, printable, table};
+use andiron_tools::print::table::{Cell, printable, table};
 
 /// Empty for an older server, which lacks the call.
 pub(super) async fn list(remote: &str) -> Vec<Worker> {
