@@ -5,7 +5,7 @@ mod commit;
 use std::sync::Arc;
 
 use andiron_connectors::connector::ConnectorSession;
-use andiron_connectors::formats::files::IgnoredFiles;
+use andiron_files::IgnoredFiles;
 use andiron_plan::spec::StructField;
 use andiron_plan::types::to_ddl;
 use andiron_values::datetime::Zone;
@@ -39,21 +39,21 @@ pub(crate) async fn table(
     if let Some((start, end)) = range(session, &history, &read, options)? {
         history.commit(start)?;
         let first = match read.version() == Some(start) {
-            true => TableState::of(&read)?,
+            true => read.state()?.clone(),
             false => definition_at(&newest.log, start).await?.ok_or_else(|| history.unavailable(start))?,
         };
         let is_mapped =
-            mapping::is_mapped(&first.configuration())? || mapping::is_mapped(&TableState::of(&read)?.configuration())?;
+            mapping::is_mapped(&first.configuration())? || mapping::is_mapped(&read.state()?.configuration())?;
         if is_mapped && has_columns_of_end(session, travel.is_some())? {
             read = newest.at_version(history.loadable_from(end)).await?;
         }
 
         let checks_schemas = !session.conf().value(DELTA_FEED_UNSAFE_SCHEMA_CHANGES);
-        let feed = Feed { start, end, state: TableState::of(&read)?, read: &read, checks_schemas };
+        let feed = Feed { start, end, state: read.state()?, read: &read, checks_schemas };
         (files, keeps_columns) = feed.files(&history, first).await?;
     }
 
-    let mut columns = TableState::of(&read)?.schema()?;
+    let mut columns = read.state()?.schema()?;
     if !keeps_columns {
         columns = types::nullable_schema(&columns);
     }
@@ -144,7 +144,7 @@ struct Feed<'a> {
     start: u64,
     end: u64,
     read: &'a Table,
-    state: TableState,
+    state: &'a TableState,
     checks_schemas: bool,
 }
 
@@ -175,7 +175,7 @@ impl Feed<'_> {
 
     /// Fails unless the later of that version and the one that is read has only added columns to the other.
     fn check_schema(&self, found: &TableState, version: u64) -> Result<(), SparkError> {
-        let (Self { start, end, state, .. }, read_version) = (self, self.read.version().unwrap_or(0));
+        let (&Self { start, end, state, .. }, read_version) = (self, self.read.version().unwrap_or(0));
         let (old, new) = if version <= read_version { (found, state) } else { (state, found) };
         if !self.checks_schemas
             || (evolution::keeps_mapping(old, new)? && evolution::has_fields_of(&new.schema()?, &old.schema()?))
@@ -183,7 +183,7 @@ impl Feed<'_> {
             return Ok(());
         }
 
-        let (class, advice) = match version == *start {
+        let (class, advice) = match version == start {
             true => ("DATA_SCHEMA", "Start at a version that has these columns."),
             false => ("SCHEMA_CHANGE", "Read the changes before that version and those from it on separately."),
         };

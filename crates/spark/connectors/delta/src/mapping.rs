@@ -45,16 +45,6 @@ pub(super) fn change_mode(
     Ok(())
 }
 
-/// Refuses a mode that is not in lower case: deltalake would ignore it and read every column as null.
-pub(super) fn check_readable(configuration: &Map<String, Value>) -> Result<(), SparkError> {
-    match configuration.get(MODE).and_then(Value::as_str) {
-        Some(mode) if is_mapped(configuration)? && mode != mode.to_ascii_lowercase() => {
-            Err(SparkError::unsupported(format!("reading a table whose {MODE} is `{mode}`; set it in lower case")))
-        }
-        _ => Ok(()),
-    }
-}
-
 /// The name of a column in the files, the statistics and the partition values of the log.
 pub(super) fn physical_name(field: &StructField) -> &str {
     field.metadata.get(PHYSICAL_NAME).and_then(Value::as_str).unwrap_or(&field.name)

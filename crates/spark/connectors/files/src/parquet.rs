@@ -1,6 +1,6 @@
 //! Parquet files as a table: DataFusion reads them, with the partition columns of their folders.
 
-pub mod adapter;
+mod adapter;
 mod binary_text;
 pub mod conversion;
 mod intervals;
@@ -13,7 +13,7 @@ pub mod write;
 
 use std::sync::Arc;
 
-use andiron_execution::table_scan::{Planned, table_scan};
+use andiron_operators::table_scan::{Planned, table_scan};
 use andiron_plan::spec::StructType;
 use andiron_plan::types::schema_from_json;
 use andiron_values::conf::Conf;

@@ -1,6 +1,7 @@
 //! The changes that one commit has made, as rows of files.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use andiron_values::{Exception, SparkError, types};
 use datafusion::common::ScalarValue;
@@ -21,16 +22,16 @@ pub(crate) enum Kind {
 }
 
 /// The files whose rows a commit adds or removes, in its order.
-pub(crate) fn changed_files(actions: &[Value]) -> Result<Vec<(Kind, DataFile)>, SparkError> {
+pub(crate) fn changed_files(actions: &[Value]) -> Result<Vec<(Kind, Arc<DataFile>)>, SparkError> {
     let changing = actions.iter().flat_map(|action| [(Kind::Add, &action["add"]), (Kind::Remove, &action["remove"])]);
     let changing = changing.filter(|(_, file)| file["dataChange"] == true);
-    changing.map(|(kind, file)| Ok((kind, DataFile::of_action(file)?))).collect()
+    changing.map(|(kind, file)| Ok((kind, Arc::new(DataFile::of_action(file)?)))).collect()
 }
 
 /// The files that the feed reads for a commit: its change data if it has any.
-pub(crate) fn feed_files(actions: &[Value]) -> Result<Vec<(Kind, DataFile)>, SparkError> {
+pub(crate) fn feed_files(actions: &[Value]) -> Result<Vec<(Kind, Arc<DataFile>)>, SparkError> {
     let recorded = actions.iter().map(|action| &action["cdc"]).filter(|file| file.is_object());
-    let recorded = recorded.map(|file| Ok((Kind::ChangeData, DataFile::of_action(file)?)));
+    let recorded = recorded.map(|file| Ok((Kind::ChangeData, Arc::new(DataFile::of_action(file)?))));
     let recorded = recorded.collect::<Result<Vec<_>, SparkError>>()?;
 
     // A MERGE may rewrite files without changing a row, and then it has no change data.
@@ -47,7 +48,7 @@ pub(crate) fn feed_files(actions: &[Value]) -> Result<Vec<(Kind, DataFile)>, Spa
 /// The rows of the feed in some of a commit's [`feed_files`]. Of a file that is removed and added with another deletion
 /// vector, the rows that only the new vector has are deleted, and those that only the old one has are inserted.
 pub(crate) fn changed_rows(
-    files: &[(Kind, DataFile)],
+    files: &[(Kind, Arc<DataFile>)],
     commit: Commit,
     definition: &TableState,
 ) -> Result<Vec<FileRows>, SparkError> {
@@ -57,7 +58,7 @@ pub(crate) fn changed_rows(
 
     let mut changed = Vec::with_capacity(files.len());
     for (kind, file) in files {
-        if file.partition_values.is_none() && !definition.partition_by().is_empty() {
+        if file.partition_values.is_empty() && !definition.partition_by().is_empty() {
             let message = format!("The log has no partition values for the removed file {}.", file.path);
             let class = "DELTA_REMOVE_FILE_CDC_MISSING_EXTENDED_METADATA";
             return Err(SparkError::new(Exception::Spark, class, "XXKDS", message));
@@ -70,7 +71,7 @@ pub(crate) fn changed_rows(
         let only = counterpart.and_then(|other| other.deletion_vector.clone());
         if counterpart.is_none() || only.is_some() {
             let constants = change.map(|change| (CHANGE_TYPE, change.into())).into_iter().chain(of_commit.clone());
-            changed.push(FileRows { file: file.clone(), only, constants: constants.collect() });
+            changed.push(FileRows { file: Arc::clone(file), only, constants: constants.collect() });
         }
     }
     Ok(changed)

@@ -1,22 +1,22 @@
-//! Scans files that the log names as Parquet files, without a loaded version. Workers can run its plans.
+//! Scans files that the log names, for versions, streams and the change feed. Workers can run its plans.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use andiron_connectors::formats::files::IgnoredFiles;
-use andiron_connectors::formats::files::parquet::scan::ParquetScan;
-use andiron_connectors::formats::files::paths::FoundFile;
-use andiron_connectors::formats::files::scan::{TableFile, may_pass};
-use andiron_execution::codec::Plan;
-use andiron_execution::table_scan::{Planned, table_scan};
+use andiron_files::IgnoredFiles;
+use andiron_files::parquet::scan::ParquetScan;
+use andiron_files::paths::FoundFile;
+use andiron_files::scan::{TableFile, may_pass};
 use andiron_functions::scalar::cast::{CastRules, cast_array};
 use andiron_functions::scalar::udf::{ScalarKernel, SparkFunction};
+use andiron_operators::codec::Plan;
+use andiron_operators::table_scan::{Planned, table_scan};
 use andiron_store::{Location, remote_error};
+use andiron_values::SparkError;
 use andiron_values::datetime::Zone;
 use andiron_values::limits::DELTA_REQUESTS_CONCURRENT_MAX;
-use andiron_values::{SparkError, types};
 use arrow::array::{ArrayRef, StringViewArray};
-use arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef};
+use arrow::datatypes::{Field, FieldRef, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::stats::Precision;
 use datafusion::common::{DFSchema, Result, ScalarValue, project_schema};
@@ -33,7 +33,7 @@ use parquet::arrow::arrow_reader::{RowSelection, RowSelector};
 use roaring::RoaringTreemap;
 use url::Url;
 
-use crate::commit::TableState;
+use super::counted::Counted;
 use crate::data_file::{DataFile, DeletionVector, object};
 use crate::log::Table;
 use crate::partition_values::is_utc;
@@ -48,13 +48,13 @@ pub(crate) struct Reader {
     physical: HashMap<String, FieldRef>,
     /// Of partition values that have none.
     zone: Zone,
-    ignored: IgnoredFiles,
+    pub(super) ignored: IgnoredFiles,
 }
 
 impl Reader {
     /// Reads with the columns of a loaded version.
     pub(crate) fn new(table: &Table, zone: Zone, ignored: IgnoredFiles) -> Result<Arc<Self>, SparkError> {
-        let (state, url) = (TableState::of(table)?, table.table_url().clone());
+        let (state, url) = (table.state()?, table.table_url().clone());
         features::check_readable(url.as_str(), &state.protocol)?;
 
         let mut physical = HashMap::new();
@@ -66,52 +66,67 @@ impl Reader {
         Ok(Arc::new(Self { root: table.log.root(), url, physical, zone, ignored }))
     }
 
-    fn physical<'a>(&'a self, column: &'a FieldRef) -> &'a FieldRef {
+    pub(super) fn url_of(&self, file: &DataFile) -> String {
+        self.url.join(&file.path).map_or_else(|_| file.path.clone(), String::from)
+    }
+
+    /// A path that leaves the table's directory is resolved as a URL.
+    fn locate(&self, file: &DataFile) -> Result<Location, SparkError> {
+        if file.path.starts_with('/') || file.path.split('/').any(|part| matches!(part, "." | "..")) {
+            return DataFile { path: self.url_of(file), ..DataFile::default() }.location(&self.root);
+        }
+        file.location(&self.root)
+    }
+
+    pub(super) fn physical<'a>(&'a self, column: &'a FieldRef) -> &'a FieldRef {
         self.physical.get(column.name()).unwrap_or(column)
     }
 
     /// None unless the file has a partition value for the column. The table's partitioning may have been another.
     fn partition_value(&self, file: &DataFile, column: &FieldRef) -> Result<Option<ScalarValue>, SparkError> {
-        let (name, mut values) = (self.physical(column).name(), file.partition_values.iter().flatten());
+        let (name, mut values) = (self.physical(column).name(), file.partition_values.iter());
         let Some((_, text)) = values.find(|(key, _)| schema::same_name(key, name)) else { return Ok(None) };
 
         let text: ArrayRef = Arc::new(StringViewArray::from(vec![text.as_deref().filter(|text| !text.is_empty())]));
         let rules = CastRules { ansi: true, zone: if is_utc(&file.path) { Zone::UTC } else { self.zone } };
-        let value = cast_array(&text, &types::to_arrow(&types::from_arrow(column)?)?, rules)?;
+        let value = cast_array(&text, column.data_type(), rules)?;
         Ok(Some(ScalarValue::try_from_array(&value, 0)?))
     }
 
     /// Finds the file and the rows to read in it. None if it cannot be read and that is ignored.
     async fn open(&self, rows: &FileRows) -> Result<Option<(FoundFile, Option<RowSelection>)>, SparkError> {
         let FileRows { file, only, .. } = rows;
-        let (location, has_vector) = (file.location(&self.root)?, file.deletion_vector.is_some() || only.is_some());
-        if let Some(size) = file.size.filter(|_| !has_vector) {
-            return Ok(Some((FoundFile::new(location, size), None)));
+        let (location, has_vector) = (self.locate(file)?, file.deletion_vector.is_some() || only.is_some());
+        let (mut size, mut count) = (file.size, file.num_records());
+
+        // The deletion vector of a missing file may be gone too.
+        if size == 0 || has_vector && (count.is_none() || self.ignored.missing) {
+            let (store, key) = object(&location)?;
+            let found = match store.head(&key).await {
+                Err(object_store::Error::NotFound { .. }) if self.ignored.missing => return Ok(None),
+                found => found.map_err(remote_error)?,
+            };
+            size = found.size;
+            if has_vector && count.is_none() {
+                let footer = match DFParquetMetadata::new(&*store, &found).fetch_metadata().await {
+                    Err(_) if self.ignored.corrupt => return Ok(None),
+                    footer => footer?,
+                };
+                count = Some(footer.file_metadata().num_rows().unsigned_abs());
+            }
         }
 
-        let (store, key) = object(&location)?;
-        let found = match store.head(&key).await {
-            Err(object_store::Error::NotFound { .. }) if self.ignored.missing => return Ok(None),
-            found => found.map_err(remote_error)?,
-        };
-        let mut selection = None;
-        if has_vector {
-            let footer = match DFParquetMetadata::new(&*store, &found).fetch_metadata().await {
-                Err(_) if self.ignored.corrupt => return Ok(None),
-                footer => footer?,
-            };
-            let count = footer.file_metadata().num_rows().unsigned_abs();
-            let mut skipped = RoaringTreemap::new();
-            if let Some(only) = only {
-                skipped.insert_range(0..count);
-                skipped -= only.read(&self.root).await?;
-            }
-            if let Some(deleted) = &file.deletion_vector {
-                skipped |= deleted.read(&self.root).await?;
-            }
-            selection = Some(without(&skipped, count));
+        let found = FoundFile::new(location, size);
+        let Some(count) = count.filter(|_| has_vector) else { return Ok(Some((found, None))) };
+        let mut skipped = RoaringTreemap::new();
+        if let Some(only) = only {
+            skipped.insert_range(0..count);
+            skipped -= only.read(&self.root).await?;
         }
-        Ok(Some((FoundFile::new(location, found.size), selection)))
+        if let Some(deleted) = &file.deletion_vector {
+            skipped |= deleted.read(&self.root).await?;
+        }
+        Ok(Some((found, Some(without(&skipped, count)))))
     }
 }
 
@@ -128,15 +143,27 @@ fn without(skipped: &RoaringTreemap, count: u64) -> RowSelection {
 /// The rows of a file that its deletion vector leaves.
 #[derive(Debug, Clone)]
 pub(crate) struct FileRows {
-    pub(crate) file: DataFile,
+    pub(crate) file: Arc<DataFile>,
     /// Restricts them to those in this vector.
     pub(crate) only: Option<DeletionVector>,
     /// Further columns, which have one value in all these rows.
     pub(crate) constants: Vec<(&'static str, ScalarValue)>,
 }
 
-impl From<DataFile> for FileRows {
-    fn from(file: DataFile) -> Self {
+impl FileRows {
+    /// The number of rows, if the log has it.
+    fn count(&self) -> Option<usize> {
+        self.file
+            .num_records()
+            .filter(|_| self.only.is_none())?
+            .checked_sub(self.file.deleted_records())?
+            .try_into()
+            .ok()
+    }
+}
+
+impl From<Arc<DataFile>> for FileRows {
+    fn from(file: Arc<DataFile>) -> Self {
         Self { file, only: None, constants: Vec::new() }
     }
 }
@@ -149,6 +176,15 @@ pub(crate) struct FileScan {
     pub(crate) schema: SchemaRef,
     /// The column of the schema that has the URL of each row's file.
     pub(crate) file_column: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Planning {
+    /// Whether the log's numbers of rows are exact for the planner, and spare opening files of which no column is read.
+    pub(super) trusts_counts: bool,
+    /// The most partitions of the plan.
+    pub(super) tasks: usize,
+    pub(super) limit: Option<usize>,
 }
 
 /// Files with their values of the columns that are not read from them.
@@ -171,18 +207,32 @@ impl TableProvider for FileScan {
 }
 
 impl FileScan {
-    pub(super) fn planned<'a>(
+    fn planned<'a>(
         &'a self,
         state: &'a dyn Session,
         projection: Option<&'a Vec<usize>>,
         filters: &'a [Expr],
         limit: Option<usize>,
     ) -> Planned<'a> {
+        let planning = Planning { trusts_counts: false, tasks: state.config().target_partitions(), limit };
+        self.plan_files(self.files.iter().collect(), state, projection, filters, planning)
+    }
+
+    /// Plans the scan of some of the files.
+    pub(super) fn plan_files<'a>(
+        &'a self,
+        files: Vec<&'a FileRows>,
+        state: &'a dyn Session,
+        projection: Option<&'a Vec<usize>>,
+        filters: &'a [Expr],
+        planning: Planning,
+    ) -> Planned<'a> {
         Box::pin(async move {
             let output = project_schema(&self.schema, projection)?;
+            let groups = self.groups(files, &output, state, filters).map_err(SparkError::into_datafusion)?;
             let mut plans = Vec::new();
-            for (constant, files) in self.groups(&output, state, filters).map_err(SparkError::into_datafusion)? {
-                let plan = self.plan(&output, &constant, files, limit, state).await;
+            for (constant, files) in groups {
+                let plan = self.plan(&output, &constant, files, planning, state).await;
                 plans.push(plan.map_err(SparkError::into_datafusion)?);
             }
             if plans.is_empty() { Ok(Arc::new(EmptyExec::new(output)) as Plan) } else { UnionExec::try_new(plans) }
@@ -190,46 +240,63 @@ impl FileScan {
     }
 
     /// The files that may pass the filters, by the indexes of the columns that are constant in them.
-    fn groups(
+    fn groups<'a>(
         &self,
+        files: Vec<&'a FileRows>,
         output: &Schema,
         state: &dyn Session,
         filters: &[Expr],
-    ) -> Result<BTreeMap<Vec<usize>, Group<'_>>, SparkError> {
+    ) -> Result<BTreeMap<Vec<usize>, Group<'a>>, SparkError> {
         let mut groups = BTreeMap::<_, Group<'_>>::new();
-        for rows in self.files.iter() {
+        let mut passing = HashMap::new();
+        for rows in files {
             let (mut constant, mut values) = (Vec::new(), Vec::new());
             for (index, column) in output.fields().iter().enumerate() {
                 if let Some(value) = self.constant(rows, column)? {
                     constant.push(index);
-                    values.push(with_type(value, column.data_type())?);
+                    values.push(value);
                 }
             }
-            if filters.is_empty() || may_pass(state, filters, &Arc::new(output.project(&constant)?), &values)? {
+
+            // A filter that fails here may not be evaluated for any row.
+            let passes = |(constant, values): &(Vec<_>, Vec<_>)| {
+                let columns = output.project(constant).map(Arc::new);
+                columns.ok().and_then(|columns| may_pass(state, filters, &columns, values).ok()) != Some(false)
+            };
+            if filters.is_empty() || *passing.entry((constant.clone(), values.clone())).or_insert_with_key(passes) {
                 groups.entry(constant).or_default().push((rows, values));
             }
         }
         Ok(groups)
     }
 
-    fn constant(&self, rows: &FileRows, column: &FieldRef) -> Result<Option<ScalarValue>, SparkError> {
+    /// The value of a column that is not read from the file.
+    pub(super) fn constant(&self, rows: &FileRows, column: &FieldRef) -> Result<Option<ScalarValue>, SparkError> {
         if self.file_column.as_ref() == Some(column.name()) {
-            return Ok(Some(self.reader.url.join(&rows.file.path).ok().as_ref().map(Url::as_str).into()));
+            return Ok(Some(ScalarValue::Utf8View(Some(self.reader.url_of(&rows.file)))));
         }
         match rows.constants.iter().find(|(name, _)| name == column.name()) {
-            Some((_, value)) => Ok(Some(value.clone())),
+            Some((_, value)) => Ok(Some(value.cast_to(column.data_type())?)),
             None => self.reader.partition_value(&rows.file, column),
         }
     }
 
     async fn plan(
         &self,
-        output: &Schema,
+        output: &SchemaRef,
         constant: &[usize],
         files: Group<'_>,
-        limit: Option<usize>,
+        planning: Planning,
         state: &dyn Session,
     ) -> Result<Plan, SparkError> {
+        let counts: Option<Vec<usize>> = files.iter().map(|(rows, _)| rows.count()).collect();
+        if let Some(counts) =
+            counts.as_ref().filter(|_| planning.trusts_counts && constant.len() == output.fields().len())
+        {
+            let values = files.into_iter().map(|(_, values)| values);
+            return Ok(Counted(counts.iter().copied().zip(values).collect()).plan(Arc::clone(output)));
+        }
+
         let (mut names, mut data, mut constants) = (Vec::new(), Vec::new(), Vec::new());
         for (index, column) in output.fields().iter().enumerate() {
             let physical = self.reader.physical(column);
@@ -243,9 +310,15 @@ impl FileScan {
         let order = names.iter().map(|name| table.table_schema().index_of(name)).collect::<Result<_, _>>()?;
 
         let mut scan = ParquetScan::new(table, false);
-        scan.ignored = self.reader.ignored;
-        let count: Option<usize> = files.iter().map(|(rows, _)| rows.file.rows).sum();
-        scan.statistics.num_rows = count.map_or(Precision::Absent, Precision::Inexact);
+        (scan.ignored, scan.tasks) = (self.reader.ignored, Some(planning.tasks));
+        let count = counts.map_or(Precision::Absent, |counts| Precision::Exact(counts.iter().sum()));
+        // The statistics of a scan do not reflect its limit.
+        let is_exact = planning.trusts_counts && planning.limit.is_none();
+        scan.statistics.num_rows = if is_exact { count } else { count.to_inexact() };
+        if planning.trusts_counts {
+            scan.statistics.total_byte_size = Precision::Inexact(files.iter().map(|it| it.0.file.size as usize).sum());
+        }
+
         let opening = Vec::from_iter(files.iter().map(|(rows, _)| self.reader.open(rows)));
         let opened: Vec<_> =
             futures::stream::iter(opening).buffered(DELTA_REQUESTS_CONCURRENT_MAX).try_collect().await?;
@@ -255,17 +328,8 @@ impl FileScan {
             }
         }
 
-        let plan = scan.plan(Some(order), limit, state)?;
+        let plan = scan.plan(Some(order), planning.limit, state)?;
         Ok(if self.reader.physical.is_empty() { plan } else { with_logical_names(plan, output, state)? })
-    }
-}
-
-fn with_type(value: ScalarValue, data_type: &DataType) -> Result<ScalarValue> {
-    match data_type {
-        DataType::Dictionary(keys, values) => {
-            Ok(ScalarValue::Dictionary(keys.clone(), Box::new(value.cast_to(values)?)))
-        }
-        plain => value.cast_to(plain),
     }
 }
 

@@ -5,18 +5,19 @@
 //! those fields, and drops a pushed-down filter that has an entire struct in it.
 //!
 //! Matching and converting are Spark's semantics. The workarounds for DataFusion here, in `binary_text` and in `stores`
-//! have their tests in `workarounds/tests/parquet.rs` of the crate `execution`.
+//! have their tests in `workarounds/tests/parquet.rs` of the crate `planner`.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use andiron_functions::scalar::field::{GetField, field_values};
+use andiron_traversal::Traverse as _;
 use andiron_values::SparkError;
 use andiron_values::datetime::SECOND_US;
 use arrow::array::{ArrayRef, RecordBatch};
 use arrow::datatypes::{DataType, Schema, SchemaRef};
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::common::{Result as DataFusionResult, ScalarValue};
 use datafusion::functions::core::get_field;
 use datafusion::functions::core::getfield::GetFieldFunc;
@@ -30,21 +31,14 @@ use super::conversion::{Conversion, mismatch, position};
 
 /// Creates the adapter of each file.
 #[derive(Debug)]
-pub struct ByName {
-    pub case_sensitive: bool,
-    pub(super) binary_text: Option<Arc<BinaryText>>,
-}
-
-impl ByName {
-    /// For the files of a Delta table, whose columns keep their types.
-    pub fn ignoring_case() -> Self {
-        Self { case_sensitive: false, binary_text: None }
-    }
+pub(super) struct ByName {
+    pub(super) case_sensitive: bool,
+    pub(super) binary_text: Arc<BinaryText>,
 }
 
 impl PhysicalExprAdapterFactory for ByName {
     fn create(&self, table: SchemaRef, file: SchemaRef) -> DataFusionResult<Arc<dyn PhysicalExprAdapter>> {
-        let validates_text = self.binary_text.as_deref().is_some_and(BinaryText::is_found);
+        let validates_text = self.binary_text.is_found();
         Ok(Arc::new(FileAdapter { table, file, case_sensitive: self.case_sensitive, validates_text }))
     }
 }

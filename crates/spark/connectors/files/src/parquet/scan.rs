@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use andiron_execution::codec::{Blob, Decoder, Encoder, NodeCodec, Plan, file_bytes};
+use andiron_operators::codec::{Blob, Decoder, Encoder, NodeCodec, Plan, file_bytes};
 use andiron_store::{Location, Locations};
 use datafusion::catalog::Session;
 use datafusion::common::{Result, Statistics, internal_datafusion_err, internal_err};
@@ -21,9 +21,9 @@ use super::adapter::ByName;
 use super::binary_text::{BinaryText, Inspecting};
 use super::skipping::Skipping;
 use super::stores::{ReaderFactory, object, store_of};
-use andiron_connectors::connector::spec::shared;
 use crate::IgnoredFiles;
 use crate::scan::TableFile;
+use andiron_connectors::connector::spec::shared;
 
 /// Collects the files of a scan, in the order of their rows.
 pub struct ParquetScan {
@@ -34,6 +34,8 @@ pub struct ParquetScan {
     pub statistics: Statistics,
     /// None at first. If any are, the statistics must not be exact.
     pub ignored: IgnoredFiles,
+    /// The most partitions of the plan, if not the session's.
+    pub tasks: Option<usize>,
 }
 
 /// An extension of each file with what a plan's reader and adapter do not reveal.
@@ -64,6 +66,7 @@ impl ParquetScan {
             case_sensitive,
             files: Vec::new(),
             ignored: IgnoredFiles::default(),
+            tasks: None,
         }
     }
 
@@ -76,7 +79,7 @@ impl ParquetScan {
     }
 
     pub fn plan(self, projection: Option<Vec<usize>>, limit: Option<usize>, state: &dyn Session) -> Result<Plan> {
-        let groups = task_groups(self.files, state.config().target_partitions());
+        let groups = task_groups(self.files, self.tasks.unwrap_or(state.config().target_partitions()));
         let source = ParquetSource::new(self.table).with_table_parquet_options(state.default_table_options().parquet);
         // The URL is not used: each file has its own store.
         let scan = FileScanConfigBuilder::new(ObjectStoreUrl::local_filesystem(), Arc::new(source))
@@ -128,16 +131,16 @@ fn with_own_reader(
     let inner = ReaderFactory(runtime.cache_manager.get_file_metadata_cache());
     let readers = Inspecting { inner, binary_text: Arc::clone(&binary_text) };
     scan.file_source = Skipping::wrap(Arc::new(source.with_parquet_file_reader_factory(Arc::new(readers))), ignored);
-    scan.expr_adapter_factory = Some(Arc::new(ByName { case_sensitive, binary_text: Some(binary_text) }));
+    scan.expr_adapter_factory = Some(Arc::new(ByName { case_sensitive, binary_text }));
     Ok(DataSourceExec::from_data_source(scan))
 }
 
 /// The files of a scan, if the operator is one.
-pub fn files_of(node: &DataSourceExec) -> impl Iterator<Item = &PartitionedFile> {
+fn files_of(node: &DataSourceExec) -> impl Iterator<Item = &PartitionedFile> {
     config_of(node).into_iter().flat_map(|scan| &scan.file_groups).flat_map(FileGroup::iter)
 }
 
-pub fn config_of(node: &DataSourceExec) -> Option<&FileScanConfig> {
+fn config_of(node: &DataSourceExec) -> Option<&FileScanConfig> {
     node.data_source().downcast_ref()
 }
 
@@ -194,10 +197,10 @@ impl NodeCodec for ParquetScan {
                 let (location, runs) = origins.next().ok_or_else(malformed)?;
                 let rows = runs
                     .map(|runs| runs.into_iter().map(|(row_count, skip)| RowSelector { row_count, skip }).collect());
-                Origin { location, case_sensitive }.extend(file.clone(), rows, &runtime)
+                Origin { location, case_sensitive }.extend(file.clone(), rows, runtime)
             });
             *group = files.collect::<Result<_>>()?;
         }
-        with_own_reader(scan, case_sensitive, ignored, &runtime)
+        with_own_reader(scan, case_sensitive, ignored, runtime)
     }
 }

@@ -300,10 +300,10 @@ async fn create_table_must_match_an_existing_table() {
 }
 
 #[tokio::test]
-async fn a_column_mapping_mode_is_stored_in_lower_case_and_refused_in_another() {
+async fn a_column_mapping_mode_is_stored_in_lower_case_and_read_in_any() {
     let program = Program::new();
     program.append_each("t", 0..1, &[("delta.columnMapping.mode", "Name")]).await;
     assert_eq!(program.read("t", &[]).await, "0");
     program.store_properties("t", &[("delta.columnMapping.mode", "Name")]);
-    assert!(program.read("t", &[]).await.contains("delta.columnMapping.mode is `Name`"));
+    assert_eq!(program.read("t", &[]).await, "0");
 }

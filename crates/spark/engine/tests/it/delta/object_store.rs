@@ -29,8 +29,9 @@ async fn data_files(bucket: &Bucket) -> usize {
 
 #[test]
 fn the_tests_of_local_tables_pass_on_an_object_store() {
-    // The last of these makes local syncs fail.
-    let skipped = ["object_store::", "query::", "after_an_error_at_any_operation"].map(|name| format!("--skip={name}"));
+    // The last two make local syncs fail and write local files.
+    let skipped = ["object_store::", "query::", "after_an_error_at_any_operation", "scan::a_filtered_scan"]
+        .map(|name| format!("--skip={name}"));
     let mut tests = std::process::Command::new(std::env::current_exe().unwrap());
     let output = tests.arg("delta::").args(skipped).env(AS_BUCKET, "1").output().unwrap();
 

@@ -20,7 +20,7 @@ fn random_filter(random: &mut Random, depth: usize) -> String {
         2 => format!("id {operator} {}", random.below(6 * ROWS_MAX)),
         3 => format!("id IN ({})", Vec::from_iter((0..25).map(|_| random.below(3 * ROWS_MAX).to_string())).join(", ")),
         4 if *data_type == "string" => format!("{name} LIKE concat({}, '%')", value(random)),
-        ..9 => format!("{name} {operator} {}", value(random)),
+        4..9 => format!("{name} {operator} {}", value(random)),
         9 => format!("NOT ({})", random_filter(random, depth - 1)),
         kind => {
             let (left, right) = (random_filter(random, depth - 1), random_filter(random, depth - 1));
