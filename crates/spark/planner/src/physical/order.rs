@@ -15,6 +15,7 @@ use andiron_operators::repartition::unordered_repartition;
 use andiron_operators::steps::{StepsExec, is_step, split_steps};
 use datafusion::common::Result as DataFusionResult;
 use datafusion::common::config::ConfigOptions;
+use datafusion::datasource::source::DataSourceExec;
 use datafusion::physical_expr::{Distribution, OrderingRequirements};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::output_requirements::OutputRequirementExec;
@@ -98,6 +99,10 @@ pub(super) struct KeepOrder;
 
 impl KeepOrder {
     fn apply(plan: Plan, order_matters: bool, cores: usize) -> DataFusionResult<Plan> {
+        // Otherwise a scan with a limit prefers the row groups in which all rows pass its filter.
+        if plan.is::<DataSourceExec>() && plan.fetch().is_some() {
+            return Ok(plan.with_preserve_order(true).unwrap_or(plan));
+        }
         if order_matters {
             if let Some(input) = round_robin_input(&plan) {
                 return Self::apply(input, true, cores);
