@@ -154,13 +154,7 @@ def test_workers_abort_the_uploads_of_a_failed_write(sessions, minio, root):
 @pytest.mark.parametrize("table", sorted({path.name for path in SPARK_TABLES.iterdir()} - {"widened"}))
 def test_delta_tables_of_spark_are_read(same, tmp_path, table):
     path = str(shutil.copytree(SPARK_TABLES / table, tmp_path / "a b%"))
-
-    def read(spark, _):
-        frame = spark.read.load(path, "delta")
-        # deltalake returns the files with deletion vectors before or after the others, by chance.
-        return frame.orderBy(frame.columns[0]) if table in ("deletion_vectors", "feed") else frame
-
-    assert same(read)
+    assert same(lambda spark, _: spark.read.load(path, "delta"))
 
 
 def test_a_change_feed_over_deletion_vectors_is_read(same, tmp_path):
