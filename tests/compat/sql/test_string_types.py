@@ -117,7 +117,7 @@ def test_a_delta_table_gets_the_text_without_its_collation(spark, tmp_path):
     spark.sql("CREATE TABLE created USING delta AS SELECT * FROM mixed")
     spark.sql("CREATE TABLE changed (id INT, name STRING, names ARRAY<STRING>) USING delta")
     spark.sql("INSERT INTO changed SELECT * FROM mixed WHERE id < 2")
-    spark.sql("MERGE INTO changed USING mixed ON changed.id = mixed.id WHEN NOT MATCHED THEN INSERT *")
+    spark.sql("MERGE INTO changed USING mixed ON changed.id = mixed.id WHEN MATCHED THEN UPDATE SET name = mixed.name WHEN NOT MATCHED THEN INSERT *")
     for table in map(spark.table, ["saved", "created", "changed"]):
         assert rows(table) == rows(frame)
         assert rows(table.where("name = 'Ada'")) == [(1, "Ada", ["Ada"])]

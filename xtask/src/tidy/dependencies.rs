@@ -54,7 +54,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("state", &["store"]),
     ("connectors", &["planner", "store", "streaming", "client"]),
     ("files", &["connectors"]),
-    ("delta", &["files"]),
+    ("delta", &["files", "strings"]),
     ("jdbc", &["connectors"]),
     ("topics", &["connectors"]),
     ("nosql", &["connectors"]),
