@@ -2,4 +2,3 @@
 
 pub(crate) mod arguments;
 pub(crate) mod options;
-pub(crate) mod pairs;

@@ -2,6 +2,7 @@
 
 pub(crate) mod consuming;
 pub(crate) mod network_log;
+pub(crate) mod pairs;
 pub(crate) mod schema_records;
 pub(crate) mod sending;
 pub(crate) mod session;

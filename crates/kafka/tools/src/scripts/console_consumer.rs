@@ -11,8 +11,8 @@ use andiron_client::{Consumer, ConsumerRecord, TopicPartition};
 use andiron_java::hash::in_hash_order;
 
 use crate::args::options::{ParsedArgs, ToolSpec, flag, value};
-use crate::args::pairs::{key_values, merge};
 use crate::clients::consuming::{close, consumer};
+use crate::clients::pairs::{key_values, merge};
 use crate::clients::schema_records;
 use crate::clients::session::{block_on, load_optional, load_properties, with, with_default};
 use crate::failure::{JavaException, ToolExit};

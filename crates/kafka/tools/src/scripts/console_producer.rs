@@ -10,7 +10,7 @@ use andiron_client::producer::Header;
 use andiron_client::{ProduceError, ProducerRecord, RecordMetadata};
 
 use crate::args::options::{ParsedArgs, ToolSpec, flag, maybe_value, value};
-use crate::args::pairs::{key_values, merge};
+use crate::clients::pairs::{key_values, merge};
 use crate::clients::sending::{InFlight, producer};
 use crate::clients::session::{block_on, load_optional, load_properties, with, with_default};
 use crate::failure::{JavaException, ToolExit};

@@ -9,8 +9,8 @@ use andiron_java::date;
 use andiron_java::number::fixed;
 
 use crate::args::options::{ParsedArgs, ToolSpec, flag, maybe_value, value};
-use crate::args::pairs::key_values;
 use crate::clients::consuming::{close, consumer};
+use crate::clients::pairs::key_values;
 use crate::clients::sending::block_on_threads;
 use crate::clients::session::{load_optional, with, with_default};
 use crate::clock::now_ms;
