@@ -25,18 +25,6 @@ static NODES: AtomicUsize = AtomicUsize::new(0);
 static CONNECTIONS: AtomicUsize = AtomicUsize::new(0);
 static SENDFILES: AtomicUsize = AtomicUsize::new(0);
 
-/// A part of the limit of open files.
-pub(crate) struct Share {
-    pub(crate) divisor: usize,
-    pub(crate) max: usize,
-}
-
-impl Share {
-    fn of(&self, limit: usize) -> usize {
-        self.max.min(limit / self.divisor)
-    }
-}
-
 /// Counts something that holds descriptors, until it is dropped.
 pub struct Permit(&'static AtomicUsize);
 

@@ -2,7 +2,17 @@
 
 use std::time::Duration;
 
-use crate::descriptors::Share;
+/// A part of the limit of open files.
+pub(crate) struct Share {
+    divisor: usize,
+    max: usize,
+}
+
+impl Share {
+    pub(crate) fn of(&self, limit: usize) -> usize {
+        self.max.min(limit / self.divisor)
+    }
+}
 
 /// The soft limit of open files that is tried where the hard one is refused, as macOS does with an unlimited one.
 pub(crate) const OPEN_FILES_FALLBACK: u64 = 10_240;

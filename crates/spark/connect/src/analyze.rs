@@ -11,7 +11,7 @@ use andiron_plan::{
     types,
 };
 
-use super::{errors::invalid_plan, errors::schema_message, execute::lower, session::ConnectSession};
+use crate::{errors::invalid_plan, errors::schema_message, execute::lower, session::ConnectSession};
 
 type AnalyzeResult = response::Result;
 

@@ -10,7 +10,10 @@ use bytes::{Bytes, BytesMut};
 use futures::StreamExt as _;
 use tonic::{Status, Streaming};
 
-use super::{errors::status, limits::ARTIFACT_BYTES_MAX, session::ConnectSession};
+use crate::{
+    limits::ARTIFACT_BYTES_MAX,
+    session::{ConnectSession, status::status},
+};
 
 /// An artifact that is being uploaded in chunks.
 struct Partial {

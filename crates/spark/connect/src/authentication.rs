@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
-use super::limits::{UNAUTHENTICATED_CONNECTIONS_MAX, UNAUTHENTICATED_MAX};
+use crate::limits::{UNAUTHENTICATED_CONNECTIONS_MAX, UNAUTHENTICATED_MAX};
 use andiron_secret::Secret;
 
 #[derive(Clone)]

@@ -4,7 +4,7 @@ use andiron_engine::settings::{Definition, Scope};
 use andiron_engine::{Exception, SparkError};
 use andiron_plan::proto::{self as proto, config_request::operation::OpType};
 
-use super::session::ConnectSession;
+use crate::session::ConnectSession;
 
 type ConfigResult = (Vec<proto::KeyValue>, Vec<String>);
 

@@ -1,5 +1,7 @@
 //! ExecutePlan: runs a relation and streams its rows, or runs a command.
 
+mod streaming;
+
 use std::sync::Arc;
 
 use andiron_engine::{
@@ -17,11 +19,10 @@ use andiron_plan::{
 use bytes::Bytes;
 use futures::StreamExt;
 
-use super::{
+use crate::{
     errors::{canceled, invalid_plan, schema_message},
-    operation::{Interruption, Operation},
     session::ConnectSession,
-    streaming,
+    session::operation::{Interruption, Operation},
 };
 
 /// Why an execution stopped.
@@ -71,7 +72,7 @@ async fn observed(
                     name: observation.name,
                     plan_id: observation.plan_id.unwrap_or_default(),
                     root_error_idx: Some(0),
-                    errors: vec![super::errors::all_details(&session.readable(error))],
+                    errors: vec![crate::errors::all_details(&session.readable(error))],
                     ..Default::default()
                 }
             }

@@ -10,13 +10,10 @@ mod errors;
 mod execute;
 pub mod jvm_errors;
 mod limits;
-mod operation;
 mod queries;
-mod recovery;
 mod service;
 mod service_state;
 mod session;
-mod streaming;
 
 use std::{io, sync::Arc};
 
@@ -39,8 +36,8 @@ use andiron_connect_client::v1::ListResponse;
 use andiron_secret::Secret;
 use authentication::Authenticator;
 pub use queries::cluster_report;
-pub use recovery::Reporter;
-use service_state::ServiceState;
+use service_state::{ServiceState, expire_sessions};
+pub use session::recovery::Reporter;
 
 type Incoming = BoxStream<'static, io::Result<TcpStream>>;
 
@@ -77,7 +74,7 @@ pub fn serve_passed(
 ) -> io::Result<ConnectServer> {
     let service_state = ServiceState::new(engine, reporter);
     for session in sessions {
-        service_state.sessions.restore(&service_state, session, exit);
+        service_state.sessions.restore(&service_state.engine, &service_state.reporter, session, exit);
     }
     ConnectServer::start(
         service_state,
@@ -111,7 +108,7 @@ impl ConnectServer {
 
         let service_state = Arc::new(service_state);
         let (closing, mut closed) = watch::channel(false);
-        runtime.spawn(session::expire_sessions(Arc::clone(&service_state), closed.clone()));
+        runtime.spawn(expire_sessions(Arc::clone(&service_state), closed.clone()));
         let service = service::ConnectService::new(Arc::clone(&service_state));
         let queries = queries::QueriesService::new(Arc::clone(&service_state));
         let serving = runtime.spawn(async move {

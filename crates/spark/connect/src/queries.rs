@@ -7,7 +7,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use andiron_engine::{Session, query::StreamingQuery};
+use andiron_engine::query::StreamingQuery;
 use tonic::{
     Request, Response, Status,
     body::Body,
@@ -15,10 +15,11 @@ use tonic::{
     server::NamedService,
 };
 
-use super::{
+use crate::{
     limits::WORKER_CHECK_MAX,
     service::{Handler, grpc, unary},
     service_state::ServiceState,
+    session::described,
 };
 use andiron_connect_client::messages::ClusterReport;
 use andiron_connect_client::{SERVICE, v1};
@@ -63,26 +64,6 @@ impl Service<http::Request<Body>> for QueriesService {
             }
         }
     }
-}
-
-/// Describes the running and terminated queries of a session.
-pub(super) fn described(session: &Session) -> Vec<v1::Query> {
-    let query = |query: &Arc<StreamingQuery>| v1::Query {
-        id: query.id().to_owned(),
-        run_id: query.run_id().to_owned(),
-        name: query.name().map(str::to_owned),
-        user: session.user().to_owned(),
-        session_id: session.id().to_owned(),
-        started_ms: query.started_ms(),
-        is_active: query.is_active(),
-        message: query.status().message,
-        error: query.exception().map(|failure| failure.cause.to_string()),
-        last_progress_json: query.last_progress(),
-        sources: query.endpoints().sources.clone(),
-        sink: query.endpoints().sink.clone(),
-        sink_topic: query.endpoints().sink_topic.clone(),
-    };
-    session.queries().all().iter().map(query).collect()
 }
 
 /// The state of the engine as a driver and as a worker.

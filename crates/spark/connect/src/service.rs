@@ -14,7 +14,7 @@ use tonic::{
     server::{Grpc, NamedService},
 };
 
-use super::{codec::ConnectCodec, limits::MESSAGE_BYTES_MAX, service_state::ServiceState};
+use crate::{codec::ConnectCodec, limits::MESSAGE_BYTES_MAX, service_state::ServiceState};
 
 #[derive(Clone)]
 pub(super) struct ConnectService {

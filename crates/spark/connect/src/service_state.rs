@@ -4,15 +4,18 @@ use std::sync::Arc;
 
 use andiron_engine::{Engine, SparkError};
 use andiron_plan::proto;
+use tokio::sync::watch;
 use tonic::{Status, Streaming, codegen::BoxStream};
 use uuid::Uuid;
 
-use super::{
+use crate::{
     analyze, artifacts, config,
-    errors::{all_details, invalid_handle, invalid_plan, status},
+    errors::{all_details, invalid_handle, invalid_plan},
     execute, jvm_errors,
-    operation::Operation,
-    recovery::{self, Reporter, RunningCall},
+    limits::{EXPIRY_INTERVAL, OPERATION_DETACHED},
+    session::operation::Operation,
+    session::recovery::{self, Reporter, RunningCall},
+    session::status::status,
     session::{Caller, ConnectSession, Sessions},
 };
 
@@ -41,7 +44,7 @@ impl ServiceState {
     }
 
     fn session(&self, caller: &Caller<'_>) -> Result<Arc<ConnectSession>, Status> {
-        self.sessions.of(self, caller).map_err(|error| match caller.jvm_version() {
+        self.sessions.of(&self.engine, caller).map_err(|error| match caller.jvm_version() {
             Some(version) => status(&jvm_errors::readable(&error, version, None), None),
             None => status(&error, None),
         })
@@ -273,7 +276,7 @@ impl ServiceState {
         if Uuid::parse_str(&id).is_err() {
             return Err(status(&invalid_handle("FORMAT", &id, "Handle must be an UUID string."), Some(&session)));
         }
-        let copy = self.sessions.copy(self, &session, &id).map_err(|error| status(&error, Some(&session)))?;
+        let copy = self.sessions.copy(&self.engine, &session, &id).map_err(|error| status(&error, Some(&session)))?;
         recovery::report(&copy, &self.reporter);
         Ok(proto::CloneSessionResponse {
             session_id: request.session_id,
@@ -315,5 +318,30 @@ impl ServiceState {
             server_side_session_id: session.server_side_id.clone(),
             extensions: Vec::new(),
         })
+    }
+}
+
+/// Closes idle sessions and drops abandoned operations, until the server stops.
+pub(super) async fn expire_sessions(service_state: Arc<ServiceState>, mut closing: watch::Receiver<bool>) {
+    loop {
+        tokio::select! {
+            () = tokio::time::sleep(EXPIRY_INTERVAL) => {}
+            _ = closing.changed() => return,
+        }
+
+        for (key, session) in service_state.sessions.take_idle() {
+            tracing::info!(user = key.0, session = key.1, "idle Spark Connect session closed");
+            service_state.release(&session).await;
+        }
+
+        for session in service_state.sessions.all() {
+            for operation in session.operations() {
+                if operation.is_detached_for(OPERATION_DETACHED) {
+                    session.forget(&operation.id);
+                    operation.cancel();
+                }
+            }
+            recovery::report(&session, &service_state.reporter);
+        }
     }
 }

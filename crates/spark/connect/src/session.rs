@@ -1,32 +1,31 @@
 //! Client sessions: their identity, operations, artifacts and expiry.
 
+pub(crate) mod operation;
+pub(crate) mod recovery;
+pub(crate) mod status;
+
 use std::{
     collections::{BTreeMap, HashMap, HashSet, VecDeque},
     sync::Arc,
     time::Instant,
 };
 
-use andiron_engine::{Session, SparkError, conf::SparkVersion, query::StreamingQuery};
+use andiron_engine::{Engine, Session, SparkError, conf::SparkVersion, query::StreamingQuery};
 use andiron_plan::proto;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use super::{
+use crate::{
     errors::invalid_handle,
     jvm_errors,
-    limits::{
-        CLOSED_SESSIONS_MAX, ERRORS_MAX, EXPIRY_INTERVAL, FAILED_QUERIES_MAX, OPERATION_DETACHED, OPERATIONS_MAX,
-        SESSION_IDLE, SESSIONS_MAX,
-    },
-    operation::Operation,
-    queries::described,
-    recovery::{self, Recovery},
-    service_state::ServiceState,
+    limits::{CLOSED_SESSIONS_MAX, ERRORS_MAX, FAILED_QUERIES_MAX, OPERATIONS_MAX, SESSION_IDLE, SESSIONS_MAX},
 };
 use andiron_connect_client::messages;
 use andiron_connect_client::v1::Query;
+use operation::Operation;
+use recovery::{Recovery, Reporter};
 
 type Started = (Arc<StreamingQuery>, String, Vec<String>);
 
@@ -216,11 +215,7 @@ pub(super) struct Sessions {
 
 impl Sessions {
     /// Returns the caller's session, and creates it if it is new.
-    pub(super) fn of(
-        &self,
-        service_state: &ServiceState,
-        caller: &Caller<'_>,
-    ) -> Result<Arc<ConnectSession>, SparkError> {
+    pub(super) fn of(&self, engine: &Arc<Engine>, caller: &Caller<'_>) -> Result<Arc<ConnectSession>, SparkError> {
         let key = key(caller)?;
         let mut open = self.open.lock();
         let session = match open.get(&key) {
@@ -235,7 +230,7 @@ impl Sessions {
                 if open.len() >= SESSIONS_MAX {
                     return Err(SparkError::unsupported(format!("more than {SESSIONS_MAX} sessions")));
                 }
-                let session = Arc::new(ConnectSession::new(service_state.engine.session(&key.0, &key.1)));
+                let session = Arc::new(ConnectSession::new(engine.session(&key.0, &key.1)));
                 open.insert(key, Arc::clone(&session));
                 session
             }
@@ -247,18 +242,18 @@ impl Sessions {
     }
 
     /// Restores a session of the previous engine process.
-    pub(super) fn restore(&self, service_state: &ServiceState, record: messages::Session, exit: &str) {
+    pub(super) fn restore(&self, engine: &Arc<Engine>, reporter: &Reporter, record: messages::Session, exit: &str) {
         let recovery = Recovery::after(&record, exit);
         self.remember_failed(recovery.lost_queries().iter().cloned());
         let session = ConnectSession {
             server_side_id: record.server_side_id,
             recovery: Mutex::new(recovery),
-            ..ConnectSession::new(service_state.engine.session(&record.user, &record.id))
+            ..ConnectSession::new(engine.session(&record.user, &record.id))
         };
         for (key, value) in record.settings {
             session.session.conf().insert(key, value);
         }
-        recovery::report(&session, &service_state.reporter);
+        recovery::report(&session, reporter);
         self.open.lock().insert((record.user, record.id), Arc::new(session));
     }
 
@@ -329,7 +324,7 @@ impl Sessions {
     /// Clones a session under a new id.
     pub(super) fn copy(
         &self,
-        service_state: &ServiceState,
+        engine: &Arc<Engine>,
         of: &ConnectSession,
         id: &str,
     ) -> Result<Arc<ConnectSession>, SparkError> {
@@ -346,7 +341,7 @@ impl Sessions {
             ));
         }
 
-        let copy = ConnectSession::new(service_state.engine.clone_session(&of.session, id));
+        let copy = ConnectSession::new(engine.clone_session(&of.session, id));
         *copy.version.lock() = of.version();
         copy.artifacts.lock().clone_from(&of.artifacts.lock());
         let copy = Arc::new(copy);
@@ -358,7 +353,7 @@ impl Sessions {
         self.open.lock().values().cloned().collect()
     }
 
-    fn take_idle(&self) -> Vec<(Key, Arc<ConnectSession>)> {
+    pub(super) fn take_idle(&self) -> Vec<(Key, Arc<ConnectSession>)> {
         let now = Instant::now();
         let idle: Vec<_> = self.open.lock().extract_if(|_, session| session.is_idle(now)).collect();
         for (key, session) in &idle {
@@ -396,27 +391,22 @@ fn changed(id: &str) -> SparkError {
     invalid_handle("SESSION_CHANGED", id, "The existing Spark server driver instance has restarted. Please reconnect.")
 }
 
-/// Closes idle sessions and drops abandoned operations, until the server stops.
-pub(super) async fn expire_sessions(service_state: Arc<ServiceState>, mut closing: watch::Receiver<bool>) {
-    loop {
-        tokio::select! {
-            () = tokio::time::sleep(EXPIRY_INTERVAL) => {}
-            _ = closing.changed() => return,
-        }
-
-        for (key, session) in service_state.sessions.take_idle() {
-            tracing::info!(user = key.0, session = key.1, "idle Spark Connect session closed");
-            service_state.release(&session).await;
-        }
-
-        for session in service_state.sessions.all() {
-            for operation in session.operations() {
-                if operation.is_detached_for(OPERATION_DETACHED) {
-                    session.forget(&operation.id);
-                    operation.cancel();
-                }
-            }
-            recovery::report(&session, &service_state.reporter);
-        }
-    }
+/// Describes the running and terminated queries of a session.
+pub(super) fn described(session: &Session) -> Vec<Query> {
+    let query = |query: &Arc<StreamingQuery>| Query {
+        id: query.id().to_owned(),
+        run_id: query.run_id().to_owned(),
+        name: query.name().map(str::to_owned),
+        user: session.user().to_owned(),
+        session_id: session.id().to_owned(),
+        started_ms: query.started_ms(),
+        is_active: query.is_active(),
+        message: query.status().message,
+        error: query.exception().map(|failure| failure.cause.to_string()),
+        last_progress_json: query.last_progress(),
+        sources: query.endpoints().sources.clone(),
+        sink: query.endpoints().sink.clone(),
+        sink_topic: query.endpoints().sink_topic.clone(),
+    };
+    session.queries().all().iter().map(query).collect()
 }

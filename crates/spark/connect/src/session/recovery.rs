@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use andiron_engine::{Exception, SparkError};
 
-use super::{queries::described, session::ConnectSession};
+use super::{ConnectSession, described};
 use andiron_connect_client::messages::Session;
 use andiron_connect_client::v1::Query;
 
@@ -15,7 +15,7 @@ pub type Reporter = Box<dyn Fn(&str, Option<Session>) + Send + Sync>;
 
 /// The state that a session lost with the previous engine process, and its latest report.
 #[derive(Default)]
-pub(super) struct Recovery {
+pub(crate) struct Recovery {
     /// How the previous process ended.
     exit: String,
     /// Whether the client has yet to be notified of the loss.
@@ -29,7 +29,7 @@ pub(super) struct Recovery {
 
 impl Recovery {
     /// Derives the lost state from a session's last report. `exit` describes how its process ended.
-    pub(super) fn after(session: &Session, exit: &str) -> Self {
+    pub(crate) fn after(session: &Session, exit: &str) -> Self {
         let lost = |query: &Query| match query.is_active {
             true => Query {
                 is_active: false,
@@ -50,19 +50,19 @@ impl Recovery {
         }
     }
 
-    pub(super) fn lost_queries(&self) -> &[Query] {
+    pub(crate) fn lost_queries(&self) -> &[Query] {
         &self.lost_queries
     }
 
     /// The error of an operation that ran in the previous process. "Not found" would make the client run it again.
-    pub(super) fn lost_operation(&mut self, id: &str) -> Option<SparkError> {
+    pub(crate) fn lost_operation(&mut self, id: &str) -> Option<SparkError> {
         self.lost_operations.contains(id).then(|| {
             self.must_notify = false;
             engine_terminated(&self.exit)
         })
     }
 
-    pub(super) fn release_operation(&mut self, id: &str) {
+    pub(crate) fn release_operation(&mut self, id: &str) {
         self.lost_operations.remove(id);
     }
 }
@@ -78,14 +78,14 @@ fn engine_terminated(exit: &str) -> SparkError {
 
 /// A guard for a call that may change its session. If the process exits during the call, the client's retry fails, so
 /// that it cannot end the next process too.
-pub(super) struct RunningCall<'a> {
+pub(crate) struct RunningCall<'a> {
     session: &'a ConnectSession,
     reporter: &'a Reporter,
 }
 
 impl<'a> RunningCall<'a> {
     /// Fails once for a session that lost state which could not be restored.
-    pub(super) fn begin(session: &'a ConnectSession, reporter: &'a Reporter) -> Result<Self, SparkError> {
+    pub(crate) fn begin(session: &'a ConnectSession, reporter: &'a Reporter) -> Result<Self, SparkError> {
         let loss = {
             let mut recovery = session.recovery.lock();
             recovery.running_calls += 1;
@@ -105,7 +105,7 @@ impl Drop for RunningCall<'_> {
 }
 
 /// Reports the session if it has changed.
-pub(super) fn report(session: &ConnectSession, reporter: &Reporter) {
+pub(crate) fn report(session: &ConnectSession, reporter: &Reporter) {
     let mut recovery = session.recovery.lock();
     if recovery.is_closed {
         return;
@@ -137,7 +137,7 @@ pub(super) fn report(session: &ConnectSession, reporter: &Reporter) {
 }
 
 /// Reports that the session is closed.
-pub(super) fn report_closed(session: &ConnectSession, reporter: &Reporter) {
+pub(crate) fn report_closed(session: &ConnectSession, reporter: &Reporter) {
     let mut recovery = session.recovery.lock();
     recovery.is_closed = true;
     reporter(&session.server_side_id, None);

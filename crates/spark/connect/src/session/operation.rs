@@ -17,16 +17,16 @@ use tokio::{sync::watch, task::AbortHandle};
 use tonic::{Status, codegen::BoxStream};
 use uuid::Uuid;
 
-use super::{
-    errors::{canceled, invalid_cursor, status},
+use crate::{
+    errors::{canceled, invalid_cursor},
     limits::{RETAINED_BYTES_MAX, UNSENT_BYTES_MAX},
-    session::ConnectSession,
+    session::{ConnectSession, status::status},
 };
 
 /// The execution of one ExecutePlan request.
-pub(super) struct Operation {
-    pub(super) id: String,
-    pub(super) tags: Vec<String>,
+pub(crate) struct Operation {
+    pub(crate) id: String,
+    pub(crate) tags: Vec<String>,
     is_reattachable: bool,
     session_id: String,
     server_side_session_id: String,
@@ -57,7 +57,7 @@ struct ResponseBuffer {
 
 /// The operation was interrupted.
 #[derive(Debug)]
-pub(super) struct Interruption;
+pub(crate) struct Interruption;
 
 impl ResponseBuffer {
     fn drop_first(&mut self) {
@@ -85,7 +85,7 @@ impl ResponseBuffer {
 }
 
 impl Operation {
-    pub(super) fn new(session: &Arc<ConnectSession>, id: String, tags: Vec<String>, is_reattachable: bool) -> Self {
+    pub(crate) fn new(session: &Arc<ConnectSession>, id: String, tags: Vec<String>, is_reattachable: bool) -> Self {
         Self {
             id,
             tags,
@@ -104,7 +104,7 @@ impl Operation {
     }
 
     /// Stores the abort handle of the executing task. Aborts the task if the operation has already finished.
-    pub(super) fn set_task(&self, task: AbortHandle) {
+    pub(crate) fn set_task(&self, task: AbortHandle) {
         if self.is_finished() {
             task.abort();
         }
@@ -112,12 +112,12 @@ impl Operation {
     }
 
     /// Enqueues a response with this payload.
-    pub(super) async fn respond(&self, payload: ResponseType) -> Result<(), Interruption> {
+    pub(crate) async fn respond(&self, payload: ResponseType) -> Result<(), Interruption> {
         self.push(proto::ExecutePlanResponse { response_type: Some(payload), ..Default::default() }).await
     }
 
     /// Enqueues a response, waiting while too many bytes are unsent.
-    pub(super) async fn push(&self, mut response: proto::ExecutePlanResponse) -> Result<(), Interruption> {
+    pub(crate) async fn push(&self, mut response: proto::ExecutePlanResponse) -> Result<(), Interruption> {
         response.session_id = self.session_id.clone();
         response.server_side_session_id = self.server_side_session_id.clone();
         response.operation_id = self.id.clone();
@@ -153,7 +153,7 @@ impl Operation {
     }
 
     /// Finishes the operation. No more responses can be added.
-    pub(super) async fn finish(&self, result: Result<(), SparkError>) {
+    pub(crate) async fn finish(&self, result: Result<(), SparkError>) {
         if result.is_ok() && self.is_reattachable {
             let complete = proto::execute_plan_response::ResultComplete {};
             if self.respond(ResponseType::ResultComplete(complete)).await.is_err() {
@@ -169,17 +169,17 @@ impl Operation {
     }
 
     /// Whether the operation has finished, successfully or not.
-    pub(super) fn is_finished(&self) -> bool {
+    pub(crate) fn is_finished(&self) -> bool {
         self.responses.lock().end.is_some()
     }
 
     /// The result, or `None` while the operation is running.
-    pub(super) fn outcome(&self) -> Option<Result<(), SparkError>> {
+    pub(crate) fn outcome(&self) -> Option<Result<(), SparkError>> {
         self.responses.lock().end.clone()
     }
 
     /// Cancels the operation. Returns whether it was still running.
-    pub(super) fn cancel(&self) -> bool {
+    pub(crate) fn cancel(&self) -> bool {
         let running = !self.is_finished();
         self.end(Err(canceled(&self.id)));
         if let Some(task) = self.task.lock().take() {
@@ -188,18 +188,18 @@ impl Operation {
         running
     }
 
-    pub(super) fn is_detached_for(&self, time: Duration) -> bool {
+    pub(crate) fn is_detached_for(&self, time: Duration) -> bool {
         self.responses.lock().detached_since.is_some_and(|since| since.elapsed() >= time)
     }
 
     /// Waits until the client has released all responses so far.
-    pub(super) async fn released(&self) {
+    pub(crate) async fn released(&self) {
         let mut changes = self.changed.subscribe();
         while !self.responses.lock().buffered.is_empty() && changes.changed().await.is_ok() {}
     }
 
     /// Drops buffered responses up to and including `response_id`, which the client has released.
-    pub(super) fn release_until(&self, response_id: &str) {
+    pub(crate) fn release_until(&self, response_id: &str) {
         let mut responses = self.responses.lock();
         if let Some(index) = responses.buffered.iter().position(|(_, response)| response.response_id == response_id) {
             (0..=index).for_each(|_| responses.drop_first());
@@ -209,7 +209,7 @@ impl Operation {
     }
 
     /// Streams responses from the beginning, or from the one following `after`.
-    pub(super) fn attach(
+    pub(crate) fn attach(
         self: &Arc<Self>,
         after: Option<&str>,
     ) -> Result<BoxStream<proto::ExecutePlanResponse>, SparkError> {

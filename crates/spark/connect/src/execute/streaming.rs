@@ -12,7 +12,7 @@ use andiron_plan::proto::{
 };
 use andiron_plan::spec::{StreamingQueryAct, StreamingQueryCommand, StreamingQueryManagerCommand, WriteStreamStart};
 
-use super::{execute::ExecutionEnd, limits::LISTENER_WAIT, operation::Operation, session::ConnectSession};
+use crate::{execute::ExecutionEnd, limits::LISTENER_WAIT, session::ConnectSession, session::operation::Operation};
 use andiron_connect_client::v1::Query;
 
 /// `writeStream..start()`.
