@@ -46,12 +46,8 @@ pub fn fetch() -> anyhow::Result<()> {
 
 /// Builds the binary and runs the tests.
 pub fn run(options: &Compat, phases: &Phases) -> anyhow::Result<()> {
-    let (binary, client_tests) = phases.run("compile the binary", || {
-        if options.full && options.only.is_none() {
-            crate::verify::examples()?;
-        }
-        Ok((python::andiron(options.release)?, python::client_tests()?))
-    })?;
+    let (binary, client_tests) =
+        phases.run("compile the binary", || Ok((python::andiron(options.release)?, python::client_tests()?)))?;
     let run = |session: &Session, is_live| {
         let mut pytest = pytest(session, options, phases)?;
         pytest.env("ANDIRON", &binary).env("ANDIRON_CLIENT_TESTS", &client_tests);

@@ -53,6 +53,8 @@ fn other_builds(broker: bool, phases: &Phases) -> anyhow::Result<()> {
     if broker {
         return Ok(());
     }
+    let examples = [&["build", "--examples", "--bins"], &TESTED[..]].concat();
+    phases.run("examples and fuzz targets", || cargo("examples and fuzz targets", &examples))?;
     // `cargo check` would check all dependencies, and `cargo build` would replace the binary under test.
     let build = [&["test", "--no-run", "--bin", "andiron"], &WITHOUT_SPARK[..]].concat();
     phases.run("compile without Spark", || cargo("the binary without Spark", &build))
@@ -64,11 +66,6 @@ fn spark_half() -> anyhow::Result<BTreeSet<String>> {
     let tree = crate::python::output(tree.args(WITHOUT_SPARK))?;
     let names = tree.lines().filter_map(|line| line.split(' ').next());
     Ok(names.filter(|name| name.starts_with("andiron-")).map(str::to_owned).collect())
-}
-
-/// Lints and builds the programs that have no test: examples and fuzz targets.
-pub fn examples() -> anyhow::Result<()> {
-    cargo("examples and fuzz targets", &[&["build", "--examples", "--bins"], &TESTED[..]].concat())
 }
 
 /// What verify asks for, done where a tool can do it.

@@ -89,7 +89,7 @@ def complaints(text):
                 usage = False
             else:
                 continue
-        if re.match(r"^(\tat |\t\.\.\. \d+ more|Did you mean )", line) or re.match(r"^ \(org\.apache\.kafka", line):
+        if re.match(r"^(\tat |\t\.\.\. \d+ more|Did you mean |More replicas need more brokers)", line) or re.match(r"^ \(org\.apache\.kafka", line):
             continue
         if "org.apache.kafka.clients" in line and ("WARN" in line or "ERROR" in line) or "WARN No protocol" in line:
             logged = "PartitionLeaderStrategy" in line

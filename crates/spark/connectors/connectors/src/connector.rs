@@ -26,11 +26,11 @@ pub use self::source::linger;
 pub use self::source::{BoundedRows, MicroBatchSource, refuse_schema};
 pub use self::table_format::{RowCounts, TableDetails, TableFormat, TargetTable};
 pub use self::write::{DataWriter, RepeatableWriter, WriteCodec, WriteInput, count_rows};
-use andiron_execution::Resolved;
-use andiron_execution::codec::Codec;
-pub use andiron_execution::file_property::FileProperty;
-pub use andiron_execution::resolved::{SourceRead, StreamingSource};
+use andiron_operators::codec::Codec;
 use andiron_plan::spec::{DataType, StructType};
+use andiron_planner::Resolved;
+pub use andiron_planner::file_property::FileProperty;
+pub use andiron_planner::resolved::{SourceRead, StreamingSource};
 pub use andiron_streaming::OutputMode;
 use andiron_values::SparkError;
 

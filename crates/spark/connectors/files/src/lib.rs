@@ -45,9 +45,9 @@ use self::scan::FileTable;
 pub use self::sink::{METADATA_FOLDER, committed_files};
 pub use self::text::Text;
 pub use self::xml::Xml;
-use andiron_execution::Resolved;
-use andiron_execution::codec::Codec;
+use andiron_operators::codec::Codec;
 use andiron_plan::spec::{DataType, StructType};
+use andiron_planner::Resolved;
 use andiron_values::{Options, SparkError};
 
 use andiron_connectors::connector::{

@@ -14,11 +14,11 @@ use datafusion::catalog::TableProvider;
 use super::format::FileFormat;
 use super::ignored::IgnoredFiles;
 use super::partitions;
-use andiron_connectors::folders::{Folder, OPTIONAL_PATH, PARTITION_LOCATIONS};
 use super::paths::{self, FoundFile};
 use super::scan::{FileTable, TableFile};
 use super::spec::FormatSpec;
 use andiron_connectors::connector::{ConnectorSession, SourceRead};
+use andiron_connectors::folders::{Folder, OPTIONAL_PATH, PARTITION_LOCATIONS};
 
 /// The result of listing the paths of a read.
 pub struct Listing {

@@ -67,7 +67,6 @@ pub const AVRO_READ: &OptionTable = &[
     ("compression", Harmless),
 ];
 
-
 /// Options that select files, for every format.
 pub const FILE_SELECTION: &OptionTable = &[
     ("basePath", Honoured),

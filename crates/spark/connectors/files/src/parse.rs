@@ -1,11 +1,11 @@
 //! `spark.read.json(frame)`, `csv` and `xml`. The strings are read from a temporary file, so that options and inferred
 //! schemas are those of files.
 
-use andiron_execution::Resolved;
-use andiron_execution::cached::checkpoint;
-use andiron_execution::physical::layout::coalesced;
 use andiron_plan::spec::{DataType, ReadSource, RelationNode, SaveMode};
 use andiron_plan::types::sql_string;
+use andiron_planner::Resolved;
+use andiron_planner::cached::checkpoint;
+use andiron_planner::layout::coalesced;
 use andiron_values::SparkError;
 
 use super::input::RECORD_SEPARATOR;

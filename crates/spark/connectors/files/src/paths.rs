@@ -196,7 +196,11 @@ async fn files_at(path: &str, selection: &Selection, conf: &Conf) -> Result<Vec<
 }
 
 /// The file at a location, or the files of the folder there; none if there is neither.
-async fn files_below(root: &Location, selection: &Selection, conf: &Conf) -> Result<Option<Vec<FoundFile>>, SparkError> {
+async fn files_below(
+    root: &Location,
+    selection: &Selection,
+    conf: &Conf,
+) -> Result<Option<Vec<FoundFile>>, SparkError> {
     match root {
         Location::Local(path) => local::exists(path).then(|| local_files(path, selection)).transpose(),
         Location::Remote(remote) => objects_below(remote, selection, conf).await,

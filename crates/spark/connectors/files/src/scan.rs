@@ -6,8 +6,8 @@ mod codec;
 use std::fmt;
 use std::sync::Arc;
 
-use andiron_execution::operator::properties;
-use andiron_execution::table_scan::{Planned, table_scan};
+use andiron_operators::operator::properties;
+use andiron_operators::table_scan::{Planned, table_scan};
 use andiron_values::SparkError;
 use arrow::array::{Array, ArrayRef, BooleanArray, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::{Field, Schema, SchemaRef};

@@ -14,10 +14,10 @@ use serde::{Deserialize, Serialize};
 use self::log::SinkLog;
 use super::FileFormat;
 use super::compact_log::{self, decode, entries_to_read};
-use andiron_connectors::folders::unescaped;
 use super::paths::FoundFile;
 use super::write::{FolderWriter, WrittenFile};
 use andiron_connectors::connector::{Batch, ConnectorSession, MicroBatchSink, Pending, StreamWrite, path_missing};
+use andiron_connectors::folders::unescaped;
 
 /// The folder of the log, in the output folder.
 pub const METADATA_FOLDER: &str = "_spark_metadata";

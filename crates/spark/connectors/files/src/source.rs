@@ -23,12 +23,12 @@ use self::seen::SeenFiles;
 use super::Files;
 use super::compact_log::{self, COMPACT_INTERVAL, decode, entry, is_compacted};
 use super::listing::Listing;
-use andiron_connectors::folders::unescaped;
 use super::paths::{FoundFile, files_of, is_pattern, refreshed};
 use andiron_connectors::checkpoint::{CheckpointStore, checksum, concurrent, unreadable};
 use andiron_connectors::connector::{
     BoundedRows, Connector as _, ConnectorSession, MicroBatchSource, SourceRead, StreamingSource, path_missing,
 };
+use andiron_connectors::folders::unescaped;
 
 const OPTIONS: &OptionTable = &[
     ("maxFilesPerTrigger", Honoured),

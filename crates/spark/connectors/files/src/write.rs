@@ -7,9 +7,9 @@ use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use andiron_execution::Resolved;
-use andiron_execution::resolved::BatchStream;
 use andiron_plan::spec::{SaveMode, StructType};
+use andiron_planner::Resolved;
+use andiron_planner::resolved::BatchStream;
 use andiron_store::durable::io_error;
 use andiron_store::local::{self, StagingDirectory};
 use andiron_store::{Location, Remote, SUCCESS_MARKER, Store, blocking, catalog, exists};
@@ -27,10 +27,10 @@ use self::workers::{STAGED_OBJECT_BYTES_MAX, StagedObjects};
 use super::format::{Encoder, FileFormat, FileWriter, Output};
 use super::listing::check_names;
 use super::objects::{self, REQUESTS_AT_ONCE};
-use andiron_connectors::folders::{NULL_PARTITION, escaped};
 use super::spec::FormatSpec;
 use super::upload::{Upload, Uploads};
 use andiron_connectors::connector::{ConnectorSession, DataWriter, Pending, SinkWrite, WriteInput, path_missing};
+use andiron_connectors::folders::{NULL_PARTITION, escaped};
 
 /// Writes rows of one schema into a folder, for batch writes and for the streaming sink.
 #[derive(Clone)]

@@ -18,9 +18,9 @@ mod write;
 use std::sync::Arc;
 
 use andiron_connectors::connector::{Capability, Connector, ConnectorSession, Pending, SinkWrite, SourceRead};
-use andiron_execution::Resolved;
-use andiron_execution::codec::Codec;
-use andiron_execution::exact_filters::ExactFilters;
+use andiron_operators::codec::Codec;
+use andiron_planner::Resolved;
+use andiron_planner::exact_filters::ExactFilters;
 use datafusion::catalog::TableProvider;
 
 pub const CODECS: &[Codec] = &[Codec::of::<read::JdbcScan>()];

@@ -8,7 +8,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use andiron_connectors::connector::SourceRead;
-use andiron_execution::table_scan::{Planned, table_scan};
+use andiron_operators::table_scan::{Planned, table_scan};
 use andiron_plan::spec::{DataType as SparkType, StructField, StructType};
 use andiron_values::conf::Conf;
 use andiron_values::{Options, SparkError, types};

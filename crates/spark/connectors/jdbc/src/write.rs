@@ -4,10 +4,10 @@ use std::future::ready;
 use std::sync::Arc;
 
 use andiron_connectors::connector::{ConnectorSession, DataWriter, Pending, SinkWrite, WriteInput};
-use andiron_execution::Resolved;
-use andiron_execution::resolved::BatchStream;
 use andiron_plan::spec::{DataType as SparkType, RelationNode, SaveMode, StructType};
 use andiron_plan::types::catalog_string;
+use andiron_planner::Resolved;
+use andiron_planner::resolved::BatchStream;
 use andiron_values::conf::Conf;
 use andiron_values::{Exception, Options, SparkError};
 use futures::TryStreamExt as _;

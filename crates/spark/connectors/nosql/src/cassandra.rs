@@ -15,7 +15,7 @@ use std::sync::Arc;
 use andiron_connectors::connector::{
     Capability, Connector, ConnectorSession, MicroBatchSink, Pending, SinkWrite, SourceRead, StreamWrite,
 };
-use andiron_execution::Resolved;
+use andiron_planner::Resolved;
 use datafusion::catalog::TableProvider;
 
 use self::options::TableOptions;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use andiron_connectors::connector::{
     Batch, ConnectorSession, DataWriter, MicroBatchSink, OutputMode, Pending, SinkWrite, StreamWrite, WriteInput,
 };
-use andiron_execution::Resolved;
 use andiron_plan::spec::{SaveMode, StreamTarget};
+use andiron_planner::Resolved;
 use andiron_values::{Exception, SparkError};
 use arrow::datatypes::Schema;
 

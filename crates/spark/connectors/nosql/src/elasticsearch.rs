@@ -11,8 +11,8 @@ mod write;
 use andiron_connectors::connector::{
     Capability, Connector, ConnectorSession, MicroBatchSink, OutputMode, Pending, SinkWrite, StreamWrite,
 };
-use andiron_execution::Resolved;
 use andiron_plan::spec::StreamTarget;
+use andiron_planner::Resolved;
 use andiron_values::SparkError;
 
 use self::write::Output;

@@ -12,7 +12,7 @@ mod write;
 use andiron_connectors::connector::{
     Capability, Connector, ConnectorSession, MicroBatchSink, Pending, SinkWrite, StreamWrite,
 };
-use andiron_execution::Resolved;
+use andiron_planner::Resolved;
 use andiron_values::{Exception, SparkError};
 
 use self::options::Output;

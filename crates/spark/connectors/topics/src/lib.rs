@@ -19,8 +19,8 @@ use andiron_connectors::connector::{
     Capability, Connector, ConnectorSession, MicroBatchSink, MicroBatchSource, Namespace, Pending, SinkWrite,
     SourceRead, StreamWrite, StreamingSource, WriteCodec,
 };
-use andiron_execution::Resolved;
-use andiron_execution::codec::Codec;
+use andiron_operators::codec::Codec;
+use andiron_planner::Resolved;
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::TableProvider;
 

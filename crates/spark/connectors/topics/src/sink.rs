@@ -14,10 +14,10 @@ use andiron_connectors::connector::{
     StreamWrite, WriteInput,
 };
 use andiron_connectors::kafka_access::NetworkClient;
-use andiron_execution::Resolved;
-use andiron_execution::codec::{Decoder, Encoder, stays};
-use andiron_execution::resolved::BatchStream;
+use andiron_operators::codec::{Decoder, Encoder, stays};
 use andiron_plan::spec::SaveMode;
+use andiron_planner::Resolved;
+use andiron_planner::resolved::BatchStream;
 use andiron_streaming::kafka::options::sink_client_options;
 use andiron_values::types::{is_bytes, is_text};
 use andiron_values::{Exception, Options, SparkError};

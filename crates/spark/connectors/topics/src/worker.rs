@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use andiron_client::{Client, Producer};
 use andiron_connectors::kafka_access::{NetworkClient, Sockets, config_error};
-use andiron_execution::codec::{Decoder, stays};
+use andiron_operators::codec::{Decoder, stays};
 use andiron_values::{Exception, SparkError};
 use datafusion::common::Result as DataFusionResult;
 use indexmap::IndexMap;

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use andiron_function_def::summary::{Summary, SummaryCall, SummaryDef, SummaryResult, aggregate};
-use andiron_function_def::table::{Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, bytes, define, each, each_bytes};
+use andiron_function_def::table::{
+    Arg, ArrayResult, Call, FunctionDef, Nulls, ReturnType, bytes, define, each, each_bytes,
+};
 use andiron_values::SparkError;
 use arrow::array::{ArrayRef, AsArray};
 use arrow::datatypes::{Int32Type, Int64Type};

@@ -4,8 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use andiron_execution::codec::{Decoder, Encoder, NodeCodec, Plan, ReportId};
-use andiron_execution::table_scan::{Planned, table_scan};
+use andiron_operators::codec::{Decoder, Encoder, NodeCodec, Plan, ReportId};
+use andiron_operators::table_scan::{Planned, table_scan};
 use arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::Result;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use andiron_execution::Resolved;
-use andiron_execution::resolved::BatchStream;
 use andiron_plan::spec::{Expr, Relation, RelationNode};
+use andiron_planner::Resolved;
+use andiron_planner::resolved::BatchStream;
 use andiron_python::UserCode;
 use andiron_values::SparkError;
 use andiron_values::conf::Conf;

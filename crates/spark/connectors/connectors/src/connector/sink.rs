@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use andiron_execution::Resolved;
-use andiron_execution::physical::execute_in_order;
-use andiron_execution::resolved::BatchStream;
+use andiron_operators::execute_in_order;
 use andiron_plan::spec::{Expr, SaveMode, StructType, WriteStreamStart};
+use andiron_planner::Resolved;
+use andiron_planner::resolved::BatchStream;
 use andiron_streaming::OutputMode;
 use andiron_values::{Options, SparkError, types};
 use arrow::array::RecordBatch;

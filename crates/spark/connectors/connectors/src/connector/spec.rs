@@ -1,6 +1,6 @@
 //! Parts of the specs with which scans and writers are sent to workers.
 
-use andiron_execution::codec::{Blob, Decoder, Encoder};
+use andiron_operators::codec::{Blob, Decoder, Encoder};
 use andiron_store::Location;
 use datafusion::common::{Result, ScalarValue, internal_err};
 use datafusion::logical_expr::{Expr, lit};

@@ -6,10 +6,10 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::sync::{Arc, LazyLock};
 
-use andiron_execution::codec::{Blob, Decoder, Encoder, NodeCodec, Plan, stays};
-use andiron_execution::physical::ahead;
-use andiron_execution::resolved::BatchStream;
-use andiron_execution::{Resolved, cluster};
+use andiron_operators::ahead;
+use andiron_operators::codec::{Blob, Decoder, Encoder, NodeCodec, Plan, stays};
+use andiron_planner::resolved::BatchStream;
+use andiron_planner::{Resolved, cluster};
 use andiron_values::limits::WRITE_AHEAD_BYTES;
 use andiron_values::nulls::masked_batch;
 use andiron_values::{SparkError, types};

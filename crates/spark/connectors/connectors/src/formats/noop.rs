@@ -1,6 +1,6 @@
 //! The connector `noop`: all rows are computed and discarded. Benchmarks use it.
 
-use andiron_execution::Resolved;
+use andiron_planner::Resolved;
 
 use crate::connector::{
     Batch, Capability, Connector, ConnectorSession, MicroBatchSink, Pending, SinkWrite, StreamWrite, count_rows,

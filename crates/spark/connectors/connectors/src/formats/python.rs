@@ -8,9 +8,9 @@ mod write;
 
 use std::sync::Arc;
 
-use andiron_execution::Resolved;
 use andiron_plan::spec::{DataType as SparkType, PythonUdf, StructType};
 use andiron_plan::types::{struct_from_text, to_json};
+use andiron_planner::Resolved;
 use andiron_python::{AsyncTask, Mode, PythonFunction, PythonSpec};
 use andiron_values::{Exception, Options, SparkError, settings, types};
 use arrow::datatypes::SchemaRef;

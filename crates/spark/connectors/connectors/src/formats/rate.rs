@@ -6,9 +6,9 @@ mod micro_batch;
 use std::sync::Arc;
 use std::time::Duration;
 
-use andiron_execution::codec::{Codec, Decoder, Encoder, NodeCodec, Plan};
-use andiron_execution::operator::{Exec, Operator, properties};
-use andiron_execution::table_scan::{Planned, table_scan};
+use andiron_operators::codec::{Codec, Decoder, Encoder, NodeCodec, Plan};
+use andiron_operators::operator::{Exec, Operator, properties};
+use andiron_operators::table_scan::{Planned, table_scan};
 use andiron_streaming::machine::OffsetText;
 use andiron_values::datetime::now_ms;
 use andiron_values::limits::LOCAL_BATCH_ROWS;

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use andiron_execution::physical::MemoryTable;
+use andiron_operators::MemoryTable;
 use andiron_streaming::machine::OffsetText;
 use andiron_values::datetime::now_ms;
 use andiron_values::limits::{SOCKET_LINE_BYTES_MAX, SOCKET_LINES_BUFFERED_MAX};

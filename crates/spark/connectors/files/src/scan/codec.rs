@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use andiron_execution::codec::{Blob, Decoder, Encoder, NodeCodec, Plan};
-use andiron_execution::operator::properties;
+use andiron_operators::codec::{Blob, Decoder, Encoder, NodeCodec, Plan};
+use andiron_operators::operator::properties;
 use andiron_store::Locations;
 use andiron_values::SparkError;
 use datafusion::common::Result;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use andiron_execution::codec::{Blob, Decoder, Encoder};
+use andiron_operators::codec::{Blob, Decoder, Encoder};
 use andiron_store::{Location, Remote, Store, durable};
 use andiron_values::SparkError;
 use andiron_values::datetime::Zone;

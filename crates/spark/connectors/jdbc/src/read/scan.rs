@@ -4,8 +4,8 @@ use std::slice::Chunks;
 use std::sync::Arc;
 
 use andiron_connectors::connector::spec::{decode_values, encode_values};
-use andiron_execution::codec::{Blob, Decoder, Encoder, NodeCodec, Plan};
-use andiron_execution::operator::{Exec, Operator, properties};
+use andiron_operators::codec::{Blob, Decoder, Encoder, NodeCodec, Plan};
+use andiron_operators::operator::{Exec, Operator, properties};
 use andiron_values::{Options, SparkError};
 use arrow::array::ArrayRef;
 use arrow::datatypes::SchemaRef;

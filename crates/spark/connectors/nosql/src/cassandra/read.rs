@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use andiron_execution::table_scan::{Planned, table_scan};
+use andiron_operators::table_scan::{Planned, table_scan};
 use andiron_plan::spec::{StructField, StructType};
 use andiron_values::{Exception, SparkError, types};
 use arrow::array::{RecordBatch, RecordBatchOptions};

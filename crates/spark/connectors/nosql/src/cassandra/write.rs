@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use andiron_connectors::connector::{DataWriter, Pending};
-use andiron_execution::resolved::BatchStream;
 use andiron_plan::spec::SaveMode;
+use andiron_planner::resolved::BatchStream;
 use andiron_values::{Exception, Options, SparkError};
 use arrow::array::RecordBatch;
 use arrow::datatypes::Schema;

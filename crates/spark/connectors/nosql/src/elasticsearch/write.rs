@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use andiron_connectors::connector::{DataWriter, Pending};
-use andiron_execution::resolved::BatchStream;
 use andiron_plan::spec::SaveMode;
+use andiron_planner::resolved::BatchStream;
 use andiron_values::{Options, SparkError};
 use arrow::datatypes::Schema;
 use futures::TryStreamExt as _;

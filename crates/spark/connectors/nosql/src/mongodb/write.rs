@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use andiron_connectors::connector::{DataWriter, Pending};
-use andiron_execution::resolved::BatchStream;
 use andiron_plan::spec::SaveMode;
+use andiron_planner::resolved::BatchStream;
 use andiron_values::{Exception, SparkError};
 use arrow::datatypes::Schema;
 use bson::oid::ObjectId;

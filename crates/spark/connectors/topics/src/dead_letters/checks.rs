@@ -4,14 +4,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use andiron_connectors::connector::{Connector as _, StreamingSource};
-use andiron_execution::Resolved;
-use andiron_execution::plans::{column, projected};
-use andiron_execution::resolved::streaming_scan;
 use andiron_functions::scalar::dead_letters::{OPTION, as_mark, failures_of};
 use andiron_plan::with_stack;
+use andiron_planner::Resolved;
+use andiron_planner::plans::{column, projected};
+use andiron_planner::resolved::streaming_scan;
+use andiron_traversal::{Traverse as _, TraversePlan as _};
 use andiron_values::SparkError;
 use datafusion::catalog::TableProvider;
-use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{Column, Result as DataFusionResult, TableReference};
 use datafusion::datasource::provider_as_source;
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan, LogicalPlanBuilder};
@@ -80,8 +81,8 @@ impl Check {
     pub fn extract(rows: Resolved) -> Result<(Resolved, Vec<Self>), SparkError> {
         let mut checks = Vec::new();
         let plan = rows.plan.clone().transform_up(|node| {
-            node.apply_expressions(|expr| collect(&node, expr, false, &mut checks))?;
-            node.map_expressions(unmarked)
+            node.apply_exprs(|expr| collect(&node, expr, false, &mut checks))?;
+            node.map_exprs(unmarked)
         })?;
         let rows = if plan.transformed { Resolved { plan: plan.data, ..rows } } else { rows };
 

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use andiron_client::Isolation;
-use andiron_execution::codec::{Blob, Decoder, Encoder, Locality, NodeCodec, Plan, ReportId, stays};
+use andiron_operators::codec::{Blob, Decoder, Encoder, Locality, NodeCodec, Plan, ReportId, stays};
 use andiron_streaming::kafka::{OffsetRange, TopicPartition};
 use andiron_values::SparkError;
 use datafusion::common::Result;

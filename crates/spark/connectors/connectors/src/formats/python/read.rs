@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use andiron_execution::table_scan::{Planned, table_scan};
+use andiron_operators::table_scan::{Planned, table_scan};
 use andiron_python::{AsyncTask, Event, Request};
 use andiron_values::SparkError;
 use arrow::array::RecordBatch;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use andiron_execution::physical::MemoryTable;
+use andiron_operators::MemoryTable;
 use andiron_python::AsyncTask;
 use andiron_streaming::machine::OffsetText;
 use andiron_values::SparkError;

@@ -1,7 +1,7 @@
 //! Writes. The rows of each partition pass through `mapInArrow`, which returns the writer's message for the commit.
 
-use andiron_execution::Resolved;
 use andiron_plan::spec::{DataType as SparkType, PythonUdf, RelationNode, SaveMode, StreamTarget, StructField};
+use andiron_planner::Resolved;
 use andiron_streaming::OutputMode;
 use andiron_values::{Options, SparkError};
 use arrow::array::AsArray as _;
