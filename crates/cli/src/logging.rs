@@ -70,7 +70,7 @@ impl Output {
 
 /// Plans and SQL text can have keys among their literals, and libraries log them below the level `info`.
 fn may_show_plans(event: &tracing::Metadata<'_>) -> bool {
-    let libraries = ["datafusion", "sqlparser", "buoyant_kernel", "tokio_postgres"];
+    let libraries = ["datafusion", "buoyant_kernel", "tokio_postgres"];
     *event.level() > tracing::Level::INFO && libraries.iter().any(|name| event.target().starts_with(name))
 }
 
