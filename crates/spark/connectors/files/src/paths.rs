@@ -178,21 +178,28 @@ pub async fn files_of(
     Ok(found)
 }
 
-/// The files of one path, which is a pattern only if nothing has that name.
 async fn files_at(path: &str, selection: &Selection, conf: &Conf) -> Result<Vec<FoundFile>, SparkError> {
     let location = Location::parse(path, conf)?;
-    let mut found = files_below(&location, selection, conf).await?;
-    if found.is_none() {
-        let roots = matching_locations(&location).await?;
-        let searches: Vec<_> = roots.iter().map(|root| files_below(root, selection, conf)).collect();
-        let below: Vec<_> = futures::stream::iter(searches).buffered(REQUESTS_AT_ONCE).try_collect().await?;
-        found = below.iter().any(Option::is_some).then(|| below.into_iter().flatten().flatten().collect());
-    }
-
-    match found {
+    match matching_files(&location, selection, conf).await? {
         None if !selection.is_optional => Err(SparkError::path_not_found(&location.absolute().to_string())),
         found => Ok(found.unwrap_or_default()),
     }
+}
+
+/// The files of one path, which is a pattern only if nothing has that name. None if nothing matches.
+async fn matching_files(
+    path: &Location,
+    selection: &Selection,
+    conf: &Conf,
+) -> Result<Option<Vec<FoundFile>>, SparkError> {
+    if let Some(found) = files_below(path, selection, conf).await? {
+        return Ok(Some(found));
+    }
+
+    let roots = matching_locations(path).await?;
+    let searches: Vec<_> = roots.iter().map(|root| files_below(root, selection, conf)).collect();
+    let found: Vec<_> = futures::stream::iter(searches).buffered(REQUESTS_AT_ONCE).try_collect().await?;
+    Ok(found.iter().any(Option::is_some).then(|| found.into_iter().flatten().flatten().collect()))
 }
 
 /// The file at a location, or the files of the folder there; none if there is neither.

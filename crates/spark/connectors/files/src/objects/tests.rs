@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::sync::Arc;
 
-use andiron_store::blocking;
+use andiron_store::{Store, blocking};
 use object_store::memory::InMemory;
 
 use super::*;
@@ -71,10 +71,10 @@ async fn a_failed_write_deletes_only_its_own_files() {
     let (mut unfinished, mut buffer) = uploads.start(&folder.join("unfinished"));
     buffer.write_all(&vec![0; 9 << 20]).unwrap();
     unfinished.send_parts().await.unwrap();
-    assert_eq!(list(&folder).await.unwrap().len(), 2);
+    let store = Store::new(folder.into());
+    assert_eq!(store.list("").await.unwrap().len(), 2);
 
     drop((unfinished, uploads));
     assert!(rollback.run().await);
-    let left: Vec<_> = list(&folder).await.unwrap().into_iter().map(|object| object.location.to_string()).collect();
-    assert_eq!(left, ["folder/old"]);
+    assert_eq!(store.list("").await.unwrap(), ["old"]);
 }

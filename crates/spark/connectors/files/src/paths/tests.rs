@@ -76,14 +76,18 @@ async fn paths_patterns_and_options_select_objects() {
         selection.base = selection.base.map(|_| root.join("b").into());
         let mut files = Vec::new();
         for path in paths {
-            files.extend(remote_files(&root.join(path), &selection, &conf).await.unwrap().unwrap());
+            files.extend(matching_files(&root.join(path).into(), &selection, &conf).await.unwrap().unwrap());
         }
         files.retain(|file| selection.accepts(file));
         assert_eq!(summary(&files), expected, "{paths:?}");
     }
 
     for path in ["none", "a/1", "none/*", "*/none"] {
-        assert_eq!(remote_files(&root.join(path), &Selection::default(), &conf).await.unwrap(), None, "{path}");
+        assert_eq!(
+            matching_files(&root.join(path).into(), &Selection::default(), &conf).await.unwrap(),
+            None,
+            "{path}"
+        );
     }
 }
 
@@ -97,8 +101,14 @@ async fn only_the_objects_in_the_log_of_a_sink_are_read() {
     put(&root.join("k=a%2Fb/1.csv"), b"x").await;
     put(&root.join("k=c/2.csv"), b"x").await;
     put(&root.join("_spark_metadata/0"), entry("s3a://bucket/out/k=a%252Fb/1.csv").as_bytes()).await;
-    assert_eq!(summary(&remote_files(&root, &selection, &conf).await.unwrap().unwrap()), "1k=a/b");
+    assert_eq!(summary(&matching_files(&root.clone().into(), &selection, &conf).await.unwrap().unwrap()), "1k=a/b");
 
     put(&root.join("_spark_metadata/1"), entry("file:///out/3.csv").as_bytes()).await;
-    assert!(remote_files(&root, &selection, &conf).await.unwrap_err().message().contains("names the local file"));
+    assert!(
+        matching_files(&root.clone().into(), &selection, &conf)
+            .await
+            .unwrap_err()
+            .message()
+            .contains("names the local file")
+    );
 }
