@@ -1,4 +1,5 @@
 //! Round trips through the CSV writer and reader, and the validation of options.
+#![allow(clippy::disallowed_methods, reason = "tests prepare and inspect files")]
 
 use std::sync::Arc;
 

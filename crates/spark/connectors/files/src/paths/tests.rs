@@ -1,4 +1,5 @@
 //! The same paths select the same files in a local folder and in an object store.
+#![allow(clippy::disallowed_methods, reason = "tests prepare and inspect files")]
 
 use super::*;
 use crate::objects::tests::{bucket, put};

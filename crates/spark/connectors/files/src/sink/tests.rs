@@ -1,4 +1,5 @@
 //! The format of the file sink's log, and the files that a reader finds through it.
+#![allow(clippy::disallowed_methods, reason = "tests prepare and inspect files")]
 
 use super::compact_log::encode;
 use super::*;
