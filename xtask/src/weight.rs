@@ -11,12 +11,12 @@ use anyhow::Context as _;
 use clap::Args;
 
 /// Runs its arguments, and leaves two files in `$WEIGHT_LOG`: the arguments, written at the start, and the seconds on the clock, in user
-/// space and in the kernel.
+/// space and in the kernel. Cargo passes its job server in low descriptors.
 const WRAPPER: &str = r#"#!/usr/bin/env bash
 log=$(mktemp "$WEIGHT_LOG/XXXXXXXX")
 printf '%s\n' "$@" > "$log"
 TIMEFORMAT='%R %U %S'
-{ time "$@" 2>&9 9>&-; } 9>&2 2> "$log.time"
+{ time "$@" 2>&200 200>&-; } 200>&2 2> "$log.time"
 "#;
 
 #[derive(Args)]
